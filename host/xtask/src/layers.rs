@@ -17,6 +17,7 @@ const LAYERS: &[&[&str]] = &[
     &[
         "host/api/batch",
         "host/api/cel",
+        "host/api/queries",
         "host/lib/grpc",
         "host/lib/policy-file",
         "host/lib/record",

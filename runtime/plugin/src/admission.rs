@@ -50,6 +50,9 @@ impl Slot<AdmissionWorld> {
     /// # Errors
     /// See [`Slot::call`].
     pub fn mutate(&mut self, requests: &[Request]) -> Result<Vec<Verdict>, PluginError> {
+        if let Some(request) = requests.first() {
+            self.begin_round(&request.attributes)?;
+        }
         let answer = self.call(
             |world, store| {
                 world.0.orlop_admission_plugin().call_mutate(store, &without_reserved_key(requests))
@@ -65,6 +68,9 @@ impl Slot<AdmissionWorld> {
     /// # Errors
     /// See [`Slot::call`].
     pub fn validate(&mut self, requests: &[Request]) -> Result<Vec<Verdict>, PluginError> {
+        if let Some(request) = requests.first() {
+            self.begin_round(&request.attributes)?;
+        }
         let answer = self.call(
             |world, store| {
                 world.0.orlop_admission_plugin().call_validate(store, &without_reserved_key(requests))

@@ -3,6 +3,7 @@
 use crate::error::PluginError;
 use crate::manifest::{self, Kind, Manifest};
 use crate::runtime::Runtime;
+use crate::source::ModuleParts;
 use crate::wasi;
 use std::borrow::Cow;
 use std::fmt;
@@ -18,7 +19,7 @@ pub(crate) const MAX_WASM_BYTES: usize = 64 << 20;
 const MAX_GLOBALS: u32 = 10_000;
 
 /// The imports available in every world, matched by interface and major version.
-const OFFERED: &[&str] = &["orlop:types/log@1"];
+const OFFERED: &[&str] = &["orlop:types/log@1", "orlop:extensions/metrics@1"];
 
 /// The additional import available to cloud plugins.
 const HTTPS: &str = "orlop:cloud/https@1.";
@@ -83,6 +84,8 @@ pub struct Compiled {
     pub(crate) digest: Digest,
     pub(crate) manifest: Arc<Manifest>,
     pub(crate) component: Component,
+    /// The program that the code interprets.
+    pub(crate) source: Option<Arc<[u8]>>,
 }
 
 impl Compiled {
@@ -154,18 +157,37 @@ impl Runtime {
     /// # Errors
     /// See [`Self::compile`].
     pub fn compile_known(&self, wasm: &[u8], digest: Digest) -> Result<Compiled, PluginError> {
-        let manifest = manifest_of(wasm)?;
-        let engine = self.engine(manifest.kind);
+        self.compile_with(manifest_of(wasm)?, wasm, digest)
+    }
 
-        let mut found = self.cached(engine, &digest).or_else(|| self.precompiled(engine, &digest));
+    pub(crate) fn compile_with(
+        &self,
+        manifest: Manifest,
+        wasm: &[u8],
+        digest: Digest,
+    ) -> Result<Compiled, PluginError> {
+        let ModuleParts { code, source } = ModuleParts::split(wasm)?;
+        let code_digest = if source.is_some() { Digest::of(code) } else { digest };
+        let component = self.component(self.engine(manifest.kind), code, &code_digest)?;
+
+        let source = source.filter(|source| !source.is_empty()).map(Arc::from);
+        Ok(Compiled { digest, manifest: Arc::new(manifest), component, source })
+    }
+
+    pub(crate) fn component(
+        &self,
+        engine: &Engine,
+        code: &[u8],
+        digest: &Digest,
+    ) -> Result<Component, PluginError> {
+        let mut found = self.cached(engine, digest).or_else(|| self.precompiled(engine, digest));
         if found.is_none() {
-            found = self.compile_in_child(engine, &digest, wasm)?;
+            found = self.compile_in_child(engine, digest, code)?;
         }
-        let component = match found {
-            Some(component) => component,
-            None => self.remember(engine, &digest, compile(engine, &to_component(wasm)?)?),
-        };
-        Ok(Compiled { digest, manifest: Arc::new(manifest), component })
+        match found {
+            Some(component) => Ok(component),
+            None => Ok(self.remember(engine, digest, compile(engine, &to_component(code)?)?)),
+        }
     }
 }
 

@@ -7,7 +7,9 @@
 //! reports the outcome in its exit code, with the reason on standard error. The host compiles in-process only if no
 //! child could start, because code that crashes the child would also crash the host.
 
+use crate::compile::Digest;
 use crate::error::PluginError;
+use crate::manifest::Kind;
 use crate::runtime::{Runtime, RuntimeOptions};
 use nix::sys::resource::{Resource, getrlimit, setrlimit};
 use parking_lot::{Condvar, Mutex};
@@ -143,7 +145,7 @@ pub fn compile_from_stdin(directory: &Path) -> ExitCode {
         eprintln!("cannot read standard input: {error}");
         return SETUP_FAILED.into();
     }
-    match runtime.compile(&wasm) {
+    match runtime.component(runtime.engine(Kind::Controller), &wasm, &Digest::of(&wasm)) {
         Ok(_) => ExitCode::SUCCESS,
         Err(PluginError::Malformed { message }) => {
             eprintln!("{message}");

@@ -32,6 +32,7 @@ impl Slot<ControllerWorld> {
     /// # Errors
     /// See [`Slot::call`]. Returns [`PluginError::BadOutput`] if the plugin returns an error.
     pub fn reconcile(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
+        self.begin_round(request)?;
         let answer = self.call(
             |world, store| {
                 world.0.orlop_controller_reconciler().call_reconcile(store, &reserved_key::rename(request))

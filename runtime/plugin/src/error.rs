@@ -69,7 +69,7 @@ pub enum PluginError {
     /// The plugin's `init` or self-test returned an error. Not retryable with this configuration.
     #[error("{stage} failed: {message}")]
     Refused {
-        /// `init` or `self-test`.
+        /// `load`, `describe`, `init` or `self-test`.
         stage: &'static str,
         /// The plugin's message.
         message: String,

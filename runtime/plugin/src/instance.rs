@@ -6,8 +6,10 @@ use crate::deadline::Deadline;
 use crate::error::PluginError;
 use crate::limits::{LimitExceeded, Limiter, Limits};
 use crate::manifest::{Kind, Manifest};
+use crate::metrics::{self, Sample, Samples};
 use crate::observer::{Exchange, ObservedCall, Observer};
 use crate::random::{Random, Seed};
+use crate::round::Round;
 use crate::runtime::Runtime;
 use crate::ticker::Ticker;
 use crate::wasi::{self, Stop, Wasi};
@@ -16,13 +18,14 @@ use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
-use wasmtime::component::{InstancePre, Linker, TypedFunc};
+use wasmtime::component::{ComponentNamedList, InstancePre, Lift, Linker, Lower, TypedFunc};
 use wasmtime::{Trap, UpdateDeadline};
 
 /// The wasmtime store that is passed to bindings.
 pub type Store = wasmtime::Store<HostState>;
 
 const LIFECYCLE: &str = "orlop:types/lifecycle@1.0.0";
+const INTERPRETER: &str = "orlop:extensions/interpreter@1.0.0";
 const LOG: &str = "orlop:types/log@1.0.0";
 const MAX_LOG_LINES: u32 = 64;
 const MAX_LOG_BYTES: usize = 4096;
@@ -95,6 +98,7 @@ pub struct HostState {
     plugin: Arc<str>,
     lines: u32,
     pub(crate) crash: CrashReport,
+    pub(crate) samples: Samples,
     observer: Option<Arc<dyn Observer>>,
     pub(crate) wasi: Option<Box<Wasi>>,
     /// See [`Slot::repeat_seed`].
@@ -140,6 +144,7 @@ impl HostState {
         }
         self.lines = 0;
         self.crash.clear();
+        self.samples.take();
     }
 
     pub(crate) fn log(&mut self, level: u32, message: &str) {
@@ -168,6 +173,7 @@ impl HostState {
 /// A plugin that is linked and ready to make instances of world `W`. Share it as `Arc<Plugin<W>>`.
 pub struct Plugin<W> {
     pre: InstancePre<HostState>,
+    source: Option<Arc<[u8]>>,
     manifest: Arc<Manifest>,
     digest: Digest,
     options: PluginOptions,
@@ -208,6 +214,7 @@ impl Runtime {
         W::check(&pre, &manifest)?;
         Ok(Plugin {
             pre,
+            source: compiled.source.clone(),
             manifest,
             digest: compiled.digest,
             name: options.name.as_str().into(),
@@ -234,6 +241,7 @@ fn linker(engine: &wasmtime::Engine) -> wasmtime::Result<Linker<HostState>> {
             Ok(())
         },
     )?;
+    metrics::define(&mut linker)?;
     Ok(linker)
 }
 
@@ -290,12 +298,18 @@ impl<W: World> Plugin<W> {
     /// Returns [`PluginError::Incompatible`] if exports are missing, [`PluginError::Refused`] if `init` returns an
     /// error, or any error of a call.
     pub fn instantiate(&self) -> Result<Instance<W>, PluginError> {
+        self.start(Some(&self.options.config))
+    }
+
+    /// Creates an instance and loads its program. Calls `init` only if there is a configuration.
+    pub(crate) fn start(&self, config: Option<&[u8]>) -> Result<Instance<W>, PluginError> {
         let random = Random::new(self.predictable_random.then_some(self.digest));
         let state = HostState {
             limiter: Limiter::new(self.options.limits),
             plugin: self.name.clone(),
             lines: 0,
             crash: CrashReport::default(),
+            samples: Samples::new(self.manifest.clone()),
             observer: self.observer.clone(),
             wasi: self.wasi.map(|time| Box::new(Wasi::new(random, time))),
             next_seed: None,
@@ -310,8 +324,9 @@ impl<W: World> Plugin<W> {
             Ok(left.map_or(UpdateDeadline::Interrupt, |left| UpdateDeadline::Continue(Ticker::ticks(left))))
         });
         let clock = Clock { ticker: self.ticker.clone(), fuel_per_millisecond: self.fuel_per_millisecond };
-        // Startup may initialize tables, so it gets the deadline of a slow call.
-        let deadline = self.options.deadline.max(Duration::from_millis(250));
+        // Startup may initialize tables or parse a program, so it gets the deadline of a slow call.
+        let minimum = Duration::from_millis(if self.source.is_some() { 5000 } else { 250 });
+        let deadline = self.options.deadline.max(minimum);
         let running = self.ticker.running();
         clock.start(&mut store, deadline);
         let failed = |store: &mut Store, error: &wasmtime::Error| {
@@ -319,18 +334,19 @@ impl<W: World> Plugin<W> {
             classify(store, deadline, error)
         };
         let raw = self.pre.instantiate(&mut store).map_err(|e| failed(&mut store, &e))?;
-        let world = W::new(&mut store, &raw, &self.manifest)
-            .map_err(|e| PluginError::Incompatible { message: chain(&e) })?;
-        let (init, self_test) =
-            lifecycle(&mut store, &raw).map_err(|e| PluginError::Incompatible { message: chain(&e) })?;
-        let answer =
-            init.call(&mut store, (self.options.config.clone(),)).map_err(|e| failed(&mut store, &e))?;
-        if let (Err(message),) = answer {
-            return Err(PluginError::Refused {
-                stage: "init",
-                message: cut(&message, MAX_LOG_BYTES).to_owned(),
-            });
+        let incompatible = |error| PluginError::Incompatible { message: chain(&error) };
+        let world = W::new(&mut store, &raw, &self.manifest).map_err(incompatible)?;
+        let self_test = exported(&mut store, &raw, LIFECYCLE, "self-test").map_err(incompatible)?;
+
+        for (interface, name, argument) in
+            [(INTERPRETER, "load", self.source.as_deref()), (LIFECYCLE, "init", config)]
+        {
+            let Some(argument) = argument else { continue };
+            let function: Startup<'_> = exported(&mut store, &raw, interface, name).map_err(incompatible)?;
+            let (answer,) = function.call(&mut store, (argument,)).map_err(|e| failed(&mut store, &e))?;
+            answer.map_err(|message| refused(name, &message))?;
         }
+
         drop(running);
         clock.stop(&store, deadline);
         Ok(Instance { store, world, self_test, gone: false, deadline: self.options.deadline, clock })
@@ -344,30 +360,28 @@ impl<W: World> Plugin<W> {
         let mut instance = self.instantiate()?;
         let self_test = instance.self_test;
         let (answer,) = instance.call_within(Duration::from_secs(1), |_, store| self_test.call(store, ()))?;
-        match answer {
-            Ok(()) => Ok(instance),
-            Err(message) => Err(PluginError::Refused {
-                stage: "self-test",
-                message: cut(&message, MAX_LOG_BYTES).to_owned(),
-            }),
-        }
+        answer.map(|()| instance).map_err(|message| refused("self-test", &message))
     }
 }
 
-type Init = TypedFunc<(Vec<u8>,), (Result<(), String>,)>;
+type Startup<'a> = TypedFunc<(&'a [u8],), (Result<(), String>,)>;
 type SelfTest = TypedFunc<(), (Result<(), String>,)>;
 
-fn lifecycle(
+pub(crate) fn refused(stage: &'static str, message: &str) -> PluginError {
+    PluginError::Refused { stage, message: cut(message, MAX_LOG_BYTES).to_owned() }
+}
+
+/// Looks up a function of an exported interface.
+pub(crate) fn exported<P: ComponentNamedList + Lower, R: ComponentNamedList + Lift>(
     store: &mut Store,
     instance: &wasmtime::component::Instance,
-) -> wasmtime::Result<(Init, SelfTest)> {
-    let missing =
-        |name: &str| wasmtime::Error::msg(format!("the export `{name}` of `{LIFECYCLE}` is missing"));
-    let at = instance.get_export_index(&mut *store, None, LIFECYCLE).ok_or_else(|| missing("init"))?;
-    let init = instance.get_export_index(&mut *store, Some(&at), "init").ok_or_else(|| missing("init"))?;
-    let test =
-        instance.get_export_index(&mut *store, Some(&at), "self-test").ok_or_else(|| missing("self-test"))?;
-    Ok((instance.get_typed_func(&mut *store, init)?, instance.get_typed_func(&mut *store, test)?))
+    interface: &str,
+    name: &str,
+) -> wasmtime::Result<TypedFunc<P, R>> {
+    let missing = || wasmtime::Error::msg(format!("the export `{name}` of `{interface}` is missing"));
+    let at = instance.get_export_index(&mut *store, None, interface).ok_or_else(missing)?;
+    let function = instance.get_export_index(&mut *store, Some(&at), name).ok_or_else(missing)?;
+    instance.get_typed_func(store, function)
 }
 
 /// One instance in its own store. It accepts no calls after its first failure.
@@ -519,13 +533,29 @@ pub struct Slot<W> {
     instance: Option<Instance<W>>,
     next_seed: Option<Seed>,
     last_seed: Option<Seed>,
+    next_round: Round,
 }
 
 impl<W: World> Slot<W> {
     /// An empty slot.
     #[must_use]
-    pub const fn new(plugin: Arc<Plugin<W>>) -> Self {
-        Self { plugin, instance: None, next_seed: None, last_seed: None }
+    pub fn new(plugin: Arc<Plugin<W>>) -> Self {
+        Self { plugin, instance: None, next_seed: None, last_seed: None, next_round: Round::default() }
+    }
+
+    /// Takes the time and the random numbers of the next call from its input, if the plugin has `queries`.
+    pub(crate) fn begin_round(&mut self, json: &[u8]) -> Result<(), PluginError> {
+        if self.plugin.manifest.queries.is_some() && !json.is_empty() {
+            let invalid =
+                |error| PluginError::Incompatible { message: format!("invalid input of a round: {error}") };
+            self.next_round = serde_json::from_slice(json).map_err(invalid)?;
+        }
+        Ok(())
+    }
+
+    /// Returns the metric samples of the latest call, if it succeeded.
+    pub fn take_samples(&mut self) -> Vec<Sample> {
+        self.instance.as_mut().map(|instance| instance.store.data_mut().samples.take()).unwrap_or_default()
     }
 
     /// The seed of the latest [`Slot::call`], if it used random numbers.
@@ -571,10 +601,14 @@ impl<W: World> Slot<W> {
         f: impl FnOnce(&W, &mut Store) -> wasmtime::Result<R>,
         check: impl FnOnce(R) -> Result<T, PluginError>,
     ) -> Result<T, PluginError> {
-        let next_seed = self.next_seed.take();
+        let round = std::mem::take(&mut self.next_round);
+        let next_seed = round.seed().or(self.next_seed.take());
         self.last_seed = None;
         let (instance, _) = self.instance()?;
         instance.store.data_mut().next_seed = next_seed;
+        if let Some(wasi) = &mut instance.store.data_mut().wasi {
+            wasi.now = round.now();
+        }
         let result = instance.call(f).and_then(check);
 
         self.last_seed = instance.store.data().wasi.as_ref().and_then(|wasi| wasi.random.seed());

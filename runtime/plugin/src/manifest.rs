@@ -6,6 +6,7 @@
 pub mod admission;
 pub mod cloud;
 pub mod controller;
+mod extensions;
 mod matching;
 mod omissions;
 pub mod scheduler;
@@ -15,6 +16,8 @@ use crate::nearest::hinted;
 pub use admission::AdmissionManifest;
 pub use cloud::CloudManifest;
 pub use controller::ControllerManifest;
+pub use extensions::{Metric, MetricKind};
+use orlop_queries::DeclaredQueries;
 pub use scheduler::SchedulerManifest;
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -187,6 +190,15 @@ pub struct Manifest {
     /// RBAC rules for access beyond the plugin's declared inputs.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub permissions: Vec<Permission>,
+    /// Present if the plugin can return queries instead of a decision.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queries: Option<DeclaredQueries>,
+    /// The plugin's own metrics.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub metrics: Vec<Metric>,
+    /// The CRDs that are installed with the plugin.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub custom_resource_definitions: Vec<serde_json::Value>,
     /// Present if the kind is `scheduler`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub scheduler: Option<SchedulerManifest>,
@@ -317,6 +329,7 @@ impl Manifest {
             check_texts(&format!("permissions[{i}].resources"), &p.resources)?;
             check_texts(&format!("permissions[{i}].verbs"), &p.verbs)?;
         }
+        extensions::check(self)?;
         self.check_kind(major)
     }
 

@@ -14,6 +14,12 @@ use std::fmt;
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Seed([u8; 32]);
 
+impl Seed {
+    pub(crate) fn derive(text: &str) -> Self {
+        Self(Digest::of(text.as_bytes()).bytes())
+    }
+}
+
 impl fmt::Debug for Seed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Seed(..)")

@@ -55,13 +55,15 @@ impl std::error::Error for Stop {}
 /// The WASI state of an instance.
 pub(crate) struct Wasi {
     pub(crate) random: Random,
+    /// The wall-clock time of the current call, if its input has one.
+    pub(crate) now: Option<std::time::Duration>,
     begun: Option<Instant>,
     lines: [Vec<u8>; 2],
 }
 
 impl Wasi {
     pub(crate) fn new(random: Random, time: bool) -> Self {
-        Self { random, begun: time.then(Instant::now), lines: [Vec::new(), Vec::new()] }
+        Self { random, now: None, begun: time.then(Instant::now), lines: [Vec::new(), Vec::new()] }
     }
 
     fn draw(&mut self) -> Result<[u8; 32], Stop> {
@@ -88,7 +90,7 @@ impl Wasi {
         let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         let (seconds, nanoseconds) = match self.begun {
             Some(_) => (since.as_secs(), since.subsec_nanos()),
-            None => (FROZEN_TIME, 0),
+            None => self.now.map_or((FROZEN_TIME, 0), |now| (now.as_secs(), now.subsec_nanos())),
         };
         record(seconds, nanoseconds)
     }

@@ -6,6 +6,7 @@ mod advancereservations;
 mod batchqueues;
 mod clustercidrs;
 mod instances;
+mod pluginchunks;
 mod pluginrevisions;
 mod plugins;
 mod policies;
@@ -60,6 +61,9 @@ pub(crate) fn rows() -> Vec<Resource> {
             .cluster()
             .stored_at("orlop.dev/nodegroups")
             .with([Subresource::status()]),
+        Resource::new(GROUP, "pluginchunks", "PluginChunk", pluginchunks::PluginChunks)
+            .cluster()
+            .stored_at("orlop.dev/pluginchunks"),
         Resource::new(GROUP, "pluginpolicies", "PluginPolicy", policies::Policies { only: Some("default") })
             .cluster()
             .stored_at("orlop.dev/pluginpolicies")

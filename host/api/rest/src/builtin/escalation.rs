@@ -121,16 +121,13 @@ impl Guards {
                     let why = "only system:masters may record a module as that of spec.source.file or spec.source.image";
                     return Err(Status::forbidden(&target.row.gvr, name, why));
                 }
-                let mut wanted = grants(new)?;
+                self.must_hold_grants(cx, target, name, new)?;
                 if let Some(number) = pinned(target, new) {
                     // A plugin that is rolled back gets the grants recorded in that revision.
                     let revision = self.revision(&format!("{name}-{number}")).await?;
-                    wanted.extend(grants(&revision)?);
+                    self.must_hold_grants(cx, target, name, &revision)?;
                 }
-                if wanted.is_empty() {
-                    return Ok(());
-                }
-                wanted
+                return Ok(());
             }
             _ => {
                 let role = new.get("roleRef").and_then(|r| RoleRef::deserialize(r).ok());
@@ -151,6 +148,39 @@ impl Guards {
             }
         };
         self.must_hold(cx, target, name, &wanted, "")
+    }
+
+    /// Checks the grants of a `Plugin` or `PluginRevision` in each of its namespaces, or else in the whole cluster.
+    fn must_hold_grants(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        name: &str,
+        object: &Value,
+    ) -> Result<(), Status> {
+        const MAX_NAMESPACES: usize = 256;
+
+        let wanted = grants(object)?;
+        if wanted.is_empty() {
+            return Ok(());
+        }
+
+        let namespaces = Option::<Vec<&str>>::deserialize(&object["spec"]["namespaces"])
+            .map_err(|error| {
+                Status::bad_request(format!("spec.namespaces must be a list of names: {error}"))
+            })?
+            .unwrap_or_default();
+        if namespaces.is_empty() {
+            return self.must_hold(cx, target, name, &wanted, "");
+        }
+        if namespaces.len() > MAX_NAMESPACES {
+            return Err(Status::bad_request(format!("spec.namespaces has more than {MAX_NAMESPACES} items")));
+        }
+
+        namespaces.into_iter().try_for_each(|namespace| {
+            let intro = format!("in namespace {namespace:?}, ");
+            self.must_hold(cx, &Target { namespace, ..*target }, name, &wanted, &intro)
+        })
     }
 
     /// Returns the current state of the named `PluginRevision`.

@@ -1,0 +1,179 @@
+//! The queries that controllers and admission plugins return to the host, and their answers.
+//!
+//! A plugin never waits. It returns queries instead of a decision, and is called again with the same input and all answers
+//! so far. Each such call is a *round*. `docs/reference/queries.md` specifies the JSON.
+
+#![forbid(unsafe_code)]
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// The maximum number of queries in all rounds of one decision.
+pub const MAX_QUERIES: usize = 256;
+
+/// The manifest's `queries`: what a plugin may ask for.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub struct DeclaredQueries {
+    /// The resources of [`Query::Get`] and [`Query::List`].
+    pub reads: Vec<Read>,
+    /// The endpoint names of [`Query::Https`]. The operator grants each in `spec.endpoints`.
+    pub endpoints: Vec<String>,
+    /// Whether the plugin uses [`Query::Image`].
+    pub images: bool,
+}
+
+/// A resource that a plugin reads on demand.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Read {
+    /// `v1` or `group/version`.
+    pub api_version: String,
+    /// The plural name.
+    pub resource: String,
+    /// The paths that [`List::index`] can use, such as `spec.rules[].host`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub indexes: Vec<String>,
+    /// The paths to send, in addition to an object's identity. Empty sends the whole object.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
+}
+
+/// Something that a plugin needs before it can decide.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Query {
+    /// The result is the object, or `null`.
+    Get(Get),
+    /// The result is an array, sorted by namespace and name.
+    List(List),
+    /// The result has `status`, `headers`, and `body` in base64.
+    Https(Https),
+    /// The result has `digest`, and `verified` if the query has keys.
+    Image(Image),
+}
+
+/// Reads one object.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Get {
+    /// `v1` or `group/version`.
+    pub api_version: String,
+    /// The plural name.
+    pub resource: String,
+    /// Not used for a cluster-scoped resource.
+    #[serde(default)]
+    pub namespace: String,
+    /// The object's name.
+    pub name: String,
+}
+
+/// Reads the objects that meet all conditions.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct List {
+    /// `v1` or `group/version`.
+    pub api_version: String,
+    /// The plural name.
+    pub resource: String,
+    /// Empty means all namespaces. Not used for a cluster-scoped resource.
+    #[serde(default)]
+    pub namespace: String,
+    /// A selector in the syntax of `kubectl -l`.
+    #[serde(default)]
+    pub label_selector: String,
+    /// A look-up in a declared index.
+    #[serde(default)]
+    pub index: Option<IndexKey>,
+}
+
+/// Selects the objects that have a value at a path.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct IndexKey {
+    /// One of [`Read::indexes`].
+    pub path: String,
+    /// A string, or the JSON of a number or a boolean.
+    pub value: String,
+}
+
+/// Sends a request to an endpoint.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Https {
+    /// One of [`DeclaredQueries::endpoints`].
+    pub endpoint: String,
+    /// `GET`, `HEAD`, `POST`, `PUT`, `PATCH` or `DELETE`.
+    pub method: String,
+    /// A path and query to append to the endpoint's URL, or an absolute URL at or below it.
+    #[serde(default)]
+    pub url: String,
+    /// The request headers.
+    #[serde(default)]
+    pub headers: BTreeMap<String, String>,
+    /// In base64.
+    #[serde(default)]
+    pub body: String,
+}
+
+/// Resolves an image reference, and optionally verifies its signature.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Image {
+    /// As in a container's `image`.
+    pub reference: String,
+    /// PEM public keys, one of which must have signed the image.
+    #[serde(default)]
+    pub public_keys: Vec<String>,
+}
+
+/// A query and its outcome.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Answer {
+    /// The query, with all fields present.
+    pub query: Query,
+    /// The field `result` or `error`.
+    #[serde(flatten)]
+    pub outcome: Outcome,
+}
+
+/// The outcome of a query.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum Outcome {
+    /// See the variants of [`Query`].
+    Result(Value),
+    /// Why there is no result. It contains no credentials.
+    Error(String),
+}
+
+/// Whether a query may change something outside the cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SideEffects {
+    /// The decision takes effect.
+    Allowed,
+    /// A shadow, a dry run or an audit.
+    Forbidden,
+}
+
+/// The decision that a query belongs to.
+#[derive(Clone, Copy, Debug)]
+pub struct Origin<'a> {
+    /// The namespace that is charged for the query. Empty for a cluster-scoped object.
+    pub namespace: &'a str,
+    /// Whether the query may change something.
+    pub side_effects: SideEffects,
+}
+
+/// Answers the queries of one plugin revision that leave the cluster.
+///
+/// Implementations must limit their time, and be cancel-safe.
+#[async_trait::async_trait]
+pub trait Outbound: Send + Sync + 'static {
+    /// Sends a request, unless it could have side effects that `origin` forbids.
+    async fn https(&self, query: &Https, origin: Origin<'_>) -> Outcome;
+
+    /// Looks up an image in a granted registry.
+    async fn image(&self, query: &Image, origin: Origin<'_>) -> Outcome;
+}
