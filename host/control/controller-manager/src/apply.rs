@@ -7,7 +7,7 @@
 use crate::cache::Caches;
 use crate::declaration::Grant;
 use crate::paths;
-use crate::plan::{Event, Failure, Op, Reference, Write, ignored, times};
+use crate::plan::{Event, Failure, Op, PlannedWrite, Reference, ignored, times};
 use orlop_apimachinery::{Gvr, Object, Reason, Status};
 use orlop_client::{
     ApiClient, ApiError, DeleteOptions, EventRecorder, Fence, Leader, ListOptions, Occurrence, ResourceRef,
@@ -86,10 +86,10 @@ impl Applier {
 
     /// Applies the writes of one plan in order and waits until they are visible. If the controller is stopped, this
     /// ends between two batches and its successor reconciles again.
-    pub(crate) async fn apply(&self, about: Option<&Object>, writes: Vec<Write>) -> Outcome {
+    pub(crate) async fn apply(&self, about: Option<&Object>, writes: Vec<PlannedWrite>) -> Outcome {
         let mut written = Vec::new();
         let mut outcome = Outcome { failure: None, conflict: false, writes: 0 };
-        let is_parallel = |w: &Write| w.parallel || w.count.is_some();
+        let is_parallel = |w: &PlannedWrite| w.parallel || w.count.is_some();
         let (mut rest, mut existing) = (writes.as_slice(), None);
         while !rest.is_empty() {
             let (group, later) = rest.split_at(rest.iter().take_while(|w| is_parallel(w)).count().max(1));
@@ -121,7 +121,7 @@ impl Applier {
     ///
     /// # Errors
     /// The object could not be read, so it is unknown whether the name is taken.
-    async fn existing(&self, write: &Write) -> Result<Option<Written>, ApiError> {
+    async fn existing(&self, write: &PlannedWrite) -> Result<Option<Written>, ApiError> {
         let (Some(watched), Some(name)) =
             (self.caches.existing(&write.gvr()), write.body["metadata"]["name"].as_str())
         else {
@@ -139,9 +139,9 @@ impl Applier {
     async fn group<'w>(
         &self,
         about: Option<&Object>,
-        group: &'w [Write],
+        group: &'w [PlannedWrite],
         written: &mut Vec<Written>,
-    ) -> Result<(), (&'w Write, ApiError)> {
+    ) -> Result<(), (&'w PlannedWrite, ApiError)> {
         // This comes first, so that `ignore` cannot hide a refusal.
         if let Some((write, message)) = group.iter().find_map(|write| Some((write, ignored::refusal(write)?)))
         {
@@ -151,7 +151,7 @@ impl Applier {
         let mut each = RepeatedWrites { rest: group, done: 0 };
         let mut size = 1;
         loop {
-            let batch: Vec<&Write> = each.by_ref().take(size).collect();
+            let batch: Vec<&PlannedWrite> = each.by_ref().take(size).collect();
             if batch.is_empty() || self.tenure.stopped.is_cancelled() {
                 return Ok(());
             }
@@ -173,7 +173,7 @@ impl Applier {
         }
     }
 
-    async fn one(&self, about: Option<&Object>, write: &Write) -> Result<Vec<Written>, ApiError> {
+    async fn one(&self, about: Option<&Object>, write: &PlannedWrite) -> Result<Vec<Written>, ApiError> {
         if write.op == Op::Event {
             self.record(about, write.event.as_ref(), "", "");
             return Ok(Vec::new());
@@ -192,7 +192,7 @@ impl Applier {
         result
     }
 
-    async fn perform(&self, write: &Write) -> Result<Vec<Written>, ApiError> {
+    async fn perform(&self, write: &PlannedWrite) -> Result<Vec<Written>, ApiError> {
         let gvr = write.gvr();
         self.check(write, &gvr)?;
         let _permit = self.permits.acquire().await;
@@ -209,7 +209,7 @@ impl Applier {
         Ok(vec![Written { revision: written.revision.filter(|_| write.subresource != "binding"), ..written }])
     }
 
-    fn check(&self, write: &Write, gvr: &Gvr) -> Result<(), Status> {
+    fn check(&self, write: &PlannedWrite, gvr: &Gvr) -> Result<(), Status> {
         let verb = write.op.verb();
         if self.grants.iter().any(|g| g.allows(verb, &gvr.group, &gvr.resource, &write.subresource)) {
             return Ok(());
@@ -221,7 +221,7 @@ impl Applier {
         ))
     }
 
-    async fn delete_collection(&self, gvr: &Gvr, write: &Write) -> Result<Vec<Written>, ApiError> {
+    async fn delete_collection(&self, gvr: &Gvr, write: &PlannedWrite) -> Result<Vec<Written>, ApiError> {
         let options = ListOptions { namespace: write.namespace.clone(), ..ListOptions::default() };
         let list = self.client.list(gvr, &options).await?;
         if list.items.iter().any(|object| object.namespace() != write.namespace) {
@@ -300,15 +300,15 @@ impl Applier {
 
 /// Iterates over writes, repeating each according to its count.
 struct RepeatedWrites<'w> {
-    rest: &'w [Write],
+    rest: &'w [PlannedWrite],
     /// How many times the first remaining write was already returned.
     done: usize,
 }
 
 impl<'w> Iterator for RepeatedWrites<'w> {
-    type Item = &'w Write;
+    type Item = &'w PlannedWrite;
 
-    fn next(&mut self) -> Option<&'w Write> {
+    fn next(&mut self) -> Option<&'w PlannedWrite> {
         loop {
             let (first, later) = self.rest.split_first()?;
             if self.done < times(first) {
@@ -365,7 +365,7 @@ mod tests {
 
     #[test]
     fn writes_are_repeated_by_their_count() {
-        let write = |name: &str, count: Option<usize>| -> Write {
+        let write = |name: &str, count: Option<usize>| -> PlannedWrite {
             let write = serde_json::json!({ "op": "create", "name": name, "count": count });
             serde_json::from_value(write).unwrap()
         };

@@ -2,16 +2,20 @@
 //!
 //! `wit/controller/controller.wit` documents the fields for plugin authors.
 
+mod desired;
 mod input;
 mod watch;
 
 pub use crate::paths::split_step;
+pub use desired::{Owned, Primary};
 pub use input::{Input, InputRule, OnlyIf};
 pub use watch::{KeyRule, Link, Then, Watch};
 
 use orlop_apimachinery::Gvr;
+use orlop_queries::{DeclaredQueries, Read};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::collections::BTreeSet;
 
 /// The path at which a pod lists its PersistentVolumeClaims, including those of generic ephemeral volumes.
 pub const REQUESTED_CLAIMS: &str = "computed.requestedClaims";
@@ -78,7 +82,17 @@ pub struct Declaration {
     /// The resource whose objects the keys refer to. Without it, keys are plain names.
     #[serde(default)]
     pub primary: Option<Resource>,
+    /// The kinds whose objects are keys, instead of `primary`, `watches` and `inputs`.
+    #[serde(default)]
+    pub primaries: Vec<Primary>,
+    /// The kinds of the primaries' children.
+    #[serde(default)]
+    pub owns: Vec<Owned>,
+    /// The manifest's top-level field `queries`. See [`Self::with_queries`].
+    #[serde(skip)]
+    pub queries: Option<DeclaredQueries>,
     /// The watches that produce keys.
+    #[serde(default)]
     pub watches: Vec<Watch>,
     /// The inputs that are passed with each key, in addition to its own object.
     #[serde(default)]
@@ -138,8 +152,61 @@ impl Declaration {
         let parsed: Self = serde_path_to_error::deserialize(section).map_err(|error| {
             DeclarationError::Syntax { path: error.path().to_string(), message: error.inner().to_string() }
         })?;
+        if section.get("watches").is_none() && parsed.primaries.is_empty() && parsed.start.is_empty() {
+            let message = "missing field `watches`, `primaries` or `start`".to_owned();
+            return Err(DeclarationError::Syntax { path: ".".to_owned(), message });
+        }
+
+        desired::check(&parsed)?;
         parsed.check()?;
         Ok(parsed)
+    }
+
+    /// Adds the manifest's top-level field `queries`.
+    #[must_use]
+    pub fn with_queries(self, queries: Option<DeclaredQueries>) -> Self {
+        Self { queries, ..self }
+    }
+
+    /// Whether each key is decided alone, in rounds, and not as part of a batch.
+    #[must_use]
+    pub const fn has_rounds(&self) -> bool {
+        self.queries.is_some() || !self.primaries.is_empty()
+    }
+
+    /// The resources that queries can read.
+    #[must_use]
+    pub fn reads(&self) -> &[Read] {
+        self.queries.as_ref().map_or(&[], |queries| &queries.reads)
+    }
+
+    /// Returns the resources that the plugin must be allowed to list and watch. A watch or input without a resource
+    /// yields the group, version and resource `*`.
+    #[must_use]
+    pub fn read_resources(&self) -> BTreeSet<Gvr> {
+        let gvr = |api_version: &str, resource: &str| match resource {
+            "" => Gvr::new("*", "*", "*"),
+            _ => Gvr::from_api_version(api_version, resource),
+        };
+
+        let mut all: BTreeSet<Gvr> = self.primary.iter().map(Resource::gvr).collect();
+        all.extend(self.primaries.iter().map(Primary::gvr));
+        all.extend(self.owns.iter().map(Owned::gvr));
+        all.extend(self.reads().iter().map(|it| gvr(&it.api_version, &it.resource)));
+        all.extend(self.watches.iter().map(|it| gvr(&it.api_version, &it.resource)));
+        all.extend(self.inputs.iter().map(|it| gvr(&it.api_version, &it.resource)));
+        all
+    }
+
+    /// The primaries that have a finalizer, which stays on their objects when the plugin is deleted.
+    pub fn finalizers(&self) -> impl Iterator<Item = &Primary> {
+        self.primaries.iter().filter(|primary| !primary.finalizer.is_empty())
+    }
+
+    /// Returns the entry of `owns` for one of a plan's children.
+    #[must_use]
+    pub fn owned(&self, child: &Value) -> Option<&Owned> {
+        self.owns.iter().find(|owned| child["apiVersion"] == owned.api_version && child["kind"] == owned.kind)
     }
 
     /// Whether a key with this name exists independently of any object.

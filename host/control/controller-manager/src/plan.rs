@@ -1,14 +1,20 @@
 //! A plugin's response: plans, as documented in `wit/controller/controller.wit`.
 
+mod desired;
 pub mod ignored;
+mod write;
+
+pub use desired::{Condition, ConditionStatus, PlanError};
+pub use write::PlannedWrite;
 
 use crate::framework::PluginFailure;
 use orlop_apimachinery::raw;
 pub use orlop_client::write::{Event, Op, Reference, Write};
 use orlop_client::write::{UnknownFields, nullable};
+use orlop_queries::Query;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::fmt;
 use std::io;
 use std::marker::PhantomData;
@@ -44,8 +50,9 @@ impl Response {
         let mut plans = Vec::with_capacity(items);
         let mut writes = 0_usize;
         for (i, unread) in unread.into_iter().enumerate() {
-            let plan: Plan =
+            let mut plan: Plan =
                 serde_json::from_str(unread).map_err(|e| PluginFailure::Invalid(format!("plan {i}: {e}")))?;
+            plan.parse_extensions();
             if measure(&plan.memo, MAX_MEMO).is_none() {
                 return invalid(format!("plan {i}: a memo of more than {MAX_MEMO} bytes"));
             }
@@ -60,7 +67,7 @@ impl Response {
 }
 
 /// Returns how many times a write is performed.
-pub(crate) fn times(write: &Write) -> usize {
+pub(crate) fn times(write: &PlannedWrite) -> usize {
     write.count.unwrap_or(1).min(MAX_COUNT)
 }
 
@@ -77,7 +84,7 @@ fn measure(value: &Value, limit: usize) -> Option<usize> {
 pub struct Plan {
     /// The writes, in order. The first failure ends the plan.
     #[serde(deserialize_with = "at_most::<MAX_WRITES, _, _>")]
-    pub writes: Vec<Write>,
+    pub writes: Vec<PlannedWrite>,
     /// Reconcile again after this time, even if nothing changed.
     pub after_milliseconds: Option<u64>,
     /// The plugin's error for this key, which is then retried with backoff.
@@ -85,6 +92,21 @@ pub struct Plan {
     pub error: String,
     /// Passed back with the key's next request. `null` deletes it.
     pub memo: Value,
+    /// What the plugin needs before it can decide. If there are any, the plan has nothing else.
+    #[serde(skip)]
+    pub queries: Vec<Query>,
+    /// The children that should exist. `None` leaves them untouched.
+    #[serde(skip)]
+    pub children: Option<Vec<Value>>,
+    /// A merge patch for the primary's status.
+    #[serde(skip)]
+    pub status: Map<String, Value>,
+    /// Replaces the conditions of the same types in the primary's status.
+    #[serde(skip)]
+    pub conditions: Vec<Condition>,
+    /// Why `queries`, `children`, `status` or `conditions` could not be read.
+    #[serde(skip)]
+    pub malformed: Option<String>,
     /// All other fields.
     #[serde(flatten)]
     pub unknown: UnknownFields,

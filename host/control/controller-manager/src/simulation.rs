@@ -3,7 +3,7 @@
 //! The declaration's real watches and caches run against a scripted API.
 
 use crate::cache::Caches;
-use crate::declaration::{Declaration, InputRule, KeyRule};
+use crate::declaration::{Declaration, KeyRule};
 use crate::framework::{ControllerInstance, ControllerPlugin, PluginFailure};
 use crate::keys::Key;
 use crate::watches::Watches;
@@ -63,17 +63,15 @@ pub fn named_resources(declaration: &Declaration) -> Option<Vec<Gvr>> {
         return None;
     }
     let gvr = |api_version: &str, resource: &str| Gvr::from_api_version(api_version, resource);
-    let mut all: Vec<Gvr> = declaration.primary.iter().map(|p| p.gvr()).collect();
+    let mut all: Vec<Gvr> =
+        declaration.read_resources().into_iter().filter(|it| it.resource != "*").collect();
     for watch in &declaration.watches {
-        all.push(gvr(&watch.api_version, &watch.resource));
         for rule in &watch.keys {
             if let KeyRule::Controller { then: Some(then), .. } = rule {
                 all.push(gvr(&then.api_version, &then.resource));
             }
         }
     }
-    let inputs = declaration.inputs.iter().filter(|i| !matches!(i.by, InputRule::NamespaceContent {}));
-    all.extend(inputs.filter(|i| !i.resource.is_empty()).map(|i| gvr(&i.api_version, &i.resource)));
     all.sort();
     all.dedup();
     Some(all)

@@ -34,7 +34,7 @@ pub fn in_plans(text: &[u8], response: &Response) -> impl Iterator<Item = String
     });
 
     let plans = response.plans.iter().flat_map(ignored::in_plan).map(|found| found.to_string());
-    let targets = response.plans.iter().flat_map(|plan| &plan.writes).filter_map(in_target);
+    let targets = response.plans.iter().flat_map(|plan| &plan.writes).filter_map(|write| in_target(write));
     outer.into_iter().chain(plans).chain(targets)
 }
 

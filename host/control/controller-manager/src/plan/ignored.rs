@@ -73,7 +73,9 @@ pub fn in_plan(plan: &Plan) -> impl Iterator<Item = Ignored> {
         ),
         is_refused: false,
     });
-    unknown.chain(plan.writes.iter().flat_map(in_write))
+    let malformed =
+        plan.malformed.iter().map(|message| Ignored { message: message.clone(), is_refused: true });
+    unknown.chain(malformed).chain(plan.writes.iter().flat_map(|write| in_write(write)))
 }
 
 /// Checks one write.

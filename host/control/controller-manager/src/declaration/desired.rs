@@ -1,0 +1,111 @@
+//! The kinds that a controller reconciles, and the kinds of their children.
+
+use super::{Declaration, DeclarationError};
+use orlop_apimachinery::{Gvr, Selector};
+use serde::Deserialize;
+
+/// A kind whose objects are keys.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Primary {
+    /// `v1` or `apps/v1`.
+    pub api_version: String,
+    /// Plural name.
+    pub resource: String,
+    /// Such as `Deployment`.
+    pub kind: String,
+    /// A selector in the syntax of `kubectl -l`. Empty selects all objects.
+    #[serde(default)]
+    pub label_selector: String,
+    /// The finalizer that the host adds to the selected objects, unless empty.
+    #[serde(default)]
+    pub finalizer: String,
+}
+
+/// A kind that plans can have in `children`.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Owned {
+    /// `v1` or `apps/v1`.
+    pub api_version: String,
+    /// Plural name.
+    pub resource: String,
+    /// Such as `Deployment`.
+    pub kind: String,
+}
+
+impl Primary {
+    /// As a [`Gvr`].
+    #[must_use]
+    pub fn gvr(&self) -> Gvr {
+        Gvr::from_api_version(&self.api_version, &self.resource)
+    }
+}
+
+impl Owned {
+    /// As a [`Gvr`].
+    #[must_use]
+    pub fn gvr(&self) -> Gvr {
+        Gvr::from_api_version(&self.api_version, &self.resource)
+    }
+}
+
+fn invalid(path: impl Into<String>, message: impl Into<String>) -> Result<(), DeclarationError> {
+    Err(DeclarationError::Field { path: path.into(), message: message.into() })
+}
+
+/// Checks `primaries` and `owns`.
+pub(super) fn check(declaration: &Declaration) -> Result<(), DeclarationError> {
+    let Declaration { primaries, owns, .. } = declaration;
+    if primaries.is_empty() {
+        return if owns.is_empty() { Ok(()) } else { invalid("owns", "requires `primaries`") };
+    }
+
+    let replaced = [
+        ("primary", declaration.primary.is_some()),
+        ("watches", !declaration.watches.is_empty()),
+        ("inputs", !declaration.inputs.is_empty()),
+        ("live", declaration.live),
+    ];
+    if let Some((field, _)) = replaced.into_iter().find(|(_, is_set)| *is_set) {
+        return invalid(field, "cannot be used with `primaries`; declare other resources in `queries.reads`");
+    }
+
+    check_kinds("primaries", primaries.iter().map(|it| (it.gvr(), &it.kind)))?;
+    check_kinds("owns", owns.iter().map(|it| (it.gvr(), &it.kind)))?;
+    for (i, primary) in primaries.iter().enumerate() {
+        if let Err(error) = Selector::parse(&primary.label_selector) {
+            return invalid(format!("primaries[{i}].labelSelector"), error.to_string());
+        }
+        if !primary.finalizer.is_empty() && !is_custom_finalizer(&primary.finalizer) {
+            return invalid(
+                format!("primaries[{i}].finalizer"),
+                "must be a name in your own domain, such as `example.org/cleanup`",
+            );
+        }
+    }
+    Ok(())
+}
+
+fn check_kinds<'d>(
+    field: &str,
+    kinds: impl Iterator<Item = (Gvr, &'d String)>,
+) -> Result<(), DeclarationError> {
+    let mut seen = std::collections::HashSet::new();
+    for (i, (gvr, kind)) in kinds.enumerate() {
+        if gvr.version.is_empty() || gvr.resource.is_empty() || kind.is_empty() {
+            return invalid(format!("{field}[{i}]"), "needs `apiVersion`, `resource` and `kind`");
+        }
+        if !seen.insert(gvr.group_resource()) {
+            return invalid(format!("{field}[{i}].resource"), "is listed twice");
+        }
+    }
+    Ok(())
+}
+
+/// The host removes a controller's finalizer, so it must not be one that Kubernetes relies on.
+fn is_custom_finalizer(finalizer: &str) -> bool {
+    let Some((domain, name)) = finalizer.split_once('/') else { return false };
+    let is_reserved = [".kubernetes.io", ".k8s.io"].iter().any(|it| format!(".{domain}").ends_with(it));
+    !domain.is_empty() && !name.is_empty() && !is_reserved
+}

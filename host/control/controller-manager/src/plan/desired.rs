@@ -1,0 +1,132 @@
+//! The fields of a plan that need `queries` or `primaries` in the manifest.
+
+use super::Plan;
+use crate::declaration::Declaration;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// The maximum number of children in a plan.
+const MAX_CHILDREN: usize = 10_000;
+/// The maximum number of conditions in a plan.
+const MAX_CONDITIONS: usize = 64;
+
+/// A condition of the primary's status. The host adds `observedGeneration` and `lastTransitionTime`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Condition {
+    /// Such as `Ready`.
+    #[serde(rename = "type")]
+    pub kind: String,
+    /// Whether the condition holds.
+    pub status: ConditionStatus,
+    /// In CamelCase.
+    #[serde(default)]
+    pub reason: String,
+    /// For humans.
+    #[serde(default)]
+    pub message: String,
+}
+
+/// `metav1.ConditionStatus`
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ConditionStatus {
+    /// It holds.
+    True,
+    /// It does not hold.
+    False,
+    /// The controller cannot tell.
+    Unknown,
+}
+
+/// A plan does not fit its controller's manifest. Nothing of it is applied, and the author must fix the plugin.
+#[derive(Debug, thiserror::Error)]
+pub enum PlanError {
+    /// See [`Plan::malformed`].
+    #[error("{0}")]
+    Malformed(String),
+    /// A field needs a declaration.
+    #[error("a plan has `{field}`, which requires `{requires}` in the manifest")]
+    Undeclared {
+        /// The plan's field.
+        field: &'static str,
+        /// The manifest's field.
+        requires: &'static str,
+    },
+    /// A plan both asks and decides.
+    #[error("a plan with `queries` cannot have other fields")]
+    NotOnlyQueries,
+    /// A list is too long.
+    #[error("a plan can have at most {MAX_CHILDREN} children and {MAX_CONDITIONS} conditions")]
+    TooLong,
+    /// The child at this position has an undeclared kind.
+    #[error("`children[{0}]` has an `apiVersion` and `kind` that are not in `owns`")]
+    NotOwned(usize),
+    /// The child at this position has no name.
+    #[error("`children[{0}]` has no `metadata.name`")]
+    Unnamed(usize),
+}
+
+impl Plan {
+    /// These fields were unknown, and thus allowed with any value, in released versions. A wrong type therefore does not
+    /// invalidate the response.
+    pub(super) fn parse_extensions(&mut self) {
+        self.queries = self.take("queries").unwrap_or_default();
+        self.children = self.take("children");
+        self.status = self.take("status").unwrap_or_default();
+        self.conditions = self.take("conditions").unwrap_or_default();
+    }
+
+    fn take<T: DeserializeOwned>(&mut self, field: &str) -> Option<T> {
+        serde_path_to_error::deserialize(self.unknown.remove(field)?).unwrap_or_else(|error| {
+            self.malformed = Some(format!("the field `{field}` of a plan is invalid: {error}"));
+            None
+        })
+    }
+
+    /// Returns the first field that needs a primary object.
+    pub(crate) fn desired_field(&self) -> Option<&'static str> {
+        let fields = [
+            ("children", self.children.as_ref().is_some_and(|children| !children.is_empty())),
+            ("status", !self.status.is_empty()),
+            ("conditions", !self.conditions.is_empty()),
+        ];
+        fields.into_iter().find_map(|(field, is_set)| is_set.then_some(field))
+    }
+
+    /// Checks the plan against a declaration that has its [`Declaration::queries`].
+    ///
+    /// # Errors
+    /// See [`PlanError`].
+    pub fn check(&self, declaration: &Declaration) -> Result<(), PlanError> {
+        if let Some(message) = &self.malformed {
+            return Err(PlanError::Malformed(message.clone()));
+        }
+
+        if !self.queries.is_empty() {
+            if declaration.queries.is_none() {
+                return Err(PlanError::Undeclared { field: "queries", requires: "queries" });
+            }
+            let decides =
+                !self.writes.is_empty() || !self.error.is_empty() || self.after_milliseconds.is_some();
+            if decides || self.desired_field().is_some() {
+                return Err(PlanError::NotOnlyQueries);
+            }
+        }
+
+        if let Some(field) = self.desired_field().filter(|_| declaration.primaries.is_empty()) {
+            return Err(PlanError::Undeclared { field, requires: "controller.primaries" });
+        }
+
+        let children = self.children.as_deref().unwrap_or_default();
+        if children.len() > MAX_CHILDREN || self.conditions.len() > MAX_CONDITIONS {
+            return Err(PlanError::TooLong);
+        }
+        for (i, child) in children.iter().enumerate() {
+            declaration.owned(child).ok_or(PlanError::NotOwned(i))?;
+            if child["metadata"]["name"].as_str().is_none_or(str::is_empty) {
+                return Err(PlanError::Unnamed(i));
+            }
+        }
+        Ok(())
+    }
+}
