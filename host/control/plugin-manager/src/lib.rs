@@ -12,6 +12,7 @@
 //! - [`comparison`]: shadow and canary revisions, and their differences
 //! - [`backlog`]: the limits of a shadow's queue
 //! - [`health`]: failure counts and the circuit breaker
+//! - [`custom_metrics`]: the metrics that plugins report themselves
 //! - [`policy`]: the operator's plugin policy
 //! - [`acceptance`]: the status of policy and profile objects
 //! - [`selection`]: the object and namespace selectors of admission plugins
@@ -32,6 +33,7 @@ mod backlog;
 mod cloud;
 mod comparison;
 mod controller;
+mod custom_metrics;
 mod discovery;
 mod health;
 pub mod ignored;

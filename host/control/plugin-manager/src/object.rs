@@ -28,6 +28,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub(crate) use source::{FetchError, Fetched, pack, read_module};
 pub use source::{MAX_MODULE, ModuleError, SIGNATURE, Source, unpack, unpack_text};
+use std::collections::BTreeSet;
 
 /// `plugins.orlop.dev`
 pub static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
@@ -171,6 +172,15 @@ impl From<config::ConfigError> for StageError {
     }
 }
 
+/// `spec.audit`
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields, default)]
+pub(crate) struct AuditSpec {
+    /// The time between two audits of all objects.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) interval_seconds: Option<u64>,
+}
+
 /// `spec`
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
@@ -193,6 +203,12 @@ pub struct PluginSpec {
     /// Its permissions, limited to those that its manifest requests; see [`super::access`].
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) grants: Option<Vec<Permission>>,
+    /// The namespaces to which a controller or an admission plugin is confined.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub namespaces: Option<BTreeSet<String>>,
+    /// Enables the continuous audit by an admission plugin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) audit: Option<AuditSpec>,
     /// See [`super::policy::signature`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub signature: String,

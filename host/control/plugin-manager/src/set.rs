@@ -3,17 +3,20 @@
 //! Callers take one snapshot at the start of a cycle, batch or request, and use it until the end.
 
 use super::comparison::Candidate;
+use super::custom_metrics::CustomMetrics;
 use super::health::Health;
 use super::names::Names;
-use super::object::PluginSpec;
+use super::object::{AuditSpec, PluginSpec};
 use super::planner::Roles;
 use super::scope::Awaited;
 use orlop_apimachinery::Gvr;
 use orlop_plugin::manifest::Permission;
-use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions};
+use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions, Sample};
+use orlop_queries::Outbound;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Instant;
 use tokio::sync::watch;
 
 /// How a decision is made if a plugin fails.
@@ -51,9 +54,30 @@ pub(crate) struct ActivePlugin {
     pub(crate) grants: Vec<Permission>,
     /// Number of its `PluginRevision`; 0 while there is none. See [`ActivePlugin::number`].
     pub(crate) number: AtomicU64,
+    /// Answers its queries that leave the cluster.
+    pub(crate) outbound: Option<Arc<dyn Outbound>>,
+    /// Shared by all revisions of the `Plugin` object.
+    pub(crate) metrics: Arc<CustomMetrics>,
 }
 
 impl ActivePlugin {
+    /// The namespaces to which it is confined, or `None` if it is not confined. An empty set means no namespace.
+    pub(crate) fn namespaces(&self) -> Option<&BTreeSet<String>> {
+        self.facts.spec.namespaces.as_ref()
+    }
+
+    /// The settings of the continuous audit, if that is enabled.
+    pub(crate) fn audit(&self) -> Option<&AuditSpec> {
+        self.facts.spec.audit.as_ref()
+    }
+
+    /// Publishes the samples of a call whose decision takes effect.
+    pub(crate) fn record_samples(&self, samples: Vec<Sample>) {
+        if !samples.is_empty() {
+            self.metrics.record(&self.manifest().metrics, samples, Instant::now());
+        }
+    }
+
     pub(crate) fn manifest(&self) -> &Arc<Manifest> {
         self.compiled.manifest()
     }

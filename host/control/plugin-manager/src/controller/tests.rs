@@ -88,6 +88,8 @@ fn revision(compiled: orlop_plugin::Compiled, config: Vec<u8>) -> Arc<ActivePlug
         facts: Arc::new(facts),
         grants: compiled.manifest().permissions.clone(),
         number: std::sync::atomic::AtomicU64::new(1),
+        outbound: None,
+        metrics: Arc::default(),
         compiled,
     })
 }

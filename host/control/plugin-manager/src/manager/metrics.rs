@@ -3,11 +3,14 @@
 use super::PluginManager;
 use super::stage::Stage;
 use crate::comparison::Candidate;
-use crate::set::ActivePlugin;
+use crate::custom_metrics::CustomMetrics;
+use crate::set::{ActivePlugin, PluginSet};
+use orlop_plugin::Kind;
 use orlop_telemetry::metrics::Exposition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 /// Upper bounds of the buckets of durations, in microseconds.
 const BUCKETS: [u64; 12] = [64, 128, 256, 512, 1024, 2048, 4096, 8192, 16_384, 65_536, 262_144, 1_048_576];
@@ -23,9 +26,16 @@ struct Totals {
     refusals: BTreeMap<(String, &'static str), u64>,
     /// How often each stage was passed, and the total time spent in it.
     stages: BTreeMap<Stage, (u64, Duration)>,
+    /// By plugin.
+    custom: BTreeMap<String, Arc<CustomMetrics>>,
 }
 
 impl Counts {
+    /// Returns the metrics that a plugin reports itself.
+    pub(super) fn custom(&self, plugin: &str) -> Arc<CustomMetrics> {
+        self.0.lock().custom.entry(plugin.to_owned()).or_default().clone()
+    }
+
     /// Counts a rollback or an abandoned candidate.
     pub(super) fn rolled_back(&self, plugin: &str, reason: &'static str) {
         *self.0.lock().rollbacks.entry((plugin.to_owned(), reason)).or_default() += 1;
@@ -48,6 +58,7 @@ impl Counts {
     /// Drops the counters of a deleted plugin.
     pub(super) fn forget(&self, plugin: &str) {
         let mut totals = self.0.lock();
+        totals.custom.remove(plugin);
         totals.rollbacks.retain(|(name, _), _| name != plugin);
         totals.refusals.retain(|(name, _), _| name != plugin);
     }
@@ -99,7 +110,25 @@ impl PluginManager {
             );
         }
         self.counts.expose(&mut out);
+        self.expose_custom(&set, &mut out);
         out.text()
+    }
+
+    /// Adds the metrics that the running plugins report themselves.
+    fn expose_custom(&self, set: &PluginSet, out: &mut Exposition) {
+        let all = self.counts.0.lock().custom.clone();
+        for (name, metrics) in all {
+            let candidate = set.candidates.get(&name).map(|candidate| &candidate.plugin);
+            let running: Vec<_> = candidate.into_iter().chain(set.plugins.get(&name)).collect();
+
+            let is_controller = running.iter().any(|plugin| plugin.manifest().kind == Kind::Controller);
+            if is_controller && !self.leads_for(Kind::Controller) {
+                metrics.remove_gauges();
+            }
+
+            let declared: Vec<_> = running.iter().flat_map(|plugin| &plugin.manifest().metrics).collect();
+            metrics.expose(&name, &declared, Instant::now(), out);
+        }
     }
 }
 

@@ -127,6 +127,8 @@ impl RevisionStore {
             "namespaceSelector",
             "objectSelector",
             "endpoints",
+            "namespaces",
+            "audit",
         ] {
             if let Some(value) = field(name) {
                 asked[name] = value;
@@ -170,6 +172,8 @@ impl RevisionStore {
             && spec.grants == recorded.grants
             && spec.failure_policy == recorded.failure_policy
             && spec.limits == recorded.limits
+            && spec.namespaces == recorded.namespaces
+            && spec.audit == recorded.audit
             && spec.endpoints == recorded.endpoints
             && spec.namespace_selector == recorded.namespace_selector
             && spec.object_selector == recorded.object_selector
@@ -400,6 +404,8 @@ fn body(plugin: &str, facts: &Facts) -> Value {
     optional("config", spec.config.clone());
     optional("grants", spec.grants.as_ref().map(|g| json!(g)));
     optional("failurePolicy", spec.failure_policy.as_ref().map(|p| json!(p)));
+    optional("namespaces", spec.namespaces.as_ref().map(|namespaces| json!(namespaces)));
+    optional("audit", spec.audit.as_ref().map(|audit| json!(audit)));
     optional("limits", spec.limits.clone());
     optional("endpoints", (!spec.endpoints.is_empty()).then(|| json!(spec.endpoints)));
     optional("namespaceSelector", spec.namespace_selector.clone());

@@ -237,6 +237,7 @@ impl PluginManager {
             revision: serial,
             number,
             health: Arc::new(Health::new(self.changed.clone())),
+            metrics: self.counts.custom(name),
         };
         (request, Arc::default())
     }
@@ -254,6 +255,8 @@ impl PluginManager {
             facts: plugin.facts.clone(),
             grants: plugin.grants.clone(),
             number: AtomicU64::new(plugin.number()),
+            outbound: plugin.outbound.clone(),
+            metrics: plugin.metrics.clone(),
         }
     }
 }

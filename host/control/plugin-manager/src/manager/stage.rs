@@ -2,6 +2,7 @@
 
 use super::Builtins;
 use crate::access::{self, Access};
+use crate::custom_metrics::CustomMetrics;
 use crate::health::Health;
 use crate::manifest_names;
 use crate::modules::ModuleStore;
@@ -122,6 +123,7 @@ pub(super) struct Request {
     /// The number of the `PluginRevision` that it is restored from, if any.
     pub(super) number: u64,
     pub(super) health: Arc<Health>,
+    pub(super) metrics: Arc<CustomMetrics>,
 }
 
 /// Why a revision was refused, and how far it got.
@@ -221,7 +223,7 @@ impl Stager {
         progress: &Arc<Progress>,
         known: &mut Option<Arc<Facts>>,
     ) -> Result<ActivePlugin, StageError> {
-        let Request { object, spec, kept, policy, revision, number, health } = request;
+        let Request { object, spec, kept, policy, revision, number, health, metrics } = request;
         progress.enter(Stage::Fetch);
         check_origin(&spec, &policy)?;
         let _room = self.room.enter(&spec).await;
@@ -286,6 +288,8 @@ impl Stager {
             facts,
             grants: given,
             number: AtomicU64::new(number),
+            outbound: None,
+            metrics,
         })
     }
 }

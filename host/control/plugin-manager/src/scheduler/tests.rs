@@ -39,6 +39,8 @@ fn revision(runtime: &Runtime, section: &str, bodies: &[(&str, &str)]) -> Arc<Ac
         facts: Arc::new(facts),
         grants: Vec::new(),
         number: AtomicU64::new(1),
+        outbound: None,
+        metrics: Arc::default(),
         compiled,
     })
 }
