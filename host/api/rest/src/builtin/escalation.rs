@@ -7,7 +7,7 @@ use orlop_admission::context::RequestCx;
 use orlop_admission::offload::offload_in_place;
 use orlop_admission::target::Target;
 use orlop_apimachinery::user::GROUP_MASTERS;
-use orlop_apimachinery::{Gvr, Status, field};
+use orlop_apimachinery::{Gvr, Status, field, names};
 use orlop_auth::authz::{
     Attributes, Authorizer, Decision, GROUP, Rbac, RoleRef, Rule, describe, missing_within_limits,
 };
@@ -84,13 +84,18 @@ impl Guards {
         if guard == Guard::AdminAccess {
             return self.guard_admin_access(target, new, old).await;
         }
+        if guard == Guard::Grants
+            && old.is_none_or(|old| old["spec"]["namespaces"] != new["spec"]["namespaces"])
+        {
+            namespaces(new)?;
+        }
         if guard == Guard::None || cx.user.in_group(GROUP_MASTERS) {
             return Ok(());
         }
         // A label can aggregate a role into another. Garbage collection changes only owner references and finalizers.
         let guarded: &[&str] = match guard {
             Guard::Role => &["/rules", "/aggregationRule", "/metadata/labels", "/metadata/annotations"],
-            Guard::Grants => &["/spec"],
+            Guard::Grants => &["/spec", "/metadata/annotations/orlop.dev~1module"],
             _ => &["/roleRef", "/subjects", "/metadata/labels", "/metadata/annotations"],
         };
         if old.is_some_and(|old| guarded.iter().all(|field| old.pointer(field) == new.pointer(field))) {
@@ -121,13 +126,7 @@ impl Guards {
                     let why = "only system:masters may record a module as that of spec.source.file or spec.source.image";
                     return Err(Status::forbidden(&target.row.gvr, name, why));
                 }
-                self.must_hold_grants(cx, target, name, new)?;
-                if let Some(number) = pinned(target, new) {
-                    // A plugin that is rolled back gets the grants recorded in that revision.
-                    let revision = self.revision(&format!("{name}-{number}")).await?;
-                    self.must_hold_grants(cx, target, name, &revision)?;
-                }
-                return Ok(());
+                return self.guard_grants(cx, target, new, old).await;
             }
             _ => {
                 let role = new.get("roleRef").and_then(|r| RoleRef::deserialize(r).ok());
@@ -150,32 +149,58 @@ impl Guards {
         self.must_hold(cx, target, name, &wanted, "")
     }
 
-    /// Checks the grants of a `Plugin` or `PluginRevision` in each of its namespaces, or else in the whole cluster.
-    fn must_hold_grants(
+    /// Checks the grants of a `Plugin` or `PluginRevision`, and those of the revisions that the write puts into effect.
+    async fn guard_grants(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        new: &Value,
+        old: Option<&Value>,
+    ) -> Result<(), Status> {
+        let name = orlop_admission::metadata::text(new, "name");
+        let confined = namespaces(new)?;
+        self.must_hold_in(cx, target, name, grants(new)?, confined.clone())?;
+
+        if let Some(number) = pinned(target, new) {
+            // A plugin that is rolled back gets the grants recorded in that revision.
+            let revision = self.revision(&format!("{name}-{number}")).await?;
+            self.must_hold_in(cx, target, name, grants(&revision)?, namespaces(&revision)?)?;
+        }
+
+        // The list also restricts the earlier revisions, which run if the new one is refused or fails.
+        let Some(old) = old.filter(|old| adds_namespaces(old, confined.as_deref())) else { return Ok(()) };
+        for field in ["activeRevision", "standbyRevision"] {
+            let Some(number) = old["status"][field].as_u64() else { continue };
+            let revision = self.revision(&format!("{name}-{number}")).await?;
+
+            let mut reach = namespaces(&revision)?.or_else(|| confined.clone());
+            if let (Some(reach), Some(confined)) = (&mut reach, &confined) {
+                reach.retain(|namespace| confined.contains(namespace));
+            }
+            self.must_hold_in(cx, target, name, grants(&revision)?, reach)?;
+        }
+        Ok(())
+    }
+
+    /// Checks a plugin's grants in each of the namespaces, or else in the whole cluster.
+    fn must_hold_in(
         &self,
         cx: &RequestCx,
         target: &Target<'_>,
         name: &str,
-        object: &Value,
+        wanted: Vec<Rule>,
+        namespaces: Option<Vec<&str>>,
     ) -> Result<(), Status> {
-        const MAX_NAMESPACES: usize = 256;
-
-        let wanted = grants(object)?;
         if wanted.is_empty() {
             return Ok(());
         }
+        let Some(namespaces) = namespaces else { return self.must_hold(cx, target, name, &wanted, "") };
 
-        let namespaces = Option::<Vec<&str>>::deserialize(&object["spec"]["namespaces"])
-            .map_err(|error| {
-                Status::bad_request(format!("spec.namespaces must be a list of names: {error}"))
-            })?
-            .unwrap_or_default();
-        if namespaces.is_empty() {
-            return self.must_hold(cx, target, name, &wanted, "");
-        }
-        if namespaces.len() > MAX_NAMESPACES {
-            return Err(Status::bad_request(format!("spec.namespaces has more than {MAX_NAMESPACES} items")));
-        }
+        // A rule that names this group installs the CRDs of a module, even if the plugin is confined.
+        let (of_crds, wanted): (Vec<_>, Vec<_>) = wanted
+            .into_iter()
+            .partition(|rule| rule.api_groups.iter().any(|group| group == "apiextensions.k8s.io"));
+        self.must_hold(cx, target, name, &of_crds, "")?;
 
         namespaces.into_iter().try_for_each(|namespace| {
             let intro = format!("in namespace {namespace:?}, ");
@@ -246,6 +271,28 @@ fn grants(object: &Value) -> Result<Vec<Rule>, Status> {
     Vec::deserialize(grants).map_err(|e| {
         Status::bad_request(format!("spec.grants must be a list of rules as in a ClusterRole: {e}"))
     })
+}
+
+/// Parses `spec.namespaces`. `None` means the whole cluster.
+fn namespaces(object: &Value) -> Result<Option<Vec<&str>>, Status> {
+    const MAX_NAMESPACES: usize = 256;
+
+    let is_name = |name: &&str| names::dns1123_label(name).is_empty();
+    match Option::<Vec<&str>>::deserialize(&object["spec"]["namespaces"]) {
+        Ok(None) => Ok(None),
+        Ok(Some(all)) if (1..=MAX_NAMESPACES).contains(&all.len()) && all.iter().all(is_name) => {
+            Ok(Some(all))
+        }
+        _ => Err(Status::bad_request(format!(
+            "spec.namespaces must list 1 to {MAX_NAMESPACES} namespaces; omit the field for all namespaces"
+        ))),
+    }
+}
+
+/// Whether `new` allows a namespace that the object `old` does not.
+fn adds_namespaces(old: &Value, new: Option<&[&str]>) -> bool {
+    let Some(old) = old["spec"]["namespaces"].as_array() else { return false };
+    new.is_none_or(|new| new.iter().any(|namespace| !old.iter().any(|it| it == namespace)))
 }
 
 /// Returns the revision number that a `Plugin` is pinned to. In a `PluginRevision`, the same field is its own number.

@@ -185,6 +185,55 @@ fn a_plugin_cannot_be_pinned_to_a_revision_that_escalates() {
 }
 
 #[test]
+fn the_grants_of_a_confined_plugin_cannot_be_widened() {
+    run(async {
+        let f = start().await;
+        let api = "/apis/orlop.dev/v1";
+        let authors = json!({"metadata": {"name": "authors"}, "rules": [
+            {"verbs": ["*"], "apiGroups": ["orlop.dev"], "resources": ["plugins"]}]});
+        f.post(&format!("{RBAC}/clusterroles"), &authors).await.ok();
+        f.bind("", "authors", "jane").await;
+        f.bind("default", "cluster-admin", "jane").await;
+
+        let grants = json!([{"verbs": ["list"], "apiGroups": [""], "resources": ["secrets"]}]);
+        let plugin = json!({"metadata": {"name": "mine"},
+            "spec": {"source": {"inline": ""}, "grants": grants, "namespaces": ["default"]}});
+        f.r#as("jane", "POST", &format!("{api}/plugins"), &plugin).await.ok();
+
+        let path = format!("{api}/plugins/mine");
+        let as_jane = [("content-type", "application/merge-patch+json"), ("impersonate-user", "jane")];
+        let as_admin = [as_jane[0]];
+        let patch =
+            |spec: Value| f.call(Caller::Admin, "PATCH", &path, &as_jane, json!({"spec": spec}).to_string());
+        let message = patch(json!({"namespaces": ["default", "kube-system"]})).await.refused(403);
+        assert!(message.contains("in namespace \"kube-system\""), "{message}");
+        patch(json!({"namespaces": null})).await.refused(403);
+        patch(json!({"namespaces": []})).await.refused(400);
+        let crds = json!([{"verbs": ["create"], "apiGroups": ["apiextensions.k8s.io"], "resources": ["*"]}]);
+        patch(json!({"grants": crds})).await.refused(403);
+
+        // The active revision was recorded before the plugin was confined.
+        let revision = json!({"metadata": {"name": "mine-1"},
+            "spec": {"plugin": "mine", "revision": 1, "source": {"inline": ""}, "grants": grants}});
+        f.post(&format!("{api}/pluginrevisions"), &revision).await.ok();
+        let status = json!({"status": {"activeRevision": 1}}).to_string();
+        f.call(Caller::Admin, "PATCH", &format!("{path}/status"), &as_admin, status).await.ok();
+        patch(json!({"grants": null})).await.ok();
+        for spec in
+            [json!({"namespaces": null}), json!({"namespaces": ["kube-system"]}), json!({"revision": 1})]
+        {
+            patch(spec).await.refused(403);
+        }
+
+        // Replacing the module needs the grants too.
+        let unconfined = json!({"spec": {"namespaces": null, "grants": grants}}).to_string();
+        f.call(Caller::Admin, "PATCH", &path, &as_admin, unconfined).await.ok();
+        let module = json!({"metadata": {"annotations": {"orlop.dev/module": "AAAA"}}}).to_string();
+        f.call(Caller::Admin, "PATCH", &path, &as_jane, module).await.refused(403);
+    });
+}
+
+#[test]
 fn only_the_control_plane_records_the_module_of_an_image() {
     run(async {
         let f = start().await;
