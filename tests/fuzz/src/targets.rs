@@ -12,6 +12,7 @@ use orlop_plugin::admission::{AdmissionWorld, Request};
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::scheduler::{Delta, SchedulerWorld};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, Slot};
+use orlop_plugin_manager::chunks;
 use orlop_plugin_manager::object::config;
 use orlop_scheduler::config::SchedulerConfig;
 use orlop_scheduler::framework::Descriptor;
@@ -30,10 +31,11 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 24] = [
+pub const ALL: [Target; 25] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
+    Target { name: "chunk", seeds: chunk_seeds, run: chunk },
     Target { name: "load", seeds: seeds::plugins, run: load },
     Target { name: "answer", seeds: seeds::answers, run: answer },
     Target { name: "devices", seeds: devices::seeds, run: devices::run },
@@ -102,6 +104,19 @@ fn inspect(input: &[u8]) -> Result<()> {
     match orlop_plugin::inspect(input) {
         Ok(inspection) => ensure!(inspection.size == input.len(), "wrong plugin size: {}", inspection.size),
         Err(error) => ensure!(!error.to_string().is_empty(), "the error message is empty"),
+    }
+    Ok(())
+}
+
+fn chunk_seeds() -> Result<Vec<Vec<u8>>> {
+    let module = b"\0asm".repeat(chunks::CHUNK_BYTES / 4 + 9);
+    Ok(chunks::split(&module)?.into_iter().map(|chunk| chunk.data).collect())
+}
+
+/// A chunk never expands beyond its limit.
+fn chunk(input: &[u8]) -> Result<()> {
+    if let Ok(part) = chunks::decompress(input) {
+        ensure!(part.len() <= chunks::CHUNK_BYTES, "a chunk expanded to {} bytes", part.len());
     }
     Ok(())
 }

@@ -25,6 +25,11 @@ fn plugin_files() -> Result<()> {
 }
 
 #[test]
+fn chunks() -> Result<()> {
+    bounded("chunk", 100)
+}
+
+#[test]
 fn plugin_loading_and_calls() -> Result<()> {
     bounded("load", 1_500)
 }

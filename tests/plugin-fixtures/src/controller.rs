@@ -38,7 +38,30 @@ pub fn assemble(text: &str, manifest: &str) -> Vec<u8> {
     module(text, &world("controller", "controller"), manifest)
 }
 
-fn build(imports: &str, answer: &str, first: &str) -> Vec<u8> {
+/// A controller with a finalizer, a metric, and the CRD of Widgets, which have one string `field`.
+pub fn widgets(field: &str) -> Vec<u8> {
+    let schema = json!({ "type": "object", "properties": { field: { "type": "string" } } });
+    let manifest = json!({
+        "manifestVersion": 1, "name": "Widgets", "kind": "controller",
+        "world": "orlop:controller/controller@1.0.0",
+        "permissions": [{ "apiGroups": ["example.org"], "resources": ["widgets"], "verbs": ["patch"] }],
+        "metrics": [{ "name": "widgets_total", "type": "counter" }],
+        "controller": { "name": "widgets", "primaries": [{
+            "apiVersion": "example.org/v1", "resource": "widgets", "kind": "Widget", "finalizer": "example.org/cleanup",
+        }] },
+        "customResourceDefinitions": [{
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": { "name": "widgets.example.org" },
+            "spec": {
+                "group": "example.org", "scope": "Namespaced", "names": { "plural": "widgets", "kind": "Widget" },
+                "versions": [{ "name": "v1", "served": true, "storage": true, "schema": { "openAPIV3Schema": schema } }],
+            },
+        }],
+    });
+    assemble(&code("", ONE, ""), &manifest.to_string())
+}
+
+fn code(imports: &str, answer: &str, first: &str) -> String {
     let text = answer.bytes().fold(String::new(), |mut text, byte| {
         write!(text, "\\{byte:02x}").unwrap();
         text
@@ -47,7 +70,7 @@ fn build(imports: &str, answer: &str, first: &str) -> Vec<u8> {
     // Leave space for a request after the response.
     let room = (1024 + length).next_multiple_of(1 << 16);
     let pages = room / (1 << 16) + 16;
-    let text = format!(
+    format!(
         r#"(module
             {imports}
             (memory (export "memory") {pages})
@@ -63,7 +86,10 @@ fn build(imports: &str, answer: &str, first: &str) -> Vec<u8> {
                 (i32.store (i32.const 68) (i32.const 1024))
                 (i32.store (i32.const 72) (i32.const {length}))
                 (i32.const 64)))"#
-    );
+    )
+}
+
+fn build(imports: &str, answer: &str, first: &str) -> Vec<u8> {
     let manifest = json!({
         "manifestVersion": 1, "name": "Clerk", "kind": "controller",
         "world": "orlop:controller/controller@1.0.0",
@@ -74,5 +100,5 @@ fn build(imports: &str, answer: &str, first: &str) -> Vec<u8> {
             "watches": [{ "apiVersion": "v1", "resource": "configmaps", "keys": [{ "by": "self" }] }],
         },
     });
-    assemble(&text, &manifest.to_string())
+    assemble(&code(imports, answer, first), &manifest.to_string())
 }

@@ -1,7 +1,7 @@
 //! A module that is too large for its PluginRevision: rollbacks and restarts do not need its source.
 
 use anyhow::{Context, Result, ensure};
-use orlop_plugin_fixtures::{admission, section};
+use orlop_plugin_fixtures::{admission, controller, section};
 use orlop_tests::{Cluster, binary, capture, eventually};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -11,13 +11,16 @@ use std::path::PathBuf;
 const NOISE: usize = 1 << 20;
 
 fn large(body: &str) -> Vec<u8> {
+    with_noise(admission::plugin("Door", body), NOISE)
+}
+
+fn with_noise(mut module: Vec<u8>, bytes: usize) -> Vec<u8> {
     let mut state = 7_u64;
     let noise = std::iter::repeat_with(|| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         state.to_be_bytes()[0]
     });
-    let mut module = admission::plugin("Door", body);
-    section(&mut module, "noise", &noise.take(NOISE).collect::<Vec<u8>>());
+    section(&mut module, "noise", &noise.take(bytes).collect::<Vec<u8>>());
     module
 }
 
@@ -87,4 +90,33 @@ fn a_large_module_is_rolled_back_and_restarted_without_its_source() -> Result<()
         Ok((!kept(&c, &open)?.exists() && !kept(&c, &shut)?.exists()).then_some(()))
     })
     .with_context(|| c.log_tail())
+}
+
+#[test]
+fn a_large_confined_controller_is_installed_with_its_crd_and_deleted() -> Result<()> {
+    let c = Cluster::dev(&["--nodes=1"])?;
+    let file = c.dir().join("widgets.wasm");
+    let mut module = with_noise(controller::widgets("color"), 3 * NOISE);
+    for expected in ["uploaded 4 of", "uploaded 1 of"] {
+        section(&mut module, "edit", b"x");
+        fs::write(&file, &module)?;
+        let arguments = ["plugin", "apply", "--grant", "--namespaces=default"];
+        let out = capture(c.command(binary()?).args(arguments).arg(&file))?;
+        ensure!(
+            out.stdout.contains(expected) && out.stdout.contains("is active"),
+            "{out:?}\n{}",
+            c.log_tail()
+        );
+    }
+
+    c.apply(
+        "apiVersion: example.org/v1\nkind: Widget\ncolor: red\n\
+         metadata: {name: a, finalizers: [example.org/cleanup, example.org/other]}\n",
+    )?;
+    let refused = capture(c.command(binary()?).args(["plugin", "delete", "widgets"]))?;
+    ensure!(!refused.success && refused.stderr.contains("Widget default/a"), "{refused:?}");
+
+    let deleted = capture(c.command(binary()?).args(["plugin", "delete", "widgets", "--finalizers=remove"]))?;
+    ensure!(deleted.success, "{deleted:?}");
+    c.wait_for(&["widget", "a"], "{.color} {.metadata.finalizers[*]}", "red example.org/other")
 }

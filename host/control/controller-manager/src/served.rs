@@ -88,5 +88,7 @@ fn is_deletable(resource: &ApiResource) -> bool {
 }
 
 fn is_collectable(resource: &ApiResource) -> bool {
-    is_deletable(resource) && resource.gvr.resource != "events"
+    // The plugin manager collects its chunks itself, and they are too large to cache.
+    let is_chunk = resource.gvr.group == "orlop.dev" && resource.gvr.resource == "pluginchunks";
+    is_deletable(resource) && resource.gvr.resource != "events" && !is_chunk
 }

@@ -2,13 +2,16 @@
 //!
 //! A user plugin acts as `system:plugin:<object>` in the groups `system:plugins` and `system:authenticated`. An action
 //! is allowed only if the manifest requests it *and* `spec.grants` or an RBAC role grants it to that user. Watches and
-//! lookups are checked during staging. Each write is checked by the host and again by the API server.
+//! lookups are checked during staging. Each write is checked by the host and again by the API server. With
+//! `spec.namespaces`, permissions are needed, and grants apply, only in those namespaces.
 //!
 //! Built-in plugins and their manifests are part of the binary. For them, `spec.grants` defaults to the manifest's
 //! permissions, and built-in controllers keep upstream's service accounts.
 
+use super::crds::CRDS;
+use super::discovery::Discovery;
 use super::object::StageError;
-use super::set::PluginSets;
+use super::set::{ActivePlugin, PluginSets};
 use async_trait::async_trait;
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::UserInfo;
@@ -24,8 +27,10 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+mod reads;
 mod review;
 
+pub(crate) use reads::{Denied, Reader};
 pub(crate) use review::Reviews;
 
 /// Returns the user with this name and its groups: plugin groups for `system:plugin:…` and service account groups for
@@ -49,8 +54,9 @@ pub fn user_info(name: &str) -> UserInfo {
 /// Authorization decisions of the API server.
 #[async_trait]
 pub(crate) trait Access: Send + Sync + 'static {
-    /// Whether `user` may `verb` objects of `gvr` in all namespaces.
-    async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr) -> Result<bool, ApiError>;
+    /// Whether `user` may `verb` objects of `gvr` in `namespace`, or in all namespaces if that is empty.
+    async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr, namespace: &str)
+    -> Result<bool, ApiError>;
 }
 
 /// Allows nothing, so that only `spec.grants` apply.
@@ -60,7 +66,7 @@ pub(crate) struct GrantsOnly;
 #[cfg(test)]
 #[async_trait]
 impl Access for GrantsOnly {
-    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr) -> Result<bool, ApiError> {
+    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr, _: &str) -> Result<bool, ApiError> {
         Ok(false)
     }
 }
@@ -110,14 +116,15 @@ fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
             all.insert(Gvr::from_api_version(api_version, resource));
         }
     };
+    for read in manifest.queries.iter().flat_map(|queries| &queries.reads) {
+        add(&read.api_version, &read.resource);
+    }
     match manifest.kind {
         Kind::Controller => {
             let Some(section) = &manifest.controller else { return Ok(all) };
             let declaration = Declaration::parse(&section.0)
                 .map_err(|e| orlop_plugin::PluginError::Incompatible { message: e.to_string() })?;
-            declaration.primary.iter().for_each(|p| add(&p.api_version, &p.resource));
-            declaration.watches.iter().for_each(|w| add(&w.api_version, &w.resource));
-            declaration.inputs.iter().for_each(|i| add(&i.api_version, &i.resource));
+            all.extend(declaration.read_resources());
         }
         Kind::Admission => {
             let section = manifest.admission.iter();
@@ -140,36 +147,52 @@ pub fn needs(manifest: &Manifest) -> Vec<Permission> {
         resources: vec![gvr.resource.to_string()],
         verbs: vec!["list".to_owned(), "watch".to_owned()],
     };
-    shown(manifest).into_iter().flatten().map(read).chain(manifest.permissions.iter().cloned()).collect()
+    let crds = (!manifest.custom_resource_definitions.is_empty()).then(crd_permission);
+    shown(manifest)
+        .into_iter()
+        .flatten()
+        .map(read)
+        .chain(manifest.permissions.iter().cloned())
+        .chain(crds)
+        .collect()
 }
 
-/// Checks that a user plugin may read the resources that it declares.
-pub(crate) async fn check_reads(
-    access: &dyn Access,
-    object: &str,
-    manifest: &Manifest,
-    given: &[Permission],
-) -> Result<(), StageError> {
-    let (user, grants) = (UserInfo::plugin(object), grants(given));
-    for gvr in shown(manifest)? {
-        for verb in ["list", "watch"] {
-            let granted = grants.iter().any(|g| g.allows(verb, &gvr.group, &gvr.resource, ""));
-            if !granted
-                && !access
-                    .allows(&user, verb, &gvr)
-                    .await
-                    .map_err(|error| StageError::Review(Box::new(error)))?
-            {
-                return Err(StageError::Forbidden {
-                    object: object.to_owned(),
-                    user: user.name,
-                    verb,
-                    gvr: Box::new(gvr),
-                });
-            }
-        }
+/// Returns the permission with which the host installs the CRDs of a module.
+#[must_use]
+pub fn crd_permission() -> Permission {
+    Permission {
+        api_groups: vec![CRDS.group.to_string()],
+        resources: vec![CRDS.resource.to_string()],
+        verbs: vec!["create".to_owned(), "update".to_owned()],
     }
-    Ok(())
+}
+
+/// Whether the host may `verb` CRDs for a plugin. Of a confined plugin's grants, the API server checks only those that
+/// name the group of CRDs in the whole cluster, so `*` does not count.
+pub(crate) async fn may_install_crds(
+    access: &dyn Access,
+    plugin: &ActivePlugin,
+    verb: &str,
+) -> Result<bool, ApiError> {
+    let is_granted = grants(&plugin.grants).iter().any(|grant| {
+        let is_cluster_wide =
+            plugin.namespaces().is_none() || grant.api_groups.iter().any(|group| **group == *CRDS.group);
+        is_cluster_wide && grant.allows(verb, &CRDS.group, &CRDS.resource, "")
+    });
+    Ok(is_granted || access.allows(&UserInfo::plugin(&plugin.object), verb, &CRDS, "").await?)
+}
+
+/// Whether this is the resource of Namespaces, of which a confined plugin can read its own.
+#[must_use]
+pub fn is_namespaces(group: &str, resource: &str) -> bool {
+    group.is_empty() && resource == "namespaces"
+}
+
+/// Whether a resource is namespaced, if the module has its CRD.
+fn defines_namespaced(manifest: &Manifest, group: &str, resource: &str) -> Option<bool> {
+    let name = format!("{resource}.{group}");
+    let crd = manifest.custom_resource_definitions.iter().find(|crd| crd["metadata"]["name"] == name)?;
+    Some(crd["spec"]["scope"] == "Namespaced")
 }
 
 /// Whether a grant covers a request that the host makes for a plugin. It deletes a collection by listing it and deleting
@@ -182,14 +205,28 @@ fn authorizes(grant: &Grant, verb: &str, group: &str, resource: &str, subresourc
 /// Authorizes running user plugins according to their `spec.grants`.
 pub(crate) struct PluginAuthorizer {
     sets: PluginSets,
+    discovery: Arc<Discovery>,
 }
 
 impl PluginAuthorizer {
-    pub(crate) const fn new(sets: PluginSets) -> Self {
-        Self { sets }
+    pub(crate) const fn new(sets: PluginSets, discovery: Arc<Discovery>) -> Self {
+        Self { sets, discovery }
     }
 
-    fn given(&self, user: &UserInfo) -> Vec<Arc<super::set::ActivePlugin>> {
+    /// Whether a request stays within the plugin's namespaces.
+    fn is_in_scope(&self, plugin: &ActivePlugin, a: &Attributes<'_>) -> bool {
+        let Some(namespaces) = plugin.namespaces() else { return true };
+        if is_namespaces(a.group, a.resource) {
+            return a.verb == "get" && namespaces.contains(a.name);
+        }
+
+        // An in-process request for a cluster-scoped resource can name a namespace too.
+        let api_version = format!("{}/{}", a.group, a.version);
+        let gvr = Gvr::from_api_version(api_version.trim_start_matches('/'), a.resource);
+        namespaces.contains(a.namespace) && self.discovery.is_namespaced(&gvr) == Some(true)
+    }
+
+    fn given(&self, user: &UserInfo) -> Vec<Arc<ActivePlugin>> {
         let Some(object) = user.name.strip_prefix(PLUGIN_PREFIX).filter(|_| user.in_group(GROUP_PLUGINS))
         else {
             return Vec::new();
@@ -203,7 +240,7 @@ impl PluginAuthorizer {
 #[async_trait]
 impl Authorizer for PluginAuthorizer {
     async fn authorize(&self, user: &UserInfo, a: &Attributes<'_>) -> Decision {
-        let given = self.given(user);
+        let mut given = self.given(user);
         if given.is_empty() || a.resource.is_empty() {
             return Decision::NoOpinion(String::new());
         }
@@ -211,14 +248,19 @@ impl Authorizer for PluginAuthorizer {
         let allows = |permissions: &[Permission]| {
             grants(permissions).iter().any(|g| authorizes(g, a.verb, a.group, a.resource, a.subresource))
         };
-        if is_event || given.iter().any(|p| allows(&p.grants) && allows(&p.manifest().permissions)) {
+
+        // Events about cluster-scoped objects, such as the plugin's own Namespaces, are stored in `default`.
+        given.retain(|plugin| is_event && a.namespace == "default" || self.is_in_scope(plugin, a));
+        if given.iter().any(|p| is_event || allows(&p.grants) && allows(&p.manifest().permissions)) {
             return Decision::Allow("spec.grants of the plugin".to_owned());
         }
         Decision::NoOpinion(String::new())
     }
 
-    async fn rules(&self, user: &UserInfo, _namespace: &str) -> (Vec<Value>, Vec<Value>, bool) {
-        let rules = self.given(user).iter().flat_map(|p| p.grants.clone()).map(|p| json!(p)).collect();
+    async fn rules(&self, user: &UserInfo, namespace: &str) -> (Vec<Value>, Vec<Value>, bool) {
+        let mut given = self.given(user);
+        given.retain(|plugin| plugin.namespaces().is_none_or(|namespaces| namespaces.contains(namespace)));
+        let rules = given.iter().flat_map(|p| p.grants.clone()).map(|p| json!(p)).collect();
         (rules, Vec::new(), false)
     }
 }
@@ -237,6 +279,15 @@ mod tests {
             },
         });
         Manifest::parse(manifest.to_string().as_bytes()).unwrap()
+    }
+
+    async fn check_reads(
+        access: &dyn Access,
+        object: &str,
+        manifest: &Manifest,
+        grants: &[Permission],
+    ) -> Result<(), StageError> {
+        Reader { object, manifest, grants, namespaces: None }.check(access, &Discovery::default()).await
     }
 
     fn permission(resource: &str, verbs: &[&str]) -> Permission {
@@ -265,7 +316,13 @@ mod tests {
         struct Role;
         #[async_trait]
         impl Access for Role {
-            async fn allows(&self, user: &UserInfo, _verb: &str, gvr: &Gvr) -> Result<bool, ApiError> {
+            async fn allows(
+                &self,
+                user: &UserInfo,
+                _verb: &str,
+                gvr: &Gvr,
+                _: &str,
+            ) -> Result<bool, ApiError> {
                 Ok(user.name == "system:plugin:mine"
                     && user.in_group("system:plugins")
                     && gvr.resource == "deployments")

@@ -110,3 +110,48 @@ fn exposed_name(metric: &Metric) -> String {
     };
     format!("orlop_plugin_custom_{}{suffix}", metric.name)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn metric(kind: MetricKind) -> Metric {
+        Metric { name: "jobs".to_owned(), kind, help: String::new(), labels: vec!["id".to_owned()] }
+    }
+
+    fn sample(metric: usize, id: usize) -> Sample {
+        Sample { metric, labels: vec![id.to_string()], value: 2.0 }
+    }
+
+    fn lines(metrics: &CustomMetrics, declared: &[Metric], now: Instant) -> Vec<String> {
+        let mut out = Exposition::default();
+        metrics.expose("p", &Vec::from_iter(declared), now, &mut out);
+        out.text().lines().filter(|line| !line.starts_with('#')).map(str::to_owned).collect()
+    }
+
+    #[test]
+    fn gauges_expire_and_counters_last_while_they_are_declared() {
+        let declared = [MetricKind::Gauge, MetricKind::Counter].map(metric);
+        let metrics = CustomMetrics::default();
+        let now = Instant::now();
+        metrics.record(&declared, [0, 0, 1, 1].map(|metric| sample(metric, 7)).into(), now);
+
+        let gauge = r#"orlop_plugin_custom_jobs{plugin="p",id="7"} 2"#;
+        let counter = r#"orlop_plugin_custom_jobs_total{plugin="p",id="7"} 4"#;
+        assert_eq!(lines(&metrics, &declared, now), [gauge, counter]);
+        assert_eq!(lines(&metrics, &declared, now + STALE_AFTER), [counter]);
+        assert_eq!(lines(&metrics, &[], now), [""; 0]);
+    }
+
+    #[test]
+    fn series_beyond_the_limit_are_dropped_until_others_are_idle() {
+        let declared = [metric(MetricKind::Counter)];
+        let metrics = CustomMetrics::default();
+        let now = Instant::now();
+        metrics.record(&declared, (0..MAX_SERIES + 3).map(|id| sample(0, id)).collect(), now);
+
+        assert_eq!(lines(&metrics, &declared, now).len(), MAX_SERIES + 1);
+        let dropped = r#"orlop_plugin_dropped_samples_total{plugin="p"} 3"#;
+        assert_eq!(lines(&metrics, &declared, now + STALE_AFTER), [dropped]);
+    }
+}

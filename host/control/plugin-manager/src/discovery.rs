@@ -3,6 +3,7 @@
 //! Discovery runs once, again when CustomResourceDefinitions change, and periodically while a plugin lacks a resource.
 //! A resource is served only some time after its definition changes, and an aggregated API has no definition.
 
+use crate::crds::CRDS;
 use crate::manifest_names::scope_mismatches;
 use crate::set::ActivePlugin;
 use orlop_apimachinery::Gvr;
@@ -14,8 +15,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-
-static DEFINITIONS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 
 /// The delay before failed discovery is retried, and between two looks for a missing resource.
 const RETRY: Duration = Duration::from_secs(2);
@@ -37,6 +36,15 @@ impl Discovery {
         lacks
     }
 
+    /// Whether a resource is namespaced, or `None` if it is not known to be served.
+    pub(crate) fn is_namespaced(&self, gvr: &Gvr) -> Option<bool> {
+        let built_in =
+            orlop_registry::find(&gvr.group, &gvr.version, &gvr.resource).map(|row| row.namespaced);
+        let is_namespaced = built_in.or_else(|| self.served.read().as_ref()?.get(gvr).copied());
+        self.is_wanted.fetch_or(is_namespaced.is_none(), Ordering::Relaxed);
+        is_namespaced
+    }
+
     /// Returns what has no effect in a custom plugin's manifest, including what depends on the scope of a custom
     /// resource.
     pub(crate) fn ineffective(&self, plugin: &ActivePlugin) -> Vec<String> {
@@ -56,11 +64,10 @@ impl Discovery {
         cancel: CancellationToken,
     ) {
         let defined = Arc::new(Notify::new());
-        let definitions = Informer::new(client.clone(), DEFINITIONS.clone(), ListOptions::default())
-            .with_handler({
-                let defined = defined.clone();
-                Box::new(move |_| defined.notify_one())
-            });
+        let definitions = Informer::new(client.clone(), CRDS.clone(), ListOptions::default()).with_handler({
+            let defined = defined.clone();
+            Box::new(move |_| defined.notify_one())
+        });
         let (_cache, following) = definitions.start(cancel);
         let discovering = async {
             loop {

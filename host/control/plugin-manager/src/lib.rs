@@ -8,6 +8,8 @@
 //! - [`access`]: the identity and permissions of plugins
 //! - [`discovery`]: the resources that the API serves
 //! - [`modules`]: the on-disk store of fetched modules
+//! - [`chunks`]: large modules that are stored in the API
+//! - [`crds`], [`finalizers`]: what a plugin leaves in the cluster
 //! - [`rollout`]: when a candidate is promoted or abandoned
 //! - [`comparison`]: shadow and canary revisions, and their differences
 //! - [`backlog`]: the limits of a shadow's queue
@@ -30,11 +32,14 @@ pub mod access;
 pub mod activations;
 mod admission;
 mod backlog;
+pub mod chunks;
 mod cloud;
 mod comparison;
 mod controller;
+mod crds;
 mod custom_metrics;
 mod discovery;
+pub mod finalizers;
 mod health;
 pub mod ignored;
 mod latency;

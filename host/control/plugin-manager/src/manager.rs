@@ -17,6 +17,8 @@
 mod agreement;
 mod audit;
 mod catch_up;
+mod confinement;
+mod crds;
 mod enforcement;
 mod entry;
 mod following;
@@ -33,8 +35,8 @@ mod stage;
 mod start;
 mod summary;
 
-use super::access::Access;
-use super::discovery::Discovery;
+use super::access::{Access, PluginAuthorizer};
+use super::chunks::collector;
 use super::masters::Masters;
 use super::modules::ModuleStore;
 use super::names::NameRegistry;
@@ -58,6 +60,7 @@ use orlop_scheduler::EffectiveConfig;
 use orlop_scheduler::planner::Role;
 use parking_lot::Mutex;
 use report::{PluginStatus, Reporter};
+pub(crate) use revisions::REVISIONS;
 use revisions::RevisionStore;
 use rollback::FallbackResult;
 use stage::{Refusal, Stager, StagingLimits};
@@ -118,7 +121,6 @@ pub(crate) struct PluginManager {
     /// The latest version of each object. Lock it after `entries`.
     observed: Mutex<BTreeMap<String, Arc<Observed>>>,
     counts: Counts,
-    discovery: Discovery,
     leadership: Leadership,
     /// Which scheduler profiles enable which plugin.
     profiles: Mutex<EffectiveConfig>,
@@ -167,6 +169,8 @@ impl PluginManager {
                 builtins: embedded,
                 names: NameRegistry::new(builtins, sets.subscribe()),
                 access,
+                discovery: Arc::default(),
+                client: std::sync::OnceLock::new(),
                 modules: Arc::new(modules),
                 room: StagingLimits::default(),
             }),
@@ -183,7 +187,6 @@ impl PluginManager {
             entries: Mutex::default(),
             observed: Mutex::default(),
             counts: Counts::default(),
-            discovery: Discovery::default(),
             leadership: Leadership::new(identity),
             profiles: Mutex::default(),
         }
@@ -198,6 +201,11 @@ impl PluginManager {
     /// The masters of the cluster.
     pub(crate) const fn masters(&self) -> &Masters {
         &self.leadership.masters
+    }
+
+    /// Returns the authorizer for the `spec.grants` of plugins.
+    pub(crate) fn authorizer(&self) -> PluginAuthorizer {
+        PluginAuthorizer::new(self.sets(), self.stager.discovery.clone())
     }
 
     /// The published sets.
@@ -281,7 +289,9 @@ impl PluginManager {
             ))
         };
         let (cache, following) = informer.start(cancel.clone());
-        let discovering = self.discovery.follow(client.clone(), &self.changed, cancel.clone());
+        let discovering = self.stager.discovery.follow(client.clone(), &self.changed, cancel.clone());
+        self.stager.client.get_or_init(|| client.clone());
+        let collecting = collector::run(client.clone(), || self.leads_for(Kind::Controller));
         let (revision_store, recording) =
             RevisionStore::new(client.clone(), self.changed.clone(), cancel.clone());
         let (staging, fallback_not_before) = (JoinSet::new(), JoinSet::new());
@@ -303,6 +313,7 @@ impl PluginManager {
         tokio::select! {
             () = following => {}
             () = recording => {}
+            () = collecting => {}
             () = discovering => {}
             () = following_leases => {}
             () = writing_events => {}
@@ -336,10 +347,11 @@ impl PluginManager {
             }
             self.contain(&mut session).await;
             self.reselect_planner();
-            self.advance(&session);
+            self.advance(&session).await;
             let recorded = self.record(&session).await;
             self.catch_up(&mut session).await;
             self.enforce();
+            self.check_crds(&session).await;
             let standings: Vec<(String, PluginStatus)> =
                 self.entries.lock().iter().map(|(n, e)| (n.clone(), self.standing(n, e))).collect();
             let all_written = reporter.publish(&session.cache, &standings).await && recorded;
@@ -359,7 +371,7 @@ impl PluginManager {
                     dirty.lock().extend(OPT_IN.map(|(name, _)| name.to_owned()));
                 }
                 Some(staged) = session.staging.join_next(), if !is_audit_due => {
-                    let name = self.staged(&session, staged);
+                    let name = self.staged(&session, staged).await;
                     dirty.lock().extend(name);
                 }
                 Some(Ok(caught_up)) = session.catching_up.join_next() => self.finish_catch_up(caught_up),
@@ -400,8 +412,14 @@ impl PluginManager {
     }
 
     /// Handles a finished staging. Returns the plugin's name, or `None` if the task was cancelled.
-    fn staged(&self, session: &Session, staged: Result<Staged, tokio::task::JoinError>) -> Option<String> {
-        let (name, serial, result) = staged.ok()?;
+    async fn staged(
+        &self,
+        session: &Session,
+        staged: Result<Staged, tokio::task::JoinError>,
+    ) -> Option<String> {
+        let mut staged = staged.ok()?;
+        self.prepare_staged(session, &mut staged).await;
+        let (name, serial, result) = staged;
 
         // A follower needs the number to recognize the revision that the leader has activated.
         if let Ok(plugin) = &result
@@ -443,6 +461,7 @@ impl PluginManager {
                 entry.called = report::called(&object);
             }
         });
+        self.update_namespaces(&object);
         match PluginSpec::of(&object) {
             Err(error) => {
                 self.refuse(name, object.meta().generation, StageError::Spec(error));
@@ -471,6 +490,7 @@ impl PluginManager {
     /// an active revision.
     fn reset_entry(self: &Arc<Self>, session: &mut Session, name: &str) {
         session.revision_store.forget(name);
+        self.counts.forget(name);
         let is_carried = self.builtins.iter().any(|(n, _)| *n == name);
         let orphan = self.with_entry(name, |entry| {
             let old = std::mem::take(entry);
@@ -552,7 +572,11 @@ impl PluginManager {
                 };
                 let at_once = is_earlier && known.is_some();
                 let (asked, kept) = match known {
-                    Some((recorded, Some(kept))) if spec.source.is_fetched() => (recorded, Some(kept)),
+                    Some((recorded, Some(kept)))
+                        if spec.source.is_fetched() || spec.source.chunks.is_some() =>
+                    {
+                        (recorded, Some(kept))
+                    }
                     _ => (spec, None),
                 };
                 let task = self.begin(name, asked, kept, generation, at_once);
@@ -621,7 +645,11 @@ impl PluginManager {
     }
 
     fn publish(&self) {
-        let entries = self.entries.lock();
+        let mut entries = self.entries.lock();
+        for entry in entries.values_mut() {
+            self.confine(entry);
+        }
+
         let plugins: BTreeMap<_, _> =
             entries.iter().filter_map(|(n, e)| Some((n.clone(), e.active.clone()?))).collect();
         let candidates: BTreeMap<_, _> = entries

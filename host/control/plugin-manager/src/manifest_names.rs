@@ -8,6 +8,7 @@ mod settings;
 
 pub(crate) use scopes::mismatches as scope_mismatches;
 
+use super::crds::CRDS;
 use super::vocabulary::{self, Known, Lists, NameError};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::schema::TypeId;
@@ -17,6 +18,7 @@ use orlop_controller_manager::simulation::named_resources;
 use orlop_plugin::manifest::admission::Rule;
 use orlop_plugin::manifest::{AdmissionManifest, Permission, SchedulerManifest};
 use orlop_plugin::{Manifest, did_you_mean};
+use orlop_queries::Read;
 use orlop_registry::Row;
 
 /// Fields of pods that the host computes, as `wit/scheduler` lists them.
@@ -75,6 +77,14 @@ fn names(manifest: &Manifest) -> Vec<String> {
     if let Some(section) = &manifest.admission {
         found.admission(section);
     }
+    for (i, read) in manifest.queries.iter().flat_map(|queries| &queries.reads).enumerate() {
+        found.read(&format!("queries.reads[{i}]"), read);
+    }
+    for (i, crd) in manifest.custom_resource_definitions.iter().enumerate() {
+        if let Some(id) = type_of(&CRDS.api_version(), &CRDS.resource) {
+            found.note(&format!("customResourceDefinitions[{i}]"), vocabulary::fields(id, crd));
+        }
+    }
     found.0
 }
 
@@ -86,6 +96,8 @@ pub(crate) fn resources(manifest: &Manifest) -> Vec<Gvr> {
     all.extend(watches.map(|watch| Gvr::from_api_version(&watch.api_version, &watch.resource)));
     let context = manifest.admission.iter().flat_map(|section| &section.context);
     all.extend(context.map(|context| Gvr::from_api_version(&context.api_version, &context.resource)));
+    let reads = manifest.queries.iter().flat_map(|queries| &queries.reads);
+    all.extend(reads.map(|read| Gvr::from_api_version(&read.api_version, &read.resource)));
     all.sort();
     all.dedup();
     all
@@ -190,7 +202,35 @@ impl Found {
         }
     }
 
+    fn read(&mut self, at: &str, read: &Read) {
+        self.note(&format!("{at}.resource"), vocabulary::resource(&read.api_version, &read.resource));
+
+        let of = type_of(&read.api_version, &read.resource);
+        for (list, paths) in [("indexes", &read.indexes), ("fields", &read.fields)] {
+            for (i, path) in paths.iter().enumerate() {
+                self.path(&format!("{at}.{list}[{i}]"), of, path, Lists::Filtered);
+            }
+        }
+    }
+
+    /// Checks a resource, and that its objects have this kind.
+    fn kind(&mut self, at: &str, api_version: &str, resource: &str, kind: &str) {
+        self.note(&format!("{at}.resource"), vocabulary::resource(api_version, resource));
+
+        if let Some(known) = type_of(api_version, resource).and_then(vocabulary::kind_of) {
+            let message = format!("the kind of {resource} is `{}`", known.gvk.kind);
+            self.flag(&format!("{at}.kind"), *known.gvk.kind != *kind, &message);
+        }
+    }
+
     fn controller(&mut self, declaration: &Declaration) {
+        for (i, it) in declaration.primaries.iter().enumerate() {
+            self.kind(&format!("controller.primaries[{i}]"), &it.api_version, &it.resource, &it.kind);
+        }
+        for (i, it) in declaration.owns.iter().enumerate() {
+            self.kind(&format!("controller.owns[{i}]"), &it.api_version, &it.resource, &it.kind);
+        }
+
         let primary = declaration.primary.as_ref();
         if let Some(primary) = primary {
             self.note(

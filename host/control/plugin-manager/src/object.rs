@@ -6,7 +6,8 @@
 //!
 //! To roll back, set `spec.revision: <number>`. That `PluginRevision` becomes active immediately, without shadow or
 //! canary, with its recorded module, configuration, limits, grants and failure policy, regardless of the rest of the
-//! spec. `spec.revision: null` (or 0) returns to the spec; a client that changes the source (`apply`) sets it to null
+//! spec, except that `spec.namespaces` still restricts it.
+//! `spec.revision: null` (or 0) returns to the spec; a client that changes the source (`apply`) sets it to null
 //! in the same patch. An unknown number is refused with the reason `RevisionNotFound`, and the active revision keeps
 //! running.
 
@@ -14,13 +15,16 @@ pub mod config;
 mod embedded;
 mod source;
 
+use super::access::Denied;
+use super::chunks::ChunkError;
+use super::crds::CrdError;
 use super::policy::signature::SignatureError;
 use super::policy::{LimitsSpec, check_limits, parse_failure_policy};
 use super::rollout::{Rollout, RolloutError};
 use super::selection::Selection;
 use super::set::FailurePolicy;
 pub use embedded::EmbeddedModule;
-use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_apimachinery::{ErrorChain, Gvr, Object, names};
 use orlop_cloud::Endpoint;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
@@ -39,11 +43,18 @@ pub const MODULE: &str = "orlop.dev/module";
 
 /// The reason for refusing a plugin that lacks a permission.
 pub const FORBIDDEN: &str = "Forbidden";
+/// The reason for refusing a module of which a chunk does not exist.
+pub const CHUNK_MISSING: &str = "ChunkMissing";
+/// The reason of the conditions about resources that the API does not serve.
+pub(crate) const NOT_SERVED: &str = "NotServed";
+/// The reason of the conditions about CRDs that cannot be installed.
+pub(crate) const INSTALL_FAILED: &str = "InstallFailed";
 /// The reason for refusing a revision that cannot be rolled out as `spec.rollout` specifies.
 pub(crate) const ROLLOUT_IMPOSSIBLE: &str = "RolloutImpossible";
 
 /// The default of `spec.revisionHistoryLimit`.
 const HISTORY: u64 = 10;
+const MAX_NAMESPACES: usize = 256;
 
 /// An invalid `Plugin` spec, detected before the module is read. The user must fix the object.
 #[derive(Debug, thiserror::Error)]
@@ -89,13 +100,21 @@ pub(crate) enum StageError {
     Signature(#[from] SignatureError),
     /// The plugin's user lacks a permission that it needs.
     #[error(
-        "the plugin reads {resource} of API group \"{group}\", which {user} may not {verb}; grant that in \
-         spec.grants ({{apiGroups: [\"{group}\"], resources: [{resource}], verbs: [list, watch]}}), with a \
-         role, or with `orlop plugin grant {object}`",
-        group = .gvr.group,
-        resource = .gvr.resource
+        "the plugin reads {} of API group \"{}\", which system:plugin:{object} may not {verb}{}",
+        .gvr.resource,
+        .gvr.group,
+        .denied.advice(.object, .gvr)
     )]
-    Forbidden { object: String, user: String, verb: &'static str, gvr: Box<Gvr> },
+    Forbidden { object: String, verb: &'static str, gvr: Box<Gvr>, denied: Denied },
+    /// A confined plugin reads a resource that could be cluster-scoped. A running revision keeps running.
+    #[error(
+        "the API does not serve {0}, so it is unknown whether spec.namespaces applies to it; install the \
+         CustomResourceDefinition, or correct the manifest"
+    )]
+    UnknownScope(Box<Gvr>),
+    /// A CRD of the module cannot be installed.
+    #[error(transparent)]
+    Crd(#[from] CrdError),
     /// The permissions could not be checked. That is no denial, so a running revision keeps running.
     #[error("cannot check the plugin's permissions: {0}")]
     Review(Box<orlop_client::ApiError>),
@@ -133,10 +152,14 @@ impl StageError {
     pub(crate) const fn reason(&self) -> &'static str {
         match self {
             Self::Spec(_) => "InvalidSpec",
+            Self::Fetch(FetchError::Chunks(ChunkError::Missing(_))) => CHUNK_MISSING,
             Self::Fetch(_) => "FetchFailed",
             Self::Digest { .. } => "DigestMismatch",
             Self::Signature(_) => "SignatureRefused",
             Self::Forbidden { .. } => FORBIDDEN,
+            Self::UnknownScope(_) => NOT_SERVED,
+            Self::Crd(error) if error.is_forbidden() => FORBIDDEN,
+            Self::Crd(_) => INSTALL_FAILED,
             Self::Review(_) => "ReviewFailed",
             Self::RevisionNotFound { .. } => "RevisionNotFound",
             Self::Rollout(_) => ROLLOUT_IMPOSSIBLE,
@@ -156,6 +179,8 @@ impl StageError {
             self,
             Self::Fetch(_)
                 | Self::Forbidden { .. }
+                | Self::UnknownScope(_)
+                | Self::Crd(_)
                 | Self::Review(_)
                 | Self::RevisionNotFound { .. }
                 | Self::Rollout(RolloutError::SecondPlanner { .. })
@@ -253,6 +278,11 @@ impl PluginSpec {
             module.clone_into(inline);
         }
 
+        // The namespaces also restrict a pinned revision.
+        if spec.is_enabled() {
+            check_namespaces(spec.namespaces.as_ref())?;
+        }
+
         // Disabling and pinning repair a plugin, so an invalid value that they leave unused must not prevent them.
         if !spec.is_enabled() || spec.pinned().is_some() {
             spec.rollout = spec.rollout.filter(|rollout| rollout.check().is_ok());
@@ -271,6 +301,7 @@ impl PluginSpec {
     pub(crate) fn check(&self) -> Result<(), SpecError> {
         let field = |path, message: &str| Err(SpecError::Field { path, message: message.to_owned() });
         self.source.check()?;
+        check_namespaces(self.namespaces.as_ref())?;
         self.selection()?;
         Endpoint::check_all(&self.endpoints).map_err(|error| SpecError::Field {
             path: "endpoints",
@@ -331,6 +362,23 @@ impl PluginSpec {
     }
 }
 
+/// Validates `spec.namespaces`.
+///
+/// # Errors
+/// If the list is empty or too long, or has an invalid name.
+pub fn check_namespaces(namespaces: Option<&BTreeSet<String>>) -> Result<(), SpecError> {
+    let Some(namespaces) = namespaces else { return Ok(()) };
+    let invalid = |message| Err(SpecError::Field { path: "namespaces", message });
+
+    if !(1..=MAX_NAMESPACES).contains(&namespaces.len()) {
+        return invalid(format!("must have 1 to {MAX_NAMESPACES} names; omit the field for all namespaces"));
+    }
+    match namespaces.iter().find(|name| !names::dns1123_label(name).is_empty()) {
+        Some(name) => invalid(format!("{name:?} is not the name of a namespace")),
+        None => Ok(()),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -361,6 +409,9 @@ mod tests {
             (json!({ "source": { "file": "a", "builtin": "b" } }), "spec.source: exactly one of"),
             (json!({ "source": { "builtin": "b" }, "rollout": { "canary": { "percent": 0 } } }), "percent"),
             (json!({ "source": { "builtin": "b" }, "grants": [{ "verbs": ["get"] }] }), "apiGroups"),
+            (json!({ "source": { "file": "a" }, "namespaces": [] }), "spec.namespaces: must have 1 to"),
+            (json!({ "revision": 1, "namespaces": ["*"] }), "is not the name of a namespace"),
+            (json!({ "source": { "file": "a", "chunks": [] } }), "spec.source: exactly one of"),
             (json!({ "source": { "url": "x" } }), "unknown field `url`"),
             (json!({ "source": { "inlin": "x" } }), "did you mean `inline`?"),
             (

@@ -52,6 +52,8 @@ pub(crate) struct ActivePlugin {
     pub(crate) facts: Arc<Facts>,
     /// Its `spec.grants`. For a built-in plugin, they default to the manifest's permissions.
     pub(crate) grants: Vec<Permission>,
+    /// Its own `spec.namespaces`, without those that the current spec lacks.
+    pub(crate) namespaces: Option<BTreeSet<String>>,
     /// Number of its `PluginRevision`; 0 while there is none. See [`ActivePlugin::number`].
     pub(crate) number: AtomicU64,
     /// Answers its queries that leave the cluster.
@@ -63,7 +65,7 @@ pub(crate) struct ActivePlugin {
 impl ActivePlugin {
     /// The namespaces to which it is confined, or `None` if it is not confined. An empty set means no namespace.
     pub(crate) fn namespaces(&self) -> Option<&BTreeSet<String>> {
-        self.facts.spec.namespaces.as_ref()
+        self.namespaces.as_ref()
     }
 
     /// The settings of the continuous audit, if that is enabled.

@@ -8,7 +8,7 @@ mod profiles;
 mod scheduling;
 
 use crate::acceptance::Watched;
-use crate::access::{PluginAuthorizer, Reviews};
+use crate::access::Reviews;
 use crate::admission::PluginAdmission;
 use crate::controller;
 use crate::manager::{Builtins, PluginManager};
@@ -163,7 +163,7 @@ impl PluginSystem {
     /// Returns the authorizer for the `spec.grants` of plugins.
     #[must_use]
     pub fn authorizer(&self) -> Arc<dyn Authorizer> {
-        Arc::new(PluginAuthorizer::new(self.manager.sets()))
+        Arc::new(self.manager.authorizer())
     }
 
     /// Renders the metrics of plugins in Prometheus' text format.

@@ -6,6 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ResourceRef;
 use orlop_client::authorization::Attributes;
+use orlop_plugin_manager::chunks::{self, ChunkError};
 use orlop_plugin_manager::object::unpack_text;
 use orlop_responses::plugins::PluginModule;
 use serde_json::Value;
@@ -51,7 +52,7 @@ impl Modules {
 pub(crate) async fn runnable_revision(user_request: &UserRequest<'_>) -> Result<Value, Status> {
     let revision =
         user_request.client().get(ResourceRef::new(&REVISIONS, "", user_request.text("revision"))).await;
-    let revision = revision.map_err(status)?.to_value();
+    let mut revision = revision.map_err(status)?.to_value();
     let recording = Attributes {
         verb: "create",
         group: "orlop.dev",
@@ -70,7 +71,12 @@ pub(crate) async fn runnable_revision(user_request: &UserRequest<'_>) -> Result<
     if revision["status"]["stage"] == "Refused" {
         return Err(Status::bad_request("the revision was rejected, so it cannot run on a master"));
     }
-    Ok(revision)
+
+    match chunks::embed(user_request.client().as_ref(), &mut revision["spec"]).await {
+        Ok(()) => Ok(revision),
+        Err(ChunkError::Api(_, error)) => Err(status(*error)),
+        Err(error) => Err(Status::failure(Reason::NotFound, error.to_string())),
+    }
 }
 
 /// `?digest=sha256:HEX`. Whoever may list revisions can already read the modules that they hold inline.

@@ -271,7 +271,9 @@ async fn plugins(client: &dyn ApiClient, kind: &str) -> Result<(Vec<ClusterPlugi
         let is_active = |revision: &&Value| {
             revision["plugin"] == object.name() && revision["revision"] == status["activeRevision"]
         };
-        let active = revisions.iter().find(is_active).unwrap_or(spec);
+        let mut active = revisions.iter().find(is_active).unwrap_or(spec).clone();
+        // Without the module, the simulator asks for --module, and only if a profile enables the plugin.
+        let _ = orlop_plugin_manager::chunks::embed(client, &mut active).await;
         let module = [&active["module"], &active["source"]["inline"]]
             .into_iter()
             .map(text)

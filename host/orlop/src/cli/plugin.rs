@@ -9,6 +9,7 @@ mod audit;
 mod author;
 mod cluster;
 mod delete;
+mod finalizers;
 mod inspect;
 mod list;
 mod permissions;
@@ -18,6 +19,7 @@ mod show;
 mod spec;
 mod status;
 mod streams;
+mod upload;
 pub(crate) mod watch;
 
 use super::block_on;
@@ -73,7 +75,7 @@ pub(crate) enum PluginCommand {
     /// Delete a plugin and its revisions, and remove it from the scheduler profiles
     ///
     /// If the plugin replaces a built-in one, that is restored.
-    Delete(NameArgs),
+    Delete(delete::DeleteArgs),
     /// List the revisions of a plugin
     History(NameArgs),
     /// Activate a shadow or canary revision for all requests immediately
@@ -246,8 +248,7 @@ pub(crate) struct ApplyArgs {
     /// Plugin configuration: a JSON object, or a JSON or YAML file (`-` for standard input) [default: the current one]
     #[arg(long, value_name = "JSON|FILE")]
     config: Option<String>,
-    /// Absolute path from which every master reads the module (`spec.source.file`), for a module too large to embed in
-    /// the object
+    /// Absolute path from which every master reads the module (`spec.source.file`), instead of uploading it
     #[arg(long, value_name = "PATH", conflicts_with = "image")]
     at: Option<String>,
     /// Registry reference from which the masters pull the same module (`spec.source.image`), such as
@@ -268,6 +269,12 @@ pub(crate) struct ApplyArgs {
     /// Grant the permissions that the manifest requests; you must hold them yourself
     #[arg(long)]
     grant: bool,
+    /// Confine a controller or an admission plugin, and its grants, to these namespaces [default: the current ones]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    namespaces: Option<Vec<String>>,
+    /// Remove the confinement, so that the plugin and its grants apply to the whole cluster
+    #[arg(long, conflicts_with = "namespaces")]
+    all_namespaces: bool,
     /// Run the plugin in shadow mode until `orlop plugin promote`: its decisions are compared but not used
     #[arg(long)]
     shadow: bool,

@@ -156,14 +156,11 @@ fn an_admission_check_in_python_requires_image_versions() -> Result<()> {
     let module = built(&examples()?, "python-image-policy", Some(&tools))?;
     let c = cluster()?;
     // With its interpreter, the module is too large for an API object.
-    let refused = capture(c.command(binary()?).args(["plugin", "apply"]).arg(&module))?;
-    ensure!(!refused.success && refused.stderr.contains("pass its path with --at"), "{refused:?}");
-    let path = module.display().to_string();
-    let wanted = ["plugin", "apply", "--name", "python-image-policy", "--at", path.as_str()];
+    let wanted = ["plugin", "apply", "--name", "python-image-policy"];
     let applied = capture(c.command(binary()?).args(wanted).arg(&module))?;
     ensure!(applied.success && applied.stdout.contains("is active"), "{applied:?}\n{}", c.log_tail());
-    let file = c.jsonpath(&["plugin", "python-image-policy"], "{.spec.source.file}")?;
-    ensure!(file == path, "the masters read {file}");
+    let chunks = c.jsonpath(&["plugin", "python-image-policy"], "{.spec.source.chunks}")?;
+    ensure!(!chunks.is_empty(), "the module is not in chunks");
     let of = |image: &str| {
         format!(
             "apiVersion: v1\nkind: Pod\nmetadata: {{name: web}}\nspec: {{containers: [{{name: c, image: '{image}'}}]}}\n"

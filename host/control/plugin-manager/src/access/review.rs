@@ -20,7 +20,13 @@ impl Reviews {
 
 #[async_trait]
 impl Access for Reviews {
-    async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr) -> Result<bool, ApiError> {
+    async fn allows(
+        &self,
+        user: &UserInfo,
+        verb: &str,
+        gvr: &Gvr,
+        namespace: &str,
+    ) -> Result<bool, ApiError> {
         let review = json!({
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SubjectAccessReview",
@@ -29,6 +35,7 @@ impl Access for Reviews {
                 "groups": user.groups,
                 "resourceAttributes": {
                     "verb": verb, "group": gvr.group, "version": gvr.version, "resource": gvr.resource,
+                    "namespace": namespace,
                 },
             },
         });

@@ -206,7 +206,8 @@ pub(super) const NODES: &str = "system:nodes";
 
 /// Whether objects of this resource control which plugins run.
 pub(crate) fn is_of_plugins(gvr: &Gvr) -> bool {
-    gvr.group == "orlop.dev" && ["plugins", "pluginrevisions", "pluginpolicies"].contains(&&*gvr.resource)
+    gvr.group == "orlop.dev"
+        && ["plugins", "pluginchunks", "pluginrevisions", "pluginpolicies"].contains(&&*gvr.resource)
 }
 
 /// A Namespace is cluster-scoped, although Kubernetes sets the request's namespace to its name.

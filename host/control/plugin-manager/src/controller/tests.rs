@@ -85,6 +85,7 @@ fn revision(compiled: orlop_plugin::Compiled, config: Vec<u8>) -> Arc<ActivePlug
         failure_policy: crate::set::FailurePolicy::Fail,
         health: Arc::new(Health::new(Arc::default())),
         builtin: false,
+        namespaces: None,
         facts: Arc::new(facts),
         grants: compiled.manifest().permissions.clone(),
         number: std::sync::atomic::AtomicU64::new(1),

@@ -8,8 +8,8 @@ use super::entry::{LatencyWatch, Rejected};
 use super::report::PluginStatus;
 use super::revisions::REFUSED;
 use super::stage::{Stage, check_origin};
-use super::{PluginManager, Session};
-use crate::access;
+use super::{PluginManager, Session, confinement};
+use crate::access::Reader;
 use crate::object::StageError;
 use crate::rollout::MIN_SAMPLES;
 use crate::set::ActivePlugin;
@@ -30,8 +30,15 @@ impl PluginManager {
         check_origin(&facts.spec, &policy)?;
         let (source, signature) = (&facts.spec.source, facts.signature.as_deref());
         policy.signatures().check(&plugin.object, source, facts.digest, signature)?;
-        access::check_reads(self.stager.access.as_ref(), &plugin.object, plugin.manifest(), &plugin.grants)
-            .await
+
+        let namespaces = confinement::effective(facts, self.current_namespaces(&plugin.object).as_ref());
+        let reader = Reader {
+            object: &plugin.object,
+            manifest: plugin.manifest(),
+            grants: &plugin.grants,
+            namespaces: namespaces.as_ref(),
+        };
+        reader.check(self.stager.access.as_ref(), &self.stager.discovery).await
     }
 
     /// Whether an earlier revision may be reactivated unchanged: it is allowed, and the policy still gives it the same
@@ -63,7 +70,7 @@ impl PluginManager {
         };
         for (name, plugin) in all {
             match self.check_allowed(&plugin).await {
-                Ok(()) => {}
+                Ok(()) | Err(StageError::UnknownScope(_)) => {}
                 Err(error @ StageError::Review(_)) => {
                     tracing::warn!(plugin = name, %error, "the plugin keeps running")
                 }

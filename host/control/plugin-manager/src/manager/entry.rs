@@ -2,6 +2,7 @@
 
 use super::agreement::Decision;
 use super::catch_up::{Attempt, LoadError};
+use super::crds::CrdCheck;
 use super::observed::{Agreed, CandidateReport, Observed, RollbackCause};
 use super::report::{PluginStatus, State};
 use super::stage::{Progress, Stage};
@@ -9,10 +10,11 @@ use crate::comparison::{Candidate, Mode, Numbers};
 use crate::discovery::Discovery;
 use crate::latency::Snapshot;
 use crate::names::Names;
-use crate::object::FORBIDDEN;
+use crate::object::{CHUNK_MISSING, FORBIDDEN, INSTALL_FAILED, NOT_SERVED};
 use crate::rollout::Rollout;
 use crate::scope::Scope;
 use crate::set::{ActivePlugin, Facts};
+use crate::{access, finalizers};
 use orlop_plugin::Kind;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -64,6 +66,9 @@ pub(super) struct Entry {
     pub(super) wants: Option<Names>,
     /// Whether it was refused because the operator does not allow it.
     pub(super) banned: bool,
+    /// The object's latest valid `spec.namespaces`.
+    pub(super) namespaces: Option<BTreeSet<String>>,
+    pub(super) crd_check: Option<CrdCheck>,
     /// The active revision.
     pub(super) active: Option<Arc<ActivePlugin>>,
     /// The previous revision, unless it was abandoned. It can take over immediately.
@@ -192,8 +197,8 @@ impl Entry {
     /// Schedules the next retry with exponential backoff.
     pub(super) fn try_later(&mut self) {
         let tries = self.retry.map_or(0, |(_, n)| n);
-        if self.standing.reason == FORBIDDEN && tries < FAST_RETRIES {
-            // The user who installs it is probably about to grant it a role.
+        if [FORBIDDEN, CHUNK_MISSING, NOT_SERVED].contains(&self.standing.reason) && tries < FAST_RETRIES {
+            // The user who installs it is probably about to grant it a role, or to create the missing object.
             self.retry = Some((Instant::now() + FAST_RETRY, tries + 1));
             return;
         }
@@ -216,6 +221,7 @@ impl Entry {
     pub(super) fn set_active(&mut self, plugin: Arc<ActivePlugin>) {
         self.active = Some(plugin);
         self.apply_proven();
+        self.crd_check = None;
         self.orphan = false;
         self.fallback_not_before = None;
         self.rollback_cause = None;
@@ -321,9 +327,26 @@ impl Entry {
                 &unserved.map(ToString::to_string).collect::<Vec<_>>(),
             );
         }
-        let refused = self.rejected.as_ref().filter(|_| standing.reason == FORBIDDEN).map(|r| &r.facts);
+        let refused = self
+            .rejected
+            .as_ref()
+            .filter(|_| [FORBIDDEN, INSTALL_FAILED].contains(&standing.reason))
+            .map(|r| &r.facts);
         let newest = refused.or(tried.or(self.active.as_ref()).map(|plugin| &plugin.facts));
-        standing.needs = json!(newest.map(|facts| &facts.needs).filter(|needs| !needs.is_empty()));
+        let mut needs = newest.map(|facts| facts.needs.clone()).unwrap_or_default();
+
+        // A plugin whose CRDs are in place needs no permission to install them.
+        let crd_error = self.crd_check.as_ref().and_then(|check| check.error.as_ref());
+        if refused.is_none() && tried.is_none() && crd_error.is_none() {
+            needs.pop_if(|rule| *rule == access::crd_permission());
+        }
+        standing.needs = json!((!needs.is_empty()).then_some(needs));
+        standing.crd_error = crd_error.map(ToString::to_string);
+
+        let canary = tried.filter(|_| self.standing.state == State::Canary);
+        let deciding = self.active.iter().chain(canary);
+        standing.finalizers = deciding.flat_map(|plugin| finalizers::declared(plugin.manifest())).collect();
+
         if let Some(staging) = &self.staging {
             standing.stage = staging.progress.stage();
             if standing.state == State::Loading {

@@ -42,7 +42,7 @@ impl PluginManager {
     /// Returns a plugin's status, including whether this master is the one to report it.
     pub(super) fn standing(&self, name: &str, entry: &Entry) -> PluginStatus {
         let leads = entry.leads && self.leadership.leads_for(entry.kind());
-        let mut standing = PluginStatus { leads, ..entry.current_status(&self.discovery) };
+        let mut standing = PluginStatus { leads, ..entry.current_status(&self.stager.discovery) };
         if entry.kind() == Some(Kind::Scheduler) {
             let effective_config = self.profiles.lock();
             standing.note_profiles(effective_config.profiles.get(&standing.plugin));

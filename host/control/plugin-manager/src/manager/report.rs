@@ -3,7 +3,8 @@
 use super::observed::{Agreed, MasterReport};
 use super::stage::Stage;
 use super::summary::Deviation;
-use crate::object::PLUGINS;
+use crate::finalizers::{self, Finalizer};
+use crate::object::{INSTALL_FAILED, NOT_SERVED, PLUGINS};
 use crate::set::ActivePlugin;
 use orlop_apimachinery::{Object, Reason};
 use orlop_client::write::Reference;
@@ -27,9 +28,6 @@ const MASTERS: usize = 16;
 
 /// The message of a healthy active plugin.
 const ACTIVE: &str = "active";
-
-/// The reason of the conditions about resources that the API does not serve.
-const NOT_SERVED: &str = "NotServed";
 
 /// The field manager that writes the status.
 pub(super) const MANAGER: &str = "orlop-plugin-manager";
@@ -110,6 +108,10 @@ pub(crate) struct PluginStatus {
     pub(crate) unknown: String,
     /// Which of its resources are not served, and the effect. Empty if all are.
     pub(crate) unserved: String,
+    /// Why a CRD of the active revision is not installed.
+    pub(crate) crd_error: Option<String>,
+    /// The finalizers of the revisions that decide.
+    pub(crate) finalizers: Vec<Finalizer>,
     /// For a built-in admission plugin, why it does not check every request.
     pub(crate) weakened: Option<String>,
     /// Whether the active revision is a controller whose plans keep failing, whatever the state of a newer one.
@@ -454,6 +456,7 @@ impl Reporter {
             "standbyRevision": number(standing.standby_revision),
             "kind": standing.kind,
             "plugin": standing.plugin,
+            "finalizers": finalizers::record(&before["status"]["finalizers"], &standing.finalizers),
             "failures": standing.failures,
             "profiles": standing.profiles,
             "needs": standing.needs,
@@ -556,6 +559,9 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     let mut all = vec![("Ready", standing.ready(), reason, standing.message.clone())];
     if !standing.unknown.is_empty() {
         all.push(("NamesKnown", "False", "UnknownNames", standing.unknown.clone()));
+    }
+    if let Some(error) = &standing.crd_error {
+        all.push(("CRDsInstalled", "False", INSTALL_FAILED, error.clone()));
     }
     if !standing.unserved.is_empty() {
         all.push(("ResourcesServed", "False", NOT_SERVED, standing.unserved.clone()));

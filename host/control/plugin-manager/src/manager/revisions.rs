@@ -27,6 +27,9 @@ pub(crate) static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions"
 
 /// The label that holds a hash of a revision's content.
 const CONTENT: &str = "orlop.dev/content";
+/// An entry in the `limits` of a revision with `namespaces`. Releases up to 0.2.1 would ignore the namespaces and apply
+/// the grants everywhere, but they refuse an unknown limit.
+const CONFINED: &str = "confined";
 const INDEX: &str = "plugin";
 const BY_DIGEST: &str = "digest";
 /// Largest number of a revision.
@@ -134,6 +137,11 @@ impl RevisionStore {
                 asked[name] = value;
             }
         }
+        if asked.get("namespaces").is_some()
+            && let Some(limits) = asked["limits"].as_object_mut()
+        {
+            limits.remove(CONFINED);
+        }
         let signature = spec.pointer("/signature/value").and_then(Value::as_str).unwrap_or_default();
         let mut spec_of =
             PluginSpec { signature: signature.to_owned(), ..serde_json::from_value(asked).ok()? };
@@ -144,7 +152,8 @@ impl RevisionStore {
             spec_of.digest.clear();
         }
         let module = spec.get("module").and_then(Value::as_str);
-        let module = module.filter(|m| !m.is_empty() && !spec_of.is_builtin());
+        let module =
+            module.filter(|m| !m.is_empty() && !spec_of.is_builtin() && spec_of.source.chunks.is_none());
         let kept = module.and_then(|text| unpack_text(text).ok()).map(Fetched::owned);
         Some((spec_of, kept))
     }
@@ -171,7 +180,7 @@ impl RevisionStore {
             && spec.config == recorded.config
             && spec.grants == recorded.grants
             && spec.failure_policy == recorded.failure_policy
-            && spec.limits == recorded.limits
+            && spec.limits().ok() == recorded.limits().ok()
             && spec.namespaces == recorded.namespaces
             && spec.audit == recorded.audit
             && spec.endpoints == recorded.endpoints
@@ -417,6 +426,10 @@ fn body(plugin: &str, facts: &Facts) -> Value {
             None => json!({ "value": s }),
         }),
     );
+    if spec.namespaces.is_some() {
+        body["limits"] = json!(spec.limits().unwrap_or_default());
+        body["limits"][CONFINED] = true.into();
+    }
     body
 }
 

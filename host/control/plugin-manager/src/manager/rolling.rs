@@ -8,7 +8,7 @@ use super::stage::Stage;
 use super::{PluginManager, Session};
 use crate::comparison::{Candidate, Comparison, Mode};
 use crate::controller::{self, fields};
-use crate::object::StageError;
+use crate::object::{INSTALL_FAILED, StageError};
 use crate::rollout::{Outcome, RolloutError};
 use crate::set::ActivePlugin;
 use crate::{sections, views};
@@ -143,7 +143,7 @@ impl PluginManager {
     }
 
     /// Checks all candidates: promotes those that met their minima, and abandons those that exceeded a budget.
-    pub(super) fn advance(&self, session: &Session) {
+    pub(super) async fn advance(&self, session: &Session) {
         let mut steps: Vec<(String, Arc<Candidate>, Step)> = Vec::new();
         {
             let mut entries = self.entries.lock();
@@ -206,6 +206,13 @@ impl PluginManager {
             }
         }
         for (name, candidate, step) in steps {
+            if !matches!(step, Step::Abandon(..))
+                && let Err(error) = self.prepare_crds(session, &candidate.plugin).await
+            {
+                self.abandon(&name, &candidate, INSTALL_FAILED, &error.to_string());
+                continue;
+            }
+
             match step {
                 // The canary may have been added to the rollout after the candidate was admitted.
                 Step::Enter(_) if candidate.plugin.manifest().kind == Kind::Planner => {

@@ -1,8 +1,9 @@
 //! The stages that a revision passes before activation: fetch, verify, compile, link, self-test and warm.
 
-use super::Builtins;
-use crate::access::{self, Access};
+use super::{Builtins, confinement};
+use crate::access::{self, Access, Reader};
 use crate::custom_metrics::CustomMetrics;
+use crate::discovery::Discovery;
 use crate::health::Health;
 use crate::manifest_names;
 use crate::modules::ModuleStore;
@@ -11,10 +12,12 @@ use crate::object::{FetchError, Fetched, PluginSpec, SpecError, StageError, conf
 use crate::policy::PluginPolicy;
 use crate::sections;
 use crate::set::{ActivePlugin, Facts};
+use orlop_client::ApiClient;
 use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginError, PluginOptions, Runtime, World};
 use parking_lot::Mutex;
-use std::sync::Arc;
+use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
@@ -22,6 +25,8 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 const MAX_PACKED: usize = 1 << 20;
 /// The same limit for an inline module.
 const MAX_INLINE: usize = 4 << 20;
+/// No attempt is made to compress a larger module to [`MAX_PACKED`].
+const MAX_PACKABLE: usize = 16 << 20;
 
 /// The lifecycle stage of a revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,6 +124,8 @@ pub(super) struct Request {
     /// The module, if a `PluginRevision` or the disk has it.
     pub(super) kept: Option<Fetched>,
     pub(super) policy: Arc<PluginPolicy>,
+    /// The `spec.namespaces` of the `Plugin`, which may differ from those of a recorded `spec`.
+    pub(super) current_namespaces: Option<BTreeSet<String>>,
     pub(super) revision: u64,
     /// The number of the `PluginRevision` that it is restored from, if any.
     pub(super) number: u64,
@@ -159,6 +166,9 @@ pub(super) struct Stager {
     pub(super) builtins: Builtins,
     pub(super) names: NameRegistry,
     pub(super) access: Arc<dyn Access>,
+    pub(super) discovery: Arc<Discovery>,
+    /// Set when the manager starts to read `Plugin` objects.
+    pub(super) client: OnceLock<Arc<dyn ApiClient>>,
     pub(super) modules: Arc<ModuleStore>,
     pub(super) room: StagingLimits,
 }
@@ -188,7 +198,11 @@ impl StagingLimits {
 }
 
 impl Stager {
-    /// Returns the module of `PluginRevision` `number` from the record or the disk, without contacting its source.
+    async fn fetch(&self, spec: &PluginSpec) -> Result<Fetched, StageError> {
+        spec.source.fetch(self.builtins, self.client.get().map(Arc::as_ref)).await
+    }
+
+    /// Returns the module of `PluginRevision` `number` from the API or the disk, without contacting an external source.
     pub(super) async fn kept(
         &self,
         number: u64,
@@ -197,7 +211,9 @@ impl Stager {
     ) -> Option<(u64, Fetched)> {
         let module = match module {
             Some(module) => Some(module),
-            None if recorded.is_builtin() => recorded.source.fetch(self.builtins).await.ok(),
+            None if recorded.is_builtin() || recorded.source.chunks.is_some() => {
+                self.fetch(recorded).await.ok()
+            }
             None => self.modules.recall(recorded).await,
         };
         module.map(|module| (number, module))
@@ -223,13 +239,14 @@ impl Stager {
         progress: &Arc<Progress>,
         known: &mut Option<Arc<Facts>>,
     ) -> Result<ActivePlugin, StageError> {
-        let Request { object, spec, kept, policy, revision, number, health, metrics } = request;
+        let Request { object, spec, kept, policy, current_namespaces, revision, number, health, metrics } =
+            request;
         progress.enter(Stage::Fetch);
         check_origin(&spec, &policy)?;
         let _room = self.room.enter(&spec).await;
         let (Fetched { module, signature }, keeper) = match kept {
             Some(kept) => (kept, None),
-            None => (spec.source.fetch(self.builtins).await?, Some(self.modules.clone())),
+            None => (self.fetch(&spec).await?, Some(self.modules.clone())),
         };
         progress.enter(Stage::Verify);
         let signature = if spec.signature.is_empty() { signature } else { Some(spec.signature.clone()) };
@@ -237,23 +254,34 @@ impl Stager {
             let (object, spec, policy) = (object.clone(), spec.clone(), policy.clone());
             move || -> Result<_, StageError> {
                 let (facts, manifest) = verify(&object, &spec, &policy, &module, signature)?;
-                let facts = Arc::new(facts);
-                if let Some(keeper) = keeper {
-                    keeper.keep(&facts, &module);
-                }
-                Ok((facts, manifest, module))
+                Ok((Arc::new(facts), manifest, Arc::new(module)))
             }
         };
         let (facts, manifest, module) = blocking(verify).await?;
         *known = Some(facts.clone());
+
+        // The disk is synced while the other stages run.
+        let storing = keeper.filter(|_| spec.source.is_fetched()).map(|keeper| {
+            let facts = facts.clone();
+            let module = module.clone();
+            tokio::task::spawn_blocking(move || keeper.keep(&facts, &module))
+        });
+
         self.names.check(&object, &facts.names)?;
         let given = match &spec.grants {
             Some(grants) => grants.clone(),
             None if spec.is_builtin() => manifest.permissions.clone(),
             None => Vec::new(),
         };
+        let namespaces = confinement::effective(&facts, current_namespaces.as_ref());
         if !spec.is_builtin() {
-            access::check_reads(self.access.as_ref(), &object, &manifest, &given).await?;
+            let reader = Reader {
+                object: &object,
+                manifest: &manifest,
+                grants: &given,
+                namespaces: namespaces.as_ref(),
+            };
+            reader.check(self.access.as_ref(), &self.discovery).await?;
         }
         let options =
             policy.options(&object, &manifest, spec.is_builtin(), spec.limits()?, spec.config.as_ref());
@@ -277,6 +305,10 @@ impl Stager {
         let (runtime, code, wanted) = (self.runtime.clone(), compiled.clone(), options.clone());
         let inner = progress.clone();
         blocking(move || Ok(test(&runtime, &code, &wanted, &inner)?)).await?;
+        if let Some(storing) = storing {
+            storing.await.map_err(|error| StageError::Fetch(FetchError::Aborted(error)))?;
+        }
+
         Ok(ActivePlugin {
             object,
             revision,
@@ -286,6 +318,7 @@ impl Stager {
             health,
             builtin: spec.is_builtin(),
             facts,
+            namespaces,
             grants: given,
             number: AtomicU64::new(number),
             outbound: None,
@@ -337,12 +370,16 @@ fn verify(
         }
     }
     let packed = match spec.source.kind() {
-        None => None,
-        Some("inline") => pack(module, MAX_INLINE),
-        Some(_) => pack(module, MAX_PACKED),
+        Some(_) if spec.source.inline.is_some() => pack(module, MAX_INLINE),
+        Some(_) if spec.source.is_fetched() && module.len() <= MAX_PACKABLE => pack(module, MAX_PACKED),
+        _ => None,
     };
     let (kind, world, names) = (manifest.kind, manifest.world.clone(), Names::of(&manifest));
     let unknown = if spec.is_builtin() { Vec::new() } else { manifest_names::unknown(&manifest) };
+    if spec.namespaces.is_some() && (spec.is_builtin() || !confinement::is_supported(kind)) {
+        let message = "may only be set for custom controllers and admission plugins".to_owned();
+        return Err(SpecError::Field { path: "namespaces", message }.into());
+    }
     // Built-in plugins are designed to work without their optional resources.
     let custom = if spec.is_builtin() { Vec::new() } else { manifest_names::resources(&manifest) };
     if kind != Kind::Admission && !spec.selection()?.is_everything() {

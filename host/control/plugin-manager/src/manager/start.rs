@@ -85,15 +85,19 @@ impl PluginManager {
             let entries = self.entries.lock();
             objects.iter().any(|(_, o)| entries.get(o.name()).is_some_and(|e| e.staging.is_some()))
         };
-        let all = async {
-            while is_staging()
-                && let Some(staged) = session.staging.join_next().await
-            {
-                self.staged(session, staged);
+
+        // Only the wait is limited, because cancelling the rest would lose a result.
+        let deadline = tokio::time::Instant::now() + self.startup_timeout;
+        while is_staging() {
+            match tokio::time::timeout_at(deadline, session.staging.join_next()).await {
+                Ok(Some(staged)) => _ = self.staged(session, staged).await,
+                Ok(None) => return,
+                Err(_) => {
+                    return tracing::warn!(
+                        "some user plugins are still being staged; continuing without them"
+                    );
+                }
             }
-        };
-        if tokio::time::timeout(self.startup_timeout, all).await.is_err() {
-            tracing::warn!("some user plugins are still being staged; continuing without them");
         }
     }
 }

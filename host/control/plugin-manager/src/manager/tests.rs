@@ -1,5 +1,8 @@
 //! Tests the manager against an in-memory API, with small plugins in WebAssembly text.
 
+mod chunks;
+mod confinement;
+mod crds;
 mod identity;
 mod masters;
 pub(crate) mod modules;

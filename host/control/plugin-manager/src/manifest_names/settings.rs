@@ -62,8 +62,9 @@ fn scheduler(found: &mut Found, section: &SchedulerManifest) {
 }
 
 fn controller(found: &mut Found, declaration: &Declaration) {
-    let has_no_keys =
-        declaration.start.is_empty() && declaration.watches.iter().all(|watch| watch.keys.is_empty());
+    let has_no_keys = declaration.start.is_empty()
+        && declaration.primaries.is_empty()
+        && declaration.watches.iter().all(|watch| watch.keys.is_empty());
     found.flag("controller.watches", has_no_keys, "a controller without `keys` or `start` is never called");
 
     let has_account = !declaration.service_account.is_empty();

@@ -189,3 +189,28 @@ fn controller_and_scheduler_settings_that_match_nothing_are_found() {
     assert_reports("scheduler", &json!({ "hooks": ["filter"], "normalize": "reverse" }), "`score`");
     assert_reports("scheduler", &json!({ "hooks": ["filter"], "placedPodFields": ["spec"] }), "`node.pods`");
 }
+
+#[test]
+fn primaries_children_reads_and_crds_are_checked() {
+    let mut manifest = orlop_plugin::manifest_of(&orlop_plugin_fixtures::controller::widgets("a")).unwrap();
+    let website = include_bytes!("../../../../../examples/plugins/website-controller/crd.yaml");
+    manifest.custom_resource_definitions.push(orlop_yaml::from_slice(website).unwrap());
+    assert_eq!(unknown(&manifest), [""; 0]);
+
+    let section = &mut manifest.controller.as_mut().unwrap().0;
+    section["primaries"] = json!([{ "apiVersion": "v1", "resource": "pod", "kind": "Pod" }]);
+    section["owns"] = json!([{ "apiVersion": "v1", "resource": "secrets", "kind": "ConfigMap" }]);
+    let read = json!({ "apiVersion": "v1", "resource": "pods", "indexes": ["spec.containers[].image", "spec.node"] });
+    manifest.queries = serde_json::from_value(json!({ "reads": [read] })).unwrap();
+    manifest.custom_resource_definitions[0]["spec"]["scop"] = json!("Cluster");
+
+    let found = unknown(&manifest);
+    let places: Vec<_> = found.iter().map(|message| message.split_once(':').unwrap().0).collect();
+    let expected = [
+        "controller.primaries[0].resource",
+        "controller.owns[0].kind",
+        "queries.reads[0].indexes[1]",
+        "customResourceDefinitions[0]",
+    ];
+    assert_eq!(places, expected);
+}

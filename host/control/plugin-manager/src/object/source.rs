@@ -1,12 +1,14 @@
 //! Where a module comes from: `spec.source`.
 
 use super::{EmbeddedModule, SpecError, StageError};
+use crate::chunks::{self, ChunkError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use orlop_client::ApiClient;
 use orlop_container::Registries;
 use orlop_container::image::artifact;
 use serde::{Deserialize, Serialize};
-use std::io::{Read, Write};
+use std::io::Read;
 use std::time::Duration;
 
 /// Largest module after decompression.
@@ -24,6 +26,8 @@ pub const SIGNATURE: &str = "dev.orlop.plugin.signature";
 pub struct Source {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub inline: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub chunks: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub file: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -47,18 +51,21 @@ impl Fetched {
 
 impl Source {
     pub(super) fn check(&self) -> Result<(), SpecError> {
-        let Self { inline, file, builtin, image } = self;
+        let Self { inline, chunks, file, builtin, image } = self;
         let given = [inline, file, builtin, image].iter().filter(|s| s.is_some()).count();
-        if given != 1 {
+        if given + usize::from(chunks.is_some()) != 1 {
             return Err(SpecError::Field {
                 path: "source",
-                message: "exactly one of inline, file, image and builtin must be set".to_owned(),
+                message: "exactly one of inline, chunks, file, image and builtin must be set".to_owned(),
             });
         }
-        Ok(())
+
+        let checked = chunks.as_deref().map_or(Ok(()), chunks::check_names);
+        checked.map_err(|error| SpecError::Field { path: "source", message: error.to_string() })
     }
 
-    /// Returns `image`, `file` or `inline`, or `None` for a built-in plugin.
+    /// Returns `image`, `file` or `inline`, or `None` for a built-in plugin. Chunks count as `inline`, because both
+    /// come from API clients.
     pub(crate) const fn kind(&self) -> Option<&'static str> {
         match self {
             Self { builtin: Some(_), .. } => None,
@@ -77,12 +84,18 @@ impl Source {
     pub(crate) async fn fetch(
         &self,
         builtins: &[(&'static str, EmbeddedModule)],
+        client: Option<&dyn ApiClient>,
     ) -> Result<Fetched, StageError> {
         let (failed, unreadable) = (StageError::Fetch, |error| StageError::Fetch(FetchError::Module(error)));
         if let Some(name) = &self.builtin {
             let found = builtins.iter().find(|(n, _)| n == name);
             let &(_, module) = found.ok_or_else(|| failed(FetchError::UnknownBuiltin(name.clone())))?;
             return Ok(Fetched::owned(blocking(move || module.unpack()).await.map_err(unreadable)?));
+        }
+        if let Some(names) = &self.chunks {
+            let client = client.ok_or_else(|| failed(FetchError::SourceTimeout))?;
+            let module = chunks::read(client, names).await;
+            return module.map(Fetched::owned).map_err(|error| failed(FetchError::Chunks(error)));
         }
         if let Some(image) = &self.image {
             let artifact = tokio::time::timeout(
@@ -118,6 +131,8 @@ pub(crate) enum FetchError {
     Registry(Box<dyn std::error::Error + Send + Sync>),
     #[error(transparent)]
     Module(ModuleError),
+    #[error(transparent)]
+    Chunks(ChunkError),
     #[error("its source does not respond")]
     SourceTimeout,
     #[error("staging was aborted")]
@@ -189,9 +204,12 @@ pub fn unpack(bytes: Vec<u8>) -> Result<Vec<u8>, ModuleError> {
 
 /// Returns the module gzipped and base64-encoded, or `None` if that exceeds `limit` bytes.
 pub(crate) fn pack(module: &[u8], limit: usize) -> Option<String> {
-    let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default());
-    gzip.write_all(module).ok()?;
-    let text = STANDARD.encode(gzip.finish().ok()?);
+    // Compression stops as soon as the result is too long.
+    let mut packed = Vec::new();
+    let gzip = flate2::bufread::GzEncoder::new(module, flate2::Compression::default());
+    gzip.take(limit as u64 * 3 / 4 + 1).read_to_end(&mut packed).ok()?;
+
+    let text = STANDARD.encode(packed);
     (text.len() <= limit).then_some(text)
 }
 
@@ -219,17 +237,17 @@ mod tests {
         for text in [text.clone(), format!("{}\n {}", &text[..8], &text[8..]), STANDARD.encode(b"\0asm1234")]
         {
             let source = Source { inline: Some(text), ..Source::default() };
-            assert_eq!(source.fetch(&[]).await.unwrap().module, b"\0asm1234");
+            assert_eq!(source.fetch(&[], None).await.unwrap().module, b"\0asm1234");
         }
         let source = Source { inline: Some("?".into()), ..Source::default() };
-        let error = source.fetch(&[]).await.err().unwrap();
+        let error = source.fetch(&[], None).await.err().unwrap();
         assert!(error.to_string().contains("source.inline is not base64"), "{error}");
         assert!(pack(&[7; 100], 10).is_none());
     }
 
     #[tokio::test]
     async fn fetch_errors_name_the_source() {
-        let of = |source: Source| async move { source.fetch(&[]).await.err().unwrap().to_string() };
+        let of = |source: Source| async move { source.fetch(&[], None).await.err().unwrap().to_string() };
         let missing = Source { file: Some("/does/not/exist".into()), ..Source::default() };
         assert!(of(missing).await.contains("/does/not/exist"));
         let none = Source { builtin: Some("none".into()), ..Source::default() };

@@ -36,6 +36,7 @@ fn revision(runtime: &Runtime, section: &str, bodies: &[(&str, &str)]) -> Arc<Ac
         failure_policy: FailurePolicy::Fail,
         health: Arc::new(Health::new(Arc::default())),
         builtin: false,
+        namespaces: None,
         facts: Arc::new(facts),
         grants: Vec::new(),
         number: AtomicU64::new(1),

@@ -5,6 +5,8 @@ use crate::cli::client::Kubeconfigs;
 use anyhow::{Context, Result};
 use kube::api::Api;
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::discovery::Scope;
+use kube::error::DiscoveryError;
 use orlop_apimachinery::json::pointer;
 use orlop_plugin_manager::object::PLUGINS;
 use serde_json::Value;
@@ -55,6 +57,25 @@ pub(super) async fn get(plugins: &Api<DynamicObject>, name: &str) -> Result<Dyna
 /// Returns the items of a list field, or none if it is absent.
 pub(super) fn items<'o>(object: &'o DynamicObject, pointer: &str) -> &'o [Value] {
     pointer::list(&object.data, pointer)
+}
+
+/// Returns the namespaces to which a Plugin is confined, if it is.
+pub(super) fn namespaces(plugin: &DynamicObject) -> Option<Vec<&str>> {
+    Some(plugin.data["spec"]["namespaces"].as_array()?.iter().filter_map(Value::as_str).collect())
+}
+
+/// Finds a resource by its group and plural name. Returns `None` if it is not served.
+pub(super) async fn discover(
+    client: &kube::Client,
+    group: &str,
+    plural: &str,
+) -> Result<Option<(ApiResource, Scope)>> {
+    let resources = match kube::discovery::group(client, group).await {
+        Err(kube::Error::Discovery(DiscoveryError::MissingApiGroup(_))) => return Ok(None),
+        group => group?.resources_by_stability(),
+    };
+    let found = resources.into_iter().find(|(resource, _)| resource.plural == plural);
+    Ok(found.map(|(resource, capabilities)| (resource, capabilities.scope)))
 }
 
 /// Polls an object until it meets a condition. Returns `None` on timeout.

@@ -123,6 +123,9 @@ async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
     let spec = PluginSpec::of(&Object::from_value(&serde_json::to_value(object)?)?)?;
     let wasm = if let Some(text) = &spec.source.inline {
         unpack_text(text)?
+    } else if let Some(names) = &spec.source.chunks {
+        let kubeconfigs = crate::cli::client::Kubeconfigs::new(args.connection.kubeconfig.as_deref());
+        orlop_plugin_manager::chunks::read(&kubeconfigs.https_client().await?, names).await?
     } else if let Some(image) = &spec.source.image {
         registry::load(format!("oci://{}", image.trim_start_matches("oci://")).as_ref()).await?.0
     } else if let Some((_, wasm)) =

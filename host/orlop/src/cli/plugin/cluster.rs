@@ -1,19 +1,20 @@
 //! Plugin objects of a running cluster: apply, history, promote, rollback.
 
 use super::api::{
-    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, client, field, get, is_built_in, items, number, plugins, until,
+    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, client, field, get, is_built_in, items, namespaces, number,
+    plugins, until,
 };
 use super::inspect::warn;
-use super::spec::{ApplySettings, ModuleLocation, ResolvedSource, config, revise, signature};
+use super::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, revise, signature};
 use super::{ApplyArgs, NameArgs, PromoteArgs, RollbackArgs, Verdict, show};
-use super::{permissions, registry};
+use super::{permissions, registry, upload};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 
 use kube::core::DynamicObject;
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_manager::activations::{ActiveHistory, Previous};
-use orlop_plugin_manager::object::{FORBIDDEN, PLUGINS};
+use orlop_plugin_manager::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS};
 use serde_json::{Value, json};
 
 use std::io::IsTerminal;
@@ -30,10 +31,11 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     let (wasm, found) = registry::load(&args.file).await?;
     let signed = args.key.map(|key| registry::sign(&key, found.digest)).transpose()?;
     warn(&found);
-    let settings = ApplySettings {
+    let mut settings = ApplySettings {
+        confinement: Confinement::from_flags(args.namespaces, args.all_namespaces, found.manifest.kind)?,
         config: args.config.as_deref().map(config).transpose()?,
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
-        grants: if args.grant { orlop_plugin_manager::access::needs(&found.manifest) } else { Vec::new() },
+        grants: Vec::new(),
         shadow: args.shadow,
         endpoints: args.endpoint.iter().map(|given| super::spec::endpoint(given)).collect::<Result<_>>()?,
     };
@@ -53,8 +55,32 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         Some(name) => name,
         None => object_name(&plugins, &found.manifest.name).await?,
     };
+
+    let client = plugins.clone().into_client();
+    let is_confined = match &settings.confinement {
+        Confinement::Keep => {
+            plugins.get_opt(&name).await?.is_some_and(|plugin| namespaces(&plugin).is_some())
+        }
+        Confinement::Remove => false,
+        Confinement::Set(_) => true,
+    };
+    if args.grant {
+        settings.grants = permissions::requested(&client, &found.manifest, is_confined).await?;
+    }
+
+    if is_confined || !located.chunks.is_empty() {
+        upload::ensure_one_version(client.clone()).await?;
+    }
+    let uploaded = upload::upload(client.clone(), &located.chunks).await?;
+    if uploaded > 0 {
+        println!("uploaded {uploaded} of the module's {} chunks", located.chunks.len());
+    }
+
     let Written { generation, is_change, kept_config } =
         write(&plugins, &name, &found, &located, &settings).await?;
+    // Until now nothing referred to the chunks, so a very slow upload may have lost its first ones.
+    upload::upload(client, &located.chunks).await?;
+
     settings.grants.iter().for_each(|rule| println!("granted: {}", permissions::format_rule(rule)));
     if !is_change {
         wait_for_recheck(&plugins, &name).await?;
@@ -79,10 +105,11 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     Ok(verdict)
 }
 
-/// Waits for the cluster to recheck a plugin that lacked a permission. The permission may have been granted since,
+/// Waits for the cluster to recheck a plugin that lacked a permission or a chunk. Either may have been added since,
 /// without a change to the object.
 async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str) -> Result<()> {
-    let lacks = |c: &Value| c["type"] == "Ready" && c["reason"] == FORBIDDEN;
+    let lacks =
+        |c: &Value| c["type"] == "Ready" && (c["reason"] == FORBIDDEN || c["reason"] == CHUNK_MISSING);
     until(plugins, name, RECHECK_TIMEOUT, |p| !items(p, "/status/conditions").iter().any(lacks))
         .await
         .map(drop)
@@ -193,8 +220,13 @@ pub(super) fn disagreement(plugin: &DynamicObject) -> Option<&Value> {
     plugin.data["status"]["conditions"].as_array()?.iter().find(|c| c["type"] == "MastersAgree")
 }
 
+/// Whether a condition reports a resource that is not served, or a CRD that is not installed.
+pub(super) fn is_about_resources(condition: &Value) -> bool {
+    condition["type"] == "ResourcesServed" || condition["type"] == "CRDsInstalled"
+}
+
 fn warn_of_unserved(plugin: &DynamicObject) {
-    for condition in items(plugin, "/status/conditions").iter().filter(|c| c["type"] == "ResourcesServed") {
+    for condition in items(plugin, "/status/conditions").iter().filter(|c| is_about_resources(c)) {
         eprintln!("warning: {}", show::printable(condition["message"].as_str().unwrap_or_default()));
     }
 }
@@ -431,17 +463,23 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
 
 /// Rolls back a plugin that has no earlier revision by disabling it.
 async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<Verdict> {
+    disable(plugins, name, timeout).await?;
+    println!(
+        "plugin.orlop.dev/{name} is disabled, because it has no earlier revision that works; enable it again with \
+         `orlop plugin rollback {name} --undo`"
+    );
+    Ok(Verdict::Success)
+}
+
+/// Disables a plugin, and waits until the cluster confirms that.
+pub(super) async fn disable(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<()> {
     let generation = patch(plugins, name, json!({ "enabled": false })).await?;
     let begin = Instant::now();
     loop {
         let plugin = get(plugins, name).await?;
         let is_observed = number(&plugin, "/status/observedGeneration") >= generation;
         if is_observed && field(&plugin, "/status/state") == "Disabled" {
-            println!(
-                "plugin.orlop.dev/{name} is disabled, because it has no earlier revision that works; enable \
-                 it again with `orlop plugin rollback {name} --undo`"
-            );
-            return Ok(Verdict::Success);
+            return Ok(());
         }
         if !timeout.is_zero() && begin.elapsed() > timeout {
             bail!(

@@ -1,17 +1,86 @@
 //! `orlop plugin delete`.
 
-use super::api::{field, get, is_built_in, plugins};
-use super::{NameArgs, Verdict, profiles};
+use super::api::{field, get, is_built_in, items, plugins};
+use super::finalizers::{Holder, holders};
+use super::{NameArgs, Verdict, cluster, profiles, show};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, DeleteParams, DynamicObject, Preconditions, ResourceExt};
 
-pub(super) async fn delete(NameArgs { name, connection }: NameArgs) -> Result<Verdict> {
+/// The number of objects that the error lists.
+const MAX_LISTED: usize = 20;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct DeleteArgs {
+    #[command(flatten)]
+    plugin: NameArgs,
+    /// What to do if objects have the plugin's finalizers: `remove` them without the plugin's cleanup, or `keep` them
+    /// [default: list the objects, and delete nothing]
+    #[arg(long, value_name = "ACTION")]
+    finalizers: Option<FinalizerAction>,
+}
+
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+enum FinalizerAction {
+    Remove,
+    Keep,
+}
+
+pub(super) async fn delete(args: DeleteArgs) -> Result<Verdict> {
+    let NameArgs { name, connection } = args.plugin;
     let plugins = plugins(&connection).await?;
     let plugin = get(&plugins, &name).await?;
+
+    match args.finalizers {
+        Some(FinalizerAction::Remove) => release(&plugins, &plugin).await?,
+        Some(FinalizerAction::Keep) => {}
+        None => {
+            let holders = holders(&plugins, &plugin).await;
+            let holders = holders.context("cannot check for finalizers; --finalizers=keep skips that")?;
+            if !holders.is_empty() {
+                explain(&name, &holders);
+                return Ok(Verdict::Failure);
+            }
+        }
+    }
+
     for line in remove(&plugins, plugin).await? {
         println!("{line}");
     }
     Ok(Verdict::Success)
+}
+
+fn explain(name: &str, holders: &[Holder]) {
+    eprintln!("error: plugin.orlop.dev/{name} was not deleted, because these objects have its finalizers:");
+    for holder in holders.iter().take(MAX_LISTED) {
+        eprintln!("  {}", show::printable(&holder.to_string()));
+    }
+    if holders.len() > MAX_LISTED {
+        eprintln!("  and {} more", holders.len() - MAX_LISTED);
+    }
+
+    eprintln!("Delete them first, so that the plugin cleans up, or pass one of these flags:");
+    eprintln!("  --finalizers=remove  releases them without the plugin's cleanup");
+    eprintln!("  --finalizers=keep    blocks their deletion until the plugin is installed again");
+}
+
+/// Disables the plugin, which would otherwise add its finalizers again, and removes them. The Plugin still exists if
+/// this fails, so the command can be repeated.
+async fn release(plugins: &Api<DynamicObject>, plugin: &DynamicObject) -> Result<()> {
+    if items(plugin, "/status/finalizers").is_empty() {
+        return Ok(());
+    }
+    cluster::disable(plugins, &plugin.name_any(), cluster::TIMEOUT).await?;
+
+    let client = plugins.clone().into_client();
+    for holder in holders(plugins, plugin).await.context("the plugin is disabled, but not deleted")? {
+        let object = show::printable(&holder.to_string());
+        holder
+            .release(&client)
+            .await
+            .with_context(|| format!("the plugin is disabled, but {object} cannot be released"))?;
+        println!("released {object}");
+    }
+    Ok(())
 }
 
 /// Deletes a plugin and its entries in profiles. Returns a message for each change.

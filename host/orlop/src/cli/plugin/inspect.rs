@@ -1,10 +1,13 @@
 //! `orlop plugin inspect`, and the loading of module files.
 
 use super::Verdict;
+use super::permissions::format_rule;
+use super::show::printable;
 use anyhow::{Context, Result, anyhow};
+use orlop_apimachinery::json::text;
 use orlop_plugin::Inspection;
 use orlop_plugin_manager::object::{config, unpack};
-use orlop_plugin_manager::{manifest_names, sections};
+use orlop_plugin_manager::{access, manifest_names, sections};
 use std::io::Write;
 use std::path::Path;
 
@@ -40,6 +43,12 @@ pub(super) async fn inspect(file: &Path) -> Result<Verdict> {
     writeln!(out, "file:     {} ({form}, {} bytes)", file.display(), found.size)?;
     writeln!(out, "digest:   {}", found.digest)?;
     writeln!(out, "imports:  {imports}")?;
+    for rule in access::needs(&found.manifest) {
+        writeln!(out, "needs:    {}", printable(&format_rule(&rule)))?;
+    }
+    for crd in &found.manifest.custom_resource_definitions {
+        writeln!(out, "CRD:      {}", printable(text(&crd["metadata"]["name"])))?;
+    }
     writeln!(out, "manifest: {}", serde_json::to_string_pretty(&found.manifest)?)?;
     warn(&found);
     Ok(Verdict::Success)

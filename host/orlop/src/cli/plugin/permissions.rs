@@ -1,11 +1,13 @@
 //! Finds and grants the permissions that a plugin lacks.
 
-use super::api::{get, items, number, plugins};
+use super::api::{discover, get, items, namespaces, number, plugins};
 use super::cluster::{TIMEOUT, patch, wait};
 use super::{NameArgs, Verdict};
 use anyhow::{Context, Result, ensure};
 use kube::core::DynamicObject;
+use kube::discovery::Scope;
 use orlop_apimachinery::UserInfo;
+use orlop_plugin::Manifest;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin_manager::access;
 use serde_json::{Value, json};
@@ -33,45 +35,142 @@ pub(super) fn joined(grants: &Value, more: &[Permission]) -> Value {
     all.into()
 }
 
-/// Returns the permissions that the plugin needs but has neither from its grants nor from a cluster-wide role.
-pub(super) async fn missing(
-    client: kube::Client,
-    name: &str,
-    plugin: &DynamicObject,
+/// Cuts rules into one for each resource.
+fn split(rules: &[Permission]) -> Vec<Permission> {
+    let each = rules.iter().flat_map(|rule| {
+        pairs(rule).map(|(group, resource)| Permission {
+            api_groups: vec![group.clone()],
+            resources: vec![resource.clone()],
+            verbs: rule.verbs.clone(),
+        })
+    });
+    each.collect()
+}
+
+/// Where a plugin needs a permission.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reach {
+    Cluster,
+    OwnNamespaces,
+    /// In the whole cluster, where the grants of a confined plugin do not apply.
+    BeyondGrants,
+}
+
+async fn reach(client: &kube::Client, rule: &Permission, is_confined: bool) -> Result<Reach> {
+    if !is_confined || *rule == access::crd_permission() {
+        return Ok(Reach::Cluster);
+    }
+
+    let is_read = rule.verbs.iter().all(|verb| matches!(verb.as_str(), "get" | "list" | "watch"));
+    for (group, resource) in pairs(rule) {
+        let plural = resource.split('/').next().unwrap_or_default();
+        let is_cluster_scoped = matches!(discover(client, group, plural).await?, Some((_, Scope::Cluster)));
+        if is_cluster_scoped && !(is_read && access::is_namespaces(group, plural)) {
+            return Ok(Reach::BeyondGrants);
+        }
+    }
+    Ok(Reach::OwnNamespaces)
+}
+
+/// Returns the rules that `--grant` adds, and prints a note about each that it leaves out.
+pub(super) async fn requested(
+    client: &kube::Client,
+    manifest: &Manifest,
+    is_confined: bool,
 ) -> Result<Vec<Permission>> {
+    let needs = access::needs(manifest);
+    let mut rules = Vec::new();
+    for rule in if is_confined { split(&needs) } else { needs } {
+        if reach(client, &rule, is_confined).await? == Reach::BeyondGrants {
+            eprintln!("note: not granted, because it needs a ClusterRoleBinding: {}", format_rule(&rule));
+        } else if rule == access::crd_permission()
+            && !denied_verbs(client, None, &rule, &[""]).await?.is_empty()
+        {
+            eprintln!("note: you may not install the module's CRDs, so they must exist already");
+        } else {
+            rules.push(rule);
+        }
+    }
+    Ok(rules)
+}
+
+/// The permissions that a plugin needs but has neither from its grants nor from a role.
+#[derive(Default)]
+pub(super) struct Missing {
+    pub(super) grantable: Vec<Permission>,
+    /// The cluster-scoped resources of a confined plugin.
+    pub(super) cluster_scoped: Vec<Permission>,
+}
+
+pub(super) async fn missing(client: kube::Client, name: &str, plugin: &DynamicObject) -> Result<Missing> {
     let rules = |pointer| serde_json::from_value::<Vec<Permission>>(items(plugin, pointer).into());
-    let (user, granted) = (UserInfo::plugin(name), access::grants(&rules("/spec/grants")?));
-    let mut missing = Vec::new();
-    for rule in rules("/status/needs")? {
-        for (group, whole) in pairs(&rule) {
-            let (resource, sub) = whole.split_once('/').unwrap_or((whole, ""));
-            let mut verbs = Vec::new();
-            for verb in
-                rule.verbs.iter().filter(|verb| !granted.iter().any(|g| g.allows(verb, group, resource, sub)))
-            {
-                let asked = json!({ "verb": verb, "group": group, "resource": resource, "subresource": sub });
-                if !may(&client, &user, asked).await.context("cannot check the plugin's permissions")? {
-                    verbs.push(verb.clone());
-                }
-            }
-            if !verbs.is_empty() {
-                missing.push(Permission {
-                    api_groups: vec![group.clone()],
-                    resources: vec![whole.clone()],
-                    verbs,
-                });
-            }
+    let user = UserInfo::plugin(name);
+    let granted = access::grants(&rules("/spec/grants")?);
+    let namespaces = namespaces(plugin);
+
+    let mut missing = Missing::default();
+    for mut rule in split(&rules("/status/needs")?) {
+        let reach = reach(&client, &rule, namespaces.is_some()).await?;
+        let applies = |grant: &[String], group: &String| match reach {
+            Reach::BeyondGrants => false,
+            Reach::Cluster if namespaces.is_some() => grant.contains(group),
+            _ => true,
+        };
+        let is_granted = |verb: &str| {
+            pairs(&rule).all(|(group, whole)| {
+                let (resource, sub) = whole.split_once('/').unwrap_or((whole, ""));
+                granted
+                    .iter()
+                    .any(|it| applies(&it.api_groups, group) && it.allows(verb, group, resource, sub))
+            })
+        };
+        rule.verbs = rule.verbs.iter().filter(|verb| !is_granted(verb)).cloned().collect();
+
+        let places = namespaces.as_deref().filter(|_| reach == Reach::OwnNamespaces).unwrap_or(&[""]);
+        rule.verbs = denied_verbs(&client, Some(&user), &rule, places).await?;
+        match reach {
+            _ if rule.verbs.is_empty() => {}
+            Reach::BeyondGrants => missing.cluster_scoped.push(rule),
+            _ => missing.grantable.push(rule),
         }
     }
     Ok(missing)
 }
 
-async fn may(client: &kube::Client, user: &UserInfo, attributes: Value) -> Result<bool> {
-    let review = json!({
-        "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",
-        "spec": { "user": user.name, "groups": user.groups, "resourceAttributes": attributes },
-    });
-    let request = http::Request::post("/apis/authorization.k8s.io/v1/subjectaccessreviews")
+/// Returns the verbs of a rule for one resource that `user`, or else the caller, lacks in any of the namespaces.
+async fn denied_verbs(
+    client: &kube::Client,
+    user: Option<&UserInfo>,
+    rule: &Permission,
+    namespaces: &[&str],
+) -> Result<Vec<String>> {
+    let Some((group, whole)) = pairs(rule).next() else { return Ok(Vec::new()) };
+    let (resource, sub) = whole.split_once('/').unwrap_or((whole, ""));
+
+    let mut denied = Vec::new();
+    for verb in &rule.verbs {
+        for namespace in namespaces {
+            let attributes = json!({
+                "verb": verb, "group": group, "resource": resource, "subresource": sub, "namespace": namespace,
+            });
+            if !may(client, user, attributes).await.context("cannot check the plugin's permissions")? {
+                denied.push(verb.clone());
+                break;
+            }
+        }
+    }
+    Ok(denied)
+}
+
+async fn may(client: &kube::Client, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
+    let (kind, mut spec) = match user {
+        Some(user) => ("SubjectAccessReview", json!({ "user": user.name, "groups": user.groups })),
+        None => ("SelfSubjectAccessReview", json!({})),
+    };
+    spec["resourceAttributes"] = attributes;
+
+    let review = json!({ "apiVersion": "authorization.k8s.io/v1", "kind": kind, "spec": spec });
+    let request = http::Request::post(format!("/apis/authorization.k8s.io/v1/{}s", kind.to_lowercase()))
         .header(http::header::CONTENT_TYPE, "application/json");
     Ok(client.request::<Value>(request.body(serde_json::to_vec(&review)?)?).await?["status"]["allowed"]
         == true)
@@ -91,7 +190,14 @@ fn ensure_unpinned(name: &str, plugin: &DynamicObject) -> Result<()> {
 pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Verdict> {
     let plugins = plugins(&connection).await?;
     let plugin = get(&plugins, &name).await?;
-    let missing = missing(plugins.clone().into_client(), &name, &plugin).await?;
+    let Missing { grantable: missing, cluster_scoped } =
+        missing(plugins.clone().into_client(), &name, &plugin).await?;
+    ensure!(
+        cluster_scoped.is_empty(),
+        "plugin.orlop.dev/{name} is confined to namespaces; first give the user system:plugin:{name} a \
+         ClusterRoleBinding for: {}",
+        cluster_scoped.iter().map(format_rule).collect::<Vec<_>>().join("; ")
+    );
     if missing.is_empty() {
         println!("plugin.orlop.dev/{name} already has all the permissions that it needs");
         return Ok(Verdict::Success);

@@ -10,10 +10,12 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use orlop_cloud::Endpoint;
-use orlop_plugin::Inspection;
-use orlop_plugin_manager::object::MODULE;
+use orlop_plugin::{Inspection, Kind};
+use orlop_plugin_manager::chunks::{self, Chunk};
+use orlop_plugin_manager::object::{MODULE, check_namespaces};
 use orlop_plugin_tools::json_file;
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::path::Path;
 
@@ -27,7 +29,7 @@ const SIGNATURE_BYTES: usize = 64;
 /// Where the masters find the module.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ModuleLocation {
-    /// Embedded in the object.
+    /// Embedded in the object, or in PluginChunks if it is too large for that.
     Inline,
     /// In this file on each master.
     File(String),
@@ -40,18 +42,19 @@ pub(super) enum ModuleLocation {
 pub(super) struct ResolvedSource {
     source: Value,
     module: Option<String>,
+    /// The chunks that must be uploaded.
+    pub(super) chunks: Vec<Chunk>,
 }
 
 impl ModuleLocation {
     /// Builds the source of a Plugin object.
     ///
     /// # Errors
-    /// If the module is too large to embed, or the path is relative.
+    /// If the path is relative.
     pub(super) fn locate(self, wasm: &[u8]) -> Result<ResolvedSource> {
-        let elsewhere = |source| ResolvedSource { source, module: None };
+        let elsewhere = |source| ResolvedSource { source, module: None, chunks: Vec::new() };
         Ok(match self {
-            // The module goes into an annotation, which `kubectl describe` truncates.
-            Self::Inline => ResolvedSource { source: json!({ "inline": "" }), module: Some(encode(wasm)?) },
+            Self::Inline => in_cluster(wasm)?,
             Self::File(path) if !Path::new(&path).is_absolute() => {
                 bail!("--at {path}: expected the absolute path of the file on the masters")
             }
@@ -61,10 +64,39 @@ impl ModuleLocation {
     }
 }
 
+/// The change of `spec.namespaces`.
+#[derive(Debug, Default)]
+pub(super) enum Confinement {
+    #[default]
+    Keep,
+    Remove,
+    Set(BTreeSet<String>),
+}
+
+impl Confinement {
+    pub(super) fn from_flags(
+        namespaces: Option<Vec<String>>,
+        all_namespaces: bool,
+        kind: Kind,
+    ) -> Result<Self> {
+        let Some(namespaces) = namespaces.map(BTreeSet::from_iter) else {
+            return Ok(if all_namespaces { Self::Remove } else { Self::Keep });
+        };
+
+        ensure!(
+            matches!(kind, Kind::Controller | Kind::Admission),
+            "--namespaces is not supported for {kind} plugins"
+        );
+        check_namespaces(Some(&namespaces)).context("--namespaces")?;
+        Ok(Self::Set(namespaces))
+    }
+}
+
 /// The settings to apply with a new module. A field that is `None`, `false` or empty keeps its current value, except
 /// for the signature.
 #[derive(Debug, Default)]
 pub(super) struct ApplySettings {
+    pub(super) confinement: Confinement,
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
     pub(super) shadow: bool,
@@ -96,6 +128,11 @@ pub(super) fn revise(
     spec["world"] = found.manifest.world.as_str().into();
     spec["digest"] = found.digest.to_string().into();
     spec["source"] = located.source.clone();
+    match &settings.confinement {
+        Confinement::Keep => {}
+        Confinement::Remove => drop(spec.as_object_mut().and_then(|spec| spec.remove("namespaces"))),
+        Confinement::Set(namespaces) => spec["namespaces"] = json!(namespaces),
+    }
     if let Some(signature) = &settings.signature {
         spec["signature"] = signature.as_str().into();
     }
@@ -194,19 +231,27 @@ pub(super) fn signature(given: &str) -> Result<String> {
     }
 }
 
-fn encode(wasm: &[u8]) -> Result<String> {
-    let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
-    gzip.write_all(wasm)?;
-    let text = STANDARD.encode(gzip.finish()?);
-    if text.len() > MAX_INLINE {
-        bail!(
-            "the compressed module has {} bytes, but an object can hold at most {MAX_INLINE}: copy the file \
-             to every master and pass its path with --at, or push it to a registry and pass the reference \
-             with --image",
-            text.len()
-        );
+/// Embeds the module in the object if it fits, and otherwise cuts it into chunks.
+fn in_cluster(wasm: &[u8]) -> Result<ResolvedSource> {
+    let chunks = chunks::split(wasm)?;
+
+    // The best compression is slow, so it is tried only if the chunks come close to fitting.
+    if chunks.iter().map(|chunk| chunk.data.len()).sum::<usize>() <= MAX_INLINE {
+        let mut gzip = GzEncoder::new(Vec::new(), Compression::best());
+        gzip.write_all(wasm)?;
+        let text = STANDARD.encode(gzip.finish()?);
+        if text.len() <= MAX_INLINE {
+            // The module goes into an annotation, which `kubectl describe` truncates.
+            return Ok(ResolvedSource {
+                source: json!({ "inline": "" }),
+                module: Some(text),
+                chunks: Vec::new(),
+            });
+        }
     }
-    Ok(text)
+
+    let names: Vec<_> = chunks.iter().map(|chunk| &chunk.name).collect();
+    Ok(ResolvedSource { source: json!({ "chunks": names }), module: None, chunks })
 }
 
 #[cfg(test)]
@@ -343,7 +388,7 @@ mod tests {
     }
 
     #[test]
-    fn the_error_for_an_oversized_module_names_the_alternatives() {
+    fn a_large_module_is_cut_into_chunks() {
         // Incompressible bytes.
         let mut state = 7_u64;
         let noise: Vec<u8> = std::iter::repeat_with(|| {
@@ -352,8 +397,9 @@ mod tests {
         })
         .take(MAX_INLINE)
         .collect();
-        let error = ModuleLocation::Inline.locate(&noise).unwrap_err().to_string();
-        assert!(error.contains("--at") && error.contains("--image"), "{error}");
+        let located = ModuleLocation::Inline.locate(&noise).unwrap();
+        assert_eq!((located.chunks.len(), located.module), (3, None));
+        assert_eq!(located.source["chunks"][2], located.chunks[2].name);
         assert!(ModuleLocation::File("/a".into()).locate(&noise).is_ok());
     }
 }

@@ -1,6 +1,6 @@
 //! `orlop plugin status`: a one-screen summary of a plugin.
 
-use super::api::{field, get, items, plugins};
+use super::api::{field, get, items, namespaces, plugins};
 use super::{NameArgs, Verdict, cluster, format_error, permissions, show};
 use anyhow::Result;
 use orlop_apimachinery::json::pointer::{list, text};
@@ -14,7 +14,7 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
     let plugin = get(&plugins, name).await?;
     let status_field = |path: &str| field(&plugin, &format!("/status/{path}"));
     let mut is_healthy = matches!(&*status_field("state"), "Active" | "Shadow" | "Canary");
-    is_healthy &= !items(&plugin, "/status/conditions").iter().any(|c| c["type"] == "ResourcesServed");
+    is_healthy &= !items(&plugin, "/status/conditions").iter().any(cluster::is_about_resources);
     let mut lines = vec![
         ("plugin", status_field("plugin")),
         ("kind", status_field("kind")),
@@ -23,6 +23,10 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
         ("message", status_field("message")),
         ("failures", status_field("failures")),
     ];
+    lines.extend(namespaces(&plugin).map(|namespaces| ("confined to", namespaces.join(", "))));
+    for condition in items(&plugin, "/status/conditions").iter().filter(|c| c["type"] == "CRDsInstalled") {
+        lines.push(("CRDs", text(condition, "/message").to_owned()));
+    }
     if let Some(condition) = cluster::disagreement(&plugin) {
         is_healthy = false;
         let masters = text(condition, "/message");
@@ -75,14 +79,24 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
         ));
     }
     match permissions::missing(plugins.into_client(), name, &plugin).await {
-        Ok(missing) if missing.is_empty() => {}
         Ok(missing) => {
-            is_healthy = false;
-            lines.extend(missing.iter().map(|rule| ("may not", permissions::format_rule(rule))));
-            lines.push((
-                "",
-                format!("`orlop plugin grant {name}` grants these permissions in all namespaces"),
-            ));
+            let place = if namespaces(&plugin).is_some() { "its" } else { "all" };
+            for (rules, advice) in [
+                (
+                    missing.grantable,
+                    format!("`orlop plugin grant {name}` grants these permissions in {place} namespaces"),
+                ),
+                (
+                    missing.cluster_scoped,
+                    format!("these need a ClusterRoleBinding for the user system:plugin:{name}"),
+                ),
+            ] {
+                if !rules.is_empty() {
+                    is_healthy = false;
+                    lines.extend(rules.iter().map(|rule| ("may not", permissions::format_rule(rule))));
+                    lines.push(("", advice));
+                }
+            }
         }
         Err(error) => lines.push(("permissions", format_error(&error))),
     }

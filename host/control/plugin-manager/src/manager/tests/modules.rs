@@ -60,7 +60,7 @@ impl Disk {
 }
 
 impl Cluster {
-    async fn runs(&self, wasm: &[u8]) {
+    pub(super) async fn runs(&self, wasm: &[u8]) {
         let digest = Digest::of(wasm);
         let runs = || self.active("mine").is_some_and(|p| p.digest() == digest);
         assert!(

@@ -14,7 +14,7 @@ struct Gate(tokio::sync::Mutex<()>);
 
 #[async_trait::async_trait]
 impl Access for Gate {
-    async fn allows(&self, _: &UserInfo, _: &str, _: &Gvr) -> Result<bool, orlop_client::ApiError> {
+    async fn allows(&self, _: &UserInfo, _: &str, _: &Gvr, _: &str) -> Result<bool, orlop_client::ApiError> {
         drop(self.0.lock().await);
         Ok(true)
     }

@@ -152,7 +152,7 @@ struct Role(Mutex<Option<bool>>);
 
 #[async_trait]
 impl Access for Role {
-    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr) -> Result<bool, ApiError> {
+    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr, _: &str) -> Result<bool, ApiError> {
         self.0.lock().ok_or_else(|| ApiError::Transport { message: "timeout".to_owned() })
     }
 }

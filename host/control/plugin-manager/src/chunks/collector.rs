@@ -1,0 +1,125 @@
+//! Deletes the chunks that no `Plugin` or `PluginRevision` uses.
+//!
+//! An unused chunk first gets the label [`UNUSED`], and is deleted if it is unchanged [`GRACE_PERIOD`] later. An upload
+//! that reuses the chunk removes the label, so the deletion's precondition fails. Every pass reads the store, not a cache.
+
+use super::{CHUNKS, UNUSED};
+use crate::manager::REVISIONS;
+use crate::object::PLUGINS;
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
+use serde::Deserialize;
+use serde_json::json;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const INTERVAL: Duration = Duration::from_mins(10);
+pub(super) const GRACE_PERIOD: Duration = Duration::from_hours(1);
+
+/// Why a pass has stopped. The next pass tries again.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum CollectError {
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error("cannot parse the source of {object}")]
+    Source {
+        object: String,
+        #[source]
+        source: serde_json::Error,
+    },
+}
+
+/// Collects chunks periodically, while this master `leads`. Never returns. Cancel-safe.
+pub(crate) async fn run(client: Arc<dyn ApiClient>, leads: impl Fn() -> bool) {
+    let mut collector = Collector::default();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if leads()
+            && let Err(error) = collector.collect(client.as_ref(), Instant::now()).await
+        {
+            tracing::warn!(error = %ErrorChain(&error), "cannot delete unused plugin chunks");
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Collector {
+    /// When this process first saw each labeled chunk, by name and resourceVersion.
+    labeled_since: HashMap<(String, u64), Instant>,
+}
+
+impl Collector {
+    pub(super) async fn collect(&mut self, client: &dyn ApiClient, now: Instant) -> Result<(), CollectError> {
+        let chunks = client.list(&CHUNKS, &ListOptions::default()).await?.items;
+        if chunks.is_empty() {
+            return Ok(());
+        }
+        let used = used_chunks(client).await?;
+
+        let mut labeled_since = HashMap::new();
+        for chunk in chunks {
+            let result = match (used.contains(chunk.name()), chunk.label(UNUSED)) {
+                (true, None) => continue,
+                (true, Some(_)) => set_label(client, &chunk, None).await,
+                (false, None) => set_label(client, &chunk, Some("true")).await,
+                (false, Some(_)) => {
+                    let version = (chunk.name().to_owned(), chunk.meta().resource_version);
+                    let since = self.labeled_since.get(&version).copied().unwrap_or(now);
+                    if now.duration_since(since) < GRACE_PERIOD {
+                        labeled_since.insert(version, since);
+                        continue;
+                    }
+                    delete(client, &chunk).await
+                }
+            };
+            match result {
+                Err(error) if error.is_conflict() || error.is_not_found() => {}
+                result => result?,
+            }
+        }
+
+        self.labeled_since = labeled_since;
+        Ok(())
+    }
+}
+
+async fn used_chunks(client: &dyn ApiClient) -> Result<HashSet<String>, CollectError> {
+    #[derive(Deserialize)]
+    struct Fields {
+        spec: Option<Spec>,
+    }
+    #[derive(Deserialize)]
+    struct Spec {
+        source: Option<Source>,
+    }
+    #[derive(Deserialize)]
+    struct Source {
+        chunks: Option<Vec<String>>,
+    }
+
+    // References move from Plugins to their revisions, so this order misses none.
+    let mut used = HashSet::new();
+    for gvr in [&PLUGINS, &REVISIONS] {
+        for object in client.list(gvr, &ListOptions::default()).await?.items {
+            let fields: Fields = object.parse().map_err(|source| CollectError::Source {
+                object: format!("{}/{}", gvr.resource, object.name()),
+                source,
+            })?;
+            used.extend(fields.spec.and_then(|spec| spec.source?.chunks).into_iter().flatten());
+        }
+    }
+    Ok(used)
+}
+
+async fn set_label(client: &dyn ApiClient, chunk: &Object, value: Option<&str>) -> Result<(), ApiError> {
+    let patch = json!({ "metadata": { "labels": { UNUSED: value } } });
+    let at = ResourceRef::new(&CHUNKS, "", chunk.name());
+    client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
+}
+
+async fn delete(client: &dyn ApiClient, chunk: &Object) -> Result<(), ApiError> {
+    let options =
+        DeleteOptions { resource_version: Some(chunk.meta().resource_version), ..DeleteOptions::default() };
+    client.delete(ResourceRef::new(&CHUNKS, "", chunk.name()), &options).await
+}

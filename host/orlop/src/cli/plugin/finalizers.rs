@@ -1,0 +1,103 @@
+//! Finds and releases the objects that have a plugin's finalizers.
+
+use super::api::{MAX_ATTEMPTS, discover, items, namespaces};
+use anyhow::{Context, Result, bail};
+use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams, ResourceExt};
+use kube::discovery::Scope;
+use orlop_plugin_manager::access;
+use orlop_plugin_manager::finalizers::Finalizer;
+use serde::Deserialize;
+use serde_json::json;
+use std::fmt;
+
+/// An object with one of the finalizers.
+pub(super) struct Holder {
+    resource: ApiResource,
+    namespace: Option<String>,
+    name: String,
+    finalizer: String,
+}
+
+impl fmt::Display for Holder {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let namespace = self.namespace.as_ref().map(|namespace| format!("{namespace}/")).unwrap_or_default();
+        write!(f, "{} {namespace}{} ({})", self.resource.kind, self.name, self.finalizer)
+    }
+}
+
+/// Returns the objects in the plugin's namespaces whose finalizer no other Plugin has.
+pub(super) async fn holders(plugins: &Api<DynamicObject>, plugin: &DynamicObject) -> Result<Vec<Holder>> {
+    let client = plugins.clone().into_client();
+    let mut holders = Vec::new();
+
+    for recorded in items(plugin, "/status/finalizers") {
+        let finalizer = Finalizer::deserialize(recorded).context("invalid status.finalizers")?;
+        let mut others = plugins.list(&ListParams::default()).await?.items;
+        others.retain(|other| {
+            other.uid() != plugin.uid() && items(other, "/status/finalizers").contains(recorded)
+        });
+
+        let found = list(&client, plugin, &finalizer).await;
+        let mut found = found.with_context(|| format!("cannot list {}", finalizer.resource))?;
+        found.retain(|holder| {
+            holder.is_in_scope(plugin) && !others.iter().any(|other| holder.is_in_scope(other))
+        });
+        holders.extend(found);
+    }
+    Ok(holders)
+}
+
+async fn list(client: &kube::Client, plugin: &DynamicObject, finalizer: &Finalizer) -> Result<Vec<Holder>> {
+    let Some((resource, scope)) = discover(client, &finalizer.group, &finalizer.resource).await? else {
+        return Ok(Vec::new());
+    };
+    let places = match namespaces(plugin).filter(|_| scope == Scope::Namespaced) {
+        Some(namespaces) => namespaces.into_iter().map(Some).collect(),
+        None => vec![None],
+    };
+
+    let mut holders = Vec::new();
+    for namespace in places {
+        let objects = api(client, &resource, namespace).list_metadata(&ListParams::default()).await?;
+        let holding = objects.iter().filter(|object| object.finalizers().contains(&finalizer.name));
+        holders.extend(holding.map(|object| Holder {
+            resource: resource.clone(),
+            namespace: object.namespace(),
+            name: object.name_any(),
+            finalizer: finalizer.name.clone(),
+        }));
+    }
+    Ok(holders)
+}
+
+fn api(client: &kube::Client, resource: &ApiResource, namespace: Option<&str>) -> Api<DynamicObject> {
+    match namespace {
+        Some(namespace) => Api::namespaced_with(client.clone(), namespace, resource),
+        None => Api::all_with(client.clone(), resource),
+    }
+}
+
+impl Holder {
+    fn is_in_scope(&self, plugin: &DynamicObject) -> bool {
+        let is_namespace = access::is_namespaces(&self.resource.group, &self.resource.plural);
+        let namespace = if is_namespace { Some(&self.name) } else { self.namespace.as_ref() };
+        namespaces(plugin).zip(namespace).is_none_or(|(all, namespace)| all.contains(&namespace.as_str()))
+    }
+
+    /// Removes the finalizer, and keeps all others.
+    pub(super) async fn release(&self, client: &kube::Client) -> Result<()> {
+        let api = api(client, &self.resource, self.namespace.as_deref());
+        for _ in 0..MAX_ATTEMPTS {
+            let Some(object) = api.get_metadata_opt(&self.name).await? else { return Ok(()) };
+            let kept: Vec<_> = object.finalizers().iter().filter(|name| **name != self.finalizer).collect();
+
+            let patch =
+                json!({ "metadata": { "resourceVersion": object.resource_version(), "finalizers": kept } });
+            match api.patch(&self.name, &PatchParams::default(), &Patch::Merge(patch)).await {
+                Err(kube::Error::Api(status)) if matches!(status.code, 404 | 409) => {}
+                result => return Ok(result.map(drop)?),
+            }
+        }
+        bail!("too many conflicting updates")
+    }
+}
