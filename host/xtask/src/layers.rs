@@ -32,6 +32,7 @@ const LAYERS: &[&[&str]] = &[
     &[
         "host/api/server",
         "host/control/controller-manager",
+        "host/control/gateway",
         "host/control/history",
         "host/control/manifests",
         "host/control/scheduler",

@@ -1,7 +1,8 @@
 //! The fuzz targets and their invariants.
 
 use crate::{
-    cdi, devices, dns, expressions, images, members, plans, requests, scripts, seeds, traces, watch,
+    cdi, devices, dns, expressions, images, members, plans, requests, scripts, seeds, signatures, traces,
+    watch,
 };
 use anyhow::{Result, ensure};
 use orlop_apimachinery::patch::{json_patch, merge_diff, merge_patch};
@@ -30,7 +31,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 24] = [
+pub const ALL: [Target; 25] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
@@ -57,6 +58,7 @@ pub const ALL: [Target; 24] = [
     Target { name: "expression", seeds: expressions::seeds, run: expressions::run },
     Target { name: "layer", seeds: images::layers, run: images::layer },
     Target { name: "image", seeds: images::manifests, run: images::manifest },
+    Target { name: "signature", seeds: signatures::seeds, run: signatures::run },
     Target { name: "token", seeds: requests::tokens, run: requests::token },
     Target { name: "list", seeds: requests::queries, run: requests::list_options },
 ];

@@ -120,6 +120,11 @@ fn image_manifests() -> Result<()> {
 }
 
 #[test]
+fn image_signatures() -> Result<()> {
+    bounded("signature", 1_000)
+}
+
+#[test]
 fn tokens() -> Result<()> {
     bounded("token", 500)
 }

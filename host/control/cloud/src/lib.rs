@@ -6,13 +6,11 @@
 #![forbid(unsafe_code)]
 
 mod api;
-mod endpoint;
-mod gateway;
 mod loops;
 mod provider;
 mod run;
+mod session;
 
-pub use endpoint::{Endpoint, EndpointError, EndpointListError, UrlError};
 pub use provider::{Check, Cloud, ResponseError, Sandbox, SandboxError, check_answer, result_fields};
 pub use run::{Clouds, Options, run};
 

@@ -12,9 +12,9 @@ mod volumes;
 mod watches;
 
 use crate::api::{Api, GROUPS, NAMESPACES, PLUGINS, SYSTEM};
-use crate::gateway::{Gateway, IsLeader};
 use crate::provider::{Cloud, Incomplete, Provider};
 use crate::run::Options;
+use crate::session::IsLeader;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::write::Reference;
 use orlop_client::{EventRecorder, EventSource, Occurrence, RateLimits, ResourceRef, WorkQueue};
@@ -94,8 +94,7 @@ pub(crate) async fn run(
     let (domain, mark) =
         (format!("{}.cloud.orlop.dev", cloud.name), format!("cloud.orlop.dev/{}", cloud.name));
     let caches = Caches::start(&options, &cloud, (&domain, &mark), &queue, &cancel).await;
-    let gateway = Arc::new(Gateway::new(&cloud.endpoints, api.0.clone(), leads));
-    let provider = Provider { cloud, gateway, cluster };
+    let provider = Provider { cloud, leads, cluster };
     let (choosing, stopped) = Default::default();
     let loops = Loops { api, provider, options, caches, queue, events, domain, mark, choosing, stopped };
     loops.queue.add(Key::Nodes);

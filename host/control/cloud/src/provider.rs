@@ -1,8 +1,8 @@
 //! The operations of a cloud plugin and their valid responses, as described in `wit/cloud/cloud.wit`.
 
-use crate::endpoint::Endpoint;
-use crate::gateway::Gateway;
+use crate::session::{IsLeader, Session};
 use orlop_apimachinery::{ErrorChain, names};
+use orlop_gateway::CloudEndpoints;
 use orlop_plugin::PluginError;
 use orlop_plugin::cloud::Https;
 use orlop_plugin::manifest::cloud::Feature;
@@ -76,7 +76,7 @@ pub struct Cloud {
     /// The features that it implements.
     pub features: Vec<Feature>,
     /// The endpoints that it may call.
-    pub endpoints: Vec<Endpoint>,
+    pub endpoints: Arc<CloudEndpoints>,
     /// Its code.
     pub sandbox: Box<dyn Sandbox>,
 }
@@ -257,10 +257,10 @@ pub fn result_fields(operation: &str) -> &'static [&'static str] {
     }
 }
 
-/// A plugin with its gateway.
+/// A plugin on the master that leads.
 pub(crate) struct Provider {
     pub(crate) cloud: Arc<Cloud>,
-    pub(crate) gateway: Arc<Gateway>,
+    pub(crate) leads: IsLeader,
     /// The cluster's name at the provider.
     pub(crate) cluster: String,
 }
@@ -280,9 +280,11 @@ impl Provider {
     ) -> Result<T, Incomplete> {
         fields["operation"] = operation.into();
         fields["cluster"] = self.cluster.as_str().into();
-        fields["endpoints"] = self.gateway.urls().into();
+        fields["endpoints"] = self.cloud.endpoints.urls().into();
         let cancel = CancellationToken::new();
-        let (cloud, https) = (self.cloud.clone(), Box::new(self.gateway.open(token, cancel.clone())));
+        let cloud = self.cloud.clone();
+        let https =
+            Box::new(Session::new(cloud.endpoints.clone(), self.leads.clone(), token, cancel.clone()));
         let _cancel_on_drop = cancel.drop_guard();
         let perform = move || {
             let check = |answer: &[u8]| read::<T>(answer).map(drop);

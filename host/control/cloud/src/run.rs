@@ -1,9 +1,9 @@
 //! Elects the master that runs the cloud loops, and starts them for each active plugin.
 
 use crate::api::Api;
-use crate::gateway::IsLeader;
 use crate::loops;
 use crate::provider::Cloud;
+use crate::session::IsLeader;
 use orlop_client::{ApiClient, LeaderConfig, LeaderElector};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -116,7 +116,7 @@ mod tests {
             let cloud = Cloud {
                 name: "c".into(),
                 features: vec![Feature::Instances],
-                endpoints: Vec::new(),
+                endpoints: Arc::default(),
                 sandbox,
             };
             let (tell, clouds) = watch::channel([("c".to_owned(), Arc::new(cloud))].into());

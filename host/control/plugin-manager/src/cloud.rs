@@ -2,6 +2,7 @@
 //!
 //! Each operation gets its own instance, so an idle plugin holds no memory.
 
+use crate::endpoints::Endpoints;
 use crate::health::{Health, MemoryUse, PROBE_BYTES};
 use crate::ignored;
 use crate::set::{ActivePlugin, PluginSets};
@@ -85,13 +86,15 @@ fn subject(request: &[u8]) -> Option<String> {
     Some(name.map_or_else(|| operation.to_owned(), |name| format!("{operation} {name}")))
 }
 
-fn open(runtime: &Runtime, active: &ActivePlugin) -> Option<Cloud> {
+fn open(runtime: &Runtime, endpoints: &Endpoints, active: &ActivePlugin) -> Option<Cloud> {
     // It was linked when it was staged.
     let plugin = runtime.link(&active.compiled, active.options.clone()).ok()?;
     Some(Cloud {
         name: active.object.clone(),
         features: active.manifest().cloud.as_ref()?.features.clone(),
-        endpoints: active.facts.spec.endpoints.clone(),
+        endpoints: Arc::new(
+            endpoints.gateway()?.cloud_endpoints(&active.object, &active.facts.spec.endpoints),
+        ),
         sandbox: Box::new(Wasm { plugin, health: active.health.clone(), known_good: OnceLock::new() }),
     })
 }
@@ -99,6 +102,7 @@ fn open(runtime: &Runtime, active: &ActivePlugin) -> Option<Cloud> {
 /// Publishes the active cloud plugins until the channel of sets closes.
 pub(crate) async fn follow(
     runtime: Arc<Runtime>,
+    endpoints: Arc<Endpoints>,
     mut sets: PluginSets,
     clouds: watch::Sender<BTreeMap<String, Arc<Cloud>>>,
 ) {
@@ -106,7 +110,10 @@ pub(crate) async fn follow(
     loop {
         let set = sets.borrow_and_update().clone();
         let each = |active: &Arc<ActivePlugin>| {
-            let cloud = known.get(&active.revision).cloned().or_else(|| open(&runtime, active).map(Arc::new));
+            let cloud = known
+                .get(&active.revision)
+                .cloned()
+                .or_else(|| open(&runtime, &endpoints, active).map(Arc::new));
             Some((active.revision, cloud?))
         };
         let now: BTreeMap<_, _> = set.of_kind(Kind::Cloud).filter_map(each).collect();

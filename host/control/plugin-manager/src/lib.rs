@@ -7,6 +7,7 @@
 //! - [`masters`], [`scope`]: the other masters, and the requests that a master without a plugin must reject
 //! - [`access`]: the identity and permissions of plugins
 //! - [`discovery`]: the resources that the API serves
+//! - [`endpoints`]: the network access of plugins
 //! - [`modules`]: the on-disk store of fetched modules
 //! - [`rollout`]: when a candidate is promoted or abandoned
 //! - [`comparison`]: shadow and canary revisions, and their differences
@@ -35,6 +36,7 @@ mod comparison;
 mod controller;
 mod custom_metrics;
 mod discovery;
+mod endpoints;
 mod health;
 pub mod ignored;
 mod latency;

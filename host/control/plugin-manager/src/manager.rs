@@ -17,6 +17,7 @@
 mod agreement;
 mod audit;
 mod catch_up;
+mod endpoints;
 mod enforcement;
 mod entry;
 mod following;
@@ -165,6 +166,7 @@ impl PluginManager {
             stager: Arc::new(Stager {
                 runtime,
                 builtins: embedded,
+                endpoints: Arc::default(),
                 names: NameRegistry::new(builtins, sets.subscribe()),
                 access,
                 modules: Arc::new(modules),
@@ -266,12 +268,14 @@ impl PluginManager {
 
     /// Reconciles objects, failures and the policy until `cancel` fires.
     pub(crate) async fn run(self: Arc<Self>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
+        let following_endpoints = self.stager.endpoints.start(client.clone(), &self.changed);
         let dirty: Arc<Mutex<BTreeSet<String>>> = Arc::default();
         let informer = {
             let dirty = dirty.clone();
             let manager = self.clone();
             Informer::new(client.clone(), PLUGINS.clone(), ListOptions::default()).with_handler(Box::new(
                 move |delta| {
+                    manager.stager.endpoints.observe(delta);
                     manager.observe(delta);
                     if let Some(object) = delta.latest() {
                         dirty.lock().insert(object.name().to_owned());
@@ -306,6 +310,7 @@ impl PluginManager {
             () = discovering => {}
             () = following_leases => {}
             () = writing_events => {}
+            () = following_endpoints => {}
             () = work => {}
             () = cancel.cancelled() => {}
         }

@@ -21,7 +21,7 @@ use super::selection::Selection;
 use super::set::FailurePolicy;
 pub use embedded::EmbeddedModule;
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
-use orlop_cloud::Endpoint;
+use orlop_gateway::Endpoint;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
 use serde::{Deserialize, Serialize};
@@ -217,7 +217,7 @@ pub struct PluginSpec {
     pub(crate) namespace_selector: Option<Value>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) object_selector: Option<Value>,
-    /// The endpoints that a cloud plugin may call.
+    /// The endpoints that the plugin may call.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub endpoints: Vec<Endpoint>,
     /// How a change is rolled out. By default it takes effect immediately.

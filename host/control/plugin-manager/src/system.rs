@@ -204,7 +204,8 @@ impl PluginSystem {
     #[must_use]
     pub fn clouds(&self) -> orlop_cloud::Clouds {
         let (tell, clouds) = tokio::sync::watch::channel(std::collections::BTreeMap::new());
-        let following = crate::cloud::follow(self.runtime.clone(), self.manager.sets(), tell);
+        let following =
+            crate::cloud::follow(self.runtime.clone(), self.manager.endpoints(), self.manager.sets(), tell);
         self.options.tasks.spawn(self.options.cancel.clone().run_until_cancelled_owned(following));
         clouds
     }

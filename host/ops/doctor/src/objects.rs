@@ -44,6 +44,11 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
         let (subject, status) = (format!("plugin {name}"), format!("`orlop plugin status {name}`"));
         plugin_masters(plugin, &subject, report);
 
+        if let Some(cause) = condition(plugin, "EndpointsReady")["message"].as_str() {
+            let remedy = format!("check the server, its Secret and the grant; {status} lists the endpoints");
+            report.warning("plugin-endpoint", &subject, cause, &remedy);
+        }
+
         // The state can be that of a newer revision, such as a shadow.
         let progress = condition(plugin, "Progressing");
         let reason = text(condition(plugin, "Ready"), "/reason");
@@ -429,6 +434,15 @@ mod tests {
 
         assert_eq!(report.findings.len(), 1);
         assert!(report.findings[0].cause.contains("master m2"));
+    }
+
+    #[test]
+    fn a_failing_endpoint_of_an_active_plugin_is_reported() {
+        let failing =
+            json!({"type": "EndpointsReady", "status": "False", "message": "endpoint dns: refused"});
+        let mut report = Report::default();
+        plugins(&[json!({"status": {"state": "Active", "conditions": [failing]}})], &mut report);
+        assert!(report.has("plugin-endpoint"));
     }
 
     #[test]

@@ -9,6 +9,7 @@ mod audit;
 mod author;
 mod cluster;
 mod delete;
+mod endpoints;
 mod inspect;
 mod list;
 mod permissions;
@@ -57,7 +58,11 @@ pub(crate) enum PluginCommand {
     /// Show a plugin's state, profiles, failures, shadow results, missing permissions and revisions
     Status(NameArgs),
     /// Grant a plugin its missing permissions through `spec.grants`; you must hold them yourself
-    Grant(NameArgs),
+    ///
+    /// With --endpoint or --registry, this grants only those endpoints.
+    Grant(endpoints::GrantArgs),
+    /// Revoke endpoints or registries from all revisions of a controller or an admission plugin
+    Revoke(endpoints::RevokeArgs),
     /// Show what an admission plugin would do to the existing objects if they were created now
     Audit(audit::AuditArgs),
     /// Push a module to an OCI registry, using the credentials from `docker login`
@@ -261,10 +266,8 @@ pub(crate) struct ApplyArgs {
     /// Sign the module with this ed25519 private key (PEM)
     #[arg(long, value_name = "FILE", conflicts_with = "signature")]
     key: Option<PathBuf>,
-    /// URL that a cloud plugin may call, optionally with a Secret in kube-system for credentials, and a CA file (PEM)
-    /// or certificate fingerprint to trust; may be repeated [default: the current endpoints]
-    #[arg(long, value_name = "URL[,secret=NAME][,ca=FILE][,fingerprint=SHA256]")]
-    endpoint: Vec<String>,
+    #[command(flatten)]
+    endpoints: endpoints::EndpointFlags,
     /// Grant the permissions that the manifest requests; you must hold them yourself
     #[arg(long)]
     grant: bool,
@@ -360,7 +363,8 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::Enable(args) => block_on(profiles::enable(args)),
         PluginCommand::Disable(args) => block_on(profiles::disable(args)),
         PluginCommand::Status(args) => block_on(status::status(args)),
-        PluginCommand::Grant(args) => block_on(permissions::grant(args)),
+        PluginCommand::Grant(args) => block_on(endpoints::grant(args)),
+        PluginCommand::Revoke(args) => block_on(endpoints::revoke(args)),
         PluginCommand::Audit(args) => block_on(audit::audit(args)),
         PluginCommand::Push(args) => block_on(registry::push(args)),
         PluginCommand::Search { place } => block_on(registry::search(&place)),

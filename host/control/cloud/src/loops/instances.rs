@@ -4,11 +4,11 @@
 use super::nodes::{CLOUD_LABEL, NOT_READY_POLL_INTERVAL, Node};
 use super::{Loops, Requeue};
 use crate::api::{INSTANCES, NODES, has_finalizer};
-use crate::gateway::TOKEN;
 use crate::provider::{Incomplete, Machine, State};
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::ListOptions;
+use orlop_gateway::JOIN_TOKEN;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -137,7 +137,7 @@ impl Loops {
         };
         let data =
             text(&it.spec["userData"]).replace("{{server}}", &self.options.url).replace("{{name}}", &name);
-        let token = if data.contains(TOKEN) { Some(self.token(&it.object).await?) } else { None };
+        let token = if data.contains(JOIN_TOKEN) { Some(self.token(&it.object).await?) } else { None };
         let parameters = it.spec.get("parameters").cloned().unwrap_or_else(|| json!({}));
         let fields = json!({ "name": name, "id": it.id(), "taken": taken, "parameters": parameters, "userData": data });
         let machine: Machine = self.provider.call_with_token("ensureInstance", fields, token).await?;

@@ -105,7 +105,7 @@ impl Caches {
                 }
             }),
         );
-        let secrets: BTreeSet<String> = cloud.endpoints.iter().map(|it| it.secret_name.clone()).collect();
+        let secrets: BTreeSet<String> = cloud.endpoints.secret_names().collect();
         let (of_system, report_failure) =
             (ListOptions { namespace: SYSTEM.to_owned(), ..ListOptions::default() }, queue.clone());
         let changed = move |delta: &Delta| {

@@ -110,6 +110,9 @@ impl PluginManager {
             );
         }
         self.counts.expose(&mut out);
+        if let Some(gateway) = self.stager.endpoints.gateway() {
+            gateway.expose(&mut out);
+        }
         self.expose_custom(&set, &mut out);
         out.text()
     }

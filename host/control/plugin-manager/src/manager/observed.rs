@@ -7,6 +7,7 @@ use crate::masters::Master;
 use crate::scope::Scope;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, number, text};
+use orlop_gateway::Problem;
 use orlop_plugin::Kind;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -58,6 +59,9 @@ pub(crate) struct MasterReport {
     /// See [`super::proven`].
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) proven: Vec<String>,
+    /// The endpoints whose latest request from this master failed.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) endpoints: Vec<Problem>,
 }
 
 /// Why an active revision must be rolled back.

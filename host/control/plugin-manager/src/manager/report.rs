@@ -106,6 +106,8 @@ pub(crate) struct PluginStatus {
     /// The latest metrics of `shadow` and `canary`.
     pub(crate) shadow: Value,
     pub(crate) canary: Value,
+    /// The endpoints that are not granted, or fail on any master.
+    pub(crate) endpoints: Vec<orlop_gateway::Problem>,
     /// The unknown names in the manifest.
     pub(crate) unknown: String,
     /// Which of its resources are not served, and the effect. Empty if all are.
@@ -452,6 +454,7 @@ impl Reporter {
             "admission": replacing(&before["status"]["admission"], &json!(standing.agreed.scope)),
             "candidateRevision": number(standing.candidate_revision),
             "standbyRevision": number(standing.standby_revision),
+            "endpoints": (!standing.endpoints.is_empty()).then_some(&standing.endpoints),
             "kind": standing.kind,
             "plugin": standing.plugin,
             "failures": standing.failures,
@@ -562,6 +565,9 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     }
     if let Some((deviation, message)) = &standing.deviation {
         all.push(("MastersAgree", "False", deviation.reason(), message.clone()));
+    }
+    if let Some(first) = standing.endpoints.first() {
+        all.push(("EndpointsReady", "False", &first.reason, super::endpoints::describe(&standing.endpoints)));
     }
     if standing.makes_no_progress {
         all.push(("Progressing", "False", "NoProgress", NO_PROGRESS.to_owned()));

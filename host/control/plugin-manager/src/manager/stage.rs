@@ -3,6 +3,7 @@
 use super::Builtins;
 use crate::access::{self, Access};
 use crate::custom_metrics::CustomMetrics;
+use crate::endpoints::{self, Endpoints};
 use crate::health::Health;
 use crate::manifest_names;
 use crate::modules::ModuleStore;
@@ -157,6 +158,7 @@ impl Refusal {
 pub(super) struct Stager {
     pub(super) runtime: Arc<Runtime>,
     pub(super) builtins: Builtins,
+    pub(super) endpoints: Arc<Endpoints>,
     pub(super) names: NameRegistry,
     pub(super) access: Arc<dyn Access>,
     pub(super) modules: Arc<ModuleStore>,
@@ -268,6 +270,8 @@ impl Stager {
         }
         let failure_policy = policy.failure_policy(&manifest.name, spec.failure_policy());
 
+        let outbound = self.endpoints.outbound(&object, &manifest);
+
         progress.enter(Stage::Compile);
         let runtime = self.runtime.clone();
         let digest = facts.digest;
@@ -288,7 +292,7 @@ impl Stager {
             facts,
             grants: given,
             number: AtomicU64::new(number),
-            outbound: None,
+            outbound,
             metrics,
         })
     }
@@ -351,26 +355,12 @@ fn verify(
             SpecError::Field { path, message: "may only be set for admission plugins".to_owned() }.into()
         );
     }
-    check_cloud(object, spec, kind)?;
+    endpoints::check(object, &spec.endpoints, kind)?;
     let needs = if spec.is_builtin() { Vec::new() } else { access::needs(&manifest) };
     let spec = spec.content();
     let facts =
         Facts { spec, digest, kind, world, names, signature, signed_by, unknown, custom, needs, packed };
     Ok((facts, manifest))
-}
-
-/// Checks that only cloud plugins have endpoints, and that a cloud plugin has some and a name that fits in its volume
-/// driver's name.
-fn check_cloud(object: &str, spec: &PluginSpec, kind: Kind) -> Result<(), SpecError> {
-    let wrong = |message: &str| Err(SpecError::Field { path: "endpoints", message: message.to_owned() });
-    match (kind == Kind::Cloud, spec.endpoints.is_empty()) {
-        (true, true) => wrong("a cloud plugin needs at least one, with the url of the provider's API"),
-        (false, false) => wrong("may only be set for cloud plugins"),
-        (true, _) if object.len() > 47 || object.contains('.') => Err(SpecError::Syntax {
-            message: "the name of a cloud plugin must have at most 47 characters and no dots".to_owned(),
-        }),
-        _ => Ok(()),
-    }
 }
 
 /// Link, self-test, warm.

@@ -138,6 +138,7 @@ impl PluginManager {
             candidate,
             admission: scope,
             proven: entry.proven(&self.identity),
+            endpoints: self.own_endpoint_problems(entry, status.leads),
         }
     }
 
@@ -178,6 +179,7 @@ impl PluginManager {
         status.failures = status.failures.saturating_add(self.failures_elsewhere(entry, number));
 
         self.note_deviations(entry, status);
+        self.note_endpoints(entry, status);
     }
 
     fn note_deviations(&self, entry: &Entry, status: &mut PluginStatus) {

@@ -4,6 +4,7 @@ mod identity;
 mod masters;
 pub(crate) mod modules;
 mod newcomers;
+mod outbound;
 mod planners;
 mod reporting;
 mod rollback;

@@ -35,8 +35,13 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
         grants: if args.grant { orlop_plugin_manager::access::needs(&found.manifest) } else { Vec::new() },
         shadow: args.shadow,
-        endpoints: args.endpoint.iter().map(|given| super::spec::endpoint(given)).collect::<Result<_>>()?,
+        endpoints: args.endpoints.to_change()?,
     };
+    if matches!(settings.endpoints, super::endpoints::Change::Replace(_))
+        && found.manifest.kind != Kind::Cloud
+    {
+        bail!("--endpoint must be NAME=URL, with a name that the plugin declares");
+    }
     if settings.shadow && found.manifest.kind == Kind::Cloud {
         anyhow::bail!(
             "--shadow is not supported for cloud plugins, because their calls change the provider's state"
@@ -194,7 +199,10 @@ pub(super) fn disagreement(plugin: &DynamicObject) -> Option<&Value> {
 }
 
 fn warn_of_unserved(plugin: &DynamicObject) {
-    for condition in items(plugin, "/status/conditions").iter().filter(|c| c["type"] == "ResourcesServed") {
+    for condition in items(plugin, "/status/conditions")
+        .iter()
+        .filter(|c| c["type"] == "ResourcesServed" || c["reason"] == "NotGranted")
+    {
         eprintln!("warning: {}", show::printable(condition["message"].as_str().unwrap_or_default()));
     }
 }

@@ -9,7 +9,6 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use orlop_cloud::Endpoint;
 use orlop_plugin::Inspection;
 use orlop_plugin_manager::object::MODULE;
 use orlop_plugin_tools::json_file;
@@ -68,7 +67,7 @@ pub(super) struct ApplySettings {
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
     pub(super) shadow: bool,
-    pub(super) endpoints: Vec<Endpoint>,
+    pub(super) endpoints: super::endpoints::Change,
     /// Added to the existing grants.
     pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
 }
@@ -105,9 +104,7 @@ pub(super) fn revise(
     if !settings.grants.is_empty() {
         spec["grants"] = super::permissions::joined(&spec["grants"], &settings.grants);
     }
-    if !settings.endpoints.is_empty() {
-        spec["endpoints"] = json!(settings.endpoints);
-    }
+    settings.endpoints.apply(spec);
     if settings.shadow {
         spec["rollout"] = json!({ "shadow": {}, "paused": true });
     }
@@ -148,31 +145,6 @@ pub(super) fn config_file(path: &str) -> Result<Value> {
     // An empty file is more likely the output of a failed command than a request to remove the configuration.
     ensure!(!config.is_null(), "the file is empty; use '{{}}' for an empty configuration");
     Ok(config)
-}
-
-/// Parses `--endpoint`.
-///
-/// # Errors
-/// If a cluster would reject the endpoint.
-pub(super) fn endpoint(given: &str) -> Result<Endpoint> {
-    let mut parts = given.split(',');
-    let mut endpoint = Endpoint { url: parts.next().unwrap_or_default().to_owned(), ..Endpoint::default() };
-    for part in parts {
-        match part.split_once('=') {
-            Some(("secret", name)) => name.clone_into(&mut endpoint.secret_name),
-            Some(("fingerprint", digest)) => digest.clone_into(&mut endpoint.fingerprint),
-            Some(("ca", file)) => {
-                let pem = std::fs::read_to_string(file);
-                endpoint.certificate_authority =
-                    pem.with_context(|| format!("--endpoint: cannot read {file}"))?;
-            }
-            _ => bail!(
-                "--endpoint: the URL may only be followed by secret=NAME, ca=FILE and fingerprint=SHA256"
-            ),
-        }
-    }
-    endpoint.check().context("--endpoint")?;
-    Ok(endpoint)
 }
 
 /// Parses `--signature`, which is a base64 signature or a file that contains one.

@@ -42,12 +42,8 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
             },
         ));
     }
-    for endpoint in plugin.data["spec"]["endpoints"].as_array().into_iter().flatten() {
-        let secret =
-            endpoint["secretName"].as_str().map(|name| format!(" with the Secret kube-system/{name}"));
-        let url = endpoint["url"].as_str().unwrap_or_default();
-        lines.push(("endpoint", format!("{url}{}", secret.unwrap_or_default())));
-    }
+    is_healthy &= items(&plugin, "/status/endpoints").is_empty();
+    lines.extend(super::endpoints::describe(&plugin).map(|line| ("endpoint", line)));
     for (label, selector) in [("namespaces", "namespaceSelector"), ("objects", "objectSelector")] {
         lines.extend(
             plugin.data["spec"].get(selector).map(|selector| (label, format_label_selector(selector))),

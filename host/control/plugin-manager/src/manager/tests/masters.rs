@@ -35,14 +35,14 @@ fn leave(api: &MemoryApi, name: &str) {
     api.modify(&LEASES, "kube-system", &format!("apiserver{name}"), mark).unwrap();
 }
 
-async fn join(api: &Arc<MemoryApi>, name: &str) -> Cluster {
+pub(super) async fn join(api: &Arc<MemoryApi>, name: &str) -> Cluster {
     announce(api, name);
     let master = Cluster::start_as(name, api.clone()).await;
     master.manager.complete().wait_for(|complete| *complete).await.unwrap();
     master
 }
 
-async fn leader() -> Cluster {
+pub(super) async fn leader() -> Cluster {
     let api = used_api();
     elect(&api, "m1");
     join(&api, "m1").await

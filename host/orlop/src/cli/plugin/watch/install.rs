@@ -7,6 +7,7 @@ use super::build::Module;
 use super::crds;
 use super::output::Output;
 use crate::cli::plugin::api::{field, items, number};
+use crate::cli::plugin::endpoints::{self, Change};
 use crate::cli::plugin::profiles::{self, DEFAULT_PROFILE};
 use crate::cli::plugin::spec::{ApplySettings, ModuleLocation, config_file};
 use crate::cli::plugin::{Verdict, cluster, delete};
@@ -66,6 +67,8 @@ pub(super) struct Installation<'a> {
     crds: Vec<Value>,
     /// The contents of `config.yaml` that were last applied. Until they change, edits of `spec.config` are kept.
     config: Option<Value>,
+    /// The same for `endpoints.yaml`.
+    endpoints: Change,
     /// Whether the plugin was added to the default profile. That is done once, so that the user can disable it.
     was_enabled: bool,
     /// The status that was last printed.
@@ -87,6 +90,7 @@ impl<'a> Installation<'a> {
             output,
             crds: Vec::new(),
             config: None,
+            endpoints: Change::Keep,
             was_enabled: false,
             status: String::new(),
             followed: None,
@@ -173,6 +177,7 @@ impl<'a> Installation<'a> {
         Module { wasm, inspection }: Module,
         config: Option<Value>,
     ) -> Result<()> {
+        let endpoints = endpoints::read_project(self.project)?;
         let plugins = &self.cluster.plugins;
         let writing = self.cluster.writing.lock().await;
         let name = cluster::object_name(plugins, &inspection.manifest.name).await?;
@@ -184,7 +189,7 @@ impl<'a> Installation<'a> {
 
         // Writing the same module again would undo the user's rollback.
         let is_installed = existing.is_some_and(|plugin| field(&plugin, "/spec/source/file") == path);
-        if is_installed && new_config.is_none() && self.followed.is_some() {
+        if is_installed && new_config.is_none() && endpoints == self.endpoints && self.followed.is_some() {
             self.output.print("the module is unchanged").await;
             return Ok(());
         }
@@ -193,6 +198,7 @@ impl<'a> Installation<'a> {
         store_module(file.clone(), wasm).await.with_context(|| format!("cannot write {path}"))?;
         let settings = ApplySettings {
             config: new_config,
+            endpoints: if endpoints == self.endpoints { Change::Keep } else { endpoints.clone() },
             grants: access::needs(&inspection.manifest),
             ..ApplySettings::default()
         };
@@ -200,6 +206,7 @@ impl<'a> Installation<'a> {
         drop(writing);
 
         self.config = config;
+        self.endpoints = endpoints;
         self.follow(&name);
         remove_other_modules(&file);
 
@@ -243,6 +250,7 @@ impl<'a> Installation<'a> {
 
         if existing.is_none() || self.followed.as_ref().is_none_or(|followed| followed.name != name) {
             self.config = None;
+            self.endpoints = Change::Keep;
             self.was_enabled = false;
         }
         Ok(existing)

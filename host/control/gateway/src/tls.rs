@@ -1,7 +1,7 @@
 //! TLS server verification for endpoints.
 
-use super::error::ClientError;
 use crate::endpoint::{Endpoint, EndpointError};
+use crate::error::ClientError;
 use orlop_pki::ServerTrust;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
@@ -24,7 +24,7 @@ pub(crate) fn fingerprint(text: &str) -> Result<[u8; 32], EndpointError> {
 }
 
 /// The TLS settings for an endpoint.
-pub(super) fn config(endpoint: &Endpoint) -> Result<ClientConfig, ClientError> {
+pub(crate) fn config(endpoint: &Endpoint) -> Result<ClientConfig, ClientError> {
     if endpoint.fingerprint.is_empty() {
         let trust = match endpoint.certificate_authority.as_str() {
             "" => ServerTrust::system(),

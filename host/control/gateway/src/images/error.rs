@@ -1,0 +1,59 @@
+//! The reasons why an image look-up has no result.
+
+use super::cosign::KeyError;
+use crate::error::GatewayError;
+use crate::health::{Failure, Reason};
+use http::StatusCode;
+use std::sync::Arc;
+
+/// Messages never quote a response body, which could contain credentials.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(crate) enum ImageError {
+    #[error("invalid reference format")]
+    Reference,
+    #[error(transparent)]
+    Key(#[from] KeyError),
+    #[error(transparent)]
+    Gateway(Arc<GatewayError>),
+    #[error("not found in the registry")]
+    NotFound,
+    #[error("the registry denied access; check the image's name and the endpoint's Secret")]
+    Denied,
+    #[error("the registry responded with {0}")]
+    Status(StatusCode),
+    #[error(
+        "the registry refers to {0:.260}, which is not granted; add it to the endpoint's allowedHosts (`allow=` in --registry)"
+    )]
+    HostNotAllowed(String),
+    #[error("the registry sent an invalid {0}")]
+    Invalid(&'static str),
+    #[error("the registry sent content that does not match its digest")]
+    DigestMismatch,
+    #[error("the image has too many signatures and other artifacts to check them all")]
+    TooManySignatures,
+}
+
+impl From<GatewayError> for ImageError {
+    fn from(error: GatewayError) -> Self {
+        Self::Gateway(Arc::new(error))
+    }
+}
+
+impl ImageError {
+    /// Whether another namespace might have got a result.
+    pub(super) fn is_throttled(&self) -> bool {
+        self.failure().is_some_and(|failure| failure.reason == Reason::Throttled)
+    }
+
+    /// Returns the problem of the registry, unless the error concerns only one image.
+    pub(super) fn failure(&self) -> Option<Failure> {
+        let reason = match self {
+            Self::Gateway(error) => return error.failure(),
+            Self::HostNotAllowed(_) => Reason::NotGranted,
+            Self::Status(status) if status.is_server_error() => Reason::Failing,
+            Self::Invalid(_) | Self::DigestMismatch => Reason::Failing,
+            _ => return None,
+        };
+        Some(Failure { reason, message: self.to_string() })
+    }
+}

@@ -1,0 +1,126 @@
+//! Grants, revokes and shows a plugin's endpoints.
+
+mod flags;
+
+use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, field, get, items, plugins};
+use super::cluster::{TIMEOUT, wait};
+use super::{NameArgs, Verdict, permissions, spec};
+use anyhow::{Context, Result, bail, ensure};
+use clap::Args;
+pub(super) use flags::{Change, EndpointFlags};
+use kube::api::{DynamicObject, Patch, PatchParams};
+use orlop_apimachinery::json::text;
+use serde_json::{Value, json};
+use std::path::Path;
+
+const PROJECT_FILE: &str = "endpoints.yaml";
+
+#[derive(Args, Debug)]
+pub(crate) struct GrantArgs {
+    #[command(flatten)]
+    endpoints: EndpointFlags,
+    #[command(flatten)]
+    plugin: NameArgs,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RevokeArgs {
+    #[command(flatten)]
+    plugin: NameArgs,
+    /// Name of an endpoint, or a registry as in --registry
+    #[arg(required = true)]
+    endpoint: Vec<String>,
+}
+
+pub(super) async fn grant(args: GrantArgs) -> Result<Verdict> {
+    let change = args.endpoints.to_change()?;
+    if change == Change::Keep {
+        return permissions::grant(args.plugin).await;
+    }
+
+    ensure!(
+        matches!(change, Change::Merge(_)),
+        "--endpoint must be NAME=URL; set the endpoints of a cloud plugin with `orlop plugin apply`"
+    );
+    let add = |plugin: &DynamicObject| {
+        let mut spec = json!({ "endpoints": items(plugin, "/spec/endpoints") });
+        change.apply(&mut spec);
+        Ok(spec)
+    };
+    edit(&args.plugin, add).await
+}
+
+pub(super) async fn revoke(args: RevokeArgs) -> Result<Verdict> {
+    let remove = |plugin: &DynamicObject| {
+        let mut endpoints = items(plugin, "/spec/endpoints").to_vec();
+        for name in &args.endpoint {
+            let before = endpoints.len();
+            endpoints.retain(|endpoint| endpoint["name"] != *name && endpoint["images"] != *name);
+            ensure!(
+                endpoints.len() < before,
+                "the plugin has no endpoint named {name}; see `orlop plugin status {}`",
+                args.plugin.name
+            );
+        }
+        Ok(json!({ "endpoints": endpoints }))
+    };
+    edit(&args.plugin, remove).await
+}
+
+/// Patches the spec only if it is unchanged since it was read, so that a concurrent revocation is never undone.
+async fn edit(
+    NameArgs { name, connection }: &NameArgs,
+    spec_patch: impl Fn(&DynamicObject) -> Result<Value>,
+) -> Result<Verdict> {
+    let plugins = plugins(connection).await?;
+    let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
+
+    for _ in 0..MAX_ATTEMPTS {
+        let plugin = get(&plugins, name).await?;
+        let metadata = json!({ "resourceVersion": plugin.metadata.resource_version });
+        let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec_patch(&plugin)? }));
+        let written = match plugins.patch(name, &parameters, &patch).await {
+            Err(kube::Error::Api(status)) if status.code == 409 => continue,
+            result => result.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?,
+        };
+
+        println!("updated the endpoints of plugin.orlop.dev/{name}");
+        if field(&written, "/spec/enabled") == "false" {
+            return Ok(Verdict::Success);
+        }
+        return wait(&plugins, name, written.metadata.generation.unwrap_or(0), TIMEOUT, |_| true).await;
+    }
+    bail!("cannot write plugin.orlop.dev/{name}: too many conflicting updates")
+}
+
+/// Reads the endpoints that `orlop dev` grants to a project's plugin.
+pub(super) fn read_project(project: &Path) -> Result<Change> {
+    let file = project.join(PROJECT_FILE);
+    if !file.exists() {
+        return Ok(Change::Keep);
+    }
+
+    let read = || {
+        serde_json::from_value::<EndpointFlags>(spec::config_file(&file.to_string_lossy())?)?.parse(project)
+    };
+    read().map(Change::Replace).with_context(|| format!("cannot use {PROJECT_FILE}"))
+}
+
+/// Returns a line for each granted endpoint, and one for each problem.
+pub(super) fn describe(plugin: &DynamicObject) -> impl Iterator<Item = String> {
+    let optional = |before: &str, value: &Value, after: &str| {
+        value.as_str().map(|value| format!("{before}{value}{after}")).unwrap_or_default()
+    };
+
+    let granted = items(plugin, "/spec/endpoints").iter().map(move |endpoint| {
+        let name = optional("", &endpoint["name"], ": ");
+        let images = optional(" for the images in ", &endpoint["images"], "");
+        let secret = optional(" with the Secret kube-system/", &endpoint["secretName"], "");
+        format!("{name}{}{images}{secret}", text(&endpoint["url"]))
+    });
+    let problems = items(plugin, "/status/endpoints").iter().map(move |problem| {
+        let [name, reason, message] = ["name", "reason", "message"].map(|field| text(&problem[field]));
+        format!("{name}: {reason}{}: {message}", optional(" on master ", &problem["master"], ""))
+    });
+    granted.chain(problems)
+}
