@@ -7,6 +7,7 @@
 //! - [`masters`], [`scope`]: the other masters, and the requests that a master without a plugin must reject
 //! - [`access`]: the identity and permissions of plugins
 //! - [`discovery`]: the resources that the API serves
+//! - [`endpoints`]: the network access of plugins
 //! - [`modules`]: the on-disk store of fetched modules
 //! - [`chunks`]: large modules that are stored in the API
 //! - [`crds`], [`finalizers`]: what a plugin leaves in the cluster
@@ -39,6 +40,7 @@ mod controller;
 mod crds;
 mod custom_metrics;
 mod discovery;
+mod endpoints;
 pub mod finalizers;
 mod health;
 pub mod ignored;

@@ -37,8 +37,13 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
         grants: Vec::new(),
         shadow: args.shadow,
-        endpoints: args.endpoint.iter().map(|given| super::spec::endpoint(given)).collect::<Result<_>>()?,
+        endpoints: args.endpoints.to_change()?,
     };
+    if matches!(settings.endpoints, super::endpoints::Change::Replace(_))
+        && found.manifest.kind != Kind::Cloud
+    {
+        bail!("--endpoint must be NAME=URL, with a name that the plugin declares");
+    }
     if settings.shadow && found.manifest.kind == Kind::Cloud {
         anyhow::bail!(
             "--shadow is not supported for cloud plugins, because their calls change the provider's state"
@@ -226,7 +231,10 @@ pub(super) fn is_about_resources(condition: &Value) -> bool {
 }
 
 fn warn_of_unserved(plugin: &DynamicObject) {
-    for condition in items(plugin, "/status/conditions").iter().filter(|c| is_about_resources(c)) {
+    for condition in items(plugin, "/status/conditions")
+        .iter()
+        .filter(|c| is_about_resources(c) || c["reason"] == "NotGranted")
+    {
         eprintln!("warning: {}", show::printable(condition["message"].as_str().unwrap_or_default()));
     }
 }
