@@ -51,6 +51,12 @@ pub enum PluginError {
         /// What failed, and why.
         message: String,
     },
+    /// An admission plugin with `queries` reached no verdict. The instance is kept, and the client may retry.
+    #[error("could not decide: {message}")]
+    Undecided {
+        /// The plugin's message, or the limit that it reached.
+        message: String,
+    },
     /// The plugin targets another world or version, or has an import that its world does not offer. Not retryable.
     #[error("incompatible: {message}")]
     Incompatible {
@@ -90,6 +96,7 @@ impl PluginError {
             Self::Denied { .. } => "Denied",
             Self::BadOutput { .. } => "BadOutput",
             Self::PlanFailed { .. } => "PlanFailed",
+            Self::Undecided { .. } => "Undecided",
             Self::Incompatible { .. } => "Incompatible",
             Self::Malformed { .. } => "Malformed",
             Self::Manifest(_) => "BadManifest",

@@ -17,6 +17,7 @@
 pub mod declaration;
 pub mod framework;
 pub mod plan;
+pub mod read_view;
 pub mod simulation;
 
 mod adapters;

@@ -2,14 +2,16 @@
 //!
 //! A request is matched against the rules of the active plugins, their context objects are looked up, and the request
 //! is queued for a worker thread. The worker takes all waiting requests through the chain as one batch. Async threads
-//! never run plugin code.
+//! never run plugin code, and workers never wait for the answers to queries; see [`waiting`].
 //!
 //! Invariant: if a plugin fails and its policy is `Fail`, the request is denied; [`failure`] has the exceptions that
 //! keep a cluster repairable. The same holds while this master does not run the cluster's active revision of a plugin.
 
+pub mod audit;
 mod awaited;
 mod chain;
 mod context;
+mod decision;
 mod failure;
 mod grounds;
 mod memo;
@@ -17,8 +19,11 @@ mod mutations;
 mod namespaces;
 mod probe;
 mod queue;
+mod resolver;
 mod shares;
+mod table;
 mod trial;
+mod waiting;
 mod wire;
 mod worker;
 
@@ -39,10 +44,11 @@ use orlop_plugin::manifest::admission::Phase;
 use parking_lot::RwLock;
 use queue::{Job, Workers};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use waiting::Waits;
 use worker::Case;
 
 /// How long a request waits for user plugins after startup.
@@ -59,6 +65,7 @@ pub(crate) struct PluginAdmission {
     client: Arc<dyn ApiClient>,
     context: Arc<ContextSource>,
     workers: Workers,
+    waits: Waits,
     cancel: CancellationToken,
 }
 
@@ -89,6 +96,7 @@ impl PluginAdmission {
             users_loaded: manager.users_loaded(),
             chain: RwLock::default(),
             workers: Workers::start(&context)?,
+            waits: Waits::default(),
             client,
             context,
             cancel,
@@ -105,10 +113,16 @@ impl PluginAdmission {
                 return chain.clone();
             }
         }
-        let chain = Arc::new(Chain::link(&self.runtime, set, policy, &self.chain.read()));
-        self.context.follow(&chain);
-        *self.chain.write() = chain.clone();
-        chain
+
+        // Two chains for one set would have separate tables, and would not see each other's claims.
+        let mut chain = self.chain.write();
+        let set = self.sets.borrow().clone();
+        let policy = self.policy.borrow().clone();
+        if !chain.is_of(&set, &policy) {
+            *chain = Arc::new(Chain::link(&self.runtime, &self.context, set, policy, &chain));
+            self.context.follow(&chain);
+        }
+        chain.clone()
     }
 
     async fn run(
@@ -139,12 +153,41 @@ impl PluginAdmission {
         cases: Vec<Case>,
     ) -> (Vec<AdmissionRequest>, Vec<Verdict>) {
         let count = cases.len();
-        let (reply, answer) = tokio::sync::oneshot::channel();
-        self.workers.send(Job { phase, chain, cases, reply }).await;
-        match answer.await {
-            Ok(cases) => cases.into_iter().map(|c| (c.request, c.verdict)).unzip(),
-            Err(_) => (Vec::new(), vec![unavailable(); count]),
+        let cases = match self.dispatch(phase, &chain, cases).await {
+            Some(cases) if cases.iter().any(Case::is_waiting) => {
+                let completed = cases.into_iter().map(|case| self.complete(phase, &chain, case));
+                futures::future::join_all(completed).await.into_iter().collect()
+            }
+            cases => cases,
+        };
+
+        match cases {
+            Some(cases) => cases.into_iter().map(|c| (c.request, c.verdict)).unzip(),
+            None => (Vec::new(), vec![unavailable(); count]),
         }
+    }
+
+    /// Lets a worker take requests through the chain until each is decided or has to wait.
+    async fn dispatch(&self, phase: Phase, chain: &Arc<Chain>, cases: Vec<Case>) -> Option<Vec<Case>> {
+        let (reply, answer) = tokio::sync::oneshot::channel();
+        self.workers.send(Job { phase, chain: chain.clone(), cases, reply }).await;
+        answer.await.ok()
+    }
+
+    /// Plays the remaining rounds of a request.
+    async fn complete(&self, phase: Phase, chain: &Arc<Chain>, mut case: Case) -> Option<Case> {
+        let began = Instant::now();
+        let deadline = began + self.waits.remaining(&case.request);
+
+        while let Some(pending) = &mut case.pending {
+            self.cancel.run_until_cancelled(pending.wait(&case.request, deadline)).await?;
+            case = self.dispatch(phase, chain, vec![case]).await?.pop()?;
+        }
+
+        if phase == Phase::Mutate {
+            self.waits.add(&case.request, began.elapsed());
+        }
+        Some(case)
     }
 
     /// Waits for the mandatory plugins to load. Returns the verdicts to use if they are still missing.

@@ -156,7 +156,8 @@ impl Health {
         self.record(error, object, false);
     }
 
-    /// As [`Health::count`], for an input so large that the failure says nothing about the plugin.
+    /// As [`Health::count`], for a failure that says nothing about the plugin: its input was very large, or it
+    /// followed the answer to a query.
     pub(crate) fn count_oversized(&self, error: &PluginError, object: Option<&str>) {
         self.record(error, object, true);
     }

@@ -59,6 +59,7 @@ pub mod tap;
 mod views;
 pub mod vocabulary;
 
+pub use admission::audit;
 pub use manager::Builtins;
 pub use policy::PolicyError;
 pub use policy::signature::sign;

@@ -179,6 +179,9 @@ pub(crate) struct AuditSpec {
     /// The time between two audits of all objects.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) interval_seconds: Option<u64>,
+    /// Whether the plugin only reports, and is not called for requests.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) only: bool,
 }
 
 /// `spec`
@@ -291,7 +294,7 @@ impl PluginSpec {
     /// # Errors
     /// Fails if one is malformed.
     pub fn selection(&self) -> Result<Selection, SpecError> {
-        Selection::new(self.namespace_selector.as_ref(), self.object_selector.as_ref())
+        Selection::from_spec(self)
     }
 
     /// Returns the pinned revision, if any.

@@ -1,18 +1,69 @@
-//! `spec.namespaceSelector` and `spec.objectSelector`, with the meaning that they have for Kubernetes' webhooks.
+//! `spec.namespaceSelector` and `spec.objectSelector`, with the meaning that they have for Kubernetes' webhooks, and
+//! `spec.namespaces`.
 
-use crate::object::SpecError;
+use crate::object::{PluginSpec, SpecError};
 use orlop_apimachinery::selector::Selector;
-use orlop_apimachinery::{Object, raw};
+use orlop_apimachinery::{Gvr, Object, raw};
 use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// `spec.namespaces` of an admission plugin. The default confines nothing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Confinement(Option<Arc<BTreeSet<String>>>);
+
+impl Confinement {
+    pub(crate) fn new(namespaces: Option<&BTreeSet<String>>) -> Self {
+        Self(namespaces.cloned().map(Arc::new))
+    }
+
+    pub(crate) fn namespaces(&self) -> Option<&BTreeSet<String>> {
+        self.0.as_deref()
+    }
+
+    pub(crate) fn contains(&self, namespace: &str) -> bool {
+        self.namespaces().is_none_or(|namespaces| namespaces.contains(namespace))
+    }
+
+    /// Whether the plugin receives such requests. Those for a Namespace would let it change the labels that other
+    /// policies select by.
+    pub(crate) fn receives(&self, gvr: &Gvr, namespace: &str) -> bool {
+        self.0.is_none() || !is_namespaces(gvr) && self.contains(namespace)
+    }
+
+    /// Whether the plugin may read an object. Staging has checked its permissions for other cluster-scoped resources.
+    pub(crate) fn shows(&self, gvr: &Gvr, namespace: &str, name: &str) -> bool {
+        if is_namespaces(gvr) {
+            self.contains(name)
+        } else {
+            namespace.is_empty() || self.contains(namespace)
+        }
+    }
+}
+
+fn is_namespaces(gvr: &Gvr) -> bool {
+    gvr.group.is_empty() && gvr.resource == "namespaces"
+}
 
 /// The default selects everything.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Selection {
     namespace: Option<Selector>,
     object: Option<Selector>,
+    pub(crate) confinement: Confinement,
+    /// Whether the plugin is called only by audits.
+    pub(crate) is_audit_only: bool,
 }
 
 impl Selection {
+    pub(crate) fn from_spec(spec: &PluginSpec) -> Result<Self, SpecError> {
+        Ok(Self {
+            confinement: Confinement::new(spec.namespaces.as_ref()),
+            is_audit_only: spec.audit.as_ref().is_some_and(|audit| audit.only),
+            ..Self::new(spec.namespace_selector.as_ref(), spec.object_selector.as_ref())?
+        })
+    }
+
     pub(crate) fn new(namespace: Option<&Value>, object: Option<&Value>) -> Result<Self, SpecError> {
         let parse = |path, given: Option<&Value>| match given.map(Selector::from_label_selector).transpose() {
             Ok(selector) => Ok(selector.filter(|selector| !selector.is_everything())),
@@ -21,11 +72,13 @@ impl Selection {
         Ok(Self {
             namespace: parse("namespaceSelector", namespace)?,
             object: parse("objectSelector", object)?,
+            ..Self::default()
         })
     }
 
+    /// Whether it hides no request of the namespaces to which the plugin is confined.
     pub(crate) const fn is_everything(&self) -> bool {
-        self.namespace.is_none() && self.object.is_none()
+        self.namespace.is_none() && self.object.is_none() && !self.is_audit_only
     }
 
     /// Whether the labels of namespaces matter.

@@ -4,7 +4,7 @@ use super::PluginAdmission;
 use super::chain::{NODES, is_namespace};
 use super::failure::{self, Cause};
 use crate::scope::Scope;
-use crate::selection::Selection;
+use crate::selection::{Confinement, Selection};
 use crate::set::PluginSet;
 use orlop_apimachinery::{Gvr, Status};
 use orlop_client::ResourceRef;
@@ -78,7 +78,9 @@ impl PluginAdmission {
         }
 
         let Some(scope) = scope else { return true };
-        if !scope.rules.iter().any(|rule| matches(rule, request)) {
+        if !scope.rules.iter().any(|rule| matches(rule, request))
+            || !Confinement::new(scope.namespaces.as_ref()).receives(&request.gvr, &request.namespace)
+        {
             return false;
         }
 

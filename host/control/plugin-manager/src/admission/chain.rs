@@ -1,11 +1,13 @@
 //! The admission chain: the linked active plugins in call order, with their rules.
 
+use super::context::ContextSource;
 use super::memo::Memo;
 use super::probe::{KnownGood, own_size};
+use super::resolver::Resolver;
 use super::shares::SharedList;
 use super::trial::Trial;
 use crate::policy::PluginPolicy;
-use crate::selection::Selection;
+use crate::selection::{Confinement, Selection};
 use crate::set::{ActivePlugin, PluginSet};
 use orlop_apimachinery::Gvr;
 use orlop_client::admission::{AdmissionRequest, Operation};
@@ -22,6 +24,8 @@ pub(super) struct Chain {
     policy: Option<Arc<PluginPolicy>>,
     links: Vec<Arc<Link>>,
     shared_lists: Vec<SharedList>,
+    /// The plugins with `queries` that decide requests.
+    readers: Vec<Arc<Link>>,
 }
 
 /// One plugin in the chain.
@@ -33,8 +37,10 @@ pub(super) struct Link {
     pub(super) memo: Memo,
     pub(super) known_good: Arc<KnownGood>,
     pub(super) selection: Selection,
+    /// Set if the manifest has `queries`.
+    pub(super) resolver: Option<Arc<Resolver>>,
     /// Whether there is only a candidate and no active revision.
-    idle: bool,
+    pub(super) idle: bool,
     /// The candidate.
     pub(super) trial: Option<Arc<Trial>>,
 }
@@ -43,6 +49,7 @@ impl Chain {
     /// Links the listed plugins in the policy's order, followed by the others if the policy allows them.
     pub(super) fn link(
         runtime: &Runtime,
+        context: &ContextSource,
         set: Arc<PluginSet>,
         policy: Arc<PluginPolicy>,
         previous: &Self,
@@ -63,16 +70,17 @@ impl Chain {
             .chain(unlisted)
             .filter_map(|(plugin, idle)| {
                 let trial = set.candidates.get(&plugin.object).and_then(|candidate| {
-                    let link = Link::new(runtime, &candidate.plugin, previous)?;
+                    let link = Link::new(runtime, context, &candidate.plugin, previous)?;
                     Some(Arc::new(Trial { candidate: candidate.clone(), link: Arc::new(link) }))
                 });
-                Some(Arc::new(Link { idle: *idle, trial, ..Link::new(runtime, plugin, previous)? }))
+                Some(Arc::new(Link { idle: *idle, trial, ..Link::new(runtime, context, plugin, previous)? }))
             })
             .collect();
 
-        let active = links.iter().filter(|link| !link.idle);
+        let active = links.iter().filter(|link| !link.idle && !link.selection.is_audit_only);
+        let readers = active.clone().filter(|link| link.resolver.is_some()).cloned().collect();
         let shared_lists = active.flat_map(|link| SharedList::of_plugin(link)).collect();
-        Self { set, policy: Some(policy), links, shared_lists }
+        Self { set, policy: Some(policy), links, shared_lists, readers }
     }
 
     pub(super) fn is_of(&self, set: &Arc<PluginSet>, policy: &Arc<PluginPolicy>) -> bool {
@@ -86,7 +94,16 @@ impl Chain {
     }
 
     pub(super) fn fills_shared_list(&self, operation: Operation, gvr: &Gvr) -> bool {
+        let mut tables =
+            self.readers.iter().flat_map(|link| &link.resolver).flat_map(|resolver| resolver.tables());
+
         self.shared_lists.iter().any(|list| list.grows_by(operation, gvr))
+            || matches!(operation, Operation::Create | Operation::Update)
+                && tables.any(|table| table.holds(gvr))
+    }
+
+    pub(super) fn readers(&self) -> &[Arc<Link>] {
+        &self.readers
     }
 
     pub(super) fn shared_lists(&self) -> &[SharedList] {
@@ -108,16 +125,34 @@ impl Chain {
 }
 
 impl Link {
-    fn new(runtime: &Runtime, active: &Arc<ActivePlugin>, previous: &Chain) -> Option<Self> {
-        let before = previous.links.iter().find(|link| link.active.revision == active.revision);
+    fn new(
+        runtime: &Runtime,
+        context: &ContextSource,
+        active: &Arc<ActivePlugin>,
+        previous: &Chain,
+    ) -> Option<Self> {
+        let candidates = previous.links.iter().filter_map(|link| Some(&link.trial.as_ref()?.link));
+        let before =
+            previous.links.iter().chain(candidates).find(|link| link.active.revision == active.revision);
+
+        // The selectors were validated during staging.
+        let mut selection = active.facts.spec.selection().unwrap_or_default();
+        selection.confinement = Confinement::new(active.namespaces());
+
+        let resolver = before.and_then(|link| link.resolver.clone()).or_else(|| {
+            let declared = active.manifest().queries.as_ref()?;
+            let tables = context.tables(selection.confinement.clone());
+            Some(Arc::new(Resolver::new(declared, &active.options, &tables, active.outbound.clone())))
+        });
+
         match runtime.link::<AdmissionWorld>(&active.compiled, active.options.clone()) {
             Ok(plugin) => Some(Self {
                 active: active.clone(),
                 plugin: Arc::new(plugin),
                 memo: Memo::default(),
                 known_good: before.map(|link| link.known_good.clone()).unwrap_or_default(),
-                // The selectors were validated during staging.
-                selection: active.facts.spec.selection().unwrap_or_default(),
+                selection,
+                resolver,
                 idle: false,
                 trial: None,
             }),
@@ -186,12 +221,14 @@ impl Link {
     /// User plugins never see requests about plugins, because one that denied them all could never be removed.
     /// Kubernetes does the same for webhooks and their configurations.
     fn may_see(&self, gvr: &Gvr) -> bool {
-        self.active.builtin || !is_of_plugins(gvr)
+        !self.selection.is_audit_only && (self.active.builtin || !is_of_plugins(gvr))
     }
 
     pub(super) fn wants(&self, phase: Phase, request: &AdmissionRequest) -> bool {
         !self.idle
             && self.may_see(&request.gvr)
+            && self.selection.confinement.receives(&request.gvr, &request.namespace)
+            && (self.active.builtin || !super::audit::writes_report(request))
             && self.selection.takes_object(request.object.as_ref(), request.old_object.as_deref())
             && self.manifest().is_some_and(|m| {
                 m.phases.contains(&phase)

@@ -1,8 +1,10 @@
 //! Looks up the context objects that plugins declare, in informers or on request in the store.
 
-use super::chain::Chain;
+use super::chain::{Chain, Link};
 use super::namespaces;
 use super::shares::{Growth, Usage};
+use super::table::{Spawner, TableFactory};
+use crate::selection::Confinement;
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::admission::AdmissionRequest;
@@ -47,6 +49,12 @@ pub(super) enum ContextError {
         /// The API server's message.
         message: String,
     },
+    /// The request names an object that a confined plugin must not see. This is not a plugin failure.
+    #[error("the context object \"{name}\" is outside the plugin's spec.namespaces")]
+    Confined {
+        /// The context's name in the manifest.
+        name: String,
+    },
     /// The objects do not fit in the plugin's memory. This is not a plugin failure; the request skips the plugin or is
     /// denied.
     #[error(
@@ -76,6 +84,7 @@ struct Budget<'l> {
     /// The budget in bytes.
     limit: usize,
     lists: &'l mut Lists,
+    confinement: &'l Confinement,
 }
 
 impl ContextError {
@@ -94,6 +103,7 @@ impl ContextError {
         match self {
             Self::Refused { .. } => "ContextRefused",
             Self::Unavailable { .. } => "ContextUnavailable",
+            Self::Confined { .. } => "ContextConfined",
             Self::TooLarge { .. } => "ContextTooLarge",
         }
     }
@@ -102,7 +112,7 @@ impl ContextError {
     pub(super) fn blame(&self) -> Option<PluginError> {
         match self {
             Self::Refused { .. } => Some(PluginError::Denied { message: self.to_string() }),
-            Self::Unavailable { .. } | Self::TooLarge { .. } => None,
+            Self::Unavailable { .. } | Self::Confined { .. } | Self::TooLarge { .. } => None,
         }
     }
 }
@@ -160,6 +170,18 @@ impl ContextSource {
         Self { client, tasks, cancel, handle, caches: Mutex::default(), lookups: AtomicU64::new(0) }
     }
 
+    /// Returns a factory of watched tables.
+    pub(super) fn tables(&self, confinement: Confinement) -> TableFactory {
+        let spawner =
+            Spawner { tasks: self.tasks.clone(), handle: self.handle.clone(), cancel: self.cancel.clone() };
+        TableFactory { client: self.client.clone(), spawner: Some(spawner), confinement }
+    }
+
+    /// Waits for a future. For the shadow's thread.
+    pub(super) fn block_on<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        self.handle.block_on(self.cancel.run_until_cancelled(future))
+    }
+
     /// Keeps an informer for every resource that the chain's plugins declare, and no other.
     pub(super) fn follow(&self, chain: &Chain) {
         let candidates = chain.links().iter().filter_map(|l| Some(&l.trial.as_ref()?.link));
@@ -205,6 +227,15 @@ impl ContextSource {
     /// Charges a write to its namespace's share of the lists that contain the object, or returns its denial.
     pub(super) fn charge(&self, chain: &Chain, request: &AdmissionRequest) -> Result<(), Box<Status>> {
         if !chain.fills_shared_list(request.operation, &request.gvr) {
+            return Ok(());
+        }
+        for link in chain.readers() {
+            if let Some(resolver) = &link.resolver {
+                resolver.charge(link.active.name(), request)?;
+            }
+        }
+
+        if chain.shared_lists().is_empty() {
             return Ok(());
         }
         let Some(growth) = Growth::from_request(request) else { return Ok(()) };
@@ -259,7 +290,8 @@ impl ContextSource {
                     declared.chain(namespaces::wanted(link).map(|it| (namespaces::NUMBER, it)))
                 {
                     let name = resolve(context, request);
-                    let budget = Budget { limit, lists: &mut *lists };
+                    let budget =
+                        Budget { limit, lists: &mut *lists, confinement: &link.selection.confinement };
                     let fetched = self.fetch(context, request, name.as_deref(), until, budget).await;
                     limit -= fetched.as_ref().map_or(0, Bytes::len).min(limit);
                     out.insert((place, i), (name, fetched));
@@ -278,7 +310,7 @@ impl ContextSource {
         i: usize,
         context: &ContextObject,
         request: &AdmissionRequest,
-        limit: usize,
+        link: &Link,
     ) -> Fetched {
         let name = resolve(context, request);
         if let Some((before, fetched)) = prefetched.remove(&(place, i))
@@ -288,7 +320,8 @@ impl ContextSource {
         }
         self.handle.block_on(async {
             let mut lists = Lists::default();
-            let budget = Budget { limit, lists: &mut lists };
+            let budget =
+                Budget { limit: link.memory(), lists: &mut lists, confinement: &link.selection.confinement };
             let lookup = self.fetch(context, request, name.as_deref(), Instant::now(), budget);
             tokio::time::timeout(LOOKUP, lookup).await.unwrap_or_else(|_| {
                 let message = format!("no response within {} s", LOOKUP.as_secs());
@@ -331,6 +364,8 @@ impl ContextSource {
         };
         let failed = |error: ApiError| ContextError::of(context, &error);
         let Some(name) = name else {
+            let is_shown =
+                |object: &Arc<Object>| budget.confinement.shows(&gvr, object.namespace(), object.name());
             let at =
                 (gvr.clone(), if context.cluster_scoped { ALL_NAMESPACES } else { namespace }.to_owned());
             let too_large = || ContextError::TooLarge {
@@ -343,9 +378,16 @@ impl ContextSource {
                 self.lookups.fetch_add(1, Ordering::AcqRel);
                 let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
                 let mut items = self.client.list(&gvr, &options).await.map_err(failed)?.items;
+                items.retain(is_shown);
                 items.truncate(context.most.unwrap_or(usize::MAX));
                 return array(&items, budget.limit).ok_or_else(too_large);
             };
+            if budget.confinement.namespaces().is_some() {
+                let mut items = cache.by_index(INDEX, &at.1);
+                items.retain(is_shown);
+                return array(&items, budget.limit).ok_or_else(too_large);
+            }
+
             let changes = cache.changes();
             if let Some((_, list)) = budget.lists.0.get(&at).filter(|(seen, _)| *seen == changes) {
                 return Some(list.clone()).filter(|list| list.len() <= budget.limit).ok_or_else(too_large);
@@ -354,6 +396,10 @@ impl ContextSource {
             budget.lists.0.insert(at, (changes, list.clone()));
             return Ok(list);
         };
+        if !budget.confinement.shows(&gvr, namespace, name) {
+            return Err(ContextError::Confined { name: context.name.clone() });
+        }
+
         if let Some(object) = cache.as_ref().and_then(|c| c.get(namespace, name)) {
             return Ok(object.bytes());
         }
@@ -387,7 +433,7 @@ pub(super) fn prefetched(
     fetched.as_ref().ok().filter(|_| *name == resolve(context, request)).cloned()
 }
 
-fn resolve(context: &ContextObject, request: &AdmissionRequest) -> Option<String> {
+pub(super) fn resolve(context: &ContextObject, request: &AdmissionRequest) -> Option<String> {
     if !context.is_for(&request.gvr.resource, &request.subresource) {
         return Some(String::new());
     }

@@ -17,7 +17,7 @@ const MAX_WARNING: usize = 256;
 pub(super) enum Cause {
     /// The plugin handles ordinary requests, or that is unknown.
     Request,
-    /// The plugin fails on ordinary requests too.
+    /// The plugin fails on ordinary requests too, or something that it queries may be broken.
     Plugin,
 }
 

@@ -22,7 +22,7 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    /// Takes a snapshot. Returns `None` if a plugin does not declare `memoize` or a candidate is being compared.
+    /// Takes a snapshot. Returns `None` if a plugin lacks `memoize` or has `queries`, or a candidate is being compared.
     /// Requests from nodes never rely on a snapshot, so plugins that see only those are ignored.
     pub(super) fn now(
         admission: &PluginAdmission,
@@ -42,9 +42,12 @@ impl Snapshot {
         for link in
             asked.filter(|link| link.trial.is_some() || !link.manifest().is_some_and(|m| m.nodes_only))
         {
-            let manifest = link
-                .manifest()
-                .filter(|_| link.memoizes() && link.trial.is_none() && link.selection.is_everything())?;
+            let manifest = link.manifest().filter(|_| {
+                link.memoizes()
+                    && link.resolver.is_none()
+                    && link.trial.is_none()
+                    && link.selection.is_everything()
+            })?;
             links.push(Arc::downgrade(link));
             declared.extend(manifest.context.iter().filter(|c| c.is_for(&gvr.resource, subresource)));
         }

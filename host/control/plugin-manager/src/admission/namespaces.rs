@@ -9,7 +9,7 @@ use std::sync::LazyLock;
 /// The context index of the Namespace, which no manifest entry can have.
 pub(super) const NUMBER: usize = usize::MAX;
 
-static NAMESPACE: LazyLock<ContextObject> = LazyLock::new(|| ContextObject {
+pub(super) static NAMESPACE: LazyLock<ContextObject> = LazyLock::new(|| ContextObject {
     name: "namespaceSelector".to_owned(),
     api_version: "v1".to_owned(),
     resource: "namespaces".to_owned(),
@@ -48,7 +48,7 @@ pub(super) fn is_selected(
     prefetched: &mut Prefetched,
 ) -> Result<bool, ContextError> {
     let Some(wanted) = wanted(link) else { return Ok(true) };
-    Ok(takes(link, request, &source.get(prefetched, place, NUMBER, wanted, request, usize::MAX)?))
+    Ok(takes(link, request, &source.get(prefetched, place, NUMBER, wanted, request, link)?))
 }
 
 fn takes(link: &Link, request: &AdmissionRequest, stored: &[u8]) -> bool {

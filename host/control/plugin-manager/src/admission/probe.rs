@@ -3,6 +3,7 @@
 //! Their verdicts are discarded. Their lists of all namespaces are empty, because a tenant could otherwise get a plugin
 //! rolled back or suspended with one object that it cannot handle.
 
+use super::chain::Link;
 use super::shares::is_shared;
 use super::wire;
 use crate::health::PROBE_BYTES;
@@ -69,8 +70,14 @@ pub(super) fn without_shared_lists(manifest: &AdmissionManifest, mut request: Re
 
 /// Dry runs of the same operation on small stored objects. The most recently written come first, because the revision
 /// has most likely admitted them.
-pub(super) fn stored(like: &AdmissionRequest, mut objects: Vec<Arc<Object>>) -> Vec<AdmissionRequest> {
-    objects.retain(|object| object.size() <= PROBE_BYTES);
+pub(super) fn stored(
+    link: &Link,
+    like: &AdmissionRequest,
+    mut objects: Vec<Arc<Object>>,
+) -> Vec<AdmissionRequest> {
+    objects.retain(|object| {
+        object.size() <= PROBE_BYTES && link.selection.confinement.contains(object.namespace())
+    });
     objects.sort_unstable_by_key(|object| Reverse(object.meta().resource_version));
 
     let requests = objects.iter().take(MAX_CANDIDATES).map(|object| AdmissionRequest {
@@ -78,14 +85,15 @@ pub(super) fn stored(like: &AdmissionRequest, mut objects: Vec<Arc<Object>>) -> 
         name: object.name().to_owned(),
         object: (like.operation != Operation::Delete).then(|| object.to_value()),
         old_object: (like.operation != Operation::Create).then(|| Arc::clone(object)),
-        ..synthetic(like)
+        ..synthetic(link, like)
     });
     requests.collect()
 }
 
 /// A small dry run of the same operation on the same resource, with nothing in it that the sender of `like` chose.
-pub(super) fn synthetic(like: &AdmissionRequest) -> AdmissionRequest {
-    let namespace = if like.namespace.is_empty() { "" } else { "default" };
+pub(super) fn synthetic(link: &Link, like: &AdmissionRequest) -> AdmissionRequest {
+    let confined = link.active.namespaces().and_then(|namespaces| namespaces.first());
+    let namespace = if like.namespace.is_empty() { "" } else { confined.map_or("default", String::as_str) };
     let mut object = json!({
         "apiVersion": like.gvk.api_version(),
         "kind": &*like.gvk.kind,

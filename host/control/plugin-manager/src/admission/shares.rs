@@ -5,9 +5,11 @@
 
 use super::chain::{Link, NODES, is_namespace};
 use super::failure::Role;
+use crate::selection::Confinement;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::Delta;
 use orlop_client::admission::{AdmissionRequest, Operation};
+use orlop_plugin::PluginOptions;
 use orlop_plugin::manifest::admission::ContextObject;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -32,6 +34,8 @@ pub(super) struct SharedList {
     capacity: usize,
     /// See [`ContextObject::most`].
     max_items: Option<usize>,
+    /// Other namespaces are not in the list.
+    confinement: Confinement,
 }
 
 /// The growth that one write causes.
@@ -61,26 +65,56 @@ pub(super) const fn is_shared(context: &ContextObject) -> bool {
     context.cluster_scoped && context.object_name.is_none()
 }
 
-fn cost(json: &[u8]) -> usize {
+pub(super) fn cost(json: &[u8]) -> usize {
     let values = json.iter().filter(|byte| matches!(**byte, b'{' | b'[' | b',')).count();
     json.len() + VALUE_COST * values
 }
 
+/// Returns the total cost that a plugin with these limits can handle.
+pub(super) fn capacity(options: &PluginOptions) -> usize {
+    let milliseconds = usize::try_from(options.deadline.as_millis()).unwrap_or(usize::MAX);
+    (options.limits.memory_bytes / MEMORY_PER_BYTE).min(milliseconds.saturating_mul(BYTES_PER_MILLISECOND))
+}
+
+/// Whether a write counts towards its namespace's share. Those that the cluster depends on do not.
+pub(super) fn is_charged(request: &AdmissionRequest) -> bool {
+    let user = &request.user;
+    let is_system = user.in_group(NODES)
+        || user.in_group("system:masters")
+        || user.name.starts_with("system:kube-")
+        || user.name.starts_with("system:serviceaccount:kube-system:");
+    // A subresource without an old object, such as an eviction, stores nothing.
+    let is_free_subresource = !request.subresource.is_empty() && (is_system || request.old_object.is_none());
+
+    !request.namespace.is_empty()
+        && !is_namespace(request)
+        && !is_free_subresource
+        && Role::of(request) == Role::Ordinary
+}
+
 impl SharedList {
+    pub(super) fn new(gvr: Gvr, plugin: &str, capacity: usize) -> Self {
+        Self {
+            gvr,
+            plugin: plugin.to_owned(),
+            capacity,
+            max_items: None,
+            confinement: Confinement::default(),
+        }
+    }
+
     /// Returns the lists of a plugin's active revision. They divide its limits equally.
     pub(super) fn of_plugin(link: &Link) -> Vec<Self> {
         let declared = link.manifest().into_iter().flat_map(|manifest| &manifest.context);
         let shared: Vec<&ContextObject> = declared.filter(|context| is_shared(context)).collect();
 
-        let milliseconds = usize::try_from(link.active.options.deadline.as_millis()).unwrap_or(usize::MAX);
-        let capacity =
-            (link.memory() / MEMORY_PER_BYTE).min(milliseconds.saturating_mul(BYTES_PER_MILLISECOND));
-
+        let capacity = capacity(&link.active.options);
         let lists = shared.iter().map(|context| Self {
             gvr: Gvr::from_api_version(&context.api_version, &context.resource),
             plugin: link.active.name().to_owned(),
             capacity: capacity / shared.len(),
             max_items: context.most,
+            confinement: link.selection.confinement.clone(),
         });
         lists.collect()
     }
@@ -96,25 +130,15 @@ impl SharedList {
 impl Growth {
     /// Returns `None` if the request adds nothing, or is not charged because the cluster depends on it.
     pub(super) fn from_request(request: &AdmissionRequest) -> Option<Self> {
-        let user = &request.user;
-        let is_system = user.in_group(NODES)
-            || user.in_group("system:masters")
-            || user.name.starts_with("system:kube-")
-            || user.name.starts_with("system:serviceaccount:kube-system:");
-        // A subresource without an old object, such as an eviction, stores nothing.
-        let is_free_subresource =
-            !request.subresource.is_empty() && (is_system || request.old_object.is_none());
-        if request.namespace.is_empty()
-            || is_namespace(request)
-            || is_free_subresource
-            || Role::of(request) != Role::Ordinary
-        {
-            return None;
-        }
-
-        let object = request.object.as_ref()?;
+        let object = request.object.as_ref().filter(|_| is_charged(request))?;
         let new = cost(object.to_string().as_bytes());
         let old = request.old_object.as_ref().map_or(0, |old| cost(&old.bytes()));
+        Self::from_costs(request, old, new)
+    }
+
+    /// Returns `None` if the request adds nothing.
+    pub(super) fn from_costs(request: &AdmissionRequest, old: usize, new: usize) -> Option<Self> {
+        let object = request.object.as_ref()?;
         let name =
             object["metadata"]["name"].as_str().filter(|name| !name.is_empty()).unwrap_or(&request.uid);
 
@@ -133,8 +157,18 @@ impl Usage {
         let Some(object) = delta.latest() else { return };
         let cost_of = |object: Option<&Arc<Object>>| object.map_or(0, |object| cost(&object.bytes()));
 
-        self.release(&(object.namespace().to_owned(), object.name().to_owned()));
-        self.change(object.namespace(), cost_of(delta.old.as_ref()), cost_of(delta.new.as_ref()));
+        self.record(
+            object.namespace(),
+            object.name(),
+            cost_of(delta.old.as_ref()),
+            cost_of(delta.new.as_ref()),
+        );
+    }
+
+    /// Records the old and the new cost of a stored object.
+    pub(super) fn record(&mut self, namespace: &str, name: &str, old: usize, new: usize) {
+        self.release(&(namespace.to_owned(), name.to_owned()));
+        self.change(namespace, old, new);
     }
 
     /// Reserves room for a write, or returns its denial.
@@ -145,6 +179,13 @@ impl Usage {
         now: Instant,
     ) -> Result<(), Box<Status>> {
         self.expire(now);
+        let total = match list.confinement.namespaces() {
+            None => self.total,
+            Some(namespaces) if !namespaces.contains(&growth.key.0) => return Ok(()),
+            Some(namespaces) => {
+                namespaces.iter().filter_map(|namespace| self.by_namespace.get(namespace)).sum()
+            }
+        };
 
         // Only one of several concurrent writes to an object succeeds.
         let (namespace, name) = &growth.key;
@@ -153,7 +194,7 @@ impl Usage {
         let own = self.by_namespace.get(namespace).copied().unwrap_or(0) + added;
 
         // The share shrinks as the list fills, so the largest namespaces are stopped first and room remains.
-        let free = list.capacity.saturating_sub(self.total + added);
+        let free = list.capacity.saturating_sub(total + added);
         let share = (free / 2).max(list.capacity / MIN_SHARE_DIVISOR);
         let fits_anyway =
             list.max_items.is_some_and(|items| growth.cost.saturating_mul(items) <= list.capacity);
@@ -210,7 +251,7 @@ mod tests {
     #[test]
     fn a_write_counts_until_it_is_cached_or_has_expired() {
         let gvr = Gvr::new("", "v1", "services");
-        let list = SharedList { gvr, plugin: "It".into(), capacity: 3000, max_items: None };
+        let list = SharedList::new(gvr, "It", 3000);
         let growth =
             |name: &str| Growth { key: ("a".into(), name.into()), cost: 600, added: 600, dry_run: false };
         let mut usage = Usage::default();

@@ -6,16 +6,20 @@
 
 use super::chain::Link;
 use super::context::{ContextSource, Place, Prefetched};
+use super::decision::{Decision, Transcript};
 use super::mutations::{Mutation, Mutations, rebase};
-use super::wire;
+use super::resolver::QueryContext;
+use super::worker::Case;
+use super::{waiting, wire};
 use crate::backlog::{Backlog, BacklogPermit};
 use crate::comparison::{Candidate, Example, Mode};
 use crate::health::{MemoryUse, ORDINARY_BYTES};
 use orlop_apimachinery::Status;
-use orlop_client::admission::AdmissionRequest;
-use orlop_plugin::admission::{AdmissionWorld, Request};
+use orlop_client::admission::{AdmissionRequest, Operation};
+use orlop_plugin::admission::{AdmissionWorld, Request, Verdict};
 use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin::{PluginError, Slot};
+use orlop_queries::{Origin, Query, SideEffects};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
@@ -45,6 +49,26 @@ impl Trial {
     pub(super) fn decides(&self, request: &AdmissionRequest) -> bool {
         !self.is_shadow() && self.candidate.decides(&key(request))
     }
+
+    /// Keeps those of the active revision's answers that the shadow would have received too. Asking again would find
+    /// the request already stored, and could not repeat a POST.
+    pub(super) fn reusable(&self, active: &Link, mut transcript: Transcript) -> Transcript {
+        let candidate = &self.link.active;
+        let active = &active.active;
+        let declared = active.manifest().queries.as_ref().zip(candidate.manifest().queries.as_ref());
+        let has_same_endpoints = active.facts.spec.endpoints == candidate.facts.spec.endpoints;
+
+        transcript.answers.retain(|answer| {
+            declared.is_some_and(|(old, new)| match &answer.query {
+                Query::Get(_) | Query::List(_) => {
+                    old.reads == new.reads && active.namespaces() == candidate.namespaces()
+                }
+                Query::Https(https) => has_same_endpoints && new.endpoints.contains(&https.endpoint),
+                Query::Image(_) => has_same_endpoints && new.images,
+            })
+        });
+        transcript
+    }
 }
 
 pub(super) fn key(request: &AdmissionRequest) -> String {
@@ -60,6 +84,8 @@ pub(super) struct Decided {
     pub(super) denied: Option<Status>,
     pub(super) object: Option<Value>,
     pub(super) took: Option<Duration>,
+    /// Set if the active revision has `queries`.
+    pub(super) transcript: Option<Transcript>,
     /// Released when this is dropped.
     pub(super) _permit: BacklogPermit,
 }
@@ -80,16 +106,14 @@ impl Shadow {
         Ok(Self { inbox, load: Backlog::new(QUEUE, BYTES) })
     }
 
-    /// Reserves queue capacity for a request. If there is none, the request is counted as dropped.
-    pub(super) fn permit(&self, trial: &Trial, request: &AdmissionRequest) -> Option<BacklogPermit> {
+    /// Reserves queue capacity for a request.
+    pub(super) fn permit(&self, case: &Case) -> Option<BacklogPermit> {
+        let request = &case.request;
         // The object is stored both before and after the decision.
         let objects = 2 * request.object.as_ref().map_or(0, wire::weigh);
         let old = request.old_object.as_ref().map_or(0, |o| o.size());
-        let permit = BacklogPermit::take(&self.load, objects + old);
-        if permit.is_none() {
-            trial.candidate.comparison.dropped();
-        }
-        permit
+        let answers = case.pending.as_ref().map_or(0, |pending| pending.decision.transcript.size());
+        BacklogPermit::take(&self.load, objects + old + answers)
     }
 
     /// Queues a decision for comparison without waiting.
@@ -134,7 +158,7 @@ impl Watcher {
     }
 
     fn compare(&mut self, decided: Decided) {
-        let Decided { trial, phase, mut request, denied, mut object, took, _permit } = decided;
+        let Decided { trial, phase, mut request, denied, mut object, took, transcript, _permit } = decided;
         let (comparison, revision) = (&trial.candidate.comparison, trial.link.active.revision);
         if phase == Phase::Validate && trial.link.wants(Phase::Mutate, &request) {
             match (self.mutations.take(revision, &request.uid), &mut request.object) {
@@ -148,7 +172,6 @@ impl Watcher {
                 _ => {}
             }
         }
-        let began = Instant::now();
         let nothing = &mut Prefetched::new();
         let Ok(selected) = super::namespaces::is_selected(
             &self.context,
@@ -161,10 +184,10 @@ impl Watcher {
         };
         let outcome = if selected && trial.link.wants(phase, &request) {
             let asked = prepare(&self.context, &trial.link, nothing, Place::Candidate(0), &request)
-                .and_then(|wired| self.ask(&trial, phase, &request, &wired));
+                .and_then(|wired| self.ask(&trial, phase, &request, wired, transcript));
             // A failure is counted by the candidate's health.
-            let Ok(outcome) = asked else { return };
-            comparison.candidate.add(began.elapsed());
+            let Ok((outcome, duration)) = asked else { return };
+            comparison.candidate.add(duration);
             if let Some(took) = took {
                 comparison.active.add(took);
             }
@@ -194,15 +217,17 @@ impl Watcher {
         }
     }
 
+    /// Returns the outcome, and the duration of the call that produced it.
     fn ask(
         &mut self,
         trial: &Trial,
         phase: Phase,
         request: &AdmissionRequest,
-        wired: &Request,
-    ) -> Result<Outcome, PluginError> {
-        if trial.link.lacks_context(wired) {
-            return Ok((None, request.object.clone()));
+        wired: Request,
+        transcript: Option<Transcript>,
+    ) -> Result<(Outcome, Duration), PluginError> {
+        if trial.link.lacks_context(&wired) {
+            return Ok(((None, request.object.clone()), Duration::ZERO));
         }
 
         let active = &trial.link.active;
@@ -214,16 +239,19 @@ impl Watcher {
                 candidate: Arc::downgrade(&trial.candidate),
             });
 
-        let began = Instant::now();
-        let size = trial.link.request_size(wired);
-        let wired = std::slice::from_ref(wired);
-        let answered = match phase {
-            Phase::Mutate => slot.mutate(wired),
-            Phase::Validate => slot.validate(wired),
+        let mut duration = Duration::ZERO;
+        let call = |wired: &Request| {
+            let began = Instant::now();
+            let verdict = wire::call(slot, phase, wired);
+            duration = began.elapsed();
+            active.health.latency.add(duration);
+            verdict
         };
-        active.health.latency.add(began.elapsed());
-        let outcome = answered.and_then(|verdicts| {
-            let Some(verdict) = verdicts.into_iter().next() else { return Err(PluginError::Gone) };
+
+        let size = trial.link.request_size(&wired);
+        let mut decision = Decision::new(&active.object, &request.uid, wired);
+        let answered = play(&self.context, &trial.link, request, &mut decision, transcript, call);
+        let outcome = answered.and_then(|verdict| {
             if !verdict.allowed {
                 return Ok((Some(wire::refusal(request, &verdict)?), request.object.clone()));
             }
@@ -236,14 +264,46 @@ impl Watcher {
                 active.health.succeeded();
                 active.health.set_proven(phase);
             }
-            Err(error) if size > ORDINARY_BYTES => active.health.count_oversized(error, Some(&key(request))),
+            Err(error) if size > ORDINARY_BYTES || decision.has_asked => {
+                active.health.count_oversized(error, Some(&key(request)))
+            }
             Err(error) => active.health.count(error, Some(&key(request))),
         }
-        if outcome.is_err() {
+
+        let is_usable = matches!(outcome, Ok(_) | Err(PluginError::Undecided { .. }));
+        if !is_usable {
             slot.clear();
         }
-        memory.set(if outcome.is_ok() { slot.instance().map_or(0, |(i, _)| i.memory_bytes()) } else { 0 });
-        outcome
+        memory.set(if is_usable { slot.instance().map_or(0, |(i, _)| i.memory_bytes()) } else { 0 });
+        outcome.map(|outcome| (outcome, duration))
+    }
+}
+
+/// Plays all rounds of a shadow's decision, without side effects. `transcript` is that of the active revision.
+fn play(
+    source: &ContextSource,
+    link: &Link,
+    request: &AdmissionRequest,
+    decision: &mut Decision,
+    transcript: Option<Transcript>,
+    mut call: impl FnMut(&Request) -> Result<Verdict, PluginError>,
+) -> Result<Verdict, PluginError> {
+    let Some(resolver) = &link.resolver else { return call(&decision.request) };
+    if let Some(transcript) = &transcript {
+        decision.transcript.now = transcript.now;
+    }
+
+    let context = QueryContext {
+        request,
+        origin: Origin { namespace: &request.namespace, side_effects: SideEffects::Forbidden },
+        deadline: Instant::now() + waiting::TIMEOUT,
+        hides_object: request.operation == Operation::Create,
+        replay: transcript.as_ref().map_or(&[], |transcript| &transcript.answers),
+    };
+    loop {
+        let verdict = call(&decision.round())?;
+        let Some(queries) = decision.queries_in(&verdict)? else { return Ok(verdict) };
+        source.block_on(resolver.answer(decision, queries, context)).ok_or(PluginError::Gone)??;
     }
 }
 
@@ -261,7 +321,7 @@ pub(super) fn prepare(
         link.manifest().ok_or_else(|| denied("the plugin is not an admission plugin".to_owned()))?;
     let mut found = Vec::with_capacity(manifest.context.len());
     for (i, declared) in manifest.context.iter().enumerate() {
-        let fetched = context.get(prefetched, place, i, declared, request, link.memory());
+        let fetched = context.get(prefetched, place, i, declared, request, link);
         found.push(fetched.map_err(|error| {
             if let Some(blame) = error.blame() {
                 link.active.health.count(&blame, Some(&key(request)));

@@ -5,9 +5,9 @@ use bytes::Bytes;
 use orlop_apimachinery::patch::{PatchError, apply_operations};
 use orlop_apimachinery::{Reason, Status};
 use orlop_client::admission::{AdmissionRequest, Operation};
-use orlop_plugin::PluginError;
-use orlop_plugin::admission::{Request, Verdict, audit_annotation, operation};
-use orlop_plugin::manifest::admission::{AdmissionManifest, Rule};
+use orlop_plugin::admission::{AdmissionWorld, Request, Verdict, audit_annotation, operation};
+use orlop_plugin::manifest::admission::{AdmissionManifest, Phase, Rule};
+use orlop_plugin::{PluginError, Slot};
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -38,6 +38,20 @@ pub(super) fn request(
         attributes: attributes(request),
         seed: seed(&request.uid),
     }
+}
+
+/// Calls a plugin with one request.
+pub(super) fn call(
+    slot: &mut Slot<AdmissionWorld>,
+    phase: Phase,
+    request: &Request,
+) -> Result<Verdict, PluginError> {
+    let requests = std::slice::from_ref(request);
+    let verdicts = match phase {
+        Phase::Mutate => slot.mutate(requests),
+        Phase::Validate => slot.validate(requests),
+    };
+    verdicts?.pop().ok_or(PluginError::Gone)
 }
 
 /// Bytes that the plugin has to parse.
@@ -95,6 +109,15 @@ fn attributes(request: &AdmissionRequest) -> Vec<u8> {
         "options": request.options,
     });
     serde_json::to_vec(&attributes).unwrap_or_default()
+}
+
+/// Appends a member to the attributes, which are never empty.
+pub(super) fn add_attribute(request: &mut Request, name: &str, json: &[u8]) {
+    let attributes = &mut request.attributes;
+    attributes.pop();
+    attributes.extend_from_slice(format!(",\"{name}\":").as_bytes());
+    attributes.extend_from_slice(json);
+    attributes.push(b'}');
 }
 
 /// Derives the seed from the request's UID, which is random and the same in both phases.

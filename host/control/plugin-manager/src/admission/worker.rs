@@ -2,12 +2,16 @@
 //!
 //! Each thread creates its own plugin instances on demand.
 
+mod rounds;
+
 use super::chain::{Chain, Link};
 use super::context::{ContextError, ContextSource, Place, Prefetched};
+use super::decision::Transcript;
 use super::failure::{self, Cause};
 use super::queue::Job;
 use super::shares::is_shared;
 use super::trial::{self, Decided, Shadow, Trial};
+use super::waiting::Pending;
 use super::{memo, namespaces, probe, wire};
 use crate::backlog::BacklogPermit;
 use crate::health::{MemoryUse, ORDINARY_BYTES};
@@ -17,7 +21,7 @@ use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Operation, Verdict};
 use orlop_plugin::admission::{self, AdmissionWorld, MAX_BATCH, Request};
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
-use orlop_plugin::{PluginError, Slot};
+use orlop_plugin::{PluginError, Sample, Slot};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -32,11 +36,20 @@ pub(super) struct Case {
     next: usize,
     /// The request's key in the current plugin's verdict cache.
     key: Option<memo::Key>,
+    /// The decision in progress of the plugin at `next`.
+    pub(super) pending: Option<Box<Pending>>,
+    /// That of the latest decision, until it is passed to the plugin's shadow.
+    transcript: Option<Transcript>,
 }
 
 impl Case {
     pub(super) const fn new(request: AdmissionRequest, prefetched: Prefetched, verdict: Verdict) -> Self {
-        Self { request, prefetched, verdict, next: 0, key: None }
+        Self { request, prefetched, verdict, next: 0, key: None, pending: None, transcript: None }
+    }
+
+    /// Whether it must leave the worker before it can continue.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.is_waiting())
     }
 
     /// The memory that the request and its context take, roughly.
@@ -45,6 +58,7 @@ impl Case {
         self.request.object.as_ref().map_or(0, wire::weigh)
             + self.request.old_object.as_ref().map_or(0, |old| old.size())
             + context.map(Bytes::len).sum::<usize>()
+            + self.pending.as_ref().map_or(0, |pending| pending.decision.transcript.size())
     }
 
     /// Advances through the chain as long as verdicts are cached. Returns `true` at the end of the chain. Never blocks.
@@ -71,6 +85,11 @@ enum CallError {
     /// The breaker is open, so the plugin was not called.
     Suspended,
     Failed(PluginError),
+    /// An answer may be the cause, so the failure is never blamed on the plugin.
+    AfterQueries {
+        error: PluginError,
+        may_be_outage: bool,
+    },
 }
 
 pub(super) struct Worker {
@@ -99,7 +118,12 @@ impl Worker {
             link.active.revision == revision
                 || link.trial.as_ref().is_some_and(|t| t.link.active.revision == revision)
         };
-        self.slots.retain(|revision, _| chain.links().iter().any(|l| is_of(l, *revision)));
+
+        // A request that has waited may have an outdated chain.
+        if jobs.iter().flat_map(|job| &job.cases).any(|case| case.pending.is_none()) {
+            self.slots.retain(|revision, _| chain.links().iter().any(|l| is_of(l, *revision)));
+        }
+
         let mut replies = Vec::with_capacity(jobs.len());
         let mut cases = Vec::new();
         for job in jobs {
@@ -109,13 +133,21 @@ impl Worker {
         for (at, link) in chain.links().iter().enumerate() {
             let mut wanted: Vec<&mut Case> = cases
                 .iter_mut()
-                .filter(|c| at >= c.next && c.verdict.denied.is_none() && link.concerns(phase, &c.request))
+                .filter(|c| {
+                    at >= c.next
+                        && c.verdict.denied.is_none()
+                        && !c.is_waiting()
+                        && link.concerns(phase, &c.request)
+                })
                 .collect();
             for batch in wanted.chunks_mut(MAX_BATCH) {
                 match &link.trial {
                     Some(trial) => self.call_both(at, link, trial, phase, batch),
                     None => self.ask(at, link, phase, batch),
                 }
+            }
+            for case in wanted {
+                case.next = at;
             }
         }
         let mut done = cases.into_iter();
@@ -136,14 +168,18 @@ impl Worker {
     ) {
         let mut left: Vec<&mut Case> = Vec::with_capacity(batch.len());
         for case in batch.iter_mut() {
-            if !(trial.decides(&case.request) && self.call_canary(at, trial, phase, case)) {
+            let is_for_canary = match &case.pending {
+                Some(pending) => pending.revision == trial.link.active.revision,
+                None => trial.decides(&case.request),
+            };
+            if !(is_for_canary && self.call_canary(at, trial, phase, case)) {
                 left.push(case);
             }
         }
         let watched: Vec<Option<(BacklogPermit, AdmissionRequest)>> = left
             .iter()
             .map(|c| {
-                let permit = trial.is_shadow().then(|| self.shadow.permit(trial, &c.request)).flatten()?;
+                let permit = trial.is_shadow().then(|| self.shadow.permit(c)).flatten()?;
                 Some((permit, c.request.clone()))
             })
             .collect();
@@ -154,14 +190,33 @@ impl Worker {
             self.ask(at, link, phase, &mut wanted);
         }
         let took = u32::try_from(count).ok().filter(|n| *n > 0).map(|n| began.elapsed() / n);
-        if let Some(took) = took.filter(|_| !trial.is_shadow()) {
+        let has_decided = wanted.iter().any(|case| !case.is_waiting());
+        if let Some(took) = took.filter(|_| !trial.is_shadow() && has_decided) {
             trial.candidate.comparison.active.add(took);
         }
-        for (case, watched) in left.iter().zip(watched) {
-            let Some((permit, request)) = watched else { continue };
+        for (case, watched) in left.iter_mut().zip(watched) {
+            let transcript = case.transcript.take();
+            if !trial.is_shadow() || case.is_waiting() {
+                continue;
+            }
+            let Some((permit, request)) = watched else {
+                trial.candidate.comparison.dropped();
+                continue;
+            };
+
+            let transcript = transcript.map(|transcript| trial.reusable(link, transcript));
             let (denied, object) = (case.verdict.denied.as_deref().cloned(), case.request.object.clone());
             let trial = trial.clone();
-            self.shadow.watch(Decided { trial, phase, request, denied, object, took, _permit: permit });
+            self.shadow.watch(Decided {
+                trial,
+                phase,
+                request,
+                denied,
+                object,
+                took,
+                transcript,
+                _permit: permit,
+            });
         }
     }
 
@@ -171,6 +226,11 @@ impl Worker {
             return true;
         }
         let began = Instant::now();
+        if let Some(pending) = case.pending.take() {
+            let result = self.resume(&trial.link, phase, pending, case);
+            return self.record_canary(trial, phase, case, began, 0, result);
+        }
+
         let place = Place::Candidate(at);
         let selected =
             namespaces::is_selected(&self.context, &trial.link, place, &case.request, &mut case.prefetched);
@@ -184,15 +244,31 @@ impl Worker {
             return true;
         }
 
-        match self.call(&trial.link, phase, std::slice::from_ref(&request), &mut [&mut *case]) {
+        let size = trial.link.request_size(&request);
+        let result = self.decide(&trial.link, phase, request, case);
+        self.record_canary(trial, phase, case, began, size, result)
+    }
+
+    /// Records the result of a canary's call with `size` bytes, and returns whether it succeeded.
+    fn record_canary(
+        &mut self,
+        trial: &Trial,
+        phase: Phase,
+        case: &Case,
+        began: Instant,
+        size: usize,
+        result: Result<(), CallError>,
+    ) -> bool {
+        match result {
+            Ok(()) if case.is_waiting() => true,
             Ok(()) => {
                 trial.candidate.comparison.candidate.add(began.elapsed());
                 true
             }
             Err(CallError::Suspended) => false,
-            Err(CallError::Failed(error)) => {
+            Err(error) => {
+                let (_, error) = self.record_failure(&trial.link, phase, &case.request, size, error);
                 tracing::warn!(plugin = trial.link.active.name(), %error, "canary failed, falling back to the active revision");
-                self.diagnose(&trial.link, phase, &case.request, trial.link.request_size(&request), &error);
                 false
             }
         }
@@ -204,6 +280,13 @@ impl Worker {
         let mut asked: Vec<&mut Case> = Vec::with_capacity(batch.len());
         let Some(manifest) = link.manifest() else { return };
         for case in batch.iter_mut() {
+            if let Some(pending) = case.pending.take() {
+                if let Err(error) = self.resume(link, phase, pending, case) {
+                    self.fail(link, phase, case, 0, error);
+                }
+                continue;
+            }
+
             let selected = namespaces::is_selected(
                 &self.context,
                 link,
@@ -214,7 +297,7 @@ impl Worker {
             if matches!(selected, Ok(false)) {
                 continue;
             }
-            match selected.and_then(|_| self.context(at, link.memory(), manifest, case)) {
+            match selected.and_then(|_| self.context(at, link, manifest, case)) {
                 Ok(context)
                     if manifest
                         .context
@@ -239,19 +322,39 @@ impl Worker {
                 }
             }
         }
-        if asked.len() > 1 && self.call(link, phase, &requests, &mut asked).is_ok() {
+        if asked.len() > 1 && link.resolver.is_none() && self.call(link, phase, &requests, &mut asked).is_ok()
+        {
             return;
         }
-        for (case, request) in asked.iter_mut().zip(&requests) {
-            let (cause, error) =
-                match self.call(link, phase, std::slice::from_ref(request), std::slice::from_mut(case)) {
-                    Ok(()) => continue,
-                    Err(CallError::Suspended) => (Cause::Plugin, suspended(link)),
-                    Err(CallError::Failed(error)) => {
-                        (self.diagnose(link, phase, &case.request, link.request_size(request), &error), error)
-                    }
-                };
-            failure::apply(link, &case.request, &mut case.verdict, cause, error.reason(), &error);
+        for (case, request) in asked.into_iter().zip(requests) {
+            let size = link.request_size(&request);
+            if let Err(error) = self.decide(link, phase, request, case) {
+                self.fail(link, phase, case, size, error);
+            }
+        }
+    }
+
+    /// Records a failed call with `size` bytes, and applies the failure policy.
+    fn fail(&mut self, link: &Link, phase: Phase, case: &mut Case, size: usize, error: CallError) {
+        let (cause, error) = self.record_failure(link, phase, &case.request, size, error);
+        failure::apply(link, &case.request, &mut case.verdict, cause, error.reason(), &error);
+    }
+
+    fn record_failure(
+        &mut self,
+        link: &Link,
+        phase: Phase,
+        request: &AdmissionRequest,
+        size: usize,
+        error: CallError,
+    ) -> (Cause, PluginError) {
+        match error {
+            CallError::Suspended => (Cause::Plugin, suspended(link)),
+            CallError::Failed(error) => (self.diagnose(link, phase, request, size, &error), error),
+            CallError::AfterQueries { error, may_be_outage } => {
+                link.active.health.count_oversized(&error, Some(&trial::key(request)));
+                (if may_be_outage { Cause::Plugin } else { Cause::Request }, error)
+            }
         }
     }
 
@@ -276,8 +379,8 @@ impl Worker {
         }
         health.count(error, Some(&key));
 
-        let known_good = link.known_good.get(phase).map(std::slice::from_ref);
-        let works = known_good.is_some_and(|known| self.invoke(link, phase, known).is_ok());
+        let known_good = link.known_good.get(phase);
+        let works = known_good.is_some_and(|known| self.handles(link, phase, known, None));
         if works || self.probe(link, phase, request) || self.handles_stored_object(link, phase, request) {
             if health.is_open() {
                 health.succeeded();
@@ -302,15 +405,15 @@ impl Worker {
         let Some(manifest) = link.manifest().filter(|manifest| manifest.context.iter().any(is_shared)) else {
             return false;
         };
-        let mut case = Case::new(probe::synthetic(like), Prefetched::new(), Verdict::allow());
-        let Ok(context) = self.context(0, link.memory(), manifest, &mut case) else { return false };
+        let mut case = Case::new(probe::synthetic(link, like), Prefetched::new(), Verdict::allow());
+        let Ok(context) = self.context(0, link, manifest, &mut case) else { return false };
 
         let mut full = wire::request(manifest, &case.request, context);
         if let Some(known) = link.known_good.get(phase) {
             full = Request { context: full.context, ..known.clone() };
         }
         let empty = probe::without_shared_lists(manifest, full.clone());
-        self.invoke(link, phase, &[full]).is_err() && self.invoke(link, phase, &[empty]).is_ok()
+        !self.handles(link, phase, &full, None) && self.handles(link, phase, &empty, None)
     }
 
     /// Probes with stored objects that the plugin selects. After a restart, nothing else shows that a plugin works if it
@@ -334,20 +437,19 @@ impl Worker {
                 &case.request,
                 &mut case.prefetched,
             );
-            let context = self.context(0, link.memory(), manifest, &mut case).ok()?;
+            let context = self.context(0, link, manifest, &mut case).ok()?;
             let request = wire::request(manifest, &case.request, context);
 
             let is_called = selected.ok()? && !link.lacks_context(&request);
             is_called.then(|| (case.request, probe::without_shared_lists(manifest, request)))
         };
-        let wanted = probe::stored(like, objects).into_iter().filter(|stored| link.wants(phase, stored));
+        let wanted =
+            probe::stored(link, like, objects).into_iter().filter(|stored| link.wants(phase, stored));
         let probes: Vec<_> = wanted.filter_map(prepare).take(probe::MAX_STORED).collect();
 
         for (stored, request) in probes {
-            let requests = [request];
-            let verdicts = self.invoke(link, phase, &requests);
-            if verdicts.is_ok_and(|verdicts| verdicts.iter().all(|verdict| read(&stored, verdict).is_ok())) {
-                link.record_success(phase, &requests);
+            if self.handles(link, phase, &request, Some(&stored)) {
+                link.record_success(phase, &[request]);
                 return true;
             }
         }
@@ -357,8 +459,8 @@ impl Worker {
     /// Calls the plugin with a synthetic request. `false` only if that shows the plugin to be broken.
     fn probe(&mut self, link: &Link, phase: Phase, like: &AdmissionRequest) -> bool {
         let Some(manifest) = link.manifest() else { return true };
-        let mut case = Case::new(probe::synthetic(like), Prefetched::new(), Verdict::allow());
-        let context = match self.context(0, link.memory(), manifest, &mut case) {
+        let mut case = Case::new(probe::synthetic(link, like), Prefetched::new(), Verdict::allow());
+        let context = match self.context(0, link, manifest, &mut case) {
             Ok(context) => context,
             Err(error) => return error.blame().is_none(),
         };
@@ -366,21 +468,20 @@ impl Worker {
         if link.lacks_context(&request) || wire::size(&request) > ORDINARY_BYTES {
             return true;
         }
-        let verdicts = self.invoke(link, phase, &[request]);
-        verdicts.is_ok_and(|verdicts| verdicts.iter().all(|verdict| read(&case.request, verdict).is_ok()))
+        self.handles(link, phase, &request, Some(&case.request))
     }
 
     fn context(
         &self,
         at: usize,
-        most: usize,
+        link: &Link,
         manifest: &AdmissionManifest,
         case: &mut Case,
     ) -> Result<Vec<Bytes>, ContextError> {
         let mut context = Vec::with_capacity(manifest.context.len());
         for (i, declared) in manifest.context.iter().enumerate() {
             let place = Place::Active(at);
-            context.push(self.context.get(&mut case.prefetched, place, i, declared, &case.request, most)?);
+            context.push(self.context.get(&mut case.prefetched, place, i, declared, &case.request, link)?);
         }
         Ok(context)
     }
@@ -415,18 +516,44 @@ impl Worker {
         requests: &[Request],
         cases: &mut [&mut Case],
     ) -> Result<(), CallError> {
-        let health = &link.active.health;
-        if !health.admits(Instant::now()) {
+        if !link.active.health.admits(Instant::now()) {
             return Err(CallError::Suspended);
         }
         let verdicts = self.invoke(link, phase, requests).map_err(CallError::Failed)?;
+        let samples = self.take_samples(link);
+        self.apply(link, phase, requests, verdicts, samples, cases).map_err(CallError::Failed)
+    }
+
+    /// Returns the metric samples of the latest call.
+    fn take_samples(&mut self, link: &Link) -> Vec<Sample> {
+        if link.active.manifest().metrics.is_empty() {
+            return Vec::new();
+        }
+        self.slots.get_mut(&link.active.revision).map(|(slot, _)| slot.take_samples()).unwrap_or_default()
+    }
+
+    /// Applies final verdicts, all or none.
+    fn apply(
+        &mut self,
+        link: &Link,
+        phase: Phase,
+        requests: &[Request],
+        verdicts: Vec<admission::Verdict>,
+        samples: Vec<Sample>,
+        cases: &mut [&mut Case],
+    ) -> Result<(), PluginError> {
         // Parse all denials and patches first, so that an invalid one has no partial effect.
         let outcomes = cases.iter().zip(&verdicts).map(|(case, verdict)| read(&case.request, verdict));
-        let outcomes = outcomes.collect::<Result<Vec<_>, _>>().map_err(|error| {
+        let outcomes = outcomes.collect::<Result<Vec<_>, _>>().inspect_err(|_| {
             self.slots.remove(&link.active.revision);
-            CallError::Failed(error)
         })?;
+
+        let health = &link.active.health;
         health.succeeded();
+        if requests.iter().any(|request| !request.dry_run) {
+            link.active.record_samples(samples);
+        }
+
         if !link.active.builtin {
             ignored::report(&link.plugin, ignored::in_verdicts(requests, &verdicts));
         }
@@ -461,7 +588,7 @@ impl Worker {
 }
 
 /// Returns a verdict's denial, or the patched object if the patch changes it.
-fn read(
+pub(super) fn read(
     request: &AdmissionRequest,
     verdict: &admission::Verdict,
 ) -> Result<(Option<Status>, Option<Value>), PluginError> {
