@@ -145,3 +145,46 @@ pub fn with_phases(manifest: &str, imports: &str, init: &str, mutate: &str, vali
     );
     module(&text, &world("admission", "admission"), manifest)
 }
+
+/// A plugin for one request at a time. It returns the `status` of the first pair whose text occurs in the request's
+/// attributes or object. It allows the request if that status is empty, or if no text occurs.
+pub fn scripted(manifest: &str, script: &[(&str, &str)]) -> Vec<u8> {
+    const DATA: usize = 1024;
+    const CONTAINS: &str = "
+        (func $contains (param $list i32) (param $text i32) (param $size i32) (result i32)
+            (local $at i32) (local $i i32)
+            (loop $next
+                (if (i32.eq (local.get $i) (local.get $size)) (then (return (i32.const 1))))
+                (if (i32.gt_u (i32.add (local.get $at) (local.get $size)) (i32.load offset=4 (local.get $list)))
+                    (then (return (i32.const 0))))
+                (if (i32.eq (i32.load8_u (i32.add (local.get $text) (local.get $i)))
+                        (i32.load8_u (i32.add (i32.load (local.get $list)) (i32.add (local.get $at) (local.get $i)))))
+                    (then (local.set $i (i32.add (local.get $i) (i32.const 1))))
+                    (else (local.set $i (i32.const 0)) (local.set $at (i32.add (local.get $at) (i32.const 1)))))
+                (br $next))
+            unreachable)";
+
+    let mut data = String::new();
+    let mut body = "(i32.store (i32.const 64) (i32.const 8192)) (i32.store (i32.const 68) (i32.const 1))".to_owned();
+    for (text, status) in script.iter().chain(&[("", "")]) {
+        let arguments = format!("(i32.const {}) (i32.const {})", DATA + data.len(), text.len());
+        data.push_str(text);
+
+        body.push_str(&format!(
+            "(if (i32.or (call $contains (i32.add (local.get $ptr) (i32.const 64)) {arguments})
+                         (call $contains (i32.add (local.get $ptr) (i32.const 88)) {arguments}))
+                (then (i32.store8 (i32.const 8192) (i32.const {}))
+                      (i32.store (i32.const 8204) (i32.const {}))
+                      (i32.store (i32.const 8208) (i32.const {}))
+                      (return (i32.const 64))))",
+            u8::from(status.is_empty()),
+            DATA + data.len(),
+            status.len()
+        ));
+        data.push_str(status);
+    }
+    body.push_str("unreachable");
+
+    let definitions = format!("(data (i32.const {DATA}) {data:?}) {CONTAINS}");
+    with_phases(manifest, &definitions, "(i32.const 32)", &body, &body)
+}

@@ -1,11 +1,14 @@
 //! Admission tests with small plugins in WebAssembly text.
 
+mod audits;
 mod awaited;
 mod candidates;
 mod grounds;
 mod isolation;
 mod lookups;
 mod patches;
+mod reads;
+mod rounds;
 
 use super::*;
 use crate::policy;

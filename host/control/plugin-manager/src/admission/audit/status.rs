@@ -40,7 +40,7 @@ impl AuditStatus {
     pub(super) fn supersedes(&self, written: &Self, age: Duration) -> bool {
         let violations = |status: &Self| status.summary.map(|summary| Summary { pass: 0, ..summary });
 
-        if self.state != written.state {
+        if self.state != written.state || self.summary.is_some() != written.summary.is_some() {
             true
         } else if self.message != written.message || violations(self) != violations(written) {
             age >= VIOLATIONS_INTERVAL
