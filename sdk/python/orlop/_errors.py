@@ -1,0 +1,39 @@
+"""The SDK's exceptions, and how an exception is reported."""
+
+import traceback
+
+from . import _output
+
+# File names of the SDK, the standard library and dependencies begin with these.
+_LIBRARIES = ("orlop/", "/", "<", "site-packages/")
+
+
+class Error(Exception):
+    """An expected failure. Its message is reported as it is, without a file and line."""
+
+
+class QueryError(Error):
+    """The host could not answer a query, or an endpoint's response is unusable."""
+
+
+def describe(error: BaseException) -> str:
+    """Returns the message, with the innermost line of the author's code if the error is unexpected."""
+    name = type(error).__name__
+    if isinstance(error, Error):
+        # The host treats an empty message as success.
+        return _output.printable(str(error)) or name
+    if isinstance(error, SyntaxError) and error.filename:
+        return f"{name}: {error.msg} at {error.filename}:{error.lineno}"
+
+    place = ""
+    for frame, line in traceback.walk_tb(error.__traceback__):
+        if not frame.f_code.co_filename.startswith(_LIBRARIES):
+            place = f" at {frame.f_code.co_filename}:{line}"
+    return _output.printable(f"{name}: {str(error)[:1000]}{place}")
+
+
+def report(error: BaseException) -> str:
+    """Like `describe`, and logs the traceback of an unexpected error."""
+    if not isinstance(error, Error):
+        _output.log(_output.ERROR, "".join(traceback.format_exception(error, limit=-12)).rstrip())
+    return describe(error)

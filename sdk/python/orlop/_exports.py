@@ -1,0 +1,91 @@
+"""The functions that the interpreter calls. Records are passed in as objects, and returned as dictionaries."""
+
+import importlib
+import json
+import os
+import random
+from collections.abc import Callable
+from typing import Any
+
+from . import _output
+from ._admission import Admission
+from ._controller import Controller
+from ._errors import report
+from ._objects import Json
+from ._plugin import Plugin
+from ._scheduler import Scheduler
+from ._values import to_json
+
+
+class Exports:
+    _plugin: Plugin[Any]
+
+    def __init__(
+        self,
+        log: Callable[[int, str], None],
+        observe: Callable[[str, list[str], float], None],
+        failure: Callable[[str], Exception],
+    ) -> None:
+        self._log = log
+        self._observe = observe
+        self._failure = failure
+
+    def call(self, name: str, *arguments: object) -> Any:
+        try:
+            return getattr(self, name)(*arguments)
+        except BaseException as error:
+            raise self._failure(report(error)) from None
+        finally:
+            _output.emit(self._log, self._observe)
+
+    def load(self) -> None:
+        _output.capture()
+        random.seed(os.urandom(32))
+
+        plugin = getattr(importlib.import_module("plugin"), "plugin", None)
+        if not isinstance(plugin, Plugin):
+            raise TypeError("plugin.py must define `plugin = Plugin()`")
+        self._plugin = plugin
+
+    def describe(self) -> str:
+        return to_json(self._plugin._manifest()).decode()
+
+    def init(self, config: bytes) -> None:
+        self._plugin._configure(json.loads(config))
+
+    def reconcile(self, request: bytes) -> bytes:
+        batch = json.loads(request)
+        plans = [self._plugin._as(Controller).plan(item, batch["now"]) for item in batch["items"]]
+        return b'{"plans":[' + b",".join(plans) + b"]}"
+
+    def admit(self, phase: str, requests: list[Any]) -> list[Json]:
+        return [self._plugin._as(Admission).verdict(phase, request) for request in requests]
+
+    @property
+    def _scheduler(self) -> Scheduler:
+        return self._plugin._as(Scheduler)
+
+    def sync(self, delta: Any) -> Json:
+        self._scheduler.nodes.sync(delta)
+        return {"checksum": 0, "stale": []}
+
+    def update(self, full: bool, changes: list[Any]) -> list[int]:
+        return self._scheduler.update(full, changes)
+
+    def prepare(self, number: int, pod: bytes) -> Json:
+        return self._scheduler.prepare(number, pod)
+
+    def release(self, number: int) -> None:
+        self._scheduler.classes.pop(number, None)
+
+    def filter(self, number: int, rows: list[int]) -> list[int]:
+        return self._scheduler.filter(number, self._scheduler.nodes.select(rows))
+
+    def overlay(self, number: int, delta: Any) -> list[int]:
+        return self._scheduler.filter(number, self._scheduler.nodes.decode(delta))
+
+    def score(self, number: int, rows: list[int]) -> list[int]:
+        return self._scheduler.score(number, rows)
+
+    def explain(self, number: int, rows: list[int]) -> Json:
+        return self._scheduler.explain(number, rows)

@@ -1,0 +1,113 @@
+"""Decodes the scheduler's node table. The numbers of columns and dictionaries are those of `scheduler.wit`."""
+
+import json
+from collections import Counter, defaultdict
+from collections.abc import Callable, Mapping
+from typing import Any, NamedTuple
+
+_RESOURCES = ("cpu", "memory", "ephemeral-storage", "pods")
+COLUMNS = ["node.name", "node.labels", "node.taints", "node.unschedulable"]
+RESOURCE_COLUMNS = [f"{side}.{name}" for side in ("allocatable", "requested") for name in _RESOURCES] + ["extended"]
+
+_ALLOCATABLE_COLUMN = 1
+_REQUESTED_COLUMN = 5
+_NAME_COLUMN = 32
+_UNSCHEDULABLE_COLUMN = 33
+_TAINTS_COLUMN = 34
+_EXTENDED_COLUMN = 256
+
+_NAMES = 1
+_LABELS = 2
+_TAINT_SETS = 3
+_EXTENDED_NAMES = 7
+
+
+class Taint(NamedTuple):
+    key: str
+    value: str
+    effect: str
+
+
+class Node:
+    """Resources are in milli-CPU, bytes or units, and 0 if absent. They require `resources=True`."""
+
+    __slots__ = ("_allocatable", "_requested", "labels", "name", "taints", "unschedulable")
+
+    def __init__(self, name: str, labels: Mapping[str, str], taints: list[Taint], unschedulable: bool) -> None:
+        self.name = name
+        self.labels = labels
+        self.taints = taints
+        self.unschedulable = unschedulable
+        self._allocatable: Counter[str] | None = None
+        self._requested: Counter[str] | None = None
+
+    @property
+    def allocatable(self) -> Mapping[str, int]:
+        return require_resources(self._allocatable)
+
+    @property
+    def requested(self) -> Mapping[str, int]:
+        """The sum of the requests of the pods on the node."""
+        return require_resources(self._requested)
+
+
+def require_resources(amounts: Counter[str] | None) -> Mapping[str, int]:
+    if amounts is None:
+        raise ValueError("resources are not declared: add `resources=True`")
+    return amounts
+
+
+_PARSERS: dict[int, Callable[[str], object]] = {
+    _LABELS: lambda text: tuple(text.split("=", 1)),
+    _TAINT_SETS: lambda text: [Taint(t["key"], t.get("value", ""), t["effect"]) for t in json.loads(text)],
+}
+
+
+class NodeTable:
+    def __init__(self) -> None:
+        self._slots: list[Node | None] = []
+        self._dictionaries: defaultdict[int, list[Any]] = defaultdict(list)
+
+    def select(self, rows: list[int]) -> list[Node | None]:
+        return [self._slots[row] for row in rows] if rows else self._slots
+
+    def sync(self, delta: Any) -> None:
+        if delta.full:
+            self._slots.clear()
+            self._dictionaries.clear()
+
+        self._slots.extend([None] * (delta.slots - len(self._slots)))
+        for row, node in zip(delta.rows, self.decode(delta), strict=True):
+            self._slots[row] = node
+
+    def decode(self, delta: Any) -> list[Node | None]:
+        """Keeps the new dictionary entries, and returns the rows without storing them."""
+        for added in delta.dictionaries:
+            entries = map(_PARSERS.get(added.dictionary, str), added.entries)
+            self._dictionaries[added.dictionary][added.first : added.first + len(added.entries)] = entries
+
+        columns = {column.column: column.values for column in (*delta.s64_columns, *delta.u32_columns)}
+        return [
+            self._node(columns, delta.list_columns[0], i) if delta.live[i // 64] >> (i % 64) & 1 else None
+            for i in range(len(delta.rows))
+        ]
+
+    def _node(self, columns: dict[int, list[int]], labels: Any, i: int) -> Node:
+        entries = labels.values[labels.offsets[i] : labels.offsets[i + 1]]
+        node = Node(
+            self._dictionaries[_NAMES][columns[_NAME_COLUMN][i]],
+            dict(map(self._dictionaries[_LABELS].__getitem__, entries)),
+            self._dictionaries[_TAINT_SETS][columns[_TAINTS_COLUMN][i]],
+            bool(columns[_UNSCHEDULABLE_COLUMN][i]),
+        )
+        if _ALLOCATABLE_COLUMN in columns:
+            node._allocatable = self._amounts(columns, _ALLOCATABLE_COLUMN, _EXTENDED_COLUMN, i)
+            node._requested = self._amounts(columns, _REQUESTED_COLUMN, _EXTENDED_COLUMN + 1, i)
+        return node
+
+    def _amounts(self, columns: dict[int, list[int]], first: int, first_extended: int, i: int) -> Counter[str]:
+        amounts = {name: columns[first + k][i] for k, name in enumerate(_RESOURCES)}
+        for k, name in enumerate(self._dictionaries[_EXTENDED_NAMES]):
+            if (values := columns.get(first_extended + 2 * k)) and values[i]:
+                amounts[name] = values[i]
+        return Counter(amounts)

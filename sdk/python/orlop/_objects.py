@@ -1,0 +1,178 @@
+"""Resources and their objects."""
+
+import base64
+import copy
+from collections.abc import Mapping
+from datetime import datetime
+from typing import Any, Self, cast
+
+from ._values import parse_time
+
+Json = dict[str, Any]
+Selector = str | Mapping[str, str]
+
+
+class Object(dict[str, Any]):
+    """An API object: the dictionary of its JSON, with shortcuts to its metadata."""
+
+    def at(self, *path: str, default: Any = None) -> Any:
+        """Returns a nested field, or `default` if it is absent: `obj.at("spec", "rules", default=[])`."""
+        value: Any = self
+        for key in path:
+            value = value.get(key)
+            if value is None:
+                return default
+        return value
+
+    @property
+    def kind(self) -> str:
+        return str(self["kind"])
+
+    @property
+    def name(self) -> str:
+        return str(self.at("metadata", "name", default=""))
+
+    @property
+    def namespace(self) -> str:
+        return str(self.at("metadata", "namespace", default=""))
+
+    @property
+    def uid(self) -> str:
+        return str(self.at("metadata", "uid", default=""))
+
+    @property
+    def labels(self) -> dict[str, str]:
+        return cast("dict[str, str]", self.setdefault("metadata", {}).setdefault("labels", {}))
+
+    @property
+    def annotations(self) -> dict[str, str]:
+        return cast("dict[str, str]", self.setdefault("metadata", {}).setdefault("annotations", {}))
+
+    @property
+    def created(self) -> datetime:
+        return parse_time(self["metadata"]["creationTimestamp"])
+
+    @property
+    def deleting(self) -> bool:
+        return self.at("metadata", "deletionTimestamp") is not None
+
+
+class Resource:
+    """A kind of object. Call it to build one: `kinds.ConfigMap("settings", data={"a": "b"})`."""
+
+    def __init__(self, api_version: str, kind: str, *, plural: str = "", cluster_scoped: bool = False) -> None:
+        self.api_version = api_version
+        self.group = api_version.rpartition("/")[0]
+        self.kind = kind
+        self.plural = plural or _pluralize(kind.lower())
+        self.cluster_scoped = cluster_scoped
+        self.subresource = ""
+        self.namespace = ""
+        self.indexes: tuple[str, ...] = ()
+        self.fields: tuple[str, ...] = ()
+
+    def __call__(
+        self,
+        name: str,
+        *,
+        namespace: str = "",
+        labels: Mapping[str, str] | None = None,
+        annotations: Mapping[str, str] | None = None,
+        metadata: Mapping[str, Any] | None = None,
+        **fields: Any,
+    ) -> Object:
+        given = {
+            "name": name,
+            "namespace": namespace,
+            "labels": dict(labels or {}),
+            "annotations": dict(annotations or {}),
+        }
+        return Object(
+            apiVersion=self.api_version, kind=self.kind, metadata={**(metadata or {}), **compact(given)}, **fields
+        )
+
+    def indexed(self, *paths: str) -> Self:
+        """In `reads`: declares indexes for `ctx.list`, such as `spec.rules[].host`."""
+        return self._replace(indexes=self.indexes + paths)
+
+    def only(self, *paths: str) -> Self:
+        """In `reads`: receives only these fields of each object, and its identity."""
+        return self._replace(fields=self.fields + paths)
+
+    def within(self, namespace: str) -> Self:
+        """In the `reads` of a scheduling rule: watches only this namespace."""
+        return self._replace(namespace=namespace)
+
+    def sub(self, subresource: str) -> Self:
+        """For an admission handler or in `patches`: selects a subresource, such as `scale`."""
+        return self._replace(subresource=subresource)
+
+    @property
+    def path(self) -> str:
+        """The name in RBAC and admission rules, such as `pods/status`."""
+        return f"{self.plural}/{self.subresource}" if self.subresource else self.plural
+
+    @property
+    def key(self) -> tuple[str, str]:
+        return self.api_version, self.plural
+
+    def matches(self, obj: Mapping[str, Any]) -> bool:
+        """Whether an object, or a reference to one, is of this kind."""
+        return (obj.get("apiVersion"), obj.get("kind")) == (self.api_version, self.kind)
+
+    def _replace(self, **changes: object) -> Self:
+        changed = copy.copy(self)
+        vars(changed).update(changes)
+        return changed
+
+
+def _pluralize(word: str) -> str:
+    if word.endswith(("s", "x", "z", "ch", "sh")):
+        return word + "es"
+    if word.endswith("y") and word[-2:-1] not in "aeiou":
+        return word[:-1] + "ies"
+    return word + "s"
+
+
+def locate(resource: Resource, **fields: object) -> Json:
+    """Returns the JSON that names a resource to the host."""
+    return {"apiVersion": resource.api_version, "resource": resource.plural, **fields}
+
+
+def compact(fields: Mapping[str, Any]) -> Json:
+    """Omits the empty fields."""
+    return {key: value for key, value in fields.items() if value}
+
+
+def format_selector(labels: Selector) -> str:
+    return labels if isinstance(labels, str) else ",".join(f"{key}={labels[key]}" for key in sorted(labels))
+
+
+def decode_data(secret: Mapping[str, Any]) -> dict[str, str]:
+    """Decodes a Secret's `data`. Bytes that are not UTF-8 survive a round trip through `encode_data`."""
+    data = secret.get("data") or {}
+    return {key: base64.b64decode(value).decode(errors="surrogateescape") for key, value in data.items()}
+
+
+def encode_data(data: Mapping[str, str | bytes]) -> dict[str, str]:
+    """Encodes values for a Secret's `data`."""
+    return {key: encode_base64(value) for key, value in data.items()}
+
+
+def encode_base64(value: str | bytes) -> str:
+    return base64.b64encode(value.encode(errors="surrogateescape") if isinstance(value, str) else value).decode()
+
+
+def pod_spec(obj: Mapping[str, Any]) -> Json:
+    """Returns the pod spec of a Pod, a CronJob, or a workload with `spec.template`."""
+    spec: Json = obj.get("spec", {})
+    for template in ("jobTemplate", "template"):
+        if template in spec:
+            spec = spec[template].get("spec", {})
+    return spec
+
+
+def containers(obj: Mapping[str, Any]) -> list[Json]:
+    """Returns the init, regular and ephemeral containers of a Pod or a workload."""
+    spec = pod_spec(obj)
+    return [item for field in ("initContainers", "containers", "ephemeralContainers") for item in spec.get(field) or []]

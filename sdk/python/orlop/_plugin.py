@@ -1,0 +1,272 @@
+"""The declarations of a plugin, from which its manifest is generated."""
+
+import inspect
+from collections.abc import Callable, Sequence
+from datetime import timedelta
+from typing import Any, Generic, Literal, TypeVar, Unpack, get_args, overload
+
+from ._access import Access, Uses
+from ._admission import Admission, Admit, Operation, Rule
+from ._config import codec
+from ._controller import Controller, Finalize, Reconcile, Tick, Timer
+from ._https import Endpoint
+from ._metrics import Counter, Gauge
+from ._objects import Json, Resource, Selector, compact, format_selector
+from ._scheduler import Filter, Scheduler, Score, When
+
+Config = TypeVar("Config")
+_Handler = TypeVar("_Handler", bound=Callable[..., object])
+_Kind = TypeVar("_Kind", Controller, Admission, Scheduler)
+
+_POD_FIELDS = ("metadata.labels", "metadata.annotations")
+
+
+class Plugin(Generic[Config]):
+    """A controller, an admission plugin or a scheduler plugin, depending on its handlers.
+
+    `plugin.py` must have one in the variable `plugin`. `config` is a dataclass, and `deadline` is the CPU time of
+    one call in seconds.
+    """
+
+    _config: Config
+
+    @overload
+    def __init__(
+        self: "Plugin[None]",
+        *,
+        name: str = "",
+        version: str = "",
+        description: str = "",
+        memory_mib: int = 128,
+        deadline: float = 0,
+    ) -> None: ...
+
+    @overload
+    def __init__(
+        self,
+        *,
+        config: type[Config],
+        name: str = "",
+        version: str = "",
+        description: str = "",
+        memory_mib: int = 128,
+        deadline: float = 0,
+    ) -> None: ...
+
+    def __init__(
+        self,
+        *,
+        config: Any = None,
+        name: str = "",
+        version: str = "",
+        description: str = "",
+        memory_mib: int = 128,
+        deadline: float = 0,
+    ) -> None:
+        self._codec = codec(config) if config else None
+        self._about = {"name": name, "version": version, "description": description}
+        self._memory_mib = memory_mib
+        self._deadline = deadline
+        self._access = Access()
+        self._metrics: list[Json] = []
+        self._kind: Controller | Admission | Scheduler | None = None
+
+    @property
+    def config(self) -> Config:
+        """The operator's configuration."""
+        if not hasattr(self, "_config"):
+            raise RuntimeError("plugin.config requires Plugin(config=...), and is only available inside a handler")
+        return self._config
+
+    def endpoint(self, name: str) -> Endpoint:
+        """Declares an HTTPS endpoint. The operator supplies its URL and credentials."""
+        self._access.endpoints.add(name)
+        return Endpoint(name)
+
+    def counter(self, name: str, help: str, *, labels: Sequence[str] = ()) -> Counter:
+        self._metrics.append({"name": name, "type": "counter", "help": help, "labels": labels})
+        return Counter(name, labels)
+
+    def gauge(self, name: str, help: str, *, labels: Sequence[str] = ()) -> Gauge:
+        self._metrics.append({"name": name, "type": "gauge", "help": help, "labels": labels})
+        return Gauge(name, labels)
+
+    def reconcile(
+        self,
+        *resources: Resource,
+        labels: Selector = "",
+        owns: Sequence[Resource] = (),
+        status: bool = False,
+        **uses: Unpack[Uses],
+    ) -> Callable[[Reconcile], Reconcile]:
+        """Calls `handler(obj, ctx)` when an object, a child, or anything that the handler has read changes.
+
+        The handler returns all children that should exist, or None to leave them as they are.
+        """
+        _check_resources(resources)
+        self._access.declare(owns=owns, **uses)
+
+        def register(handler: Reconcile) -> None:
+            for resource in resources:
+                primary = self._as(Controller).primary(resource)
+                if primary.reconcile:
+                    raise ValueError(f"{resource.kind} already has a reconcile handler")
+                primary.reconcile = handler
+                primary.selector = format_selector(labels)
+                primary.status = status
+                if status:
+                    self._access.permit(resource.sub("status"), "patch")
+
+        return _decorator(register, "obj", "ctx")
+
+    def finalize(self, resource: Resource, finalizer: str, **uses: Unpack[Uses]) -> Callable[[Finalize], Finalize]:
+        """Calls `handler(obj, ctx)` before an object is deleted, until it neither raises nor requeues.
+
+        `finalizer` is a name that no other controller uses, such as `example.org/dns-record`.
+        """
+        self._access.declare(**uses)
+        self._access.permit(resource, "patch")
+
+        def register(handler: Finalize) -> None:
+            primary = self._as(Controller).primary(resource)
+            if primary.finalize:
+                raise ValueError(f"{resource.kind} already has a finalize handler")
+            primary.finalize = handler
+            primary.finalizer = finalizer
+
+        return _decorator(register, "obj", "ctx")
+
+    def timer(self, interval: float | timedelta, **uses: Unpack[Uses]) -> Callable[[Tick], Tick]:
+        """Calls `handler(ctx)` at the start, every `interval` seconds, and when anything that it has read changes."""
+        if (interval.total_seconds() if isinstance(interval, timedelta) else interval) <= 0:
+            raise ValueError("a timer's interval must be positive")
+        self._access.declare(**uses)
+
+        def register(handler: Tick) -> None:
+            timers = self._as(Controller).timers
+            if handler.__name__ in timers:
+                raise ValueError(f"a timer named {handler.__name__} already exists")
+            timers[handler.__name__] = Timer(interval, handler)
+
+        return _decorator(register, "ctx")
+
+    def validate(
+        self,
+        *resources: Resource,
+        operations: Sequence[Operation] = ("CREATE", "UPDATE"),
+        reads: Sequence[Resource] = (),
+        images: bool = False,
+    ) -> Callable[[Admit], Admit]:
+        """Calls `handler(obj, ctx)` before an object is stored. For DELETE, `obj` is the stored object."""
+        self._access.declare(reads=reads, images=images)
+        return self._admit("validate", resources, operations)
+
+    def mutate(
+        self,
+        *resources: Resource,
+        operations: Sequence[Operation] = ("CREATE", "UPDATE"),
+        reads: Sequence[Resource] = (),
+        images: bool = False,
+    ) -> Callable[[Admit], Admit]:
+        """Calls `handler(obj, ctx)` before validation. The handler changes `obj` in place."""
+        self._access.declare(reads=reads, images=images)
+        return self._admit("mutate", resources, operations)
+
+    def filter(
+        self,
+        *,
+        when: When = None,
+        pod_fields: Sequence[str] = _POD_FIELDS,
+        resources: bool = False,
+        reads: Sequence[Resource] = (),
+    ) -> Callable[[Filter], Filter]:
+        """Calls `handler(pod, node, ctx)` for the pods that `when` selects. It returns a reason to reject the node."""
+        scheduler = self._as(Scheduler)
+        scheduler.declare(pod_fields, resources, reads)
+
+        def register(handler: Filter) -> None:
+            scheduler.filters.append((handler, when))
+
+        return _decorator(register, "pod", "node", "ctx")
+
+    def score(
+        self,
+        *,
+        when: When = None,
+        pod_fields: Sequence[str] = _POD_FIELDS,
+        resources: bool = False,
+        reads: Sequence[Resource] = (),
+        normalize: Literal["default", "reverse"] | None = None,
+    ) -> Callable[[Score], Score]:
+        """Calls `handler(pod, node, ctx)` for the pods that `when` selects. It returns 0 to 100, where 100 is best.
+
+        With `normalize`, it returns any non-negative integer, and the host scales it. `reverse` prefers the lowest.
+        """
+        scheduler = self._as(Scheduler)
+        scheduler.declare(pod_fields, resources, reads)
+
+        def register(handler: Score) -> None:
+            if scheduler.scorer:
+                raise ValueError("the plugin already has a score handler")
+            scheduler.scorer = handler
+            scheduler.score_when = when
+            scheduler.normalize = normalize
+
+        return _decorator(register, "pod", "node", "ctx")
+
+    def _admit(
+        self, phase: str, resources: Sequence[Resource], operations: Sequence[Operation]
+    ) -> Callable[[Admit], Admit]:
+        _check_resources(resources)
+        if not operations or not set(operations) <= set(get_args(Operation)):
+            raise ValueError("`operations` must be a list of CREATE, UPDATE, DELETE or CONNECT")
+
+        def register(handler: Admit) -> None:
+            self._as(Admission).rules.append(Rule(phase, resources, operations, handler))
+
+        return _decorator(register, "obj", "ctx")
+
+    def _as(self, kind: type[_Kind]) -> _Kind:
+        self._kind = self._kind or kind(self._access)
+        if not isinstance(self._kind, kind):
+            raise TypeError("controller, admission and scheduling handlers must be in separate plugins")
+        return self._kind
+
+    def _configure(self, config: Json) -> None:
+        if self._codec:
+            self._config = self._codec.load(config)
+
+    def _manifest(self) -> Json:
+        if self._kind is None:
+            raise ValueError("the plugin has no handlers")
+
+        deadline = self._deadline or (5 if isinstance(self._kind, Controller) else 1)
+        general = {
+            "manifestVersion": 1,
+            **self._about,
+            "limits": {"memoryBytes": self._memory_mib << 20, "deadlineMilliseconds": round(deadline * 1000)},
+            "configSchema": self._codec and self._codec.schema,
+            "permissions": self._access.permissions(),
+            "metrics": self._metrics,
+        }
+        return compact(general) | self._kind.manifest()
+
+
+def _check_resources(resources: Sequence[object]) -> None:
+    if not resources or not all(isinstance(resource, Resource) for resource in resources):
+        raise TypeError("expected one or more resources as separate arguments, such as kinds.Pod")
+
+
+def _decorator(register: Callable[[_Handler], None], *parameters: str) -> Callable[[_Handler], _Handler]:
+    def decorate(handler: _Handler) -> _Handler:
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError("a handler cannot be async: reads and requests return their results directly")
+        try:
+            inspect.signature(handler).bind(*parameters)
+        except TypeError:
+            raise TypeError(f"{handler.__name__} must take the parameters ({', '.join(parameters)})") from None
+
+        register(handler)
+        return handler
+
+    return decorate

@@ -1,0 +1,58 @@
+"""What controllers and admission handlers can read."""
+
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import NamedTuple
+
+from ._objects import Object, Resource, Selector, format_selector, locate
+from ._rounds import ask
+from ._values import to_json
+
+
+class Image(NamedTuple):
+    digest: str
+    verified: bool
+    """Whether one of the given keys has signed the image."""
+
+
+class Reader:
+    def __init__(self, namespace: str, now: int) -> None:
+        self.namespace = namespace
+        """The namespace of the object, which is the default for reads and writes."""
+        self.now = datetime.fromtimestamp(now / 1000, UTC)
+
+    def get(self, resource: Resource, name: str, *, namespace: str = "") -> Object | None:
+        """Returns an object of a resource in `reads`, or None if it does not exist."""
+        namespace = self._require_namespace(resource, namespace)
+        found = ask("get", locate(resource, namespace=namespace, name=name), namespace, name)
+        return None if found is None else Object(found)
+
+    def list(
+        self,
+        resource: Resource,
+        *,
+        namespace: str = "",
+        all_namespaces: bool = False,
+        labels: Selector = "",
+        index: tuple[str, str | int | bool] | None = None,
+    ) -> list[Object]:
+        """Returns objects of a resource in `reads`. `index` is a path from `Resource.indexed` and a value."""
+        namespace = "" if all_namespaces else self._require_namespace(resource, namespace)
+        query = locate(resource, namespace=namespace, labelSelector=format_selector(labels), index=None)
+        if index:
+            path, value = index
+            query["index"] = {"path": path, "value": value if isinstance(value, str) else to_json(value).decode()}
+        return [Object(found) for found in ask("list", query, namespace)]
+
+    def image(self, reference: str, *, public_keys: Sequence[str] = ()) -> Image:
+        """Resolves an image to its digest, and checks its signature against PEM keys. Requires `images=True`."""
+        keys = [public_keys] if isinstance(public_keys, str) else [*public_keys]
+        found = ask("image", {"reference": reference, "publicKeys": keys}, reference, *keys)
+        return Image(found["digest"], bool(found.get("verified")))
+
+    def _require_namespace(self, resource: Resource, namespace: str) -> str:
+        if resource.cluster_scoped:
+            return ""
+        if not namespace and not self.namespace:
+            raise ValueError(f"specify a namespace for {resource.kind}: this handler has no default namespace")
+        return namespace or self.namespace
