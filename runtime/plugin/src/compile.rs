@@ -84,7 +84,7 @@ pub struct Compiled {
     pub(crate) digest: Digest,
     pub(crate) manifest: Arc<Manifest>,
     pub(crate) component: Component,
-    /// The program that the code interprets.
+    /// The content of the source section.
     pub(crate) source: Option<Arc<[u8]>>,
 }
 
@@ -99,6 +99,12 @@ impl Compiled {
     #[must_use]
     pub const fn manifest(&self) -> &Arc<Manifest> {
         &self.manifest
+    }
+
+    /// Returns the content of the source section. It is empty unless the code is an interpreter.
+    #[must_use]
+    pub fn source(&self) -> Option<&[u8]> {
+        self.source.as_deref()
     }
 }
 
@@ -137,6 +143,7 @@ fn read(wasm: &[u8]) -> Result<(bool, Manifest, Vec<String>), PluginError> {
     }
     let is_component = wasmparser::Parser::is_component(wasm);
     let outline = outline(wasm)?;
+    ModuleParts::split(wasm)?;
     let section = outline.manifest.ok_or(manifest::ManifestError::Missing)?;
     Ok((is_component, Manifest::parse(section)?, outline.imports))
 }
@@ -157,21 +164,12 @@ impl Runtime {
     /// # Errors
     /// See [`Self::compile`].
     pub fn compile_known(&self, wasm: &[u8], digest: Digest) -> Result<Compiled, PluginError> {
-        self.compile_with(manifest_of(wasm)?, wasm, digest)
-    }
-
-    pub(crate) fn compile_with(
-        &self,
-        manifest: Manifest,
-        wasm: &[u8],
-        digest: Digest,
-    ) -> Result<Compiled, PluginError> {
+        let manifest = manifest_of(wasm)?;
         let ModuleParts { code, source } = ModuleParts::split(wasm)?;
         let code_digest = if source.is_some() { Digest::of(code) } else { digest };
         let component = self.component(self.engine(manifest.kind), code, &code_digest)?;
 
-        let source = source.filter(|source| !source.is_empty()).map(Arc::from);
-        Ok(Compiled { digest, manifest: Arc::new(manifest), component, source })
+        Ok(Compiled { digest, manifest: Arc::new(manifest), component, source: source.map(Arc::from) })
     }
 
     pub(crate) fn component(
@@ -180,14 +178,31 @@ impl Runtime {
         code: &[u8],
         digest: &Digest,
     ) -> Result<Component, PluginError> {
-        let mut found = self.cached(engine, digest).or_else(|| self.precompiled(engine, digest));
-        if found.is_none() {
-            found = self.compile_in_child(engine, digest, code)?;
+        if let Some(component) = self.cached(engine, digest).or_else(|| self.precompiled(engine, digest)) {
+            return Ok(component);
         }
-        match found {
+        if let Some(observer) = &self.observer {
+            observer.compiling(code.len());
+        }
+
+        // Several masters on one host, or parallel builds and tests, load the same code at the same time.
+        let _alone = self.cache.as_ref().and_then(|cache| cache.lock_compilation(digest));
+        if let Some(component) = self.cached(engine, digest) {
+            return Ok(component);
+        }
+        match self.compile_in_child(engine, digest, code)? {
             Some(component) => Ok(component),
-            None => Ok(self.remember(engine, digest, compile(engine, &to_component(code)?)?)),
+            None => self.compile_in_process(engine, digest, code),
         }
+    }
+
+    pub(crate) fn compile_in_process(
+        &self,
+        engine: &Engine,
+        digest: &Digest,
+        code: &[u8],
+    ) -> Result<Component, PluginError> {
+        Ok(self.remember(engine, digest, compile(engine, &to_component(code)?)?))
     }
 }
 

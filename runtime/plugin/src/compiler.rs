@@ -145,7 +145,7 @@ pub fn compile_from_stdin(directory: &Path) -> ExitCode {
         eprintln!("cannot read standard input: {error}");
         return SETUP_FAILED.into();
     }
-    match runtime.component(runtime.engine(Kind::Controller), &wasm, &Digest::of(&wasm)) {
+    match runtime.compile_in_process(runtime.engine(Kind::Controller), &Digest::of(&wasm), &wasm) {
         Ok(_) => ExitCode::SUCCESS,
         Err(PluginError::Malformed { message }) => {
             eprintln!("{message}");

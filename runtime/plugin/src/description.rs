@@ -1,10 +1,12 @@
 //! Asks a module for its manifest, through `orlop:extensions/description`.
 
-use crate::compile::Digest;
+use crate::compile::{Compiled, Digest};
 use crate::error::PluginError;
 use crate::instance::{PluginOptions, Store, World, exported, refused};
 use crate::manifest::{Kind, Manifest};
 use crate::runtime::Runtime;
+use crate::source::ModuleParts;
+use std::sync::Arc;
 use wasmtime::component::{Instance, TypedFunc};
 
 /// Provides the limits of a module that has no manifest yet.
@@ -28,7 +30,14 @@ impl Runtime {
     /// # Errors
     /// Returns [`PluginError::Refused`] with the module's message if its program or its declarations are invalid.
     pub fn describe(&self, wasm: &[u8]) -> Result<String, PluginError> {
-        let compiled = self.compile_with(Manifest::parse(PROVISIONAL)?, wasm, Digest::of(wasm))?;
+        let ModuleParts { code, source } = ModuleParts::split(wasm)?;
+        let digest = Digest::of(code);
+        let compiled = Compiled {
+            digest,
+            manifest: Arc::new(Manifest::parse(PROVISIONAL)?),
+            component: self.component(self.engine(Description::KIND), code, &digest)?,
+            source: source.map(Arc::from),
+        };
         let plugin =
             self.link::<Description>(&compiled, PluginOptions::from_manifest(compiled.manifest()))?;
 

@@ -214,7 +214,7 @@ impl Runtime {
         W::check(&pre, &manifest)?;
         Ok(Plugin {
             pre,
-            source: compiled.source.clone(),
+            source: compiled.source.clone().filter(|source| !source.is_empty()),
             manifest,
             digest: compiled.digest,
             name: options.name.as_str().into(),

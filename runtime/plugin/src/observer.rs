@@ -9,6 +9,9 @@ use std::fmt::Debug;
 /// Receives events from all instances of a runtime, on the calling thread. Implementations must be fast and must not
 /// panic.
 pub trait Observer: Debug + Send + Sync {
+    /// Code of this size is not cached, and is about to be compiled.
+    fn compiling(&self, _bytes: usize) {}
+
     /// A line of a plugin's log. `plugin` is the name in its options, `level` as in `orlop:types/log`.
     fn log(&self, plugin: &str, level: u32, message: &str) {
         let _ = (plugin, level, message);

@@ -60,7 +60,7 @@ pub struct RuntimeOptions {
 pub struct Runtime {
     hot: Engine,
     background: Engine,
-    cache: Option<Cache>,
+    pub(crate) cache: Option<Cache>,
     compiler: Option<Compiler>,
     precompiled: Option<Selected>,
     pub(crate) ticker: Arc<Ticker>,
@@ -146,11 +146,6 @@ impl Runtime {
         wasm: &[u8],
     ) -> Result<Option<Component>, PluginError> {
         let (Some(compiler), Some(cache)) = (&self.compiler, &self.cache) else { return Ok(None) };
-        // Several masters on one host, or parallel tests, load the same plugins at the same time.
-        let _alone = cache.lock_compilation(digest);
-        if let Some(component) = cache.load(engine, digest) {
-            return Ok(Some(component));
-        }
         if !compiler.compile(wasm, cache.directory())? {
             return Ok(None);
         }
