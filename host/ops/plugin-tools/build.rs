@@ -15,10 +15,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed={}", wit.display());
     let mut out = String::new();
     table(&mut out, "TEMPLATES", &[(templates, String::new())])?;
-    let kinds = ["scheduler", "controller", "admission", "cloud", "planner"]
+    let kinds = ["scheduler", "controller", "admission", "cloud", "planner", "extensions"]
         .map(|kind| (wit.join(kind), format!("{kind}/")));
     table(&mut out, "WIT", &kinds)?;
-    table(&mut out, "EXAMPLES", &examples(&here.join("../../../examples/plugins"))?)?;
+    table(&mut out, "EXAMPLES", &examples(&here.join("../../../examples"))?)?;
     let made = PathBuf::from(env::var("OUT_DIR")?);
     table(&mut out, "SDK", &sdk(&here.join("../../.."), &made.join("sdk"))?)?;
     fs::write(made.join("embedded.rs"), out)?;
@@ -28,16 +28,22 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Lists the files of the examples, except those that only serve to build them in this workspace.
+/// Lists the files of the projects `examples/GROUP/NAME`.
 fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let mut parts = Vec::new();
-    for example in fs::read_dir(all)? {
-        let example = example?;
-        for part in ["src/", "tests/", "manifest.json", "crd.yaml", "rbac.yaml"] {
-            let path = example.path().join(part);
-            if path.exists() {
+    for group in entries(all)?.iter().filter(|group| group.is_dir()) {
+        // Watching a whole directory would include build output. Each new example is added to this page.
+        let index = group.join("README.md");
+        if index.exists() {
+            println!("cargo::rerun-if-changed={}", index.display());
+        }
+
+        for example in entries(group)?.iter().filter(|example| example.join("orlop-plugin.json").exists()) {
+            for path in entries(example)? {
                 println!("cargo::rerun-if-changed={}", path.display());
-                parts.push((path, format!("{}/{part}", example.file_name().display())));
+                let name =
+                    format!("{}/{}{}", name(example), name(&path), if path.is_dir() { "/" } else { "" });
+                parts.push((path, name));
             }
         }
     }
@@ -92,14 +98,29 @@ fn collect(directory: &Path, prefix: &str, files: &mut Vec<(String, PathBuf)>) -
         files.push((prefix.to_owned(), directory.to_owned()));
         return Ok(());
     }
-    for entry in fs::read_dir(directory)? {
-        let entry = entry?;
-        let path = format!("{prefix}{}", entry.file_name().to_string_lossy());
-        if entry.path().is_dir() {
-            collect(&entry.path(), &format!("{path}/"), files)?;
+    for entry in entries(directory)? {
+        let path = format!("{prefix}{}", name(&entry));
+        if entry.is_dir() {
+            collect(&entry, &format!("{path}/"), files)?;
         } else {
-            files.push((path, entry.path()));
+            files.push((path, entry));
         }
     }
     Ok(())
+}
+
+/// Lists a directory without the files that build tools leave there.
+fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
+    let is_source = |name: &str| match name.strip_prefix('.') {
+        Some(hidden) => ["cargo", "gitignore"].contains(&hidden),
+        None => !["target", "node_modules", "__pycache__", "package-lock.json"].contains(&name),
+    };
+    let mut paths =
+        fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
+    paths.retain(|path| is_source(&name(path)));
+    Ok(paths)
+}
+
+fn name(path: &Path) -> String {
+    path.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }

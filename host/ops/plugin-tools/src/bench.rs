@@ -2,7 +2,8 @@
 //!
 //! The inputs are the golden tests with their nodes multiplied, so a plugin is measured on the work it was written for.
 //! Time is the fastest of many calls in the same runtime that a cluster uses, but without the cluster's result cache:
-//! every call reaches the plugin. Fuel and memory are exact, and the same on every host.
+//! every call reaches the plugin. Fuel and memory are exact, and the same on every host. The cost of a decision with
+//! queries is that of all its rounds.
 
 mod measure;
 mod planner;
@@ -60,7 +61,7 @@ pub struct Cost {
     pub units: u64,
     /// Time per unit.
     pub nanoseconds: f64,
-    /// Fuel per unit.
+    /// Fuel per unit; 0 for an interpreted program.
     pub fuel: f64,
 }
 
@@ -128,8 +129,14 @@ impl Bench<'_> {
     /// [`BenchError`]
     pub fn run(&self) -> Result<Report, BenchError> {
         let timed = Workbench::timed(self.host, self.cache.clone())?;
-        let metered = Workbench::deterministic(self.host, self.cache.clone())?;
-        let (fast, exact) = (timed.load(self.wasm)?, metered.load(self.wasm)?);
+        let fast = timed.load(self.wasm)?;
+
+        // Counting an interpreter's fuel would compile it a second time.
+        let is_interpreted = fast.source().is_some_and(|program| !program.is_empty());
+        let open = if is_interpreted { Workbench::timed } else { Workbench::metered };
+        let metered = open(self.host, self.cache.clone())?;
+        let exact = metered.load(self.wasm)?;
+
         let manifest = fast.manifest().clone();
         let mut hooks: BTreeMap<String, Cost> = BTreeMap::new();
         let mut worst = |hook: &str, units: u64, nanoseconds: f64, fuel: f64| {

@@ -1,13 +1,21 @@
 //! `orlop plugin build`: runs the language's build commands, then completes and checks the module.
 
+mod interpreter;
+mod manifest;
+
 use crate::golang;
 use crate::project::{Project, ProjectError, Requirement};
 use crate::sections::{self, SectionError};
-use orlop_plugin::{Inspection, Manifest, PluginError};
-use std::fs;
+use crate::sources::Snapshot;
+use crate::workbench::Workbench;
+use orlop_durable::{PUBLIC, write_unsynced};
+use orlop_plugin::{Manifest, PluginError};
+use std::fs::{self, File, TryLockError};
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
+
+pub use manifest::check as check_manifest;
 
 /// Why a build failed. The author must fix the plugin or install a missing tool.
 #[derive(Debug, thiserror::Error)]
@@ -57,21 +65,52 @@ pub enum BuildError {
         "the manifest embedded in the module differs from manifest.json; do a clean build, or remove one of the two"
     )]
     OtherManifest,
+    /// A file in `interpreter.inputs` cannot be read.
+    #[error("cannot read {}, which is in `interpreter.inputs` of orlop-plugin.json", .path.display())]
+    Input {
+        /// The file or directory.
+        path: PathBuf,
+        /// The cause.
+        #[source]
+        source: io::Error,
+    },
+    /// The interpreter has nothing to run.
+    #[error("the program {0} is empty")]
+    EmptyProgram(String),
+    /// The program or its declarations are invalid. Holds the plugin's own message.
+    #[error("{0}")]
+    Program(String),
+    /// The module failed while it generated its manifest.
+    #[error("cannot generate the manifest")]
+    Describe(#[source] PluginError),
+    /// A cluster would reject the manifest, or one of its CRDs.
+    #[error("invalid manifest {}", .path.display())]
+    Manifest {
+        /// The written or generated file.
+        path: PathBuf,
+        /// The cause.
+        #[source]
+        source: Box<dyn std::error::Error + Send + Sync>,
+    },
+    /// The manifest has names that refer to nothing.
+    #[error("{} has names or settings that would have no effect:\n  {}", .path.display(), .unknown.join("\n  "))]
+    UnknownNames {
+        /// The written or generated file.
+        path: PathBuf,
+        /// A message for each name.
+        unknown: Vec<String>,
+    },
     /// The host would reject the module.
     #[error("the host would reject this module")]
     Refused(#[from] PluginError),
 }
 
-/// Returns cargo's target directory, which replaces `{target}`.
-fn target() -> String {
-    std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned())
+/// Replaces `{target}` with cargo's target directory.
+fn expand(word: &str) -> String {
+    word.replace("{target}", &std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned()))
 }
 
-/// Checks that the tools for the language are installed.
-///
-/// # Errors
-/// [`BuildError::Missing`], with installation instructions.
-pub fn check_requirements(project: &Project) -> Result<(), BuildError> {
+fn check_requirements(project: &Project, requires: &[Requirement]) -> Result<(), BuildError> {
     let lack = |required: &Requirement| {
         let mut command = Command::new("sh");
         command.args(["-c", &required.shell]).current_dir(&project.directory).stdin(Stdio::null());
@@ -85,7 +124,7 @@ pub fn check_requirements(project: &Project) -> Result<(), BuildError> {
             _ => Some(required.install.clone()),
         }
     };
-    let missing: Vec<String> = project.plan.requires.iter().filter_map(lack).collect();
+    let missing: Vec<String> = requires.iter().filter_map(lack).collect();
     if missing.is_empty() {
         return Ok(());
     }
@@ -105,15 +144,87 @@ pub fn has_fixed_random(project: &Project) -> bool {
     sources.any(|path| fs::read_to_string(path).is_ok_and(|source| source.contains("Math.random")))
 }
 
-/// Builds a plugin, and returns the module's path and metadata. The commands' output goes to standard error.
+/// The settings of a build.
+#[derive(Clone, Copy)]
+pub struct Options<'a> {
+    /// Runs a module that generates its manifest.
+    pub workbench: &'a Workbench,
+    /// The user's cache of interpreters. If it is absent or unusable, the project has its own.
+    pub interpreters: Option<&'a Path>,
+    /// Whether to read all sources, for a later [`is_current`].
+    pub records_sources: bool,
+}
+
+/// Builds [`Project::module`]. Progress and the commands' output go to standard error.
 ///
 /// # Errors
 /// [`BuildError`]
-pub fn build(project: &Project) -> Result<(PathBuf, Inspection), BuildError> {
-    check_requirements(project)?;
-    let fill = |word: &String| word.replace("{target}", &target());
-    for words in &project.plan.build {
-        let words: Vec<String> = words.iter().map(fill).collect();
+pub fn build(project: &Project, options: Options<'_>) -> Result<(), BuildError> {
+    check_manifest(project)?;
+    check_requirements(project, &project.plan.requires)?;
+
+    let output = project.output();
+    fs::create_dir_all(&output).map_err(inaccessible(&output))?;
+    let _lock = lock(&output.join("lock"), "this project")?;
+
+    // The sources are read first, so that an edit during the build makes it stale.
+    let sources = options.records_sources.then(|| sources_digest(project)).flatten();
+    let wasm = assemble(project, options)?;
+    orlop_plugin::manifest_of(&wasm)?;
+
+    // An interruption must not leave the digest of other sources beside the module.
+    write(&sources_file(project), b"")?;
+    write(&project.module(), &wasm)?;
+    write(&sources_file(project), sources.unwrap_or_default().as_bytes())
+}
+
+/// Whether the project's module is known to be built from sources with the current contents.
+#[must_use]
+pub fn is_current(project: &Project) -> bool {
+    let Ok(built) = fs::read_to_string(sources_file(project)) else { return false };
+    project.module().is_file() && sources_digest(project) == Some(built)
+}
+
+fn sources_file(project: &Project) -> PathBuf {
+    project.module().with_extension("sources")
+}
+
+/// Returns `None` if the project has too many files.
+fn sources_digest(project: &Project) -> Option<String> {
+    let redirected = ["/dev/stdout", "/dev/stderr"].map(PathBuf::from);
+    Some(Snapshot::default().rescan(&project.directory, &redirected).ok()?.digest().hex())
+}
+
+fn assemble(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildError> {
+    let plan = &project.plan;
+    let artifact = run(project, &plan.build, &plan.artifact)?;
+
+    let wasm = match &plan.interpreter {
+        Some(_) if artifact.is_empty() => return Err(BuildError::EmptyProgram(plan.artifact.clone())),
+        Some(interpreter) => {
+            let code = interpreter::get_or_build(project, interpreter, options.interpreters)?;
+            sections::with_source(complete(project, code)?, &artifact)
+        }
+        // The empty section ends the code, which is then not compiled again once the manifest follows it.
+        None if project.manifest.is_none() => sections::with_source(complete(project, artifact)?, &[]),
+        None => complete(project, artifact)?,
+    };
+
+    let Some(written) = &project.manifest else {
+        let generated = manifest::generate(project, options.workbench, &wasm)?;
+        return Ok(sections::with_manifest(wasm, &generated));
+    };
+    match sections::manifest(&wasm)? {
+        None => Ok(sections::with_manifest(wasm, &written.json)),
+        Some(carried) if Manifest::parse(&carried).is_ok_and(|m| m == written.parsed) => Ok(wasm),
+        Some(_) => Err(BuildError::OtherManifest),
+    }
+}
+
+/// Runs commands in the project directory, and returns the file that they produce.
+fn run(project: &Project, commands: &[Vec<String>], artifact: &str) -> Result<Vec<u8>, BuildError> {
+    for words in commands {
+        let words: Vec<String> = words.iter().map(|word| expand(word)).collect();
         let Some((program, arguments)) = words.split_first() else { continue };
         let shown = words.join(" ");
         let mut command = Command::new(program);
@@ -124,29 +235,36 @@ pub fn build(project: &Project) -> Result<(PathBuf, Inspection), BuildError> {
             return Err(BuildError::Failed { command: shown, status });
         }
     }
-    let artifact = project.directory.join(fill(&project.plan.artifact));
-    let wasm = fs::read(&artifact).map_err(|source| BuildError::Io { path: artifact, source })?;
-    let wasm = complete(project, wasm)?;
-    let inspection = orlop_plugin::inspect(&wasm)?;
-    let module = project.module();
-    let failed = |source| BuildError::Io { path: module.clone(), source };
-    if let Some(directory) = module.parent() {
-        fs::create_dir_all(directory).map_err(failed)?;
-    }
-    orlop_durable::write_unsynced(&module, &wasm, orlop_durable::PUBLIC).map_err(failed)?;
-    Ok((module, inspection))
+
+    let artifact = project.directory.join(expand(artifact));
+    fs::read(&artifact).map_err(inaccessible(&artifact))
 }
 
-/// Adds what the language's tools omit: the manifest, the types of the world and, for Go, the conversion to a
-/// component.
-fn complete(project: &Project, wasm: Vec<u8>) -> Result<Vec<u8>, BuildError> {
-    let wasm = sections::with_world(wasm, &project.directory.join("wit"), &project.manifest.world)?;
-    let wasm = golang::componentize(wasm)?;
-    match sections::manifest(&wasm)? {
-        None => Ok(sections::with_manifest(wasm, &project.manifest_json)),
-        Some(carried) if Manifest::parse(&carried).is_ok_and(|m| m == project.manifest) => Ok(wasm),
-        Some(_) => Err(BuildError::OtherManifest),
+/// Adds what the language's tools omit: the types of the world and, for Go, the conversion to a component.
+fn complete(project: &Project, mut wasm: Vec<u8>) -> Result<Vec<u8>, BuildError> {
+    let declared = project.manifest.as_ref().map(|manifest| &manifest.parsed.world);
+    if let Some(world) = project.plan.world.as_ref().or(declared) {
+        wasm = sections::with_world(wasm, &project.directory.join("wit"), world)?;
     }
+    Ok(golang::componentize(wasm)?)
+}
+
+/// Waits for other builds of `subject`, unless the file system has no locks.
+fn lock(path: &Path, subject: &str) -> Result<File, BuildError> {
+    let file = File::create(path).map_err(inaccessible(path))?;
+    if let Err(TryLockError::WouldBlock) = file.try_lock() {
+        eprintln!("waiting for another build of {subject}");
+        file.lock().map_err(inaccessible(path))?;
+    }
+    Ok(file)
+}
+
+fn write(path: &Path, bytes: &[u8]) -> Result<(), BuildError> {
+    write_unsynced(path, bytes, PUBLIC).map_err(inaccessible(path))
+}
+
+fn inaccessible(path: &Path) -> impl FnOnce(io::Error) -> BuildError {
+    move |source| BuildError::Io { path: path.to_owned(), source }
 }
 
 #[cfg(test)]

@@ -25,11 +25,14 @@
 //! Planner: `now`; `nodes`, `queues` and `reservations`, which are API objects; the records of past `usage`; and
 //! `running` and `waiting` jobs. The output is the plan of one pass.
 //!
+//! For a plugin with `queries`, the input and each request may have `objects`, `https` and `images`, which answer them.
+//! A controller with `primaries` needs no `key`, and its requests may have `children` and `finalizing`.
+//!
 //! A request may have a `title`, which is copied to the output. Objects get the API server's defaults.
 //!
 //! Anything that a host would reject appears in the output as a failure: a configuration that does not match the
 //! manifest's `configSchema`, a controller response that is not a plan, or a write (also in PreBind and Bind) for which
-//! the manifest requests no permission.
+//! the manifest requests no permission, or an object that the API server would not accept.
 
 mod admission;
 mod changes;
@@ -39,9 +42,14 @@ mod defaults;
 mod diff;
 mod error;
 mod failures;
+mod fixtures;
+mod normal_form;
 mod objects;
 mod planner;
+mod primaries;
+mod rounds;
 mod scheduler;
+mod writes;
 
 pub use admission::one as admit;
 pub(crate) use admission::{matches_rules, request as admission_request};
@@ -49,14 +57,16 @@ pub(crate) use controller::request as reconcile_request;
 pub use diff::difference;
 pub use error::InputError;
 pub use failures::{TestFailure, unexpected as unexpected_failures};
+pub use normal_form::{decision_errors, shorten_errors};
 pub(crate) use planner::Scene;
 pub(crate) use scheduler::{Evaluation, SimulatedCluster};
 
 use crate::json_file;
+use crate::resources::Resources;
 use crate::workbench::Workbench;
 use orlop_apimachinery::ErrorChain;
 use orlop_plugin::{Compiled, Kind, Manifest, did_you_mean};
-use orlop_plugin_manager::record::Failure;
+use orlop_plugin_manager::record::{Call, Failure};
 use serde_json::Value;
 use std::fs;
 use std::io;
@@ -197,6 +207,26 @@ impl Golden {
     /// # Errors
     /// If the input is invalid.
     pub fn run(&self, workbench: &Workbench, plugin: &Compiled) -> Result<Value, GoldenError> {
+        self.play(workbench, plugin, &mut Vec::new())
+    }
+
+    /// Runs the test of a controller or an admission plugin, and returns the rounds of each decision.
+    pub(crate) fn decisions(
+        &self,
+        workbench: &Workbench,
+        plugin: &Compiled,
+    ) -> Result<Vec<Vec<Call>>, GoldenError> {
+        let mut decisions = Vec::new();
+        self.play(workbench, plugin, &mut decisions)?;
+        Ok(decisions)
+    }
+
+    fn play(
+        &self,
+        workbench: &Workbench,
+        plugin: &Compiled,
+        decisions: &mut Vec<Vec<Call>>,
+    ) -> Result<Value, GoldenError> {
         let input = self.prepared(workbench, plugin.manifest())?;
         if let Err(error) = workbench.check_config(plugin.manifest(), &self.config()) {
             let message = ErrorChain(&error).to_string();
@@ -204,10 +234,12 @@ impl Golden {
         }
         match plugin.manifest().kind {
             Kind::Scheduler => scheduler::run(&input, &self.config(), workbench, plugin),
-            Kind::Controller => controller::run(&input, &self.config(), workbench, plugin),
+            Kind::Controller => controller::run(&input, &self.config(), workbench, plugin, decisions),
             Kind::Planner => planner::run(&input, &self.config(), workbench, plugin),
             Kind::Cloud => cloud::run(&input, &self.config(), workbench, plugin),
-            Kind::Admission => admission::run(&input, &self.input, &self.config(), workbench, plugin),
+            Kind::Admission => {
+                admission::run(&input, &self.input, &self.config(), workbench, plugin, decisions)
+            }
         }
         .map_err(|error| self.invalid(error))
     }
@@ -215,7 +247,10 @@ impl Golden {
     /// Checks the input, and returns it with its objects as a cluster would pass them to the plugin.
     pub(crate) fn prepared(&self, workbench: &Workbench, manifest: &Manifest) -> Result<Value, GoldenError> {
         let mut input = self.input.clone();
+        let resources = Resources::of(manifest);
         check_fields(&input, manifest.kind)
+            .and_then(|()| fixtures::prepare(&mut input, manifest, &resources, workbench.object_check()))
+            .and_then(|()| primaries::prepare(&mut input, manifest, &resources, workbench.object_check()))
             .and_then(|()| objects::prepare(&mut input, manifest, workbench.object_check()))
             .map_err(|error| self.invalid(error))?;
         Ok(input)
@@ -242,14 +277,27 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
             "deviceclasses",
             "devices",
         ],
-        Kind::Controller => &["config", "now", "requests", "objects", "changes"],
-        Kind::Admission => &["config", "requests"],
+        Kind::Controller => &["config", "now", "requests", "objects", "changes", "https", "images"],
+        Kind::Admission => &["config", "requests", "now", "objects", "https", "images"],
         Kind::Planner => &["config", "now", "nodes", "queues", "reservations", "usage", "running", "waiting"],
         Kind::Cloud => &["config", "endpoints", "requests"],
     };
     let of_requests: &[&str] = match kind {
         Kind::Scheduler | Kind::Planner => return check_names(input, "the input", known),
-        Kind::Controller => &["title", "key", "object", "inputs", "attempt", "failure", "memo"],
+        Kind::Controller => &[
+            "title",
+            "key",
+            "object",
+            "inputs",
+            "attempt",
+            "failure",
+            "memo",
+            "children",
+            "finalizing",
+            "objects",
+            "https",
+            "images",
+        ],
         Kind::Cloud => &["title", "operation", "fields", "responses"],
         Kind::Admission => &[
             "title",
@@ -265,6 +313,9 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
             "dryRun",
             "seed",
             "context",
+            "objects",
+            "https",
+            "images",
         ],
     };
     check_names(input, "the input", known)?;

@@ -4,7 +4,8 @@
 mod wakes;
 
 use crate::workbench::{CallMode, ConfigRejection, Host, PlanRejection};
-use orlop_controller_manager::plan::Response;
+use orlop_controller_manager::declaration::Declaration;
+use orlop_controller_manager::plan::{Op, PlannedWrite, Response, Write};
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
 use orlop_plugin_manager::access;
@@ -82,14 +83,31 @@ fn check_object(api_version: &str, resource: &str, object: &Value) -> Result<(),
 }
 
 /// Runs the checks of an applied plan that depend only on the plugin.
-fn check_plan(manifest: &Manifest, answer: &Value) -> Result<(), PlanRejection> {
+pub(crate) fn check_plan(manifest: &Manifest, answer: &Value) -> Result<(), PlanRejection> {
     let response = Response::parse(answer.to_string().as_bytes(), 1).map_err(|failure| match failure {
         PluginFailure::Invalid(message) => PlanRejection::Invalid(message),
         other => PlanRejection::Invalid(other.to_string()),
     })?;
+
+    let invalid = |error: &dyn std::error::Error| PlanRejection::Invalid(error.to_string());
+    if let Some(section) = &manifest.controller {
+        let declaration = Declaration::parse(&section.0).map_err(|error| invalid(&error))?;
+        let declaration = declaration.with_queries(manifest.queries.clone());
+        response
+            .plans
+            .iter()
+            .try_for_each(|plan| plan.check(&declaration))
+            .map_err(|error| invalid(&error))?;
+    }
+
     let asked = access::grants(&manifest.permissions);
+    let unrequested = |write: &PlannedWrite| {
+        let may_create = write.is_apply && write.subresource.is_empty();
+        let create = may_create.then(|| Write { op: Op::Create, ..write.write.clone() });
+        create.iter().chain([&write.write]).find_map(|write| access::unrequested_write(&asked, write))
+    };
     let writes = response.plans.iter().flat_map(|plan| &plan.writes).enumerate();
-    let mut unasked = writes.filter_map(|(i, write)| Some((i, access::unrequested_write(&asked, write)?)));
+    let mut unasked = writes.filter_map(|(i, write)| Some((i, unrequested(write)?)));
     match unasked.next() {
         Some((i, message)) => Err(PlanRejection::Refused(format!("writes[{i}]: {message}"))),
         None => Ok(()),

@@ -14,6 +14,7 @@ pub mod host;
 pub mod json_file;
 pub mod project;
 pub mod replay;
+pub mod resources;
 pub mod sections;
 pub mod sources;
 pub mod template;

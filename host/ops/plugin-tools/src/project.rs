@@ -1,4 +1,4 @@
-//! A plugin project: a directory with `manifest.json`, `orlop-plugin.json` and the source files.
+//! A plugin project: a directory with `orlop-plugin.json`, the source files and, unless it is generated, `manifest.json`.
 //!
 //! `orlop-plugin.json` specifies how the plugin is built, and the author may edit it:
 //!
@@ -7,7 +7,10 @@
 //! - `requires`: the required tools, each with `shell`, a command that succeeds if the tool is installed, and
 //!   `install`, the instructions to show otherwise
 //! - `build`: commands, each a list of arguments, that run in the project directory
-//! - `artifact`: the component or core module that the commands produce
+//! - `artifact`: the component or core module that the commands produce, or the program for the `interpreter`
+//! - `interpreter`: see [`Interpreter`]
+//! - `manifest`: `generated` if the module describes itself
+//! - `world`: the world in `wit/` that a core module implements, if it is not the manifest's
 //! - `ignore`: files and directories whose changes do not make `orlop dev` build again
 //!
 //! In `build` and `artifact`, `{target}` is cargo's target directory (`CARGO_TARGET_DIR`, or `target`).
@@ -19,6 +22,9 @@ use serde_json::Value;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+
+/// The file that holds a project's CustomResourceDefinitions.
+pub const CRD_FILE: &str = "crd.yaml";
 
 /// Why a directory cannot be loaded as a plugin project.
 #[derive(Debug, thiserror::Error)]
@@ -50,6 +56,17 @@ pub enum ProjectError {
         #[source]
         source: ManifestError,
     },
+    /// The project has a `manifest.json` that would have no effect.
+    #[error("{} is not used, because orlop-plugin.json has \"manifest\": \"generated\"; remove one of the two", .0.display())]
+    UnusedManifest(PathBuf),
+    /// The file of CRDs is not YAML.
+    #[error("cannot use {CRD_FILE}")]
+    Yaml(#[source] orlop_yaml::Error),
+    /// The file of CRDs has an object of this other kind.
+    #[error(
+        "cannot use {CRD_FILE}: expected the kind CustomResourceDefinition, found {0}; create other objects with kubectl"
+    )]
+    NotACrd(Value),
 }
 
 /// A tool or library that the build requires.
@@ -60,6 +77,32 @@ pub struct Requirement {
     pub shell: String,
     /// Installation instructions.
     pub install: String,
+}
+
+/// A module that runs the project's program. It is built once, and shared by projects with the same inputs and commands.
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Interpreter {
+    /// The tools that are required if it is not cached.
+    #[serde(default)]
+    pub requires: Vec<Requirement>,
+    /// The files and directories that the commands read.
+    pub inputs: Vec<PathBuf>,
+    /// The build commands.
+    pub build: Vec<Vec<String>>,
+    /// The module that the commands produce.
+    pub artifact: String,
+}
+
+/// Where a project's manifest comes from.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub enum ManifestOrigin {
+    /// `manifest.json`.
+    #[default]
+    File,
+    /// The module's `orlop:extensions/description`.
+    Generated,
 }
 
 /// The contents of `orlop-plugin.json`.
@@ -74,9 +117,17 @@ pub struct BuildPlan {
     #[serde(default)]
     pub requires: Vec<Requirement>,
     /// The build commands.
+    #[serde(default)]
     pub build: Vec<Vec<String>>,
     /// The file that the commands produce.
     pub artifact: String,
+    /// The module that interprets the artifact.
+    pub interpreter: Option<Interpreter>,
+    /// Where the manifest comes from.
+    #[serde(default)]
+    pub manifest: ManifestOrigin,
+    /// The world of a core module, if it is not the manifest's.
+    pub world: Option<String>,
     /// Files and directories that are not [sources](crate::sources), relative to the project directory.
     #[serde(default)]
     pub ignore: Vec<PathBuf>,
@@ -89,10 +140,51 @@ pub struct Project {
     pub directory: PathBuf,
     /// How the plugin is built.
     pub plan: BuildPlan,
-    /// The validated `manifest.json`.
-    pub manifest: Manifest,
-    /// The manifest as compact JSON.
-    pub manifest_json: Vec<u8>,
+    /// Absent if the manifest is generated.
+    pub manifest: Option<ManifestFile>,
+}
+
+/// A valid `manifest.json`.
+#[derive(Clone, Debug)]
+pub struct ManifestFile {
+    /// The manifest.
+    pub parsed: Manifest,
+    /// The manifest as compact JSON, for the module.
+    pub json: Vec<u8>,
+}
+
+impl ManifestFile {
+    fn load(path: PathBuf) -> Result<Self, ProjectError> {
+        let text = fs::read(&path).map_err(|source| ProjectError::Io { path: path.clone(), source })?;
+        let parsed =
+            Manifest::parse(&text).map_err(|source| ProjectError::Manifest { path: path.clone(), source })?;
+        let compact: Value =
+            json_file::parse(&text).map_err(|source| ProjectError::Malformed { path, source })?;
+        Ok(Self { parsed, json: compact.to_string().into_bytes() })
+    }
+}
+
+/// Returns the CRDs of the project in a directory, or none if it has no [`CRD_FILE`].
+///
+/// # Errors
+/// If the file cannot be read, or has other objects.
+pub fn read_crds(directory: &Path) -> Result<Vec<Value>, ProjectError> {
+    let path = directory.join(CRD_FILE);
+    let text = match fs::read(&path) {
+        Ok(text) => text,
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(source) => return Err(ProjectError::Io { path, source }),
+    };
+
+    let mut definitions = Vec::new();
+    for document in orlop_yaml::documents(&text) {
+        let object: Value = document.and_then(|document| document.parse()).map_err(ProjectError::Yaml)?;
+        if object["kind"] != "CustomResourceDefinition" {
+            return Err(ProjectError::NotACrd(object["kind"].clone()));
+        }
+        definitions.push(object);
+    }
+    Ok(definitions)
 }
 
 impl BuildPlan {
@@ -110,29 +202,26 @@ impl Project {
     /// # Errors
     /// [`ProjectError`]
     pub fn load(directory: &Path) -> Result<Self, ProjectError> {
-        let read = |name: &str| {
-            let path = directory.join(name);
-            fs::read(&path).map_err(|source| ProjectError::Io { path, source })
-        };
-        let malformed = |name: &str, source| ProjectError::Malformed { path: directory.join(name), source };
         let plan = BuildPlan::load(directory)?;
-        let text = read("manifest.json")?;
-        let manifest = Manifest::parse(&text)
-            .map_err(|source| ProjectError::Manifest { path: directory.join("manifest.json"), source })?;
-        // The manifest is embedded in the module, so it is minified.
-        let compact: Value = json_file::parse(&text).map_err(|e| malformed("manifest.json", e))?;
-        Ok(Self {
-            directory: directory.to_owned(),
-            plan,
-            manifest,
-            manifest_json: compact.to_string().into_bytes(),
-        })
+        let path = directory.join("manifest.json");
+        let manifest = match plan.manifest {
+            ManifestOrigin::File => Some(ManifestFile::load(path)?),
+            ManifestOrigin::Generated if path.exists() => return Err(ProjectError::UnusedManifest(path)),
+            ManifestOrigin::Generated => None,
+        };
+        Ok(Self { directory: directory.to_owned(), plan, manifest })
+    }
+
+    /// Returns the directory that `orlop plugin build` writes to.
+    #[must_use]
+    pub fn output(&self) -> PathBuf {
+        self.directory.join("target/orlop")
     }
 
     /// Returns the path of the built module.
     #[must_use]
     pub fn module(&self) -> PathBuf {
-        self.directory.join("target/orlop").join(format!("{}.wasm", self.plan.name))
+        self.output().join(format!("{}.wasm", self.plan.name))
     }
 
     /// Returns the directory of the golden tests.

@@ -1,5 +1,6 @@
-//! Custom sections of a module: the manifest, and the types of its world.
+//! Custom sections of a module: the manifest, the interpreted program, and the types of its world.
 
+use orlop_plugin::SOURCE_SECTION;
 use orlop_plugin::manifest::SECTION;
 use std::path::Path;
 use wasmparser::{Parser, Payload};
@@ -37,12 +38,12 @@ pub enum SectionError {
     },
 }
 
-fn sections(wasm: &[u8]) -> Result<Vec<(String, Vec<u8>)>, SectionError> {
+fn sections(wasm: &[u8]) -> Result<Vec<(&str, &[u8])>, SectionError> {
     let mut out = Vec::new();
     for payload in Parser::new(0).parse_all(wasm) {
         let payload = payload.map_err(|e| SectionError::Malformed { message: e.to_string() })?;
         if let Payload::CustomSection(section) = payload {
-            out.push((section.name().to_owned(), section.data().to_vec()));
+            out.push((section.name(), section.data()));
         }
     }
     Ok(out)
@@ -53,16 +54,26 @@ fn sections(wasm: &[u8]) -> Result<Vec<(String, Vec<u8>)>, SectionError> {
 /// # Errors
 /// If the module is not valid WebAssembly.
 pub fn manifest(wasm: &[u8]) -> Result<Option<Vec<u8>>, SectionError> {
-    Ok(sections(wasm)?.into_iter().find(|(name, _)| name == SECTION).map(|(_, data)| data))
+    Ok(sections(wasm)?.into_iter().find(|(name, _)| *name == SECTION).map(|(_, data)| data.to_vec()))
 }
 
 /// Embeds a manifest in a module or component that has none.
 #[must_use]
-pub fn with_manifest(mut wasm: Vec<u8>, manifest: &[u8]) -> Vec<u8> {
+pub fn with_manifest(wasm: Vec<u8>, manifest: &[u8]) -> Vec<u8> {
+    with_section(wasm, SECTION, manifest)
+}
+
+/// Embeds the program that a module interprets. Only the manifest may be added afterwards.
+#[must_use]
+pub fn with_source(wasm: Vec<u8>, source: &[u8]) -> Vec<u8> {
+    with_section(wasm, SOURCE_SECTION, source)
+}
+
+fn with_section(mut wasm: Vec<u8>, name: &str, data: &[u8]) -> Vec<u8> {
     let mut body = Vec::new();
-    leb128(&mut body, SECTION.len());
-    body.extend_from_slice(SECTION.as_bytes());
-    body.extend_from_slice(manifest);
+    leb128(&mut body, name.len());
+    body.extend_from_slice(name.as_bytes());
+    body.extend_from_slice(data);
     wasm.push(0);
     leb128(&mut wasm, body.len());
     wasm.extend_from_slice(&body);

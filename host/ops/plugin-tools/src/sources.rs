@@ -115,6 +115,15 @@ impl Snapshot {
         self.difference(earlier, |a, b| a.stamp == b.stamp || (a.digest.is_some() && a.digest == b.digest))
     }
 
+    /// Returns a digest of the names and contents of all files.
+    pub(crate) fn digest(&self) -> Digest {
+        let lines = self.0.iter().map(|(path, version)| match version.digest {
+            Some(digest) => format!("{path:?} {digest}\n"),
+            None => format!("{path:?} {:?}\n", version.stamp),
+        });
+        Digest::of(lines.collect::<String>().as_bytes())
+    }
+
     fn difference(&self, earlier: &Self, is_same: fn(&Version, &Version) -> bool) -> Option<PathBuf> {
         let differs = |path: &&PathBuf| match (self.0.get(*path), earlier.0.get(*path)) {
             (Some(now), Some(before)) => !is_same(now, before),
@@ -128,6 +137,7 @@ fn excluded_files(project: &Path, excluded: &[PathBuf]) -> BTreeSet<FileId> {
     let mut relative = Vec::from(IGNORED_DIRECTORIES.map(PathBuf::from));
     if let Ok(plan) = BuildPlan::load(project) {
         relative.push(plan.artifact.into());
+        relative.extend(plan.interpreter.map(|interpreter| interpreter.artifact.into()));
         relative.extend(plan.ignore);
     }
 
@@ -135,7 +145,8 @@ fn excluded_files(project: &Path, excluded: &[PathBuf]) -> BTreeSet<FileId> {
     paths.flat_map(fs::metadata).map(|metadata| FileId::from(&metadata)).collect()
 }
 
-fn is_ignored(name: &str) -> bool {
+/// Whether a file or directory of this name is not a source.
+pub(crate) fn is_ignored(name: &str) -> bool {
     (name.starts_with('.') && name != ".cargo")
         || IGNORED_NAMES.contains(&name)
         || IGNORED_SUFFIXES.iter().any(|suffix| name.ends_with(suffix))

@@ -12,6 +12,7 @@
 //! | `{{camel}}` | `DiskType`: the type, and the manifest name of scheduler, admission and planner plugins |
 //! | `{{kind}}` | `scheduler`, `controller`, `admission`, `cloud` or `planner` |
 //! | `{{sdk}}` | the directory of the Rust SDK |
+//! | `{{handlers}}` | the directory of the Rust crate for handlers |
 
 use orlop_plugin::Kind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,6 +38,9 @@ pub enum TemplateError {
         /// The available templates.
         available: String,
     },
+    /// There is no such example.
+    #[error("there is no example `{0}`")]
+    UnknownExample(String),
     /// The name is invalid.
     #[error(
         "invalid plugin name `{name}`: it must consist of lowercase letters, digits and single '-' \
@@ -63,21 +67,34 @@ pub enum TemplateError {
     },
 }
 
+/// The contents of files, by relative path.
+type Files = BTreeMap<String, Vec<u8>>;
+
+/// What a new project starts from.
+#[derive(Clone, Debug)]
+pub enum Origin {
+    /// A template.
+    Template {
+        /// The name of a directory in `templates/`.
+        language: String,
+        /// The kind of plugin.
+        kind: Kind,
+    },
+    /// One of [`examples`].
+    Example(String),
+}
+
 /// The settings of a new project.
 #[derive(Clone, Debug)]
 pub struct New {
     /// The name of the directory and of the plugin.
     pub name: String,
-    /// The kind of plugin.
-    pub kind: Kind,
-    /// The name of a directory in `templates/`.
-    pub language: String,
+    /// The files to start from.
+    pub origin: Origin,
     /// The directory in which the project is created.
     pub parent: PathBuf,
     /// The directory of the Rust SDK. If `None`, the SDK embedded in this binary is copied to `sdk` in the project.
     pub sdk: Option<PathBuf>,
-    /// One of [`examples`] to copy instead of the template's code.
-    pub example: Option<String>,
 }
 
 /// Returns the kinds of plugin that have a template, by language.
@@ -96,13 +113,10 @@ pub fn languages() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
     out
 }
 
-/// Returns the Rust examples embedded in this binary.
+/// Returns the names of the examples embedded in this binary.
 #[must_use]
-pub fn examples() -> BTreeMap<&'static str, Kind> {
-    let kind = |(path, bytes): &(&'static str, &[u8])| {
-        Some((path.strip_suffix("/manifest.json")?, orlop_plugin::Manifest::parse(bytes).ok()?.kind))
-    };
-    EXAMPLES.iter().filter_map(kind).collect()
+pub fn examples() -> BTreeSet<&'static str> {
+    EXAMPLES.iter().filter_map(|(path, _)| path.split('/').next()).collect()
 }
 
 impl New {
@@ -112,7 +126,12 @@ impl New {
     /// [`TemplateError`]. Nothing is written if the template is missing or the directory exists.
     pub fn make(&self) -> Result<(PathBuf, Vec<String>), TemplateError> {
         check_name(&self.name)?;
-        let files = self.files()?;
+        let files = match &self.origin {
+            Origin::Template { language, kind } => self.template(language, *kind)?,
+            Origin::Example(name) => self.example(name)?,
+        };
+        let is_rust = files.contains_key("Cargo.toml");
+
         let directory = self.parent.join(&self.name);
         if directory.exists() {
             return Err(TemplateError::Exists { path: directory });
@@ -123,9 +142,7 @@ impl New {
             written.push(path);
         }
         // The clone's lockfile and toolchain save the author from downloading other versions.
-        if self.language == "rust"
-            && let Some(root) = self.sdk.as_deref().and_then(Path::parent).and_then(Path::parent)
-        {
+        if is_rust && let Some(root) = self.sdk.as_deref().and_then(Path::parent).and_then(Path::parent) {
             for name in ["Cargo.lock", "rust-toolchain.toml"] {
                 if let Ok(bytes) = fs::read(root.join(name)) {
                     write(&directory.join(name), &bytes)?;
@@ -133,7 +150,7 @@ impl New {
                 }
             }
         }
-        if self.language == "rust" && self.sdk.is_none() {
+        if is_rust && self.sdk.is_none() {
             for (path, bytes) in SDK {
                 write(&directory.join("sdk").join(path), bytes)?;
             }
@@ -144,20 +161,51 @@ impl New {
         Ok((directory, written))
     }
 
-    /// Returns the path and contents of each file.
-    fn files(&self) -> Result<BTreeMap<String, Vec<u8>>, TemplateError> {
-        let (language, kind) = (self.language.as_str(), self.kind.as_str());
-        if !languages().get(language).is_some_and(|kinds| kinds.contains(kind)) {
+    fn template(&self, language: &str, kind: Kind) -> Result<Files, TemplateError> {
+        if !languages().get(language).is_some_and(|kinds| kinds.contains(kind.as_str())) {
             let all = languages().into_iter();
             let available: Vec<String> = all
                 .map(|(l, kinds)| format!("{l} ({})", kinds.into_iter().collect::<Vec<_>>().join(", ")))
                 .collect();
             return Err(TemplateError::Missing {
-                language: self.language.clone(),
-                kind: self.kind,
+                language: language.to_owned(),
+                kind,
                 available: available.join("; "),
             });
         }
+
+        let mut files = self.fill(language, kind.as_str());
+        add_wit(&mut files, kind);
+        Ok(files)
+    }
+
+    fn example(&self, name: &str) -> Result<Files, TemplateError> {
+        let mut files: Files =
+            below(EXAMPLES, name).map(|(path, bytes)| (path.to_owned(), bytes.to_vec())).collect();
+        let plan = files
+            .get_mut("orlop-plugin.json")
+            .ok_or_else(|| TemplateError::UnknownExample(name.to_owned()))?;
+        let field = |name: &str| format!("\"name\": \"{name}\"");
+        *plan = String::from_utf8_lossy(plan).replacen(&field(name), &field(&self.name), 1).into_bytes();
+
+        // The build files of a Rust example refer to this repository's workspace.
+        if files.contains_key("Cargo.toml") {
+            let manifest =
+                files.get("manifest.json").and_then(|text| orlop_plugin::Manifest::parse(text).ok());
+            let mut build = self.fill("rust", if manifest.is_some() { "all" } else { "controller" });
+            build.retain(|name, _| {
+                name.starts_with('.') || ["Cargo.toml", "orlop-plugin.json"].contains(&name.as_str())
+            });
+            files.extend(build);
+            if let Some(manifest) = manifest {
+                add_wit(&mut files, manifest.kind);
+            }
+        }
+        Ok(files)
+    }
+
+    /// Returns a template's files with their placeholders replaced.
+    fn fill(&self, language: &str, kind: &str) -> Files {
         let mut words = vec![
             ("{{name}}", self.name.clone()),
             ("{{snake}}", self.name.replace('-', "_")),
@@ -167,6 +215,9 @@ impl New {
         if language == "rust" {
             let sdk = self.sdk.as_deref().unwrap_or(Path::new("sdk"));
             words.push(("{{sdk}}", sdk.to_string_lossy().into_owned()));
+            let handlers =
+                if self.sdk.is_some() { sdk.with_file_name("handlers") } else { sdk.join("handlers") };
+            words.push(("{{handlers}}", handlers.to_string_lossy().into_owned()));
         }
         let fill = |text: &str| words.iter().fold(text.to_owned(), |t, (from, to)| t.replace(from, to));
         let mut files = BTreeMap::new();
@@ -186,21 +237,26 @@ impl New {
                 files.insert(fill(&format!("{to}{}", name.trim_end_matches(".in"))), filled);
             }
         }
-        if let Some(example) = &self.example {
-            files.retain(|name, _| {
-                name.starts_with('.') || ["Cargo.toml", "orlop-plugin.json"].contains(&name.as_str())
-            });
-            let directory = format!("{example}/");
-            files.extend(EXAMPLES.iter().filter_map(|(path, bytes)| {
-                Some((path.strip_prefix(&directory)?.to_owned(), bytes.to_vec()))
-            }));
+        files
+    }
+}
+
+/// Returns the files below a directory of an embedded table.
+fn below<'a>(table: &'a [(&str, &[u8])], directory: &'a str) -> impl Iterator<Item = (&'a str, &'a [u8])> {
+    table
+        .iter()
+        .filter_map(move |(path, bytes)| Some((path.strip_prefix(directory)?.strip_prefix('/')?, *bytes)))
+}
+
+/// Adds the interfaces of a kind of plugin. If the template has them as a dependency, its own package is the root.
+fn add_wit(files: &mut Files, kind: Kind) {
+    let has_root = files.contains_key(&format!("wit/deps/{kind}/{kind}.wit"));
+    for (package, to) in [(kind.as_str(), "wit"), ("extensions", "wit/deps/extensions")] {
+        for (path, bytes) in
+            below(WIT, package).filter(|(path, _)| !has_root || *path != format!("{kind}.wit"))
+        {
+            files.entry(format!("{to}/{path}")).or_insert_with(|| bytes.to_vec());
         }
-        for (path, bytes) in WIT {
-            if let Some(file) = path.strip_prefix(kind).and_then(|p| p.strip_prefix('/')) {
-                files.insert(format!("wit/{file}"), bytes.to_vec());
-            }
-        }
-        Ok(files)
     }
 }
 
@@ -247,7 +303,12 @@ mod tests {
 
     fn new(name: &str, language: &str, kind: Kind, parent: &Path) -> New {
         let sdk = Some(PathBuf::from("/clone/plugins/sdk"));
-        New { name: name.into(), kind, language: language.into(), parent: parent.into(), sdk, example: None }
+        New {
+            name: name.into(),
+            origin: Origin::Template { language: language.into(), kind },
+            parent: parent.into(),
+            sdk,
+        }
     }
 
     #[test]

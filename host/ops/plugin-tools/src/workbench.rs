@@ -7,8 +7,8 @@ use orlop_plugin::cloud::CloudWorld;
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{
-    Compiled, Kind, Manifest, Observer, PluginError, PluginOptions, Runtime, RuntimeError, RuntimeOptions,
-    Slot, World,
+    Compiled, Kind, Manifest, ModuleParts, Observer, PluginError, PluginOptions, Runtime, RuntimeError,
+    RuntimeOptions, Sample, Slot, World,
 };
 use orlop_plugin_manager::ignored;
 use orlop_plugin_manager::monitor::{answers, reconciled};
@@ -110,6 +110,12 @@ const FUEL_PER_MILLISECOND: u64 = 4_000_000;
 /// as slow instead of failing.
 const DEADLINE_FACTOR: u32 = 100;
 
+/// The factor by which deadlines are extended for a test that does not count fuel, so that a slow host passes it.
+const UNMETERED_DEADLINE_FACTOR: u32 = 10;
+
+/// Code of this size takes seconds to compile.
+const SLOW_COMPILATION_BYTES: usize = 1 << 20;
+
 /// The maximum number of log lines kept.
 const MAX_LOG_LINES: usize = 1000;
 
@@ -123,6 +129,12 @@ struct Meter {
 }
 
 impl Observer for Meter {
+    fn compiling(&self, bytes: usize) {
+        if bytes >= SLOW_COMPILATION_BYTES {
+            eprintln!("compiling {} MiB of WebAssembly to native code, which is then cached", bytes >> 20);
+        }
+    }
+
     fn log(&self, _plugin: &str, level: u32, message: &str) {
         let level = ["error", "warn", "info", "debug"].get(level as usize).unwrap_or(&"trace");
         let mut lines = self.lines.lock();
@@ -147,6 +159,8 @@ impl Observer for Meter {
 /// A plugin runtime with a meter and the host's checks.
 pub struct Workbench {
     runtime: Runtime,
+    /// If set, it runs the modules that have a source section.
+    unmetered: Option<Runtime>,
     meter: Arc<Meter>,
     host: Host,
     deadline_factor: u32,
@@ -168,9 +182,18 @@ impl Workbench {
     /// Creates a workbench whose deadlines count fuel, so calls have the same result on every host. `cache` is a
     /// directory for compiled code.
     ///
+    /// Modules with a source section are limited by CPU time instead. They take long to compile, and can then share their
+    /// native code with builds and with `orlop dev`.
+    ///
     /// # Errors
     /// If the runtime cannot start.
     pub fn deterministic(host: Host, cache: Option<PathBuf>) -> Result<Self, RuntimeError> {
+        let workbench = Self::new(host, cache.clone(), Some(FUEL_PER_MILLISECOND), 1)?;
+        Ok(Self { unmetered: Some(runtime(&workbench.meter, cache, None)?), ..workbench })
+    }
+
+    /// Creates a workbench for measuring the fuel of any module.
+    pub(crate) fn metered(host: Host, cache: Option<PathBuf>) -> Result<Self, RuntimeError> {
         Self::new(host, cache, Some(FUEL_PER_MILLISECOND), 1)
     }
 
@@ -189,15 +212,9 @@ impl Workbench {
         deadline_factor: u32,
     ) -> Result<Self, RuntimeError> {
         let meter = Arc::new(Meter::default());
-        let options = RuntimeOptions {
-            cache,
-            fuel_per_millisecond,
-            predictable_random: true,
-            observer: Some(meter.clone()),
-            ..RuntimeOptions::default()
-        };
         Ok(Self {
-            runtime: Runtime::new(&options)?,
+            runtime: runtime(&meter, cache, fuel_per_millisecond)?,
+            unmetered: None,
             meter,
             host,
             deadline_factor,
@@ -210,7 +227,22 @@ impl Workbench {
     /// # Errors
     /// If the host would reject it.
     pub fn load(&self, wasm: &[u8]) -> Result<Compiled, PluginError> {
-        self.runtime.compile(wasm)
+        let has_source = ModuleParts::split(wasm).is_ok_and(|parts| parts.source.is_some());
+        self.unmetered.as_ref().filter(|_| has_source).unwrap_or(&self.runtime).compile(wasm)
+    }
+
+    /// Returns the manifest that a module with a source section generates.
+    pub(crate) fn describe(&self, wasm: &[u8]) -> Result<String, PluginError> {
+        self.unmetered.as_ref().unwrap_or(&self.runtime).describe(wasm)
+    }
+
+    fn unmetered(&self, compiled: &Compiled) -> Option<&Runtime> {
+        self.unmetered.as_ref().filter(|_| compiled.source().is_some())
+    }
+
+    /// Returns the runtime that has compiled a module.
+    fn runtime(&self, compiled: &Compiled) -> &Runtime {
+        self.unmetered(compiled).unwrap_or(&self.runtime)
     }
 
     /// Links a module, creates an instance and runs its self-test.
@@ -219,18 +251,16 @@ impl Workbench {
     /// If the host would reject it.
     pub fn self_test(&self, compiled: &Compiled, config: &Value) -> Result<(), PluginError> {
         let options = self.options(compiled, config);
+        let runtime = self.runtime(compiled);
         match compiled.manifest().kind {
-            Kind::Scheduler => self
-                .runtime
+            Kind::Scheduler => runtime
                 .link::<orlop_plugin::scheduler::SchedulerWorld>(compiled, options)?
                 .self_test()
                 .map(drop),
-            Kind::Admission => self.runtime.link::<AdmissionWorld>(compiled, options)?.self_test().map(drop),
-            Kind::Cloud => self.runtime.link::<CloudWorld>(compiled, options)?.self_test().map(drop),
-            Kind::Planner => self.runtime.link::<PlannerWorld>(compiled, options)?.self_test().map(drop),
-            Kind::Controller => {
-                self.runtime.link::<ControllerWorld>(compiled, options)?.self_test().map(drop)
-            }
+            Kind::Admission => runtime.link::<AdmissionWorld>(compiled, options)?.self_test().map(drop),
+            Kind::Cloud => runtime.link::<CloudWorld>(compiled, options)?.self_test().map(drop),
+            Kind::Planner => runtime.link::<PlannerWorld>(compiled, options)?.self_test().map(drop),
+            Kind::Controller => runtime.link::<ControllerWorld>(compiled, options)?.self_test().map(drop),
         }
     }
 
@@ -260,7 +290,8 @@ impl Workbench {
         compiled: &Compiled,
         config: &Value,
     ) -> Result<Slot<W>, Failure> {
-        let plugin = self.runtime.link(compiled, self.options(compiled, config)).map_err(|e| failure(&e))?;
+        let plugin =
+            self.runtime(compiled).link(compiled, self.options(compiled, config)).map_err(|e| failure(&e))?;
         let mut slot = Slot::new(Arc::new(plugin));
         slot.instance().map_err(|e| failure(&e))?;
         Ok(slot)
@@ -272,7 +303,7 @@ impl Workbench {
         compiled: &Compiled,
         config: &Value,
     ) -> Result<orlop_plugin::Instance<CloudWorld>, PluginError> {
-        self.runtime.link(compiled, self.options(compiled, config))?.instantiate()
+        self.runtime(compiled).link(compiled, self.options(compiled, config))?.instantiate()
     }
 
     /// Creates an instance of a scheduler plugin.
@@ -285,8 +316,13 @@ impl Workbench {
         config: &Value,
         call_mode: CallMode,
     ) -> Result<Box<dyn SchedulerPlugin>, Failure> {
-        (self.host.open_scheduler)(&self.runtime, compiled, self.options(compiled, config), call_mode)
-            .map_err(|e| orlop_plugin_manager::record::failure_of(&e))
+        (self.host.open_scheduler)(
+            self.runtime(compiled),
+            compiled,
+            self.options(compiled, config),
+            call_mode,
+        )
+        .map_err(|e| orlop_plugin_manager::record::failure_of(&e))
     }
 
     /// Creates a scheduler with the default profile.
@@ -357,9 +393,24 @@ impl Workbench {
     fn options(&self, compiled: &Compiled, config: &Value) -> PluginOptions {
         let config = if config.is_null() { "{}".to_owned() } else { config.to_string() };
         let asked = PluginOptions::from_manifest(compiled.manifest());
-        let deadline = asked.deadline.saturating_mul(self.deadline_factor);
+        let factor = self.unmetered(compiled).map_or(self.deadline_factor, |_| UNMETERED_DEADLINE_FACTOR);
+        let deadline = asked.deadline.saturating_mul(factor);
         PluginOptions { config: config.into_bytes(), deadline, ..asked }
     }
+}
+
+fn runtime(
+    meter: &Arc<Meter>,
+    cache: Option<PathBuf>,
+    fuel_per_millisecond: Option<u64>,
+) -> Result<Runtime, RuntimeError> {
+    Runtime::new(&RuntimeOptions {
+        cache,
+        fuel_per_millisecond,
+        predictable_random: true,
+        observer: Some(meter.clone()),
+        ..RuntimeOptions::default()
+    })
 }
 
 /// Converts a failure to the form that recordings use.
@@ -368,6 +419,15 @@ pub(crate) fn failure(error: &PluginError) -> Failure {
 }
 
 impl Guest {
+    /// Returns the metric samples of the latest call.
+    pub(crate) fn take_samples(&mut self) -> Vec<Sample> {
+        match self {
+            Self::Scheduler(_) => Vec::new(),
+            Self::Admission(slot) => slot.take_samples(),
+            Self::Controller(slot) => slot.take_samples(),
+        }
+    }
+
     /// Makes a recorded call.
     pub fn perform(&mut self, call: &Call) -> Outcome {
         let failed = |e: PluginError| Outcome::Failure(failure(&e));
@@ -380,7 +440,13 @@ impl Guest {
                     _ => slot.validate(&requests),
                 };
                 verdicts.map_or_else(failed, |verdicts| {
-                    ignored::report(slot.plugin(), ignored::in_verdicts(&requests, &verdicts));
+                    let is_undecided = |verdict: &orlop_plugin::admission::Verdict| {
+                        serde_json::from_slice::<Value>(&verdict.status)
+                            .is_ok_and(|status| status.get("queries").or(status.get("error")).is_some())
+                    };
+                    if slot.plugin().manifest().queries.is_none() || !verdicts.iter().any(is_undecided) {
+                        ignored::report(slot.plugin(), ignored::in_verdicts(&requests, &verdicts));
+                    }
                     answers(&verdicts)
                 })
             }

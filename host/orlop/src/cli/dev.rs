@@ -42,7 +42,8 @@ pub(crate) struct DevArgs {
     /// Plugin project to build and load, and to reload on each save; may be repeated
     #[arg(long, value_name = "DIR")]
     pub(crate) plugin: Vec<PathBuf>,
-    /// Cache directory for compiled plugins, accessible only to you [default: DATA_DIR/plugin-cache]
+    /// Cache directory for compiled plugins, accessible only to you [default: ~/.cache/orlop/plugins with --plugin,
+    /// otherwise DATA_DIR/plugin-cache]
     #[arg(long, value_name = "DIR")]
     pub(crate) plugin_cache: Option<PathBuf>,
     /// Filter for DATA_DIR/orlop.log, such as `info` or `info,orlop_scheduler=debug`

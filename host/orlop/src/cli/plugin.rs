@@ -22,6 +22,7 @@ pub(crate) mod watch;
 
 use super::block_on;
 pub(super) use author::compiled as compiled_cache;
+pub(crate) use author::usable_cache;
 use clap::{Args, Subcommand, ValueEnum};
 use orlop_plugin::Kind;
 pub(super) use spec::config as parse_config;
@@ -119,10 +120,10 @@ pub(crate) struct NewArgs {
     /// Kind of plugin
     #[arg(long, required_unless_present = "example")]
     kind: Option<KindArg>,
-    /// Start from a copy of a Rust example instead of a template
-    #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples().into_keys()))]
+    /// Start from a copy of an example instead of a template
+    #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples()))]
     example: Option<String>,
-    /// Programming language: rust, c, js, python or go; cloud plugins and planners have a template only in rust
+    /// Programming language: rust, python, typescript, go, js or c; cloud plugins and planners have a template only in rust
     #[arg(long, value_name = "LANGUAGE", default_value = "rust")]
     lang: String,
     /// Directory in which to create the project
@@ -142,12 +143,15 @@ pub(crate) struct BuildArgs {
     /// Skip the self-test, and stop when standard input is closed (used internally by `orlop dev`)
     #[arg(long, hide = true)]
     supervised: bool,
+    /// Cache directory for compiled plugins (used internally by `orlop dev`)
+    #[arg(long, hide = true, requires = "supervised")]
+    plugin_cache: Option<PathBuf>,
 }
 
 /// Selects the module to run.
 #[derive(Args, Debug)]
 pub(crate) struct ModuleArgs {
-    /// Module to use [default: target/orlop/NAME.wasm in the project]
+    /// Module to use [default: target/orlop/NAME.wasm in the project, which is built if it is missing or out of date]
     #[arg(long, value_name = "FILE")]
     module: Option<PathBuf>,
 }
@@ -350,7 +354,7 @@ enum Verdict {
 pub(crate) fn run(command: PluginCommand) -> ExitCode {
     let ended = match command {
         PluginCommand::New(args) => author::new(args),
-        PluginCommand::Build(args) if args.supervised => watch::build::run_in_child(&args.directory),
+        PluginCommand::Build(args) if args.supervised => watch::build::run_in_child(args),
         PluginCommand::Build(args) => author::build(&args),
         PluginCommand::Test(args) => author::test(&args),
         PluginCommand::Bench(args) => author::bench(&args),

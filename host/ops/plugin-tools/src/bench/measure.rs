@@ -259,12 +259,19 @@ pub(super) fn requests(
 ) -> Result<(), BenchError> {
     let mut guest = timed.open(fast, &test.config()).map_err(|f| failed("init", f))?;
     let mut counted = metered.open(exact, &test.config()).map_err(|f| failed("init", f))?;
-    for call in calls(timed, fast, test)? {
-        let hook = call.hook();
-        let wire = Wire::of(&call);
-        let best = shortest(|| wire.ask(&mut guest)).map_err(|e| failed(hook, e))?;
+    let decisions = match fast.manifest().queries {
+        Some(_) => test.decisions(timed, fast)?,
+        None => calls(timed, fast, test)?.into_iter().map(|call| vec![call]).collect(),
+    };
+
+    for rounds in decisions {
+        let Some(hook) = rounds.first().map(Call::hook) else { continue };
+        let rounds: Vec<Wire> = rounds.iter().map(Wire::of).collect();
+        let decide = |guest: &mut Guest| rounds.iter().try_for_each(|round| round.ask(guest));
+
+        let best = shortest(|| decide(&mut guest)).map_err(|e| failed(hook, e))?;
         metered.take_fuel();
-        wire.ask(&mut counted).map_err(|e| failed(hook, e))?;
+        decide(&mut counted).map_err(|e| failed(hook, e))?;
         take(hook, per(best, 1), per(u128::from(metered.take_fuel()), 1));
     }
     Ok(())

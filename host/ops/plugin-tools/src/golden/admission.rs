@@ -1,7 +1,11 @@
 //! Runs admission requests through the mutating phase and then the validating phase, as the API server does.
 
-use super::{InputError, defaults, failure, list, objects};
+use super::fixtures::Fixtures;
+use super::rounds::Rounds;
+use super::{InputError, defaults, failure, list, normal_form, objects};
+use crate::resources::{self, InvalidObject, Resources};
 use crate::workbench::{Guest, Workbench};
+use orlop_admission::change::Part;
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::patch::json_patch;
 use orlop_plugin::manifest::AdmissionManifest;
@@ -17,24 +21,49 @@ pub(super) fn run(
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
+    decisions: &mut Vec<Vec<Call>>,
 ) -> Result<Value, InputError> {
     let manifest = plugin.manifest().admission.as_ref().ok_or(InputError::MissingSection(Kind::Admission))?;
     let mut guest = match workbench.open(plugin, config) {
         Ok(guest) => guest,
         Err(error) => return Ok(failure(&error)),
     };
+    let resources = Resources::of(plugin.manifest());
+
     let mut out = Vec::new();
     for (index, request) in list(input, "requests")?.iter().enumerate() {
-        let mut result = one(&mut guest, manifest, request)
+        let mut rounds = Rounds::new(plugin.manifest(), Fixtures::new(input, request, &resources), decisions);
+        let mut result = through_phases(manifest, request, |call| rounds.decide(&mut guest, call))
             .map_err(|error| InputError::Request { index, source: Box::new(error) })?;
+        rounds.report(&mut result);
+
+        if let Err(error) = check_mutation(&resources, request, &result) {
+            result["failure"] =
+                json!({ "reason": "Invalid", "message": format!("the patched object is invalid: {error}") });
+        }
+
         // Defaults would bury the change, so they are shown only if the patch refers to one of them.
         let mut object = written["requests"][index]["object"].clone();
-        if result.get("patch").is_some_and(|patch| json_patch(&mut object, patch).is_ok()) {
+        if plugin.manifest().queries.is_some() {
+            normal_form::verdict(&mut result, &object, &request["object"]);
+        } else if result.get("patch").is_some_and(|patch| json_patch(&mut object, patch).is_ok()) {
             result["object"] = object;
         }
         out.push(result);
     }
     Ok(json!({ "requests": out }))
+}
+
+/// Checks that the API server would accept the object that the plugin has patched and allowed.
+fn check_mutation(resources: &Resources, request: &Value, result: &Value) -> Result<(), InvalidObject> {
+    let Some(patched) = result.get("object").filter(|_| result["allowed"] == true) else { return Ok(()) };
+    let Some((api_version, resource)) = objects::admitted_type(request, "object") else { return Ok(()) };
+    let Some(row) = resources.find(&api_version, &resource) else { return Ok(()) };
+
+    match request["subresource"].as_str() {
+        Some("status") => resources::check_update(row, Part::Status, &request["object"], patched),
+        _ => resources::check_mutation(row, &request["object"], patched),
+    }
 }
 
 const OPERATIONS: [&str; 4] = ["CREATE", "UPDATE", "DELETE", "CONNECT"];
@@ -118,6 +147,14 @@ fn project(manifest: &AdmissionManifest, request: &AdmissionRequest, object: &Va
 /// # Errors
 /// If the request is invalid, or the plugin's patch cannot be applied.
 pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Result<Value, InputError> {
+    through_phases(manifest, input, |call| Ok(guest.perform(call)))
+}
+
+fn through_phases(
+    manifest: &AdmissionManifest,
+    input: &Value,
+    mut decide: impl FnMut(&Call) -> Result<Outcome, InputError>,
+) -> Result<Value, InputError> {
     let (mut request, mut object) = request(manifest, input)?;
     let title = match text(input, "/title") {
         "" => format!("{} {}/{}", text(input, "/operation"), request.resource, request.name),
@@ -136,7 +173,7 @@ pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Re
             Phase::Mutate => Call::Mutate { requests },
             Phase::Validate => Call::Validate { requests },
         };
-        let verdict = match guest.perform(&call) {
+        let verdict = match decide(&call)? {
             Outcome::Failure(error) => {
                 out.insert("failure".to_owned(), json!(error));
                 return Ok(Value::Object(out));

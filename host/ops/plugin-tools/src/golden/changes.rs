@@ -50,6 +50,7 @@ pub(super) fn run(
     if changes.is_empty() {
         return match input.get("objects") {
             None | Some(Value::Null) => Ok(None),
+            Some(_) if manifest.queries.is_some() => Ok(None),
             Some(_) => Err(InputError::UnusedObjects),
         };
     }

@@ -1,17 +1,20 @@
 //! Runs reconcile requests and checks the resulting plans.
 
-use super::{InputError, changes, failure, list};
+use super::fixtures::Fixtures;
+use super::rounds::Rounds;
+use super::{InputError, changes, failure, list, normal_form, primaries, writes};
+use crate::resources::Resources;
 use crate::workbench::{PlanRejection, Workbench};
 use orlop_apimachinery::json::pointer::text;
-use orlop_plugin::{Compiled, PluginError};
+use orlop_plugin::{Compiled, Manifest, PluginError};
 use orlop_plugin_manager::record::{Call, Failure, Outcome};
-use serde_json::{Map, Value, json};
+use serde_json::{Value, json};
 
 /// Builds the request for one item, as the host sends it.
 pub(crate) fn request(now: &Value, item: &Value) -> String {
     let mut item = item.clone();
     if let Some(fields) = item.as_object_mut() {
-        fields.remove("title");
+        fields.retain(|name, _| !["title", "objects", "https", "images"].contains(&name.as_str()));
         for (field, default) in
             [("object", Value::Null), ("inputs", json!({})), ("attempt", json!(0)), ("memo", Value::Null)]
         {
@@ -26,12 +29,16 @@ pub(super) fn run(
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
+    decisions: &mut Vec<Vec<Call>>,
 ) -> Result<Value, InputError> {
+    let manifest = plugin.manifest();
+    let resources = Resources::of(manifest);
     let now = input.get("now").cloned().unwrap_or_else(|| json!(0));
     let mut guest = match workbench.open(plugin, config) {
         Ok(guest) => guest,
         Err(error) => return Ok(failure(&error)),
     };
+
     let mut out = Vec::new();
     for (i, item) in list(input, "requests")?.iter().enumerate() {
         let name = text(item, "/key/name");
@@ -42,26 +49,26 @@ pub(super) fn run(
             "" => name,
             title => title,
         };
-        let mut result = Map::new();
-        result.insert("title".to_owned(), title.into());
-        match guest.perform(&Call::Reconcile { request: request(&now, item) }) {
-            Outcome::Failure(error) => _ = result.insert("failure".to_owned(), json!(error)),
-            Outcome::Answer(answer) => match workbench.check_plan(plugin.manifest(), &answer) {
-                Err(PlanRejection::Invalid(message)) => {
-                    let error = PluginError::bad_output(message);
-                    result.insert("failure".to_owned(), because(error.reason(), error.to_string()));
-                    result.insert("nonsense".to_owned(), answer);
-                }
-                checked => {
-                    if let Err(PlanRejection::Refused(message)) = checked {
-                        result.insert("failure".to_owned(), because("Forbidden", message));
-                    }
-                    result.insert("plan".to_owned(), answer.pointer("/plans/0").cloned().unwrap_or_default());
-                }
-            },
+        if !primaries::is_sent(manifest, item) {
+            out.push(json!({ "title": title, "asked": false }));
+            continue;
         }
-        out.push(Value::Object(result));
+
+        let fixtures = Fixtures::new(input, item, &resources);
+        let mut rounds = Rounds::new(manifest, fixtures, decisions);
+        let outcome = rounds
+            .decide(&mut guest, &Call::Reconcile { request: request(&now, item) })
+            .map_err(|error| InputError::Request { index: i, source: Box::new(error) })?;
+
+        let mut result = match outcome {
+            Outcome::Failure(error) => failure(&error),
+            Outcome::Answer(answer) => checked(workbench, manifest, fixtures, &answer),
+        };
+        result["title"] = title.into();
+        rounds.report(&mut result);
+        out.push(result);
     }
+
     let Some(changes) = changes::run(input, workbench, plugin.manifest())? else {
         return Ok(json!({ "requests": out }));
     };
@@ -70,6 +77,28 @@ pub(super) fn run(
         all["requests"] = out.into();
     }
     Ok(all)
+}
+
+/// Returns the output for a controller's final response.
+fn checked(workbench: &Workbench, manifest: &Manifest, fixtures: Fixtures<'_>, answer: &Value) -> Value {
+    let mut result = json!({ "plan": answer["plans"][0] });
+    match workbench.check_plan(manifest, answer) {
+        Err(PlanRejection::Invalid(message)) => {
+            let error = PluginError::bad_output(message);
+            return json!({ "failure": because(error.reason(), error.to_string()), "nonsense": answer });
+        }
+        Err(PlanRejection::Refused(message)) => result["failure"] = because("Forbidden", message),
+        Ok(()) => {
+            if let Err(failure) = writes::check(manifest, fixtures, answer) {
+                result["failure"] = json!(failure);
+            }
+        }
+    }
+
+    if manifest.queries.is_some() {
+        normal_form::plan(&mut result["plan"]);
+    }
+    result
 }
 
 fn because(reason: &str, message: String) -> Value {

@@ -2,6 +2,7 @@
 //!
 //! `at` is always a path in the input, such as `requests[0].object`. `suggestion` is empty or a "did you mean" clause.
 
+use crate::resources::InvalidObject;
 use orlop_apimachinery::ObjectError;
 use orlop_apimachinery::patch::PatchError;
 use orlop_apimachinery::schema::DecodeError;
@@ -98,6 +99,41 @@ pub enum InputError {
     /// A controller's input has `objects` but no `changes`.
     #[error("`objects` has no effect without `changes`")]
     UnusedObjects,
+    /// The input has a field that the plugin would never see.
+    #[error("{at} has no effect, because the manifest has no `{needs}`")]
+    Unused {
+        /// The field's path.
+        at: String,
+        /// The manifest's field that it depends on.
+        needs: &'static str,
+    },
+    /// An object has a kind that the plugin would not receive there.
+    #[error("{at}: the kind {kind} is not in the manifest's `{list}`")]
+    UndeclaredKind {
+        /// The object's path.
+        at: String,
+        /// Its `apiVersion` and `kind`.
+        kind: String,
+        /// The manifest's list of the valid kinds.
+        list: &'static str,
+    },
+    /// A custom resource does not fit its CRD.
+    #[error("{at}")]
+    Custom {
+        /// The object's path.
+        at: String,
+        /// The API server's error.
+        #[source]
+        source: InvalidObject,
+    },
+    /// The plugin made a query that the test does not answer.
+    #[error("the plugin requested {query}; add the response to `{field}`")]
+    Unanswered {
+        /// A description of the query.
+        query: String,
+        /// `https` or `images`.
+        field: &'static str,
+    },
     /// The API server would not accept an object, or would drop one of its fields.
     #[error("{at}")]
     Schema {
@@ -134,7 +170,7 @@ pub enum InputError {
         #[source]
         source: ObjectError,
     },
-    /// An admission request is invalid.
+    /// A request is invalid.
     #[error("requests[{index}]")]
     Request {
         /// The request's position.

@@ -3,6 +3,7 @@
 //! A name that the plugin or a cluster does not know is rejected, because it would silently test nothing.
 
 use super::{InputError, check_names, defaults};
+use crate::resources::{self, Resources};
 use crate::workbench::CheckObject;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::pointer::{list, text};
@@ -88,12 +89,33 @@ pub(super) fn one(
         .map_err(|source| InputError::Decode { at: at.to_owned(), source })
 }
 
+/// Like [`one`], and also adds the object's `apiVersion` and `kind`, and applies the schema of the module's CRD.
+pub(super) fn complete(
+    at: &str,
+    (api_version, resource): (&str, &str),
+    object: &mut Value,
+    resources: &Resources,
+    check: CheckObject,
+) -> Result<(), InputError> {
+    let fields = object.as_object_mut().ok_or_else(|| InputError::mismatch(at, "an object"))?;
+    fields.entry("apiVersion").or_insert_with(|| api_version.into());
+
+    if let Some(row) = resources.find(api_version, resource) {
+        fields.entry("kind").or_insert_with(|| (*row.kind).into());
+        if row.custom.is_some() {
+            return resources::decode(row, object)
+                .map_err(|source| InputError::Custom { at: at.to_owned(), source });
+        }
+    }
+    one(at, (api_version, resource), object, check)
+}
+
 fn each(at: &str, of: (&str, &str), objects: &mut [Value], check: CheckObject) -> Result<(), InputError> {
     objects.iter_mut().enumerate().try_for_each(|(i, object)| one(&format!("{at}[{i}]"), of, object, check))
 }
 
 /// Returns the items of the list field whose path is `at`, or none if the field is absent.
-fn items<'v>(parent: &'v mut Value, field: &str, at: &str) -> Result<&'v mut [Value], InputError> {
+pub(super) fn items<'v>(parent: &'v mut Value, field: &str, at: &str) -> Result<&'v mut [Value], InputError> {
     match parent.get_mut(field) {
         None | Some(Value::Null) => Ok(&mut []),
         Some(Value::Array(items)) => Ok(items),
@@ -101,11 +123,14 @@ fn items<'v>(parent: &'v mut Value, field: &str, at: &str) -> Result<&'v mut [Va
     }
 }
 
-fn members<'v>(parent: &'v mut Value, field: &str) -> impl Iterator<Item = (&'v String, &'v mut Value)> {
+pub(super) fn members<'v>(
+    parent: &'v mut Value,
+    field: &str,
+) -> impl Iterator<Item = (&'v String, &'v mut Value)> {
     parent.get_mut(field).and_then(Value::as_object_mut).into_iter().flatten()
 }
 
-fn resource_of(declared: &Value) -> (&str, &str) {
+pub(super) fn resource_of(declared: &Value) -> (&str, &str) {
     (text(declared, "/apiVersion"), text(declared, "/resource"))
 }
 

@@ -3,9 +3,8 @@
 use super::inspect::load;
 use super::{BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, show};
 use anyhow::{Context, Result, bail};
-use orlop_plugin::{Compiled, Inspection};
+use orlop_plugin::{Compiled, Runtime, RuntimeOptions};
 use orlop_plugin_manager::record::{self, Outcome};
-use orlop_plugin_manager::{manifest_names, sections};
 use orlop_plugin_tools::bench::{Bench, Report, Tolerance};
 use orlop_plugin_tools::builder;
 use orlop_plugin_tools::compare::{self, Comparison};
@@ -13,7 +12,7 @@ use orlop_plugin_tools::golden::{self, difference};
 use orlop_plugin_tools::host::HOST;
 use orlop_plugin_tools::project::Project;
 use orlop_plugin_tools::replay;
-use orlop_plugin_tools::template::{New, examples, find_sdk};
+use orlop_plugin_tools::template::{New, Origin, find_sdk};
 use orlop_plugin_tools::workbench::{Host, Workbench};
 use orlop_simulator::Modules;
 use serde_json::Value;
@@ -39,56 +38,55 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
         }
         None => None,
     };
-    let of_example = args.example.as_deref().and_then(|name| examples().remove(name));
-    let kind = args.kind.map(Into::into).or(of_example).context("specify the kind of plugin with --kind")?;
-    let new =
-        New { name: args.name, kind, example: args.example, language: args.lang, parent: args.parent, sdk };
+    let origin = match args.example {
+        Some(name) => Origin::Example(name),
+        None => {
+            let kind = args.kind.context("specify the kind of plugin with --kind")?.into();
+            Origin::Template { language: args.lang, kind }
+        }
+    };
+    let new = New { name: args.name, origin, parent: args.parent, sdk };
     let (directory, files) = new.make()?;
     for file in files {
         writeln!(stdout(), "{}", directory.join(file).display())?;
     }
     let dir = directory.display();
     writeln!(stdout(), "\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test")?;
-    if kind != orlop_plugin::Kind::Cloud {
+    if !matches!(new.origin, Origin::Template { kind: orlop_plugin::Kind::Cloud, .. }) {
         writeln!(stdout(), "  orlop plugin bench")?;
         writeln!(stdout(), "  orlop dev --plugin .")?;
     }
     Ok(Verdict::Success)
 }
 
-/// Loads a project, and checks that a cluster would accept its manifest and knows every name in it.
-fn checked(directory: &Path) -> Result<Project> {
-    let project = Project::load(directory)?;
-    let manifest = directory.join("manifest.json");
-    sections::check(&project.manifest).with_context(|| format!("invalid manifest {}", manifest.display()))?;
-    let unknown = manifest_names::unknown(&project.manifest);
-    if !unknown.is_empty() {
-        bail!(
-            "{} has names or settings that would have no effect:\n  {}",
-            manifest.display(),
-            unknown.join("\n  ")
-        );
-    }
-    Ok(project)
-}
-
-/// Checks a project and runs its build commands. Returns the module's path and metadata.
-pub(super) fn build_module(directory: &Path) -> Result<(PathBuf, Inspection)> {
-    let project = checked(directory)?;
-    if builder::has_fixed_random(&project) {
+/// Checks a project and runs its build commands.
+pub(super) fn build_module(project: &Project, workbench: &Workbench, records_sources: bool) -> Result<()> {
+    if builder::has_fixed_random(project) {
         eprintln!(
             "warning: Math.random() repeats the same numbers in every instance of this plugin; copy orlop.js, \
              random.js and wit/ from a new project, and set `--world javascript` in orlop-plugin.json"
         );
     }
-    Ok(builder::build(&project)?)
+
+    let interpreters = user_cache("interpreters");
+    let options = builder::Options { workbench, interpreters: interpreters.as_deref(), records_sources };
+    let result = builder::build(project, options);
+
+    // The log has the stack trace of a plugin that failed while it generated its manifest.
+    for line in workbench.take_log().iter().filter(|_| result.is_err()) {
+        eprintln!("{}", show::printable(line));
+    }
+    Ok(result?)
 }
 
 pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
-    let (module, found) = build_module(&args.directory)?;
-    // A module that links and passes its self-test here also does so in a cluster.
+    let project = Project::load(&args.directory)?;
     let workbench = workbench()?;
-    let (wasm, _) = load(&module)?;
+    build_module(&project, &workbench, true)?;
+
+    // A module that links and passes its self-test here also does so in a cluster.
+    let module = project.module();
+    let (wasm, found) = load(&module)?;
     let compiled = workbench.load(&wasm).context("the host would reject this module")?;
     match workbench.self_test(&compiled, &Value::Null) {
         Ok(()) => {}
@@ -117,25 +115,41 @@ fn host() -> Host {
 /// Creates a workbench with a compilation cache if possible, because a plugin that embeds an interpreter takes many
 /// seconds to compile.
 pub(super) fn workbench() -> Result<Workbench> {
-    let cached = compiled().and_then(|directory| Workbench::deterministic(host(), Some(directory)).ok());
-    match cached {
-        Some(workbench) => Ok(workbench),
-        None => Workbench::deterministic(host(), None).context("cannot start the plugin runtime"),
-    }
+    workbench_with_cache(usable_cache())
+}
+
+pub(super) fn workbench_with_cache(cache: Option<PathBuf>) -> Result<Workbench> {
+    Workbench::deterministic(host(), cache).context("cannot start the plugin runtime")
 }
 
 /// Returns this user's cache directory for compiled plugins.
 pub(in crate::cli) fn compiled() -> Option<PathBuf> {
-    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let caches = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")))?;
-    caches.is_absolute().then(|| caches.join("orlop/plugins"))
+    user_cache("plugins")
 }
 
-/// Returns the path of a project's module.
-fn module(project: &Project, args: &ModuleArgs) -> Result<PathBuf> {
-    let module = args.module.clone().unwrap_or_else(|| project.module());
-    if !module.is_file() {
-        bail!("{} is missing; run `orlop plugin build` first", module.display());
+/// Returns [`compiled`] if a runtime can use it.
+pub(crate) fn usable_cache() -> Option<PathBuf> {
+    let options = RuntimeOptions { cache: compiled(), ..RuntimeOptions::default() };
+    Runtime::new(&options).ok().and(options.cache)
+}
+
+fn user_cache(name: &str) -> Option<PathBuf> {
+    let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let caches = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")))?;
+    caches.is_absolute().then(|| caches.join("orlop").join(name))
+}
+
+/// Returns the path of the module to run. The project's own module is built first if it is missing or stale.
+fn module(project: &Project, args: &ModuleArgs, workbench: &Workbench) -> Result<PathBuf> {
+    if let Some(module) = &args.module {
+        return Ok(module.clone());
+    }
+
+    let module = project.module();
+    if !builder::is_current(project) {
+        let state = if module.is_file() { "out of date" } else { "missing" };
+        eprintln!("{} is {state}; building", module.display());
+        build_module(project, workbench, true)?;
     }
     Ok(module)
 }
@@ -146,14 +160,15 @@ fn compile(workbench: &Workbench, module: &Path) -> Result<Compiled> {
 }
 
 pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
-    let project = checked(&args.directory)?;
+    let project = Project::load(&args.directory)?;
+    builder::check_manifest(&project)?;
     let tests = golden::load(&project.tests())?;
     let workbench = workbench()?;
-    let plugin = compile(&workbench, &module(&project, &args.module)?)?;
+    let plugin = compile(&workbench, &module(&project, &args.module, &workbench)?)?;
     let (mut passed, mut failed, mut has_failures) = (0, 0, false);
     let mut has_differences = false;
     for test in &tests {
-        let found = test.run(&workbench, &plugin)?;
+        let mut found = test.run(&workbench, &plugin)?;
         if args.log {
             workbench
                 .take_log()
@@ -172,6 +187,9 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
         }
 
         let expected = test.expected()?;
+        if let Some(expected) = expected.as_ref().filter(|_| plugin.manifest().queries.is_some()) {
+            golden::shorten_errors(&mut found, expected);
+        }
         let differs = expected.as_ref().map_or(Some(String::new()), |e| difference(e, &found));
         let failures = golden::unexpected_failures(&found, expected.as_ref());
         match (differs, args.update) {
@@ -195,6 +213,9 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
                 test.update(&found)?;
                 passed += 1;
                 writeln!(stdout(), "updated  {}", test.name())?;
+                for error in golden::decision_errors(&found) {
+                    writeln!(stdout(), "  expects an error for {}", show::printable(&error.to_string()))?;
+                }
             }
             (Some(shown), false) => {
                 has_differences = true;
@@ -235,9 +256,15 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
     let project = Project::load(&args.directory)?;
     let tests = golden::load(&project.tests())?;
     let before = args.against.as_deref().map(Report::read).transpose()?;
-    let (wasm, _) = load(&module(&project, &args.module)?)?;
-    let bench =
-        Bench { wasm: &wasm, tests: &tests, nodes: args.nodes, jobs: args.jobs, host: host(), cache: None };
+    let (wasm, _) = load(&module(&project, &args.module, &workbench()?)?)?;
+    let bench = Bench {
+        wasm: &wasm,
+        tests: &tests,
+        nodes: args.nodes,
+        jobs: args.jobs,
+        host: host(),
+        cache: usable_cache(),
+    };
     let report = bench.run()?;
     let rows: Vec<[String; 5]> = report
         .hooks
@@ -247,7 +274,7 @@ pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
                 hook.clone(),
                 cost.units.to_string(),
                 format!("{:.1}", cost.nanoseconds),
-                format!("{:.1}", cost.fuel),
+                if cost.fuel > 0.0 { format!("{:.1}", cost.fuel) } else { "-".to_owned() },
                 #[expect(clippy::cast_precision_loss, reason = "the result is only displayed")]
                 {
                     format!("{:.1}", cost.nanoseconds * cost.units as f64 / 1000.0)

@@ -20,7 +20,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-/// How often the sources and the plugin's status are checked.
+/// How often the plugin's status is checked, and the sources of a large project.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The projects to watch, and the cluster that runs them.
@@ -66,7 +66,13 @@ async fn watch_all(options: &Options, cluster: &Cluster, first_load: oneshot::Se
     let mut results = Vec::new();
     for project in cluster.projects() {
         let (sender, is_loaded) = oneshot::channel();
-        loops.push(watch(cluster, project, Changes::new(project, excluded.clone()), sender));
+        loops.push(watch(
+            cluster,
+            project,
+            &options.plugin_cache,
+            Changes::new(project, excluded.clone()),
+            sender,
+        ));
         results.push(async move {
             ensure!(
                 is_loaded.await?,
@@ -81,23 +87,28 @@ async fn watch_all(options: &Options, cluster: &Cluster, first_load: oneshot::Se
     let _ = join(join_all(loops), report).await;
 }
 
-async fn watch(cluster: &Cluster, project: &Path, mut changes: Changes, first_load: oneshot::Sender<bool>) {
+async fn watch(
+    cluster: &Cluster,
+    project: &Path,
+    plugin_cache: &Path,
+    mut changes: Changes,
+    first_load: oneshot::Sender<bool>,
+) {
     let output = Output::new(project);
     let mut installation = Installation::new(cluster, project, output.clone());
 
     changes.poll(&output).await;
     output.print("building").await;
-    let _ = first_load.send(reload(project, &mut installation, &mut changes, &output).await);
+    let _ = first_load.send(reload(project, plugin_cache, &mut installation, &mut changes, &output).await);
 
     loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
         if let Err(error) = installation.refresh().await {
             output.error(&error).await;
         }
 
-        if let Some(file) = changes.poll(&output).await {
+        if let Some(file) = changes.wait(POLL_INTERVAL, &output).await {
             output.print(&format!("{} changed; building", file.display())).await;
-            reload(project, &mut installation, &mut changes, &output).await;
+            reload(project, plugin_cache, &mut installation, &mut changes, &output).await;
         }
     }
 }
@@ -105,11 +116,12 @@ async fn watch(cluster: &Cluster, project: &Path, mut changes: Changes, first_lo
 /// Builds and installs a project, and reports any failure. Returns whether the cluster has accepted the plugin.
 async fn reload(
     project: &Path,
+    plugin_cache: &Path,
     installation: &mut Installation<'_>,
     changes: &mut Changes,
     output: &Output,
 ) -> bool {
-    let built = build::build(project).await;
+    let built = build::build(project, plugin_cache).await;
     changes.skip_regenerated().await;
 
     let result = match built {

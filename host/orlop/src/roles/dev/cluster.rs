@@ -165,7 +165,14 @@ fn api_options<'a>(
 }
 
 fn plugin_cache(session: &Session<'_>) -> PathBuf {
-    session.args.plugin_cache.clone().unwrap_or_else(|| session.directory.layout.plugin_cache())
+    // A project's interpreter is then compiled once for all builds, tests and clusters.
+    let of_user = || if session.args.plugin.is_empty() { None } else { crate::cli::plugin::usable_cache() };
+    session
+        .args
+        .plugin_cache
+        .clone()
+        .or_else(of_user)
+        .unwrap_or_else(|| session.directory.layout.plugin_cache())
 }
 
 fn create_plugin_host(

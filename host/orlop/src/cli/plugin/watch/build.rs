@@ -2,7 +2,7 @@
 //!
 //! The child kills its group when its standard input is closed. That covers a dropped future and a killed parent alike.
 
-use crate::cli::plugin::{Verdict, author, inspect};
+use crate::cli::plugin::{BuildArgs, Verdict, author, inspect};
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::unistd::{Pid, setsid};
@@ -20,11 +20,14 @@ pub(super) struct Module {
 }
 
 /// Builds a project. The compiler's messages go to standard error. Cancel-safe.
-pub(super) async fn build(project: &Path) -> Result<Module> {
+pub(super) async fn build(project: &Path, plugin_cache: &Path) -> Result<Module> {
     ensure!(project.is_dir(), "the directory {} does not exist", project.display());
 
     let mut command = Command::new("/proc/self/exe");
-    command.arg0("orlop").args(["plugin", "build", "--supervised"]).arg(project);
+    command
+        .arg0("orlop")
+        .args(["plugin", "build", "--supervised", "--plugin-cache"])
+        .args([plugin_cache, project]);
     command.stdin(Stdio::piped()).stdout(Stdio::null());
     let mut child = command.spawn().context("cannot start `orlop plugin build`")?;
 
@@ -38,7 +41,7 @@ pub(super) async fn build(project: &Path) -> Result<Module> {
 }
 
 /// The child's side of [`build`]. The self-test is left to the cluster, so that the module is compiled only once.
-pub(in crate::cli::plugin) fn run_in_child(project: &Path) -> Result<Verdict> {
+pub(in crate::cli::plugin) fn run_in_child(args: BuildArgs) -> Result<Verdict> {
     // In a background process group, a tool that uses the terminal would be stopped forever.
     setsid().context("cannot detach the build from the terminal")?;
 
@@ -49,6 +52,8 @@ pub(in crate::cli::plugin) fn run_in_child(project: &Path) -> Result<Verdict> {
         let _ = killpg(Pid::this(), Signal::SIGKILL);
     });
 
-    author::build_module(project)?;
+    // The sources are not recorded, because the cluster's data directory may be among them.
+    let workbench = author::workbench_with_cache(args.plugin_cache)?;
+    author::build_module(&Project::load(&args.directory)?, &workbench, false)?;
     Ok(Verdict::Success)
 }

@@ -5,12 +5,17 @@ use anyhow::Result;
 use orlop_plugin_tools::sources::Snapshot;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long the sources must stay the same before a build, because editors and git write in several steps.
 const DEBOUNCE: Duration = Duration::from_millis(50);
 /// Limits that wait, so that a file that changes constantly cannot prevent builds.
 const MAX_DEBOUNCES: usize = 20;
+
+/// The pause between two scans of a small project.
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+/// A longer pause is this multiple of the time that the scan took.
+const PAUSE_FACTOR: u32 = 20;
 
 pub(super) struct Changes {
     project: PathBuf,
@@ -31,6 +36,19 @@ impl Changes {
             was_rewritten: false,
             is_failing: false,
         }
+    }
+
+    /// Polls until a file is saved, or for about `timeout`.
+    pub(super) async fn wait(&mut self, timeout: Duration, output: &Output) -> Option<PathBuf> {
+        let start = Instant::now();
+        while start.elapsed() < timeout {
+            let scan = Instant::now();
+            if let Some(file) = self.poll(output).await {
+                return Some(file);
+            }
+            tokio::time::sleep((scan.elapsed() * PAUSE_FACTOR).max(MIN_PAUSE).min(timeout)).await;
+        }
+        None
     }
 
     /// Returns a file that was saved since the last call. A lasting error is reported once.

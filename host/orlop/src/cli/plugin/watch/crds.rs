@@ -4,33 +4,10 @@ use crate::cli::plugin::api::{FIELD_MANAGER, items, until};
 use anyhow::{Context, Result, ensure};
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
 use serde_json::Value;
-use std::path::Path;
 use std::time::Duration;
 
-pub(super) const FILE: &str = "crd.yaml";
 const KIND: &str = "CustomResourceDefinition";
 const TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Returns the project's definitions, or none if it has no such file.
-pub(super) fn read(project: &Path) -> Result<Vec<Value>> {
-    let file = project.join(FILE);
-    if !file.exists() {
-        return Ok(Vec::new());
-    }
-
-    let text = std::fs::read(file)?;
-    let mut definitions = Vec::new();
-    for document in orlop_yaml::documents(&text) {
-        let object: Value = document?.parse()?;
-        ensure!(
-            object["kind"] == KIND,
-            "expected the kind {KIND}, found {}; create other objects with kubectl",
-            object["kind"]
-        );
-        definitions.push(object);
-    }
-    Ok(definitions)
-}
 
 /// Creates or updates the definitions, and waits until the API serves them.
 pub(super) async fn apply(client: kube::Client, definitions: &[Value]) -> Result<()> {

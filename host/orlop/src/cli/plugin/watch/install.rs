@@ -14,6 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ListParams, ResourceExt};
 use orlop_plugin::{Digest, Manifest};
 use orlop_plugin_manager::access;
+use orlop_plugin_tools::project::{CRD_FILE, read_crds};
 use orlop_scheduler::profile_spec;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -96,7 +97,10 @@ impl<'a> Installation<'a> {
     /// Applies the module with the project's CRDs and configuration, and prints the resulting status.
     pub(super) async fn update(&mut self, module: Module) -> Result<Verdict> {
         let config = read_config(self.project).with_context(|| format!("cannot use {CONFIG_FILE}"))?;
-        let crds = crds::read(self.project).with_context(|| format!("cannot use {}", crds::FILE))?;
+        let crds = match &module.inspection.manifest.custom_resource_definitions[..] {
+            [] => read_crds(self.project)?,
+            carried => carried.to_vec(),
+        };
 
         // The running revision may be an admission plugin that denies the CRDs. It must still be replaced, so only
         // the second attempt counts.
@@ -160,8 +164,8 @@ impl<'a> Installation<'a> {
         if !crds.is_empty() && crds != self.crds {
             crds::apply(self.cluster.client(), crds)
                 .await
-                .with_context(|| format!("cannot apply {}", crds::FILE))?;
-            self.output.print(&format!("applied {}", crds::FILE)).await;
+                .with_context(|| format!("cannot apply {CRD_FILE}"))?;
+            self.output.print(&format!("applied {CRD_FILE}")).await;
             self.crds = crds.to_vec();
         }
         Ok(())
@@ -227,7 +231,7 @@ impl<'a> Installation<'a> {
             && owner != self.project
         {
             bail!(
-                "the plugin in {} is also called {name}; change `name` in one manifest.json",
+                "the plugin in {} is also called {name}; change `name` in one manifest.json or orlop-plugin.json",
                 owner.display()
             );
         }
