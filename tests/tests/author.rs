@@ -86,7 +86,6 @@ fn every_rust_template_builds_and_passes_its_tests_unchanged() -> Result<()> {
         let name = format!("my-{kind}");
         let made = author.works(&["new", &name, "--kind", kind])?;
         says(&made, "manifest.json")?;
-        says(&author.fails(&["test", &name])?, "run `orlop plugin build` first")?;
         says(&author.works(&["build", &name])?, &format!("{name}.wasm"))?;
         says(&author.works(&["test", &name])?, "1 passed, 0 failed")?;
         let figures = author.works(&["bench", &name, "--nodes", "300"])?;
@@ -109,7 +108,7 @@ fn every_rust_template_builds_and_passes_its_tests_unchanged() -> Result<()> {
         ensure!(tests.success, "{kind}: cargo test failed:\n{}{}", tests.stdout, tests.stderr);
     }
     author.works(&["new", "my-cloud", "--kind", "cloud"])?;
-    author.works(&["build", "my-cloud"])?;
+    // The missing module is built first.
     says(&author.works(&["test", "my-cloud"])?, "1 passed, 0 failed")?;
     says(&author.fails(&["bench", "my-cloud"])?, "cloud plugins cannot be benchmarked")?;
     Ok(())

@@ -38,7 +38,7 @@ fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
             println!("cargo::rerun-if-changed={}", index.display());
         }
 
-        for example in entries(group)?.iter().filter(|example| example.join("orlop-plugin.json").exists()) {
+        for example in entries(group)?.iter().filter(|example| is_portable(example)) {
             for path in entries(example)? {
                 println!("cargo::rerun-if-changed={}", path.display());
                 let name =
@@ -49,6 +49,12 @@ fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     }
     parts.sort();
     Ok(parts)
+}
+
+/// Whether an example can be built outside this repository. One in Rust gets the build files of a template.
+fn is_portable(example: &Path) -> bool {
+    let plan = fs::read_to_string(example.join("orlop-plugin.json"));
+    plan.is_ok_and(|plan| !plan.contains("../../..") || example.join("Cargo.toml").exists())
 }
 
 /// Lists the SDK's directories. Writes its Cargo manifests to `made`, with inherited workspace values filled in.

@@ -21,6 +21,7 @@ pub mod random;
 mod requests;
 mod scripts;
 pub mod seeds;
+mod sources;
 pub mod targets;
 pub mod traces;
 pub mod watch;

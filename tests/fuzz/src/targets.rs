@@ -30,10 +30,11 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 24] = [
+pub const ALL: [Target; 25] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
+    Target { name: "source", seeds: crate::sources::seeds, run: crate::sources::run },
     Target { name: "load", seeds: seeds::plugins, run: load },
     Target { name: "answer", seeds: seeds::answers, run: answer },
     Target { name: "devices", seeds: devices::seeds, run: devices::run },

@@ -25,6 +25,11 @@ fn plugin_files() -> Result<()> {
 }
 
 #[test]
+fn source_sections() -> Result<()> {
+    bounded("source", 4_000)
+}
+
+#[test]
 fn plugin_loading_and_calls() -> Result<()> {
     bounded("load", 1_500)
 }

@@ -8,6 +8,7 @@
 pub mod admission;
 pub mod command;
 pub mod controller;
+pub mod interpreter;
 pub mod planner;
 pub mod scheduler;
 

@@ -107,15 +107,21 @@ fn check_difference(
     before: &Value,
     after: &Value,
 ) -> Result<(), InvalidObject> {
-    let errors = |object| -> Result<Vec<Cause>, InvalidObject> {
+    let errors = |change, object| -> Result<Vec<Cause>, InvalidObject> {
         let rejection = validate(row, change, decoded(row, object)?).err();
         Ok(rejection.and_then(|status| status.details).map(|details| details.causes).unwrap_or_default())
     };
     // An inserted item changes the indexes of later ones.
     let path = |cause: &Cause| cause.field.replace(|c: char| c.is_ascii_digit(), "");
 
-    let mut added = errors(after)?;
-    for known in errors(before)? {
+    // An update skips the fields that it does not change, so `before` is also validated as a new object.
+    let mut existing = errors(change, before)?;
+    if change.old().is_some() {
+        existing.extend(errors(Change::Create, before)?);
+    }
+
+    let mut added = errors(change, after)?;
+    for known in existing {
         let is_same = |cause: &Cause| cause.reason == known.reason && path(cause) == path(&known);
         if let Some(at) =
             added.iter().position(|cause| *cause == known).or_else(|| added.iter().position(is_same))

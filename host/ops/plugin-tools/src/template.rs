@@ -299,6 +299,7 @@ pub fn find_sdk(from: &Path) -> Option<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::project::Project;
     use serde_json::Value;
 
     fn new(name: &str, language: &str, kind: Kind, parent: &Path) -> New {
@@ -319,7 +320,7 @@ mod tests {
                 let kind: Kind = serde_json::from_value(kind.into()).unwrap();
                 let (directory, files) =
                     new(&format!("{language}-{kind}"), language, kind, parent.path()).make().unwrap();
-                for wanted in ["manifest.json", "orlop-plugin.json", "README.md"] {
+                for wanted in ["orlop-plugin.json", "README.md"] {
                     assert!(files.iter().any(|f| f == wanted), "{language}/{kind}: {wanted}");
                 }
                 assert!(files.iter().any(|f| f.starts_with("tests/")), "{language}/{kind}: a golden test");
@@ -327,17 +328,15 @@ mod tests {
                 assert!(directory.join("wit/deps/types/types.wit").is_file());
                 for file in files.iter().filter(|f| !f.starts_with("wit/")) {
                     let text = fs::read_to_string(directory.join(file)).unwrap();
-                    for word in ["name", "snake", "camel", "kind", "sdk"] {
+                    for word in ["name", "snake", "camel", "kind", "sdk", "handlers"] {
                         assert!(
                             !text.contains(&format!("{{{{{word}}}}}")),
                             "{language}/{kind}/{file}: {text}"
                         );
                     }
                 }
-                let manifest = fs::read(directory.join("manifest.json")).unwrap();
-                let manifest = orlop_plugin::Manifest::parse(&manifest).unwrap();
-                assert_eq!(manifest.kind, kind);
-                crate::project::Project::load(&directory).unwrap();
+                let manifest = Project::load(&directory).unwrap().manifest;
+                assert!(manifest.as_ref().is_none_or(|manifest| manifest.parsed.kind == kind));
                 let readme = fs::read_to_string(directory.join("README.md")).unwrap();
                 match kind {
                     Kind::Scheduler => {
@@ -346,6 +345,7 @@ mod tests {
                             "{readme}"
                         )
                     }
+                    Kind::Controller if manifest.is_none() => assert!(readme.contains("--grant"), "{readme}"),
                     Kind::Controller => assert!(readme.contains("kubectl apply -f rbac.yaml"), "{readme}"),
                     Kind::Admission | Kind::Cloud | Kind::Planner => {}
                 }
@@ -360,8 +360,10 @@ mod tests {
         assert!(!languages().contains_key(ANY));
         for (language, _) in languages().into_iter().filter(|(_, kinds)| kinds.contains("controller")) {
             let (directory, _) = new(language, language, Kind::Controller, parent.path()).make().unwrap();
-            let manifest = fs::read(directory.join("manifest.json")).unwrap();
-            let manifest = orlop_plugin::Manifest::parse(&manifest).unwrap();
+            let Some(manifest) = Project::load(&directory).unwrap().manifest.map(|file| file.parsed) else {
+                assert!(!directory.join("rbac.yaml").exists(), "{language}: it would not follow the code");
+                continue;
+            };
             let text = fs::read_to_string(directory.join("rbac.yaml")).unwrap();
             let documents = orlop_yaml::documents(text.as_bytes());
             let objects: Vec<Value> = documents.map(|d| d.unwrap().parse().unwrap()).collect();
@@ -437,6 +439,21 @@ mod tests {
             manifest.contains(r#"path = "apimachinery""#) && !manifest.contains("workspace"),
             "{manifest}"
         );
+    }
+
+    #[test]
+    fn every_example_becomes_a_project_outside_the_repository() {
+        let parent = tempfile::tempdir().unwrap();
+        assert!(examples().contains("go-tenants") && examples().contains("gang"));
+        for example in examples() {
+            let name = format!("my-{example}");
+            let origin = Origin::Example(example.to_owned());
+            let (directory, _) = New { origin, ..new(&name, "", Kind::Cloud, parent.path()) }.make().unwrap();
+
+            let plan = Project::load(&directory).unwrap().plan;
+            assert_eq!(plan.name, name);
+            assert!(!format!("{plan:?}").contains("../../.."), "{plan:?}");
+        }
     }
 
     #[test]

@@ -154,3 +154,45 @@ fn hosts_serve_older_minors_of_the_same_major() {
     assert_eq!(WorldRef::parse("a@1.0"), None);
     assert_eq!(WorldRef::parse("a@1.0.0.0"), None);
 }
+
+#[test]
+fn queries_metrics_and_crds_are_checked() {
+    let read = |resource: &str| json!({ "apiVersion": "v1", "resource": resource });
+    let metric = |name: &str, labels: &[&str]| json!({ "name": name, "type": "counter", "labels": labels });
+    let crd = |kind: &str| json!({ "apiVersion": "apiextensions.k8s.io/v1", "kind": kind, "metadata": { "name": "a" } });
+    let with =
+        |fields: Value| fault(|m| m.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone()));
+
+    let valid = json!({
+        "queries": { "reads": [read("pods")], "endpoints": ["dns"], "images": true },
+        "metrics": [metric("calls_total", &["zone"])],
+        "customResourceDefinitions": [crd("CustomResourceDefinition")],
+    });
+    assert_eq!(with(valid), "");
+
+    let planner = "orlop:planner/planner@1.0.0";
+    for (fields, expected) in [
+        (json!({ "queries": {}, "wasi": { "time": true } }), "wasi.time: must not be set"),
+        (json!({ "queries": {}, "kind": "planner", "world": planner }), "queries: is not supported"),
+        (json!({ "queries": { "raeds": [] } }), "unknown field `raeds`"),
+        (json!({ "queries": { "reads": [read("*")] } }), "queries.reads[0]: must name one"),
+        (json!({ "queries": { "reads": [read("pods"), read("pods")] } }), "reads[1]: pods is declared twice"),
+        (json!({ "queries": { "endpoints": ["a/b"] } }), "queries.endpoints[0]: must be a DNS label"),
+        (
+            json!({ "metrics": [metric("a", &[])], "kind": "planner", "world": planner }),
+            "metrics: is not supported",
+        ),
+        (json!({ "metrics": [metric("a b", &[])] }), "metrics[0]: the name must be"),
+        (json!({ "metrics": [metric("a", &[]), metric("a", &[])] }), "metrics[1]: a is declared twice"),
+        (json!({ "metrics": [metric("a", &["plugin"])] }), "must not contain `plugin`"),
+        (json!({ "metrics": [metric("a", &["__name__"])] }), "metrics[0].labels[0]: the name must be"),
+        (json!({ "metrics": [metric("a", &["b"; 9])] }), "more than 8 items"),
+        (
+            json!({ "customResourceDefinitions": [crd("ClusterRole")] }),
+            "customResourceDefinitions[0]: must be",
+        ),
+    ] {
+        let got = with(fields);
+        assert!(got.contains(expected), "{got:?} lacks {expected:?}");
+    }
+}

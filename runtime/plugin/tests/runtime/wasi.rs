@@ -170,3 +170,29 @@ fn the_wasi_section_is_validated() {
     assert_eq!(with(r#"{"time": false}"#), Ok(()));
     assert!(with(r#"{"files": true}"#).unwrap_err().contains("unknown field `files`"));
 }
+
+#[test]
+fn a_round_takes_its_time_and_random_numbers_from_its_input() {
+    let body = "(drop (call $clock_time_get (i32.const 0) (i64.const 1) (i32.const 4096)))
+        (drop (call $random_get (i32.const 4104) (i32.const 8)))
+        (call $hex (i32.const 4096) (i32.const 16))";
+    let round = |(slot, log): &mut (Slot<AdmissionWorld>, Arc<Log>), attributes: &str| {
+        slot.mutate(&[Request { attributes: attributes.into(), ..request() }]).unwrap();
+        log.0.lock().unwrap().pop().unwrap().1
+    };
+    let input = r#"{"now": 1500, "seed": "a"}"#;
+    let time = format!("{:016x}", 1_500_000_000_u64.swap_bytes());
+
+    let mut plugin = open(&manifest().replacen('{', r#"{"queries": {}, "#, 1), body, false);
+    let first = round(&mut plugin, input);
+    assert!(first.starts_with(&time), "{first}");
+    assert_ne!(round(&mut plugin, r#"{"now": 1500, "seed": "b"}"#), first);
+    assert_eq!(round(&mut plugin, input), first);
+    plugin.0.clear();
+    assert_eq!(round(&mut plugin, input), first);
+
+    // Neither a later call nor a plugin without queries gets them.
+    for other in [round(&mut plugin, "{}"), round(&mut open(&manifest(), body, false), input)] {
+        assert!(!other.starts_with(&time) && other[16..] != first[16..], "{other}");
+    }
+}

@@ -267,3 +267,6 @@ fn show_sample(manifest: &Manifest, sample: &Sample) -> Option<Value> {
     }
     Some(shown)
 }
+
+#[cfg(test)]
+mod tests;
