@@ -22,6 +22,7 @@ mod requests;
 mod scripts;
 pub mod seeds;
 mod signatures;
+mod sources;
 pub mod targets;
 pub mod traces;
 pub mod watch;
