@@ -1,0 +1,31 @@
+// The scheduler plugin of the conformance suite.
+
+import { kinds, Plugin, PluginError, type Pod, schema } from "orlop";
+
+const plugin = new Plugin({ config: { label: schema.string().default("zone") } });
+
+const zone = (pod: Pod) => pod.metadata.annotations?.zone;
+
+plugin.filter({ when: zone }, (pod, node) => {
+  if ("broken" in node.labels) throw new PluginError(`${node.name} is broken`);
+  if (node.labels[plugin.config.label] !== zone(pod)) return `node(s) are not in ${zone(pod)}`;
+});
+
+plugin.filter({ resources: true }, (pod, node) => {
+  if (node.unschedulable) return "node(s) are cordoned";
+  for (const { key, value, effect } of node.taints) {
+    if (effect === "NoSchedule" && pod.metadata.labels?.[key] !== value) return `node(s) are reserved for ${value}`;
+  }
+  for (const name of ["cpu", "memory", "example.org/gpu"]) {
+    if (node.requested[name] + pod.requests[name] > node.allocatable[name]) return `Insufficient ${name}`;
+  }
+});
+
+const reads = [kinds.ConfigMap.within("kube-system").only("data")];
+
+plugin.score({ when: (pod) => pod.metadata.namespace !== "batch", reads }, (_, node, ctx) => {
+  const ratings = ctx.get(kinds.ConfigMap, "ratings");
+  return ratings ? Number(ratings.data[node.labels[plugin.config.label]] ?? 1) : ctx.list(kinds.ConfigMap).length;
+});
+
+export default plugin;

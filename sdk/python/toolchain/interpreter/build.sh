@@ -1,0 +1,22 @@
+#!/bin/sh
+# Builds target/interpreter.wasm. `orlop plugin build` runs this once, and shares the result between projects.
+set -eu
+
+PATH="$PWD/.venv/bin:$PATH"
+sources=$(dirname "$0")
+work=$PWD/target/interpreter
+trap 'rm -rf "$work"' EXIT
+rm -rf "$work"
+mkdir -p "$work/app"
+
+python3 -m pip install --quiet --disable-pip-version-check --no-compile --only-binary :all: \
+    --target "$work/tools" --requirement "$sources/requirements.txt"
+
+cp "$sources"/*.py "$work/app"
+mkdir "$work/app/site-packages"
+mv "$work"/tools/tzdata* "$work"/tools/componentize_py-*.dist-info "$work/app/site-packages"
+
+# componentize-py would also link the packages of an active virtual environment.
+unset VIRTUAL_ENV
+PYTHONPATH="$work/tools" python3 "$work/tools/bin/componentize-py" --quiet --wit-path "$sources/wit" --world interpreter \
+    componentize --python-path "$work/app" --output target/interpreter.wasm orlop_interpreter

@@ -1,0 +1,112 @@
+"""The component's exports. They load a program, and forward each call to the SDK that the program contains.
+
+componentize-py runs the top level during the build, and saves the resulting memory.
+"""
+
+import importlib
+import io
+import sys
+import traceback
+from importlib.machinery import PathFinder
+from typing import Any
+from zipfile import Path, ZipFile
+
+import orlop_library
+from componentize_py_types import Err
+from orlop_importer import Finder, Root
+from wit_world.exports.orlop_admission_plugin import Verdict
+from wit_world.exports.orlop_scheduler_plugin import Explanation, Prepared, Reason, Synced
+from wit_world.imports import log, metrics
+
+
+def _open(data: bytes, name: str) -> Path:
+    archive = ZipFile(io.BytesIO(data))
+    archive.filename = name
+    return Path(archive)
+
+
+_library = _open(orlop_library.archive(), "/python")
+_bundled = _library / "site-packages/"
+orlop_library.preload()
+
+_sdk: Any = None
+
+
+class Interpreter:
+    def load(self, source: bytes) -> None:
+        global _sdk
+        try:
+            program = _open(source, ".")
+            sys.meta_path[sys.meta_path.index(PathFinder)] = Finder(
+                Root(_library, "/python/", ".pyc"),
+                Root(program, ""),
+                Root(program / "site-packages/", ""),
+                Root(_bundled, "/python/"),
+            )
+            _sdk = importlib.import_module("orlop._exports").Exports(log.log, metrics.observe, Err)
+        except Exception:
+            raise Err(f"cannot load the SDK: {traceback.format_exc()}") from None
+        _sdk.call("load")
+
+
+class Description:
+    def describe(self) -> Any:
+        return _sdk.call("describe")
+
+
+class Lifecycle:
+    def init(self, config: bytes) -> None:
+        _sdk.call("init", config)
+
+    def self_test(self) -> None:
+        pass
+
+
+class Reconciler:
+    def reconcile(self, request: bytes) -> Any:
+        return _sdk.call("reconcile", request)
+
+
+class OrlopAdmissionPlugin:
+    def mutate(self, requests: list[Any]) -> list[Any]:
+        return [Verdict(**verdict) for verdict in _sdk.call("admit", "mutate", requests)]
+
+    def validate(self, requests: list[Any]) -> list[Any]:
+        return [Verdict(**verdict) for verdict in _sdk.call("admit", "validate", requests)]
+
+
+class OrlopSchedulerPlugin:
+    def sync(self, delta: Any) -> Any:
+        return Synced(**_sdk.call("sync", delta))
+
+    def prepare(self, number: int, pod: bytes) -> Any:
+        return Prepared(**_sdk.call("prepare", number, pod))
+
+    def release(self, number: int) -> None:
+        _sdk.call("release", number)
+
+    def filter(self, number: int, rows: list[int]) -> Any:
+        return _sdk.call("filter", number, rows)
+
+    def score(self, number: int, rows: list[int]) -> bytes:
+        return bytes(self.score_raw(number, rows))
+
+    def score_raw(self, number: int, rows: list[int]) -> Any:
+        return _sdk.call("score", number, rows)
+
+    def normalize(self, number: int, feasible: list[int], raw: list[int]) -> bytes:
+        raise RuntimeError("the SDK never declares a custom normalization")
+
+    def explain(self, number: int, rows: list[int]) -> Any:
+        result = _sdk.call("explain", number, rows)
+        return Explanation([Reason(**reason) for reason in result["reasons"]], result["offsets"], result["refs"])
+
+
+class Overlay:
+    def filter(self, number: int, delta: Any) -> Any:
+        return _sdk.call("overlay", number, delta)
+
+
+class Objects:
+    def update(self, full: bool, changes: list[Any]) -> Any:
+        return _sdk.call("update", full, changes)

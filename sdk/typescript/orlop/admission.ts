@@ -1,0 +1,160 @@
+// Turns the calls of admission handlers into a verdict.
+
+import { type Access, Rules } from "./access";
+import { synchronous } from "./errors";
+import type { AnyResource, ApiObject } from "./objects";
+import { diff } from "./patch";
+import { Reader } from "./queries";
+import { run } from "./rounds";
+import { compact, fromJson, type Json, snapshot, toJson } from "./values";
+
+/** In the order of their codes, which begin at 1. */
+export const OPERATIONS = ["CREATE", "UPDATE", "DELETE", "CONNECT"] as const;
+const MAX_WARNINGS = 16;
+const MAX_WARNING_BYTES = 256;
+const EMPTY: Uint8Array = new Uint8Array();
+
+export type Operation = (typeof OPERATIONS)[number];
+export type Phase = "mutate" | "validate";
+
+export interface User {
+  username: string;
+  uid: string;
+  groups: string[];
+  extra: Record<string, string[]>;
+}
+
+/** See `admission.wit`. */
+export interface Request {
+  operation: number;
+  group: string;
+  resource: string;
+  subresource: string;
+  namespace: string;
+  name: string;
+  dryRun: boolean;
+  object: Uint8Array;
+  oldObject: Uint8Array;
+  attributes: Uint8Array;
+}
+
+interface Draft {
+  denials: string[];
+  warnings: string[];
+  patch: Json[];
+}
+
+/** One request. It is allowed unless a handler calls `deny`. */
+export class AdmissionContext<T = Json> extends Reader {
+  readonly operation: Operation;
+  readonly name: string;
+  readonly subresource: string;
+  readonly dryRun: boolean;
+  readonly user: User;
+  private parsedOld?: ApiObject<T>;
+
+  constructor(private readonly request: Request, private readonly draft: Draft, attributes: Json) {
+    super(request.namespace, attributes.now ?? 0);
+    this.operation = OPERATIONS[request.operation - 1];
+    this.name = request.name;
+    this.subresource = request.subresource;
+    this.dryRun = request.dryRun;
+    this.user = { username: "", uid: "", groups: [], extra: {}, ...compact(attributes.user ?? {}) };
+  }
+
+  /** The stored object, in an update or a deletion. */
+  get old(): ApiObject<T> | undefined {
+    if (this.request.oldObject.length) this.parsedOld ??= fromJson(this.request.oldObject);
+    return this.parsedOld;
+  }
+
+  /** Rejects the request. The handler continues, and the client receives all messages. */
+  deny(message: string): void {
+    this.draft.denials.push(message);
+  }
+
+  /** Shows a warning to the client. */
+  warn(message: string): void {
+    const { read } = new TextEncoder().encodeInto(message, new Uint8Array(MAX_WARNING_BYTES));
+    if (this.draft.warnings.length < MAX_WARNINGS) this.draft.warnings.push(message.slice(0, read).toWellFormed());
+  }
+}
+
+export type Admit<T> = (obj: ApiObject<T>, ctx: AdmissionContext<T>) => void;
+
+interface Rule {
+  phase: Phase;
+  resources: AnyResource[];
+  operations: readonly Operation[];
+  handler: Admit<any>;
+}
+
+export class Admission {
+  readonly rules: Rule[] = [];
+
+  constructor(private readonly access: Access) {}
+
+  manifest(): Json {
+    const merged = new Rules("operations");
+    for (const { resources, operations } of this.rules) {
+      for (const resource of resources) merged.add(resource, operations);
+    }
+
+    const admission = {
+      phases: [...new Set(this.rules.map((rule) => rule.phase))],
+      rules: merged.list().map((rule) => ({ ...rule, scope: "*" })),
+      oldObject: this.rules.some(({ operations }) => operations.includes("UPDATE") || operations.includes("DELETE")),
+    };
+    return { kind: "admission", world: "orlop:admission/admission@1.0.0", queries: this.access.queries(), admission };
+  }
+
+  verdict(phase: Phase, request: Request): Json {
+    const rules = this.rules.filter((rule) => rule.phase === phase && matches(rule, request));
+    if (rules.length === 0) return { allowed: true, patch: EMPTY, status: EMPTY, warnings: [] };
+
+    const attributes = fromJson(request.attributes);
+    const draft: Draft = { denials: [], warnings: [], patch: [] };
+    const ctx = new AdmissionContext(request, draft, attributes);
+    const { query, error } = run(attributes.answers, () => {
+      const obj = request.object.length ? fromJson(request.object) : (ctx.old ?? {});
+      for (const { handler } of rules) {
+        // `return false` must not allow a request silently.
+        if (synchronous(handler(obj, ctx)) !== undefined) {
+          throw new TypeError(`a ${phase} handler must return nothing: call ctx.deny(), or change the object in place`);
+        }
+      }
+      if (phase === "mutate" && request.object.length) draft.patch = diff(fromJson(request.object), snapshot(obj));
+    });
+
+    const { denials, warnings, patch } = draft;
+    if (query) return refusal({ queries: [query] });
+    // A denial takes precedence over a later error, which the failure policy might ignore.
+    if (denials.length) return refusal(forbidden(request, denials.join("; ")), warnings);
+    if (error) return refusal({ error });
+    return { allowed: true, patch: patch.length ? toJson(patch) : EMPTY, status: EMPTY, warnings };
+  }
+}
+
+function matches(rule: Rule, request: Request): boolean {
+  const covers = ({ group, plural, subresource }: AnyResource) =>
+    ["*", request.group].includes(group) && ["*", request.resource].includes(plural) && ["*", request.subresource].includes(subresource);
+  return rule.operations.includes(OPERATIONS[request.operation - 1]) && rule.resources.some(covers);
+}
+
+function refusal(status: Json, warnings: string[] = []): Json {
+  return { allowed: false, patch: EMPTY, status: toJson(status), warnings };
+}
+
+function forbidden({ group, resource, name }: Request, message: string): Json {
+  const subject = resource + (group && `.${group}`) + (name && ` "${name}"`);
+  return {
+    apiVersion: "v1",
+    kind: "Status",
+    metadata: {},
+    status: "Failure",
+    code: 403,
+    reason: "Forbidden",
+    message: `${subject} is forbidden: ${message}`,
+    details: compact({ name, group, kind: resource }),
+  };
+}

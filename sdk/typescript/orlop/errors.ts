@@ -1,0 +1,41 @@
+// The SDK's errors, and how a thrown value is reported.
+
+/** An expected failure. Its message is reported as it is, without a file and line. */
+export class PluginError extends Error {}
+
+/** The host could not answer a query, or an endpoint's response is unusable. */
+export class QueryError extends PluginError {}
+
+export const NOT_ASYNC = "a handler cannot be async: remove `async` and `await`, because reads and requests return their results directly";
+
+let places: string[] = [];
+
+/** Sets the author's `file:line` for each line of the bundle. It is empty for the SDK and dependencies. */
+export function setPlaces(table: string[]): void {
+  places = table;
+}
+
+function frames(error: unknown): string[] {
+  const stack = error instanceof Error ? (error.stack ?? "") : "";
+  return [...stack.matchAll(/<input>:(\d+)/g)].map((match) => places[Number(match[1]) - 1]).filter(Boolean);
+}
+
+/** Returns the message, with the innermost line of the author's code if the error is unexpected. */
+export function describe(error: unknown): string {
+  const [place] = frames(error);
+  const message = error instanceof PluginError ? error.message : String(error).slice(0, 1000) + (place ? ` at ${place}` : "");
+  // The host treats an empty message as success.
+  return message.toWellFormed() || "Error";
+}
+
+/** Like `describe`, and logs the stack of an unexpected error. */
+export function report(error: unknown): string {
+  if (!(error instanceof PluginError)) console.error([String(error), ...frames(error)].join("\n    at "));
+  return describe(error);
+}
+
+/** Rejects a promise, which would never settle. */
+export function synchronous<T>(result: T): T {
+  if (result instanceof Promise) throw new TypeError(NOT_ASYNC);
+  return result;
+}

@@ -1,0 +1,59 @@
+// The functions that the interpreter calls.
+
+import { Admission, type Request } from "./admission";
+import { Controller } from "./controller";
+import { report, setPlaces } from "./errors";
+import type { Delta } from "./nodes";
+import { emit, type Host, installConsole } from "./output";
+import { Plugin } from "./plugin";
+import { type Change, Scheduler } from "./scheduler";
+import { fromJson, type Json, mapValues, stringify, toBytes } from "./values";
+
+/** `evaluate` runs the author's module. It is deferred, so that its errors are reported with their place. */
+export function start(evaluate: () => Json, host: Host, places: string[]) {
+  setPlaces(places);
+  installConsole();
+
+  let plugin: Plugin;
+  const scheduler = () => plugin.as(Scheduler);
+  const functions: Record<string, (...values: any[]) => unknown> = {
+    load() {
+      plugin = evaluate().default;
+      if (!(plugin instanceof Plugin)) throw new TypeError("the module must end with `export default plugin`");
+    },
+    describe: () => stringify(plugin.manifest()),
+    init: (config: Uint8Array) => plugin.configure(fromJson(config)),
+
+    reconcile(request: Uint8Array) {
+      const { items, now } = fromJson(request);
+      return toBytes(`{"plans":[${items.map((item: Json) => plugin.as(Controller).plan(item, now)).join(",")}]}`);
+    },
+
+    mutate: (requests: Request[]) => requests.map((request) => plugin.as(Admission).verdict("mutate", request)),
+    validate: (requests: Request[]) => requests.map((request) => plugin.as(Admission).verdict("validate", request)),
+
+    sync(delta: Delta) {
+      scheduler().nodes.sync(delta);
+      return { checksum: 0, stale: [] };
+    },
+    update: (full: boolean, changes: Change[]) => scheduler().update(full, changes),
+    prepare: (number: number, pod: Uint8Array) => scheduler().prepare(number, pod),
+    release: (number: number) => scheduler().classes.delete(number),
+    filter: (number: number, rows: number[]) => scheduler().filter(number, scheduler().nodes.select(rows)),
+    overlay: (number: number, delta: Delta) => scheduler().filter(number, scheduler().nodes.decode(delta)),
+    score: (number: number, rows: number[]) => Uint8Array.from(scheduler().score(number, rows)),
+    scoreRaw: (number: number, rows: number[]) => BigInt64Array.from(scheduler().score(number, rows), BigInt),
+    explain: (number: number, rows: number[]) => scheduler().explain(number, rows),
+  };
+
+  return mapValues(functions, (call) => (...values: unknown[]) => {
+    try {
+      return call(...values);
+    } catch (error) {
+      // A thrown string becomes the error of a WIT result.
+      throw report(error);
+    } finally {
+      emit(host);
+    }
+  });
+}

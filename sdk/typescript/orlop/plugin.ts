@@ -1,0 +1,198 @@
+// The declarations of a plugin, from which its manifest is generated.
+
+import { Access, type Uses } from "./access";
+import { Admission, type Admit, type Operation, OPERATIONS, type Phase } from "./admission";
+import { Controller, type Duration, type Finalize, type Reconcile, type Tick, toMilliseconds } from "./controller";
+import { NOT_ASYNC } from "./errors";
+import { Endpoint } from "./https";
+import { type AnyResource, formatSelector, Resource, type Selector } from "./objects";
+import { observe } from "./output";
+import { type Filter, type RuleOptions, Scheduler, type Score, type ScoreOptions } from "./scheduler";
+import { type Fields, type Schema, schema } from "./schema";
+import { checkOptions, compact, type Json } from "./values";
+
+interface PluginOptions<Config> {
+  config?: Fields<Config>;
+  name?: string;
+  version?: string;
+  description?: string;
+  memoryMiB?: number;
+  /** The CPU time of one call. */
+  deadline?: Duration;
+}
+
+type ReconcileOptions = Uses & { labels?: Selector; status?: boolean };
+type AdmissionOptions = Pick<Uses, "reads" | "images"> & { operations?: readonly Operation[] };
+type Resources<T> = Resource<T> | readonly Resource<T>[];
+type Declaration<Options, Handler> = [handler: Handler] | [options: Options, handler: Handler];
+type Kind = Controller | Admission | Scheduler;
+
+const USES = ["reads", "images", "applies", "creates", "patches", "deletes"];
+const RULE_OPTIONS = ["when", "podFields", "resources", "reads"];
+
+/** A controller, an admission plugin or a scheduler plugin, depending on its handlers. Make it the default export. */
+export class Plugin<Config = unknown> {
+  private readonly access = new Access();
+  private readonly metrics: Json[] = [];
+  private readonly schema?: Schema<Config>;
+  private kind?: Kind;
+  private loaded?: Config;
+
+  constructor(private readonly options: PluginOptions<Config> = {}) {
+    checkOptions(options, "config", "name", "version", "description", "memoryMiB", "deadline");
+    this.schema = options.config && schema.object(options.config);
+  }
+
+  /** The operator's configuration. */
+  get config(): Config {
+    if (!this.loaded) throw new Error("plugin.config requires the option `config`, and is only available in a handler");
+    return this.loaded;
+  }
+
+  /** Declares an HTTPS endpoint. The operator supplies its URL and credentials. */
+  endpoint(name: string): Endpoint {
+    this.access.endpoints.add(name);
+    return new Endpoint(name);
+  }
+
+  counter<Label extends string>(name: string, help: string, labels: readonly Label[] = []) {
+    const sample = this.metric("counter", name, help, labels);
+    return { inc: (amount = 1, values?: Record<Label, string>) => sample(amount, values) };
+  }
+
+  gauge<Label extends string>(name: string, help: string, labels: readonly Label[] = []) {
+    return { set: this.metric("gauge", name, help, labels) };
+  }
+
+  /**
+   * Calls the handler when an object, a child, or anything that the handler has read changes.
+   * It returns all children that should exist, or nothing to leave them as they are.
+   */
+  reconcile<T>(resources: Resources<T>, ...rest: Declaration<ReconcileOptions, Reconcile<T>>): void {
+    const { labels, status, handler } = this.declare(rest, ...USES, "owns", "labels", "status");
+    for (const resource of toList(resources)) {
+      const primary = this.as(Controller).primary(resource);
+      if (primary.reconcile) throw new Error(`${resource.kind} already has a reconcile handler`);
+      Object.assign(primary, { reconcile: handler, labelSelector: formatSelector(labels), status });
+      if (status) this.access.permissions.add(resource.sub("status"), ["patch"]);
+    }
+  }
+
+  /**
+   * Calls the handler before an object is deleted, until it neither throws nor requeues.
+   * `finalizer` is a name that no other controller uses, such as `example.org/dns-record`.
+   */
+  finalize<T>(resources: Resources<T>, finalizer: string, ...rest: Declaration<Omit<Uses, "owns">, Finalize<T>>): void {
+    if (typeof finalizer !== "string" || !finalizer) throw new TypeError("the second argument must name the finalizer");
+    const { handler } = this.declare(rest, ...USES);
+    for (const resource of toList(resources)) {
+      const primary = this.as(Controller).primary(resource);
+      if (primary.finalize) throw new Error(`${resource.kind} already has a finalize handler`);
+      Object.assign(primary, { finalize: handler, finalizer });
+      this.access.permissions.add(resource, ["patch"]);
+    }
+  }
+
+  /** Calls the handler at the start, after each interval, and when anything that it has read changes. */
+  timer(name: string, every: Duration, ...rest: Declaration<Omit<Uses, "owns">, Tick>): void {
+    const interval = toMilliseconds(every);
+    if (!(interval > 0)) throw new RangeError("a timer needs a name and a positive interval");
+
+    const { timers } = this.as(Controller);
+    if (timers.has(name)) throw new Error(`a timer named ${name} already exists`);
+    timers.set(name, { interval, handler: this.declare(rest, ...USES).handler });
+  }
+
+  /** Calls the handler before an object is stored. For DELETE, it receives the stored object. */
+  validate<T>(resources: Resources<T>, ...rest: Declaration<AdmissionOptions, Admit<T>>): void {
+    this.admit("validate", resources, rest);
+  }
+
+  /** Calls the handler before validation. It changes the object in place. */
+  mutate<T>(resources: Resources<T>, ...rest: Declaration<AdmissionOptions, Admit<T>>): void {
+    this.admit("mutate", resources, rest);
+  }
+
+  /** Calls the handler for a pod and a node. It returns a reason to reject the node. */
+  filter(...rest: Declaration<RuleOptions, Filter>): void {
+    const rule = this.declare(rest, ...RULE_OPTIONS);
+    this.as(Scheduler).declare(rule);
+    this.as(Scheduler).filters.push(rule);
+  }
+
+  /** Calls the handler for a pod and a node. It returns 0 to 100, where 100 is best. */
+  score(...rest: Declaration<ScoreOptions, Score>): void {
+    const scheduler = this.as(Scheduler);
+    if (scheduler.scorer) throw new Error("the plugin already has a score handler");
+    scheduler.scorer = this.declare(rest, ...RULE_OPTIONS, "normalize");
+    scheduler.declare(scheduler.scorer);
+  }
+
+  /** @internal */
+  as<K extends Kind>(kind: new (access: Access) => K): K {
+    this.kind ??= new kind(this.access);
+    if (this.kind instanceof kind) return this.kind;
+    throw new TypeError("controller, admission and scheduling handlers must be in separate plugins");
+  }
+
+  /** @internal */
+  configure(config: Json): void {
+    this.loaded = this.schema?.load(config);
+  }
+
+  /** @internal */
+  manifest(): Json {
+    if (!this.kind) throw new Error("the plugin has no handlers");
+
+    const { name, version, description, memoryMiB = 128 } = this.options;
+    const deadline = this.options.deadline ?? (this.kind instanceof Controller ? "5s" : "1s");
+    const general = compact({
+      manifestVersion: 1,
+      name,
+      version,
+      description,
+      limits: { memoryBytes: memoryMiB * 2 ** 20, deadlineMilliseconds: Math.round(toMilliseconds(deadline)) },
+      configSchema: this.schema?.json,
+      permissions: this.access.permissions.list(),
+      metrics: this.metrics,
+    });
+    return { ...general, ...this.kind.manifest() };
+  }
+
+  private declare<Options extends Uses, Handler>(rest: Declaration<Options, Handler>, ...known: string[]) {
+    const options: Partial<Options> = rest.length === 2 ? rest[0] : {};
+    const handler = rest.at(-1) as Handler;
+    if (typeof handler !== "function") throw new TypeError("the last argument must be the handler");
+    if (handler.constructor.name.startsWith("Async")) throw new TypeError(NOT_ASYNC);
+
+    checkOptions(options, ...known);
+    this.access.declare(options);
+    return { ...options, handler: handler as Handler };
+  }
+
+  private admit<T>(phase: Phase, resources: Resources<T>, rest: Declaration<AdmissionOptions, Admit<T>>): void {
+    const { operations = ["CREATE", "UPDATE"], handler } = this.declare(rest, "operations", "reads", "images");
+    if (!operations.length || [...operations].some((operation) => !OPERATIONS.includes(operation))) {
+      throw new Error("`operations` must be an array of CREATE, UPDATE, DELETE or CONNECT");
+    }
+    this.as(Admission).rules.push({ phase, resources: toList(resources), operations, handler });
+  }
+
+  private metric<Label extends string>(type: string, name: string, help: string, labels: readonly Label[]) {
+    this.metrics.push({ name, type, help, labels });
+    return (value: number, values = {} as Record<Label, string>) => {
+      checkOptions(values, ...labels);
+      if (typeof value !== "number" || labels.some((label) => !(label in values))) {
+        throw new TypeError(`the metric ${name} needs a number, and then the labels {${labels.join(", ")}}`);
+      }
+      const texts = labels.map((label) => String(values[label]).toWellFormed());
+      observe(name, texts, value);
+    };
+  }
+}
+
+function toList(resources: Resources<any>): AnyResource[] {
+  const list = [resources].flat();
+  if (list.length && list.every((resource) => resource instanceof Resource)) return list;
+  throw new TypeError("expected a resource, such as kinds.Pod, or an array of resources");
+}

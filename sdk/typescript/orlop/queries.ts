@@ -1,0 +1,56 @@
+// What controllers and admission handlers can read.
+
+import { type AnyResource, type ApiObject, formatSelector, locate, type Resource, type Selector } from "./objects";
+import { ask } from "./rounds";
+import { checkOptions } from "./values";
+
+interface ListOptions {
+  namespace?: string;
+  allNamespaces?: boolean;
+  labels?: Selector;
+  /** A path from `Resource.indexed`, and a value. */
+  index?: [path: string, value: string | number | boolean];
+}
+
+export class Reader {
+  /** The namespace of the object, which is the default for reads and writes. */
+  readonly namespace: string;
+  readonly now: Date;
+
+  constructor(namespace: string, now: number) {
+    this.namespace = namespace;
+    this.now = new Date(now);
+  }
+
+  /** Returns an object of a resource in `reads`, if it exists. */
+  get<T>(resource: Resource<T>, name: string, options: { namespace?: string } = {}): ApiObject<T> | undefined {
+    checkOptions(options, "namespace");
+    const namespace = this.requireNamespace(resource, options.namespace);
+    return ask({ get: locate(resource, { namespace, name }) }, namespace, name) ?? undefined;
+  }
+
+  /** Returns objects of a resource in `reads`. */
+  list<T>(resource: Resource<T>, options: ListOptions = {}): ApiObject<T>[] {
+    checkOptions(options, "namespace", "allNamespaces", "labels", "index");
+    const namespace = options.allNamespaces ? "" : this.requireNamespace(resource, options.namespace);
+    const index = options.index ? { path: options.index[0], value: options.index[1].toString() } : null;
+    const list = locate(resource, { namespace, labelSelector: formatSelector(options.labels), index });
+    return [...ask({ list }, namespace)];
+  }
+
+  /** Resolves an image to its digest, and checks its signature against PEM keys. Requires `images: true`. */
+  image(reference: string, options: { publicKeys?: string[] } = {}): { digest: string; verified: boolean } {
+    checkOptions(options, "publicKeys");
+    const publicKeys = [options.publicKeys ?? []].flat();
+    const found = ask({ image: { reference, publicKeys } }, reference, ...publicKeys);
+    return { digest: found.digest, verified: found.verified === true };
+  }
+
+  protected requireNamespace(resource: AnyResource, namespace?: string): string {
+    if (resource.clusterScoped) return "";
+    if (!namespace && !this.namespace) {
+      throw new Error(`specify a namespace for ${resource.kind}: this handler has no default namespace`);
+    }
+    return namespace || this.namespace;
+  }
+}
