@@ -8,6 +8,7 @@ from enum import Enum
 from types import NoneType, UnionType
 from typing import Any, Literal, NamedTuple, Union, get_args, get_origin, get_type_hints
 
+from ._errors import Error
 from ._objects import Json, compact
 from ._values import parse_duration
 
@@ -58,7 +59,9 @@ def _dataclass_codec(cls: Any) -> Codec:
     def load(values: Json) -> Any:
         # The host does not validate the arguments in a scheduler profile.
         if unknown := values.keys() - fields.keys():
-            raise ValueError(f"unknown setting {min(unknown)}")
+            raise Error(f"unknown setting {min(unknown)}")
+        if missing := set(required) - values.keys():
+            raise Error(f"the setting {min(missing)} is required")
         return cls(**{fields[key].name: codecs[key].load(value) for key, value in values.items()})
 
     properties = {key: item.schema for key, item in codecs.items()}

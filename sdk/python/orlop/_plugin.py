@@ -137,7 +137,7 @@ class Plugin(Generic[Config]):
         return _decorator(register, "obj", "ctx")
 
     def timer(self, interval: float | timedelta, **uses: Unpack[Uses]) -> Callable[[Tick], Tick]:
-        """Calls `handler(ctx)` at the start, every `interval` seconds, and when anything that it has read changes."""
+        """Calls `handler(ctx)` at the start, and then every `interval` seconds."""
         if (interval.total_seconds() if isinstance(interval, timedelta) else interval) <= 0:
             raise ValueError("a timer's interval must be positive")
         self._access.declare(**uses)

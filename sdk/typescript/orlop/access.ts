@@ -36,7 +36,14 @@ export class Rules {
 export class Access {
   readonly endpoints = new Set<string>();
   readonly permissions = new Rules("verbs");
-  readonly resources: Record<Use, AnyResource[]> = { reads: [], owns: [], applies: [], creates: [], patches: [], deletes: [] };
+  readonly resources: Record<Use, AnyResource[]> = {
+    reads: [],
+    owns: [],
+    applies: [],
+    creates: [],
+    patches: [],
+    deletes: [],
+  };
   private images = false;
 
   declare(uses: Uses): void {

@@ -53,7 +53,11 @@ export class AdmissionContext<T = Json> extends Reader {
   readonly user: User;
   private parsedOld?: ApiObject<T>;
 
-  constructor(private readonly request: Request, private readonly draft: Draft, attributes: Json) {
+  constructor(
+    private readonly request: Request,
+    private readonly draft: Draft,
+    attributes: Json,
+  ) {
     super(request.namespace, attributes.now ?? 0);
     this.operation = OPERATIONS[request.operation - 1];
     this.name = request.name;
@@ -137,7 +141,9 @@ export class Admission {
 
 function matches(rule: Rule, request: Request): boolean {
   const covers = ({ group, plural, subresource }: AnyResource) =>
-    ["*", request.group].includes(group) && ["*", request.resource].includes(plural) && ["*", request.subresource].includes(subresource);
+    ["*", request.group].includes(group) &&
+    ["*", request.resource].includes(plural) &&
+    ["*", request.subresource].includes(subresource);
   return rule.operations.includes(OPERATIONS[request.operation - 1]) && rule.resources.some(covers);
 }
 

@@ -10,7 +10,8 @@ import { checkOptions, compact, type Json, parseDuration, snapshot, stringify } 
 /** Milliseconds, or a duration such as `5m`. */
 export type Duration = number | string;
 
-export const toMilliseconds = (duration: Duration) => (typeof duration === "string" ? parseDuration(duration) : duration);
+export const toMilliseconds = (duration: Duration) =>
+  typeof duration === "string" ? parseDuration(duration) : duration;
 
 interface Draft {
   conditions: Map<string, Json>;
@@ -32,7 +33,12 @@ export class Context extends Reader {
   /** A write that failed in the last reconciliation. */
   readonly failure?: { op: string; resource: string; reason: string; message: string };
 
-  constructor(private readonly access: Access, private readonly draft: Draft, private readonly item: Json, now: number) {
+  constructor(
+    private readonly access: Access,
+    private readonly draft: Draft,
+    private readonly item: Json,
+    now: number,
+  ) {
     super(item.key.namespace ?? "", now);
     this.children = item.children ?? [];
     this.memo = item.memo ?? {};
@@ -53,7 +59,12 @@ export class Context extends Reader {
   condition(type: string, status: boolean | null, reason: string, message = ""): void {
     if (typeof status === "string") throw new TypeError("a condition's status must be true, false or null");
     const text = status ? "True" : "False";
-    this.draft.conditions.set(type, { type, status: status === null ? "Unknown" : text, reason, message: String(message) });
+    this.draft.conditions.set(type, {
+      type,
+      status: status === null ? "Unknown" : text,
+      reason,
+      message: String(message),
+    });
   }
 
   /** Reconciles again after a duration, or at a time. The earliest of several calls applies. */
@@ -131,7 +142,8 @@ export class Controller {
 
   manifest(): Json {
     const primaries = [...this.primaries.values()].map(({ resource, labelSelector, finalizer }) =>
-      compact(locate(resource, { kind: resource.kind, labelSelector, finalizer })));
+      compact(locate(resource, { kind: resource.kind, labelSelector, finalizer })),
+    );
     const owns = new Map(this.access.resources.owns.map((owned) => [owned.key, locate(owned, { kind: owned.kind })]));
     return {
       kind: "controller",

@@ -6,7 +6,8 @@ export class PluginError extends Error {}
 /** The host could not answer a query, or an endpoint's response is unusable. */
 export class QueryError extends PluginError {}
 
-export const NOT_ASYNC = "a handler cannot be async: remove `async` and `await`, because reads and requests return their results directly";
+export const NOT_ASYNC =
+  "a handler cannot be async: remove `async` and `await`, because reads and requests return their results directly";
 
 let places: string[] = [];
 
@@ -23,7 +24,8 @@ function frames(error: unknown): string[] {
 /** Returns the message, with the innermost line of the author's code if the error is unexpected. */
 export function describe(error: unknown): string {
   const [place] = frames(error);
-  const message = error instanceof PluginError ? error.message : String(error).slice(0, 1000) + (place ? ` at ${place}` : "");
+  const message =
+    error instanceof PluginError ? error.message : String(error).slice(0, 1000) + (place ? ` at ${place}` : "");
   // The host treats an empty message as success.
   return message.toWellFormed() || "Error";
 }

@@ -20,7 +20,10 @@ export class Response {
   readonly headers: Record<string, string>;
   readonly body: Uint8Array;
 
-  constructor(private readonly request: string, result: Json) {
+  constructor(
+    private readonly request: string,
+    result: Json,
+  ) {
     this.status = result.status;
     this.ok = this.status >= 200 && this.status < 300;
     this.headers = result.headers;
@@ -42,7 +45,10 @@ export class Response {
 
 /** The status of a response is not 2xx. */
 export class HttpError extends QueryError {
-  constructor(request: string, readonly response: Response) {
+  constructor(
+    request: string,
+    readonly response: Response,
+  ) {
     super(`${request}: status ${response.status}`);
   }
 }
@@ -74,26 +80,26 @@ export class Endpoint {
   }
 
   get(url?: string, options?: RequestOptions): Response {
- return this.request("GET", url, options);
-}
+    return this.request("GET", url, options);
+  }
 
   head(url?: string, options?: RequestOptions): Response {
- return this.request("HEAD", url, options);
-}
+    return this.request("HEAD", url, options);
+  }
 
   post(url?: string, options?: RequestOptions): Response {
- return this.request("POST", url, options);
-}
+    return this.request("POST", url, options);
+  }
 
   put(url?: string, options?: RequestOptions): Response {
- return this.request("PUT", url, options);
-}
+    return this.request("PUT", url, options);
+  }
 
   patch(url?: string, options?: RequestOptions): Response {
- return this.request("PATCH", url, options);
-}
+    return this.request("PATCH", url, options);
+  }
 
   delete(url?: string, options?: RequestOptions): Response {
- return this.request("DELETE", url, options);
-}
+    return this.request("DELETE", url, options);
+  }
 }

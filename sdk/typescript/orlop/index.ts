@@ -6,7 +6,16 @@ export { PluginError, QueryError } from "./errors";
 export { type Endpoint, HttpError, type RequestOptions, type Response } from "./https";
 export * as kinds from "./kinds";
 export type { Node, Taint } from "./nodes";
-export { type ApiObject, type Container, containers, decodeData, encodeData, type Manifest, podSpec, Resource } from "./objects";
+export {
+  type ApiObject,
+  type Container,
+  containers,
+  decodeData,
+  encodeData,
+  type Manifest,
+  podSpec,
+  Resource,
+} from "./objects";
 export { Plugin } from "./plugin";
 export type { Pod, SchedulerContext } from "./scheduler";
 export { schema } from "./schema";

@@ -19,9 +19,19 @@ export const ResourceQuota = new Resource("v1", "ResourceQuota");
 export const Secret = new Resource("v1", "Secret");
 export const Service = new Resource("v1", "Service");
 export const ServiceAccount = new Resource("v1", "ServiceAccount");
-export const MutatingWebhookConfiguration = new Resource("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", { clusterScoped: true });
-export const ValidatingWebhookConfiguration = new Resource("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration", { clusterScoped: true });
-export const CustomResourceDefinition = new Resource("apiextensions.k8s.io/v1", "CustomResourceDefinition", { clusterScoped: true });
+export const MutatingWebhookConfiguration = new Resource(
+  "admissionregistration.k8s.io/v1",
+  "MutatingWebhookConfiguration",
+  { clusterScoped: true },
+);
+export const ValidatingWebhookConfiguration = new Resource(
+  "admissionregistration.k8s.io/v1",
+  "ValidatingWebhookConfiguration",
+  { clusterScoped: true },
+);
+export const CustomResourceDefinition = new Resource("apiextensions.k8s.io/v1", "CustomResourceDefinition", {
+  clusterScoped: true,
+});
 export const DaemonSet = new Resource("apps/v1", "DaemonSet");
 export const Deployment = new Resource("apps/v1", "Deployment");
 export const ReplicaSet = new Resource("apps/v1", "ReplicaSet");
@@ -29,7 +39,9 @@ export const StatefulSet = new Resource("apps/v1", "StatefulSet");
 export const HorizontalPodAutoscaler = new Resource("autoscaling/v2", "HorizontalPodAutoscaler");
 export const CronJob = new Resource("batch/v1", "CronJob");
 export const Job = new Resource("batch/v1", "Job");
-export const CertificateSigningRequest = new Resource("certificates.k8s.io/v1", "CertificateSigningRequest", { clusterScoped: true });
+export const CertificateSigningRequest = new Resource("certificates.k8s.io/v1", "CertificateSigningRequest", {
+  clusterScoped: true,
+});
 export const Lease = new Resource("coordination.k8s.io/v1", "Lease");
 export const EndpointSlice = new Resource("discovery.k8s.io/v1", "EndpointSlice");
 export const Ingress = new Resource("networking.k8s.io/v1", "Ingress");
@@ -38,7 +50,9 @@ export const NetworkPolicy = new Resource("networking.k8s.io/v1", "NetworkPolicy
 export const RuntimeClass = new Resource("node.k8s.io/v1", "RuntimeClass", { clusterScoped: true });
 export const PodDisruptionBudget = new Resource("policy/v1", "PodDisruptionBudget");
 export const ClusterRole = new Resource("rbac.authorization.k8s.io/v1", "ClusterRole", { clusterScoped: true });
-export const ClusterRoleBinding = new Resource("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", { clusterScoped: true });
+export const ClusterRoleBinding = new Resource("rbac.authorization.k8s.io/v1", "ClusterRoleBinding", {
+  clusterScoped: true,
+});
 export const Role = new Resource("rbac.authorization.k8s.io/v1", "Role");
 export const RoleBinding = new Resource("rbac.authorization.k8s.io/v1", "RoleBinding");
 export const DeviceClass = new Resource("resource.k8s.io/v1", "DeviceClass", { clusterScoped: true });

@@ -2,7 +2,10 @@
 
 const RESOURCES = ["cpu", "memory", "ephemeral-storage", "pods"];
 export const COLUMNS = ["node.name", "node.labels", "node.taints", "node.unschedulable"];
-export const RESOURCE_COLUMNS = [...RESOURCES.flatMap((name) => [`allocatable.${name}`, `requested.${name}`]), "extended"];
+export const RESOURCE_COLUMNS = [
+  ...RESOURCES.flatMap((name) => [`allocatable.${name}`, `requested.${name}`]),
+  "extended",
+];
 
 const COLUMN = { allocatable: 1, requested: 5, name: 32, unschedulable: 33, taints: 34, extended: 256 };
 const DICTIONARY = { names: 1, labels: 2, taintSets: 3, extendedNames: 7 };

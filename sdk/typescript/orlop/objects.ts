@@ -38,7 +38,11 @@ export class Resource<T = Json> {
   readonly indexes: string[] = [];
   readonly fields: string[] = [];
 
-  constructor(readonly apiVersion: string, readonly kind: string, options: { plural?: string; clusterScoped?: boolean } = {}) {
+  constructor(
+    readonly apiVersion: string,
+    readonly kind: string,
+    options: { plural?: string; clusterScoped?: boolean } = {},
+  ) {
     this.group = apiVersion.includes("/") ? apiVersion.split("/")[0] : "";
     this.plural = options.plural ?? pluralize(kind.toLowerCase());
     this.clusterScoped = options.clusterScoped ?? false;
@@ -100,7 +104,10 @@ export function locate(resource: AnyResource, fields: Json): Json {
 
 export function formatSelector(labels: Selector = ""): string {
   if (typeof labels === "string") return labels;
-  return Object.keys(labels).sort().map((key) => `${key}=${labels[key]}`).join(",");
+  return Object.keys(labels)
+    .sort()
+    .map((key) => `${key}=${labels[key]}`)
+    .join(",");
 }
 
 /** Decodes a Secret's `data` as UTF-8. For binary data, use `Uint8Array.fromBase64`. */

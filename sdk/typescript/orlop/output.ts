@@ -24,10 +24,12 @@ export function emit(host: Host): void {
 }
 
 export function installConsole(): void {
-  const method = (level: number) => (...values: unknown[]) => {
-    const message = values.map(format).join(" ").toWellFormed();
-    pending.push((host) => host.log(level, message));
-  };
+  const method =
+    (level: number) =>
+    (...values: unknown[]) => {
+      const message = values.map(format).join(" ").toWellFormed();
+      pending.push((host) => host.log(level, message));
+    };
   const methods = Object.entries(LEVELS).map(([name, level]) => [name, method(level)]);
   globalThis.console = Object.fromEntries(methods);
 }

@@ -93,7 +93,7 @@ export class Plugin<Config = unknown> {
     }
   }
 
-  /** Calls the handler at the start, after each interval, and when anything that it has read changes. */
+  /** Calls the handler at the start, and then after each interval. */
   timer(name: string, every: Duration, ...rest: Declaration<Omit<Uses, "owns">, Tick>): void {
     const interval = toMilliseconds(every);
     if (!(interval > 0)) throw new RangeError("a timer needs a name and a positive interval");

@@ -52,7 +52,10 @@ interface Watch {
 
 /** The objects of the resources in `reads`. Do not change them. */
 export class SchedulerContext {
-  constructor(private readonly watches: Watch[], private readonly namespace: string) {}
+  constructor(
+    private readonly watches: Watch[],
+    private readonly namespace: string,
+  ) {}
 
   /** Returns an object. The default namespace is that of `within`, or else the pod's. */
   get<T>(resource: Resource<T>, name: string, options?: { namespace?: string }): ApiObject<T> | undefined {
@@ -110,7 +113,11 @@ export class Scheduler {
 
   constructor(private readonly access: Access) {}
 
-  declare({ podFields = ["metadata.labels", "metadata.annotations"], resources = false, reads = [] }: RuleOptions): void {
+  declare({
+    podFields = ["metadata.labels", "metadata.annotations"],
+    resources = false,
+    reads = [],
+  }: RuleOptions): void {
     this.podFields.push(...podFields, ...(resources ? ["computed.requests"] : []));
     this.resources ||= resources;
 

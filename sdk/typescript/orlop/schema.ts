@@ -1,5 +1,6 @@
 // Describes a configuration once, for its TypeScript type, the manifest's `configSchema` and its defaults.
 
+import { PluginError } from "./errors";
 import { checkOptions, compact, type Json, mapValues, parseDuration } from "./values";
 
 export class Schema<T> {
@@ -32,6 +33,9 @@ function object<T>(fields: Fields<T>): Schema<T> {
   return new Schema({ type: "object", additionalProperties: false, properties, ...compact({ required }) }, (values) => {
     // The host does not validate the arguments in a scheduler profile.
     checkOptions(values, ...Object.keys(all));
+    const missing = required.find((key) => values[key] === undefined);
+    if (missing) throw new PluginError(`the setting ${missing} is required`);
+
     return mapValues(all, (field, key) => field.load(values[key])) as T;
   });
 }

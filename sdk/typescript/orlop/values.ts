@@ -28,7 +28,10 @@ export function parseQuantity(quantity: string | number): number {
 /** Converts a duration such as `1h30m` to milliseconds. The units are `ms`, `s`, `m`, `h`, `d` and `w`. */
 export function parseDuration(text: string): number {
   if (!text.length || text.length > MAX_LENGTH || text.replace(DURATION_PART, "")) throw invalid("duration", text);
-  return [...text.matchAll(DURATION_PART)].reduce((sum, [, count, unit]) => sum + Number(count) * MILLISECONDS[unit], 0);
+  return [...text.matchAll(DURATION_PART)].reduce(
+    (sum, [, count, unit]) => sum + Number(count) * MILLISECONDS[unit],
+    0,
+  );
 }
 
 /** Parses an ISO 8601 timestamp. Unlike `new Date`, it throws if the text is invalid. */
@@ -48,14 +51,17 @@ export function sha256(data: string | Uint8Array): string {
   return sha2.sha256(toBytes(data)).toHex();
 }
 
-export const toBytes = (data: string | Uint8Array) => (typeof data === "string" ? new TextEncoder().encode(data) : data);
+export const toBytes = (data: string | Uint8Array) =>
+  typeof data === "string" ? new TextEncoder().encode(data) : data;
 export const toText = (bytes: Uint8Array) => new TextDecoder().decode(bytes);
 export const fromJson = (bytes: Uint8Array) => JSON.parse(toText(bytes));
 
 /** Replaces lone surrogates, which `slice` can produce, because the host would reject the whole response. */
 export function stringify(value: unknown): string {
   const text = JSON.stringify(value);
-  return text.includes("\\ud") ? text.replace(/\\\\|\\ud[89a-f]../g, (escape) => (escape.length > 2 ? "\ufffd" : escape)) : text;
+  return text.includes("\\ud")
+    ? text.replace(/\\\\|\\ud[89a-f]../g, (escape) => (escape.length > 2 ? "\ufffd" : escape))
+    : text;
 }
 
 export const toJson = (value: unknown) => toBytes(stringify(value));

@@ -18,14 +18,18 @@ plugin.mutate(kinds.Pod, { operations: ["CREATE"], images: true }, (pod, ctx) =>
   }
 });
 
-plugin.mutate(kinds.Pod, { operations: ["CREATE"], reads: [kinds.Namespace.only("metadata.annotations")] }, (pod, ctx) => {
-  delete pod.metadata.labels?.["example.org/draft"];
-  const owner = ctx.get(kinds.Namespace, ctx.namespace)?.metadata.annotations?.owner;
-  if (owner !== undefined) {
-    (pod.metadata.annotations ??= {})["example.org/owner"] = owner;
-    (pod.spec.imagePullSecrets ??= []).push({ name: "shared" });
-  }
-});
+plugin.mutate(
+  kinds.Pod,
+  { operations: ["CREATE"], reads: [kinds.Namespace.only("metadata.annotations")] },
+  (pod, ctx) => {
+    delete pod.metadata.labels?.["example.org/draft"];
+    const owner = ctx.get(kinds.Namespace, ctx.namespace)?.metadata.annotations?.owner;
+    if (owner !== undefined) {
+      (pod.metadata.annotations ??= {})["example.org/owner"] = owner;
+      (pod.spec.imagePullSecrets ??= []).push({ name: "shared" });
+    }
+  },
+);
 
 plugin.validate([kinds.Deployment, kinds.CronJob], (obj, ctx) => {
   const { maxMemory } = plugin.config;

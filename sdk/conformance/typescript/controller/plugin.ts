@@ -1,43 +1,67 @@
 // The controller of the conformance suite.
 
-import { type Context, decodeData, encodeData, formatTime, kinds, parseDuration, parseTime, Plugin, PluginError, QueryError, Resource, schema } from "orlop";
+import {
+  type Context,
+  decodeData,
+  encodeData,
+  formatTime,
+  kinds,
+  parseDuration,
+  parseTime,
+  Plugin,
+  PluginError,
+  QueryError,
+  Resource,
+  schema,
+} from "orlop";
 
 const plugin = new Plugin({
-  config: { zone: schema.string(), ttlSeconds: schema.integer().default(300), extraLabels: schema.record(schema.string()).default({}) },
+  config: {
+    zone: schema.string(),
+    ttlSeconds: schema.integer().default(300),
+    extraLabels: schema.record(schema.string()).default({}),
+  },
 });
 const dns = plugin.endpoint("dns");
 const updates = plugin.counter("updates_total", "Records published.", ["zone"]);
 const services = plugin.gauge("services", "Public Services.");
 
-const Record = new Resource<{ spec: { service: string; note?: string; mode?: string } }>("dns.example.org/v1", "Record");
+const Record = new Resource<{ spec: { service: string; note?: string; mode?: string } }>(
+  "dns.example.org/v1",
+  "Record",
+);
 let runs = 0;
 
-plugin.reconcile(Record, { reads: [kinds.Service], owns: [kinds.ConfigMap, kinds.Secret], status: true }, (obj, ctx) => {
-  if (obj.spec.mode) return special(obj.spec.mode, ctx);
-  const { name } = obj.metadata;
-  const { zone, ttlSeconds, extraLabels } = plugin.config;
+plugin.reconcile(
+  Record,
+  { reads: [kinds.Service], owns: [kinds.ConfigMap, kinds.Secret], status: true },
+  (obj, ctx) => {
+    if (obj.spec.mode) return special(obj.spec.mode, ctx);
+    const { name } = obj.metadata;
+    const { zone, ttlSeconds, extraLabels } = plugin.config;
 
-  ctx.condition("Ready", false, "Pending");
-  ctx.event("Publishing", `publishing ${name}`);
-  console.log(`publishing ${name}`);
-  const service = ctx.get(kinds.Service, obj.spec.service);
-  if (!service) throw new PluginError(`the Service ${obj.spec.service} does not exist`);
+    ctx.condition("Ready", false, "Pending");
+    ctx.event("Publishing", `publishing ${name}`);
+    console.log(`publishing ${name}`);
+    const service = ctx.get(kinds.Service, obj.spec.service);
+    if (!service) throw new PluginError(`the Service ${obj.spec.service} does not exist`);
 
-  const address = service.spec.clusterIP;
-  const json = { address, note: obj.spec.note ?? "", ttl: ttlSeconds };
-  const reply = dns.put(`/zones/${zone}/${name}`, { json }).json();
-  updates.inc(1, { zone });
-  ctx.status.serial = reply.serial;
-  ctx.condition("Ready", true, "Published", reply.message);
-  ctx.requeue(ttlSeconds * 1000);
+    const address = service.spec.clusterIP;
+    const json = { address, note: obj.spec.note ?? "", ttl: ttlSeconds };
+    const reply = dns.put(`/zones/${zone}/${name}`, { json }).json();
+    updates.inc(1, { zone });
+    ctx.status.serial = reply.serial;
+    ctx.condition("Ready", true, "Published", reply.message);
+    ctx.requeue(ttlSeconds * 1000);
 
-  const secret = ctx.child(kinds.Secret, name);
-  const token = secret ? `${decodeData(secret).token}+` : "clé";
-  return [
-    kinds.ConfigMap.build(name, { metadata: { labels: extraLabels }, data: { address } }),
-    kinds.Secret.build(name, { data: encodeData({ token }) }),
-  ];
-});
+    const secret = ctx.child(kinds.Secret, name);
+    const token = secret ? `${decodeData(secret).token}+` : "clé";
+    return [
+      kinds.ConfigMap.build(name, { metadata: { labels: extraLabels }, data: { address } }),
+      kinds.Secret.build(name, { data: encodeData({ token }) }),
+    ];
+  },
+);
 
 function special(mode: string, ctx: Context) {
   switch (mode) {
@@ -57,7 +81,9 @@ function special(mode: string, ctx: Context) {
       break;
     case "swallow":
       for (const path of ["/first", "/second"]) {
-        try { dns.post(path); } catch {}
+        try {
+          dns.post(path);
+        } catch {}
       }
       break;
     case "unstable":
@@ -93,12 +119,17 @@ plugin.reconcile(workloads, { labels: { expires: "true" }, patches: workloads, d
   ctx.requeue(expiry);
 });
 
-plugin.timer("census", "1m", { reads: [kinds.Service], applies: [kinds.ConfigMap], creates: [kinds.Namespace] }, (ctx) => {
-  const found = ctx.list(kinds.Service, { allNamespaces: true, labels: { public: "true" } });
-  const names = found.map((service) => service.metadata.name).join(",");
-  services.set(found.length);
-  ctx.create(kinds.Namespace.build("dns"));
-  ctx.apply(kinds.ConfigMap.build("census", { metadata: { namespace: "dns" }, data: { names } }));
-});
+plugin.timer(
+  "census",
+  "1m",
+  { reads: [kinds.Service], applies: [kinds.ConfigMap], creates: [kinds.Namespace] },
+  (ctx) => {
+    const found = ctx.list(kinds.Service, { allNamespaces: true, labels: { public: "true" } });
+    const names = found.map((service) => service.metadata.name).join(",");
+    services.set(found.length);
+    ctx.create(kinds.Namespace.build("dns"));
+    ctx.apply(kinds.ConfigMap.build("census", { metadata: { namespace: "dns" }, data: { names } }));
+  },
+);
 
 export default plugin;

@@ -10,5 +10,5 @@ cp -RL "$(dirname "$0")" "$work"
 [ ! -f .npmrc ] || cp .npmrc "$work"
 
 cd "$work"
-npm ci --ignore-scripts --no-audit --no-fund --loglevel=error
+npm install --ignore-scripts --no-audit --no-fund --loglevel=error
 node componentize.mjs ../interpreter.wasm

@@ -61,7 +61,7 @@ function toParts(options, when = Date.now()) {
   const time = join(" ", clock, options.hour && is12 ? token("dayPeriod", "A") : [], part("timeZoneName"));
 
   if (options.month === "long") return join(" at ", date, time);
-  return join(!day.length && options.minute ? " " : ", ", date, time);
+  return join(!day.length && (options.minute || (options.hour && is12)) ? " " : ", ", date, time);
 }
 
 // It is a function, because the standard allows a call without `new`.

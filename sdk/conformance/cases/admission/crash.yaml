@@ -1,0 +1,5 @@
+requests:
+  - title: an unexpected exception
+    operation: DELETE
+    resource: configmaps
+    oldObject: {apiVersion: v1, kind: ConfigMap, metadata: {name: crash, namespace: shop}}

@@ -1,0 +1,78 @@
+# The results span two 64-bit words, and the first is not exact as a floating-point number.
+objects:
+  v1/configmaps:
+    - metadata: {name: one, namespace: kube-system}
+    - metadata: {name: two, namespace: kube-system}
+pods:
+  - metadata: {name: web, annotations: {zone: a}}
+nodes:
+  - metadata: {name: n00, labels: {zone: a}}
+  - metadata: {name: n01, labels: {zone: b}}
+  - metadata: {name: n02, labels: {zone: a}}
+  - metadata: {name: n03, labels: {zone: a}}
+  - metadata: {name: n04, labels: {zone: a}}
+  - metadata: {name: n05, labels: {zone: a}}
+  - metadata: {name: n06, labels: {zone: a}}
+  - metadata: {name: n07, labels: {zone: a}}
+  - metadata: {name: n08, labels: {zone: a}}
+  - metadata: {name: n09, labels: {zone: a}}
+  - metadata: {name: n10, labels: {zone: a}}
+  - metadata: {name: n11, labels: {zone: a}}
+  - metadata: {name: n12, labels: {zone: a}}
+  - metadata: {name: n13, labels: {zone: a}}
+  - metadata: {name: n14, labels: {zone: a}}
+  - metadata: {name: n15, labels: {zone: a}}
+  - metadata: {name: n16, labels: {zone: a}}
+  - metadata: {name: n17, labels: {zone: a}}
+  - metadata: {name: n18, labels: {zone: a}}
+  - metadata: {name: n19, labels: {zone: a}}
+  - metadata: {name: n20, labels: {zone: a}}
+  - metadata: {name: n21, labels: {zone: a}}
+  - metadata: {name: n22, labels: {zone: a}}
+  - metadata: {name: n23, labels: {zone: a}}
+  - metadata: {name: n24, labels: {zone: a}}
+  - metadata: {name: n25, labels: {zone: a}}
+  - metadata: {name: n26, labels: {zone: a}}
+  - metadata: {name: n27, labels: {zone: a}}
+  - metadata: {name: n28, labels: {zone: a}}
+  - metadata: {name: n29, labels: {zone: a}}
+  - metadata: {name: n30, labels: {zone: a}}
+  - metadata: {name: n31, labels: {zone: b}}
+  - metadata: {name: n32, labels: {zone: b}}
+  - metadata: {name: n33, labels: {zone: a}}
+  - metadata: {name: n34, labels: {zone: a}}
+  - metadata: {name: n35, labels: {zone: a}}
+  - metadata: {name: n36, labels: {zone: a}}
+  - metadata: {name: n37, labels: {zone: a}}
+  - metadata: {name: n38, labels: {zone: a}}
+  - metadata: {name: n39, labels: {zone: a}}
+  - metadata: {name: n40, labels: {zone: a}}
+  - metadata: {name: n41, labels: {zone: a}}
+  - metadata: {name: n42, labels: {zone: a}}
+  - metadata: {name: n43, labels: {zone: a}}
+  - metadata: {name: n44, labels: {zone: a}}
+  - metadata: {name: n45, labels: {zone: a}}
+  - metadata: {name: n46, labels: {zone: a}}
+  - metadata: {name: n47, labels: {zone: a}}
+  - metadata: {name: n48, labels: {zone: a}}
+  - metadata: {name: n49, labels: {zone: a}}
+  - metadata: {name: n50, labels: {zone: a}}
+  - metadata: {name: n51, labels: {zone: a}}
+  - metadata: {name: n52, labels: {zone: a}}
+  - metadata: {name: n53, labels: {zone: a}}
+  - metadata: {name: n54, labels: {zone: a}}
+  - metadata: {name: n55, labels: {zone: a}}
+  - metadata: {name: n56, labels: {zone: a}}
+  - metadata: {name: n57, labels: {zone: a}}
+  - metadata: {name: n58, labels: {zone: a}}
+  - metadata: {name: n59, labels: {zone: a}}
+  - metadata: {name: n60, labels: {zone: a}}
+  - metadata: {name: n61, labels: {zone: a}}
+  - metadata: {name: n62, labels: {zone: b}}
+  - metadata: {name: n63, labels: {zone: a}}
+  - metadata: {name: n64, labels: {zone: b}}
+  - metadata: {name: n65, labels: {zone: a}}
+  - metadata: {name: n66, labels: {zone: a}}
+  - metadata: {name: n67, labels: {zone: a}}
+  - metadata: {name: n68, labels: {zone: a}}
+  - metadata: {name: n69, labels: {zone: b}}

@@ -1,0 +1,26 @@
+// Runs the check that a ConfigMap's name selects, and returns its result in the memo.
+
+import { kinds, parseQuantity, Plugin, schema } from "orlop";
+import { checks } from "./checks";
+
+const window = schema.object({ length: schema.duration(), day: schema.enum("Sat", "Sun").optional() });
+const plugin = new Plugin({ config: { windows: schema.array(window) } });
+
+plugin.reconcile(kinds.ConfigMap, (obj, ctx) => {
+  const { name } = obj.metadata;
+  if (name === "promise") return Promise.resolve([]) as never;
+
+  const all: typeof checks = {
+    ...checks,
+    config: () => plugin.config.windows.map(({ length, day }) => [length / 1000, day]),
+    quantities: () => ["100m", "1.5Ki", "1E3", "-.5k"].map(parseQuantity),
+    "undeclared-write": () => ctx.delete(obj),
+    "undeclared-status": () => (ctx.status.ready = true),
+    "not-json": () => 1n,
+    // @ts-expect-error: JavaScript has no such check.
+    misspelt: () => ctx.list(kinds.ConfigMap, { label: "a=b" }),
+  };
+  ctx.memo.result = all[name]();
+});
+
+export default plugin;
