@@ -53,7 +53,7 @@ class AdmissionContext(Reader):
 
     def deny(self, message: str) -> None:
         """Rejects the request. The handler continues, and the client receives all messages."""
-        self._denials.append(printable(message))
+        self._denials.append(printable(str(message)))
 
     def warn(self, message: str) -> None:
         """Shows a warning to the client."""

@@ -1,11 +1,14 @@
 """The SDK's exceptions, and how an exception is reported."""
 
+import os
 import traceback
 
 from . import _output
 
 # File names of the SDK, the standard library and dependencies begin with these.
-_LIBRARIES = ("orlop/", "/", "<", "site-packages/")
+_SDK = (os.path.dirname(__file__), "<")
+_LIBRARIES = (*_SDK, "/", "site-packages/")
+_MAX_FRAMES = 12
 
 
 class Error(Exception):
@@ -35,5 +38,8 @@ def describe(error: BaseException) -> str:
 def report(error: BaseException) -> str:
     """Like `describe`, and logs the traceback of an unexpected error."""
     if not isinstance(error, Error):
-        _output.log(_output.ERROR, "".join(traceback.format_exception(error, limit=-12)).rstrip())
+        frames = [frame for frame in traceback.extract_tb(error.__traceback__) if not frame.filename.startswith(_SDK)]
+        for frame in frames[-_MAX_FRAMES:]:
+            _output.log(_output.ERROR, f"{frame.filename}:{frame.lineno} in {frame.name}: {frame.line}")
+        _output.log(_output.ERROR, describe(error))
     return describe(error)

@@ -12,13 +12,12 @@ from ._controller import Controller, Finalize, Reconcile, Tick, Timer
 from ._https import Endpoint
 from ._metrics import Counter, Gauge
 from ._objects import Json, Resource, Selector, compact, format_selector
-from ._scheduler import Filter, Scheduler, Score, When
+from ._scheduler import Filter, Inputs, Scheduler, Score, When
 
 Config = TypeVar("Config")
 _Handler = TypeVar("_Handler", bound=Callable[..., object])
 _Kind = TypeVar("_Kind", Controller, Admission, Scheduler)
-
-_POD_FIELDS = ("metadata.labels", "metadata.annotations")
+_Normalize = Literal["default", "reverse"] | None
 
 
 class Plugin(Generic[Config]):
@@ -172,38 +171,46 @@ class Plugin(Generic[Config]):
         self._access.declare(reads=reads, images=images)
         return self._admit("mutate", resources, operations)
 
-    def filter(
-        self,
-        *,
-        when: When = None,
-        pod_fields: Sequence[str] = _POD_FIELDS,
-        resources: bool = False,
-        reads: Sequence[Resource] = (),
-    ) -> Callable[[Filter], Filter]:
+    @overload
+    def filter(self, handler: Filter, /) -> Filter: ...
+
+    @overload
+    def filter(self, /, *, when: When = None, **inputs: Unpack[Inputs]) -> Callable[[Filter], Filter]: ...
+
+    def filter(self, handler: Filter | None = None, /, *, when: When = None, **inputs: Unpack[Inputs]) -> Any:
         """Calls `handler(pod, node, ctx)` for the pods that `when` selects. It returns a reason to reject the node."""
         scheduler = self._as(Scheduler)
-        scheduler.declare(pod_fields, resources, reads)
+        scheduler.declare(**inputs)
 
         def register(handler: Filter) -> None:
             scheduler.filters.append((handler, when))
 
-        return _decorator(register, "pod", "node", "ctx")
+        decorate = _decorator(register, "pod", "node", "ctx")
+        return decorate(handler) if handler else decorate
+
+    @overload
+    def score(self, handler: Score, /) -> Score: ...
+
+    @overload
+    def score(
+        self, /, *, when: When = None, normalize: _Normalize = None, **inputs: Unpack[Inputs]
+    ) -> Callable[[Score], Score]: ...
 
     def score(
         self,
+        handler: Score | None = None,
+        /,
         *,
         when: When = None,
-        pod_fields: Sequence[str] = _POD_FIELDS,
-        resources: bool = False,
-        reads: Sequence[Resource] = (),
-        normalize: Literal["default", "reverse"] | None = None,
-    ) -> Callable[[Score], Score]:
+        normalize: _Normalize = None,
+        **inputs: Unpack[Inputs],
+    ) -> Any:
         """Calls `handler(pod, node, ctx)` for the pods that `when` selects. It returns 0 to 100, where 100 is best.
 
         With `normalize`, it returns any non-negative integer, and the host scales it. `reverse` prefers the lowest.
         """
         scheduler = self._as(Scheduler)
-        scheduler.declare(pod_fields, resources, reads)
+        scheduler.declare(**inputs)
 
         def register(handler: Score) -> None:
             if scheduler.scorer:
@@ -212,7 +219,8 @@ class Plugin(Generic[Config]):
             scheduler.score_when = when
             scheduler.normalize = normalize
 
-        return _decorator(register, "pod", "node", "ctx")
+        decorate = _decorator(register, "pod", "node", "ctx")
+        return decorate(handler) if handler else decorate
 
     def _admit(
         self, phase: str, resources: Sequence[Resource], operations: Sequence[Operation]

@@ -54,5 +54,5 @@ class Reader:
         if resource.cluster_scoped:
             return ""
         if not namespace and not self.namespace:
-            raise ValueError(f"specify a namespace for {resource.kind}: this handler has no default namespace")
+            raise ValueError(f"{resource.kind} needs `namespace` here, or `all_namespaces` for a list")
         return namespace or self.namespace

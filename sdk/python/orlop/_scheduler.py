@@ -4,7 +4,7 @@ import json
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import cached_property
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from . import _output
 from ._access import Access
@@ -15,6 +15,16 @@ from ._objects import Json, Object, Resource, compact
 _SKIP_FILTER = 1
 _SKIP_SCORE = 2
 _ALL_CLASSES = 0
+
+
+class Inputs(TypedDict, total=False):
+    """What a scheduling rule reads."""
+
+    pod_fields: Sequence[str]
+    """The default is `metadata.labels` and `metadata.annotations`."""
+    resources: bool
+    """Whether it reads `pod.requests`, `node.allocatable` or `node.requested`."""
+    reads: Sequence[Resource]
 
 
 class Pod(Object):
@@ -99,7 +109,12 @@ class Scheduler:
         self._resources = False
         self._pod_fields = {"metadata.namespace"}
 
-    def declare(self, pod_fields: Sequence[str], resources: bool, reads: Sequence[Resource]) -> None:
+    def declare(
+        self,
+        pod_fields: Sequence[str] = ("metadata.labels", "metadata.annotations"),
+        resources: bool = False,
+        reads: Sequence[Resource] = (),
+    ) -> None:
         self._pod_fields.update(pod_fields, ["computed.requests"] if resources else [])
         self._resources |= resources
         self._access.declare(reads=reads)

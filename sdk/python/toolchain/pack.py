@@ -14,7 +14,7 @@ from zipfile import ZipFile, ZipInfo
 TARGET = Path("target")
 PACKAGES = TARGET / "site-packages"
 REQUIREMENTS = Path("requirements.txt")
-NOT_SOURCES = {TARGET, Path("tests"), Path("toolchain")}
+NOT_SOURCES = {TARGET, Path("orlop"), Path("tests"), Path("toolchain")}
 
 # Every host selects the same wheels. Native ones are accepted because some, such as PyYAML, have a pure fallback.
 PIP_OPTIONS = """

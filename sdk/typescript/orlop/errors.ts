@@ -32,7 +32,7 @@ export function describe(error: unknown): string {
 
 /** Like `describe`, and logs the stack of an unexpected error. */
 export function report(error: unknown): string {
-  if (!(error instanceof PluginError)) console.error([String(error), ...frames(error)].join("\n    at "));
+  if (!(error instanceof PluginError)) console.error([String(error), ...frames(error)].join(" at "));
   return describe(error);
 }
 

@@ -49,7 +49,7 @@ export class Reader {
   protected requireNamespace(resource: AnyResource, namespace?: string): string {
     if (resource.clusterScoped) return "";
     if (!namespace && !this.namespace) {
-      throw new Error(`specify a namespace for ${resource.kind}: this handler has no default namespace`);
+      throw new Error(`${resource.kind} needs \`namespace\` here, or \`allNamespaces\` for a list`);
     }
     return namespace || this.namespace;
   }

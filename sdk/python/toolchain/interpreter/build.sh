@@ -7,13 +7,13 @@ sources=$(dirname "$0")
 work=$PWD/target/interpreter
 trap 'rm -rf "$work"' EXIT
 rm -rf "$work"
-mkdir -p "$work/app"
+mkdir -p "$work/app/orlop" "$work/app/site-packages"
 
-python3 -m pip install --quiet --disable-pip-version-check --no-compile --only-binary :all: \
+PIP_ROOT_USER_ACTION=ignore python3 -m pip install --quiet --disable-pip-version-check --no-compile --only-binary :all: \
     --target "$work/tools" --requirement "$sources/requirements.txt"
 
 cp "$sources"/*.py "$work/app"
-mkdir "$work/app/site-packages"
+cp orlop/*.py "$work/app/orlop"
 mv "$work"/tools/tzdata* "$work"/tools/componentize_py-*.dist-info "$work/app/site-packages"
 
 # componentize-py would also link the packages of an active virtual environment.

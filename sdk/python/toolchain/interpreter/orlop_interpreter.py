@@ -1,12 +1,11 @@
-"""The component's exports. They load a program, and forward each call to the SDK that the program contains.
+"""The component's exports. They load a program, and forward each call to the SDK.
 
-componentize-py runs the top level during the build, and saves the resulting memory.
+componentize-py runs the top level during the build, and saves the resulting memory. That includes the SDK, so a new
+instance compiles only the program.
 """
 
-import importlib
 import io
 import sys
-import traceback
 from importlib.machinery import PathFinder
 from typing import Any
 from zipfile import Path, ZipFile
@@ -18,6 +17,8 @@ from wit_world.exports.orlop_admission_plugin import Verdict
 from wit_world.exports.orlop_scheduler_plugin import Explanation, Prepared, Reason, Synced
 from wit_world.imports import log, metrics
 
+from orlop._exports import Exports
+
 
 def _open(data: bytes, name: str) -> Path:
     archive = ZipFile(io.BytesIO(data))
@@ -27,25 +28,19 @@ def _open(data: bytes, name: str) -> Path:
 
 _library = _open(orlop_library.archive(), "/python")
 _bundled = _library / "site-packages/"
+_sdk = Exports(log.log, metrics.observe, Err)
 orlop_library.preload()
-
-_sdk: Any = None
 
 
 class Interpreter:
     def load(self, source: bytes) -> None:
-        global _sdk
-        try:
-            program = _open(source, ".")
-            sys.meta_path[sys.meta_path.index(PathFinder)] = Finder(
-                Root(_library, "/python/", ".pyc"),
-                Root(program, ""),
-                Root(program / "site-packages/", ""),
-                Root(_bundled, "/python/"),
-            )
-            _sdk = importlib.import_module("orlop._exports").Exports(log.log, metrics.observe, Err)
-        except Exception:
-            raise Err(f"cannot load the SDK: {traceback.format_exc()}") from None
+        program = _open(source, ".")
+        sys.meta_path[sys.meta_path.index(PathFinder)] = Finder(
+            Root(_library, "/python/", ".pyc"),
+            Root(program, ""),
+            Root(program / "site-packages/", ""),
+            Root(_bundled, "/python/"),
+        )
         _sdk.call("load")
 
 

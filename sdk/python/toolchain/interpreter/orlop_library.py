@@ -9,9 +9,9 @@ from pathlib import Path
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 # These need a screen, a terminal or a package installer.
-_OMITTED = {"_pyrepl", "curses", "ensurepip", "idlelib", "pydoc_data", "tkinter", "turtle.py", "turtledemo", "venv"}
+_OMITTED = {"curses", "ensurepip", "idlelib", "pydoc_data", "tkinter", "turtle.py", "turtledemo", "venv"}
 
-# What the SDK and most programs need. These cost nothing to import in an instance.
+# What most programs need. These cost nothing to import in an instance.
 _PRELOADED = """
     _strptime ast base64 contextlib copy dataclasses datetime decimal encodings.ascii encodings.cp437 hashlib hmac
     importlib.resources inspect ipaddress json logging random secrets string traceback typing urllib.parse uuid zoneinfo

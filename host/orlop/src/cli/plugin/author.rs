@@ -63,8 +63,8 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
 pub(super) fn build_module(project: &Project, workbench: &Workbench, records_sources: bool) -> Result<()> {
     if builder::has_fixed_random(project) {
         eprintln!(
-            "warning: Math.random() repeats the same numbers in every instance of this plugin; copy orlop.js, \
-             random.js and wit/ from a new project, and set `--world javascript` in orlop-plugin.json"
+            "warning: Math.random() repeats the same numbers in every instance of this plugin; add random.js \
+             as described under \"Random numbers\" in the manual's page \"Languages\""
         );
     }
 
