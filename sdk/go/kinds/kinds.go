@@ -1,0 +1,53 @@
+// Package kinds has the common built-in resources. Declare any other with [orlop.NewResource].
+package kinds
+
+import "orlop.dev/sdk/orlop"
+
+// Any selects every resource, for admission handlers.
+var Any = orlop.NewResource("*/*", "*").Plural("*")
+
+// The built-in resources, sorted by API group.
+var (
+	ConfigMap                      = orlop.NewResource("v1", "ConfigMap")
+	Endpoints                      = orlop.NewResource("v1", "Endpoints").Plural("endpoints")
+	Event                          = orlop.NewResource("v1", "Event")
+	LimitRange                     = orlop.NewResource("v1", "LimitRange")
+	Namespace                      = orlop.NewResource("v1", "Namespace").ClusterScoped()
+	Node                           = orlop.NewResource("v1", "Node").ClusterScoped()
+	PersistentVolume               = orlop.NewResource("v1", "PersistentVolume").ClusterScoped()
+	PersistentVolumeClaim          = orlop.NewResource("v1", "PersistentVolumeClaim")
+	Pod                            = orlop.NewResource("v1", "Pod")
+	ReplicationController          = orlop.NewResource("v1", "ReplicationController")
+	ResourceQuota                  = orlop.NewResource("v1", "ResourceQuota")
+	Secret                         = orlop.NewResource("v1", "Secret")
+	Service                        = orlop.NewResource("v1", "Service")
+	ServiceAccount                 = orlop.NewResource("v1", "ServiceAccount")
+	MutatingWebhookConfiguration   = orlop.NewResource("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration").ClusterScoped()
+	ValidatingWebhookConfiguration = orlop.NewResource("admissionregistration.k8s.io/v1", "ValidatingWebhookConfiguration").ClusterScoped()
+	CustomResourceDefinition       = orlop.NewResource("apiextensions.k8s.io/v1", "CustomResourceDefinition").ClusterScoped()
+	DaemonSet                      = orlop.NewResource("apps/v1", "DaemonSet")
+	Deployment                     = orlop.NewResource("apps/v1", "Deployment")
+	ReplicaSet                     = orlop.NewResource("apps/v1", "ReplicaSet")
+	StatefulSet                    = orlop.NewResource("apps/v1", "StatefulSet")
+	HorizontalPodAutoscaler        = orlop.NewResource("autoscaling/v2", "HorizontalPodAutoscaler")
+	CronJob                        = orlop.NewResource("batch/v1", "CronJob")
+	Job                            = orlop.NewResource("batch/v1", "Job")
+	CertificateSigningRequest      = orlop.NewResource("certificates.k8s.io/v1", "CertificateSigningRequest").ClusterScoped()
+	Lease                          = orlop.NewResource("coordination.k8s.io/v1", "Lease")
+	EndpointSlice                  = orlop.NewResource("discovery.k8s.io/v1", "EndpointSlice")
+	Ingress                        = orlop.NewResource("networking.k8s.io/v1", "Ingress")
+	IngressClass                   = orlop.NewResource("networking.k8s.io/v1", "IngressClass").ClusterScoped()
+	NetworkPolicy                  = orlop.NewResource("networking.k8s.io/v1", "NetworkPolicy")
+	RuntimeClass                   = orlop.NewResource("node.k8s.io/v1", "RuntimeClass").ClusterScoped()
+	PodDisruptionBudget            = orlop.NewResource("policy/v1", "PodDisruptionBudget")
+	ClusterRole                    = orlop.NewResource("rbac.authorization.k8s.io/v1", "ClusterRole").ClusterScoped()
+	ClusterRoleBinding             = orlop.NewResource("rbac.authorization.k8s.io/v1", "ClusterRoleBinding").ClusterScoped()
+	Role                           = orlop.NewResource("rbac.authorization.k8s.io/v1", "Role")
+	RoleBinding                    = orlop.NewResource("rbac.authorization.k8s.io/v1", "RoleBinding")
+	DeviceClass                    = orlop.NewResource("resource.k8s.io/v1", "DeviceClass").ClusterScoped()
+	ResourceClaim                  = orlop.NewResource("resource.k8s.io/v1", "ResourceClaim")
+	ResourceClaimTemplate          = orlop.NewResource("resource.k8s.io/v1", "ResourceClaimTemplate")
+	ResourceSlice                  = orlop.NewResource("resource.k8s.io/v1", "ResourceSlice").ClusterScoped()
+	PriorityClass                  = orlop.NewResource("scheduling.k8s.io/v1", "PriorityClass").ClusterScoped()
+	StorageClass                   = orlop.NewResource("storage.k8s.io/v1", "StorageClass").ClusterScoped()
+)

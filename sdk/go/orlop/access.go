@@ -1,0 +1,166 @@
+package orlop
+
+import (
+	"fmt"
+	"slices"
+)
+
+type permission struct {
+	APIGroups [1]string `json:"apiGroups"`
+	Resources [1]string `json:"resources"`
+	Verbs     []string  `json:"verbs"`
+}
+
+type read struct {
+	resourceID
+	Namespace string   `json:"namespace,omitempty"`
+	Indexes   []string `json:"indexes,omitempty"`
+	Fields    []string `json:"fields,omitempty"`
+}
+
+// use is the name of the method that declares a write.
+type use string
+
+const (
+	owns    use = "Owns"
+	applies use = "Applies"
+	creates use = "Creates"
+	patches use = "Patches"
+	deletes use = "Deletes"
+)
+
+// access is what all handlers of the plugin read and write.
+type access struct {
+	reads       []read
+	writes      map[use][]Resource
+	endpoints   []string
+	images      bool
+	permissions []permission
+}
+
+func (a *access) declareReads(resources []Resource) {
+	for _, r := range resources {
+		i := a.readIndex(r)
+		if i < 0 {
+			a.reads = append(a.reads, read{r.id, r.namespace, r.indexes, r.fields})
+			continue
+		}
+
+		merged := &a.reads[i]
+		if merged.Namespace != r.namespace {
+			invalid("all Reads of %s must have the same Within", r.kind)
+		}
+		merged.Indexes = union(merged.Indexes, r.indexes)
+		if len(merged.Fields) == 0 || len(r.fields) == 0 {
+			merged.Fields = nil
+		} else {
+			merged.Fields = union(merged.Fields, r.fields)
+		}
+	}
+}
+
+func (a *access) readIndex(resource Resource) int {
+	return slices.IndexFunc(a.reads, func(r read) bool { return r.resourceID == resource.id })
+}
+
+func (a *access) declareWrites(how use, resources []Resource, verbs ...string) {
+	if a.writes == nil {
+		a.writes = map[use][]Resource{}
+	}
+	a.writes[how] = append(a.writes[how], resources...)
+	for _, resource := range resources {
+		a.permit(resource, verbs...)
+	}
+}
+
+func (a *access) permit(resource Resource, verbs ...string) {
+	if resource.id.Resource == "*" {
+		invalid("kinds.Any can only select the requests of an admission handler")
+	}
+
+	rule := permission{[1]string{resource.group()}, [1]string{resource.path()}, verbs}
+	for i, other := range a.permissions {
+		if other.APIGroups == rule.APIGroups && other.Resources == rule.Resources {
+			a.permissions[i].Verbs = union(other.Verbs, verbs)
+			return
+		}
+	}
+	a.permissions = append(a.permissions, rule)
+}
+
+// mustFind returns the declared resource of an object.
+func (a *access) mustFind(how use, obj Object, subresource string) Resource {
+	for _, resource := range a.writes[how] {
+		if resource.Matches(obj) && resource.subresource == subresource {
+			return resource
+		}
+	}
+
+	if obj.Kind() == "" {
+		panic("the object has no kind: build it with Resource.New, or embed orlop.Header in its type")
+	}
+	name := obj.Text("apiVersion") + " " + obj.Kind()
+	if subresource != "" {
+		name += " " + subresource
+	}
+	panic(fmt.Sprintf("%s is not declared: add it to %s", name, how))
+}
+
+func (a *access) queries() any {
+	if slices.ContainsFunc(a.reads, func(r read) bool { return r.Namespace != "" }) {
+		invalid("Within is only for scheduling rules: confine this plugin with spec.namespaces")
+	}
+	return struct {
+		Reads     []read   `json:"reads,omitempty"`
+		Endpoints []string `json:"endpoints,omitempty"`
+		Images    bool     `json:"images,omitempty"`
+	}{a.reads, a.endpoints, a.images}
+}
+
+func union[T ~string](a, b []T) []T {
+	all := slices.Concat(a, b)
+	slices.Sort(all)
+	return slices.Compact(all)
+}
+
+// ReadAccess declares what a controller's or an admission handler reads. Its methods return the handler's declaration.
+type ReadAccess[Handler any] struct{ self Handler }
+
+// Reads allows [Reader.Get] and [Reader.List].
+func (a ReadAccess[Handler]) Reads(resources ...Resource) Handler {
+	plugin.declareReads(resources)
+	return a.self
+}
+
+// Images allows [Reader.Image].
+func (a ReadAccess[Handler]) Images() Handler {
+	plugin.images = true
+	return a.self
+}
+
+// WriteAccess declares what a controller's handler reads and writes.
+type WriteAccess[Handler any] struct{ ReadAccess[Handler] }
+
+// Applies allows [Context.Apply].
+func (a WriteAccess[Handler]) Applies(resources ...Resource) Handler {
+	plugin.declareWrites(applies, resources, "create", "patch")
+	return a.self
+}
+
+// Creates allows [Context.Create].
+func (a WriteAccess[Handler]) Creates(resources ...Resource) Handler {
+	plugin.declareWrites(creates, resources, "create")
+	return a.self
+}
+
+// Patches allows [Context.Patch].
+func (a WriteAccess[Handler]) Patches(resources ...Resource) Handler {
+	plugin.declareWrites(patches, resources, "patch")
+	return a.self
+}
+
+// Deletes allows [Context.Delete].
+func (a WriteAccess[Handler]) Deletes(resources ...Resource) Handler {
+	plugin.declareWrites(deletes, resources, "delete")
+	return a.self
+}

@@ -1,0 +1,257 @@
+package orlop
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+)
+
+// Operation is what a request does.
+type Operation string
+
+// The operations of a request.
+const (
+	Create  Operation = "CREATE"
+	Update  Operation = "UPDATE"
+	Delete  Operation = "DELETE"
+	Connect Operation = "CONNECT"
+)
+
+const (
+	maxWarnings     = 16
+	maxWarningBytes = 256
+)
+
+// User is the sender of a request.
+type User struct {
+	Username string              `json:"username"`
+	UID      string              `json:"uid"`
+	Groups   []string            `json:"groups"`
+	Extra    map[string][]string `json:"extra"`
+}
+
+// AdmissionContext is one request. It is allowed unless a handler calls Deny.
+type AdmissionContext struct {
+	Reader
+	Operation   Operation
+	Name        string
+	Subresource string
+	DryRun      bool
+	User        User
+
+	// object includes the changes of earlier handlers.
+	object   []byte
+	old      []byte
+	denials  []string
+	warnings []string
+}
+
+// Old returns the stored object in an update or a deletion, and otherwise nil.
+func (c *AdmissionContext) Old() Object {
+	if len(c.old) == 0 {
+		return nil
+	}
+	return mustDecode[Object](c.old)
+}
+
+// Deny rejects the request. The handler continues, and the client receives all messages.
+func (c *AdmissionContext) Deny(format string, args ...any) {
+	c.denials = append(c.denials, fmt.Sprintf(format, args...))
+}
+
+// Warn shows a warning to the client.
+func (c *AdmissionContext) Warn(format string, args ...any) {
+	if len(c.warnings) < maxWarnings {
+		message := fmt.Sprintf(format, args...)
+		c.warnings = append(c.warnings, strings.ToValidUTF8(message[:min(len(message), maxWarningBytes)], ""))
+	}
+}
+
+// AdmissionRule is the declaration of a [Validate] or [Mutate] handler.
+type AdmissionRule struct {
+	ReadAccess[*AdmissionRule]
+	phase      string
+	resources  []Resource
+	operations []Operation
+	handler    func(*AdmissionContext, []byte) error
+}
+
+// Validate calls handler before an object is stored. For [Delete], it receives the stored object. T is [Object] or a
+// pointer to a struct.
+//
+// An error is not a denial: it means that the handler could not decide, and the failure policy applies.
+func Validate[T any](handler func(*AdmissionContext, T) error, resources ...Resource) *AdmissionRule {
+	return admission.declare("validate", resources, decoding(handler))
+}
+
+// Mutate is like [Validate], but runs earlier, and the handler changes the object in place. Fields that T lacks are kept.
+func Mutate[T any](handler func(*AdmissionContext, T) error, resources ...Resource) *AdmissionRule {
+	t := reflect.TypeFor[T]()
+	if t.Kind() != reflect.Pointer && t.Kind() != reflect.Map {
+		invalid("a Mutate handler must take an orlop.Object or a pointer, not %s", t)
+	}
+	checkMutable(t, map[reflect.Type]bool{})
+
+	return admission.declare("mutate", resources, decoding(func(ctx *AdmissionContext, obj T) error {
+		before := toTree(obj)
+		if err := handler(ctx, obj); err != nil {
+			return err
+		}
+
+		merged, err := merge(mustDecode[any](ctx.object), before, toTree(obj), "")
+		if err == nil {
+			ctx.object = mustEncode(merged)
+		}
+		return err
+	}))
+}
+
+// Operations replaces the default, which is [Create] and [Update].
+func (r *AdmissionRule) Operations(first Operation, more ...Operation) *AdmissionRule {
+	r.operations = append([]Operation{first}, more...)
+	return r
+}
+
+func (r *AdmissionRule) matches(request *admissionRequest) bool {
+	covers := func(pattern, value string) bool { return pattern == "*" || pattern == value }
+	selects := func(resource Resource) bool {
+		return covers(resource.group(), request.group) &&
+			covers(resource.id.Resource, request.resource) &&
+			covers(resource.subresource, request.subresource)
+	}
+	return slices.Contains(r.operations, request.operation) && slices.ContainsFunc(r.resources, selects)
+}
+
+type admissionHandlers struct{ rules []*AdmissionRule }
+
+var admission admissionHandlers
+
+func (a *admissionHandlers) declare(
+	phase string, resources []Resource, handler func(*AdmissionContext, []byte) error,
+) *AdmissionRule {
+	setKind(a)
+	if len(resources) == 0 {
+		invalid("an admission handler needs at least one resource")
+	}
+
+	rule := &AdmissionRule{phase: phase, resources: resources, operations: []Operation{Create, Update}, handler: handler}
+	rule.self = rule
+	a.rules = append(a.rules, rule)
+	return rule
+}
+
+func (a *admissionHandlers) describe(m *manifest) {
+	type target struct{ group, path string }
+	var targets []target
+	var phases []string
+	operations := map[target][]Operation{}
+	needsOld := false
+	for _, rule := range a.rules {
+		phases = union(phases, []string{rule.phase})
+		needsOld = needsOld || slices.Contains(rule.operations, Update) || slices.Contains(rule.operations, Delete)
+		for _, resource := range rule.resources {
+			t := target{resource.group(), resource.path()}
+			if operations[t] == nil {
+				targets = append(targets, t)
+			}
+			operations[t] = union(operations[t], rule.operations)
+		}
+	}
+
+	rules := each(targets, func(t target) Object {
+		return Object{"operations": operations[t], "apiGroups": []string{t.group}, "resources": []string{t.path}, "scope": "*"}
+	})
+	m.Kind = "admission"
+	m.World = "orlop:admission/admission@1.0.0"
+	m.Queries = plugin.queries()
+	m.Admission = Object{"phases": phases, "rules": rules, "oldObject": needsOld}
+}
+
+type admissionRequest struct {
+	operation                    Operation
+	group, resource, subresource string
+	namespace, name              string
+	dryRun                       bool
+	object, old, attributes      []byte
+}
+
+// verdict allows a request if it has no status.
+type verdict struct {
+	patch    []byte
+	status   []byte
+	warnings []string
+}
+
+func (a *admissionHandlers) decide(phase string, request *admissionRequest) verdict {
+	attributes := mustDecode[struct {
+		Now     int64
+		User    User
+		Answers []answer
+	}](request.attributes)
+	ctx := &AdmissionContext{
+		Reader:      Reader{request.namespace, time.UnixMilli(attributes.Now).UTC()},
+		Operation:   request.operation,
+		Name:        request.name,
+		Subresource: request.subresource,
+		DryRun:      request.dryRun,
+		User:        attributes.User,
+		object:      request.subject(),
+		old:         request.old,
+	}
+
+	r := runRound(attributes.Answers, func() error {
+		for _, rule := range a.rules {
+			if rule.phase != phase || !rule.matches(request) {
+				continue
+			}
+			if err := rule.handler(ctx, ctx.object); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+
+	switch {
+	case r.query != nil:
+		return verdict{status: mustEncode(Object{"queries": []Object{r.query}})}
+	case len(ctx.denials) > 0:
+		// A denial takes precedence over a later error, which the failure policy might ignore.
+		return verdict{status: request.forbidden(strings.Join(ctx.denials, "; ")), warnings: ctx.warnings}
+	case r.err != nil:
+		return verdict{status: mustEncode(Object{"error": errorText(r.err)})}
+	case phase == "mutate" && len(request.object) > 0:
+		return verdict{patch: jsonPatch(request.object, ctx.object), warnings: ctx.warnings}
+	}
+	return verdict{warnings: ctx.warnings}
+}
+
+// subject returns the object that handlers receive.
+func (r *admissionRequest) subject() []byte {
+	switch {
+	case len(r.object) > 0:
+		return r.object
+	case len(r.old) > 0:
+		return r.old
+	}
+	return []byte("{}")
+}
+
+func (r *admissionRequest) forbidden(message string) []byte {
+	subject := r.resource
+	details := Object{"kind": r.resource}
+	if r.group != "" {
+		subject += "." + r.group
+		details["group"] = r.group
+	}
+	if r.name != "" {
+		subject += fmt.Sprintf(" %q", r.name)
+		details["name"] = r.name
+	}
+
+	return mustEncode(Object{
+		"apiVersion": "v1", "kind": "Status", "metadata": Object{}, "status": "Failure",
+		"code": 403, "reason": "Forbidden", "message": subject + " is forbidden: " + message, "details": details,
+	})
+}

@@ -1,0 +1,259 @@
+package orlop
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+)
+
+// Reconciler is the declaration of a [Reconcile] handler.
+type Reconciler struct {
+	WriteAccess[*Reconciler]
+	primaries []*primary
+}
+
+// Task is the declaration of a [Finalize] or [Timer] handler.
+type Task struct{ WriteAccess[*Task] }
+
+func newTask() *Task {
+	task := &Task{}
+	task.self = task
+	return task
+}
+
+// Reconcile calls handler when an object, a child, or anything that the handler has read changes. T is [Object] or a
+// pointer to a struct.
+//
+// The handler returns all children that should exist. Nil leaves the children as they are, and an empty slice prunes
+// them all, so build the result from []orlop.Object{}.
+func Reconcile[T any](handler func(*Context, T) ([]Object, error), resources ...Resource) *Reconciler {
+	if len(resources) == 0 {
+		invalid("Reconcile needs at least one resource")
+	}
+	reconcile := func(ctx *Context, obj T) (err error) {
+		if ctx.plan.Children, err = handler(ctx, obj); err != nil {
+			return err
+		}
+		for _, child := range ctx.plan.Children {
+			plugin.mustFind(owns, child, "")
+		}
+		return nil
+	}
+
+	r := &Reconciler{primaries: each(resources, controller.declare)}
+	r.self = r
+	for _, p := range r.primaries {
+		if p.reconcile != nil {
+			invalid("%s already has a reconcile handler", p.Kind)
+		}
+		p.reconcile = decoding(reconcile)
+	}
+	return r
+}
+
+// Labels restricts the handler to the objects that match a selector in the syntax of kubectl -l.
+func (r *Reconciler) Labels(selector string) *Reconciler {
+	for _, p := range r.primaries {
+		p.LabelSelector = selector
+	}
+	return r
+}
+
+// Owns declares the resources of the children.
+func (r *Reconciler) Owns(resources ...Resource) *Reconciler {
+	plugin.declareWrites(owns, resources, "create", "delete", "patch")
+	return r
+}
+
+// Status allows [Context.Condition] and the field Status of [Context].
+func (r *Reconciler) Status() *Reconciler {
+	for _, p := range r.primaries {
+		p.hasStatus = true
+		plugin.permit(p.resource.Sub("status"), "patch")
+	}
+	return r
+}
+
+// Finalize calls handler before an object is deleted, until it neither fails nor requeues. The finalizer is a name that
+// no other controller uses, such as example.org/dns-record.
+func Finalize[T any](handler func(*Context, T) error, resource Resource, finalizer string) *Task {
+	p := controller.declare(resource)
+	if p.finalize != nil {
+		invalid("%s already has a finalize handler", p.Kind)
+	}
+	p.finalize = decoding(handler)
+	p.Finalizer = &finalizer
+
+	plugin.permit(resource, "patch")
+	return newTask()
+}
+
+// Timer calls handler at the start, and then after each interval.
+func Timer(handler func(*Context) error, name string, interval time.Duration) *Task {
+	setKind(&controller)
+	if interval < time.Millisecond {
+		invalid("the interval of the timer %s is %s; write it as in 60 * time.Second", name, interval)
+	}
+	if controller.timers[name] != nil {
+		invalid("a timer named %s already exists", name)
+	}
+
+	controller.timers[name] = func(ctx *Context, _ []byte) error {
+		ctx.Requeue(interval)
+		return handler(ctx)
+	}
+	return newTask()
+}
+
+// decoding adapts a typed handler to the JSON of an object.
+func decoding[C, T any](handler func(C, T) error) func(C, []byte) error {
+	return func(ctx C, data []byte) error {
+		var obj T
+		if err := decode(data, &obj); err != nil {
+			return fmt.Errorf("cannot decode the object: %w", err)
+		}
+		return handler(ctx, obj)
+	}
+}
+
+type controllerFunc = func(*Context, []byte) error
+
+type kindID struct {
+	resourceID
+	Kind string `json:"kind"`
+}
+
+type primary struct {
+	kindID
+	LabelSelector string  `json:"labelSelector,omitempty"`
+	Finalizer     *string `json:"finalizer,omitempty"`
+
+	resource  Resource
+	hasStatus bool
+	reconcile controllerFunc
+	finalize  controllerFunc
+}
+
+type controllerHandlers struct {
+	primaries []*primary
+	timers    map[string]controllerFunc
+}
+
+var controller = controllerHandlers{timers: map[string]controllerFunc{}}
+
+func (c *controllerHandlers) find(id resourceID) *primary {
+	for _, p := range c.primaries {
+		if p.resourceID == id {
+			return p
+		}
+	}
+	return nil
+}
+
+func (c *controllerHandlers) declare(resource Resource) *primary {
+	setKind(c)
+	if c.find(resource.id) == nil {
+		c.primaries = append(c.primaries, &primary{kindID: kindID{resource.id, resource.kind}, resource: resource})
+	}
+	return c.find(resource.id)
+}
+
+func (c *controllerHandlers) describe(m *manifest) {
+	var owned []kindID
+	for _, resource := range plugin.writes[owns] {
+		if id := (kindID{resource.id, resource.kind}); !slices.Contains(owned, id) {
+			owned = append(owned, id)
+		}
+	}
+
+	m.Kind = "controller"
+	m.World = "orlop:controller/controller@1.0.0"
+	m.Queries = plugin.queries()
+	m.Controller = struct {
+		Primaries []*primary `json:"primaries,omitempty"`
+		Owns      []kindID   `json:"owns,omitempty"`
+		Start     []string   `json:"start,omitempty"`
+	}{c.primaries, owned, slices.Sorted(maps.Keys(c.timers))}
+}
+
+type item struct {
+	Key struct {
+		resourceID
+		Namespace, Name string
+	}
+	Object     *json.RawMessage
+	Children   []Object
+	Finalizing bool
+	Answers    []answer
+	Attempt    int
+	Failure    *Failure
+	Memo       any
+}
+
+func (c *controllerHandlers) serve(data []byte) ([]byte, error) {
+	var request struct {
+		Now   int64
+		Items []item
+	}
+	if err := decode(data, &request); err != nil {
+		return nil, fmt.Errorf("invalid request: %w", err)
+	}
+
+	plans := each(request.Items, func(it item) json.RawMessage {
+		encoded, err := json.Marshal(c.plan(it, time.UnixMilli(request.Now).UTC()))
+		if err != nil {
+			return mustEncode(plan{Error: "invalid children, status or memo: " + err.Error()})
+		}
+		return encoded
+	})
+	return mustEncode(Object{"plans": plans}), nil
+}
+
+func (c *controllerHandlers) plan(it item, now time.Time) plan {
+	ctx := &Context{
+		Reader:    Reader{it.Key.Namespace, now},
+		Children:  it.Children,
+		Status:    Object{},
+		Memo:      Object{},
+		Attempt:   it.Attempt,
+		Failure:   it.Failure,
+		hasObject: it.Object != nil,
+	}
+	// An earlier revision of the plugin may have left any JSON.
+	if memo, ok := it.Memo.(map[string]any); ok {
+		ctx.Memo = memo
+	}
+
+	p := c.find(it.Key.resourceID)
+	r := runRound(it.Answers, func() error { return c.dispatch(ctx, p, it) })
+	if r.query != nil {
+		return plan{Queries: []Object{r.query}}
+	}
+	if len(ctx.Status)+len(ctx.plan.Conditions) > 0 && (p == nil || !p.hasStatus) {
+		return plan{Error: "status and conditions require Reconcile(...).Status()"}
+	}
+
+	result := ctx.plan
+	if r.err != nil {
+		result = plan{Error: errorText(r.err), Conditions: result.Conditions}
+	}
+	result.Status = ctx.Status
+	result.Memo = ctx.Memo
+	return result
+}
+
+func (c *controllerHandlers) dispatch(ctx *Context, p *primary, it item) error {
+	switch {
+	case p == nil && c.timers[it.Key.Name] != nil:
+		return c.timers[it.Key.Name](ctx, nil)
+	case p == nil || it.Object == nil:
+		return nil
+	case it.Finalizing && p.finalize != nil:
+		return p.finalize(ctx, *it.Object)
+	case !it.Finalizing && p.reconcile != nil:
+		return p.reconcile(ctx, *it.Object)
+	}
+	return nil
+}

@@ -1,0 +1,105 @@
+package orlop
+
+import "strings"
+
+type resourceID struct {
+	APIVersion string `json:"apiVersion,omitempty"`
+	Resource   string `json:"resource,omitempty"`
+}
+
+// Resource is a kind of object. Package kinds has the built-in ones. Methods that refine it return a copy.
+type Resource struct {
+	id            resourceID
+	kind          string
+	clusterScoped bool
+	subresource   string
+	namespace     string
+	indexes       []string
+	fields        []string
+}
+
+// NewResource declares a namespaced resource with a regular plural.
+func NewResource(apiVersion, kind string) Resource {
+	return Resource{id: resourceID{apiVersion, pluralize(strings.ToLower(kind))}, kind: kind}
+}
+
+// Plural sets an irregular plural.
+func (r Resource) Plural(plural string) Resource {
+	r.id.Resource = plural
+	return r
+}
+
+// ClusterScoped declares that the objects have no namespace.
+func (r Resource) ClusterScoped() Resource {
+	r.clusterScoped = true
+	return r
+}
+
+// Indexed, in Reads, declares paths for [MatchingIndex], such as spec.rules[].host.
+func (r Resource) Indexed(paths ...string) Resource {
+	r.indexes = union(r.indexes, paths)
+	return r
+}
+
+// Only, in Reads, receives only these fields of each object, and its identity.
+func (r Resource) Only(paths ...string) Resource {
+	r.fields = union(r.fields, paths)
+	return r
+}
+
+// Within, in the Reads of a scheduling rule, watches only this namespace.
+func (r Resource) Within(namespace string) Resource {
+	r.namespace = namespace
+	return r
+}
+
+// Sub selects a subresource, such as scale, for an admission handler or in Patches.
+func (r Resource) Sub(subresource string) Resource {
+	r.subresource = subresource
+	return r
+}
+
+// New builds an object from a copy of fields, which is a struct, a map or nil. Fields that are nil are omitted.
+func (r Resource) New(name string, fields any) Object {
+	obj := Object{}
+	if fields != nil {
+		obj = ToObject(fields)
+	}
+	dropNulls(map[string]any(obj))
+
+	obj["apiVersion"] = r.id.APIVersion
+	obj["kind"] = r.kind
+	if name != "" {
+		obj.Set(name, "metadata", "name")
+	}
+	return obj
+}
+
+// Matches reports whether an object, or a reference to one, is of this kind.
+func (r Resource) Matches(obj Object) bool {
+	return obj.Text("apiVersion") == r.id.APIVersion && obj.Kind() == r.kind
+}
+
+func (r Resource) group() string {
+	if group, _, found := strings.Cut(r.id.APIVersion, "/"); found {
+		return group
+	}
+	return ""
+}
+
+// path is the name in RBAC and admission rules, such as pods/status.
+func (r Resource) path() string {
+	return strings.TrimSuffix(r.id.Resource+"/"+r.subresource, "/")
+}
+
+func pluralize(word string) string {
+	for _, suffix := range []string{"s", "x", "z", "ch", "sh"} {
+		if strings.HasSuffix(word, suffix) {
+			return word + "es"
+		}
+	}
+	if stem, found := strings.CutSuffix(word, "y"); found && stem == strings.TrimRight(stem, "aeiou") {
+		return stem + "ies"
+	}
+	return word + "s"
+}
