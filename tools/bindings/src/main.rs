@@ -1,4 +1,4 @@
-//! Writes `plugins/sdk/src/*/bindings.rs`, one file for each part of a plugin's world.
+//! Writes `plugins/{sdk,handlers}/src/*/bindings.rs`, one file for each part of a plugin's world.
 //!
 //! The SDK contains the generated code instead of calling the equivalent macro. The macro depends on parsers for
 //! WebAssembly and WIT, which every plugin author and every plugin build would have to compile.
@@ -19,7 +19,7 @@ struct Part {
     items: &'static [&'static str],
 }
 
-const PARTS: &[Part] = &[
+const SDK: &[Part] = &[
     Part { module: "log", package: "types", items: &["import orlop:types/log@1.0.0"] },
     Part { module: "lifecycle", package: "types", items: &["export orlop:types/lifecycle@1.0.0"] },
     Part {
@@ -50,19 +50,29 @@ const PARTS: &[Part] = &[
     },
 ];
 
+const HANDLERS: &[Part] = &[Part {
+    module: "extensions",
+    package: "extensions",
+    items: &["import orlop:extensions/metrics@1.0.0", "export orlop:extensions/description@1.0.0"],
+}];
+
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
-    let [wit, out] = arguments.as_slice() else { bail!("usage: bindings WIT_FOLDER OUTPUT_FOLDER") };
-    for part in PARTS {
-        let text = part.generate(Path::new(wit)).with_context(|| format!("cannot bind {}", part.module))?;
-        let file = Path::new(out).join(part.module).join("bindings.rs");
-        fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
+    let [wit, out] = arguments.as_slice() else { bail!("usage: bindings WIT_DIRECTORY PLUGINS_DIRECTORY") };
+    for (library, parts) in [("sdk", SDK), ("handlers", HANDLERS)] {
+        for part in parts {
+            let text = part
+                .generate(Path::new(wit), library)
+                .with_context(|| format!("cannot bind {}", part.module))?;
+            let file = Path::new(out).join(library).join("src").join(part.module).join("bindings.rs");
+            fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
+        }
     }
     Ok(())
 }
 
 impl Part {
-    fn generate(&self, wit: &Path) -> Result<String> {
+    fn generate(&self, wit: &Path, library: &str) -> Result<String> {
         let mut resolve = Resolve::default();
         resolve.push_path(wit.join(self.package))?;
         let items: String = self.items.iter().map(|item| format!("{item}; ")).collect();
@@ -72,7 +82,7 @@ impl Part {
         let options = wit_bindgen_rust::Opts {
             generate_all: true,
             pub_export_macro: true,
-            default_bindings_module: Some(format!("orlop_sdk::{}::bindings", self.module)),
+            default_bindings_module: Some(format!("orlop_{library}::{}::bindings", self.module)),
             ..Default::default()
         };
         let mut files = Files::default();

@@ -1,0 +1,88 @@
+//! Implements the generated traits of controllers, admission plugins and the description.
+
+use super::{Export, Kind, Phase, ServeAdmission, ServeController, Verdict};
+use crate::extensions::bindings::exports::orlop::extensions::description;
+use crate::{Error, Operation, Result};
+use orlop_sdk::admission::Request;
+use orlop_sdk::admission::bindings::exports::orlop::admission::plugin as admission;
+use orlop_sdk::controller::bindings::exports::orlop::controller::reconciler;
+use orlop_sdk::lifecycle::bindings::exports::orlop::types::lifecycle;
+use orlop_sdk::log::install_panic_hook;
+use serde_json::{Value, json};
+use std::any::Any;
+use std::cell::RefCell;
+use std::marker::PhantomData;
+
+thread_local! {
+    static INSTANCE: RefCell<Box<dyn Any>> = RefCell::new(Box::new(()));
+}
+
+pub struct Glue<E>(PhantomData<E>);
+
+impl<E: Export> description::Guest for Glue<E> {
+    fn describe() -> Result<String, String> {
+        install_panic_hook();
+        Ok(E::declare().manifest()?.to_string())
+    }
+}
+
+impl<E: Export> lifecycle::Guest for Glue<E> {
+    fn init(config: Vec<u8>) -> Result<(), String> {
+        install_panic_hook();
+        INSTANCE.set(Box::new(E::declare().start(&config)?));
+        Ok(())
+    }
+
+    fn self_test() -> Result<(), String> {
+        Ok(())
+    }
+}
+
+impl<E: Export<Instance = ServeController>> reconciler::Guest for Glue<E> {
+    fn reconcile(request: Vec<u8>) -> Result<Vec<u8>, String> {
+        Ok(with_instance(|serve: &ServeController| serve(&request))?)
+    }
+}
+
+impl<E: Export<Instance = ServeAdmission>> admission::Guest for Glue<E> {
+    fn mutate(requests: Vec<admission::Request>) -> Vec<admission::Verdict> {
+        requests.into_iter().map(|request| admit(Phase::Mutate, request)).collect()
+    }
+
+    fn validate(requests: Vec<admission::Request>) -> Vec<admission::Verdict> {
+        requests.into_iter().map(|request| admit(Phase::Validate, request)).collect()
+    }
+}
+
+fn with_instance<I: 'static, T>(call: impl FnOnce(&I) -> Result<T>) -> Result<T> {
+    INSTANCE.with_borrow(|instance| {
+        call(instance.downcast_ref().ok_or_else(|| Error::new("called before init"))?)
+    })
+}
+
+fn admit(phase: Phase, request: admission::Request) -> admission::Verdict {
+    let verdict = with_instance(|serve: &ServeAdmission| serve(phase, convert(request)?));
+    let Verdict { patch, status, warnings } =
+        verdict.unwrap_or_else(|error| Verdict::undecided(&json!({ "error": error.to_string() })));
+    admission::Verdict { allowed: status.is_empty(), patch, status, warnings }
+}
+
+fn convert(request: admission::Request) -> Result<Request> {
+    let parse = |json: &[u8]| if json.is_empty() { Ok(Value::Null) } else { serde_json::from_slice(json) };
+    Ok(Request {
+        operation: Operation::from_code(request.operation),
+        group: request.group,
+        version: request.version,
+        resource: request.resource,
+        subresource: request.subresource,
+        kind: request.kind,
+        namespace: request.namespace,
+        name: request.name,
+        dry_run: request.dry_run,
+        object: parse(&request.object)?,
+        old_object: parse(&request.old_object)?,
+        context: Vec::new(),
+        attributes: request.attributes,
+        seed: request.seed,
+    })
+}

@@ -1,0 +1,125 @@
+//! What controllers and admission handlers can read.
+
+use crate::round::{Answer, Output, Round};
+use crate::{Error, Level, Object, Resource, Result};
+use jiff::Timestamp;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+/// The methods that [`Context`](crate::Context) and [`AdmissionContext`](crate::AdmissionContext) share.
+pub struct Reader {
+    namespace: String,
+    now: Timestamp,
+    pub(crate) round: Round,
+}
+
+/// The result of [`Reader::image`].
+#[derive(Clone, Debug, Deserialize)]
+pub struct Image {
+    /// Such as `sha256:…`.
+    pub digest: String,
+    /// Whether one of the given keys has signed the image.
+    #[serde(default)]
+    pub verified: bool,
+}
+
+impl Reader {
+    pub(crate) fn new(namespace: &str, now: Timestamp, answers: Vec<Answer>) -> Self {
+        Self { namespace: namespace.to_owned(), now, round: Round::new(answers) }
+    }
+
+    /// The namespace of the object, which is the default for reads and writes.
+    pub fn namespace(&self) -> &str {
+        &self.namespace
+    }
+
+    /// The time of the decision. The plugin has no other clock.
+    pub fn now(&self) -> Timestamp {
+        self.now
+    }
+
+    /// Writes to the plugin's log, once for all rounds.
+    pub fn log(&self, level: Level, message: impl Into<String>) {
+        self.round.emit(Output::Log { level, message: message.into() });
+    }
+
+    /// Returns an object of a resource in `reads`, or `None` if it does not exist.
+    #[track_caller]
+    pub fn get(&self, resource: Resource, name: &str) -> Result<Option<Object>> {
+        self.get_in(resource, "", name)
+    }
+
+    /// Like [`Self::get`], in another namespace.
+    #[track_caller]
+    pub fn get_in(&self, resource: Resource, namespace: &str, name: &str) -> Result<Option<Object>> {
+        let namespace = self.namespace_of(&resource, namespace)?;
+        self.round.ask(json!({ "get": resource.locate(json!({ "namespace": namespace, "name": name })) }))
+    }
+
+    /// Selects objects of a resource in `reads`. Finish with [`List::items`].
+    pub fn list(&self, resource: Resource) -> List<'_> {
+        List { reader: self, resource, namespace: Some(""), selector: "", index: Value::Null }
+    }
+
+    /// Resolves an image to its digest, and checks its signature against PEM keys. Requires `images`.
+    pub fn image(&self, reference: &str, public_keys: &[String]) -> Result<Image> {
+        self.round.ask(json!({ "image": { "reference": reference, "publicKeys": public_keys } }))
+    }
+
+    #[track_caller]
+    pub(crate) fn namespace_of<'a>(&'a self, resource: &Resource, given: &'a str) -> Result<&'a str> {
+        match (given, self.namespace()) {
+            _ if resource.is_cluster_scoped => Ok(""),
+            ("", "") => Err(Error::located(format!(
+                "specify a namespace for {}: this handler has no default namespace",
+                resource.kind
+            ))),
+            ("", namespace) | (namespace, _) => Ok(namespace),
+        }
+    }
+}
+
+/// The conditions of a list.
+#[must_use]
+pub struct List<'a> {
+    reader: &'a Reader,
+    resource: Resource,
+    /// `None` means all namespaces.
+    namespace: Option<&'a str>,
+    selector: &'a str,
+    index: Value,
+}
+
+impl<'a> List<'a> {
+    /// Lists another namespace than the object's.
+    pub fn in_namespace(self, namespace: &'a str) -> Self {
+        Self { namespace: Some(namespace), ..self }
+    }
+
+    /// Lists every namespace.
+    pub fn all_namespaces(self) -> Self {
+        Self { namespace: None, ..self }
+    }
+
+    /// Sets the selector, in the syntax of `kubectl -l`.
+    pub fn labels(self, selector: &'a str) -> Self {
+        Self { selector, ..self }
+    }
+
+    /// Sets the value to look up at a path of [`Resource::indexed`].
+    pub fn index(self, path: &str, value: &str) -> Self {
+        Self { index: json!({ "path": path, "value": value }), ..self }
+    }
+
+    /// Returns the objects, sorted by namespace and name.
+    #[track_caller]
+    pub fn items(self) -> Result<Vec<Object>> {
+        let namespace = match self.namespace {
+            Some(given) => self.reader.namespace_of(&self.resource, given)?,
+            None => "",
+        };
+        let conditions =
+            json!({ "namespace": namespace, "labelSelector": self.selector, "index": self.index });
+        self.reader.round.ask(json!({ "list": self.resource.locate(conditions) }))
+    }
+}

@@ -1,0 +1,126 @@
+//! Hides the rounds of a decision: a query returns its answer, or an error that ends the round.
+
+use crate::{Error, Result, extensions};
+use orlop_sdk::log::{self, Level};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::cell::{OnceCell, RefCell};
+
+const NOT_DETERMINISTIC: &str =
+    "the handler is not deterministic: it made a different request when it ran again";
+const ENDED: &str = "the handler will run again with the answer to a query";
+
+#[derive(Deserialize)]
+pub(crate) struct Answer {
+    query: Value,
+    #[serde(default)]
+    result: Value,
+    error: Option<String>,
+}
+
+impl Answer {
+    fn has_side_effects(&self) -> bool {
+        !matches!(self.query["https"]["method"].as_str(), None | Some("GET" | "HEAD"))
+    }
+
+    fn parse<T: DeserializeOwned>(&self) -> Result<T> {
+        match &self.error {
+            Some(error) => Err(Error::new(error)),
+            None => Ok(T::deserialize(&self.result)?),
+        }
+    }
+}
+
+/// Something that only the final round emits.
+pub(crate) enum Output {
+    Log { level: Level, message: String },
+    Sample { name: &'static str, labels: Vec<String>, value: f64 },
+}
+
+/// Why a handler did not finish.
+pub(crate) enum Interruption {
+    Query(Value),
+    Error(Error),
+}
+
+/// One run of a handler.
+pub(crate) struct Round {
+    answers: RefCell<Vec<Answer>>,
+    output: RefCell<Vec<Output>>,
+    /// Overrides the handler's result, because the handler may have ignored the error of a query.
+    interruption: OnceCell<Interruption>,
+}
+
+impl Round {
+    pub(crate) fn new(answers: Vec<Answer>) -> Self {
+        Self { answers: answers.into(), output: RefCell::default(), interruption: OnceCell::new() }
+    }
+
+    pub(crate) fn emit(&self, output: Output) {
+        self.output.borrow_mut().push(output);
+    }
+
+    pub(crate) fn ask<T: DeserializeOwned>(&self, query: Value) -> Result<T> {
+        if self.interruption.get().is_some() {
+            return Err(Error::new(ENDED));
+        }
+
+        let is_request = query.get("https").is_some();
+        let mut answers = self.answers.borrow_mut();
+        let interruption = match answers.iter().position(|answer| answer.query == query) {
+            Some(position) if is_request => return answers.remove(position).parse(),
+            Some(position) => return answers[position].parse(),
+            None if is_request && answers.iter().any(Answer::has_side_effects) => {
+                Interruption::Error(Error::new(NOT_DETERMINISTIC))
+            }
+            None => Interruption::Query(query),
+        };
+        self.interruption.get_or_init(|| interruption);
+        Err(Error::new(ENDED))
+    }
+
+    pub(crate) fn finish<T>(self, result: Result<T>) -> Result<T, Interruption> {
+        if let Some(interruption) = self.interruption.into_inner() {
+            return Err(interruption);
+        }
+
+        for output in self.output.into_inner() {
+            match output {
+                Output::Log { level, message } => log::write(level, &message),
+                Output::Sample { name, labels, value } => extensions::observe(name, &labels, value),
+            }
+        }
+        result.map_err(Interruption::Error)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    fn post(url: &str) -> Value {
+        json!({ "https": { "method": "POST", "url": url } })
+    }
+
+    fn answered(url: &str) -> Round {
+        Round::new(vec![Answer { query: post(url), result: json!(1), error: None }])
+    }
+
+    #[test]
+    fn a_handler_that_ignores_errors_yields_only_its_first_new_query() {
+        let round = answered("/a");
+        assert_eq!(round.ask(post("/a")), Ok(1));
+        assert!(round.ask::<u8>(post("/a")).is_err());
+        assert!(round.ask::<u8>(post("/b")).is_err());
+        assert!(matches!(round.finish(Ok(())), Err(Interruption::Query(query)) if query == post("/a")));
+    }
+
+    #[test]
+    fn a_changed_request_is_not_sent() {
+        let round = answered("/a");
+        assert!(round.ask::<u8>(post("/b")).is_err());
+        assert!(matches!(round.finish(Ok(())), Err(Interruption::Error(_))));
+    }
+}
