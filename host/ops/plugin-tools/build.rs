@@ -62,14 +62,20 @@ fn sdk(root: &Path, made: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let workspace = fs::read_to_string(root.join("Cargo.toml"))?;
     println!("cargo::rerun-if-changed={}", root.join("Cargo.toml").display());
     let mut directories = vec![(made.to_owned(), String::new())];
-    for (from, to) in [("plugins/sdk", ""), ("host/api/machinery", "apimachinery/")] {
+    for (from, to) in
+        [("plugins/sdk", ""), ("host/api/machinery", "apimachinery/"), ("plugins/handlers", "handlers/")]
+    {
         println!("cargo::rerun-if-changed={}", root.join(from).display());
         let manifest = fs::read_to_string(root.join(from).join("Cargo.toml"))?
             .replace("[lints]\nworkspace = true\n\n", "");
         let lines = manifest.lines().take_while(|line| *line != "[dev-dependencies]").map(|line| {
             let key = line.strip_suffix(".workspace = true").map(|key| format!("{key} = "));
             let inherited = key.and_then(|key| workspace.lines().find(|line| line.starts_with(&key)));
-            inherited.unwrap_or(line).replace("host/api/machinery", "apimachinery") + "\n"
+            inherited
+                .unwrap_or(line)
+                .replace("host/api/machinery", "apimachinery")
+                .replace("plugins/sdk", "..")
+                + "\n"
         });
         fs::create_dir_all(made.join(to))?;
         fs::write(made.join(to).join("Cargo.toml"), lines.collect::<String>())?;

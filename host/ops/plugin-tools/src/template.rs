@@ -176,6 +176,10 @@ impl New {
 
         let mut files = self.fill(language, kind.as_str());
         add_wit(&mut files, kind);
+        // It would not follow the permissions that the code declares.
+        if !files.contains_key("manifest.json") {
+            files.remove("rbac.yaml");
+        }
         Ok(files)
     }
 
@@ -192,7 +196,7 @@ impl New {
         if files.contains_key("Cargo.toml") {
             let manifest =
                 files.get("manifest.json").and_then(|text| orlop_plugin::Manifest::parse(text).ok());
-            let mut build = self.fill("rust", if manifest.is_some() { "all" } else { "controller" });
+            let mut build = self.fill(if manifest.is_some() { "rust" } else { "rust-handlers" }, "all");
             build.retain(|name, _| {
                 name.starts_with('.') || ["Cargo.toml", "orlop-plugin.json"].contains(&name.as_str())
             });
@@ -212,7 +216,7 @@ impl New {
             ("{{camel}}", camel(&self.name)),
             ("{{kind}}", kind.to_owned()),
         ];
-        if language == "rust" {
+        if language.starts_with("rust") {
             let sdk = self.sdk.as_deref().unwrap_or(Path::new("sdk"));
             words.push(("{{sdk}}", sdk.to_string_lossy().into_owned()));
             let handlers =

@@ -5,9 +5,8 @@ use super::fixtures::Fixtures;
 use crate::host::check_plan;
 use crate::workbench::{self, Guest, PlanRejection};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use orlop_apimachinery::json::items;
 use orlop_apimachinery::{Object, Selector};
-use orlop_controller_manager::declaration::split_step;
+use orlop_controller_manager::read_view::index_values;
 use orlop_controller_manager::simulation::project_input;
 use orlop_plugin::{Manifest, PluginError, Sample};
 use orlop_plugin_manager::record::{self, Call};
@@ -148,7 +147,8 @@ impl<'a> Rounds<'a> {
             if !read.indexes.contains(&index.path) {
                 return Err(Refusal::Undeclared(format!("the index {} of {}", index.path, read.resource)));
             }
-            objects.retain(|object| index_values(&index.path, object).contains(&index.value));
+            let has_key = |object: Object| index_values(&object, &index.path).contains(&index.value);
+            objects.retain(|object| Object::from_value(object).is_ok_and(has_key));
         }
         objects.into_iter().map(|object| project(read, object)).collect()
     }
@@ -207,26 +207,6 @@ fn read<'d>(declared: &'d DeclaredQueries, api_version: &str, resource: &str) ->
     let found =
         declared.reads.iter().find(|read| read.api_version == api_version && read.resource == resource);
     found.ok_or_else(|| Refusal::Undeclared(format!("the resource {api_version}/{resource}")))
-}
-
-/// Returns the keys of an object in the index of a path.
-fn index_values(path: &str, object: &Value) -> Vec<String> {
-    let mut values = vec![object];
-    for (name, filter) in path.split('.').map(split_step) {
-        let fields = values.into_iter().map(|value| &value[name]);
-        values = match filter.map(|filter| filter.split_once('=')) {
-            None => fields.collect(),
-            Some(None) => fields.flat_map(items).collect(),
-            Some(Some((key, wanted))) => fields.flat_map(items).filter(|item| item[key] == wanted).collect(),
-        };
-    }
-
-    let key = |value: &Value| match value {
-        Value::String(text) => Some(text.clone()),
-        Value::Bool(_) | Value::Number(_) => Some(value.to_string()),
-        _ => None,
-    };
-    values.into_iter().filter_map(key).collect()
 }
 
 fn project(read: &Read, object: &Value) -> Result<Value, Refusal> {

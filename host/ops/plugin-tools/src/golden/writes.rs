@@ -130,7 +130,10 @@ impl Checker<'_> {
                 return Err(invalid(&at, "an earlier child has the same kind and name"));
             }
             if let Some(row) = self.fixtures.resources.find(api_version, resource) {
-                self.check_create(row, namespace, child).map_err(|error| invalid(&at, error))?;
+                // The host replaces a child's owners.
+                let mut child = child.clone();
+                merge_patch(&mut child, &json!({ "metadata": { "ownerReferences": null } }));
+                self.check_create(row, namespace, &child).map_err(|error| invalid(&at, error))?;
             }
         }
         Ok(())
