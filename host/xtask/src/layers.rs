@@ -18,6 +18,7 @@ const LAYERS: &[&[&str]] = &[
         "host/api/batch",
         "host/api/cel",
         "host/api/queries",
+        "host/api/retention",
         "host/lib/grpc",
         "host/lib/policy-file",
         "host/lib/record",

@@ -8,13 +8,17 @@ use crate::cache::Caches;
 use crate::declaration::Grant;
 use crate::paths;
 use crate::plan::{Event, Failure, Op, PlannedWrite, Reference, ignored, times};
+use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object, Reason, Status};
 use orlop_client::{
-    ApiClient, ApiError, DeleteOptions, EventRecorder, Fence, Leader, ListOptions, Occurrence, ResourceRef,
+    ApiClient, ApiError, DeleteOptions, EventRecorder, Fence, Leader, ListOptions, Occurrence, PatchType,
+    ResourceRef, WriteOptions,
 };
+use serde_json::json;
+use std::borrow::Cow;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -24,7 +28,7 @@ const MAX_CONCURRENT_WRITES: usize = 32;
 const BATCH: usize = 256;
 /// How long a key is held until its writes become visible. A watch that lags more is broken, and the informer restores
 /// it. The key is then reconciled early, which is safe.
-const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(30);
+pub(crate) const VISIBILITY_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A completed write.
 struct Written {
@@ -47,7 +51,7 @@ pub(crate) struct WriteGuard {
 
 /// Applies the plans of one controller.
 pub(crate) struct Applier {
-    client: Arc<dyn ApiClient>,
+    pub(crate) client: Arc<dyn ApiClient>,
     grants: Vec<Grant>,
     events: EventRecorder,
     caches: Arc<Caches>,
@@ -57,11 +61,16 @@ pub(crate) struct Applier {
 }
 
 /// The result of applying a plan.
+#[derive(Default)]
 pub(crate) struct Outcome {
     pub(crate) failure: Option<Failure>,
     /// Whether the failure is a conflict, which only time or another client can resolve.
     pub(crate) conflict: bool,
     pub(crate) writes: usize,
+    /// The resourceVersions that the writes returned.
+    pub(crate) revisions: Vec<u64>,
+    /// Whether a write did not become visible in time.
+    pub(crate) is_cache_behind: bool,
 }
 
 impl Applier {
@@ -86,11 +95,11 @@ impl Applier {
 
     /// Applies the writes of one plan in order and waits until they are visible. If the controller is stopped, this
     /// ends between two batches and its successor reconciles again.
-    pub(crate) async fn apply(&self, about: Option<&Object>, writes: Vec<PlannedWrite>) -> Outcome {
+    pub(crate) async fn apply(&self, about: Option<&Object>, writes: &[PlannedWrite]) -> Outcome {
         let mut written = Vec::new();
-        let mut outcome = Outcome { failure: None, conflict: false, writes: 0 };
+        let mut outcome = Outcome::default();
         let is_parallel = |w: &PlannedWrite| w.parallel || w.count.is_some();
-        let (mut rest, mut existing) = (writes.as_slice(), None);
+        let (mut rest, mut existing) = (writes, None);
         while !rest.is_empty() {
             let (group, later) = rest.split_at(rest.iter().take_while(|w| is_parallel(w)).count().max(1));
             rest = later;
@@ -107,9 +116,11 @@ impl Applier {
             }
         }
         outcome.writes = written.len();
+        outcome.revisions = written.iter().filter_map(|write| write.revision).collect();
         let until = Instant::now() + VISIBILITY_TIMEOUT;
         for write in written.iter().chain(&existing) {
             if !self.visible(write, until).await {
+                outcome.is_cache_behind = true;
                 break;
             }
         }
@@ -194,10 +205,22 @@ impl Applier {
 
     async fn perform(&self, write: &PlannedWrite) -> Result<Vec<Written>, ApiError> {
         let gvr = write.gvr();
-        self.check(write, &gvr)?;
-        let _permit = self.permits.acquire().await;
-        if !self.tenure.leader.holds(self.tenure.fence) {
-            return Err(Status::conflict(&gvr, &write.name, "this process is no longer the leader").into());
+
+        // With a namespace, a RoleBinding would authorize the write. `delete_collection` refuses this case.
+        let mut write = Cow::Borrowed(write);
+        if !write.namespace.is_empty()
+            && write.op != Op::DeleteCollection
+            && self.caches.served().is_cluster_scoped(&gvr)
+        {
+            write.to_mut().write.namespace.clear();
+        }
+        let write = write.as_ref();
+
+        let at = ResourceRef::new(&gvr, &write.namespace, &write.name).subresource(&write.subresource);
+        let _permit = self.admit(write.verbs(), at).await?;
+        if write.is_apply {
+            let object = self.server_side_apply(at, write).await?;
+            return Ok(vec![stored(gvr, &object)]);
         }
         if write.op == Op::DeleteCollection {
             return self.delete_collection(&gvr, write).await;
@@ -209,16 +232,56 @@ impl Applier {
         Ok(vec![Written { revision: written.revision.filter(|_| write.subresource != "binding"), ..written }])
     }
 
-    fn check(&self, write: &PlannedWrite, gvr: &Gvr) -> Result<(), Status> {
-        let verb = write.op.verb();
-        if self.grants.iter().any(|g| g.allows(verb, &gvr.group, &gvr.resource, &write.subresource)) {
-            return Ok(());
+    /// Checks a write against the grants and the leader's term. The result must be held while it is performed.
+    pub(crate) async fn admit(
+        &self,
+        verbs: impl IntoIterator<Item = &'static str>,
+        at: ResourceRef<'_>,
+    ) -> Result<Option<SemaphorePermit<'_>>, Status> {
+        for verb in verbs {
+            if !self.grants.iter().any(|g| g.allows(verb, &at.gvr.group, &at.gvr.resource, at.subresource)) {
+                let part = if at.subresource.is_empty() { "it" } else { "its " };
+                let why =
+                    format!("the plugin {} has no grant to {verb} {part}{}", self.manager, at.subresource);
+                return Err(Status::forbidden(at.gvr, at.name, &why));
+            }
         }
-        Err(Status::forbidden(
-            gvr,
-            &write.name,
-            &format!("the plugin {} has no grant to {verb} it", self.manager),
-        ))
+
+        let permit = self.permits.acquire().await.ok();
+        if !self.is_leader() {
+            return Err(Status::conflict(at.gvr, at.name, "this process is no longer the leader"));
+        }
+        Ok(permit)
+    }
+
+    pub(crate) fn is_leader(&self) -> bool {
+        self.tenure.leader.holds(self.tenure.fence)
+    }
+
+    pub(crate) fn is_stopped(&self) -> bool {
+        self.tenure.stopped.is_cancelled()
+    }
+
+    async fn server_side_apply(
+        &self,
+        at: ResourceRef<'_>,
+        write: &PlannedWrite,
+    ) -> Result<Arc<Object>, ApiError> {
+        if write.json_patch || write.strategic_merge || !write.body.is_object() {
+            let message =
+                "an apply needs an object in `body`, and cannot have `jsonPatch` or `strategicMerge`";
+            return Err(Status::bad_request(message).into());
+        }
+
+        let mut body = write.body.clone();
+        let fields =
+            [("name", &write.name), ("uid", &write.uid), ("resourceVersion", &write.resource_version)];
+        for (field, value) in fields.into_iter().filter(|(_, value)| !value.is_empty()) {
+            merge_patch(&mut body, &json!({ "metadata": { field: value } }));
+        }
+
+        let options = WriteOptions { field_manager: self.manager.clone(), force: true, dry_run: false };
+        self.client.patch(at, PatchType::Apply, body.to_string().into(), &options).await
     }
 
     async fn delete_collection(&self, gvr: &Gvr, write: &PlannedWrite) -> Result<Vec<Written>, ApiError> {
@@ -248,6 +311,19 @@ impl Applier {
             }
         }
         Ok(done)
+    }
+
+    /// Records a Warning Event.
+    pub(crate) fn warn(&self, about: Option<&Object>, reason: &str, message: String) {
+        let Some(about) = about else { return };
+        self.events.record(Occurrence {
+            about: reference_to(about),
+            kind: "Warning".to_owned(),
+            reason: reason.to_owned(),
+            message,
+            at: jiff::Timestamp::now(),
+            ..Occurrence::default()
+        });
     }
 
     fn record(&self, about: Option<&Object>, event: Option<&Event>, name: &str, error: &str) {
@@ -320,7 +396,7 @@ impl<'w> Iterator for RepeatedWrites<'w> {
     }
 }
 
-fn failure(op: Op, resource: &str, error: &ApiError) -> Failure {
+pub(crate) fn failure(op: Op, resource: &str, error: &ApiError) -> Failure {
     let reason = match error {
         ApiError::Status(status) => status.reason.clone(),
         ApiError::Transport { .. } => String::new(),

@@ -4,8 +4,10 @@
 //! it, because the informer advances only after its handlers ran.
 
 use crate::counts::{Group, OwnedCounts};
+use crate::desired::ownership;
 use crate::names::{self, Name};
 use crate::paths;
+use crate::read_view::index_values;
 use crate::served::Served;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
@@ -22,7 +24,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+pub(crate) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 /// The maximum number of label indexes per resource. They speed up selectors.
 const MAX_LABELS: usize = 8;
@@ -42,6 +44,12 @@ pub(crate) enum IndexKind {
     Label(String),
     /// The names at a path, as `namespace/name` if `namespaced`.
     Field { path: String, namespaced: bool },
+    /// `key=value` of every label. Queries use it, so that they cannot use up the [`MAX_LABELS`] of built-in controllers.
+    Labels,
+    /// The strings, numbers and booleans at a path.
+    Scalars(String),
+    /// The primary whose child the object claims to be.
+    Primary,
 }
 
 impl IndexKind {
@@ -49,7 +57,7 @@ impl IndexKind {
         Self::Field { path: path.to_owned(), namespaced }
     }
 
-    fn values<'o>(&self, object: &'o Object) -> Vec<Cow<'o, str>> {
+    pub(crate) fn values<'o>(&self, object: &'o Object) -> Vec<Cow<'o, str>> {
         match self {
             Self::Namespace => vec![object.namespace().into()],
             Self::Controller => object.controller_ref().map(|r| r.uid.as_ref().into()).into_iter().collect(),
@@ -59,6 +67,11 @@ impl IndexKind {
             Self::Label(key) => {
                 object.label(key).map(|v| format!("{}/{v}", object.namespace()).into()).into_iter().collect()
             }
+            Self::Labels => {
+                object.meta().labels.iter().map(|(key, value)| format!("{key}={value}").into()).collect()
+            }
+            Self::Scalars(path) => index_values(object, path).into_iter().map(Cow::from).collect(),
+            Self::Primary => ownership::claimed_primary(object).into_iter().map(Cow::from).collect(),
             Self::Field { path, namespaced } => {
                 names::at(object, path).into_iter().map(|name| name.indexed(*namespaced).into()).collect()
             }
@@ -122,9 +135,17 @@ fn reindex(
     {
         return;
     }
-    let before = old.map(|o| kind.values(o)).unwrap_or_default();
-    let after = new.map(|o| kind.values(o)).unwrap_or_default();
-    for value in before.iter().filter(|v| !after.contains(v)) {
+    if let (IndexKind::Labels, Some(old), Some(new)) = (kind, old, new)
+        && old.meta().labels == new.meta().labels
+    {
+        return;
+    }
+
+    let mut before = old.map(|o| kind.values(o)).unwrap_or_default();
+    let mut after = new.map(|o| kind.values(o)).unwrap_or_default();
+    before.sort_unstable();
+    after.sort_unstable();
+    for value in before.iter().filter(|v| after.binary_search(v).is_err()) {
         if let Some(keys) = index.get_mut(value.as_ref()) {
             keys.remove(key);
             if keys.is_empty() {
@@ -133,7 +154,7 @@ fn reindex(
         }
     }
     // Skip unchanged values. Most updates change no index.
-    for value in after.into_iter().filter(|v| !before.contains(v)) {
+    for value in after.into_iter().filter(|v| before.binary_search(v).is_err()) {
         index.entry(value.into_owned()).or_default().insert(key.clone());
     }
 }
@@ -198,6 +219,18 @@ impl Shared {
     /// Returns the objects with this index value, or none if the index was never built.
     pub(crate) fn by_index(&self, kind: &IndexKind, value: &str) -> Vec<Arc<Object>> {
         self.keys_by_index(kind, value).iter().filter_map(|key| self.cache.get(&key.0, &key.1)).collect()
+    }
+
+    /// Like [`Self::by_index`], for one namespace. An empty one stands for all.
+    pub(crate) fn by_index_in(&self, kind: &IndexKind, value: &str, namespace: &str) -> Vec<Arc<Object>> {
+        let indexes = self.hub.indexes.read();
+        let keys = indexes.iter().find(|(known, _)| known == kind).and_then(|(_, index)| index.get(value));
+        let Some(keys) = keys else { return Vec::new() };
+
+        keys.range::<ObjectKey, _>((namespace.into(), "".into())..)
+            .take_while(|key| namespace.is_empty() || *key.0 == *namespace)
+            .filter_map(|key| self.cache.get(&key.0, &key.1))
+            .collect()
     }
 
     fn keys_by_index(&self, kind: &IndexKind, value: &str) -> Vec<Arc<ObjectKey>> {
@@ -285,12 +318,17 @@ impl Shared {
         index.and_then(|i| i.get(value)).map_or(0, BTreeSet::len)
     }
 
+    /// Calls the subscriber for every change from now on.
+    pub(crate) fn subscribe_to_changes(&self, subscriber: Subscriber) -> Subscription {
+        let id = self.hub.serial.fetch_add(1, Ordering::Relaxed);
+        Arc::make_mut(&mut self.hub.subscribers.write()).push((id, subscriber));
+        Subscription { hub: self.hub.clone(), id }
+    }
+
     /// Calls `f` once for every existing object, and then for every change.
     pub(crate) async fn subscribe(&self, f: impl Fn(&Delta) + Send + Sync + 'static) -> Subscription {
         let subscriber: Subscriber = Arc::new(f);
-        let id = self.hub.serial.fetch_add(1, Ordering::Relaxed);
-        Arc::make_mut(&mut self.hub.subscribers.write()).push((id, subscriber.clone()));
-        let subscription = Subscription { hub: self.hub.clone(), id };
+        let subscription = self.subscribe_to_changes(subscriber.clone());
         for object in self.cache.list() {
             subscriber(&Delta { old: None, new: Some(object) });
             // This takes seconds in a large cluster, and the same threads must renew Leases meanwhile.
@@ -390,6 +428,11 @@ impl Caches {
         let (served, _) = watch::channel(Arc::new(Served::new(resources)));
         let (former, shared, gone) = (Mutex::default(), Mutex::default(), Mutex::default());
         Self { client, served, former, shared, gone, tasks, cancel }
+    }
+
+    /// Returns separate caches that read through another client until `cancel` fires. They share the served resources.
+    pub(crate) fn with_client(&self, client: Arc<dyn ApiClient>, cancel: CancellationToken) -> Self {
+        Self { served: self.served.clone(), ..Self::new(client, Vec::new(), self.tasks.clone(), cancel) }
     }
 
     /// Returns the cache of a resource, starting its informer if necessary.

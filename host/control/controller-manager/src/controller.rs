@@ -2,17 +2,18 @@
 
 use crate::apply::{Applier, Outcome, WriteGuard};
 use crate::cache::Caches;
+use crate::confinement::ConfinedClient;
 use crate::declaration::Declaration;
 use crate::framework::{ControllerSpec, Memo, PluginFailure};
 use crate::inputs::{self, GatherError, Item, PendingKey};
 use crate::key_state::KeyStates;
 use crate::keys::Key;
 use crate::manager::{Clock, StatusHandle};
-use crate::plan::{Plan, Response};
+use crate::plan::{Failure, Plan, Response};
 use crate::progress::Progress;
-use crate::resync;
 use crate::thread::PluginThread;
 use crate::watches::Watches;
+use crate::{resync, rounds};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use orlop_client::{ApiClient, EventRecorder, EventSource, Fence, Leader, WorkQueue};
@@ -36,7 +37,7 @@ const REQUEST: usize = 4 << 20;
 /// The number of consecutive failures after which calls to the plugin are throttled.
 const THROTTLE_AFTER_FAILURES: u32 = 3;
 /// The number of consecutive failures of a key after which a conflict is reported like any other failure.
-const MAX_SILENT_CONFLICTS: u32 = 5;
+pub(crate) const MAX_SILENT_CONFLICTS: u32 = 5;
 /// The maximum pause between two calls of a failing plugin.
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
@@ -59,20 +60,25 @@ const BATCH_BURST: u32 = 100;
 /// How long events are still written after the controller stops.
 const EVENT_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// How long a stopped controller with rounds can still record the results of requests that it has sent.
+const COMMIT_GRACE: Duration = Duration::from_secs(2);
+
 /// A key with its inputs; `None` if they were not read because the request is full.
 type Gathered = (PendingKey, Option<Result<Item, GatherError>>);
 
 /// One running controller.
 pub(crate) struct Controller {
-    name: String,
-    spec: ControllerSpec,
-    caches: Arc<Caches>,
-    queue: WorkQueue<Key>,
-    notes: Mutex<KeyStates>,
-    progress: Mutex<Progress>,
-    applier: Applier,
-    status: StatusHandle,
-    clock: Clock,
+    pub(crate) name: String,
+    pub(crate) spec: ControllerSpec,
+    pub(crate) caches: Arc<Caches>,
+    /// Not confined, so nothing from them may be sent to the plugin.
+    pub(crate) cluster_caches: Arc<Caches>,
+    pub(crate) queue: WorkQueue<Key>,
+    pub(crate) notes: Mutex<KeyStates>,
+    pub(crate) progress: Mutex<Progress>,
+    pub(crate) applier: Applier,
+    pub(crate) status: StatusHandle,
+    pub(crate) clock: Clock,
 }
 
 impl Controller {
@@ -83,15 +89,25 @@ impl Controller {
     )]
     pub(crate) async fn run(
         spec: ControllerSpec,
-        client: Arc<dyn ApiClient>,
-        caches: Arc<Caches>,
+        mut client: Arc<dyn ApiClient>,
+        cluster_caches: Arc<Caches>,
         leader: Leader,
         fence: Fence,
         status: StatusHandle,
         clock: Clock,
         cancel: CancellationToken,
     ) {
+        let mut caches = cluster_caches.clone();
+        let watching = CancellationToken::new();
+        if let Some(namespaces) = &spec.namespaces {
+            let confine = |client| Arc::new(ConfinedClient::new(client, namespaces, &cluster_caches));
+            client = confine(client);
+            caches = Arc::new(caches.with_client(confine(caches.client.clone()), watching.clone()));
+        }
+        let _watching = watching.drop_guard();
+
         let declaration = spec.plugin.declaration();
+        let has_rounds = declaration.has_rounds();
         let name = declaration.name.clone();
         let source =
             if declaration.event_source.is_empty() { name.clone() } else { declaration.event_source.clone() };
@@ -109,13 +125,15 @@ impl Controller {
                 }
             }
         });
-        let tenure = WriteGuard { leader, fence, stopped: cancel.clone() };
+        let writing = if has_rounds { CancellationToken::new() } else { cancel.clone() };
+        let tenure = WriteGuard { leader, fence, stopped: writing.clone() };
         let applier = Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone());
         let queue = WorkQueue::named(name.trim_end_matches("-controller"));
         let controller = Arc::new(Self {
             name,
             spec,
             caches,
+            cluster_caches,
             queue,
             notes: Mutex::default(),
             progress: Mutex::default(),
@@ -127,16 +145,20 @@ impl Controller {
         tokio::select! {
             () = cancel.cancelled() => {}
             () = resync::serve(&plugin, &controller.caches, &controller.queue) => {}
-            () = controller.work(&tasks) => {}
+            () = controller.work(&tasks), if !has_rounds => {}
+            () = rounds::run(&controller, &tasks, &cancel), if has_rounds => {}
         }
         controller.queue.shut_down();
         drop(controller);
         tasks.close();
-        tasks.wait().await;
+        if tokio::time::timeout(COMMIT_GRACE, tasks.wait()).await.is_err() {
+            writing.cancel();
+            tasks.wait().await;
+        }
         plugin.set_degraded(false);
     }
 
-    fn update_progress(&self, update: impl FnOnce(&mut Progress)) {
+    pub(crate) fn update_progress(&self, update: impl FnOnce(&mut Progress)) {
         let mut progress = self.progress.lock();
         let was_degraded = progress.is_degraded();
         update(&mut progress);
@@ -146,11 +168,11 @@ impl Controller {
     }
 
     fn plan_failed(&self, key: &Key, message: &str) {
-        self.spec.plugin.plan_failed(&Key { resource: None, ..key.clone() }.to_string(), message);
+        self.spec.plugin.plan_failed(&key.path(), message);
         self.update_progress(|progress| progress.failed(key));
     }
 
-    fn declaration(&self) -> &Declaration {
+    pub(crate) fn declaration(&self) -> &Declaration {
         self.spec.plugin.declaration()
     }
 
@@ -414,7 +436,7 @@ impl Controller {
         }
         tasks.spawn(async move {
             let outcome = match permit {
-                Some(_permit) => Some(this.applier.apply(object.as_deref(), plan.writes).await),
+                Some(_permit) => Some(this.applier.apply(object.as_deref(), &plan.writes).await),
                 None => None,
             };
             this.settle(&asked, gone, plan.memo, plan.after_milliseconds, &plan.error, outcome);
@@ -426,9 +448,16 @@ impl Controller {
     }
 
     /// Whether the key's lifetime is tied to an object. Fixed keys from the declaration are few and are never dropped.
-    fn names_an_object(&self, key: &Key) -> bool {
+    pub(crate) fn names_an_object(&self, key: &Key) -> bool {
         let declaration = self.declaration();
         key.resource.is_some() || declaration.primary.is_some() && !declaration.is_fixed_key(&key.name)
+    }
+
+    pub(crate) fn keep_memo(&self, key: &Key, memo: Memo, failure: Option<Failure>) {
+        if !self.notes.lock().keep(key, memo, failure) {
+            tracing::warn!(plugin = %self.name, %key, "the controller's memos exceed their total size limit; dropping one");
+            self.plan_failed(key, "the memo was dropped, because all memos together exceed their size limit");
+        }
     }
 
     /// Finishes a key, whose object may be deleted: stores its memo and schedules its next reconcile.
@@ -465,10 +494,7 @@ impl Controller {
         let failure = failure.filter(|_| !outcome.as_ref().is_some_and(|o| o.conflict));
         // The key will never be reconciled again, so drop its memo.
         let memo = if gone && after.is_none() && !again { Value::Null } else { memo };
-        if !self.notes.lock().keep(key, memo, failure) {
-            tracing::warn!(plugin = %self.name, %key, "the controller's memos exceed their total size limit; dropping one");
-            self.plan_failed(key, "the memo was dropped, because all memos together exceed their size limit");
-        }
+        self.keep_memo(key, memo, failure);
         if again {
             self.queue.add_rate_limited(key.clone());
         } else {
@@ -484,7 +510,11 @@ impl Controller {
 
 /// Returns the cooldown of a key with these inputs.
 fn cooldown(item: &Item) -> Option<Duration> {
-    let bytes = item.json.len().max(item.input_objects.saturating_mul(MIN_OBJECT_BYTES));
+    cooldown_after(item.json.len().max(item.input_objects.saturating_mul(MIN_OBJECT_BYTES)))
+}
+
+/// Returns the cooldown of a key with inputs of this size.
+pub(crate) fn cooldown_after(bytes: usize) -> Option<Duration> {
     (bytes > LARGE_INPUT_BYTES)
         .then(|| (COOLDOWN_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX)).min(MAX_COOLDOWN))
 }

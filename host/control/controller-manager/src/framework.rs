@@ -2,8 +2,11 @@
 
 use crate::declaration::{Declaration, Grant};
 use orlop_client::ApiClient;
+use orlop_queries::Outbound;
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// A failed plugin call. The instance is not used again.
@@ -69,6 +72,53 @@ pub trait ControllerPlugin: Send + Sync + 'static {
     fn is_broken(&self) -> bool {
         true
     }
+
+    /// Answers the queries that leave the cluster.
+    fn outbound(&self) -> Option<Arc<dyn Outbound>> {
+        None
+    }
+
+    /// `false` for a new plugin that has only a candidate. Only used with [`Declaration::has_rounds`].
+    fn is_active(&self) -> bool {
+        true
+    }
+
+    /// Returns a channel with the current candidate. Only used with [`Declaration::has_rounds`].
+    fn candidates(&self) -> watch::Receiver<Option<Arc<dyn ControllerCandidate>>> {
+        watch::channel(None).1
+    }
+}
+
+/// A revision that runs as a shadow or a canary. It must have the active revision's primaries.
+///
+/// A `key` is `namespace/name`, or only the name.
+pub trait ControllerCandidate: Send + Sync + 'static {
+    /// The code.
+    fn plugin(&self) -> Arc<dyn ControllerPlugin>;
+
+    /// Whether its decisions are only compared.
+    fn is_shadow(&self) -> bool;
+
+    /// Whether it is a canary, and decides this key.
+    fn decides(&self, key: &str) -> bool;
+
+    /// Reports the time that the calls of one decision took in either revision.
+    fn timed(&self, _is_candidate: bool, _took: Duration) {}
+
+    /// Reports a shadow's decision.
+    fn compared(&self, key: &str, difference: Option<Difference>);
+
+    /// Reports that the shadow was too busy for a decision.
+    fn dropped(&self) {}
+}
+
+/// The parts in which two decisions differ. It has no Secret data, seeds or contents of requests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Difference {
+    /// The active revision's parts.
+    pub active: String,
+    /// The candidate's parts.
+    pub candidate: String,
 }
 
 /// An instance. After an error it is dropped.
@@ -92,6 +142,8 @@ pub struct ControllerSpec {
     pub user: String,
     /// What it may write; checked before RBAC, which checks again.
     pub grants: Vec<Grant>,
+    /// The namespaces to which its reads and writes are confined, if it is confined.
+    pub namespaces: Option<BTreeSet<String>>,
 }
 
 impl ControllerSpec {
@@ -105,7 +157,7 @@ impl ControllerSpec {
             &declaration.service_account
         };
         let user = format!("system:serviceaccount:kube-system:{account}");
-        Self { plugin, user, grants }
+        Self { plugin, user, grants, namespaces: None }
     }
 }
 

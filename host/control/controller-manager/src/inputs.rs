@@ -42,6 +42,8 @@ pub(crate) struct Item {
 /// Starts the informers and indexes for the inputs, except those for [`reads_everything`].
 pub(crate) fn prepare(declaration: &Declaration, caches: &Caches) -> Vec<Arc<Shared>> {
     let mut used: Vec<Arc<Shared>> = declaration.primary.iter().map(|p| caches.resource(&p.gvr())).collect();
+    used.extend(declaration.primaries.iter().map(|primary| caches.resource(&primary.gvr())));
+    used.extend(declaration.owns.iter().map(|owned| caches.resource(&owned.gvr())));
     for input in &declaration.inputs {
         if input.resource.is_empty() {
             continue;
@@ -268,7 +270,11 @@ async fn look_up(
 }
 
 /// Appends the items. Returns `None` if the result would exceed `limit` bytes.
-fn join(json: &mut Vec<u8>, items: impl Iterator<Item = impl AsRef<[u8]>>, limit: usize) -> Option<()> {
+pub(crate) fn join(
+    json: &mut Vec<u8>,
+    items: impl Iterator<Item = impl AsRef<[u8]>>,
+    limit: usize,
+) -> Option<()> {
     for (i, item) in items.enumerate() {
         if i > 0 {
             json.push(b',');

@@ -30,6 +30,11 @@ impl Key {
     pub(crate) fn named(name: &str) -> Self {
         Self::new("", name)
     }
+
+    /// Returns `namespace/name`, or only the name.
+    pub(crate) fn path(&self) -> String {
+        Self::new(&self.namespace, &self.name).to_string()
+    }
 }
 
 impl std::fmt::Display for Key {
@@ -331,7 +336,7 @@ impl Mapper {
     }
 }
 
-fn key_of(gvr: &Gvr, object: &Object) -> Key {
+pub(crate) fn key_of(gvr: &Gvr, object: &Object) -> Key {
     Key {
         resource: Some(Box::new(gvr.clone())),
         namespace: object.namespace().into(),

@@ -4,6 +4,8 @@
 //! writes. This crate does everything else: shared informers, indexes, deduplicating queues with per-key serialization
 //! and backoff, the leader Lease, permission checks, and the writes themselves.
 //!
+//! A plugin with `queries` or `primaries` decides one key at a time, in `rounds`, and can return `desired` state.
+//!
 //! Invariants:
 //! - A key is reconciled by one call at a time, and not again until its own writes are visible in the cache. Plugins
 //!   therefore need no expectations.
@@ -17,13 +19,16 @@
 pub mod declaration;
 pub mod framework;
 pub mod plan;
+pub mod read_view;
 pub mod simulation;
 
 mod adapters;
 mod apply;
 mod cache;
+mod confinement;
 mod controller;
 mod counts;
+mod desired;
 mod inputs;
 mod key_state;
 mod keys;
@@ -33,10 +38,14 @@ mod names;
 mod paths;
 mod progress;
 mod resync;
+mod rounds;
 mod served;
 mod thread;
 mod watches;
 
 pub use declaration::{Declaration, DeclarationError, Grant};
-pub use framework::{Clients, ControllerInstance, ControllerPlugin, ControllerSpec, PluginFailure};
+pub use framework::{
+    Clients, ControllerCandidate, ControllerInstance, ControllerPlugin, ControllerSpec, Difference,
+    PluginFailure,
+};
 pub use manager::{Clock, ControllerManager, ControllerStatus, ManagerOptions};

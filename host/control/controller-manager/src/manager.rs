@@ -324,5 +324,8 @@ async fn definitions(
 }
 
 fn same(a: &ControllerSpec, b: &ControllerSpec) -> bool {
-    Arc::ptr_eq(&a.plugin, &b.plugin) && a.user == b.user && a.grants == b.grants
+    Arc::ptr_eq(&a.plugin, &b.plugin)
+        && a.user == b.user
+        && a.grants == b.grants
+        && a.namespaces == b.namespaces
 }

@@ -12,6 +12,8 @@ pub(crate) struct Served {
     /// Positions by kind.
     kinds: HashMap<String, Vec<usize>>,
     collectable: HashSet<Gvr>,
+    /// Whether each resource is namespaced.
+    scopes: HashMap<Gvr, bool>,
 }
 
 impl Served {
@@ -21,7 +23,8 @@ impl Served {
             kinds.entry(resource.gvk.kind.to_string()).or_default().push(at);
         }
         let collectable = list.iter().filter(|r| is_collectable(r)).map(|r| r.gvr.clone()).collect();
-        Self { list, kinds, collectable }
+        let scopes = list.iter().map(|r| (r.gvr.clone(), r.namespaced)).collect();
+        Self { list, kinds, collectable, scopes }
     }
 
     /// Everything, in discovery order.
@@ -46,7 +49,7 @@ impl Served {
 
     /// Whether the resource is served.
     pub(crate) fn serves(&self, gvr: &Gvr) -> bool {
-        self.list.iter().any(|r| r.gvr == *gvr)
+        self.scopes.contains_key(gvr)
     }
 
     /// Whether the resource is served in this or another version.
@@ -56,7 +59,12 @@ impl Served {
 
     /// Whether the objects of a served resource are in namespaces.
     pub(crate) fn is_namespaced(&self, gvr: &Gvr) -> bool {
-        self.list.iter().any(|r| r.gvr == *gvr && r.namespaced)
+        self.scopes.get(gvr) == Some(&true)
+    }
+
+    /// Whether the objects of a served resource have no namespace.
+    pub(crate) fn is_cluster_scoped(&self, gvr: &Gvr) -> bool {
+        self.scopes.get(gvr) == Some(&false)
     }
 
     /// The kind of a served resource.

@@ -4,6 +4,7 @@
 
 use crate::cache::Caches;
 use crate::declaration::{Declaration, KeyRule};
+use crate::desired::Kinds;
 use crate::framework::{ControllerInstance, ControllerPlugin, PluginFailure};
 use crate::keys::Key;
 use crate::watches::Watches;
@@ -13,7 +14,7 @@ use futures::StreamExt;
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::{
-    ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
+    ApiClient, ApiError, ApiResource, DeleteOptions, Delta, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchEvent, WatchOptions, WatchStream, WorkQueue, WriteOptions,
 };
 use parking_lot::Mutex;
@@ -126,6 +127,13 @@ async fn simulate(
     for (gvr, object) in before {
         script.tell(&caches, &gvr, Change::Updated(object)).await;
     }
+    let enqueue = {
+        let queue = queue.clone();
+        move |key, _: &Delta| queue.add(key)
+    };
+    let kinds = Arc::new(Kinds::new(&declaration, &declaration.name, &caches));
+    let _primaries = kinds.watch_primaries(enqueue).await;
+
     let name = declaration.name.clone();
     let watches = Watches::start(&name, Arc::new(NoopPlugin(declaration)), caches.clone(), queue.clone());
     let _watches = watches.await.ok_or(SimulationError::Stopped)?;

@@ -8,7 +8,7 @@ pub(crate) const FIELD_MANAGER: &str = "orlop-manifests";
 /// Names the file from which an object was created. Only objects with this annotation are pruned.
 pub(crate) const SOURCE: &str = "orlop.dev/manifest";
 /// With `true`, an object may be pruned even if it holds data. With `false`, it is never pruned.
-pub(crate) const PRUNE: &str = "orlop.dev/prune";
+pub(crate) use orlop_retention::PRUNE;
 
 /// One object of a file.
 pub(crate) struct Manifest {

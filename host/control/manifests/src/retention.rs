@@ -7,38 +7,10 @@ use crate::inventory::ObjectId;
 use crate::manifest::{FIELD_MANAGER, PRUNE, SOURCE};
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_apimachinery::{Gvk, Gvr, Object};
+use orlop_retention::{has_foreign_data, is_disposable};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-/// The kinds that hold no data and restrict nothing, by API group. All others need an opt-in, so a new kind is safe.
-const DISPOSABLE: &[(&str, &[&str])] = &[
-    (
-        "",
-        &[
-            "ConfigMap",
-            "Endpoints",
-            "Event",
-            "Pod",
-            "PodTemplate",
-            "ReplicationController",
-            "Service",
-            "ServiceAccount",
-        ],
-    ),
-    ("apiregistration.k8s.io", &["APIService"]),
-    ("apps", &["ControllerRevision", "DaemonSet", "Deployment", "ReplicaSet"]),
-    ("autoscaling", &["HorizontalPodAutoscaler"]),
-    ("batch", &["CronJob", "Job"]),
-    ("coordination.k8s.io", &["Lease"]),
-    ("discovery.k8s.io", &["EndpointSlice"]),
-    ("events.k8s.io", &["Event"]),
-    ("networking.k8s.io", &["Ingress"]),
-    ("orlop.dev", &["PluginRevision", "QueuedJob"]),
-    ("rbac.authorization.k8s.io", &["ClusterRole", "ClusterRoleBinding", "Role", "RoleBinding"]),
-    ("resource.k8s.io", &["ResourceClaim", "ResourceClaimTemplate"]),
-    ("scheduling.k8s.io", &["PodGroup", "Workload"]),
-];
 
 /// Why an object is kept.
 #[derive(Debug, thiserror::Error)]
@@ -94,25 +66,17 @@ impl Live {
             None => {}
         }
 
-        if !DISPOSABLE.iter().any(|(group, kinds)| kinds.iter().any(|kind| self.is(group, kind))) {
+        if !is_disposable(&self.id.0, &self.id.1) {
             return Err(Retention::Kind.into());
         }
         if self.is("", "ConfigMap")
             && self.object.name() != "kube-root-ca.crt"
-            && has_foreign_data(&self.parse()?)
+            && has_foreign_data(&self.parse()?, FIELD_MANAGER)
         {
             return Err(Retention::ForeignData.into());
         }
         Ok(())
     }
-}
-
-fn has_foreign_data(map: &Value) -> bool {
-    let own = items(map, "/metadata/managedFields").find(|entry| entry["manager"] == FIELD_MANAGER);
-    ["data", "binaryData"].into_iter().any(|field| {
-        let applied = own.map_or(&Value::Null, |entry| &entry["fieldsV1"][format!("f:{field}")]);
-        map[field].as_object().into_iter().flatten().any(|(key, _)| applied.get(format!("f:{key}")).is_none())
-    })
 }
 
 /// The relations between all objects of the cluster.

@@ -4,25 +4,28 @@
 //! refuses a candidate that selects other objects. It may read other [`fields`] of them. For a new plugin that starts in shadow, empty plans take the place
 //! of the active revision's.
 
+mod candidate;
 pub(crate) mod fields;
 mod probe;
 mod trial;
 
 use super::access;
-use super::comparison::Candidate;
+use super::comparison::{Candidate, Mode};
 use super::health::{Health, MemoryUse, ORDINARY_BYTES};
 use super::ignored;
 use super::set::{ActivePlugin, PluginSets};
+use candidate::LinkedCandidate;
 use fields::Narrowing;
 use orlop_apimachinery::UserInfo;
 use orlop_controller_manager::plan::Response;
 use orlop_controller_manager::{
-    ControllerInstance, ControllerManager, ControllerPlugin, ControllerSpec, Declaration, Grant,
-    PluginFailure,
+    ControllerCandidate, ControllerInstance, ControllerManager, ControllerPlugin, ControllerSpec,
+    Declaration, Grant, PluginFailure,
 };
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime, Slot};
+use orlop_queries::Outbound;
 use parking_lot::RwLock;
 use probe::Probe;
 use std::collections::{BTreeMap, BTreeSet};
@@ -38,6 +41,11 @@ const MAX_MESSAGE: usize = 1024;
 /// The candidate of a running controller.
 #[derive(Default)]
 struct TrialSlot {
+    /// The candidate that was last started.
+    started: RwLock<Option<Arc<Candidate>>>,
+    /// For a controller with rounds.
+    with_rounds: watch::Sender<Option<Arc<dyn ControllerCandidate>>>,
+    /// For a controller with batches.
     current: RwLock<Option<Arc<Trial>>>,
     /// Asks the controller to reconcile the existing objects, which a promotion would hand to the candidate at once.
     resync: watch::Sender<()>,
@@ -50,8 +58,10 @@ struct Linked {
     health: Arc<Health>,
     probe: Arc<Probe>,
     narrowing: Arc<Narrowing>,
-    revision: u64,
-    is_builtin: bool,
+    /// The revision's own declaration.
+    declaration: Arc<Declaration>,
+    source: Arc<ActivePlugin>,
+    is_shadow: bool,
 }
 
 /// A linked plugin, behind the controller manager's trait.
@@ -67,12 +77,8 @@ struct WasmController {
 /// An instance, with its plugin's health and its memory use.
 struct LoadedController {
     slot: Slot<ControllerWorld>,
-    health: Arc<Health>,
-    probe: Arc<Probe>,
-    narrowing: Arc<Narrowing>,
+    linked: Linked,
     memory: MemoryUse,
-    is_builtin: bool,
-    revision: u64,
 }
 
 struct WasmInstance {
@@ -95,29 +101,27 @@ fn convert_error(error: &PluginError) -> PluginFailure {
 
 impl Linked {
     /// Links a revision whose requests are built by the declaration `shared`.
-    fn new(runtime: &Runtime, active: &ActivePlugin, shared: &Declaration) -> Result<Self, LinkError> {
-        let narrowing = Arc::new(Narrowing::new(&declaration(active)?, shared));
+    fn new(runtime: &Runtime, active: &Arc<ActivePlugin>, shared: &Declaration) -> Result<Self, LinkError> {
+        let declaration = Arc::new(declaration(active)?);
+        let narrowing = Arc::new(Narrowing::new(&declaration, shared));
         let plugin = Arc::new(runtime.link(&active.compiled, active.options.clone())?);
-        let probe = Arc::new(Probe::new(active.manifest()));
+        let probe = Arc::new(Probe::new(&declaration));
         Ok(Self {
             plugin,
             health: active.health.clone(),
             probe,
             narrowing,
-            revision: active.revision,
-            is_builtin: active.builtin,
+            declaration,
+            source: active.clone(),
+            is_shadow: false,
         })
     }
 
     fn loaded(&self) -> LoadedController {
         LoadedController {
             slot: Slot::new(self.plugin.clone()),
-            health: self.health.clone(),
-            probe: self.probe.clone(),
-            narrowing: self.narrowing.clone(),
+            linked: self.clone(),
             memory: MemoryUse::new(self.health.clone()),
-            revision: self.revision,
-            is_builtin: self.is_builtin,
         }
     }
 }
@@ -126,37 +130,51 @@ impl LoadedController {
     /// Returns the plans for a request with `items` items. A failure is blamed on the plugin only if it fails the probe
     /// too.
     fn reconcile(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
-        let narrowed = self.narrowing.apply(request);
+        let narrowed = self.linked.narrowing.apply(request);
         let request = narrowed.as_deref().unwrap_or(request);
         let began = Instant::now();
         let answer = self.call(request, items);
-        self.health.latency.add(began.elapsed());
+        self.linked.health.latency.add(began.elapsed());
         match &answer {
             Ok((text, response)) => {
-                if !self.is_builtin {
-                    ignored::report(self.slot.plugin(), ignored::in_plans(text, response));
+                if !self.linked.source.builtin {
+                    self.report(text, response);
                 }
-                self.health.succeeded();
-                self.probe.handled(request, items);
+                self.linked.health.succeeded();
+                self.linked.probe.handled(request, items);
                 self.memory.set(self.slot.instance().map_or(0, |(i, _)| i.memory_bytes()));
             }
             Err(error) => {
                 let keys = trial::describe_keys(request);
                 self.slot.plugin().log_error(&format!("{}: {error}", keys.as_deref().unwrap_or("a call")));
                 if request.len() > ORDINARY_BYTES * items.max(1) {
-                    self.health.count_oversized(error, keys.as_deref());
+                    self.linked.health.count_oversized(error, keys.as_deref());
                 } else {
-                    self.health.count(error, keys.as_deref());
+                    self.linked.health.count(error, keys.as_deref());
                 }
-                let probe = self.probe.clone();
+                let probe = self.linked.probe.clone();
                 if !probe.requests().any(|(request, items)| self.call(request, items).is_ok()) {
-                    self.health.blame(Instant::now());
+                    self.linked.health.blame(Instant::now());
                 }
                 self.slot.clear();
                 self.memory.set(0);
             }
         }
         answer.map(|(text, _)| text)
+    }
+
+    /// Reports the ignored parts of a response, and records the metrics of a call that decides.
+    fn report(&mut self, text: &[u8], response: &Response) {
+        let Linked { plugin, declaration, source, is_shadow, .. } = &self.linked;
+        ignored::report(plugin, ignored::in_plans(text, response));
+        if !declaration.has_rounds() {
+            let undeclared = response.plans.iter().filter_map(|plan| plan.check(declaration).err());
+            ignored::report(plugin, undeclared.map(|error| format!("ignored: {error}")));
+        }
+
+        if !is_shadow && response.plans.iter().all(|plan| plan.queries.is_empty()) {
+            source.record_samples(self.slot.take_samples());
+        }
     }
 
     /// Calls the instance. A response that is not a list of plans is a failure, like a trap.
@@ -185,7 +203,7 @@ impl ControllerPlugin for WasmController {
         if let Some(loaded) = &mut active
             && let Err(error) = loaded.slot.instance()
         {
-            loaded.health.failed(Instant::now(), &error);
+            loaded.linked.health.failed(Instant::now(), &error);
             return Err(convert_error(&error));
         }
         Ok(Box::new(WasmInstance { active, canary: None, trial: self.trial.clone() }))
@@ -208,14 +226,14 @@ impl ControllerPlugin for WasmController {
 
         linked.plugin.log_error(&format!("{key}: {message}"));
         // Built-in controllers meet quotas and policies all the time, and report that on the object.
-        if !linked.is_builtin {
+        if !linked.source.builtin {
             let message = message.chars().take(MAX_MESSAGE).collect();
             linked.health.count(&PluginError::PlanFailed { message }, Some(key));
         }
     }
 
     fn set_degraded(&self, is_degraded: bool) {
-        if let Some(active) = self.active.as_ref().filter(|active| !active.is_builtin) {
+        if let Some(active) = self.active.as_ref().filter(|active| !active.source.builtin) {
             active.health.set_degraded(is_degraded);
         }
     }
@@ -230,6 +248,18 @@ impl ControllerPlugin for WasmController {
 
     fn is_broken(&self) -> bool {
         self.active.as_ref().is_some_and(|active| active.health.is_open())
+    }
+
+    fn outbound(&self) -> Option<Arc<dyn Outbound>> {
+        self.active.as_ref()?.source.outbound.clone()
+    }
+
+    fn is_active(&self) -> bool {
+        self.active.is_some()
+    }
+
+    fn candidates(&self) -> watch::Receiver<Option<Arc<dyn ControllerCandidate>>> {
+        self.trial.with_rounds.subscribe()
     }
 }
 
@@ -248,7 +278,7 @@ impl WasmInstance {
             return self.decide(request, items);
         };
         let loaded = match self.canary.take() {
-            Some(loaded) if loaded.revision == trial.linked.revision => loaded,
+            Some(loaded) if loaded.linked.source.revision == trial.linked.source.revision => loaded,
             _ => trial.linked.loaded(),
         };
         let loaded = self.canary.insert(loaded);
@@ -284,7 +314,7 @@ impl ControllerInstance for WasmInstance {
 
                 // Otherwise the repair of a degraded controller would be compared on no object that matters.
                 let is_degraded =
-                    || self.active.as_ref().is_some_and(|active| active.health.report().degraded);
+                    || self.active.as_ref().is_some_and(|active| active.linked.health.report().degraded);
                 let failed = || (items == 1 && is_degraded()).then_some(trial::FAILED);
                 if let Some(answer) = answer.as_deref().ok().or_else(failed) {
                     let seed = self.active.as_ref().and_then(|active| active.slot.last_seed());
@@ -333,7 +363,7 @@ fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
 /// Reads the declaration of a revision.
 pub(crate) fn declaration(plugin: &ActivePlugin) -> Result<Declaration, LinkError> {
     let section = plugin.manifest().controller.as_ref().ok_or(LinkError::NotAController)?;
-    Ok(Declaration::parse(&section.0)?)
+    Ok(Declaration::parse(&section.0)?.with_queries(plugin.manifest().queries.clone()))
 }
 
 /// Returns the declaration by which the requests for a revision and its candidate are built.
@@ -354,7 +384,7 @@ fn shared_declaration(
 /// Fails if the plugin was built for another host, or declares something that this host does not support.
 fn spec(
     runtime: &Runtime,
-    active: Option<&ActivePlugin>,
+    active: Option<&Arc<ActivePlugin>>,
     described: &ActivePlugin,
     declaration: Declaration,
     trial: Arc<TrialSlot>,
@@ -364,12 +394,13 @@ fn spec(
     let memory = described.options.limits.memory_bytes;
     let plugin = Arc::new(WasmController { declaration, active, memory, trial });
     // For a user plugin, the API server checks the actual grants, because it knows the roles.
-    Ok(if described.builtin {
+    let spec = if described.builtin {
         ControllerSpec::new(plugin, both(&manifest.permissions, &described.grants))
     } else {
         let user = UserInfo::plugin(&described.object).name;
         ControllerSpec { user, ..ControllerSpec::new(plugin, access::grants(&manifest.permissions)) }
-    })
+    };
+    Ok(ControllerSpec { namespaces: described.namespaces().cloned(), ..spec })
 }
 
 /// A revision could not be prepared for the controller manager.
@@ -397,27 +428,42 @@ struct Running {
 impl Running {
     /// Starts a trial of the candidate, unless it is already running.
     fn start_trial(&self, runtime: &Runtime, object: &str, candidate: Option<&Arc<Candidate>>) {
-        let same = match (&*self.trial.current.read(), candidate) {
-            (Some(trial), Some(candidate)) => Arc::ptr_eq(&trial.candidate, candidate),
-            (None, None) => true,
-            _ => false,
-        };
-        if same {
+        let mut started = self.trial.started.write();
+        if started.as_ref().map(Arc::as_ptr) == candidate.map(Arc::as_ptr) {
             return;
         }
-        let trial = candidate.and_then(|candidate| {
-            let linked = Linked::new(runtime, &candidate.plugin, &self.declaration);
-            let made = linked.and_then(|l| Trial::start(candidate.clone(), l).map_err(LinkError::from));
-            made.inspect_err(|error| {
-                tracing::warn!(plugin = object, %error, "failed to start the candidate of a controller plugin");
-            })
-            .ok()
-        });
-        let is_shadow = trial.as_ref().is_some_and(Trial::is_shadow);
-        *self.trial.current.write() = trial.map(Arc::new);
+
+        *started = candidate.cloned();
+        if let Err(error) = self.replace_trial(runtime, candidate) {
+            tracing::warn!(plugin = object, %error, "failed to start the candidate of a controller plugin");
+            *started = None;
+            self.end_trial();
+        }
+    }
+
+    fn end_trial(&self) {
+        *self.trial.current.write() = None;
+        self.trial.with_rounds.send_replace(None);
+    }
+
+    fn replace_trial(&self, runtime: &Runtime, candidate: Option<&Arc<Candidate>>) -> Result<(), LinkError> {
+        let Some(candidate) = candidate.cloned() else {
+            self.end_trial();
+            return Ok(());
+        };
+        let is_shadow = candidate.mode == Mode::Shadow;
+        let linked = Linked { is_shadow, ..Linked::new(runtime, &candidate.plugin, &self.declaration)? };
+
+        if self.declaration.has_rounds() {
+            self.trial.with_rounds.send_replace(Some(Arc::new(LinkedCandidate { candidate, linked })));
+            return Ok(());
+        }
+
+        *self.trial.current.write() = Some(Arc::new(Trial::start(candidate, linked)?));
         if is_shadow {
             self.trial.resync.send_replace(());
         }
+        Ok(())
     }
 }
 
@@ -434,10 +480,10 @@ pub(crate) async fn follow(
         let set = sets.borrow_and_update().clone();
         let candidates: BTreeMap<&str, &Arc<Candidate>> =
             set.candidates_of_kind(Kind::Controller).map(|c| (c.plugin.object.as_str(), c)).collect();
-        let mut wanted: BTreeMap<&str, (Option<&ActivePlugin>, &ActivePlugin)> =
+        let mut wanted: BTreeMap<&str, (Option<&Arc<ActivePlugin>>, &ActivePlugin)> =
             candidates.iter().map(|(object, c)| (*object, (None, c.plugin.as_ref()))).collect();
         for active in set.of_kind(Kind::Controller) {
-            wanted.insert(active.object.as_str(), (Some(active.as_ref()), active.as_ref()));
+            wanted.insert(active.object.as_str(), (Some(active), active.as_ref()));
         }
         running.retain(|object, controller| {
             let stays = wanted.contains_key(object.as_str());

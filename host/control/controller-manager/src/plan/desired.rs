@@ -4,6 +4,7 @@ use super::Plan;
 use crate::declaration::Declaration;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 /// The maximum number of children in a plan.
 const MAX_CHILDREN: usize = 10_000;
@@ -64,6 +65,13 @@ pub enum PlanError {
     /// The child at this position has no name.
     #[error("`children[{0}]` has no `metadata.name`")]
     Unnamed(usize),
+    /// The child at this position has a field that the host cannot read.
+    #[error("`children[{0}]` has a namespace, an annotation or `stringData` that is not a string")]
+    NotAString(usize),
+}
+
+fn has_only_strings(map: &Value) -> bool {
+    map.is_null() || map.as_object().is_some_and(|map| map.values().all(Value::is_string))
 }
 
 impl Plan {
@@ -125,6 +133,14 @@ impl Plan {
             declaration.owned(child).ok_or(PlanError::NotOwned(i))?;
             if child["metadata"]["name"].as_str().is_none_or(str::is_empty) {
                 return Err(PlanError::Unnamed(i));
+            }
+
+            let namespace = &child["metadata"]["namespace"];
+            let is_readable = (namespace.is_null() || namespace.is_string())
+                && has_only_strings(&child["metadata"]["annotations"])
+                && (child["apiVersion"] != "v1" || has_only_strings(&child["stringData"]));
+            if !is_readable {
+                return Err(PlanError::NotAString(i));
             }
         }
         Ok(())

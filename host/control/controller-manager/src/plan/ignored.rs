@@ -69,7 +69,8 @@ impl fmt::Display for Ignored {
 pub fn in_plan(plan: &Plan) -> impl Iterator<Item = Ignored> {
     let unknown = names(&plan.unknown).map(|name| Ignored {
         message: format!(
-            "a plan has the unknown field `{name}`; expected writes, afterMilliseconds, error or memo"
+            "a plan has the unknown field `{name}`; expected writes, afterMilliseconds, error, memo, \
+             queries, children, status or conditions"
         ),
         is_refused: false,
     });

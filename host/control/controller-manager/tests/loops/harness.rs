@@ -70,6 +70,7 @@ pub(crate) fn resources() -> Vec<ApiResource> {
         resource("", "services", "Service", true),
         resource("", "endpoints", "Endpoints", true),
         resource("", "configmaps", "ConfigMap", true),
+        resource("", "secrets", "Secret", true),
         resource("", "serviceaccounts", "ServiceAccount", true),
         resource("", "replicationcontrollers", "ReplicationController", true),
         resource("", "events", "Event", true),
@@ -118,8 +119,17 @@ impl Cluster {
 
     /// Starts on an API whose discovery is already set up.
     pub(crate) fn serving(api: MemoryApi, specs: Vec<ControllerSpec>, with_node: bool) -> Self {
+        Self::through(api.client(), api, specs, with_node)
+    }
+
+    /// Starts controllers that reach the API through `client`.
+    pub(crate) fn through(
+        client: Arc<dyn ApiClient>,
+        api: MemoryApi,
+        specs: Vec<ControllerSpec>,
+        with_node: bool,
+    ) -> Self {
         let cancel = CancellationToken::new();
-        let client = api.client();
         let clients = move |_user: &str| -> Arc<dyn ApiClient> { client.clone() };
         let manager = ControllerManager::new(Arc::new(clients), ManagerOptions::new("test"));
         for spec in specs {
@@ -209,11 +219,12 @@ impl Cluster {
     }
 }
 
-/// Resource, namespace and name of `resource/name`.
-fn locate(at: &str) -> (ApiResource, &'static str, &str) {
+/// Resource, namespace and name of `resource/name` or `resource/namespace/name`.
+fn locate(at: &str) -> (ApiResource, &str, &str) {
     let (resource, name) = at.split_once('/').unwrap();
     let resource = resources().into_iter().find(|one| one.gvr.resource == resource).unwrap();
     let namespace = if resource.namespaced { "default" } else { "" };
+    let (namespace, name) = name.split_once('/').unwrap_or((namespace, name));
     (resource, namespace, name)
 }
 

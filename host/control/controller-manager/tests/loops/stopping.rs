@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 static CONFIGMAPS: Gvr = Gvr::new("", "v1", "configmaps");
 
-fn everything() -> Vec<Grant> {
+pub(crate) fn everything() -> Vec<Grant> {
     let any = || vec!["*".to_owned()];
     vec![Grant { api_groups: any(), resources: any(), verbs: any() }]
 }

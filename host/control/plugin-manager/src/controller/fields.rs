@@ -21,6 +21,9 @@ pub(crate) fn conflict(
     let parts = [
         ("name", a.name != b.name),
         ("primary", a.primary != b.primary),
+        ("primaries", a.primaries != b.primaries),
+        ("queries", a.has_rounds() != b.has_rounds()),
+        ("owns", has_canary && a.owns != b.owns),
         ("live", a.live != b.live),
         ("inputs", selections(a) != selections(b)),
         ("watches", has_canary && a.watches != b.watches),

@@ -4,7 +4,6 @@
 
 use crate::health::PROBE_BYTES;
 use orlop_controller_manager::Declaration;
-use orlop_plugin::Manifest;
 use serde_json::{Map, Value, json};
 use std::sync::OnceLock;
 
@@ -19,25 +18,40 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    pub(super) fn new(manifest: &Manifest) -> Self {
-        let declaration =
-            manifest.controller.as_ref().and_then(|section| Declaration::parse(&section.0).ok());
-        let inputs = declaration.iter().flat_map(|declared| &declared.inputs);
-        let inputs: Map<String, Value> = inputs.map(|input| (input.name.clone(), json!([]))).collect();
-        let object = declaration.as_ref().and_then(|declared| declared.primary.as_ref()).map(|primary| {
+    pub(super) fn new(declaration: &Declaration) -> Self {
+        let object = |api_version: &str| {
             json!({
-                "apiVersion": primary.api_version,
+                "apiVersion": api_version,
                 "metadata": {
                     "namespace": "default", "name": NAME, "uid": NAME, "resourceVersion": "1", "generation": 1,
                     "creationTimestamp": "1970-01-01T00:00:00Z",
                 },
                 "spec": {},
             })
+        };
+        let inputs: Map<String, Value> =
+            declaration.inputs.iter().map(|input| (input.name.clone(), json!([]))).collect();
+        let mut item = json!({
+            "key": { "namespace": "default", "name": NAME },
+            "object": declaration.primary.as_ref().map(|primary| object(&primary.api_version)),
+            "inputs": inputs, "attempt": 0, "memo": null,
         });
-        let key = json!({ "namespace": "default", "name": NAME });
-        let item = json!({ "key": key, "object": object, "inputs": inputs, "attempt": 0, "memo": null });
-        let synthetic = json!({ "now": 0, "items": [item] }).to_string().into_bytes();
-        Self { known_good: OnceLock::new(), synthetic }
+
+        if let Some(primary) = declaration.primaries.first() {
+            item["key"]["apiVersion"] = json!(primary.api_version);
+            item["key"]["resource"] = json!(primary.resource);
+            item["object"] = object(&primary.api_version);
+            item["object"]["kind"] = json!(primary.kind);
+        }
+
+        let mut request = json!({ "now": 0 });
+        if declaration.has_rounds() {
+            item["children"] = json!([]);
+            item["answers"] = json!([]);
+            request["seed"] = NAME.into();
+        }
+        request["items"] = json!([item]);
+        Self { known_good: OnceLock::new(), synthetic: request.to_string().into_bytes() }
     }
 
     /// Must be called after each successful call.

@@ -4,7 +4,6 @@ mod hostile;
 mod running;
 
 use super::*;
-use crate::comparison::Mode;
 
 fn permission(groups: &[&str], resources: &[&str], verbs: &[&str]) -> Permission {
     let texts = |list: &[&str]| list.iter().map(|t| (*t).to_owned()).collect();
@@ -114,7 +113,7 @@ impl Bench {
         let trial = Arc::default();
         let declaration = shared_declaration(&old, Some(&candidate.plugin)).unwrap();
         let spec =
-            spec(runtime, active.then_some(&*old), &old, declaration.clone(), Arc::clone(&trial)).unwrap();
+            spec(runtime, active.then_some(&old), &old, declaration.clone(), Arc::clone(&trial)).unwrap();
         assert_eq!(spec.user, "system:plugin:publisher");
         let running = Running { revision: 1, declaration, trial };
         running.start_trial(runtime, "publisher", Some(&candidate));

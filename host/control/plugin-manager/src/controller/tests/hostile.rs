@@ -29,6 +29,19 @@ pub(super) const ANSWER: &str =
 
 /// A controller `publisher` that watches what the earlier build watches.
 pub(super) fn hostile(runtime: &Runtime, text: &str, body: &str) -> Arc<ActivePlugin> {
+    let section = serde_json::json!({
+        "name": "publisher", "primary": { "apiVersion": "v1", "resource": "namespaces" },
+        "watches": [{ "apiVersion": "v1", "resource": "namespaces", "keys": [{ "by": "self" }] }],
+    });
+    declared(runtime, &section, text, body)
+}
+
+pub(super) fn declared(
+    runtime: &Runtime,
+    section: &serde_json::Value,
+    text: &str,
+    body: &str,
+) -> Arc<ActivePlugin> {
     let length = text.replace('\\', "").len();
     let module = format!(
         r#"(module
@@ -46,10 +59,7 @@ pub(super) fn hostile(runtime: &Runtime, text: &str, body: &str) -> Arc<ActivePl
         "manifestVersion": 1, "name": "publisher", "kind": "controller",
         "world": "orlop:controller/controller@1.0.0",
         "limits": { "memoryBytes": 1 << 20, "deadlineMilliseconds": 100 },
-        "controller": {
-            "name": "publisher", "primary": { "apiVersion": "v1", "resource": "namespaces" },
-            "watches": [{ "apiVersion": "v1", "resource": "namespaces", "keys": [{ "by": "self" }] }],
-        },
+        "controller": section,
     });
     let module = assemble(&module, &manifest.to_string());
     revision(runtime.compile(&module).unwrap(), b"{}".to_vec())
@@ -66,7 +76,7 @@ fn each_failure_is_counted_until_the_breaker_opens() {
         br#"{"now":1,"items":[{"key":{"namespace":"","name":"a"}},{"key":{"namespace":"","name":"b"}}]}"#;
     for (what, text, body, reason) in BAD {
         let bad = hostile(&runtime, text, body);
-        let spec = spec(&runtime, Some(&*bad), &bad, declaration(&bad).unwrap(), Arc::default()).unwrap();
+        let spec = spec(&runtime, Some(&bad), &bad, declaration(&bad).unwrap(), Arc::default()).unwrap();
         let began = Instant::now();
         for i in 1..=3 {
             // After a failure the instance is dropped and another one made, as the controller manager does.
@@ -113,7 +123,7 @@ fn failures_on_one_key_do_not_suspend_a_controller_that_handles_others() {
     let runtime = runtime();
     let body = format!("(if (i32.gt_u (local.get 1) (i32.const 1000)) (then unreachable)) {ANSWER}");
     let picky = hostile(&runtime, r#"{\"plans\": [{}]}"#, &body);
-    let spec = spec(&runtime, Some(&*picky), &picky, declaration(&picky).unwrap(), Arc::default()).unwrap();
+    let spec = spec(&runtime, Some(&picky), &picky, declaration(&picky).unwrap(), Arc::default()).unwrap();
     let poison = serde_json::json!({ "now": 1, "items": [{ "object": "x".repeat(2000) }] }).to_string();
     for _ in 0..5 {
         assert!(spec.plugin.instantiate().unwrap().reconcile(poison.as_bytes(), 1).is_err());

@@ -1,6 +1,6 @@
 //! Controllers under a real controller manager.
 
-use super::hostile::{ANSWER, hostile, runtime};
+use super::hostile::{ANSWER, declared, hostile, runtime};
 use super::*;
 use orlop_apimachinery::Gvr;
 use orlop_controller_manager::ManagerOptions;
@@ -20,7 +20,7 @@ struct Cluster {
 }
 
 /// Runs a controller that gets one namespace in each call, and may write ConfigMaps.
-fn start(runtime: &Runtime, plugin: &ActivePlugin, namespaces: u64) -> Cluster {
+fn start(runtime: &Runtime, plugin: &Arc<ActivePlugin>, namespaces: u64) -> Cluster {
     let api = MemoryApi::new();
     api.put(&CONFIGMAPS, json!({ "metadata": { "namespace": "n0", "name": "precious" } })).unwrap();
     for i in 0..namespaces {
@@ -104,4 +104,28 @@ async fn a_shadow_is_compared_on_the_objects_that_crash_a_degraded_controller() 
     let candidate = Arc::new(Candidate { plugin, mode: Mode::Shadow, comparison: Arc::default(), serial: 0 });
     cluster.running.start_trial(&runtime, "publisher", Some(&candidate));
     eventually("an object differs", || candidate.comparison.numbers().different > 0).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_candidate_with_rounds_is_compared_and_then_decides_as_a_canary() {
+    let runtime = runtime();
+    let primary = json!({ "apiVersion": "v1", "resource": "namespaces", "kind": "Namespace" });
+    let section = json!({ "name": "publisher", "primaries": [primary] });
+    let active = declared(&runtime, &section, r#"{\"plans\": [{}]}"#, ANSWER);
+    let plugin = declared(&runtime, &section, r#"{\"plans\": [{\"error\": \"no\"}]}"#, ANSWER);
+    let cluster = start(&runtime, &active, 100);
+    let enter = |mode| {
+        let candidate =
+            Arc::new(Candidate { plugin: plugin.clone(), mode, comparison: Arc::default(), serial: 0 });
+        cluster.running.start_trial(&runtime, "publisher", Some(&candidate));
+        candidate
+    };
+
+    let shadow = enter(Mode::Shadow);
+    eventually("all objects differ", || shadow.comparison.numbers().different >= 100).await.unwrap();
+    assert_eq!(plugin.health.report().failures, 0);
+
+    enter(Mode::Canary { percent: 50 });
+    eventually("the canary's errors count", || plugin.health.report().failures > 0).await.unwrap();
+    assert_eq!(active.health.report().failures, 0);
 }

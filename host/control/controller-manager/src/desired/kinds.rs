@@ -1,0 +1,203 @@
+//! Finds and watches the primaries of a controller, and their children.
+
+use super::ownership::{self, Owner};
+use crate::cache::{Caches, IndexKind, Shared, Subscription};
+use crate::declaration::{Declaration, Primary};
+use crate::keys::{Key, key_of};
+use orlop_apimachinery::{Gvr, Object, Selector};
+use orlop_client::Delta;
+use parking_lot::Mutex;
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+/// What an object of a primary kind needs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Ignored,
+    NeedsFinalizer,
+    Reconciling,
+    Finalizing,
+}
+
+/// An entry of `primaries`.
+pub(crate) struct PrimaryKind {
+    pub(super) declared: Primary,
+    pub(crate) shared: Arc<Shared>,
+    selector: Selector,
+}
+
+impl PrimaryKind {
+    pub(crate) fn phase(&self, object: &Object) -> Phase {
+        let is_selected = !object.is_being_deleted() && self.selector.matches(&object.meta().labels);
+        match (is_selected, has_finalizer(object, &self.declared.finalizer)) {
+            (true, false) if !self.declared.finalizer.is_empty() => Phase::NeedsFinalizer,
+            (true, _) => Phase::Reconciling,
+            (false, true) => Phase::Finalizing,
+            (false, false) => Phase::Ignored,
+        }
+    }
+}
+
+fn has_finalizer(object: &Object, name: &str) -> bool {
+    object.meta().finalizers.iter().any(|finalizer| **finalizer == *name)
+}
+
+/// An existing child.
+pub(crate) struct Child {
+    pub(crate) gvr: Gvr,
+    pub(crate) object: Arc<Object>,
+}
+
+/// A primary and its children, as a decision sees them.
+pub(crate) struct Subject {
+    pub(super) kind: Arc<PrimaryKind>,
+    pub(super) object: Arc<Object>,
+    pub(crate) children: Vec<Child>,
+    pub(crate) is_finalizing: bool,
+    pub(super) is_orphaning: bool,
+}
+
+impl Subject {
+    /// Returns the primary's latest cached version, unless it was deleted.
+    pub(super) fn current(&self) -> Option<Arc<Object>> {
+        let cached = self.kind.shared.cache.get(self.object.namespace(), self.object.name());
+        cached.filter(|cached| cached.uid() == self.object.uid())
+    }
+}
+
+/// The `primaries` and `owns` of one controller.
+pub(crate) struct Kinds {
+    user: String,
+    primaries: Vec<Arc<PrimaryKind>>,
+    owned: Vec<Arc<Shared>>,
+    /// The UIDs of primaries that are being deleted without their dependents. The finalizer that says so is soon removed.
+    orphaning: Mutex<HashSet<String>>,
+    /// Deleted primaries whose children may remain.
+    deleted: Mutex<HashMap<Key, Vec<Arc<Object>>>>,
+}
+
+impl Kinds {
+    pub(crate) fn new(declaration: &Declaration, user: &str, caches: &Caches) -> Self {
+        let primary = |declared: &Primary| PrimaryKind {
+            declared: declared.clone(),
+            shared: caches.resource(&declared.gvr()),
+            selector: Selector::parse(&declared.label_selector).unwrap_or_else(|_| Selector::nothing()),
+        };
+        let primaries = declaration.primaries.iter().map(primary).map(Arc::new).collect();
+
+        let owned: Vec<_> = declaration.owns.iter().map(|owned| caches.resource(&owned.gvr())).collect();
+        for shared in &owned {
+            shared.ensure_index(&IndexKind::Primary);
+        }
+        Self {
+            user: user.to_owned(),
+            primaries,
+            owned,
+            orphaning: Mutex::default(),
+            deleted: Mutex::default(),
+        }
+    }
+
+    pub(crate) fn of(&self, key: &Key) -> Option<&Arc<PrimaryKind>> {
+        self.primaries.iter().find(|kind| key.resource.as_deref() == Some(&kind.shared.gvr))
+    }
+
+    pub(crate) fn subject(&self, kind: &Arc<PrimaryKind>, object: Arc<Object>) -> Subject {
+        Subject {
+            kind: kind.clone(),
+            children: self.children(kind, &object),
+            is_finalizing: kind.phase(&object) == Phase::Finalizing,
+            is_orphaning: has_finalizer(&object, "orphan") || self.orphaning.lock().contains(object.uid()),
+            object,
+        }
+    }
+
+    pub(crate) fn children(&self, kind: &PrimaryKind, primary: &Object) -> Vec<Child> {
+        let owner = Owner { user: &self.user, gvr: &kind.shared.gvr, primary };
+        let mut children = Vec::new();
+        for shared in &self.owned {
+            let claimed = shared.by_index(&IndexKind::Primary, &owner.path());
+            let verified = claimed.into_iter().filter(|object| owner.owns(&shared.gvr, object));
+            children.extend(verified.map(|object| Child { gvr: shared.gvr.clone(), object }));
+        }
+        children
+    }
+
+    /// Returns the primaries with this key that were deleted since the last call.
+    pub(crate) fn take_deleted(&self, key: &Key) -> Vec<Arc<Object>> {
+        self.deleted.lock().remove(key).unwrap_or_default()
+    }
+
+    /// Reports every existing primary, and then every change.
+    pub(crate) async fn watch_primaries(
+        self: &Arc<Self>,
+        changed: impl Fn(Key, &Delta) + Clone + Send + Sync + 'static,
+    ) -> Vec<Subscription> {
+        let mut subscriptions = Vec::new();
+        for primary in &self.primaries {
+            let kinds = self.clone();
+            let kind = primary.clone();
+            let changed = changed.clone();
+            let subscriber = move |delta: &Delta| {
+                let is_relevant = kinds.track_deletion(&kind, delta)
+                    || delta.old.iter().chain(&delta.new).any(|object| kind.phase(object) != Phase::Ignored);
+                if let Some(latest) = delta.latest().filter(|_| is_relevant) {
+                    changed(key_of(&kind.shared.gvr, latest), delta);
+                }
+            };
+            subscriptions.push(primary.shared.subscribe(subscriber).await);
+        }
+        subscriptions
+    }
+
+    /// Returns whether a primary was deleted, and may have left children.
+    fn track_deletion(&self, kind: &PrimaryKind, delta: &Delta) -> bool {
+        if self.owned.is_empty() {
+            return false;
+        }
+        if let Some(new) = delta.new.as_ref().filter(|new| has_finalizer(new, "orphan")) {
+            self.orphaning.lock().insert(new.uid().to_owned());
+        }
+
+        let Some(old) = &delta.old else { return false };
+        if delta.new.as_ref().is_some_and(|new| new.uid() == old.uid())
+            || self.orphaning.lock().remove(old.uid())
+        {
+            return false;
+        }
+        self.deleted.lock().entry(key_of(&kind.shared.gvr, old)).or_default().push(old.clone());
+        true
+    }
+
+    /// Reports every change of a child, with the key of its primary.
+    pub(crate) fn watch_children(
+        self: &Arc<Self>,
+        changed: impl Fn(Key, &Delta) + Clone + Send + Sync + 'static,
+    ) -> Vec<Subscription> {
+        let subscribe = |shared: &Arc<Shared>| {
+            let kinds = self.clone();
+            let gvr = shared.gvr.clone();
+            let changed = changed.clone();
+            shared.subscribe_to_changes(Arc::new(move |delta| {
+                let versions = delta.old.iter().chain(&delta.new);
+                let mut keys: Vec<Key> = versions.filter_map(|child| kinds.primary_of(&gvr, child)).collect();
+                keys.dedup();
+                for key in keys {
+                    changed(key, delta);
+                }
+            }))
+        };
+        self.owned.iter().map(subscribe).collect()
+    }
+
+    fn primary_of(&self, gvr: &Gvr, child: &Object) -> Option<Key> {
+        let claimed = ownership::claimed_primary(child)?;
+        let (resource, rest) = claimed.split_once('/')?;
+        let (namespace, name) = rest.split_once('/')?;
+
+        let shared = &self.primaries.iter().find(|kind| kind.shared.gvr.group_resource() == resource)?.shared;
+        let primary = shared.cache.get(namespace, name)?;
+        let owner = Owner { user: &self.user, gvr: &shared.gvr, primary: &primary };
+        owner.owns(gvr, child).then(|| key_of(&shared.gvr, &primary))
+    }
+}

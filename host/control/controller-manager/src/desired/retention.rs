@@ -1,0 +1,163 @@
+//! Prunes children, unless that could lose data or relax a policy.
+//!
+//! A child that must not be pruned gets no owner reference either, so that the garbage collector leaves it alone.
+
+use super::applied;
+use super::kinds::Child;
+use super::writer::{Edit, ObjectId, Writer};
+use crate::cache::{Caches, IndexKind};
+use crate::plan::Failure;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::json::{list, text};
+use orlop_apimachinery::patch::merge_patch;
+use orlop_retention::{PRUNE, has_foreign_data, is_disposable, managed_fields};
+use serde_json::{Value, json};
+use std::collections::HashSet;
+
+/// Why a child is kept.
+#[derive(Debug, thiserror::Error)]
+enum Retention {
+    #[error("contains other objects")]
+    Container,
+    #[error("has the annotation {PRUNE} with a value other than \"true\"")]
+    OptedOut,
+    #[error("may hold data or enforce a policy; annotate it with {PRUNE}=true to have it deleted")]
+    Kind,
+    #[error("has data that the plugin did not write; annotate it with {PRUNE}=true to have it deleted")]
+    ForeignData,
+    #[error("owns {0} that may hold data or enforce a policy")]
+    Dependent(String),
+}
+
+fn annotation(object: &Value) -> Option<&str> {
+    object["metadata"]["annotations"][PRUNE].as_str()
+}
+
+fn check(object: &Value, annotation: Option<&str>, has_foreign_data: bool) -> Result<(), Retention> {
+    let (group, _) = split_api_version(text(&object["apiVersion"]));
+    match (group, text(&object["kind"]), annotation) {
+        ("", "Namespace", _) | ("apiextensions.k8s.io", "CustomResourceDefinition", _) => {
+            Err(Retention::Container)
+        }
+        (_, _, Some("true")) => Ok(()),
+        (_, _, Some(_)) => Err(Retention::OptedOut),
+        ("", "ConfigMap", None) if has_foreign_data => Err(Retention::ForeignData),
+        (group, kind, None) if is_disposable(group, kind) => Ok(()),
+        _ => Err(Retention::Kind),
+    }
+}
+
+fn check_live(object: &Object, manager: &str) -> Result<(), Retention> {
+    let object = object.to_value();
+    check(&object, annotation(&object), has_foreign_data(&object, manager))
+}
+
+/// Whether a child can be pruned after `desired` is applied to `live`, which may be null. A user's annotation takes
+/// precedence over the plugin's, which is then removed from `desired`.
+pub(super) fn will_be_prunable(desired: &mut Value, live: &Value, manager: &str) -> bool {
+    let is_own =
+        managed_fields(live, manager)["f:metadata"]["f:annotations"][format!("f:{PRUNE}")].is_object();
+    let by_user = annotation(live).filter(|_| !is_own);
+    if by_user.is_some() {
+        merge_patch(desired, &json!({ "metadata": { "annotations": { PRUNE: null } } }));
+    }
+
+    // The apply takes back the keys that it sets.
+    let mut remaining = live.clone();
+    for field in ["data", "binaryData"] {
+        if let Some(data) = remaining.get_mut(field).and_then(Value::as_object_mut) {
+            data.retain(|key, _| desired[field].get(key).is_none());
+        }
+    }
+    check(desired, by_user.or(annotation(desired)), has_foreign_data(&remaining, manager)).is_ok()
+}
+
+/// Checks what the garbage collector would delete after the child, in the garbage collector's own indexes.
+fn check_dependents(caches: &Caches, child: &Object, manager: &str) -> Result<(), Retention> {
+    let watched: Vec<_> = caches.served().collectable().filter_map(|it| caches.existing(&it.gvr)).collect();
+    let mut seen = HashSet::new();
+    let mut owners = vec![child.meta().uid.clone()];
+
+    while let Some(owner) = owners.pop() {
+        for shared in &watched {
+            for dependent in shared.by_index_in(&IndexKind::Owners, &owner, child.namespace()) {
+                if seen.insert(dependent.meta().uid.clone()) {
+                    check_live(&dependent, manager)
+                        .map_err(|_| Retention::Dependent(shared.gvr.group_resource()))?;
+                    owners.push(dependent.meta().uid.clone());
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn refers_to(child: &Object, primary: &Object) -> bool {
+    child.meta().owner_references.iter().any(|owner| *owner.uid == *primary.uid())
+}
+
+fn remove_reference(child: &Object, primary: &Object) -> Option<Edit> {
+    refers_to(child, primary).then(|| {
+        let mut owners = list(&child.value_at("metadata.ownerReferences")).to_vec();
+        owners.retain(|owner| owner["uid"] != primary.uid());
+        Edit::Merge(json!({ "metadata": { "ownerReferences": owners } }))
+    })
+}
+
+/// Deletes the children that may be deleted, and reports the others. Returns the first failure.
+pub(super) async fn prune(
+    writer: &mut Writer<'_>,
+    primary: &Object,
+    children: Vec<&Child>,
+) -> Result<(), Failure> {
+    let controller = writer.controller;
+    let manager = writer.child_manager();
+    let mut result = Ok(());
+
+    for Child { gvr, object } in children {
+        tokio::task::coop::consume_budget().await;
+        if object.is_being_deleted() {
+            continue;
+        }
+
+        let id = ObjectId::of(gvr, object);
+        let checked = check_live(object, &manager)
+            .and_then(|()| check_dependents(&controller.cluster_caches, object, &manager));
+        if let Err(reason) = &checked
+            && !matches!(reason, Retention::OptedOut)
+        {
+            controller.applier.warn(
+                Some(primary),
+                "ChildRetained",
+                format!("{id} is kept, because it {reason}"),
+            );
+        }
+
+        let edit = |latest: &Object| match checked {
+            Err(_) => Ok(remove_reference(latest, primary)),
+            Ok(()) if applied::is_same(latest, object) => Ok(Some(Edit::Delete)),
+            Ok(()) => Err(Failure {
+                op: "delete",
+                resource: gvr.resource.to_string(),
+                reason: "Conflict".to_owned(),
+                message: format!("the child {id} changed during the decision"),
+            }),
+        };
+        result = result.and(writer.edit(gvr, object.clone(), edit).await.map(drop));
+    }
+    result
+}
+
+/// Prunes the children of a deleted primary that the garbage collector cannot find, because they are outside its namespace.
+pub(crate) async fn delete_unreferenced(
+    writer: &mut Writer<'_>,
+    primary: &Object,
+    children: &[Child],
+) -> Result<(), Failure> {
+    if primary.namespace().is_empty() {
+        return Ok(());
+    }
+    let outside = children.iter().filter(|child| child.object.namespace() != primary.namespace()).collect();
+    prune(writer, primary, outside).await
+}

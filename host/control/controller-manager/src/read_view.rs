@@ -1,0 +1,37 @@
+//! Applies the `fields` and `indexes` of a declared read to objects, for plugins of other kinds.
+
+use crate::inputs::passed_paths;
+use crate::names;
+use crate::paths::Paths;
+use orlop_apimachinery::Object;
+use orlop_queries::Read;
+use std::collections::BTreeSet;
+
+/// The parsed `fields` of a [`Read`].
+pub struct ReadFields(Paths);
+
+impl ReadFields {
+    /// Returns `None` if the read takes whole objects.
+    #[must_use]
+    pub fn from_read(read: &Read) -> Option<Self> {
+        (!read.fields.is_empty()).then(|| Self(passed_paths(&read.fields)))
+    }
+
+    /// Returns the JSON of these fields and of the object's identity.
+    #[must_use]
+    pub fn pick(&self, object: &Object) -> Vec<u8> {
+        self.0.pick(object)
+    }
+}
+
+/// Returns the values under which the index `path` finds an object.
+#[must_use]
+pub fn index_values(object: &Object, path: &str) -> BTreeSet<String> {
+    let text = object.bytes();
+    let values = names::fields(object, &text, path).into_iter().filter_map(|json| match json.first()? {
+        b'"' => serde_json::from_slice(json).ok(),
+        b'{' | b'[' | b'n' => None,
+        _ => String::from_utf8(json.to_vec()).ok(),
+    });
+    values.collect()
+}

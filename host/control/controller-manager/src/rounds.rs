@@ -1,0 +1,92 @@
+//! The loop of a controller that decides one key at a time, in rounds of queries and answers.
+//!
+//! Each key that needs a decision gets a task, which waits for a slot in [`lanes`] before it reads anything.
+//!
+//! Invariants:
+//! - All rounds of a decision have the same revision, object, children, time and seed.
+//! - A revision that was replaced, and a process that is no longer the leader, send no further request.
+
+mod decision;
+mod dependencies;
+mod difference;
+mod lanes;
+mod reads;
+mod reconcile;
+mod replay;
+mod revision;
+mod tracker;
+mod trial;
+
+use crate::controller::Controller;
+use crate::desired::Kinds;
+use crate::watches::Watches;
+use lanes::Lanes;
+use orlop_client::Delta;
+use parking_lot::Mutex;
+use replay::ReplayBudget;
+use revision::Revision;
+use std::sync::Arc;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use tracker::Tracker;
+use trial::Trial;
+
+/// What the decisions of one controller share.
+struct Context {
+    controller: Arc<Controller>,
+    kinds: Arc<Kinds>,
+    tracker: Arc<Tracker>,
+    lanes: Lanes,
+    replays: ReplayBudget,
+    /// `None` for a new plugin that has only a candidate.
+    active: Option<Arc<Revision>>,
+    trial: Mutex<Option<Arc<Trial>>>,
+    tasks: TaskTracker,
+    stopped: CancellationToken,
+}
+
+/// Runs until the future is dropped. The tasks that it has spawned end after `stopped` fires.
+pub(crate) async fn run(controller: &Arc<Controller>, tasks: &TaskTracker, stopped: &CancellationToken) {
+    let Controller { name, spec, caches, queue, .. } = &**controller;
+    let watches = Watches::start(name, spec.plugin.clone(), caches.clone(), queue.clone());
+    let Some(mut watches) = watches.await else { return };
+
+    let tracker = Arc::new(Tracker::new(queue.clone()));
+    let kinds = Arc::new(Kinds::new(controller.declaration(), &spec.user, caches));
+    let changed = {
+        let tracker = tracker.clone();
+        move |key, delta: &Delta| tracker.changed(key, delta)
+    };
+    let _children = kinds.watch_children(changed.clone());
+    let _primaries = kinds.watch_primaries(changed).await;
+
+    let revision = || Revision::start(spec.plugin.clone(), caches, &tracker, stopped);
+    let context = Arc::new(Context {
+        controller: controller.clone(),
+        kinds,
+        tracker: tracker.clone(),
+        lanes: Lanes::new(),
+        replays: ReplayBudget::new(),
+        active: spec.plugin.is_active().then(revision),
+        trial: Mutex::default(),
+        tasks: tasks.clone(),
+        stopped: stopped.clone(),
+    });
+    let mut candidates = spec.plugin.candidates();
+    trial::replace(&context, candidates.borrow_and_update().clone());
+    tracing::info!(plugin = %name, "started controller");
+
+    loop {
+        tokio::select! {
+            key = queue.get() => {
+                let Some(key) = key else { return };
+                let history = tracker.start(&key);
+                tasks.spawn(reconcile::process(context.clone(), key, history));
+            }
+            () = tracker.fire_timer() => {}
+            Ok(()) = candidates.changed() => trial::replace(&context, candidates.borrow_and_update().clone()),
+            () = watches.changed() => if !watches.follow().await { return },
+        }
+        tokio::task::coop::consume_budget().await;
+    }
+}

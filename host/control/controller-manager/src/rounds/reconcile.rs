@@ -1,0 +1,340 @@
+//! Reconciles one key: prepares its input, has it decided, commits the plan, and schedules the next decision.
+
+use super::Context;
+use super::decision::{self, Decided, Role, Transcript, Undecided};
+use super::lanes::{Lane, Slot};
+use super::revision::{Input, Revision};
+use super::tracker::{History, Next};
+use super::trial::Trial;
+use crate::controller::{Controller, MAX_SILENT_CONFLICTS, cooldown_after};
+use crate::desired::{self, Commit, Phase, Writer};
+use crate::inputs::{self, GatherError, PendingKey};
+use crate::keys::Key;
+use crate::plan::{Failure, Plan};
+use orlop_apimachinery::Object;
+use serde_json::Value;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// The first delay after a failure. It doubles with each further one. There is no limit over all keys, with which the keys
+/// of a failing endpoint would delay the retries of the others.
+const BACKOFF: Duration = Duration::from_millis(100);
+/// The same, if the decision sent a request.
+const OUTBOUND_BACKOFF: Duration = Duration::from_secs(1);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
+
+/// Why a key is retried.
+#[derive(Debug, thiserror::Error)]
+enum KeyError {
+    #[error("cannot read the inputs: {0}")]
+    Inputs(GatherError),
+    #[error(transparent)]
+    Undecided(#[from] Undecided),
+    #[error("{0}")]
+    Plan(String),
+    #[error("{0}")]
+    Write(Failure),
+    #[error("nothing is deleted, because {0}")]
+    Withheld(String),
+}
+
+/// The task of a key that was taken from the queue.
+pub(super) async fn process(context: Arc<Context>, key: Key, mut history: Box<History>) {
+    let mut lane = Lane::Local;
+    let (next, cooldown) = loop {
+        let slot = context.stopped.run_until_cancelled(context.lanes.acquire(lane, &key.namespace)).await;
+        let Some(slot) = slot else { return };
+
+        // Boxed, so that the tasks of waiting keys stay small.
+        let mut attempt = Box::new(Attempt::new(&context, &key, &mut history, slot));
+        match Box::pin(attempt.run()).await {
+            Err(KeyError::Undecided(Undecided::Busy(needed))) => lane = needed,
+            _ if context.stopped.is_cancelled() => return,
+            result => break (attempt.settle(result), cooldown_after(attempt.transcript.request_bytes)),
+        }
+    };
+
+    if let Some(cooldown) = cooldown {
+        context.stopped.run_until_cancelled(tokio::time::sleep(cooldown)).await;
+    }
+    context.tracker.finish(&key, history, &next);
+}
+
+struct Attempt<'a> {
+    context: &'a Arc<Context>,
+    controller: &'a Controller,
+    key: &'a Key,
+    history: &'a mut History,
+    slot: Slot,
+    trial: Option<Arc<Trial>>,
+    /// The revision that decides the key. `None` if a new plugin's candidate does not.
+    revision: Option<Arc<Revision>>,
+    object: Option<Arc<Object>>,
+    transcript: Transcript,
+    /// The plan's `afterMilliseconds`.
+    after: Option<Duration>,
+    has_written: bool,
+}
+
+impl<'a> Attempt<'a> {
+    fn new(context: &'a Arc<Context>, key: &'a Key, history: &'a mut History, slot: Slot) -> Self {
+        let trial = context.trial.lock().clone();
+        let canary = trial.as_ref().and_then(|trial| trial.canary_for(key));
+        Self {
+            context,
+            controller: &context.controller,
+            key,
+            history,
+            slot,
+            trial,
+            revision: canary.or_else(|| context.active.clone()),
+            object: None,
+            transcript: Transcript::default(),
+            after: None,
+            has_written: false,
+        }
+    }
+
+    async fn run(&mut self) -> Result<(), KeyError> {
+        let reserved = self.trial.as_ref().and_then(|trial| trial.take_reservation(self.key));
+        self.history.dependencies.clear();
+        self.history.replay.take_if(|replay| replay.expires <= Instant::now());
+
+        self.context.tracker.begin_reading(self.key);
+        self.prepare().await?;
+        let Some(input) = self.input().await?.map(Arc::new) else { return Ok(()) };
+
+        let decided = self.decide(&input).await;
+        if let Some(trial) = &self.trial {
+            trial.compare(self.context, &input, &decided, reserved);
+        }
+
+        self.transcript = decided.transcript;
+        if self.transcript.has_side_effects && decided.plan.is_err() {
+            self.history.replay = None;
+        }
+        if let Some(message) = &self.transcript.failed_query {
+            self.controller.applier.warn(self.object.as_deref(), "QueryFailed", message.clone());
+        }
+        if self.revision.is_none() {
+            return Ok(());
+        }
+        self.commit(&input, decided.plan?).await
+    }
+
+    /// Prunes the children of deleted primaries, and adds the finalizer.
+    async fn prepare(&mut self) -> Result<(), KeyError> {
+        let Context { kinds, tracker, .. } = &**self.context;
+        let deleted = kinds.take_deleted(self.key);
+        if self.revision.is_none() {
+            return Ok(());
+        }
+        self.history.deleted.extend(deleted);
+
+        let behind = |error| KeyError::Inputs(GatherError::Api(error));
+        let mut writer = Writer::new(self.controller, &mut self.history.unseen);
+        writer.catch_up().await.map_err(behind)?;
+        let Some(kind) = kinds.of(self.key) else { return Ok(()) };
+        self.object = kind.shared.cache.get(&self.key.namespace, &self.key.name);
+
+        tracker.begin_writing(self.key);
+        let writes = async {
+            while let Some(primary) = self.history.deleted.last() {
+                desired::delete_unreferenced(&mut writer, primary, &kinds.children(kind, primary)).await?;
+                self.history.deleted.pop();
+            }
+            let Some(object) = self.object.clone() else { return Ok(()) };
+            desired::add_finalizer(&mut writer, kind, object).await
+        };
+        let result = writes.await.map_err(KeyError::Write).and(writer.catch_up().await.map_err(behind));
+        tracker.end_writing(self.key, &writer.own, result.is_err());
+        result
+    }
+
+    /// Returns `None` if the key needs no decision.
+    async fn input(&mut self) -> Result<Option<Input>, KeyError> {
+        let mut item = self.gather().await?;
+
+        // An object that reuses a name inherits nothing.
+        let uid = item.object.as_ref().map(|object| object.meta().uid.clone());
+        if let Some(uid) = uid.filter(|uid| *uid != self.history.uid)
+            && !std::mem::replace(&mut self.history.uid, uid).is_empty()
+        {
+            self.history.attempt = 0;
+            self.history.replay = None;
+            self.controller.keep_memo(self.key, Value::Null, None);
+            item = self.gather().await?;
+        }
+        self.object.clone_from(&item.object);
+
+        let mut subject = None;
+        if let Some(kind) = self.context.kinds.of(self.key) {
+            self.object.take_if(|object| match kind.phase(object) {
+                Phase::Ignored => true,
+                // The object has changed since `prepare`, so the key is reconciled again.
+                Phase::NeedsFinalizer => self.revision.is_some(),
+                Phase::Reconciling | Phase::Finalizing => false,
+            });
+            let Some(object) = self.object.clone() else { return Ok(None) };
+            subject = Some(self.context.kinds.subject(kind, object));
+        }
+
+        let now = self.history.replay.as_ref().map_or_else(|| (self.controller.clock)(), |replay| replay.now);
+        let seed = hex::encode(rand::random::<[u8; 32]>());
+        Ok((!item.is_idle).then(|| Input { key: self.key.clone(), now, seed, item, subject }))
+    }
+
+    async fn gather(&self) -> Result<inputs::Item, KeyError> {
+        let Controller { notes, caches, spec, .. } = self.controller;
+        let (memo, failure) = notes.lock().of(self.key);
+        let pending = PendingKey { key: self.key.clone(), attempt: self.history.attempt, memo, failure };
+
+        let limit = spec.plugin.max_input_bytes();
+        inputs::gather(spec.plugin.declaration(), caches, &pending, limit).await.map_err(KeyError::Inputs)
+    }
+
+    async fn decide(&mut self, input: &Input) -> Decided {
+        while let Some(revision) = self.revision.clone() {
+            let replay = self.history.replay.as_ref().map_or(&[][..], |replay| &replay.answers);
+            let role = Role::Deciding { slot: &mut self.slot, replay };
+            let decided = decision::decide(self.context, &revision, input, role).await;
+
+            let Some(trial) = &self.trial else { return decided };
+            let is_canary = Arc::ptr_eq(&trial.revision, &revision);
+            match &decided.plan {
+                Ok(_) if !trial.candidate.is_shadow() => {
+                    trial.candidate.timed(is_canary, decided.transcript.call_time)
+                }
+                // The active revision starts over, unless that would repeat a request.
+                Err(Undecided::Plugin(_))
+                    if is_canary && self.context.active.is_some() && !decided.transcript.has_side_effects =>
+                {
+                    self.revision.clone_from(&self.context.active);
+                    continue;
+                }
+                _ => {}
+            }
+            return decided;
+        }
+        Decided { plan: Ok(Plan::default()), transcript: Transcript::default() }
+    }
+
+    async fn commit(&mut self, input: &Input, mut plan: Plan) -> Result<(), KeyError> {
+        let tracker = &self.context.tracker;
+        let may_delete = plan.error.is_empty() && self.transcript.failed_query.is_none();
+        let mut writer = Writer::new(self.controller, &mut self.history.unseen);
+
+        tracker.begin_writing(self.key);
+        let mut commit = Commit { writer: &mut writer, plan: &mut plan, may_delete, has_withheld: false };
+        let written = match &input.subject {
+            Some(subject) => commit.all(subject, &mut self.history.applied).await,
+            None => commit.writes(self.object.as_deref()).await,
+        };
+        let withheld = self.transcript.failed_query.clone().filter(|_| commit.has_withheld);
+
+        // After an error, the next decision waits again before it starts.
+        let _ = writer.catch_up().await;
+        let own = writer.own;
+        tracker.end_writing(self.key, &own, written.is_err() || withheld.is_some() || !plan.error.is_empty());
+
+        self.has_written = own.count > 0;
+        self.controller.status.update(|status| {
+            status.reconciles += 1;
+            status.writes += own.count as u64;
+            status.failures_in_a_row = 0;
+        });
+        if plan.memo.is_null() && !plan.error.is_empty() {
+            (plan.memo, _) = self.controller.notes.lock().of(self.key);
+        }
+        self.after = plan.after_milliseconds.map(Duration::from_millis).filter(|_| written.is_ok());
+        self.controller.keep_memo(
+            self.key,
+            plan.memo,
+            written.clone().err().filter(|it| it.reason != "Conflict"),
+        );
+
+        let used = self.history.replay.take();
+        if !plan.error.is_empty() {
+            return Err(KeyError::Plan(plan.error));
+        }
+        let result =
+            written.map_err(KeyError::Write).and(withheld.map_or(Ok(()), |it| Err(KeyError::Withheld(it))));
+        if result.is_err() {
+            let answers = std::mem::take(&mut self.transcript.answers);
+            self.history.replay = self.context.replays.keep(input.now, answers, used);
+        } else if self.after.is_none() && input.subject.as_ref().is_some_and(|subject| subject.is_finalizing)
+        {
+            // The key's state is dropped when its object turns out to need nothing more.
+            tracker.wake(self.key.clone());
+        }
+        result
+    }
+
+    fn settle(&mut self, result: Result<(), KeyError>) -> Next {
+        let has_object = self.controller.names_an_object(self.key);
+        let is_timer = !has_object && (self.after.is_some() || result.is_err());
+        if !is_timer {
+            self.history.dependencies = std::mem::take(&mut self.transcript.dependencies);
+        }
+
+        let delay = match result {
+            Ok(()) => {
+                self.controller.update_progress(|progress| progress.succeeded(self.key, self.has_written));
+                self.history.attempt = 0;
+                self.after
+            }
+            Err(KeyError::Undecided(Undecided::Stopped)) => Some(BACKOFF),
+            Err(error) => {
+                self.report(&error);
+                let first = if self.transcript.has_sent { OUTBOUND_BACKOFF } else { BACKOFF };
+                let backoff = (first * (1 << self.history.attempt.min(16))).min(MAX_BACKOFF);
+                self.history.attempt = self.history.attempt.saturating_add(1);
+                Some(self.after.map_or(backoff, |after| after.max(first).min(backoff)))
+            }
+        };
+
+        match delay {
+            Some(delay) if is_timer => Next::Timer(delay),
+            Some(delay) => Next::After(delay),
+            None if has_object && self.object.is_none() => {
+                self.controller.keep_memo(self.key, Value::Null, None);
+                if let Some(trial) = &self.trial {
+                    trial.forget(self.key);
+                }
+                Next::Forget
+            }
+            None => Next::OnChange,
+        }
+    }
+
+    fn report(&self, error: &KeyError) {
+        let Self { controller, key, .. } = self;
+        let mut message = format!("{:.1024}", error.to_string());
+        match error {
+            KeyError::Write(failure)
+                if failure.reason == "Conflict" && self.history.attempt < MAX_SILENT_CONFLICTS =>
+            {
+                return;
+            }
+            // The plugin's adapter has counted it. A trap's message may have output from other namespaces.
+            KeyError::Undecided(Undecided::Plugin(failure)) => {
+                message = "the plugin failed; see its log".to_owned();
+                controller.status.update(|status| {
+                    status.failures += 1;
+                    status.failures_in_a_row = status.failures_in_a_row.saturating_add(1);
+                    status.last_failure = failure.to_string();
+                });
+            }
+            _ => {
+                if let Some(revision) = &self.revision {
+                    revision.plugin.plan_failed(&key.path(), &message);
+                }
+            }
+        }
+
+        tracing::warn!(plugin = %controller.name, %key, error = message, "the key was not reconciled, retrying");
+        controller.update_progress(|progress| progress.failed(key));
+        controller.applier.warn(self.object.as_deref(), "ReconcileFailed", message);
+    }
+}

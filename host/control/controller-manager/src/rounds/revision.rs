@@ -1,0 +1,163 @@
+//! A running revision, and the requests of its rounds.
+
+use super::reads::{ReadError, Source};
+use super::tracker::Tracker;
+use crate::cache::Caches;
+use crate::desired::Subject;
+use crate::framework::ControllerPlugin;
+use crate::inputs::{Item, join};
+use crate::keys::Key;
+use crate::thread::PluginThread;
+use bytes::Bytes;
+use orlop_apimachinery::{Gvr, Object};
+use orlop_queries::{Https, Outcome, Query};
+use serde_json::json;
+use std::sync::Arc;
+use tokio::sync::Mutex;
+use tokio_util::sync::CancellationToken;
+
+/// The maximum size of a request, which has all answers of its decision.
+const MAX_REQUEST_BYTES: usize = 32 << 20;
+
+/// What is equal in all rounds of a decision.
+pub(super) struct Input {
+    pub(super) key: Key,
+    pub(super) now: i64,
+    pub(super) seed: String,
+    pub(super) item: Item,
+    pub(super) subject: Option<Subject>,
+}
+
+#[derive(Clone)]
+pub(super) struct Answer {
+    pub(super) query: Query,
+    pub(super) content: Content,
+}
+
+#[derive(Clone)]
+pub(super) enum Content {
+    /// They are shared with the cache, so a decision that waits holds no copy.
+    Objects(Gvr, Vec<Arc<Object>>),
+    /// The JSON of a result from outside the cluster, and its HTTP status if it has one.
+    Result(Bytes, Option<u64>),
+    Error(String),
+}
+
+impl From<Outcome> for Content {
+    fn from(outcome: Outcome) -> Self {
+        match outcome {
+            Outcome::Result(result) => Self::Result(result.to_string().into(), result["status"].as_u64()),
+            Outcome::Error(message) => Self::Error(message),
+        }
+    }
+}
+
+impl Answer {
+    /// The memory that it holds, approximately.
+    pub(super) fn size(&self) -> usize {
+        let content = match &self.content {
+            Content::Objects(_, objects) => size_of_val(objects.as_slice()),
+            Content::Result(json, _) => json.len(),
+            Content::Error(message) => message.len(),
+        };
+        json!(self.query).to_string().len() + content
+    }
+}
+
+/// Returns the request of a query that may change something outside the cluster.
+pub(super) fn side_effect(query: &Query) -> Option<&Https> {
+    match query {
+        Query::Https(request) if !matches!(request.method.as_str(), "GET" | "HEAD") => Some(request),
+        _ => None,
+    }
+}
+
+pub(super) struct Revision {
+    pub(super) plugin: Arc<dyn ControllerPlugin>,
+    pub(super) thread: Mutex<PluginThread>,
+    /// Cancelled when the revision is replaced, or its controller stops.
+    pub(super) stopped: CancellationToken,
+    sources: Vec<Source>,
+}
+
+impl Revision {
+    pub(super) fn start(
+        plugin: Arc<dyn ControllerPlugin>,
+        caches: &Caches,
+        tracker: &Arc<Tracker>,
+        stopped: &CancellationToken,
+    ) -> Arc<Self> {
+        let reads = plugin.declaration().reads().iter();
+        Arc::new(Self {
+            sources: reads.map(|read| Source::start(read, caches, tracker.clone())).collect(),
+            thread: Mutex::new(PluginThread::new(plugin.clone())),
+            stopped: stopped.child_token(),
+            plugin,
+        })
+    }
+
+    pub(super) fn source(&self, gvr: &Gvr) -> Result<&Source, ReadError> {
+        self.sources
+            .iter()
+            .find(|source| source.shared.gvr == *gvr)
+            .ok_or_else(|| ReadError::Undeclared(gvr.clone()))
+    }
+
+    pub(super) fn max_request_bytes(&self) -> usize {
+        self.plugin.max_input_bytes().min(MAX_REQUEST_BYTES)
+    }
+
+    /// Returns the request for a round, or `None` if it is too large.
+    pub(super) fn request(&self, input: &Input, answers: &[Answer]) -> Option<Vec<u8>> {
+        let limit = self.max_request_bytes();
+        let mut json = format!(r#"{{"now":{},"seed":"{}","items":["#, input.now, input.seed).into_bytes();
+        json.extend_from_slice(input.item.json.strip_suffix(b"}")?);
+        if input.subject.as_ref().is_some_and(|subject| subject.is_finalizing) {
+            json.extend_from_slice(br#","finalizing":true"#);
+        }
+
+        // A shadow may own fewer kinds than the active revision.
+        let owned: Vec<Gvr> = self.plugin.declaration().owns.iter().map(|owned| owned.gvr()).collect();
+        let children = input.subject.iter().flat_map(|subject| &subject.children);
+        json.extend_from_slice(br#","children":["#);
+        join(&mut json, children.filter(|it| owned.contains(&it.gvr)).map(|it| it.object.bytes()), limit)?;
+
+        json.extend_from_slice(br#"],"answers":["#);
+        for (i, answer) in answers.iter().enumerate() {
+            if i > 0 {
+                json.push(b',');
+            }
+            self.write_answer(&mut json, answer, limit)?;
+        }
+        json.extend_from_slice(b"]}]}");
+        (json.len() <= limit).then_some(json)
+    }
+
+    fn write_answer(
+        &self,
+        json: &mut Vec<u8>,
+        Answer { query, content }: &Answer,
+        limit: usize,
+    ) -> Option<()> {
+        let field = if matches!(content, Content::Error(_)) { "error" } else { "result" };
+        json.extend_from_slice(format!(r#"{{"query":{},"{field}":"#, json!(query)).as_bytes());
+
+        match content {
+            Content::Error(message) => json.extend_from_slice(json!(message).to_string().as_bytes()),
+            Content::Result(result, _) => json.extend_from_slice(result),
+            Content::Objects(gvr, objects) => {
+                let source = self.source(gvr).ok()?;
+                let mut objects = objects.iter().map(|object| source.project(object));
+                if matches!(query, Query::Get(_)) {
+                    json.extend_from_slice(&objects.next().unwrap_or_else(|| "null".into()));
+                } else {
+                    json.push(b'[');
+                    join(json, objects, limit)?;
+                    json.push(b']');
+                }
+            }
+        }
+        json.push(b'}');
+        (json.len() <= limit).then_some(())
+    }
+}

@@ -1,0 +1,223 @@
+//! Decisions in rounds: reads, requests, and their limits.
+
+use crate::scripted::{FINALIZER, Scripted, child, https};
+use orlop_apimachinery::Status;
+use orlop_apimachinery::json::{list, text};
+use orlop_apimachinery::patch::merge_patch;
+use serde_json::{Value, json};
+
+pub(crate) fn pods(verb: &str, fields: Value) -> Value {
+    let mut query = json!({"apiVersion": "v1", "resource": "pods"});
+    merge_patch(&mut query, &fields);
+    json!({verb: query})
+}
+
+fn done() -> Value {
+    json!({"status": {"by": "REVISION"}})
+}
+
+#[tokio::test]
+async fn a_key_is_reconciled_exactly_when_the_results_of_its_reads_change() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let reads = [
+        ("get", pods("get", json!({"namespace": "default", "name": "p"}))),
+        ("label", pods("list", json!({"namespace": "default", "labelSelector": "app=web"}))),
+        ("index", pods("list", json!({"index": {"path": "spec.containers[].image", "value": "nginx"}}))),
+    ];
+    for (name, query) in reads.clone() {
+        cluster.script(&format!("deployments/{name}"), &[query], json!({}));
+        plugin.decided(&cluster, name, 1).await;
+    }
+
+    let web = json!({"metadata": {"labels": {"app": "web"}}, "spec": {"containers": [{"image": "nginx"}]}});
+    for (at, change, expected) in [
+        ("pods/unrelated", json!({}), [1, 1, 1]),
+        ("pods/p", web.clone(), [2, 2, 2]),
+        ("pods/p", json!({"status": {"phase": "Running"}}), [2, 2, 2]),
+        ("pods/other/p", web, [2, 2, 3]),
+        ("pods/p", json!({"metadata": {"labels": null}}), [2, 3, 3]),
+        ("pods/p", json!({"spec": {"containers": []}}), [3, 3, 4]),
+    ] {
+        cluster.set(at, change);
+        cluster.drain().await;
+        assert_eq!(reads.each_ref().map(|(name, _)| plugin.decisions(name).len()), expected, "{at}");
+    }
+
+    let result = |name, i: usize| plugin.decisions(name)[i]["answers"][0]["result"].clone();
+    assert_eq!([result("get", 0), result("label", 2)], [Value::Null, json!([])]);
+    assert!(result("get", 1)["kind"] == "Pod" && result("get", 1)["status"].is_null());
+    assert_eq!(result("index", 2)[1]["metadata"]["namespace"], "other");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn rounds_have_the_same_input_and_a_change_between_them_is_not_lost() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let get = pods("get", json!({"namespace": "default", "name": "p"}));
+    cluster.script("deployments/a", &[get, https("GET", "slow")], json!({}));
+    cluster.until("it waits", || plugin.sent().len() == 1).await;
+    cluster.set("pods/p", json!({}));
+    cluster.drain().await;
+
+    plugin.release.cancel();
+    assert!(plugin.decided(&cluster, "a", 2).await["answers"][0]["result"].is_object());
+
+    let mut rounds = plugin.rounds.lock().clone();
+    rounds.retain(|round| round["items"][0]["key"]["name"] == "a");
+    assert!(rounds[0]["seed"] == rounds[2]["seed"] && rounds[0]["now"] == rounds[2]["now"]);
+    assert_ne!(rounds[0]["seed"], rounds[3]["seed"]);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn invalid_queries_get_errors_and_invalid_plans_become_events() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let queries = [
+        pods("list", json!({"resource": "nodes"})),
+        pods("list", json!({"index": {"path": "spec.nodeName", "value": "a"}})),
+        pods("list", json!({"labelSelector": "a in"})),
+        pods("get", json!({"name": "p"})),
+        https("GET", "undeclared"),
+        json!({"image": {"reference": "nginx"}}),
+    ];
+    cluster.script("deployments/a", &queries, json!({}));
+    let item = plugin.decided(&cluster, "a", 1).await;
+    assert!(list(&item["answers"]).iter().all(|answer| !text(&answer["error"]).is_empty()), "{item}");
+    assert!(plugin.sent().is_empty());
+
+    let twice = child("ConfigMap", "c", json!({}));
+    for (name, plan, words) in [
+        ("endless", json!({"queries": vec![pods("list", json!({})); 200]}), "more than 256 queries"),
+        ("mixed", json!({"queries": [https("GET", "fast")], "error": "no"}), "cannot have other fields"),
+        ("malformed", json!({"children": {}}), "`children` of a plan is invalid"),
+        ("unowned", json!({"children": [child("Pod", "p", json!({}))]}), "not in `owns`"),
+        ("twice", json!({"children": [twice, twice]}), "listed twice"),
+    ] {
+        cluster.script(&format!("deployments/{name}"), &[], plan);
+        cluster.await_event("ReconcileFailed", words).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_slow_endpoint_delays_only_its_own_keys() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let count = |request: &str| plugin.sent().iter().filter(|sent| *sent == request).count();
+
+    for i in 0..200 {
+        cluster.script(&format!("deployments/a{i}"), &[https("POST", "slow")], done());
+    }
+    cluster.drain().await;
+    assert_eq!(count("POST slow"), 8, "the share of one namespace");
+
+    for i in 0..200 {
+        cluster.script(
+            &format!("deployments/n{i}/b"),
+            &[https("POST", "fast"), https("POST", "slow")],
+            done(),
+        );
+    }
+    cluster.script("deployments/c", &[https("GET", "fast")], done());
+    cluster.becomes("deployments/c", "/status/by", "v1").await;
+    cluster.until("all have used the fast endpoint", || count("POST fast") == 200).await;
+    assert_eq!(count("POST slow"), 32);
+
+    plugin.release.cancel();
+    cluster.until("all are sent", || count("POST slow") >= 400).await;
+    cluster.drain().await;
+    assert_eq!([count("POST fast"), count("POST slow")], [200, 400]);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_replaced_revision_sends_no_further_request() {
+    let [old, new] = ["v1", "v2"].map(Scripted::new);
+    let cluster = old.start();
+    cluster.script("deployments/a", &[https("POST", "slow"), https("POST", "fast")], done());
+    cluster.until("it waits", || old.sent().len() == 1).await;
+
+    cluster.manager.apply(new.spec());
+    cluster.until("the new revision starts over", || new.sent().len() == 1).await;
+    old.release.cancel();
+    new.release.cancel();
+    cluster.becomes("deployments/a", "/status/by", "v2").await;
+    assert_eq!(old.sent(), ["POST slow"]);
+    cluster.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deposed_leader_sends_no_further_request() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    cluster.script("deployments/a", &[https("POST", "slow"), https("POST", "fast")], done());
+    cluster.until("it waits", || plugin.sent().len() == 1).await;
+
+    cluster.api.intercept(|_| Err(Status::internal("partitioned").into()));
+    cluster.until("the term ends", || !cluster.manager.status()["scripted"].running).await;
+    plugin.release.cancel();
+    cluster.stop().await;
+    assert_eq!(plugin.sent(), ["POST slow"]);
+}
+
+#[tokio::test]
+async fn a_failed_write_does_not_repeat_a_request() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let mut attempts = 0;
+    cluster.api.intercept(move |call| {
+        attempts += usize::from(call.subresource == "status");
+        match (call.subresource.as_str(), attempts) {
+            ("status", 1) => Err(Status::conflict(&call.gvr, &call.name, "modified").into()),
+            ("status", 2) => Err(Status::internal("unavailable").into()),
+            _ => Ok(()),
+        }
+    });
+
+    cluster.script("deployments/a", &[https("GET", "fast"), https("POST", "fast")], done());
+    cluster.becomes("deployments/a", "/status/by", "v1").await;
+    assert_eq!(plugin.sent(), ["GET fast", "POST fast", "GET fast"]);
+    assert_eq!(plugin.decisions("a")[1]["failure"]["reason"], "InternalError");
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_failed_query_deletes_nothing_although_the_plugin_ignores_it() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    cluster.set("pods/p", json!({}));
+    cluster.script("deployments/prunes", &[], json!({"children": [child("ConfigMap", "c", json!({}))]}));
+    cluster.until("the child exists", || cluster.exists("configmaps/c")).await;
+
+    let down = [https("GET", "down")];
+    let delete =
+        json!({"op": "delete", "apiVersion": "v1", "resource": "pods", "namespace": "default", "name": "p"});
+    cluster.script("deployments/prunes", &down, json!({"children": []}));
+    cluster.script("deployments/deletes", &down, json!({"writes": [delete]}));
+    cluster.script("statefulsets/s", &down, json!({}));
+    cluster.becomes("statefulsets/s", "/metadata/finalizers/0", FINALIZER).await;
+    cluster.delete("statefulsets/s").await;
+
+    let remaining = || ["configmaps/c", "pods/p", "statefulsets/s"].map(|at| cluster.exists(at));
+    cluster.await_event("QueryFailed", "GET to the endpoint down returned status 503").await;
+    cluster.until("all three are reported", || cluster.events("ReconcileFailed").len() == 3).await;
+    assert_eq!(remaining(), [true; 3]);
+
+    plugin.release.cancel();
+    cluster.until("they are retried", || remaining() == [false; 3]).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_start_key_is_a_timer_without_an_object() {
+    let mut plugin = Scripted::new("v1");
+    plugin.declaration.start.push("tick".into());
+    let cluster = plugin.start();
+
+    let item = plugin.decided(&cluster, "tick", 3).await;
+    assert!(item["object"].is_null() && item["key"]["resource"].is_null(), "{item}");
+    cluster.stop().await;
+}

@@ -1,0 +1,212 @@
+//! A controller with rounds whose primaries contain their own scripts, and mock endpoints.
+//!
+//! For an object, the plugin asks each of `spec.queries` in a round of its own, and then returns `spec.plan`. The strings
+//! `SEED` and `REVISION` are replaced in both.
+
+use crate::field_managers::FieldManagers;
+use crate::harness::{Cluster, resources};
+use crate::stopping::everything;
+use async_trait::async_trait;
+use orlop_apimachinery::json::{list, text};
+use orlop_controller_manager::{
+    ControllerCandidate, ControllerInstance, ControllerPlugin, ControllerSpec, Declaration, PluginFailure,
+};
+use orlop_queries::{Https, Image, Origin, Outbound, Outcome, SideEffects};
+use orlop_testkit::{MemoryApi, Verb};
+use parking_lot::Mutex;
+use serde_json::{Value, json};
+use std::sync::Arc;
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) const FINALIZER: &str = "example.org/cleanup";
+
+/// The endpoint `fast` responds at once, `slow` after `release`, and `down` with 503 until then.
+#[derive(Clone)]
+pub(crate) struct Scripted {
+    pub(crate) declaration: Declaration,
+    pub(crate) revision: &'static str,
+    pub(crate) is_active: bool,
+    pub(crate) candidate: watch::Sender<Option<Arc<dyn ControllerCandidate>>>,
+    pub(crate) release: CancellationToken,
+    /// The requests of all rounds.
+    pub(crate) rounds: Arc<Mutex<Vec<Value>>>,
+    pub(crate) sent: Arc<Mutex<Vec<String>>>,
+}
+
+impl Scripted {
+    /// Its primaries are all Deployments, and the StatefulSets without the label `skip`, which get a finalizer.
+    pub(crate) fn new(revision: &'static str) -> Self {
+        let owned = |resource, kind| json!({"apiVersion": "v1", "resource": resource, "kind": kind});
+        let section = json!({
+            "name": "scripted",
+            "primaries": [
+                {"apiVersion": "apps/v1", "resource": "deployments", "kind": "Deployment"},
+                {"apiVersion": "apps/v1", "resource": "statefulsets", "kind": "StatefulSet", "labelSelector": "!skip",
+                    "finalizer": FINALIZER},
+            ],
+            "owns": [owned("configmaps", "ConfigMap"), owned("secrets", "Secret"), owned("services", "Service")],
+        });
+        let queries = json!({
+            "reads": [
+                {"apiVersion": "v1", "resource": "pods", "indexes": ["spec.containers[].image"], "fields": ["spec"]},
+                {"apiVersion": "v1", "resource": "namespaces"},
+            ],
+            "endpoints": ["fast", "slow", "down"],
+        });
+
+        Self {
+            declaration: Declaration::parse(&section)
+                .unwrap()
+                .with_queries(serde_json::from_value(queries).unwrap()),
+            revision,
+            is_active: true,
+            candidate: watch::Sender::default(),
+            release: CancellationToken::new(),
+            rounds: Arc::default(),
+            sent: Arc::default(),
+        }
+    }
+
+    pub(crate) fn spec(&self) -> ControllerSpec {
+        ControllerSpec::new(Arc::new(self.clone()), everything())
+    }
+
+    pub(crate) fn start(&self) -> Cluster {
+        start(MemoryApi::new(), vec![self.spec()])
+    }
+
+    /// Returns `METHOD ENDPOINT` of each request.
+    pub(crate) fn sent(&self) -> Vec<String> {
+        self.sent.lock().clone()
+    }
+
+    /// Returns the items of the final rounds for a name.
+    pub(crate) fn decisions(&self, name: &str) -> Vec<Value> {
+        let rounds = self.rounds.lock();
+        let items = rounds.iter().map(|round| &round["items"][0]);
+        items.filter(|item| item["key"]["name"] == name && next_query(item).is_null()).cloned().collect()
+    }
+
+    pub(crate) async fn decided(&self, cluster: &Cluster, name: &str, times: usize) -> Value {
+        cluster
+            .until(&format!("{name} is decided {times} times"), || self.decisions(name).len() >= times)
+            .await;
+        self.decisions(name).remove(times - 1)
+    }
+}
+
+fn next_query(item: &Value) -> &Value {
+    &item["object"]["spec"]["queries"][list(&item["answers"]).len()]
+}
+
+pub(crate) fn start(api: MemoryApi, specs: Vec<ControllerSpec>) -> Cluster {
+    api.serve(resources());
+    Cluster::through(Arc::new(FieldManagers(api.clone())), api, specs, false)
+}
+
+pub(crate) fn https(method: &str, endpoint: &str) -> Value {
+    json!({"https": {"endpoint": endpoint, "method": method}})
+}
+
+pub(crate) fn child(kind: &str, name: &str, mut fields: Value) -> Value {
+    let identity = json!({"apiVersion": "v1", "kind": kind, "metadata": {"name": name}});
+    orlop_apimachinery::patch::merge_patch(&mut fields, &identity);
+    fields
+}
+
+impl Cluster {
+    /// The plan is merged into the previous one.
+    pub(crate) fn script(&self, at: &str, queries: &[Value], plan: Value) {
+        self.set(at, json!({"spec": {"queries": queries, "plan": plan}}));
+    }
+
+    pub(crate) fn exists(&self, at: &str) -> bool {
+        !self.get(at, "").is_null()
+    }
+
+    /// Reconciles another object several times. Any key that was ready is decided meanwhile.
+    pub(crate) async fn drain(&self) {
+        for _ in 0..5 {
+            let step = self.api.revision();
+            self.script("deployments/sentinel", &[], json!({"status": {"step": step}}));
+            self.becomes("deployments/sentinel", "/status/step", step).await;
+        }
+    }
+
+    /// Records the names of the objects that controllers write from now on.
+    pub(crate) fn record_writes(&self) -> Arc<Mutex<Vec<String>>> {
+        let names = Arc::<Mutex<Vec<String>>>::default();
+        let recorded = names.clone();
+        self.api.intercept(move |call| {
+            let is_read = matches!(call.verb, Verb::Get | Verb::List | Verb::Watch);
+            if !is_read && call.name != "sentinel" && call.gvr.resource != "leases" {
+                recorded.lock().push(call.name.clone());
+            }
+            Ok(())
+        });
+        names
+    }
+}
+
+impl ControllerPlugin for Scripted {
+    fn declaration(&self) -> &Declaration {
+        &self.declaration
+    }
+
+    fn instantiate(&self) -> Result<Box<dyn ControllerInstance>, PluginFailure> {
+        Ok(Box::new(self.clone()))
+    }
+
+    fn outbound(&self) -> Option<Arc<dyn Outbound>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn is_active(&self) -> bool {
+        self.is_active
+    }
+
+    fn candidates(&self) -> watch::Receiver<Option<Arc<dyn ControllerCandidate>>> {
+        self.candidate.subscribe()
+    }
+}
+
+impl ControllerInstance for Scripted {
+    fn reconcile(&mut self, request: &[u8], _items: usize) -> Result<Vec<u8>, PluginFailure> {
+        let request: Value = serde_json::from_slice(request).unwrap();
+        self.rounds.lock().push(request.clone());
+
+        let item = &request["items"][0];
+        let spec = &item["object"]["spec"];
+        let plan = match next_query(item) {
+            Value::Null if spec["trapIn"] == self.revision => {
+                return Err(PluginFailure::Trap("unreachable".into()));
+            }
+            Value::Null if spec.is_null() => json!({"afterMilliseconds": 1}),
+            Value::Null => spec["plan"].clone(),
+            query => json!({"queries": [query]}),
+        };
+        let response = json!({"plans": [plan]}).to_string();
+        Ok(response.replace("SEED", text(&request["seed"])).replace("REVISION", self.revision).into_bytes())
+    }
+}
+
+#[async_trait]
+impl Outbound for Scripted {
+    async fn https(&self, query: &Https, origin: Origin<'_>) -> Outcome {
+        if origin.side_effects == SideEffects::Forbidden && query.method != "GET" {
+            return Outcome::Error("not sent".into());
+        }
+
+        self.sent.lock().push(format!("{} {}", query.method, query.endpoint));
+        if query.endpoint == "slow" {
+            self.release.cancelled().await;
+        }
+        let status = if query.endpoint == "down" && !self.release.is_cancelled() { 503 } else { 200 };
+        Outcome::Result(json!({"status": status, "headers": {}, "body": ""}))
+    }
+
+    async fn image(&self, _query: &Image, _origin: Origin<'_>) -> Outcome {
+        Outcome::Result(json!({"digest": "sha256:0"}))
+    }
+}
