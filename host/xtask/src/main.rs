@@ -26,6 +26,7 @@ mod progress;
 mod publishing;
 mod release;
 mod releases;
+mod scripts;
 mod shell;
 mod suite;
 mod third_party;

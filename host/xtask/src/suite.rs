@@ -3,7 +3,7 @@
 use crate::artifacts::Profile;
 use crate::lints::Alongside;
 use crate::shell::{cargo, run, step, which};
-use crate::{api_support, artifacts, bindings, book, dependencies, lints, prerequisites, tidy};
+use crate::{api_support, artifacts, bindings, book, dependencies, lints, prerequisites, scripts, tidy};
 use anyhow::{Result, ensure};
 use std::process::Command;
 use std::thread;
@@ -110,11 +110,13 @@ fn static_checks() -> Result<()> {
     tidy::check()?;
     bindings::check()?;
     book::check()?;
-    dependencies::check()
+    dependencies::check()?;
+    scripts::check()
 }
 
 /// Formats the code, and applies clippy's automatic fixes.
 pub(crate) fn fix() -> Result<()> {
     run(cargo().args(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"]))?;
-    run(cargo().args(["fmt", "--all"]))
+    run(cargo().args(["fmt", "--all"]))?;
+    scripts::fix()
 }

@@ -145,8 +145,12 @@ class Controller:
         plan = ({"error": round.error} if round.error else ctx._plan) | status
         if status and not (primary and primary.status):
             plan = {"error": "status and conditions require `status=True` in `reconcile`"}
+
+        # After an error, the host keeps the previous memo unless the plan has one.
+        if ctx.memo or (round.error and item.get("memo") is not None):
+            plan["memo"] = ctx.memo
         try:
-            return to_json(plan | compact({"memo": ctx.memo}))
+            return to_json(plan)
         except (TypeError, ValueError) as error:
             return to_json({"error": f"invalid children, status or memo: {describe(error)}"})
 

@@ -169,8 +169,11 @@ export class Controller {
     if (Object.keys(status).length && !primary?.status) {
       plan = { error: "status and conditions require `status: true` in `reconcile`" };
     }
+
+    // After an error, the host keeps the previous memo unless the plan has one.
+    const memo = error && item.memo ? { memo: ctx.memo } : compact({ memo: ctx.memo });
     try {
-      return stringify({ ...plan, ...compact({ memo: ctx.memo }) });
+      return stringify({ ...plan, ...memo });
     } catch (error) {
       return stringify({ error: `invalid children, status or memo: ${describe(error)}` });
     }

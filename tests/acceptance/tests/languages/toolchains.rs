@@ -2,12 +2,13 @@
 //!
 //! The versions are those that the templates require.
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use nix::fcntl::{Flock, FlockArg};
 use nix::sys::signal::{Signal, killpg};
 use nix::unistd::Pid;
 use orlop_tests::repository;
 use std::fs::{self, File};
+use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -123,15 +124,25 @@ pub(crate) fn node(plugin: &Path) -> Result<Toolchain> {
     let package = fs::read_to_string(plugin.join("package.json"))?;
     let json: serde_json::Value = serde_json::from_str(&package)?;
     let wanted = json["devDependencies"].as_object().context("package.json has no devDependencies")?;
-    ensure!(wanted.len() == 1, "package.json asks for one compiler: {wanted:?}");
-    let (name, version) = wanted.iter().next().context("package.json asks for no compiler")?;
-    let short = name.rsplit('/').next().unwrap_or(name);
-    let fetched = format!("{version} {}", json["overrides"]);
-    let tools = once(short, &fetched, |tools| {
+    let name = wanted.keys().cloned().collect::<Vec<_>>().join("+");
+    let versions = format!("{} {}", json["dependencies"], json["devDependencies"]);
+    let tools = once(&name, &versions, |tools| {
         fs::copy(plugin.join("package.json"), tools.join("package.json"))?;
         let mut npm = Command::new("npm");
         npm.args(["install", "--no-audit", "--no-fund", "--fetch-retries=2", "--fetch-timeout=20000"]);
         download(npm.current_dir(tools), "npm's registry", tools)
     })?;
     Ok(Toolchain { path: tools.join("node_modules/.bin"), environment: Vec::new() })
+}
+
+/// Installs what a new project needs. Python's interpreter installs its own tools.
+pub(crate) fn for_template(language: &str, plugin: &Path) -> Result<Option<Toolchain>> {
+    match language {
+        "go" => golang(plugin).map(Some),
+        "typescript" | "js" => {
+            symlink(node(plugin)?.path.with_file_name(""), plugin.join("node_modules"))?;
+            Ok(None)
+        }
+        _ => Ok(None),
+    }
 }
