@@ -34,7 +34,10 @@ impl Scope {
     /// Returns `None` for other kinds of plugins.
     pub(crate) fn from_plugin(plugin: &ActivePlugin) -> Option<Self> {
         let manifest = plugin.manifest();
-        manifest.admission.is_some().then(|| Self::new(plugin.number(), &plugin.facts.spec, Some(manifest)))
+        manifest.admission.is_some().then(|| Self {
+            namespaces: plugin.namespaces().cloned(),
+            ..Self::new(plugin.number(), &plugin.facts.spec, Some(manifest))
+        })
     }
 
     /// Derives the scope from a `PluginRevision`. Without its module, only the selectors narrow the scope.

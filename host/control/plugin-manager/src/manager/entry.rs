@@ -338,7 +338,7 @@ impl Entry {
         // A plugin whose CRDs are in place needs no permission to install them.
         let crd_error = self.crd_check.as_ref().and_then(|check| check.error.as_ref());
         if refused.is_none() && tried.is_none() && crd_error.is_none() {
-            needs.pop_if(|rule| *rule == access::crd_permission());
+            needs.retain(|rule| *rule != access::crd_permission());
         }
         standing.needs = json!((!needs.is_empty()).then_some(needs));
         standing.crd_error = crd_error.map(ToString::to_string);
