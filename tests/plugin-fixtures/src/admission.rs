@@ -165,7 +165,8 @@ pub fn scripted(manifest: &str, script: &[(&str, &str)]) -> Vec<u8> {
             unreachable)";
 
     let mut data = String::new();
-    let mut body = "(i32.store (i32.const 64) (i32.const 8192)) (i32.store (i32.const 68) (i32.const 1))".to_owned();
+    let mut body =
+        "(i32.store (i32.const 64) (i32.const 8192)) (i32.store (i32.const 68) (i32.const 1))".to_owned();
     for (text, status) in script.iter().chain(&[("", "")]) {
         let arguments = format!("(i32.const {}) (i32.const {})", DATA + data.len(), text.len());
         data.push_str(text);

@@ -118,6 +118,28 @@ fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
 }
 
 #[test]
+fn a_continuous_audit_reports_without_denying_and_ends_with_its_plugin() -> Result<()> {
+    let c = quiet()?;
+    fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::DENY))?;
+    c.plugin("apply --audit-only door.wasm", 0, "is active")?;
+    c.kubectl(&["run", "a", "--image=none", "--image-pull-policy=Never"])?;
+    c.wait_for(&["plugin", "door"], "{.status.audit.state}", "Incomplete")?;
+
+    c.plugin("grant door", 0, "pods")?;
+    c.wait_for(&["plugin", "door"], "{.status.audit.state}", "Complete")?;
+    c.plugin("status door", 0, "0 pass, 1 fail")?;
+    c.wait_for(&["policyreport", "orlop-door"], "{.results[0].resources[0].name}", "a")?;
+
+    c.plugin("apply --audit door.wasm", 0, "is active")?;
+    ensure!(!enters(&c, "default", "run=b")?);
+
+    c.kubectl(&["delete", "plugin", "door"])?;
+    eventually("the reports to be deleted", || {
+        Ok(c.kubectl(&["get", "polr,cpolr", "-A", "-o", "name"])?.trim().is_empty().then_some(()))
+    })
+}
+
+#[test]
 fn selectors_choose_what_is_checked_and_audited() -> Result<()> {
     let c = quiet()?;
     c.apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {checked: strictly}}")?;

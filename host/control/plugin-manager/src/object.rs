@@ -306,6 +306,9 @@ impl PluginSpec {
         self.source.check()?;
         check_namespaces(self.namespaces.as_ref())?;
         self.selection()?;
+        if self.audit.as_ref().and_then(|audit| audit.interval_seconds).is_some_and(|seconds| seconds < 10) {
+            return field("audit.intervalSeconds", "must be at least 10");
+        }
         Endpoint::check_all(&self.endpoints).map_err(|error| SpecError::Field {
             path: "endpoints",
             message: ErrorChain(&error).to_string(),

@@ -9,7 +9,7 @@ mod scheduling;
 
 use crate::acceptance::Watched;
 use crate::access::Reviews;
-use crate::admission::PluginAdmission;
+use crate::admission::{PluginAdmission, audit};
 use crate::controller;
 use crate::manager::{Builtins, PluginManager};
 use crate::modules::ModuleStore;
@@ -218,7 +218,7 @@ impl PluginSystem {
 
     /// Loads all plugins and starts the components that call them.
     pub fn run(self) {
-        let Self { options, runtime, monitor, manager, sources, decisions, .. } = self;
+        let Self { options, runtime, monitor, manager, admission, sources, decisions } = self;
         let Options {
             clients,
             tasks,
@@ -237,6 +237,15 @@ impl PluginSystem {
         };
 
         tasks.spawn(manage(manager.clone(), sources, clients(PLUGIN_MANAGER), tasks.clone(), cancel.clone()));
+
+        let audits = audit::Supervisor {
+            admission,
+            manager: manager.clone(),
+            access: Arc::new(Reviews::new(clients(PLUGIN_MANAGER))),
+            client: clients(audit::USER),
+            tasks: tasks.clone(),
+        };
+        tasks.spawn(audits.run());
 
         let acting = clients.clone();
         let controllers = ControllerManager::new(

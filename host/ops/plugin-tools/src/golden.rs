@@ -51,7 +51,6 @@ mod rounds;
 mod scheduler;
 mod writes;
 
-pub use admission::one as admit;
 pub(crate) use admission::{matches_rules, request as admission_request};
 pub(crate) use controller::request as reconcile_request;
 pub use diff::difference;

@@ -6,6 +6,7 @@
 
 mod api;
 mod audit;
+mod audit_flags;
 mod author;
 mod cluster;
 mod delete;
@@ -285,6 +286,8 @@ pub(crate) struct ApplyArgs {
     /// Run the plugin in shadow mode until `orlop plugin promote`: its decisions are compared but not used
     #[arg(long)]
     shadow: bool,
+    #[command(flatten)]
+    audit: audit_flags::AuditFlags,
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]

@@ -32,24 +32,25 @@ pub(crate) const USER: &str = "system:plugin-auditor";
 /// The verbs that a plugin needs on a resource for its objects to be audited.
 const VERBS: [&str; 2] = ["list", "watch"];
 
-/// Returns the additional permissions that a plugin needs for a continuous audit. Receiving requests needs none, but an
-/// audit also shows it the objects that nobody writes.
+/// Returns the permissions that a plugin needs, with or without a continuous audit. Receiving requests needs none, but
+/// an audit also shows it the objects that nobody writes.
 #[must_use]
-pub fn needs(manifest: &Manifest) -> Vec<Permission> {
-    let mut needs = Vec::new();
-    for rule in manifest.admission.iter().flat_map(|admission| &admission.rules) {
+pub fn needs(manifest: &Manifest, has_audit: bool) -> Vec<Permission> {
+    let mut needs = crate::access::needs(manifest);
+    for rule in manifest.admission.iter().filter(|_| has_audit).flat_map(|admission| &admission.rules) {
         let is_write =
             rule.operations.iter().any(|operation| matches!(&**operation, "CREATE" | "UPDATE" | "*"));
         let resources = rule.resources.iter().map(|resource| resource.trim_end_matches("/*"));
         let resources: Vec<_> =
             resources.filter(|resource| !resource.contains('/')).map(str::to_owned).collect();
 
-        if is_write && !resources.is_empty() {
-            needs.push(Permission {
-                api_groups: rule.api_groups.clone(),
-                resources,
-                verbs: VERBS.map(str::to_owned).into(),
-            });
+        let read = Permission {
+            api_groups: rule.api_groups.clone(),
+            resources,
+            verbs: VERBS.map(str::to_owned).into(),
+        };
+        if is_write && !read.resources.is_empty() && !needs.contains(&read) {
+            needs.push(read);
         }
     }
     needs

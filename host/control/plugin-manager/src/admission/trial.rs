@@ -56,15 +56,14 @@ impl Trial {
         let candidate = &self.link.active;
         let active = &active.active;
         let declared = active.manifest().queries.as_ref().zip(candidate.manifest().queries.as_ref());
-        let has_same_endpoints = active.facts.spec.endpoints == candidate.facts.spec.endpoints;
 
         transcript.answers.retain(|answer| {
             declared.is_some_and(|(old, new)| match &answer.query {
                 Query::Get(_) | Query::List(_) => {
                     old.reads == new.reads && active.namespaces() == candidate.namespaces()
                 }
-                Query::Https(https) => has_same_endpoints && new.endpoints.contains(&https.endpoint),
-                Query::Image(_) => has_same_endpoints && new.images,
+                Query::Https(https) => new.endpoints.contains(&https.endpoint),
+                Query::Image(_) => new.images,
             })
         });
         transcript

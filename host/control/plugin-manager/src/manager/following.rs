@@ -83,6 +83,7 @@ impl PluginManager {
         let reason = self.policy.borrow().why_uncalled(active.name(), true);
         reason
             .or((active.failure_policy == FailurePolicy::Ignore).then_some(IGNORES_FAILURES))
+            .or(selection.is_audit_only.then_some("spec.audit.only is set"))
             .or((!selection.is_everything()).then_some("a selector hides requests from it"))
             .map(str::to_owned)
     }

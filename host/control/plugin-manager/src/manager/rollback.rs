@@ -244,7 +244,7 @@ impl PluginManager {
     }
 
     /// Returns a copy of the revision with fresh health.
-    pub(super) fn renew(&self, plugin: &ActivePlugin) -> ActivePlugin {
+    pub(crate) fn renew(&self, plugin: &ActivePlugin) -> ActivePlugin {
         ActivePlugin {
             object: plugin.object.clone(),
             revision: self.next_serial(),

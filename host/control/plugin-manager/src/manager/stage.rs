@@ -1,7 +1,7 @@
 //! The stages that a revision passes before activation: fetch, verify, compile, link, self-test and warm.
 
 use super::{Builtins, confinement};
-use crate::access::{self, Access, Reader};
+use crate::access::{Access, Reader};
 use crate::custom_metrics::CustomMetrics;
 use crate::discovery::Discovery;
 use crate::endpoints::{self, Endpoints};
@@ -386,6 +386,10 @@ fn verify(
     }
     // Built-in plugins are designed to work without their optional resources.
     let custom = if spec.is_builtin() { Vec::new() } else { manifest_names::resources(&manifest) };
+    if kind != Kind::Admission && spec.audit.is_some() {
+        let message = "may only be set for admission plugins".to_owned();
+        return Err(SpecError::Field { path: "audit", message }.into());
+    }
     if kind != Kind::Admission && !spec.selection()?.is_everything() {
         let path = if spec.object_selector.is_some() { "objectSelector" } else { "namespaceSelector" };
         return Err(
@@ -393,7 +397,8 @@ fn verify(
         );
     }
     endpoints::check(object, &spec.endpoints, kind)?;
-    let needs = if spec.is_builtin() { Vec::new() } else { access::needs(&manifest) };
+    let needs =
+        if spec.is_builtin() { Vec::new() } else { crate::audit::needs(&manifest, spec.audit.is_some()) };
     let spec = spec.content();
     let facts =
         Facts { spec, digest, kind, world, names, signature, signed_by, unknown, custom, needs, packed };

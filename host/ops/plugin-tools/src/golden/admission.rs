@@ -4,7 +4,7 @@ use super::fixtures::Fixtures;
 use super::rounds::Rounds;
 use super::{InputError, defaults, failure, list, normal_form, objects};
 use crate::resources::{self, InvalidObject, Resources};
-use crate::workbench::{Guest, Workbench};
+use crate::workbench::Workbench;
 use orlop_admission::change::Part;
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::patch::json_patch;
@@ -143,13 +143,6 @@ fn project(manifest: &AdmissionManifest, request: &AdmissionRequest, object: &Va
 }
 
 /// Runs one request, written as in a golden test, and returns the result.
-///
-/// # Errors
-/// If the request is invalid, or the plugin's patch cannot be applied.
-pub fn one(guest: &mut Guest, manifest: &AdmissionManifest, input: &Value) -> Result<Value, InputError> {
-    through_phases(manifest, input, |call| Ok(guest.perform(call)))
-}
-
 fn through_phases(
     manifest: &AdmissionManifest,
     input: &Value,

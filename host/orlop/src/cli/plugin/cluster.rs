@@ -37,6 +37,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
         grants: Vec::new(),
         shadow: args.shadow,
+        audit: args.audit,
         endpoints: args.endpoints.to_change()?,
     };
     if matches!(settings.endpoints, super::endpoints::Change::Replace(_))
@@ -48,6 +49,9 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         anyhow::bail!(
             "--shadow is not supported for cloud plugins, because their calls change the provider's state"
         );
+    }
+    if settings.audit.enables(false) && found.manifest.kind != Kind::Admission {
+        bail!("only admission plugins can audit objects");
     }
     let place = match (args.at, args.image.or(registry::reference(&args.file).map(str::to_owned))) {
         (Some(path), _) => ModuleLocation::File(path),
@@ -70,10 +74,13 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         Confinement::Set(_) => true,
     };
     if args.grant {
-        settings.grants = permissions::requested(&client, &found.manifest, is_confined).await?;
+        let current = plugins.get_opt(&name).await?;
+        let has_audit =
+            settings.audit.enables(current.is_some_and(|it| it.data["spec"]["audit"].is_object()));
+        settings.grants = permissions::requested(&client, &found.manifest, is_confined, has_audit).await?;
     }
 
-    if is_confined || !located.chunks.is_empty() {
+    if is_confined || settings.audit.enables(false) || !located.chunks.is_empty() {
         upload::ensure_one_version(client.clone()).await?;
     }
     let uploaded = upload::upload(client.clone(), &located.chunks).await?;

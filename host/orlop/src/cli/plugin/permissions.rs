@@ -77,8 +77,9 @@ pub(super) async fn requested(
     client: &kube::Client,
     manifest: &Manifest,
     is_confined: bool,
+    has_audit: bool,
 ) -> Result<Vec<Permission>> {
-    let needs = access::needs(manifest);
+    let needs = orlop_plugin_manager::audit::needs(manifest, has_audit);
     let mut rules = Vec::new();
     for rule in if is_confined { split(&needs) } else { needs } {
         if reach(client, &rule, is_confined).await? == Reach::BeyondGrants {

@@ -99,6 +99,7 @@ pub(super) struct ApplySettings {
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
     pub(super) shadow: bool,
+    pub(super) audit: super::audit_flags::AuditFlags,
     pub(super) endpoints: super::endpoints::Change,
     /// Added to the existing grants.
     pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
@@ -142,6 +143,7 @@ pub(super) fn revise(
         spec["grants"] = super::permissions::joined(&spec["grants"], &settings.grants);
     }
     settings.endpoints.apply(spec);
+    settings.audit.apply(spec);
     if settings.shadow {
         spec["rollout"] = json!({ "shadow": {}, "paused": true });
     }

@@ -53,6 +53,8 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
             plugin.data["spec"].get(selector).map(|selector| (label, format_label_selector(selector))),
         );
     }
+    is_healthy &= status_field("audit/state") != "Incomplete";
+    lines.extend(super::audit_flags::describe(&plugin.data["status"]));
     if let shadow @ Value::Object(_) = &plugin.data["status"]["shadow"] {
         let [revision, differences, compared, failures] =
             ["revision", "differences", "compared", "failures"].map(|f| &shadow[f]);

@@ -67,7 +67,7 @@ pub(super) async fn ensure_one_version(client: kube::Client) -> Result<()> {
         versions.filter_map(|it| Some(it.split_once("+orlop-")?.1.to_owned())).collect();
     ensure!(
         versions.len() <= 1 || !versions.iter().any(|version| version.starts_with("0.2.")),
-        "the masters run different releases ({}); finish the upgrade before you use a large module or --namespaces",
+        "the masters run different releases ({}); finish the upgrade before you use a large module, --namespaces or --audit",
         Vec::from_iter(versions).join(", ")
     );
     Ok(())

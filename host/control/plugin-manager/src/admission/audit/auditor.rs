@@ -186,10 +186,11 @@ impl Auditor {
                 finding.denial = Some(denial.message);
                 break;
             }
-            if let (Some(before), Some(after)) = (&request.object, patched) {
-                finding.changes =
-                    json_patch::diff(before, &after).iter().map(|step| step.path().to_string()).collect();
-                request.object = Some(after);
+            if patched.is_some() {
+                let patch: json_patch::Patch = serde_json::from_slice(&verdict.patch)
+                    .map_err(|error| PluginError::bad_output(error.to_string()))?;
+                finding.changes = patch.iter().map(|step| step.path().to_string()).collect();
+                request.object = patched;
             }
         }
         Ok(finding)

@@ -52,19 +52,26 @@ impl Fixture {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn reports_follow_the_objects_and_are_deleted_with_the_audit() {
-    let script = [("good", ""), (r#""audit":true"#, r#"{"message":"bad host"}"#), ("", r#"{"message":"called"}"#)];
+    let script =
+        [("good", ""), (r#""audit":true"#, r#"{"message":"bad host"}"#), ("", r#"{"message":"called"}"#)];
     let fixture = Fixture::with_policy(&policy(&script), json!({ "audit": { "only": true } })).await;
     for (namespace, host) in [("shop", "bad"), ("blog", "good"), ("wiki", "bad"), ("mail", "bad")] {
         fixture.store(pod(namespace, "web", host));
     }
-    fixture.api.put(&REPORTS, json!({ "metadata": { "namespace": "empty", "name": "orlop-policy" } })).unwrap();
+    fixture
+        .api
+        .put(&REPORTS, json!({ "metadata": { "namespace": "empty", "name": "orlop-policy" } }))
+        .unwrap();
 
     assert_eq!(denied(&fixture.validate(pod("shop", "new", "bad")).await), "");
     assert_eq!(fixture.plugin_status("admission.rules"), json!([]));
 
     fixture.start_audits(&[&PODS]);
     eventually("the audit is complete", || fixture.plugin_status("audit.state") == "Complete").await.unwrap();
-    assert_eq!(fixture.plugin_status("audit.summary"), json!({ "pass": 1, "fail": 3, "warn": 0, "error": 0 }));
+    assert_eq!(
+        fixture.plugin_status("audit.summary"),
+        json!({ "pass": 1, "fail": 3, "warn": 0, "error": 0 })
+    );
     let unchanged = fixture.report("mail");
     assert_eq!(unchanged["results"][0]["message"], "bad host");
     assert_eq!(unchanged["results"][0]["resources"][0]["name"], "web");
@@ -72,7 +79,11 @@ async fn reports_follow_the_objects_and_are_deleted_with_the_audit() {
     fixture.api.modify(&PODS, "mail", "web", |pod| pod["spec"]["hosts"][0] = "worse".into());
     fixture.api.modify(&PODS, "shop", "web", |pod| pod["spec"]["hosts"][0] = "good".into());
     fixture.delete_pod("wiki", "web").await;
-    fixture.api.delete(ResourceRef::new(&REPORTS, "blog", "orlop-policy"), &DeleteOptions::default()).await.unwrap();
+    fixture
+        .api
+        .delete(ResourceRef::new(&REPORTS, "blog", "orlop-policy"), &DeleteOptions::default())
+        .await
+        .unwrap();
     let has_followed = || {
         ["shop", "blog"].iter().all(|namespace| fixture.report(namespace)["summary"]["pass"] == 1)
             && ["wiki", "empty"].iter().all(|namespace| fixture.report(namespace).is_null())
@@ -93,7 +104,8 @@ async fn reports_follow_the_objects_and_are_deleted_with_the_audit() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn forbidden_resources_and_failures_make_an_audit_incomplete() {
     let script = [("poison", r#"{"error":"KeyError"}"#)];
-    let fixture = Fixture::with_policy(&policy(&script), json!({ "audit": {}, "namespaces": ["shop", "blog"] })).await;
+    let fixture =
+        Fixture::with_policy(&policy(&script), json!({ "audit": {}, "namespaces": ["shop", "blog"] })).await;
     for (namespace, name) in [("shop", "web"), ("blog", "poison"), ("outside", "web")] {
         fixture.store(pod(namespace, name, "a"));
     }
@@ -103,7 +115,10 @@ async fn forbidden_resources_and_failures_make_an_audit_incomplete() {
     eventually("all were tried", || fixture.plugin_status("audit.summary").is_object()).await.unwrap();
 
     assert_eq!(fixture.plugin_status("audit.state"), "Incomplete");
-    assert_eq!(fixture.plugin_status("audit.summary"), json!({ "pass": 1, "fail": 0, "warn": 0, "error": 1 }));
+    assert_eq!(
+        fixture.plugin_status("audit.summary"),
+        json!({ "pass": 1, "fail": 0, "warn": 0, "error": 1 })
+    );
     assert!(fixture.plugin_status("audit.message").to_string().contains("leases.coordination.k8s.io"));
     assert_eq!(fixture.report("shop")["summary"]["error"], 1);
     assert_eq!(fixture.report("blog")["results"][1]["message"], "could not decide: KeyError");

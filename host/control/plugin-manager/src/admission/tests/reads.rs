@@ -9,8 +9,7 @@ use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_queries::{Origin, SideEffects};
 use serde_json::Value;
 
-const BY_HOST: &str =
-    r#"{"queries":[{"list":{"apiVersion":"v1","resource":"pods","index":{"path":"spec.hosts[]","value":"www"}}}]}"#;
+const BY_HOST: &str = r#"{"queries":[{"list":{"apiVersion":"v1","resource":"pods","index":{"path":"spec.hosts[]","value":"www"}}}]}"#;
 /// Denies a request if a pod has the host `www`.
 pub(super) const UNIQUE: [(&str, &str); 3] =
     [(FIRST_ROUND, BY_HOST), ON_ERROR, (r#""result":[{"#, r#"{"message":"the host is taken"}"#)];
@@ -36,7 +35,8 @@ impl Fixture {
         let deadline = Instant::now() + waiting::TIMEOUT;
         let context = QueryContext { request, origin, deadline, hides_object: false, replay: &[] };
 
-        let mut decision = Decision::new("policy", "1", wire::request(link.manifest().unwrap(), request, Vec::new()));
+        let mut decision =
+            Decision::new("policy", "1", wire::request(link.manifest().unwrap(), request, Vec::new()));
         link.resolver.as_ref().unwrap().answer(&mut decision, queries, context).await.unwrap();
         serde_json::from_slice::<Value>(&decision.round().attributes).unwrap()["answers"][0].take()
     }
@@ -75,7 +75,7 @@ async fn only_one_of_several_concurrent_requests_takes_a_value() {
         }
         verdict
     };
-    let verdicts = futures::future::join_all(requests.map(|request| create(request))).await;
+    let verdicts = futures::future::join_all(requests.map(&create)).await;
 
     assert_eq!(fixture.api.peek_all(&PODS).len(), 1);
     assert_eq!(verdicts.iter().filter(|verdict| denied(verdict) == "the host is taken").count(), 7);
@@ -89,7 +89,8 @@ async fn a_tenant_cannot_fill_a_list_that_all_depend_on() {
 
     for (query, askers) in [(all, &["a"][..]), (unlabelled, &["a", "b", "c"])] {
         let fixture = Fixture::with_policy(&policy(&[(FIRST_ROUND, query)]), json!({})).await;
-        let large = AdmissionRequest { operation: Operation::Update, ..pod("greedy", "web", &"x".repeat(200_000)) };
+        let large =
+            AdmissionRequest { operation: Operation::Update, ..pod("greedy", "web", &"x".repeat(200_000)) };
 
         for asker in askers {
             assert_eq!(denied(&fixture.validate(large.clone()).await), "");
@@ -110,7 +111,10 @@ async fn a_confined_plugin_reads_only_its_namespaces_and_declared_fields() {
     }
 
     let found = fixture.query("get", json!({ "namespace": "shop", "name": "web" })).await["result"].take();
-    assert!(found["kind"] == "Pod" && found["apiVersion"] == "v1" && found["spec"]["hosts"][0] == "www", "{found}");
+    assert!(
+        found["kind"] == "Pod" && found["apiVersion"] == "v1" && found["spec"]["hosts"][0] == "www",
+        "{found}"
+    );
     assert!(found["metadata"]["labels"].is_null());
 
     let index = json!({ "path": "spec.hosts[]", "value": "www" });

@@ -43,7 +43,8 @@ impl Outbound for Endpoint {
 /// A plugin that validates pods and Leases.
 pub(super) fn policy(script: &[(&str, &str)]) -> Vec<u8> {
     let mut manifest: Value = serde_json::from_str(&admission::manifest("Policy")).unwrap();
-    let pods = json!({ "apiVersion": "v1", "resource": "pods", "indexes": ["spec.hosts[]"], "fields": ["spec"] });
+    let pods =
+        json!({ "apiVersion": "v1", "resource": "pods", "indexes": ["spec.hosts[]"], "fields": ["spec"] });
     manifest["queries"] = json!({ "reads": [pods], "endpoints": ["scanner"] });
     manifest["admission"] = json!({ "phases": ["validate"], "memoize": true,
         "rules": [{ "operations": ["CREATE"], "apiGroups": ["*"], "resources": ["pods", "leases"] }] });
@@ -59,16 +60,24 @@ impl Fixture {
     /// Activates the plugin `policy`, with these fields in its spec.
     pub(super) async fn with_policy(wasm: &[u8], mut spec: Value) -> Self {
         let fixture = Self::over(admission::plugin("It", admission::ALLOW), "{}", |api| {
-            api.serve(vec![MemoryApi::describe(&PODS, "Pod", true), MemoryApi::describe(&NAMESPACES, "Namespace", false)]);
+            api.serve(vec![
+                MemoryApi::describe(&PODS, "Pod", true),
+                MemoryApi::describe(&NAMESPACES, "Namespace", false),
+            ]);
             api.client()
         })
         .await;
 
         spec["source"] = json!({ "inline": STANDARD.encode(wasm) });
-        spec["grants"] = json!([{ "apiGroups": [""], "resources": ["pods", "namespaces"], "verbs": ["list", "watch"] }]);
-        fixture.api.put(&PLUGINS, json!({ "metadata": { "name": "policy", "generation": 1 }, "spec": spec })).unwrap();
+        spec["grants"] =
+            json!([{ "apiGroups": [""], "resources": ["pods", "namespaces"], "verbs": ["list", "watch"] }]);
+        fixture
+            .api
+            .put(&PLUGINS, json!({ "metadata": { "name": "policy", "generation": 1 }, "spec": spec }))
+            .unwrap();
 
-        let is_active = || fixture.plugin_status("state") == "Active" && fixture.plugin_status("activeRevision") == 1;
+        let is_active =
+            || fixture.plugin_status("state") == "Active" && fixture.plugin_status("activeRevision") == 1;
         eventually("the policy is active", is_active).await.unwrap();
         fixture
     }
@@ -89,7 +98,8 @@ impl Fixture {
     fn connect(&mut self) -> Arc<Endpoint> {
         let endpoint = Arc::new(Endpoint::default());
         let mut set = PluginSet::clone(&self.manager.sets().borrow());
-        let plugin = ActivePlugin { outbound: Some(endpoint.clone()), ..self.manager.renew(&set.plugins["policy"]) };
+        let plugin =
+            ActivePlugin { outbound: Some(endpoint.clone()), ..self.manager.renew(&set.plugins["policy"]) };
 
         set.plugins.insert("policy".into(), Arc::new(plugin));
         self.door.sets = watch::channel(Arc::new(set)).1;
@@ -196,7 +206,8 @@ async fn a_canary_whose_query_fails_falls_back_to_the_active_revision() {
     let candidate = fixture.propose("policy", &policy(&SCANNER[1..]), rollout).await;
     fixture.connect();
 
-    let name = (0..100).map(|i| i.to_string()).find(|name| candidate.decides(&format!("pods/infected/{name}")));
+    let name =
+        (0..100).map(|i| i.to_string()).find(|name| candidate.decides(&format!("pods/infected/{name}")));
     assert_eq!(denied(&fixture.validate(pod("infected", &name.unwrap(), "a")).await), "infected");
 
     let health = candidate.plugin.health.report();
