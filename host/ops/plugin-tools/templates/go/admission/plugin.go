@@ -1,66 +1,42 @@
-// {{camel}}: adds the label `{{name}}` to pods that lack it, and denies pods whose label is empty.
+// Adds the label `{{name}}` to pods that lack it, and denies pods whose label is empty.
 package main
 
 import (
-	"encoding/json"
-
-	"example.com/{{name}}/orlop"
+	"orlop.dev/sdk/kinds"
+	"orlop.dev/sdk/orlop"
 )
 
 const label = "{{name}}"
 
-type plugin struct {
-	orlop.Defaults
-	// The label's default value.
-	byDefault string
+type Settings struct {
+	Default string `json:"default"`
 }
 
-func init() { orlop.Register(&plugin{}) }
+// Pod needs only the fields that the handlers use. A mutation keeps the others.
+type Pod struct {
+	orlop.Header
+}
 
+var config = orlop.Config(Settings{Default: "nobody"})
+
+func init() {
+	orlop.Mutate(addLabel, kinds.Pod)
+	orlop.Validate(checkLabel, kinds.Pod)
+}
+
+// Go requires main, but the host does not call it.
 func main() {}
 
-// Init receives a configuration that matches the manifest's schema.
-func (p *plugin) Init(config []byte) error {
-	given := struct {
-		Default string `json:"default"`
-	}{"nobody"}
-	err := json.Unmarshal(config, &given)
-	p.byDefault = given.Default
-	return err
+func addLabel(ctx *orlop.AdmissionContext, pod *Pod) error {
+	if _, found := pod.Labels[label]; !found {
+		pod.SetLabel(label, config.Default)
+	}
+	return nil
 }
 
-func (p *plugin) Mutate(request *orlop.Request) orlop.Verdict {
-	labels := labelsOf(request)
-	if _, ok := labels[label]; ok || len(request.Object) == 0 {
-		return orlop.Allow()
+func checkLabel(ctx *orlop.AdmissionContext, pod *Pod) error {
+	if value, found := pod.Labels[label]; found && value == "" {
+		ctx.Deny("the label %s must not be empty", label)
 	}
-	change := map[string]any{"op": "add", "path": "/metadata/labels/" + label, "value": p.byDefault}
-	if labels == nil {
-		change["path"], change["value"] = "/metadata/labels", map[string]string{label: p.byDefault}
-	}
-	patch, err := json.Marshal([]any{change})
-	if err != nil {
-		panic(err)
-	}
-	return orlop.Verdict{Allowed: true, Patch: patch}
-}
-
-func (p *plugin) Validate(request *orlop.Request) orlop.Verdict {
-	if value, ok := labelsOf(request)[label]; ok && value == "" {
-		return orlop.Forbid(request, "the label "+label+" must not be empty")
-	}
-	return orlop.Allow()
-}
-
-// labelsOf returns the labels of the request's object, or nil if it has none.
-func labelsOf(request *orlop.Request) map[string]string {
-	var pod struct {
-		Metadata struct {
-			Labels map[string]string `json:"labels"`
-		} `json:"metadata"`
-	}
-	if len(request.Object) == 0 || json.Unmarshal(request.Object, &pod) != nil {
-		return nil
-	}
-	return pod.Metadata.Labels
+	return nil
 }

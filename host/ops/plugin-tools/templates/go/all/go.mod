@@ -1,3 +1,7 @@
 module example.com/{{name}}
 
-go 1.24
+go 1.26
+
+require orlop.dev/sdk v0.0.0
+
+replace orlop.dev/sdk => ./sdk

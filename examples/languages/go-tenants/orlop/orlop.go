@@ -1,1 +1,0 @@
-../../../../host/ops/plugin-tools/templates/go/all/orlop/orlop.go

@@ -1,1 +1,0 @@
-../../../../host/ops/plugin-tools/templates/go/scheduler/orlop/scheduler.go

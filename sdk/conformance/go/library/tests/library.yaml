@@ -1,0 +1,3 @@
+requests:
+  - title: six signed requests take seven runs
+    key: {name: check}
