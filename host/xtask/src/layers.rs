@@ -18,6 +18,7 @@ const LAYERS: &[&[&str]] = &[
         "host/api/batch",
         "host/api/cel",
         "host/api/queries",
+        "host/api/retention",
         "host/lib/grpc",
         "host/lib/policy-file",
         "host/lib/record",
@@ -32,6 +33,7 @@ const LAYERS: &[&[&str]] = &[
     &[
         "host/api/server",
         "host/control/controller-manager",
+        "host/control/gateway",
         "host/control/history",
         "host/control/manifests",
         "host/control/scheduler",

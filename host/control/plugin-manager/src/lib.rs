@@ -7,7 +7,10 @@
 //! - [`masters`], [`scope`]: the other masters, and the requests that a master without a plugin must reject
 //! - [`access`]: the identity and permissions of plugins
 //! - [`discovery`]: the resources that the API serves
+//! - [`endpoints`]: the network access of plugins
 //! - [`modules`]: the on-disk store of fetched modules
+//! - [`chunks`]: large modules that are stored in the API
+//! - [`crds`], [`finalizers`]: what a plugin leaves in the cluster
 //! - [`rollout`]: when a candidate is promoted or abandoned
 //! - [`comparison`]: shadow and canary revisions, and their differences
 //! - [`backlog`]: the limits of a shadow's queue
@@ -30,11 +33,15 @@ pub mod access;
 pub mod activations;
 mod admission;
 mod backlog;
+pub mod chunks;
 mod cloud;
 mod comparison;
 mod controller;
+mod crds;
 mod custom_metrics;
 mod discovery;
+mod endpoints;
+pub mod finalizers;
 mod health;
 pub mod ignored;
 mod latency;
@@ -59,6 +66,7 @@ pub mod tap;
 mod views;
 pub mod vocabulary;
 
+pub use admission::audit;
 pub use manager::Builtins;
 pub use policy::PolicyError;
 pub use policy::signature::sign;

@@ -8,7 +8,7 @@ mod profiles;
 mod scheduling;
 
 use crate::acceptance::Watched;
-use crate::access::{PluginAuthorizer, Reviews};
+use crate::access::Reviews;
 use crate::admission::PluginAdmission;
 use crate::controller;
 use crate::manager::{Builtins, PluginManager};
@@ -163,7 +163,7 @@ impl PluginSystem {
     /// Returns the authorizer for the `spec.grants` of plugins.
     #[must_use]
     pub fn authorizer(&self) -> Arc<dyn Authorizer> {
-        Arc::new(PluginAuthorizer::new(self.manager.sets()))
+        Arc::new(self.manager.authorizer())
     }
 
     /// Renders the metrics of plugins in Prometheus' text format.
@@ -204,7 +204,8 @@ impl PluginSystem {
     #[must_use]
     pub fn clouds(&self) -> orlop_cloud::Clouds {
         let (tell, clouds) = tokio::sync::watch::channel(std::collections::BTreeMap::new());
-        let following = crate::cloud::follow(self.runtime.clone(), self.manager.sets(), tell);
+        let following =
+            crate::cloud::follow(self.runtime.clone(), self.manager.endpoints(), self.manager.sets(), tell);
         self.options.tasks.spawn(self.options.cancel.clone().run_until_cancelled_owned(following));
         clouds
     }

@@ -9,6 +9,8 @@ mod audit;
 mod author;
 mod cluster;
 mod delete;
+mod endpoints;
+mod finalizers;
 mod inspect;
 mod list;
 mod permissions;
@@ -18,6 +20,7 @@ mod show;
 mod spec;
 mod status;
 mod streams;
+mod upload;
 pub(crate) mod watch;
 
 use super::block_on;
@@ -58,7 +61,11 @@ pub(crate) enum PluginCommand {
     /// Show a plugin's state, profiles, failures, shadow results, missing permissions and revisions
     Status(NameArgs),
     /// Grant a plugin its missing permissions through `spec.grants`; you must hold them yourself
-    Grant(NameArgs),
+    ///
+    /// With --endpoint or --registry, this grants only those endpoints.
+    Grant(endpoints::GrantArgs),
+    /// Revoke endpoints or registries from all revisions of a controller or an admission plugin
+    Revoke(endpoints::RevokeArgs),
     /// Show what an admission plugin would do to the existing objects if they were created now
     Audit(audit::AuditArgs),
     /// Push a module to an OCI registry, using the credentials from `docker login`
@@ -74,7 +81,7 @@ pub(crate) enum PluginCommand {
     /// Delete a plugin and its revisions, and remove it from the scheduler profiles
     ///
     /// If the plugin replaces a built-in one, that is restored.
-    Delete(NameArgs),
+    Delete(delete::DeleteArgs),
     /// List the revisions of a plugin
     History(NameArgs),
     /// Activate a shadow or canary revision for all requests immediately
@@ -250,8 +257,7 @@ pub(crate) struct ApplyArgs {
     /// Plugin configuration: a JSON object, or a JSON or YAML file (`-` for standard input) [default: the current one]
     #[arg(long, value_name = "JSON|FILE")]
     config: Option<String>,
-    /// Absolute path from which every master reads the module (`spec.source.file`), for a module too large to embed in
-    /// the object
+    /// Absolute path from which every master reads the module (`spec.source.file`), instead of uploading it
     #[arg(long, value_name = "PATH", conflicts_with = "image")]
     at: Option<String>,
     /// Registry reference from which the masters pull the same module (`spec.source.image`), such as
@@ -265,13 +271,17 @@ pub(crate) struct ApplyArgs {
     /// Sign the module with this ed25519 private key (PEM)
     #[arg(long, value_name = "FILE", conflicts_with = "signature")]
     key: Option<PathBuf>,
-    /// URL that a cloud plugin may call, optionally with a Secret in kube-system for credentials, and a CA file (PEM)
-    /// or certificate fingerprint to trust; may be repeated [default: the current endpoints]
-    #[arg(long, value_name = "URL[,secret=NAME][,ca=FILE][,fingerprint=SHA256]")]
-    endpoint: Vec<String>,
+    #[command(flatten)]
+    endpoints: endpoints::EndpointFlags,
     /// Grant the permissions that the manifest requests; you must hold them yourself
     #[arg(long)]
     grant: bool,
+    /// Confine a controller or an admission plugin, and its grants, to these namespaces [default: the current ones]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    namespaces: Option<Vec<String>>,
+    /// Remove the confinement, so that the plugin and its grants apply to the whole cluster
+    #[arg(long, conflicts_with = "namespaces")]
+    all_namespaces: bool,
     /// Run the plugin in shadow mode until `orlop plugin promote`: its decisions are compared but not used
     #[arg(long)]
     shadow: bool,
@@ -364,7 +374,8 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::Enable(args) => block_on(profiles::enable(args)),
         PluginCommand::Disable(args) => block_on(profiles::disable(args)),
         PluginCommand::Status(args) => block_on(status::status(args)),
-        PluginCommand::Grant(args) => block_on(permissions::grant(args)),
+        PluginCommand::Grant(args) => block_on(endpoints::grant(args)),
+        PluginCommand::Revoke(args) => block_on(endpoints::revoke(args)),
         PluginCommand::Audit(args) => block_on(audit::audit(args)),
         PluginCommand::Push(args) => block_on(registry::push(args)),
         PluginCommand::Search { place } => block_on(registry::search(&place)),
