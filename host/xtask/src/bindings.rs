@@ -21,7 +21,11 @@ pub(crate) fn write() -> Result<()> {
     step("writing the SDK's bindings");
     let mut command = cargo();
     command.args(["run", "--manifest-path", "tools/bindings/Cargo.toml", "--target-dir"]);
-    run(command.arg(target().join("bindings")).arg("--").arg(root().join("wit")).arg(root().join("plugins")))?;
+    run(command
+        .arg(target().join("bindings"))
+        .arg("--")
+        .arg(root().join("wit"))
+        .arg(root().join("plugins")))?;
     run(cargo().args(["fmt", "-p", "orlop-sdk", "-p", "orlop-handlers"]))?;
     fs::write(noted(), format!("{}\n", digest()?)).context("cannot note what the bindings were made of")
 }

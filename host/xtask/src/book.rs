@@ -91,7 +91,7 @@ fn lychee() -> Result<Command> {
 }
 
 /// Lists the files that git does not ignore, relative to the root.
-fn repository_files() -> Result<BTreeSet<PathBuf>> {
+pub(crate) fn repository_files() -> Result<BTreeSet<PathBuf>> {
     let arguments = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"];
     let listing = output(git().args(arguments)).or_else(|_| {
         // A source archive has no repository, but an empty one is enough to apply the `.gitignore` files.

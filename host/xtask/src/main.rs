@@ -15,6 +15,7 @@ mod dashboard;
 mod dependencies;
 mod fuzz;
 mod github;
+mod golang;
 mod image;
 mod layers;
 mod lints;

@@ -63,7 +63,7 @@ pub(crate) fn document_sdk() -> Result<()> {
     // rustdoc adds to what it finds, so its output depends on earlier runs and on the order of the crates.
     let directory = target().join("sdk-doc");
     remove_directory(&directory.join("doc"))?;
-    for package in ["orlop-apimachinery", "orlop-sdk"] {
+    for package in crate::publishing::CRATES {
         run(cargo().args(["doc", "--quiet", "--no-deps", "-p", package, "--target-dir"]).arg(&directory))?;
     }
     Ok(())

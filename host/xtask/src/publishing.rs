@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{self, Path};
 use std::time::UNIX_EPOCH;
 
-const CRATES: [&str; 2] = ["orlop-apimachinery", "orlop-sdk"];
+pub(crate) const CRATES: [&str; 3] = ["orlop-apimachinery", "orlop-sdk", "orlop-handlers"];
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 pub(crate) fn check() -> Result<()> {
@@ -40,11 +40,13 @@ fn check_crates() -> Result<()> {
 
 /// Writes a workspace with a plugin from each Rust template. It uses the crates that `cargo package` unpacked.
 fn write_workspace(workspace: &Path) -> Result<()> {
-    for entry in fs::read_dir(root().join("host/ops/plugin-tools/templates/rust"))? {
-        let entry = entry?;
-        if entry.path().join("src").is_dir() {
-            let name = entry.file_name().to_string_lossy().into_owned();
-            write_plugin(&entry.path(), &name, &workspace.join("plugins").join(&name))?;
+    for language in ["rust", "rust-handlers"] {
+        for entry in fs::read_dir(root().join("host/ops/plugin-tools/templates").join(language))? {
+            let entry = entry?;
+            if entry.path().join("src").is_dir() {
+                let name = format!("{language}-{}", entry.file_name().display());
+                write_plugin(&entry.path(), &name, &workspace.join("plugins").join(&name))?;
+            }
         }
     }
 
@@ -60,7 +62,7 @@ fn write_workspace(workspace: &Path) -> Result<()> {
 
 fn write_plugin(template: &Path, name: &str, directory: &Path) -> Result<()> {
     fs::create_dir_all(directory.join("src"))?;
-    for file in ["src/lib.rs", "manifest.json"] {
+    for file in ["src/lib.rs", "manifest.json"].into_iter().filter(|file| template.join(file).exists()) {
         let text = fs::read_to_string(template.join(file))?;
         fs::write(directory.join(file), text.replace("{{name}}", name).replace("{{camel}}", "Example"))?;
     }
@@ -68,6 +70,8 @@ fn write_plugin(template: &Path, name: &str, directory: &Path) -> Result<()> {
     let manifest = format!(
         "package = {{ name = \"{name}\", edition = \"2024\" }}\n\
          lib.crate-type = [\"cdylib\"]\n\
+         dependencies.serde = \"1\"\n\
+         dependencies.orlop-handlers = \"={VERSION}\"\n\
          dependencies.orlop-sdk = \"={VERSION}\"\n"
     );
     Ok(fs::write(directory.join("Cargo.toml"), manifest)?)

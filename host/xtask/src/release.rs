@@ -30,13 +30,15 @@ const TOOLS: [(&str, &str); 5] = [
 ];
 
 /// The directories that the packages or the binary contain with all their files.
-const SHIPPED_DIRECTORIES: [&str; 7] = [
+const SHIPPED_DIRECTORIES: [&str; 9] = [
     "docs",
     "host/api/machinery/src",
     "host/ops/plugin-tools/templates",
     "packaging/debian",
+    "plugins/handlers/src",
     "plugins/sdk/src",
     "policies",
+    "sdk/go",
     "wit",
 ];
 

@@ -3,7 +3,9 @@
 use crate::artifacts::Profile;
 use crate::lints::Alongside;
 use crate::shell::{cargo, run, step, which};
-use crate::{api_support, artifacts, bindings, book, dependencies, lints, prerequisites, scripts, tidy};
+use crate::{
+    api_support, artifacts, bindings, book, dependencies, golang, lints, prerequisites, scripts, tidy,
+};
 use anyhow::{Result, ensure};
 use std::process::Command;
 use std::thread;
@@ -111,6 +113,7 @@ fn static_checks() -> Result<()> {
     bindings::check()?;
     book::check()?;
     dependencies::check()?;
+    golang::check()?;
     scripts::check()
 }
 
@@ -118,5 +121,6 @@ fn static_checks() -> Result<()> {
 pub(crate) fn fix() -> Result<()> {
     run(cargo().args(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"]))?;
     run(cargo().args(["fmt", "--all"]))?;
+    golang::fix()?;
     scripts::fix()
 }

@@ -41,7 +41,7 @@ type plan struct {
 	Status            Object   `json:"status,omitempty"`
 	Conditions        []Object `json:"conditions,omitempty"`
 	AfterMilliseconds int64    `json:"afterMilliseconds,omitempty"`
-	Memo              Object   `json:"memo,omitempty"`
+	Memo              Object   `json:"memo,omitzero"`
 	Error             string   `json:"error,omitempty"`
 }
 

@@ -240,7 +240,13 @@ func (c *controllerHandlers) plan(it item, now time.Time) plan {
 		result = plan{Error: errorText(r.err), Conditions: result.Conditions}
 	}
 	result.Status = ctx.Status
-	result.Memo = ctx.Memo
+
+	// After an error, the host keeps the previous memo unless the plan has one.
+	if len(ctx.Memo) > 0 {
+		result.Memo = ctx.Memo
+	} else if r.err != nil && it.Memo != nil {
+		result.Memo = Object{}
+	}
 	return result
 }
 

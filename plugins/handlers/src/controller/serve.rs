@@ -57,6 +57,7 @@ impl<C> Controller<C> {
         };
         let Some(handler) = handler else { return json!({}) };
 
+        let had_memo = !item.memo.is_null();
         let mut ctx = Context {
             config,
             object: &item.object,
@@ -72,11 +73,15 @@ impl<C> Controller<C> {
         };
         let result = handler(&mut ctx).and_then(|children| self.check_children(children));
 
-        let Context { reader, mut plan, status, conditions, memo, .. } = ctx;
+        let Context { reader, mut plan, status, conditions, mut memo, .. } = ctx;
         let children = match reader.round.finish(result) {
             Ok(children) => children,
             Err(Interruption::Query(query)) => return json!({ "queries": [query] }),
             Err(Interruption::Error(error)) => {
+                // After an error, the host keeps the previous memo unless the plan has one.
+                if had_memo && memo.is_null() {
+                    memo = json!({});
+                }
                 plan = Plan::error(error);
                 None
             }

@@ -159,7 +159,18 @@ fn typescript() -> Result<()> {
 
 #[test]
 fn go() -> Result<()> {
-    check("go", "plugin.go")
+    check("go", "plugin.go")?;
+
+    let project = Project::new("go", "controller")?;
+    project.add("go/library")?;
+    project.run(&["test"])?;
+
+    let tools = toolchains::golang(&project.directory)?;
+    let mut go = Command::new(tools.path.join("go"));
+    go.args(["test", "orlop.dev/sdk/..."]).envs(tools.environment).current_dir(&project.directory);
+    let tested = capture(&mut go)?;
+    ensure!(tested.success, "{}{}", tested.stdout, tested.stderr);
+    Ok(())
 }
 
 #[test]

@@ -104,6 +104,15 @@ fn a_plugin_in_c_exports_more_than_the_template_does() -> Result<()> {
 }
 
 #[test]
+fn templates_for_rust_handlers_build_and_pass_their_tests() -> Result<()> {
+    let parent = tempfile::tempdir()?;
+    for kind in KINDS {
+        built(parent.path(), &new(parent.path(), "rust-handlers", kind)?, None)?;
+    }
+    Ok(())
+}
+
+#[test]
 fn templates_in_go_build_and_pass_their_tests() -> Result<()> {
     let parent = tempfile::tempdir()?;
     for kind in KINDS {
