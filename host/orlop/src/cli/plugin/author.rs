@@ -73,8 +73,12 @@ pub(super) fn build_module(project: &Project, workbench: &Workbench, records_sou
     let result = builder::build(project, options);
 
     // The log has the stack trace of a plugin that failed while it generated its manifest.
-    for line in workbench.take_log().iter().filter(|_| result.is_err()) {
-        eprintln!("{}", show::printable(line));
+    let log = workbench.take_log();
+    if let Err(error) = &result {
+        let message = error.to_string();
+        for line in log.iter().filter(|line| !line.ends_with(&message)) {
+            eprintln!("{}", show::printable(line));
+        }
     }
     Ok(result?)
 }
