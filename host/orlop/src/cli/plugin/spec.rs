@@ -18,8 +18,8 @@ use std::collections::BTreeSet;
 use std::io::{Read, Write};
 use std::path::Path;
 
-/// The maximum size of an embedded module in base64. A request is limited to 3 MiB, including the rest of the object.
-const MAX_INLINE: usize = (3 << 20) - (64 << 10);
+/// The maximum size of an embedded module in base64. The store accepts 2 MiB, including the rest of the object.
+const MAX_INLINE: usize = (2 << 20) - (128 << 10);
 /// The maximum size of a configuration file, which is that of a request.
 const MAX_CONFIG: usize = 3 << 20;
 /// The length of an ed25519 signature.
@@ -372,8 +372,8 @@ mod tests {
         .take(MAX_INLINE)
         .collect();
         let located = ModuleLocation::Inline.locate(&noise).unwrap();
-        assert_eq!((located.chunks.len(), located.module), (3, None));
-        assert_eq!(located.source["chunks"][2], located.chunks[2].name);
+        assert_eq!((located.chunks.len(), located.module), (2, None));
+        assert_eq!(located.source["chunks"][1], located.chunks[1].name);
         assert!(ModuleLocation::File("/a".into()).locate(&noise).is_ok());
     }
 }
