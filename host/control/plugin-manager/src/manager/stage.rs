@@ -423,8 +423,8 @@ fn test(
         let tested = plugin.self_test()?;
         progress.enter(Stage::Warm);
         // Create a second instance, as adapters do. This pages the code in and checks that `init` can run more than
-        // once.
-        let second = plugin.instantiate()?;
+        // once. Starting an interpreter is too slow to repeat on every edit.
+        let second = compiled.source().is_none().then(|| plugin.instantiate()).transpose()?;
         drop((tested, second));
         Ok(())
     }
