@@ -3,6 +3,7 @@
 //! - `plugins/<name>.wasm`: the built-in plugins, one core module each
 //! - `embedded/<name>.zst`: the same, compressed for the binary with `embedded/dictionary`
 //! - `precompiled`: their native code, and `<target>/precompiled` for another architecture
+//! - `rego.wasm`, `rego.zst`: the interpreter of Rego plugins, plain and compressed
 //! - `orlop-shim`: the per-pod shim, and `<target>/orlop-shim` for another architecture
 //! - `busybox.tar`: a small OCI image, built from Debian's busybox-static
 
@@ -70,6 +71,7 @@ pub(crate) fn embedded() -> Result<()> {
 /// Builds the artifacts that the binary embeds.
 pub(crate) fn embedded_files() -> Result<()> {
     guests()?;
+    crate::rego::build()?;
 
     // While an input of its build script is missing, cargo rebuilds the binary every time.
     fs::File::options().create(true).append(true).open(precompiled_file(Architecture::HOST))?;

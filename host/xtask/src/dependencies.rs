@@ -24,7 +24,18 @@ pub(crate) fn check() -> Result<()> {
             "warning: the RustSec advisory database is not reachable, so advisories were not checked"
         ),
     }
-    run(Command::new(program).args(["--workspace", "--locked", "check"]).args(checks).current_dir(root()))
+    run(Command::new(&program).args(["--workspace", "--locked", "check"]).args(&checks).current_dir(root()))?;
+
+    // The Rego interpreter has its own workspace because it needs a banned feature. It uses only some of the licences.
+    checks.retain(|check| *check != "bans");
+    let args = [
+        crate::rego::WORKSPACE,
+        "--locked",
+        "check",
+        "--config=deny.toml",
+        "--allow=license-not-encountered",
+    ];
+    run(Command::new(program).args(args).args(checks).current_dir(root()))
 }
 
 fn cargo_deny() -> Result<PathBuf> {

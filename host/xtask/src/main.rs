@@ -24,6 +24,7 @@ mod pgo;
 mod prerequisites;
 mod progress;
 mod publishing;
+mod rego;
 mod release;
 mod releases;
 mod shell;

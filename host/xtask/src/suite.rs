@@ -3,7 +3,7 @@
 use crate::artifacts::Profile;
 use crate::lints::Alongside;
 use crate::shell::{cargo, run, step, which};
-use crate::{api_support, artifacts, bindings, book, dependencies, lints, prerequisites, tidy};
+use crate::{api_support, artifacts, bindings, book, dependencies, lints, prerequisites, rego, tidy};
 use anyhow::{Result, ensure};
 use std::process::Command;
 use std::thread;
@@ -35,6 +35,7 @@ pub(crate) fn test_once() -> Result<()> {
     let lints = Alongside::new()?;
     step("building the libraries, with their lints");
     artifacts::embedded_beside(|| run(lints.tell(cargo().args(["build", "--workspace", "--lib"]))))?;
+    rego::lint()?;
     artifacts::precompile_with(lints.tell(cargo().args(["build", "--workspace"])))?;
     step("building the binary and the tests, with their lints");
     run(lints.tell(cargo().args(["build", "--workspace", "--all-targets"])))?;
@@ -99,6 +100,8 @@ fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
 pub(crate) fn verify() -> Result<()> {
     static_checks()?;
     lints::check()?;
+    prerequisites::wasm_target()?;
+    rego::lint()?;
     api_support::check()
 }
 
@@ -106,6 +109,7 @@ pub(crate) fn verify() -> Result<()> {
 fn static_checks() -> Result<()> {
     step("checking the formatting");
     run(cargo().args(["fmt", "--all", "--check"]))?;
+    run(rego::formatter().arg("--check"))?;
     step("checking the workspace rules");
     tidy::check()?;
     bindings::check()?;
@@ -116,5 +120,6 @@ fn static_checks() -> Result<()> {
 /// Formats the code, and applies clippy's automatic fixes.
 pub(crate) fn fix() -> Result<()> {
     run(cargo().args(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"]))?;
+    run(&mut rego::formatter())?;
     run(cargo().args(["fmt", "--all"]))
 }

@@ -129,6 +129,7 @@ mod tests {
             ("jemalloc", "binary"),
             ("tzdata", "binary"),
             ("wit-bindgen", "plugins"),
+            ("regorus", "plugins"),
             ("libc", "shim"),
             ("@xterm/xterm", "dashboard"),
         ] {

@@ -4,6 +4,8 @@
 //! WebAssembly and WIT, which every plugin author and every plugin build would have to compile.
 //! `cargo xtask bindings` runs this tool and records a digest of the interfaces; `cargo xtask verify` detects changes.
 
+mod rego;
+
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::path::Path;
@@ -58,7 +60,7 @@ fn main() -> Result<()> {
         let file = Path::new(out).join(part.module).join("bindings.rs");
         fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
     }
-    Ok(())
+    rego::write(Path::new(wit))
 }
 
 impl Part {

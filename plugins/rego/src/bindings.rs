@@ -1,0 +1,1441 @@
+//! Generated from `wit/` by `cargo xtask bindings`; not to be edited.
+
+#[allow(dead_code, clippy::all)]
+pub mod orlop {
+    pub mod types {
+        /// Logging, the only interface that every plugin can import.
+        #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+        pub mod log {
+            #[used]
+            #[doc(hidden)]
+            static __FORCE_SECTION_REF: fn() = super::super::super::__link_custom_section_describing_imports;
+            use super::super::super::_rt;
+            #[allow(unused_unsafe, clippy::all)]
+            /// Writes one line to the host's log, together with the plugin's name.
+            ///
+            /// `level`: 0 error, 1 warn, 2 info, 3 debug, 4 trace. Any other value means trace.
+            ///
+            /// `message`: UTF-8, truncated to 4,096 bytes. The first 64 lines of a call are kept; further lines are counted and
+            /// dropped. The last line of level 0 before a trap is included in the failure that the user sees, so a panic handler
+            /// should log its message here.
+            #[allow(async_fn_in_trait)]
+            pub fn log(level: u32, message: &str) -> () {
+                unsafe {
+                    let vec0 = message;
+                    let ptr0 = vec0.as_ptr().cast::<u8>();
+                    let len0 = vec0.len();
+                    #[cfg(target_arch = "wasm32")]
+                    #[link(wasm_import_module = "orlop:types/log@1.0.0")]
+                    unsafe extern "C" {
+                        #[link_name = "log"]
+                        fn wit_import1(_: i32, _: *mut u8, _: usize);
+                    }
+                    #[cfg(not(target_arch = "wasm32"))]
+                    unsafe extern "C" fn wit_import1(_: i32, _: *mut u8, _: usize) {
+                        unreachable!()
+                    }
+                    wit_import1(_rt::as_i32(&level), ptr0.cast_mut(), len0);
+                }
+            }
+        }
+    }
+}
+#[allow(dead_code, clippy::all)]
+pub mod exports {
+    pub mod orlop {
+        pub mod admission {
+            #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+            pub mod plugin {
+                #[used]
+                #[doc(hidden)]
+                static __FORCE_SECTION_REF: fn() = super::super::super::super::__link_custom_section_describing_imports;
+                use super::super::super::super::_rt;
+                /// One request.
+                #[derive(Clone)]
+                pub struct Request {
+                    /// 1 create, 2 update, 3 delete, 4 connect. Allow a request with an unknown code.
+                    pub operation: u32,
+                    /// API group of the resource in the URL; empty for the core group.
+                    pub group: _rt::String,
+                    /// API version of the resource.
+                    pub version: _rt::String,
+                    /// Plural name of the resource, such as `pods`.
+                    pub resource: _rt::String,
+                    /// Such as `status`; empty for the object itself.
+                    pub subresource: _rt::String,
+                    /// Kind of the object, such as `Pod`.
+                    pub kind: _rt::String,
+                    /// Empty for cluster-scoped objects.
+                    pub namespace: _rt::String,
+                    /// Empty only if the name has yet to be generated.
+                    pub name: _rt::String,
+                    /// Nothing will be stored.
+                    pub dry_run: bool,
+                    /// JSON of the object, projected; empty for delete.
+                    pub object: _rt::Vec<u8>,
+                    /// JSON of the stored object, projected; empty for create, and unless the manifest sets `oldObject`.
+                    pub old_object: _rt::Vec<u8>,
+                    /// One entry for each `context` of the manifest, in order: the object as JSON, `null` if it does not exist, or an
+                    /// array of objects.
+                    pub context: _rt::Vec<_rt::Vec<u8>>,
+                    /// A JSON object with further attributes; ignore unknown keys. `user` has the `username`, `uid`, `groups` and
+                    /// `extra` of the client. `options` has the request's options.
+                    pub attributes: _rt::Vec<u8>,
+                    /// A random number for this request, for generating names. It is the same in both phases and when the request is
+                    /// retried.
+                    pub seed: u64,
+                }
+                impl ::core::fmt::Debug for Request {
+                    fn fmt(
+                        &self,
+                        f: &mut ::core::fmt::Formatter<'_>,
+                    ) -> ::core::fmt::Result {
+                        f.debug_struct("Request")
+                            .field("operation", &self.operation)
+                            .field("group", &self.group)
+                            .field("version", &self.version)
+                            .field("resource", &self.resource)
+                            .field("subresource", &self.subresource)
+                            .field("kind", &self.kind)
+                            .field("namespace", &self.namespace)
+                            .field("name", &self.name)
+                            .field("dry-run", &self.dry_run)
+                            .field("object", &self.object)
+                            .field("old-object", &self.old_object)
+                            .field("context", &self.context)
+                            .field("attributes", &self.attributes)
+                            .field("seed", &self.seed)
+                            .finish()
+                    }
+                }
+                /// The decision for one request.
+                #[derive(Clone)]
+                pub struct Verdict {
+                    /// Whether the request is allowed.
+                    pub allowed: bool,
+                    /// A JSON Patch (RFC 6902) against the whole object, not the projection; empty for no change. It must be empty in
+                    /// `validate`, and is ignored if `allowed` is false. It can have at most 10,000 operations, which can copy 3 MiB
+                    /// and nest the object 128 levels deep. A larger patch is a failure. So is a patch that changes `apiVersion`,
+                    /// `kind`, name, namespace, uid or resourceVersion, or a patch for a request without an object, such as a delete.
+                    pub patch: _rt::Vec<u8>,
+                    /// If `allowed` is false: the `meta/v1.Status` for the client, as JSON. Empty means 403 Forbidden without a reason.
+                    /// Its `code` must be 400 to 599; 0 or an absent code means 403.
+                    pub status: _rt::Vec<u8>,
+                    /// Shown to the client, one `Warning` header each; at most 16, of at most 256 bytes.
+                    pub warnings: _rt::Vec<_rt::String>,
+                }
+                impl ::core::fmt::Debug for Verdict {
+                    fn fmt(
+                        &self,
+                        f: &mut ::core::fmt::Formatter<'_>,
+                    ) -> ::core::fmt::Result {
+                        f.debug_struct("Verdict")
+                            .field("allowed", &self.allowed)
+                            .field("patch", &self.patch)
+                            .field("status", &self.status)
+                            .field("warnings", &self.warnings)
+                            .finish()
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_mutate_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                ) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
+                        let result40 = {
+                            let base39 = arg0;
+                            let len39 = arg1;
+                            let mut result39 = _rt::Vec::with_capacity(len39);
+                            for i in 0..len39 {
+                                let base = base39
+                                    .add(i * (8 + 24 * ::core::mem::size_of::<*const u8>()));
+                                let e39 = {
+                                    let l0 = *base.add(0).cast::<i32>();
+                                    let l1 = *base
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l2 = *base
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len3 = l2;
+                                    let bytes3 = _rt::Vec::from_raw_parts(
+                                        l1.cast(),
+                                        len3,
+                                        len3,
+                                    );
+                                    let l4 = *base
+                                        .add(3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l5 = *base
+                                        .add(4 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len6 = l5;
+                                    let bytes6 = _rt::Vec::from_raw_parts(
+                                        l4.cast(),
+                                        len6,
+                                        len6,
+                                    );
+                                    let l7 = *base
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l8 = *base
+                                        .add(6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len9 = l8;
+                                    let bytes9 = _rt::Vec::from_raw_parts(
+                                        l7.cast(),
+                                        len9,
+                                        len9,
+                                    );
+                                    let l10 = *base
+                                        .add(7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l11 = *base
+                                        .add(8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len12 = l11;
+                                    let bytes12 = _rt::Vec::from_raw_parts(
+                                        l10.cast(),
+                                        len12,
+                                        len12,
+                                    );
+                                    let l13 = *base
+                                        .add(9 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l14 = *base
+                                        .add(10 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len15 = l14;
+                                    let bytes15 = _rt::Vec::from_raw_parts(
+                                        l13.cast(),
+                                        len15,
+                                        len15,
+                                    );
+                                    let l16 = *base
+                                        .add(11 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l17 = *base
+                                        .add(12 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len18 = l17;
+                                    let bytes18 = _rt::Vec::from_raw_parts(
+                                        l16.cast(),
+                                        len18,
+                                        len18,
+                                    );
+                                    let l19 = *base
+                                        .add(13 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l20 = *base
+                                        .add(14 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len21 = l20;
+                                    let bytes21 = _rt::Vec::from_raw_parts(
+                                        l19.cast(),
+                                        len21,
+                                        len21,
+                                    );
+                                    let l22 = i32::from(
+                                        *base
+                                            .add(15 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    let l23 = *base
+                                        .add(16 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l24 = *base
+                                        .add(17 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len25 = l24;
+                                    let l26 = *base
+                                        .add(18 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l27 = *base
+                                        .add(19 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len28 = l27;
+                                    let l29 = *base
+                                        .add(20 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l30 = *base
+                                        .add(21 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base34 = l29;
+                                    let len34 = l30;
+                                    let mut result34 = _rt::Vec::with_capacity(len34);
+                                    for i in 0..len34 {
+                                        let base = base34
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        let e34 = {
+                                            let l31 = *base.add(0).cast::<*mut u8>();
+                                            let l32 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let len33 = l32;
+                                            <_ as From<
+                                                _rt::Vec<_>,
+                                            >>::from(_rt::Vec::from_raw_parts(l31.cast(), len33, len33))
+                                        };
+                                        result34.push(e34);
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base34,
+                                        len34 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                    let l35 = *base
+                                        .add(22 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l36 = *base
+                                        .add(23 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len37 = l36;
+                                    let l38 = *base
+                                        .add(24 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<i64>();
+                                    Request {
+                                        operation: l0 as u32,
+                                        group: _rt::string_lift(bytes3),
+                                        version: _rt::string_lift(bytes6),
+                                        resource: _rt::string_lift(bytes9),
+                                        subresource: _rt::string_lift(bytes12),
+                                        kind: _rt::string_lift(bytes15),
+                                        namespace: _rt::string_lift(bytes18),
+                                        name: _rt::string_lift(bytes21),
+                                        dry_run: _rt::bool_lift(l22 as u8),
+                                        object: <_ as From<
+                                            _rt::Vec<_>,
+                                        >>::from(
+                                            _rt::Vec::from_raw_parts(l23.cast(), len25, len25),
+                                        ),
+                                        old_object: <_ as From<
+                                            _rt::Vec<_>,
+                                        >>::from(
+                                            _rt::Vec::from_raw_parts(l26.cast(), len28, len28),
+                                        ),
+                                        context: result34,
+                                        attributes: <_ as From<
+                                            _rt::Vec<_>,
+                                        >>::from(
+                                            _rt::Vec::from_raw_parts(l35.cast(), len37, len37),
+                                        ),
+                                        seed: l38 as u64,
+                                    }
+                                };
+                                result39.push(e39);
+                            }
+                            _rt::cabi_dealloc(
+                                base39,
+                                len39 * (8 + 24 * ::core::mem::size_of::<*const u8>()),
+                                8,
+                            );
+                            T_::mutate(result39)
+                        };
+                        let ptr41 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        let vec47 = result40;
+                        let len47 = vec47.len();
+                        let layout47 = _rt::alloc::Layout::from_size_align(
+                                vec47.len() * (7 * ::core::mem::size_of::<*const u8>()),
+                                ::core::mem::size_of::<*const u8>(),
+                            )
+                            .unwrap();
+                        let (result47, _cleanup47) = wit_bindgen::rt::Cleanup::new(
+                            layout47,
+                        );
+                        if let Some(cleanup) = _cleanup47 {
+                            cleanup.forget();
+                        }
+                        for (i, e) in vec47.into_iter().enumerate() {
+                            let base = result47
+                                .add(i * (7 * ::core::mem::size_of::<*const u8>()));
+                            {
+                                let Verdict {
+                                    allowed: allowed42,
+                                    patch: patch42,
+                                    status: status42,
+                                    warnings: warnings42,
+                                } = e;
+                                *base.add(0).cast::<u8>() = (match allowed42 {
+                                    true => 1,
+                                    false => 0,
+                                }) as u8;
+                                let vec43 = <_ as Into<_rt::Vec<_>>>::into(patch42)
+                                    .into_boxed_slice();
+                                let ptr43 = vec43.as_ptr().cast::<u8>();
+                                let len43 = vec43.len();
+                                ::core::mem::forget(vec43);
+                                *base
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len43;
+                                *base
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr43.cast_mut();
+                                let vec44 = <_ as Into<_rt::Vec<_>>>::into(status42)
+                                    .into_boxed_slice();
+                                let ptr44 = vec44.as_ptr().cast::<u8>();
+                                let len44 = vec44.len();
+                                ::core::mem::forget(vec44);
+                                *base
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len44;
+                                *base
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr44.cast_mut();
+                                let vec46 = warnings42;
+                                let len46 = vec46.len();
+                                let layout46 = _rt::alloc::Layout::from_size_align(
+                                        vec46.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    )
+                                    .unwrap();
+                                let (result46, _cleanup46) = wit_bindgen::rt::Cleanup::new(
+                                    layout46,
+                                );
+                                if let Some(cleanup) = _cleanup46 {
+                                    cleanup.forget();
+                                }
+                                for (i, e) in vec46.into_iter().enumerate() {
+                                    let base = result46
+                                        .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                    {
+                                        let vec45 = (e.into_bytes()).into_boxed_slice();
+                                        let ptr45 = vec45.as_ptr().cast::<u8>();
+                                        let len45 = vec45.len();
+                                        ::core::mem::forget(vec45);
+                                        *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>() = len45;
+                                        *base.add(0).cast::<*mut u8>() = ptr45.cast_mut();
+                                    }
+                                }
+                                *base
+                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len46;
+                                *base
+                                    .add(5 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = result46;
+                            }
+                        }
+                        *ptr41
+                            .add(::core::mem::size_of::<*const u8>())
+                            .cast::<usize>() = len47;
+                        *ptr41.add(0).cast::<*mut u8>() = result47;
+                        ptr41
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_mutate<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = *arg0.add(0).cast::<*mut u8>();
+                        let l1 = *arg0
+                            .add(::core::mem::size_of::<*const u8>())
+                            .cast::<usize>();
+                        let base13 = l0;
+                        let len13 = l1;
+                        for i in 0..len13 {
+                            let base = base13
+                                .add(i * (7 * ::core::mem::size_of::<*const u8>()));
+                            {
+                                let l2 = *base
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l3 = *base
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base4 = l2;
+                                let len4 = l3;
+                                _rt::cabi_dealloc(base4, len4 * 1, 1);
+                                let l5 = *base
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l6 = *base
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base7 = l5;
+                                let len7 = l6;
+                                _rt::cabi_dealloc(base7, len7 * 1, 1);
+                                let l8 = *base
+                                    .add(5 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *base
+                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base12 = l8;
+                                let len12 = l9;
+                                for i in 0..len12 {
+                                    let base = base12
+                                        .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                    {
+                                        let l10 = *base.add(0).cast::<*mut u8>();
+                                        let l11 = *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        _rt::cabi_dealloc(l10, l11, 1);
+                                    }
+                                }
+                                _rt::cabi_dealloc(
+                                    base12,
+                                    len12 * (2 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                );
+                            }
+                        }
+                        _rt::cabi_dealloc(
+                            base13,
+                            len13 * (7 * ::core::mem::size_of::<*const u8>()),
+                            ::core::mem::size_of::<*const u8>(),
+                        );
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_validate_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                ) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
+                        let result40 = {
+                            let base39 = arg0;
+                            let len39 = arg1;
+                            let mut result39 = _rt::Vec::with_capacity(len39);
+                            for i in 0..len39 {
+                                let base = base39
+                                    .add(i * (8 + 24 * ::core::mem::size_of::<*const u8>()));
+                                let e39 = {
+                                    let l0 = *base.add(0).cast::<i32>();
+                                    let l1 = *base
+                                        .add(::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l2 = *base
+                                        .add(2 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len3 = l2;
+                                    let bytes3 = _rt::Vec::from_raw_parts(
+                                        l1.cast(),
+                                        len3,
+                                        len3,
+                                    );
+                                    let l4 = *base
+                                        .add(3 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l5 = *base
+                                        .add(4 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len6 = l5;
+                                    let bytes6 = _rt::Vec::from_raw_parts(
+                                        l4.cast(),
+                                        len6,
+                                        len6,
+                                    );
+                                    let l7 = *base
+                                        .add(5 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l8 = *base
+                                        .add(6 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len9 = l8;
+                                    let bytes9 = _rt::Vec::from_raw_parts(
+                                        l7.cast(),
+                                        len9,
+                                        len9,
+                                    );
+                                    let l10 = *base
+                                        .add(7 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l11 = *base
+                                        .add(8 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len12 = l11;
+                                    let bytes12 = _rt::Vec::from_raw_parts(
+                                        l10.cast(),
+                                        len12,
+                                        len12,
+                                    );
+                                    let l13 = *base
+                                        .add(9 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l14 = *base
+                                        .add(10 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len15 = l14;
+                                    let bytes15 = _rt::Vec::from_raw_parts(
+                                        l13.cast(),
+                                        len15,
+                                        len15,
+                                    );
+                                    let l16 = *base
+                                        .add(11 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l17 = *base
+                                        .add(12 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len18 = l17;
+                                    let bytes18 = _rt::Vec::from_raw_parts(
+                                        l16.cast(),
+                                        len18,
+                                        len18,
+                                    );
+                                    let l19 = *base
+                                        .add(13 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l20 = *base
+                                        .add(14 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len21 = l20;
+                                    let bytes21 = _rt::Vec::from_raw_parts(
+                                        l19.cast(),
+                                        len21,
+                                        len21,
+                                    );
+                                    let l22 = i32::from(
+                                        *base
+                                            .add(15 * ::core::mem::size_of::<*const u8>())
+                                            .cast::<u8>(),
+                                    );
+                                    let l23 = *base
+                                        .add(16 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l24 = *base
+                                        .add(17 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len25 = l24;
+                                    let l26 = *base
+                                        .add(18 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l27 = *base
+                                        .add(19 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len28 = l27;
+                                    let l29 = *base
+                                        .add(20 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l30 = *base
+                                        .add(21 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let base34 = l29;
+                                    let len34 = l30;
+                                    let mut result34 = _rt::Vec::with_capacity(len34);
+                                    for i in 0..len34 {
+                                        let base = base34
+                                            .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                        let e34 = {
+                                            let l31 = *base.add(0).cast::<*mut u8>();
+                                            let l32 = *base
+                                                .add(::core::mem::size_of::<*const u8>())
+                                                .cast::<usize>();
+                                            let len33 = l32;
+                                            <_ as From<
+                                                _rt::Vec<_>,
+                                            >>::from(_rt::Vec::from_raw_parts(l31.cast(), len33, len33))
+                                        };
+                                        result34.push(e34);
+                                    }
+                                    _rt::cabi_dealloc(
+                                        base34,
+                                        len34 * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    );
+                                    let l35 = *base
+                                        .add(22 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<*mut u8>();
+                                    let l36 = *base
+                                        .add(23 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<usize>();
+                                    let len37 = l36;
+                                    let l38 = *base
+                                        .add(24 * ::core::mem::size_of::<*const u8>())
+                                        .cast::<i64>();
+                                    Request {
+                                        operation: l0 as u32,
+                                        group: _rt::string_lift(bytes3),
+                                        version: _rt::string_lift(bytes6),
+                                        resource: _rt::string_lift(bytes9),
+                                        subresource: _rt::string_lift(bytes12),
+                                        kind: _rt::string_lift(bytes15),
+                                        namespace: _rt::string_lift(bytes18),
+                                        name: _rt::string_lift(bytes21),
+                                        dry_run: _rt::bool_lift(l22 as u8),
+                                        object: <_ as From<
+                                            _rt::Vec<_>,
+                                        >>::from(
+                                            _rt::Vec::from_raw_parts(l23.cast(), len25, len25),
+                                        ),
+                                        old_object: <_ as From<
+                                            _rt::Vec<_>,
+                                        >>::from(
+                                            _rt::Vec::from_raw_parts(l26.cast(), len28, len28),
+                                        ),
+                                        context: result34,
+                                        attributes: <_ as From<
+                                            _rt::Vec<_>,
+                                        >>::from(
+                                            _rt::Vec::from_raw_parts(l35.cast(), len37, len37),
+                                        ),
+                                        seed: l38 as u64,
+                                    }
+                                };
+                                result39.push(e39);
+                            }
+                            _rt::cabi_dealloc(
+                                base39,
+                                len39 * (8 + 24 * ::core::mem::size_of::<*const u8>()),
+                                8,
+                            );
+                            T_::validate(result39)
+                        };
+                        let ptr41 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        let vec47 = result40;
+                        let len47 = vec47.len();
+                        let layout47 = _rt::alloc::Layout::from_size_align(
+                                vec47.len() * (7 * ::core::mem::size_of::<*const u8>()),
+                                ::core::mem::size_of::<*const u8>(),
+                            )
+                            .unwrap();
+                        let (result47, _cleanup47) = wit_bindgen::rt::Cleanup::new(
+                            layout47,
+                        );
+                        if let Some(cleanup) = _cleanup47 {
+                            cleanup.forget();
+                        }
+                        for (i, e) in vec47.into_iter().enumerate() {
+                            let base = result47
+                                .add(i * (7 * ::core::mem::size_of::<*const u8>()));
+                            {
+                                let Verdict {
+                                    allowed: allowed42,
+                                    patch: patch42,
+                                    status: status42,
+                                    warnings: warnings42,
+                                } = e;
+                                *base.add(0).cast::<u8>() = (match allowed42 {
+                                    true => 1,
+                                    false => 0,
+                                }) as u8;
+                                let vec43 = <_ as Into<_rt::Vec<_>>>::into(patch42)
+                                    .into_boxed_slice();
+                                let ptr43 = vec43.as_ptr().cast::<u8>();
+                                let len43 = vec43.len();
+                                ::core::mem::forget(vec43);
+                                *base
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len43;
+                                *base
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr43.cast_mut();
+                                let vec44 = <_ as Into<_rt::Vec<_>>>::into(status42)
+                                    .into_boxed_slice();
+                                let ptr44 = vec44.as_ptr().cast::<u8>();
+                                let len44 = vec44.len();
+                                ::core::mem::forget(vec44);
+                                *base
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len44;
+                                *base
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr44.cast_mut();
+                                let vec46 = warnings42;
+                                let len46 = vec46.len();
+                                let layout46 = _rt::alloc::Layout::from_size_align(
+                                        vec46.len() * (2 * ::core::mem::size_of::<*const u8>()),
+                                        ::core::mem::size_of::<*const u8>(),
+                                    )
+                                    .unwrap();
+                                let (result46, _cleanup46) = wit_bindgen::rt::Cleanup::new(
+                                    layout46,
+                                );
+                                if let Some(cleanup) = _cleanup46 {
+                                    cleanup.forget();
+                                }
+                                for (i, e) in vec46.into_iter().enumerate() {
+                                    let base = result46
+                                        .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                    {
+                                        let vec45 = (e.into_bytes()).into_boxed_slice();
+                                        let ptr45 = vec45.as_ptr().cast::<u8>();
+                                        let len45 = vec45.len();
+                                        ::core::mem::forget(vec45);
+                                        *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>() = len45;
+                                        *base.add(0).cast::<*mut u8>() = ptr45.cast_mut();
+                                    }
+                                }
+                                *base
+                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len46;
+                                *base
+                                    .add(5 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = result46;
+                            }
+                        }
+                        *ptr41
+                            .add(::core::mem::size_of::<*const u8>())
+                            .cast::<usize>() = len47;
+                        *ptr41.add(0).cast::<*mut u8>() = result47;
+                        ptr41
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_validate<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = *arg0.add(0).cast::<*mut u8>();
+                        let l1 = *arg0
+                            .add(::core::mem::size_of::<*const u8>())
+                            .cast::<usize>();
+                        let base13 = l0;
+                        let len13 = l1;
+                        for i in 0..len13 {
+                            let base = base13
+                                .add(i * (7 * ::core::mem::size_of::<*const u8>()));
+                            {
+                                let l2 = *base
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l3 = *base
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base4 = l2;
+                                let len4 = l3;
+                                _rt::cabi_dealloc(base4, len4 * 1, 1);
+                                let l5 = *base
+                                    .add(3 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l6 = *base
+                                    .add(4 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base7 = l5;
+                                let len7 = l6;
+                                _rt::cabi_dealloc(base7, len7 * 1, 1);
+                                let l8 = *base
+                                    .add(5 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l9 = *base
+                                    .add(6 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                let base12 = l8;
+                                let len12 = l9;
+                                for i in 0..len12 {
+                                    let base = base12
+                                        .add(i * (2 * ::core::mem::size_of::<*const u8>()));
+                                    {
+                                        let l10 = *base.add(0).cast::<*mut u8>();
+                                        let l11 = *base
+                                            .add(::core::mem::size_of::<*const u8>())
+                                            .cast::<usize>();
+                                        _rt::cabi_dealloc(l10, l11, 1);
+                                    }
+                                }
+                                _rt::cabi_dealloc(
+                                    base12,
+                                    len12 * (2 * ::core::mem::size_of::<*const u8>()),
+                                    ::core::mem::size_of::<*const u8>(),
+                                );
+                            }
+                        }
+                        _rt::cabi_dealloc(
+                            base13,
+                            len13 * (7 * ::core::mem::size_of::<*const u8>()),
+                            ::core::mem::size_of::<*const u8>(),
+                        );
+                    }
+                }
+                pub trait Guest {
+                    /// May change objects. Returns exactly one verdict per request, in the same order; anything else
+                    /// counts as a failure.
+                    #[allow(async_fn_in_trait)]
+                    fn mutate(requests: _rt::Vec<Request>) -> _rt::Vec<Verdict>;
+                    /// Rejects objects that must not be stored. Returns exactly one verdict per request, in the same order; anything else
+                    /// counts as a failure.
+                    #[allow(async_fn_in_trait)]
+                    fn validate(requests: _rt::Vec<Request>) -> _rt::Vec<Verdict>;
+                }
+                #[doc(hidden)]
+                macro_rules! __export_orlop_admission_plugin_1_0_0_cabi {
+                    ($ty:ident with_types_in $($path_to_types:tt)*) => {
+                        const _ : () = { #[unsafe (export_name =
+                        "orlop:admission/plugin@1.0.0#mutate")] unsafe extern "C" fn
+                        export_mutate(arg0 : * mut u8, arg1 : usize,) -> * mut u8 {
+                        unsafe { $($path_to_types)*:: _export_mutate_cabi::<$ty > (arg0,
+                        arg1) } } #[unsafe (export_name =
+                        "cabi_post_orlop:admission/plugin@1.0.0#mutate")] unsafe extern
+                        "C" fn _post_return_mutate(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_mutate::<$ty > (arg0) } }
+                        #[unsafe (export_name = "orlop:admission/plugin@1.0.0#validate")]
+                        unsafe extern "C" fn export_validate(arg0 : * mut u8, arg1 :
+                        usize,) -> * mut u8 { unsafe { $($path_to_types)*::
+                        _export_validate_cabi::<$ty > (arg0, arg1) } } #[unsafe
+                        (export_name =
+                        "cabi_post_orlop:admission/plugin@1.0.0#validate")] unsafe extern
+                        "C" fn _post_return_validate(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_validate::<$ty > (arg0) } } };
+                    };
+                }
+                #[doc(hidden)]
+                pub(crate) use __export_orlop_admission_plugin_1_0_0_cabi;
+                #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                struct _RetArea(
+                    [::core::mem::MaybeUninit<
+                        u8,
+                    >; 2 * ::core::mem::size_of::<*const u8>()],
+                );
+                static mut _RET_AREA: _RetArea = _RetArea(
+                    [::core::mem::MaybeUninit::uninit(); 2
+                        * ::core::mem::size_of::<*const u8>()],
+                );
+            }
+        }
+        pub mod extensions {
+            /// Separates an interpreter from the program that it runs. An interpreter exports this interface.
+            ///
+            /// The program is in the custom section `orlop:source`, which only the manifest may follow. The host caches the compiled
+            /// code under the digest of everything before that section, so an edit of the program compiles nothing. The plugin's digest
+            /// and signature cover the whole module.
+            #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+            pub mod interpreter {
+                #[used]
+                #[doc(hidden)]
+                static __FORCE_SECTION_REF: fn() = super::super::super::super::__link_custom_section_describing_imports;
+                use super::super::super::super::_rt;
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_load_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                ) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
+                        let result1 = {
+                            let len0 = arg1;
+                            T_::load(
+                                <_ as From<
+                                    _rt::Vec<_>,
+                                >>::from(_rt::Vec::from_raw_parts(arg0.cast(), len0, len0)),
+                            )
+                        };
+                        let ptr2 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        match result1 {
+                            Ok(_) => {
+                                *ptr2.add(0).cast::<u8>() = (0i32) as u8;
+                            }
+                            Err(e) => {
+                                *ptr2.add(0).cast::<u8>() = (1i32) as u8;
+                                let vec3 = (e.into_bytes()).into_boxed_slice();
+                                let ptr3 = vec3.as_ptr().cast::<u8>();
+                                let len3 = vec3.len();
+                                ::core::mem::forget(vec3);
+                                *ptr2
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len3;
+                                *ptr2
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr3.cast_mut();
+                            }
+                        };
+                        ptr2
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_load<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
+                        match l0 {
+                            0 => {}
+                            _ => {
+                                let l1 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l2 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                _rt::cabi_dealloc(l1, l2, 1);
+                            }
+                        }
+                    }
+                }
+                pub trait Guest {
+                    /// Called on every new instance before `lifecycle.init`, unless the section is absent or empty. The interpreter defines
+                    /// the format of `source`. Instantiation can then take 5 s.
+                    ///
+                    /// An error, such as a syntax error with its file and line, rejects the module.
+                    #[allow(async_fn_in_trait)]
+                    fn load(
+                        source: _rt::Vec<u8>,
+                    ) -> ::core::result::Result<(), _rt::String>;
+                }
+                #[doc(hidden)]
+                macro_rules! __export_orlop_extensions_interpreter_1_0_0_cabi {
+                    ($ty:ident with_types_in $($path_to_types:tt)*) => {
+                        const _ : () = { #[unsafe (export_name =
+                        "orlop:extensions/interpreter@1.0.0#load")] unsafe extern "C" fn
+                        export_load(arg0 : * mut u8, arg1 : usize,) -> * mut u8 { unsafe
+                        { $($path_to_types)*:: _export_load_cabi::<$ty > (arg0, arg1) } }
+                        #[unsafe (export_name =
+                        "cabi_post_orlop:extensions/interpreter@1.0.0#load")] unsafe
+                        extern "C" fn _post_return_load(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_load::<$ty > (arg0) } } };
+                    };
+                }
+                #[doc(hidden)]
+                pub(crate) use __export_orlop_extensions_interpreter_1_0_0_cabi;
+                #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                struct _RetArea(
+                    [::core::mem::MaybeUninit<
+                        u8,
+                    >; 3 * ::core::mem::size_of::<*const u8>()],
+                );
+                static mut _RET_AREA: _RetArea = _RetArea(
+                    [::core::mem::MaybeUninit::uninit(); 3
+                        * ::core::mem::size_of::<*const u8>()],
+                );
+            }
+            /// Generates the manifest from declarations in the plugin's code. An SDK exports this interface.
+            #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+            pub mod description {
+                #[used]
+                #[doc(hidden)]
+                static __FORCE_SECTION_REF: fn() = super::super::super::super::__link_custom_section_describing_imports;
+                use super::super::super::super::_rt;
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_describe_cabi<T_: Guest>() -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
+                        let result0 = { T_::describe() };
+                        let ptr1 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        match result0 {
+                            Ok(e) => {
+                                *ptr1.add(0).cast::<u8>() = (0i32) as u8;
+                                let vec2 = (e.into_bytes()).into_boxed_slice();
+                                let ptr2 = vec2.as_ptr().cast::<u8>();
+                                let len2 = vec2.len();
+                                ::core::mem::forget(vec2);
+                                *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len2;
+                                *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr2.cast_mut();
+                            }
+                            Err(e) => {
+                                *ptr1.add(0).cast::<u8>() = (1i32) as u8;
+                                let vec3 = (e.into_bytes()).into_boxed_slice();
+                                let ptr3 = vec3.as_ptr().cast::<u8>();
+                                let len3 = vec3.len();
+                                ::core::mem::forget(vec3);
+                                *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len3;
+                                *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr3.cast_mut();
+                            }
+                        };
+                        ptr1
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_describe<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
+                        match l0 {
+                            0 => {
+                                let l1 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l2 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                _rt::cabi_dealloc(l1, l2, 1);
+                            }
+                            _ => {
+                                let l3 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l4 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                _rt::cabi_dealloc(l3, l4, 1);
+                            }
+                        }
+                    }
+                }
+                pub trait Guest {
+                    /// Returns the manifest as JSON. `orlop plugin build` calls this instead of `lifecycle.init`, and adds the result to
+                    /// the module. A cluster never calls it.
+                    #[allow(async_fn_in_trait)]
+                    fn describe() -> ::core::result::Result<_rt::String, _rt::String>;
+                }
+                #[doc(hidden)]
+                macro_rules! __export_orlop_extensions_description_1_0_0_cabi {
+                    ($ty:ident with_types_in $($path_to_types:tt)*) => {
+                        const _ : () = { #[unsafe (export_name =
+                        "orlop:extensions/description@1.0.0#describe")] unsafe extern "C"
+                        fn export_describe() -> * mut u8 { unsafe { $($path_to_types)*::
+                        _export_describe_cabi::<$ty > () } } #[unsafe (export_name =
+                        "cabi_post_orlop:extensions/description@1.0.0#describe")] unsafe
+                        extern "C" fn _post_return_describe(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_describe::<$ty > (arg0) } } };
+                    };
+                }
+                #[doc(hidden)]
+                pub(crate) use __export_orlop_extensions_description_1_0_0_cabi;
+                #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                struct _RetArea(
+                    [::core::mem::MaybeUninit<
+                        u8,
+                    >; 3 * ::core::mem::size_of::<*const u8>()],
+                );
+                static mut _RET_AREA: _RetArea = _RetArea(
+                    [::core::mem::MaybeUninit::uninit(); 3
+                        * ::core::mem::size_of::<*const u8>()],
+                );
+            }
+        }
+        pub mod types {
+            /// Initialization of an instance. Every plugin exports this interface.
+            #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
+            pub mod lifecycle {
+                #[used]
+                #[doc(hidden)]
+                static __FORCE_SECTION_REF: fn() = super::super::super::super::__link_custom_section_describing_imports;
+                use super::super::super::super::_rt;
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_init_cabi<T_: Guest>(
+                    arg0: *mut u8,
+                    arg1: usize,
+                ) -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
+                        let result1 = {
+                            let len0 = arg1;
+                            T_::init(
+                                <_ as From<
+                                    _rt::Vec<_>,
+                                >>::from(_rt::Vec::from_raw_parts(arg0.cast(), len0, len0)),
+                            )
+                        };
+                        let ptr2 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        match result1 {
+                            Ok(_) => {
+                                *ptr2.add(0).cast::<u8>() = (0i32) as u8;
+                            }
+                            Err(e) => {
+                                *ptr2.add(0).cast::<u8>() = (1i32) as u8;
+                                let vec3 = (e.into_bytes()).into_boxed_slice();
+                                let ptr3 = vec3.as_ptr().cast::<u8>();
+                                let len3 = vec3.len();
+                                ::core::mem::forget(vec3);
+                                *ptr2
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len3;
+                                *ptr2
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr3.cast_mut();
+                            }
+                        };
+                        ptr2
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_init<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
+                        match l0 {
+                            0 => {}
+                            _ => {
+                                let l1 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l2 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                _rt::cabi_dealloc(l1, l2, 1);
+                            }
+                        }
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case, unused_unsafe)]
+                pub unsafe fn _export_self_test_cabi<T_: Guest>() -> *mut u8 {
+                    unsafe {
+                        #[cfg(target_arch = "wasm32")] _rt::run_ctors_once();
+                        let result0 = { T_::self_test() };
+                        let ptr1 = (&raw mut _RET_AREA.0).cast::<u8>();
+                        match result0 {
+                            Ok(_) => {
+                                *ptr1.add(0).cast::<u8>() = (0i32) as u8;
+                            }
+                            Err(e) => {
+                                *ptr1.add(0).cast::<u8>() = (1i32) as u8;
+                                let vec2 = (e.into_bytes()).into_boxed_slice();
+                                let ptr2 = vec2.as_ptr().cast::<u8>();
+                                let len2 = vec2.len();
+                                ::core::mem::forget(vec2);
+                                *ptr1
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>() = len2;
+                                *ptr1
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>() = ptr2.cast_mut();
+                            }
+                        };
+                        ptr1
+                    }
+                }
+                #[doc(hidden)]
+                #[allow(non_snake_case)]
+                pub unsafe fn __post_return_self_test<T_: Guest>(arg0: *mut u8) {
+                    unsafe {
+                        let l0 = i32::from(*arg0.add(0).cast::<u8>());
+                        match l0 {
+                            0 => {}
+                            _ => {
+                                let l1 = *arg0
+                                    .add(::core::mem::size_of::<*const u8>())
+                                    .cast::<*mut u8>();
+                                let l2 = *arg0
+                                    .add(2 * ::core::mem::size_of::<*const u8>())
+                                    .cast::<usize>();
+                                _rt::cabi_dealloc(l1, l2, 1);
+                            }
+                        }
+                    }
+                }
+                pub trait Guest {
+                    /// Called once on every new instance, before any other function.
+                    ///
+                    /// `config`: a JSON object, or `{}` if there is no configuration. It is the Plugin object's `spec.config`, or else the
+                    /// plugin's configuration in the operator's policy, and has been validated against the manifest's `configSchema`.
+                    ///
+                    /// For a scheduler plugin, the arguments in the profile's `pluginConfig` are merged over it: each top-level field of
+                    /// the arguments replaces the field of the same name. The arguments are not validated against the schema. A revision is
+                    /// first tested without a profile, so a scheduler plugin must start without these arguments.
+                    ///
+                    /// An error rejects the configuration, and its text appears in the Plugin's status. The revision is not activated, and
+                    /// the previous one keeps running.
+                    #[allow(async_fn_in_trait)]
+                    fn init(
+                        config: _rt::Vec<u8>,
+                    ) -> ::core::result::Result<(), _rt::String>;
+                    /// Called after `init` on one instance before a revision becomes active, and never afterwards.
+                    ///
+                    /// Check whatever needs no input, such as tables and invariants. An error rejects the revision, and its text is shown
+                    /// to the user. The result must not depend on time.
+                    #[allow(async_fn_in_trait)]
+                    fn self_test() -> ::core::result::Result<(), _rt::String>;
+                }
+                #[doc(hidden)]
+                macro_rules! __export_orlop_types_lifecycle_1_0_0_cabi {
+                    ($ty:ident with_types_in $($path_to_types:tt)*) => {
+                        const _ : () = { #[unsafe (export_name =
+                        "orlop:types/lifecycle@1.0.0#init")] unsafe extern "C" fn
+                        export_init(arg0 : * mut u8, arg1 : usize,) -> * mut u8 { unsafe
+                        { $($path_to_types)*:: _export_init_cabi::<$ty > (arg0, arg1) } }
+                        #[unsafe (export_name =
+                        "cabi_post_orlop:types/lifecycle@1.0.0#init")] unsafe extern "C"
+                        fn _post_return_init(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_init::<$ty > (arg0) } }
+                        #[unsafe (export_name = "orlop:types/lifecycle@1.0.0#self-test")]
+                        unsafe extern "C" fn export_self_test() -> * mut u8 { unsafe {
+                        $($path_to_types)*:: _export_self_test_cabi::<$ty > () } }
+                        #[unsafe (export_name =
+                        "cabi_post_orlop:types/lifecycle@1.0.0#self-test")] unsafe extern
+                        "C" fn _post_return_self_test(arg0 : * mut u8,) { unsafe {
+                        $($path_to_types)*:: __post_return_self_test::<$ty > (arg0) } }
+                        };
+                    };
+                }
+                #[doc(hidden)]
+                pub(crate) use __export_orlop_types_lifecycle_1_0_0_cabi;
+                #[cfg_attr(target_pointer_width = "64", repr(align(8)))]
+                #[cfg_attr(target_pointer_width = "32", repr(align(4)))]
+                struct _RetArea(
+                    [::core::mem::MaybeUninit<
+                        u8,
+                    >; 3 * ::core::mem::size_of::<*const u8>()],
+                );
+                static mut _RET_AREA: _RetArea = _RetArea(
+                    [::core::mem::MaybeUninit::uninit(); 3
+                        * ::core::mem::size_of::<*const u8>()],
+                );
+            }
+        }
+    }
+}
+mod _rt {
+    #![allow(dead_code, unused_imports, clippy::all)]
+    pub fn as_i32<T: AsI32>(t: T) -> i32 {
+        t.as_i32()
+    }
+    pub trait AsI32 {
+        fn as_i32(self) -> i32;
+    }
+    impl<'a, T: Copy + AsI32> AsI32 for &'a T {
+        fn as_i32(self) -> i32 {
+            (*self).as_i32()
+        }
+    }
+    impl AsI32 for i32 {
+        #[inline]
+        fn as_i32(self) -> i32 {
+            self as i32
+        }
+    }
+    impl AsI32 for u32 {
+        #[inline]
+        fn as_i32(self) -> i32 {
+            self as i32
+        }
+    }
+    impl AsI32 for i16 {
+        #[inline]
+        fn as_i32(self) -> i32 {
+            self as i32
+        }
+    }
+    impl AsI32 for u16 {
+        #[inline]
+        fn as_i32(self) -> i32 {
+            self as i32
+        }
+    }
+    impl AsI32 for i8 {
+        #[inline]
+        fn as_i32(self) -> i32 {
+            self as i32
+        }
+    }
+    impl AsI32 for u8 {
+        #[inline]
+        fn as_i32(self) -> i32 {
+            self as i32
+        }
+    }
+    impl AsI32 for char {
+        #[inline]
+        fn as_i32(self) -> i32 {
+            self as i32
+        }
+    }
+    impl AsI32 for usize {
+        #[inline]
+        fn as_i32(self) -> i32 {
+            self as i32
+        }
+    }
+    #[cfg(target_arch = "wasm32")]
+    pub fn run_ctors_once() {
+        wit_bindgen::rt::run_ctors_once();
+    }
+    pub use alloc_crate::vec::Vec;
+    pub unsafe fn cabi_dealloc(ptr: *mut u8, size: usize, align: usize) {
+        if size == 0 {
+            return;
+        }
+        unsafe {
+            let layout = alloc::Layout::from_size_align_unchecked(size, align);
+            alloc::dealloc(ptr, layout);
+        }
+    }
+    pub use alloc_crate::string::String;
+    pub unsafe fn string_lift(bytes: Vec<u8>) -> String {
+        if cfg!(debug_assertions) {
+            String::from_utf8(bytes).unwrap()
+        } else {
+            unsafe { String::from_utf8_unchecked(bytes) }
+        }
+    }
+    pub unsafe fn bool_lift(val: u8) -> bool {
+        if cfg!(debug_assertions) {
+            match val {
+                0 => false,
+                1 => true,
+                _ => panic!("invalid bool discriminant"),
+            }
+        } else {
+            val != 0
+        }
+    }
+    pub use alloc_crate::alloc;
+    extern crate alloc as alloc_crate;
+}
+/// Generates `#[unsafe(no_mangle)]` functions to export the specified type as
+/// the root implementation of all generated traits.
+///
+/// For more information see the documentation of `wit_bindgen::generate!`.
+///
+/// ```rust
+/// # macro_rules! export{ ($($t:tt)*) => (); }
+/// # trait Guest {}
+/// struct MyType;
+///
+/// impl Guest for MyType {
+///     // ...
+/// }
+///
+/// export!(MyType);
+/// ```
+#[allow(unused_macros)]
+#[doc(hidden)]
+macro_rules! __export_rego_impl {
+    ($ty:ident) => {
+        self::export!($ty with_types_in self);
+    };
+    ($ty:ident with_types_in $($path_to_types_root:tt)*) => {
+        $($path_to_types_root)*::
+        exports::orlop::extensions::interpreter::__export_orlop_extensions_interpreter_1_0_0_cabi!($ty
+        with_types_in $($path_to_types_root)*:: exports::orlop::extensions::interpreter);
+        $($path_to_types_root)*::
+        exports::orlop::extensions::description::__export_orlop_extensions_description_1_0_0_cabi!($ty
+        with_types_in $($path_to_types_root)*:: exports::orlop::extensions::description);
+        $($path_to_types_root)*::
+        exports::orlop::types::lifecycle::__export_orlop_types_lifecycle_1_0_0_cabi!($ty
+        with_types_in $($path_to_types_root)*:: exports::orlop::types::lifecycle);
+        $($path_to_types_root)*::
+        exports::orlop::admission::plugin::__export_orlop_admission_plugin_1_0_0_cabi!($ty
+        with_types_in $($path_to_types_root)*:: exports::orlop::admission::plugin);
+    };
+}
+#[doc(inline)]
+pub(crate) use __export_rego_impl as export;
+#[cfg(target_arch = "wasm32")]
+#[unsafe(
+    link_section = "component-type:wit-bindgen:0.61.1:orlop:rego:rego:encoded world"
+)]
+#[doc(hidden)]
+#[allow(clippy::octal_escapes)]
+pub static __WIT_BINDGEN_COMPONENT_TYPE: [u8; 714] = *b"\
+\0asm\x0d\0\x01\0\0\x19\x16wit-component-encoding\x04\0\x07\xcf\x04\x01A\x02\x01\
+A\x0a\x01B\x02\x01@\x02\x05levely\x07messages\x01\0\x04\0\x03log\x01\0\x03\0\x15\
+orlop:types/log@1.0.0\x05\0\x01B\x04\x01p}\x01j\0\x01s\x01@\x01\x06source\0\0\x01\
+\x04\0\x04load\x01\x02\x04\0\"orlop:extensions/interpreter@1.0.0\x05\x01\x01B\x03\
+\x01j\x01s\x01s\x01@\0\0\0\x04\0\x08describe\x01\x01\x04\0\"orlop:extensions/des\
+cription@1.0.0\x05\x02\x01B\x06\x01p}\x01j\0\x01s\x01@\x01\x06config\0\0\x01\x04\
+\0\x04init\x01\x02\x01@\0\0\x01\x04\0\x09self-test\x01\x03\x04\0\x1borlop:types/\
+lifecycle@1.0.0\x05\x03\x01B\x0c\x01p}\x01p\0\x01r\x0e\x09operationy\x05groups\x07\
+versions\x08resources\x0bsubresources\x04kinds\x09namespaces\x04names\x07dry-run\
+\x7f\x06object\0\x0aold-object\0\x07context\x01\x0aattributes\0\x04seedw\x04\0\x07\
+request\x03\0\x02\x01ps\x01r\x04\x07allowed\x7f\x05patch\0\x06status\0\x08warnin\
+gs\x04\x04\0\x07verdict\x03\0\x05\x01p\x03\x01p\x06\x01@\x01\x08requests\x07\0\x08\
+\x04\0\x06mutate\x01\x09\x04\0\x08validate\x01\x09\x04\0\x1corlop:admission/plug\
+in@1.0.0\x05\x04\x04\0\x0forlop:rego/rego\x04\0\x0b\x0a\x01\0\x04rego\x03\0\0\0G\
+\x09producers\x01\x0cprocessed-by\x02\x0dwit-component\x070.258.3\x10wit-bindgen\
+-rust\x060.61.1";
+#[inline(never)]
+#[doc(hidden)]
+pub fn __link_custom_section_describing_imports() {
+    wit_bindgen::rt::maybe_link_cabi_realloc();
+}

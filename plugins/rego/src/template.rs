@@ -1,0 +1,116 @@
+//! Compiles and evaluates the Rego of one template. Each has its own engine, so packages and libraries never collide.
+
+use crate::analysis::{self, Needs};
+use crate::{builtins, json, negation, program};
+use anyhow::{Context, Result, bail, ensure};
+use regorus::unstable::{Module, Parser};
+use regorus::{Engine, PolicyLengthConfig, Source, Value};
+use std::collections::BTreeSet;
+use std::num::NonZeroU32;
+
+const VIOLATION: &str = "data.template.violation";
+
+/// Passes the inventory with the input, because the engine would compile the template again after a change of its data.
+const HOOK: &str = "package hook
+import rego.v1
+violation := found if {
+    arguments := input
+    found := data.template.violation with data.inventory as arguments.inventory with input as arguments.original
+}";
+
+pub(crate) struct Evaluator {
+    engine: Engine,
+    pub(crate) needs: Needs,
+}
+
+impl Evaluator {
+    pub(crate) fn new(template: &program::Template) -> Result<Self> {
+        let modules =
+            template.modules.iter().map(|text| parse(template, text)).collect::<Result<Vec<_>>>()?;
+        let needs = analysis::analyze(&modules)?;
+
+        let mut engine = Engine::new();
+        engine.set_rego_v0(!template.is_rego_v1);
+        engine.set_strict_builtin_errors(false);
+        engine
+            .set_policy_length_config(PolicyLengthConfig { max_col: NonZeroU32::MAX, ..Default::default() });
+        builtins::register(&mut engine)?;
+
+        for (index, (module, text)) in modules.iter().zip(&template.modules).enumerate() {
+            let mut text = negation::guard_operands(module, text);
+            if index == 0 {
+                // As in Gatekeeper, the name of the template's package has no meaning.
+                let package = &module.package.span;
+                text.replace_range(package.start as usize..package.end as usize, "package template");
+            }
+            engine.add_policy(template.file.clone(), text)?;
+        }
+        if !needs.lookups.is_empty() {
+            engine.add_policy("hook".to_owned(), HOOK.to_owned())?;
+        }
+
+        let mut rules = modules
+            .iter()
+            .take(1)
+            .flat_map(|module| &module.policy)
+            .map(|rule| crate::syntax::rule_name(rule));
+        let has_violation =
+            rules.any(|name| crate::syntax::Reference::new(name).variable() == Some("violation"));
+        ensure!(has_violation, "{}: the template has no rule `violation`", template.file);
+
+        // This finds unsafe variables, and does the work that the first request would otherwise wait for.
+        engine.compile_with_entrypoint(&VIOLATION.into()).with_context(|| template.file.clone())?;
+        Ok(Self { engine, needs })
+    }
+
+    /// Sends the output of `print` to the log.
+    pub(crate) fn enable_print(&mut self) {
+        self.engine.set_gather_prints(true);
+    }
+
+    /// Returns the message of each violation.
+    pub(crate) fn evaluate(&mut self, input: Value, inventory: Value) -> Result<Vec<String>> {
+        let violations = if self.needs.lookups.is_empty() {
+            self.engine.set_input(input);
+            self.engine.eval_rule(VIOLATION.to_owned())
+        } else {
+            self.engine.set_input(json::object(&[("original", input), ("inventory", inventory)]));
+            self.engine.eval_rule("data.hook.violation".to_owned())
+        };
+
+        // Otherwise each template would keep its last request in memory.
+        self.engine.set_input(Value::Null);
+        for line in self.engine.take_prints()? {
+            crate::log(crate::LOG_INFO, &line);
+        }
+        messages(&violations?)
+    }
+}
+
+fn parse(template: &program::Template, text: &str) -> Result<Module> {
+    let source = Source::from_contents(template.file.clone(), text.to_owned())?;
+    let mut parser = Parser::new(&source)?;
+    parser.set_max_col(NonZeroU32::MAX);
+    if template.is_rego_v1 {
+        parser.enable_rego_v1()?;
+    }
+    parser.parse()
+}
+
+fn messages(violations: &Value) -> Result<Vec<String>> {
+    let violations: Vec<_> = match violations {
+        Value::Undefined => Vec::new(),
+        Value::Set(items) => items.iter().collect(),
+        // In Rego v1, `violation[x] if …` defines an object.
+        Value::Object(fields) => fields.keys().filter(|key| violations[*key] != Value::Bool(false)).collect(),
+        _ => bail!("`violation` must be a set"),
+    };
+
+    let mut distinct = BTreeSet::new();
+    for violation in violations {
+        let message =
+            json::string(&violation["msg"]).context("a violation must have the string field `msg`")?;
+        distinct.insert((&violation["details"], message));
+    }
+    Ok(distinct.into_iter().map(|(_, message)| message.to_owned()).collect())
+}

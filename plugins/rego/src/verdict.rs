@@ -1,0 +1,122 @@
+//! Converts violations to a verdict, by the enforcement actions of their constraints.
+
+use crate::Verdict;
+use crate::inventory::List;
+use crate::program::{Action, Constraint, EnforcementPoint};
+use anyhow::{Error, Result};
+use serde_json::{Value, json};
+
+/// The host treats a verdict with more or longer warnings as a failure.
+const MAX_WARNINGS: usize = 16;
+const MAX_WARNING_BYTES: usize = 4096;
+/// Keeps a batch of denials below the host's limit for a result.
+const MAX_MESSAGE_BYTES: usize = 32 << 10;
+
+pub(crate) struct Findings {
+    point: EnforcementPoint,
+    denials: Vec<String>,
+    warnings: Vec<String>,
+    /// Why a constraint could not be decided.
+    error: Option<String>,
+}
+
+impl Findings {
+    pub(crate) fn new(point: EnforcementPoint) -> Self {
+        Self { point, denials: Vec::new(), warnings: Vec::new(), error: None }
+    }
+
+    fn has_action(&self, constraint: &Constraint, action: Action) -> bool {
+        constraint.actions.contains(&(self.point, action))
+    }
+
+    /// As in Gatekeeper, a failed evaluation is a violation. In a suite it is an error, so no test passes by accident.
+    pub(crate) fn add(&mut self, constraint: &Constraint, messages: Result<Vec<String>>) {
+        if self.point == EnforcementPoint::Gator {
+            match messages {
+                Ok(messages) => self.denials.extend(messages),
+                Err(error) => self.error = Some(summarize(&error)),
+            }
+            return;
+        }
+
+        let denies = self.has_action(constraint, Action::Deny);
+        for message in messages.unwrap_or_else(|error| vec![summarize(&error)]) {
+            let message = format!("[{}] {message}", constraint.name);
+            if !denies || self.has_action(constraint, Action::Warn) {
+                self.warnings.push(message.replace(char::is_control, " "));
+            }
+            if denies {
+                self.denials.push(message);
+            }
+        }
+    }
+
+    /// The failure policy decides, unless the constraint could only have warned the client.
+    pub(crate) fn add_undecided(&mut self, constraint: &Constraint, error: Error) {
+        if self.point == EnforcementPoint::Webhook && !self.has_action(constraint, Action::Deny) {
+            self.add(constraint, Err(error));
+        } else {
+            self.error = Some(format!("[{}] {error}", constraint.name));
+        }
+    }
+
+    pub(crate) fn into_verdict(mut self) -> Verdict {
+        // A denial takes precedence over an error, which the failure policy might ignore.
+        let verdict = match self.error {
+            Some(error) if self.denials.is_empty() => with_status(&json!({"error": error})),
+            _ if self.point == EnforcementPoint::Gator => with_status(&json!({"violations": self.denials})),
+            _ if self.denials.is_empty() => allow(),
+            _ => {
+                let message = truncate(self.denials.join("\n"), MAX_MESSAGE_BYTES);
+                with_status(&json!({"code": 403, "reason": "Forbidden", "message": message}))
+            }
+        };
+
+        if self.warnings.len() > MAX_WARNINGS {
+            let rest = self.warnings.split_off(MAX_WARNINGS - 1);
+            self.warnings.push(format!("{} more violations: {}", rest.len(), rest.join("; ")));
+        }
+        let warnings = self.warnings.into_iter().map(|warning| truncate(warning, MAX_WARNING_BYTES));
+        Verdict { warnings: warnings.collect(), ..verdict }
+    }
+}
+
+pub(crate) fn allow() -> Verdict {
+    Verdict { allowed: true, patch: Vec::new(), status: Vec::new(), warnings: Vec::new() }
+}
+
+pub(crate) fn ask(lists: &[List]) -> Verdict {
+    with_status(&json!({"queries": lists.iter().map(|list| json!({"list": list})).collect::<Value>()}))
+}
+
+pub(crate) fn internal_error(reason: String) -> Verdict {
+    let message = format!("a Rego plugin cannot read the request: {reason}");
+    with_status(&json!({"code": 500, "reason": "InternalError", "message": message}))
+}
+
+fn with_status(status: &Value) -> Verdict {
+    Verdict { allowed: false, status: status.to_string().into_bytes(), ..allow() }
+}
+
+/// Keeps the position and the reason of an error, without the source code. The values that regorus appends to some
+/// reasons are removed too, because they can come from objects that the client may not read.
+fn summarize(error: &Error) -> String {
+    let text = error.to_string();
+    let find = |prefix| text.lines().find_map(|line| line.strip_prefix(prefix));
+
+    let reason = find("error: ").unwrap_or(&text);
+    let end = [". Got ", " Set(", " (path ", " `{", " `[", " `\""]
+        .into_iter()
+        .filter_map(|start| reason.find(start))
+        .min();
+    let reason = &reason[..end.unwrap_or(reason.len())];
+    find("--> ").map_or_else(|| reason.to_owned(), |position| format!("{position}: {reason}"))
+}
+
+fn truncate(mut text: String, limit: usize) -> String {
+    if text.len() > limit {
+        text.truncate(text.floor_char_boundary(limit - "...".len()));
+        text.push_str("...");
+    }
+    text
+}
