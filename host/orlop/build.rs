@@ -1,4 +1,5 @@
-//! Embeds the built-in plugins, their native code and the pod shim that `cargo xtask` built, and records the commit.
+//! Embeds the built-in plugins, their native code, the Rego interpreter and the pod shim that `cargo xtask` built, and
+//! records the commit.
 //!
 //! A release build that does not go through `cargo xtask`, such as `cargo install`, builds them here. Any other build
 //! omits them if they are missing, and the binary reports that when a server is started.
@@ -28,7 +29,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let native = artifacts.join(cross_target.unwrap_or_default());
     let shim = native.join("orlop-shim");
     let precompiled = native.join("precompiled");
+    let rego = artifacts.join("rego.zst");
     if !is_alone {
+        println!("cargo::rerun-if-changed={}", rego.display());
         println!("cargo::rerun-if-changed={}", plugins_dir.display());
         println!("cargo::rerun-if-changed={}", shim.display());
         println!("cargo::rerun-if-changed={}", precompiled.display());
@@ -68,6 +71,9 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         writeln!(out, "pub(crate) static {name}: &[u8] = {bytes};")?;
     }
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("embedded.rs"), out)?;
+
+    let rego = if rego.is_file() { format!("include_bytes!({})", literal(&rego)?) } else { "&[]".into() };
+    fs::write(PathBuf::from(env::var("OUT_DIR")?).join("rego.rs"), rego)?;
     Ok(())
 }
 

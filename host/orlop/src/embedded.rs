@@ -3,10 +3,15 @@
 use anyhow::{Context, Result, bail};
 use orlop_plugin::Precompiled;
 use orlop_plugin_manager::Builtins;
+use orlop_plugin_manager::object::EmbeddedModule;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
+
+/// The interpreter that `orlop plugin build` puts into the module of a Rego project. A server does not use this copy.
+pub(crate) static REGO_INTERPRETER: EmbeddedModule =
+    EmbeddedModule::Compressed { frame: include!(concat!(env!("OUT_DIR"), "/rego.rs")), dictionary: &[] };
 
 /// Returns the name and compressed core module of each built-in plugin.
 ///

@@ -72,6 +72,18 @@ fn leb128(out: &mut Vec<u8>, mut value: usize) {
     }
 }
 
+/// Returns the interpreter of Rego plugins.
+///
+/// # Panics
+/// If it is missing: run `cargo xtask plugins` first.
+#[must_use]
+pub fn rego_interpreter() -> &'static [u8] {
+    let path = artifacts().join("rego.wasm");
+    fs::read(&path)
+        .unwrap_or_else(|error| panic!("{}: {error}; run `cargo xtask plugins` first", path.display()))
+        .leak()
+}
+
 /// Returns the name and module of each built-in plugin.
 ///
 /// # Panics

@@ -60,6 +60,9 @@ pub enum BuildError {
     /// The module cannot be completed.
     #[error(transparent)]
     Section(#[from] SectionError),
+    /// The policies of a Rego project are invalid.
+    #[error(transparent)]
+    Rego(#[from] crate::rego::RegoError),
     /// The module embeds a manifest that differs from `manifest.json`.
     #[error(
         "the manifest embedded in the module differs from manifest.json; do a clean build, or remove one of the two"
@@ -197,9 +200,14 @@ fn sources_digest(project: &Project) -> Option<String> {
 
 fn assemble(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildError> {
     let plan = &project.plan;
-    let artifact = run(project, &plan.build, &plan.artifact)?;
+    let artifact = if plan.rego {
+        crate::rego::assemble(project, options.workbench)?
+    } else {
+        run(project, &plan.build, &plan.artifact)?
+    };
 
     let wasm = match &plan.interpreter {
+        _ if plan.rego => artifact,
         Some(_) if artifact.is_empty() => return Err(BuildError::EmptyProgram(plan.artifact.clone())),
         Some(interpreter) => {
             let code = interpreter::get_or_build(project, interpreter, options.interpreters)?;

@@ -114,6 +114,18 @@ pub struct Golden {
 /// # Errors
 /// If there are none, or one cannot be read.
 pub fn load(directory: &Path) -> Result<Vec<Golden>, GoldenError> {
+    load_except(directory, &[])
+}
+
+/// Like [`load`], without the files that belong to gator suites.
+///
+/// # Errors
+/// See [`load`].
+pub fn load_except(
+    directory: &Path,
+    suites: &[crate::rego::suite::Suite],
+) -> Result<Vec<Golden>, GoldenError> {
+    let excluded: Vec<_> = suites.iter().flat_map(|suite| suite.files()).flat_map(fs::canonicalize).collect();
     let failed = |source| GoldenError::Io { path: directory.to_owned(), source };
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
@@ -128,6 +140,7 @@ pub fn load(directory: &Path) -> Result<Vec<Golden>, GoldenError> {
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if [".json", ".yaml", ".yml"].iter().any(|end| name.ends_with(end))
             && !name.ends_with(".expected.json")
+            && !fs::canonicalize(&path).is_ok_and(|path| excluded.contains(&path))
         {
             paths.push(path);
         }

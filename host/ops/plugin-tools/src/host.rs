@@ -24,6 +24,7 @@ pub const HOST: Host = Host {
     check_object,
     wakes: wakes::wakes,
     scheduler_plugins: || orlop_simulator::Modules::new([], None, None),
+    rego_interpreter: orlop_plugin_manager::object::EmbeddedModule::Plain(&[]),
 };
 
 /// Does not count failures, because the caller sees each one. Rejects writes that a user's plugin may not make.

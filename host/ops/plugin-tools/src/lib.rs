@@ -13,6 +13,7 @@ pub mod golden;
 pub mod host;
 pub mod json_file;
 pub mod project;
+pub mod rego;
 pub mod replay;
 pub mod resources;
 pub mod sections;

@@ -120,7 +120,11 @@ pub struct BuildPlan {
     #[serde(default)]
     pub build: Vec<Vec<String>>,
     /// The file that the commands produce.
+    #[serde(default)]
     pub artifact: String,
+    /// Whether the project consists of [Gatekeeper policies](crate::rego), and has no commands or artifact.
+    #[serde(default)]
+    pub rego: bool,
     /// The module that interprets the artifact.
     pub interpreter: Option<Interpreter>,
     /// Where the manifest comes from.
@@ -192,7 +196,14 @@ impl BuildPlan {
     pub(crate) fn load(directory: &Path) -> Result<Self, ProjectError> {
         let path = directory.join("orlop-plugin.json");
         let text = fs::read(&path).map_err(|source| ProjectError::Io { path: path.clone(), source })?;
-        json_file::parse(&text).map_err(|source| ProjectError::Malformed { path, source })
+        let plan = json_file::parse(&text).and_then(|plan: Self| {
+            if plan.rego || !plan.artifact.is_empty() {
+                Ok(plan)
+            } else {
+                Err(serde::de::Error::missing_field("artifact"))
+            }
+        });
+        plan.map_err(|source| ProjectError::Malformed { path, source })
     }
 }
 

@@ -136,7 +136,7 @@ impl Snapshot {
 fn excluded_files(project: &Path, excluded: &[PathBuf]) -> BTreeSet<FileId> {
     let mut relative = Vec::from(IGNORED_DIRECTORIES.map(PathBuf::from));
     if let Ok(plan) = BuildPlan::load(project) {
-        relative.push(plan.artifact.into());
+        relative.extend((!plan.rego).then(|| plan.artifact.into()));
         relative.extend(plan.interpreter.map(|interpreter| interpreter.artifact.into()));
         relative.extend(plan.ignore);
     }

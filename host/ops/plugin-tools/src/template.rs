@@ -175,7 +175,9 @@ impl New {
         }
 
         let mut files = self.fill(language, kind.as_str());
-        add_wit(&mut files, kind);
+        if language != "rego" {
+            add_wit(&mut files, kind);
+        }
         Ok(files)
     }
 

@@ -12,6 +12,7 @@ use orlop_plugin::{
 };
 use orlop_plugin_manager::ignored;
 use orlop_plugin_manager::monitor::{answers, reconciled};
+use orlop_plugin_manager::object::EmbeddedModule;
 use orlop_plugin_manager::object::config::ConfigError;
 use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
 use orlop_plugin_manager::vocabulary::NameError;
@@ -92,6 +93,8 @@ pub struct Host {
     pub wakes: Wakes,
     /// Loads the built-in scheduler plugins, which evaluate the steps of a planner.
     pub scheduler_plugins: fn() -> Result<Modules, SimulatorError>,
+    /// The code of every Rego plugin.
+    pub rego_interpreter: EmbeddedModule,
 }
 
 /// Why the host would reject a controller's response.
@@ -348,6 +351,10 @@ impl Workbench {
             self.report_ignored(ignored::in_plans(text.as_bytes(), &response));
         }
         (self.host.check_plan)(manifest, answer)
+    }
+
+    pub(crate) const fn rego_interpreter(&self) -> EmbeddedModule {
+        self.host.rego_interpreter
     }
 
     /// Returns the host's check for objects.

@@ -18,6 +18,7 @@ mod show;
 mod spec;
 mod status;
 mod streams;
+mod suites;
 pub(crate) mod watch;
 
 use super::block_on;
@@ -118,12 +119,12 @@ pub(crate) struct NewArgs {
     /// Name of the plugin and its directory, such as `disk-type`
     name: String,
     /// Kind of plugin
-    #[arg(long, required_unless_present = "example")]
+    #[arg(long, required_unless_present_any = ["example", "lang"])]
     kind: Option<KindArg>,
     /// Start from a copy of an example instead of a template
     #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples()))]
     example: Option<String>,
-    /// Programming language: rust, python, typescript, go, js or c; cloud plugins and planners have a template only in rust
+    /// Programming language: rust, python, typescript, go, js, c, or rego for admission; cloud plugins and planners have a template only in rust
     #[arg(long, value_name = "LANGUAGE", default_value = "rust")]
     lang: String,
     /// Directory in which to create the project
@@ -158,7 +159,7 @@ pub(crate) struct ModuleArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct TestArgs {
-    /// Project directory
+    /// Project directory, or a file or directory with gator suites
     #[arg(default_value = ".")]
     directory: PathBuf,
     #[command(flatten)]

@@ -41,7 +41,8 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     let origin = match args.example {
         Some(name) => Origin::Example(name),
         None => {
-            let kind = args.kind.context("specify the kind of plugin with --kind")?.into();
+            let kind = args.kind.or((args.lang == "rego").then_some(super::KindArg::Admission));
+            let kind = kind.context("specify the kind of plugin with --kind")?.into();
             Origin::Template { language: args.lang, kind }
         }
     };
@@ -109,7 +110,7 @@ fn host() -> Host {
             compiled(),
         )
     };
-    Host { scheduler_plugins, ..HOST }
+    Host { scheduler_plugins, rego_interpreter: crate::embedded::REGO_INTERPRETER, ..HOST }
 }
 
 /// Creates a workbench with a compilation cache if possible, because a plugin that embeds an interpreter takes many
@@ -160,12 +161,21 @@ fn compile(workbench: &Workbench, module: &Path) -> Result<Compiled> {
 }
 
 pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
+    if !args.directory.join("orlop-plugin.json").exists() {
+        return super::suites::test(args);
+    }
+
     let project = Project::load(&args.directory)?;
     builder::check_manifest(&project)?;
-    let tests = golden::load(&project.tests())?;
+    let suites = super::suites::load(&project)?;
+    let tests = match golden::load_except(&project.tests(), &suites) {
+        Err(golden::GoldenError::Nothing { .. }) if !suites.is_empty() => Vec::new(),
+        loaded => loaded?,
+    };
     let workbench = workbench()?;
     let plugin = compile(&workbench, &module(&project, &args.module, &workbench)?)?;
-    let (mut passed, mut failed, mut has_failures) = (0, 0, false);
+    let super::suites::Counts { mut passed, mut failed } = super::suites::run(args, &workbench, &suites)?;
+    let mut has_failures = false;
     let mut has_differences = false;
     for test in &tests {
         let mut found = test.run(&workbench, &plugin)?;
@@ -254,7 +264,7 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
 
 pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
     let project = Project::load(&args.directory)?;
-    let tests = golden::load(&project.tests())?;
+    let tests = golden::load_except(&project.tests(), &super::suites::load(&project)?)?;
     let before = args.against.as_deref().map(Report::read).transpose()?;
     let (wasm, _) = load(&module(&project, &args.module, &workbench()?)?)?;
     let bench = Bench {

@@ -1,0 +1,149 @@
+//! Combines the objects of a project into the interpreter's program.
+
+use super::files::Document;
+use super::program::{self, Kinds, Program};
+use super::resources::{self, GroupResource, Resources};
+use super::schema::{self, SPECS, items};
+use super::template::Template;
+use super::{RegoError, constraint};
+use orlop_apimachinery::Gvk;
+use orlop_apimachinery::json::pointer::text;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// The operations that Gatekeeper's webhook receives by default.
+const DEFAULT_OPERATIONS: [&str; 2] = ["CREATE", "UPDATE"];
+
+#[derive(Default)]
+pub(super) struct Policies {
+    pub(super) program: Program,
+    /// What Gatekeeper accepts, but is probably a mistake.
+    pub(super) warnings: Vec<String>,
+}
+
+impl Policies {
+    pub(super) fn new(documents: &[Document]) -> Result<Self, RegoError> {
+        let mut policies = Self::default();
+        let mut templates = BTreeMap::new();
+        let mut constraints = BTreeMap::new();
+        let mut resources = Resources::default();
+        let mut synced = BTreeSet::new();
+
+        for document in documents {
+            let duplicate = |file: &str| document.invalid(format!("it is also defined in {file}"));
+            match (document.group(), document.kind()) {
+                ("templates.gatekeeper.sh", "ConstraintTemplate") => {
+                    let template = Template::new(document, &DEFAULT_OPERATIONS)?;
+                    synced.extend(template.synced.clone());
+                    if let Some(other) = templates.insert(template.kind.clone(), template) {
+                        return Err(duplicate(&other.compiled.file));
+                    }
+                }
+                ("constraints.gatekeeper.sh", kind) => {
+                    if let Some(other) = constraints.insert((kind, document.name()), document) {
+                        return Err(duplicate(&other.file));
+                    }
+                }
+                ("config.gatekeeper.sh", "Config") => synced.extend(policies.read_config(document)?),
+                ("syncset.gatekeeper.sh", "SyncSet") => {
+                    synced.extend(gvks(&schema::validate(document, &SPECS["SyncSet"])?["gvks"]));
+                }
+                ("apiextensions.k8s.io", "CustomResourceDefinition") => {
+                    resources.definitions.push(&document.value)
+                }
+                _ if is_plain_kustomization(document) => {}
+                _ => return Err(unsupported(document)),
+            }
+        }
+
+        for document in constraints.into_values() {
+            let Some(template) = templates.get_mut(document.kind()) else {
+                return Err(document.invalid("no ConstraintTemplate in the project defines this kind"));
+            };
+            let constraint = constraint::read(document, template)?;
+            policies.check_kinds(document, &constraint.criteria.kinds, &resources);
+            template.compiled.constraints.push(constraint);
+        }
+
+        let program = &mut policies.program;
+        program.templates = templates.into_values().map(|template| template.compiled).collect();
+        program.synced = synced.iter().filter_map(|gvk| resources.synced(gvk)).collect();
+        program.rules = rules(&program.templates, &resources);
+        Ok(policies)
+    }
+
+    /// Adds the excluded namespaces, and returns the synced kinds.
+    fn read_config(&mut self, document: &Document) -> Result<Vec<Gvk>, RegoError> {
+        let spec = schema::validate(document, &SPECS["Config"])?;
+        let program::ExcludedNamespaces { webhook, audit, sync } = &mut self.program.excluded;
+
+        for (process, excluded) in [("webhook", webhook), ("audit", audit), ("sync", sync)] {
+            for entry in items(&spec["match"]) {
+                if items(&entry["processes"]).iter().any(|name| name == process || name == "*") {
+                    excluded.extend(document.decode::<Vec<String>>(&entry["excludedNamespaces"])?);
+                }
+            }
+        }
+        Ok(gvks(&spec["sync"]["syncOnly"]))
+    }
+
+    fn check_kinds(&mut self, document: &Document, entries: &[Kinds], resources: &Resources<'_>) {
+        for Kinds { api_groups, kinds } in entries {
+            for kind in kinds {
+                if resources
+                    .matching(&Kinds { api_groups: api_groups.clone(), kinds: vec![kind.clone()] })
+                    .is_empty()
+                {
+                    self.warnings
+                        .push(format!("{document}: the API groups {api_groups:?} have no kind {kind}"));
+                }
+            }
+        }
+    }
+}
+
+fn gvks(list: &Value) -> Vec<Gvk> {
+    let gvk = |item| resources::gvk(text(item, "/group"), text(item, "/version"), text(item, "/kind"));
+    items(list).iter().map(gvk).collect()
+}
+
+/// Whether this is a kustomization that only lists files and directories next to it, which are read anyway.
+fn is_plain_kustomization(document: &Document) -> bool {
+    let mut fields = document.value.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
+    let is_local = |name: &str| !name.contains("..") && document.path.with_file_name(name).exists();
+
+    document.path.file_stem().is_some_and(|stem| stem == "kustomization")
+        && fields.all(|name| ["apiVersion", "kind", "resources"].contains(&name))
+        && items(&document.value["resources"]).iter().all(|name| name.as_str().is_some_and(is_local))
+}
+
+fn unsupported(document: &Document) -> RegoError {
+    document.invalid(match document.group() {
+        "mutations.gatekeeper.sh" => "mutators are not supported; write a mutating plugin in another language",
+        "externaldata.gatekeeper.sh" => "external data is not supported; plugins in other languages can call endpoints",
+        "expansion.gatekeeper.sh" => "expansion is not supported; constraints on pods apply when the pods are created",
+        _ => {
+            "expected a ConstraintTemplate, Constraint, Config, SyncSet or CustomResourceDefinition; check its apiVersion, \
+             move the file to tests/, or list it under `ignore` in orlop-plugin.json"
+        }
+    })
+}
+
+/// Returns one rule for each API group and list of operations.
+fn rules(templates: &[program::Template], resources: &Resources<'_>) -> Vec<Value> {
+    let mut rules: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for template in templates {
+        for constraint in &template.constraints {
+            let kinds = &constraint.criteria.kinds;
+            let everything = kinds.is_empty().then(Kinds::default);
+            for GroupResource { group, resource } in
+                kinds.iter().chain(&everything).flat_map(|kinds| resources.matching(kinds))
+            {
+                rules.entry((group, &template.operations)).or_default().insert(resource);
+            }
+        }
+    }
+
+    let rule = |((group, operations), resources)| json!({"operations": operations, "apiGroups": [group], "resources": resources});
+    rules.into_iter().map(rule).collect()
+}

@@ -1,0 +1,115 @@
+//! Maps kinds, which constraints name, to resources, which manifests name.
+//!
+//! Invariant: a plural is never guessed. A wrong one would let requests bypass a constraint.
+
+use super::program::{Kinds, SyncedKind, is_any};
+use super::schema::items;
+use orlop_apimachinery::Gvk;
+use orlop_apimachinery::json::pointer::text;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+/// The subresources that Gatekeeper's webhook receives.
+const SUBRESOURCES: [&str; 15] = [
+    "deployments/scale",
+    "nodes/proxy",
+    "pods/attach",
+    "pods/binding",
+    "pods/ephemeralcontainers",
+    "pods/eviction",
+    "pods/exec",
+    "pods/portforward",
+    "pods/proxy",
+    "pods/resize",
+    "replicasets/scale",
+    "replicationcontrollers/scale",
+    "services/proxy",
+    "services/status",
+    "statefulsets/scale",
+];
+
+/// The built-in resources, and those of a project's CRDs.
+#[derive(Default)]
+pub(super) struct Resources<'a> {
+    pub(super) definitions: Vec<&'a Value>,
+}
+
+/// The names in a rule. Either can be `*`.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct GroupResource {
+    pub(super) group: String,
+    pub(super) resource: String,
+}
+
+pub(super) fn gvk(group: &str, version: &str, kind: &str) -> Gvk {
+    Gvk { group: group.to_owned().into(), version: version.to_owned().into(), kind: kind.to_owned().into() }
+}
+
+impl Resources<'_> {
+    /// Returns every resource whose requests can have an object of these kinds.
+    pub(super) fn matching(&self, kinds: &Kinds) -> BTreeSet<GroupResource> {
+        let mut found = BTreeSet::new();
+        let mut add = |group: &str, resource: &str| {
+            found.insert(GroupResource { group: group.to_owned(), resource: resource.to_owned() });
+        };
+
+        for row in orlop_registry::built_in() {
+            if kinds.contains(&row.gvr.group, &row.kind) {
+                add(&row.gvr.group, if is_any(&kinds.kinds) { "*" } else { &row.gvr.resource });
+            }
+            for subresource in &row.subresources {
+                let name = format!("{}/{}", row.gvr.resource, subresource.name);
+                let body = row.body_of(subresource);
+                if SUBRESOURCES.contains(&name.as_str()) && kinds.contains(&body.group, &body.kind) {
+                    add(&row.gvr.group, &name);
+                }
+            }
+        }
+
+        // A CRD in any group can define any kind, even `Pod`.
+        if is_any(&kinds.api_groups) {
+            add("*", "*");
+        }
+        for group in &kinds.api_groups {
+            let wildcard = kinds.kinds.is_empty().then_some("*");
+            for kind in kinds
+                .kinds
+                .iter()
+                .map(String::as_str)
+                .chain(wildcard)
+                .filter(|kind| can_be_custom(group, kind))
+            {
+                add(group, self.definition(group, kind).map_or("*", plural));
+            }
+        }
+        found
+    }
+
+    /// Returns `None` for a kind that is not served, such as an Ingress in `extensions/v1beta1`.
+    pub(super) fn synced(&self, gvk: &Gvk) -> Option<SyncedKind> {
+        let resource = if !can_be_custom(&gvk.group, &gvk.kind) {
+            Some(orlop_registry::built_in().find(|row| row.gvk() == *gvk)?.gvr.resource.to_string())
+        } else if let Some(definition) = self.definition(&gvk.group, &gvk.kind) {
+            let versions = items(&definition["spec"]["versions"]);
+            versions.iter().find(|version| version["name"] == *gvk.version && version["served"] == true)?;
+            Some(plural(definition).to_owned())
+        } else {
+            None
+        };
+        Some(SyncedKind { api_version: gvk.api_version(), kind: gvk.kind.to_string(), resource })
+    }
+
+    fn definition(&self, group: &str, kind: &str) -> Option<&Value> {
+        let defines = |crd: &&Value| crd["spec"]["group"] == group && crd["spec"]["names"]["kind"] == kind;
+        self.definitions.iter().copied().find(defines).filter(|crd| !plural(crd).is_empty())
+    }
+}
+
+fn plural(definition: &Value) -> &str {
+    text(definition, "/spec/names/plural")
+}
+
+/// The group of a CRD must contain a dot.
+fn can_be_custom(group: &str, kind: &str) -> bool {
+    group.contains('.') && !orlop_registry::built_in().any(|row| row.gvr.group == group && row.kind == kind)
+}

@@ -1,0 +1,70 @@
+//! Validates and defaults Gatekeeper's objects with the API server's code for custom resources.
+
+use super::RegoError;
+use super::files::Document;
+use orlop_apimachinery::UserInfo;
+use orlop_registry::Context;
+use orlop_registry::apiextensions::{self, custom::structural};
+use serde_json::{Value, json};
+use std::sync::LazyLock;
+
+/// The schema of each kind's `spec`.
+#[expect(clippy::expect_used, reason = "the file is a constant, which every test parses")]
+pub(super) static SPECS: LazyLock<Value> =
+    LazyLock::new(|| orlop_yaml::from_str(include_str!("schemas.yaml")).expect("valid YAML"));
+
+const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
+
+/// Returns the object's `spec` with its defaults.
+pub(super) fn validate(document: &Document, spec: &Value) -> Result<Value, RegoError> {
+    let schema = json!({"type": "object", "required": ["spec"], "properties": {"spec": spec, "status": {PRESERVE: true}}});
+    let mut object = document.value.clone();
+
+    let unknown = structural::prune(&schema, &mut object);
+    let mut errors: Vec<_> =
+        unknown.iter().map(|path| format!("unknown or unsupported field \"{path}\"")).collect();
+    structural::defaults(&schema, &mut object)
+        .map_err(|_| document.invalid("its defaults make it too large"))?;
+    if document.name().is_empty() {
+        errors.push("metadata.name: Required value".to_owned());
+    }
+
+    let definition = json!({
+        "spec": {"versions": [{"name": "v1", "served": true, "schema": {"openAPIV3Schema": schema}}]},
+        "status": {"conditions": [{"type": "Established", "status": "True"}]},
+    });
+    let cx = Context { now: jiff::Timestamp::UNIX_EPOCH, user: &UserInfo::default(), random: 0 };
+    for resource in apiextensions::defined(&definition) {
+        let causes = resource.strategy.validate(&cx, &object);
+        errors.extend(causes.iter().map(|cause| format!("{}: {}", cause.field, cause.message)));
+    }
+
+    if errors.is_empty() {
+        Ok(object["spec"].take())
+    } else {
+        Err(RegoError::Schema { object: document.to_string(), errors })
+    }
+}
+
+/// Makes every object of a schema accept unknown fields, as `legacySchema` does.
+pub(super) fn preserve_unknown_fields(schema: &mut Value) {
+    let Value::Object(fields) = schema else { return };
+    if fields.get("type").is_none_or(|kind| kind == "object") {
+        fields.insert(PRESERVE.to_owned(), true.into());
+    }
+
+    for (name, value) in fields {
+        match (name.as_str(), value) {
+            ("properties", Value::Object(properties)) => {
+                properties.values_mut().for_each(preserve_unknown_fields)
+            }
+            ("items" | "additionalProperties", inner) => preserve_unknown_fields(inner),
+            _ => {}
+        }
+    }
+}
+
+/// The items of an optional list.
+pub(super) fn items(list: &Value) -> &[Value] {
+    list.as_array().map_or(&[], Vec::as_slice)
+}

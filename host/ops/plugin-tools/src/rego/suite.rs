@@ -1,0 +1,239 @@
+//! Runs the `Suite` files of `gator verify` with the interpreter that a cluster runs.
+//!
+//! As in gator, each test has only its own template and constraint, and objects get no defaults.
+
+mod assertion;
+mod review;
+
+use super::files::{self, Document, Files};
+use super::program::{Program, SyncedKind};
+use super::template::Template;
+use super::{RegoError, constraint};
+use crate::project::BuildPlan;
+use crate::sections;
+use crate::workbench::Workbench;
+use assertion::Assertion;
+use orlop_apimachinery::ErrorChain;
+use orlop_apimachinery::json::pointer::text;
+use orlop_plugin::admission::AdmissionWorld;
+use orlop_plugin::{Compiled, Slot};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+const OPERATIONS: [&str; 4] = ["CREATE", "UPDATE", "DELETE", "CONNECT"];
+
+/// The manifest of the interpreter without a program.
+const MANIFEST: &[u8] = br#"{"manifestVersion": 1, "name": "suite", "kind": "admission", "queries": {},
+    "world": "orlop:admission/admission@1.0.0", "limits": {"deadlineMilliseconds": 1000, "memoryBytes": 268435456},
+    "admission": {"phases": ["validate"], "rules": [{"operations": ["*"], "apiGroups": ["*"], "resources": ["*"]}]}}"#;
+
+/// A list of tests, whose paths are relative to its file.
+pub struct Suite {
+    document: Document,
+    spec: Spec,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Spec {
+    tests: Vec<Test>,
+    #[serde(default)]
+    skip: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct Test {
+    name: String,
+    template: PathBuf,
+    constraint: PathBuf,
+    cases: Vec<Case>,
+    /// Expects that the constraint does not match the template's schema.
+    invalid: bool,
+    skip: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+struct Case {
+    name: String,
+    object: PathBuf,
+    inventory: Vec<PathBuf>,
+    assertions: Vec<Assertion>,
+    skip: bool,
+}
+
+/// The result of a case, or of a test whose cases did not run.
+#[derive(Debug)]
+pub struct CaseResult {
+    /// The suite's file, the test and the case.
+    pub name: String,
+    /// What happened.
+    pub outcome: Outcome,
+    /// The output of `print`.
+    pub log: Vec<String>,
+}
+
+/// Whether a case has passed.
+#[derive(Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// All assertions hold.
+    Passed,
+    /// It has `skip: true`.
+    Skipped,
+    /// Holds the reason.
+    Failed(String),
+}
+
+/// The compiled interpreter.
+pub struct Runner<'a> {
+    workbench: &'a Workbench,
+    interpreter: Compiled,
+}
+
+/// Loads the suites in a file, or below a directory.
+///
+/// # Errors
+/// If a file cannot be read, or a suite is invalid.
+pub fn load(path: &Path) -> Result<Vec<Suite>, RegoError> {
+    let ignored = BuildPlan::load(path).map(|plan| plan.ignore).unwrap_or_default();
+    Ok(Files::scan(path, &ignored)?.suites)
+}
+
+impl Suite {
+    pub(super) fn new(document: Document) -> Result<Self, RegoError> {
+        let mut fields = document.value.as_object().cloned().unwrap_or_default();
+        fields.retain(|name, _| !["apiVersion", "kind", "metadata"].contains(&name.as_str()));
+        Ok(Self { spec: document.decode(&fields.into())?, document })
+    }
+
+    /// Returns the suite's own file, and all that it refers to.
+    pub fn files(&self) -> impl Iterator<Item = PathBuf> {
+        let policies = self.spec.tests.iter().flat_map(|test| [&test.template, &test.constraint]);
+        policies.map(|file| self.resolve(file)).chain(self.test_data()).chain([self.document.path.clone()])
+    }
+
+    /// Returns the files that are not policies to enforce.
+    pub(super) fn test_data(&self) -> impl Iterator<Item = PathBuf> {
+        let cases = self.spec.tests.iter().flat_map(|test| &test.cases);
+        let objects = cases.flat_map(|case| case.inventory.iter().chain([&case.object]));
+        let invalid = self.spec.tests.iter().filter(|test| test.invalid).map(|test| &test.constraint);
+        objects.chain(invalid).map(|file| self.resolve(file))
+    }
+
+    fn resolve(&self, file: &Path) -> PathBuf {
+        self.document.path.with_file_name(file)
+    }
+
+    fn read(&self, file: &Path) -> Result<Vec<Document>, RegoError> {
+        if file.as_os_str().is_empty() {
+            return Err(self
+                .document
+                .invalid("a test needs a `template` and a `constraint`, and a case an `object`"));
+        }
+        files::read(&self.resolve(Path::new("")), &self.resolve(file))
+    }
+
+    fn read_one(&self, file: &Path) -> Result<Document, RegoError> {
+        match <[_; 1]>::try_from(self.read(file)?) {
+            Ok([document]) => Ok(document),
+            Err(_) => Err(self.document.invalid(format!("{} must have exactly one object", file.display()))),
+        }
+    }
+
+    fn inventory(&self, case: &Case) -> Result<Vec<Value>, RegoError> {
+        let files = case.inventory.iter().map(|file| self.read(file)).collect::<Result<Vec<_>, _>>()?;
+        Ok(files.into_iter().flatten().map(|document| document.value).collect())
+    }
+}
+
+impl<'a> Runner<'a> {
+    /// Compiles the interpreter, unless the workbench's cache has it.
+    ///
+    /// # Errors
+    /// If the binary has no interpreter.
+    pub fn new(workbench: &'a Workbench) -> Result<Self, RegoError> {
+        let wasm = sections::with_manifest(super::with_interpreter(workbench, &[])?, MANIFEST);
+        Ok(Self { workbench, interpreter: workbench.load(&wasm).map_err(RegoError::Interpreter)? })
+    }
+
+    /// Runs all tests of a suite.
+    #[must_use]
+    pub fn run(&self, suite: &Suite) -> Vec<CaseResult> {
+        let mut results = Vec::new();
+        let mut report = |name: &str, outcome: Result<Outcome, RegoError>| {
+            results.push(CaseResult {
+                name: format!("{}: {name}", suite.document.file),
+                outcome: outcome.unwrap_or_else(|error| Outcome::Failed(ErrorChain(&error).to_string())),
+                log: self.workbench.take_log(),
+            });
+        };
+
+        for test in &suite.spec.tests {
+            if suite.spec.skip || test.skip {
+                report(&test.name, Ok(Outcome::Skipped));
+            } else if test.invalid {
+                report(&test.name, expect_invalid(suite, test));
+            } else {
+                match self.start(suite, test) {
+                    Ok(mut slot) => {
+                        for case in &test.cases {
+                            report(&format!("{}/{}", test.name, case.name), run_case(&mut slot, suite, case));
+                        }
+                    }
+                    Err(error) => report(&test.name, Err(error)),
+                }
+            }
+        }
+        results
+    }
+
+    fn start(&self, suite: &Suite, test: &Test) -> Result<Slot<AdmissionWorld>, RegoError> {
+        let mut template = Template::new(&suite.read_one(&test.template)?, &OPERATIONS)?;
+        let constraint = constraint::read(&suite.read_one(&test.constraint)?, &template)?;
+        template.compiled.constraints.push(constraint);
+
+        // Every object of an inventory is synced. Its kind serves as the name of its resource.
+        let mut synced = BTreeSet::new();
+        for case in test.cases.iter().filter(|case| !case.skip) {
+            synced.extend(suite.inventory(case)?.iter().map(|object| SyncedKind {
+                api_version: text(object, "/apiVersion").to_owned(),
+                kind: text(object, "/kind").to_owned(),
+                resource: Some(text(object, "/kind").to_owned()),
+            }));
+        }
+
+        let program = Program {
+            templates: vec![template.compiled],
+            synced: Vec::from_iter(synced),
+            ..Program::default()
+        };
+        self.workbench
+            .open_slot(&self.interpreter, &json!(program))
+            .map_err(|failure| RegoError::Evaluation(failure.message))
+    }
+}
+
+fn expect_invalid(suite: &Suite, test: &Test) -> Result<Outcome, RegoError> {
+    let template = Template::new(&suite.read_one(&test.template)?, &OPERATIONS)?;
+    match constraint::read(&suite.read_one(&test.constraint)?, &template) {
+        Err(RegoError::Schema { .. }) => Ok(Outcome::Passed),
+        Err(other) => Err(other),
+        Ok(_) => Ok(Outcome::Failed("the test has `invalid: true`, but the constraint is valid".to_owned())),
+    }
+}
+
+fn run_case(slot: &mut Slot<AdmissionWorld>, suite: &Suite, case: &Case) -> Result<Outcome, RegoError> {
+    if case.skip {
+        return Ok(Outcome::Skipped);
+    }
+    if case.assertions.is_empty() {
+        return Err(suite.document.invalid("a case needs `assertions`"));
+    }
+
+    let messages = review::violations(slot, &suite.read_one(&case.object)?, &suite.inventory(case)?)?;
+    let failure = case.assertions.iter().find_map(|assertion| assertion.failure(&messages));
+    Ok(failure.map_or(Outcome::Passed, Outcome::Failed))
+}

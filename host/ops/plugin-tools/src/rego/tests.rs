@@ -1,0 +1,124 @@
+//! Tests of the files' validation, and the fixtures that the tests in the sandbox share.
+
+mod sandbox;
+
+use super::*;
+use orlop_apimachinery::ErrorChain;
+use serde_json::Value;
+use std::fs;
+use tempfile::TempDir;
+
+/// Reports every object that matches.
+const ALWAYS: &str = r#"violation[{"msg": "no"}] { true }"#;
+
+fn yaml(text: &str) -> Value {
+    orlop_yaml::from_str(text).unwrap()
+}
+
+/// `spec` is in YAML's flow style, without its braces.
+fn object(group: &str, kind: &str, name: &str, spec: &str) -> Value {
+    json!({"apiVersion": format!("{group}/v1"), "kind": kind, "metadata": {"name": name}, "spec": yaml(&format!("{{{spec}}}"))})
+}
+
+fn template_with(kind: &str, mut target: Value) -> Value {
+    let schema = "{type: object, properties: {limit: {type: integer, default: 3}}}";
+    let crd =
+        format!("crd: {{spec: {{names: {{kind: {kind}}}, validation: {{openAPIV3Schema: {schema}}}}}}}");
+    let mut template = object("templates.gatekeeper.sh", "ConstraintTemplate", &kind.to_lowercase(), &crd);
+    target["target"] = json!("admission.k8s.gatekeeper.sh");
+    template["spec"]["targets"] = json!([target]);
+    template
+}
+
+fn template(rules: &str) -> Value {
+    template_with("Check", json!({"rego": format!("package check\n{rules}")}))
+}
+
+fn constraint(name: &str, spec: &str) -> Value {
+    object("constraints.gatekeeper.sh", "Check", name, spec)
+}
+
+/// Writes the objects to `0.yaml`, `1.yaml` and so on.
+fn directory(objects: &[Value]) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    for (index, object) in objects.iter().enumerate() {
+        fs::write(directory.path().join(format!("{index}.yaml")), object.to_string()).unwrap();
+    }
+    directory
+}
+
+fn read(objects: &[Value]) -> Result<Policies, RegoError> {
+    Policies::new(&Files::scan(directory(objects).path(), &[])?.into_policies())
+}
+
+#[test]
+fn what_would_not_be_enforced_is_refused_with_its_file() {
+    for (object, reason) in [
+        (constraint("a", "match: {namespace: [a]}"), "\"spec.match.namespace\""),
+        (constraint("a", "match: {namespaces: ['a*b']}"), "spec.match.namespaces[0]"),
+        (constraint("a", "match: {source: Generated}"), "spec.match.source"),
+        (
+            constraint("a", "match: {labelSelector: {matchExpressions: [{key: a, operator: Is}]}}"),
+            "labelSelector",
+        ),
+        (constraint("a", "parameters: {limt: 1}"), "\"spec.parameters.limt\""),
+        (constraint("a", "parameters: {limit: many}"), "must be of type integer"),
+        (constraint("a", "enforcementAction: Deny"), "spec.enforcementAction"),
+        (constraint("a", "enforcementAction: scoped"), "scopedEnforcementActions"),
+        (object("constraints.gatekeeper.sh", "Other", "a", ""), "no ConstraintTemplate"),
+        (object("constraint.gatekeeper.sh", "Check", "a", ""), "check its apiVersion"),
+        (object("mutations.gatekeeper.sh", "Assign", "a", ""), "mutators"),
+        (template(ALWAYS), "also defined in 0.yaml"),
+        (template_with("Cel", yaml("code: [{engine: K8sNativeValidation, source: {}}]")), "has no Rego"),
+    ] {
+        let error = read(&[template(ALWAYS), object]).err().unwrap().to_string();
+        assert!(error.starts_with("1.yaml:1: ") && error.contains(reason), "{reason}: {error}");
+    }
+}
+
+#[test]
+fn parameters_get_defaults_and_legacy_schemas_keep_unknown_ones() {
+    let mut legacy = template(ALWAYS);
+    legacy["apiVersion"] = json!("templates.gatekeeper.sh/v1beta1");
+
+    let program = read(&[legacy, constraint("a", "parameters: {other: 1}")]).unwrap().program;
+    assert_eq!(program.templates[0].constraints[0].parameters, json!({"limit": 3, "other": 1}));
+}
+
+#[test]
+fn rules_cover_every_resource_that_can_have_the_kind() {
+    let crd = object(
+        "apiextensions.k8s.io",
+        "CustomResourceDefinition",
+        "mice",
+        "group: a.org, names: {kind: Mouse, plural: mice}",
+    );
+    for (kinds, expected) in [
+        ("apiGroups: [''], kinds: [Pod]", "'': [pods, pods/ephemeralcontainers, pods/resize]"),
+        ("apiGroups: [''], kinds: [PodExecOptions]", "'': [pods/exec]"),
+        ("apiGroups: [policy], kinds: [Eviction]", "'': [pods/eviction]"),
+        ("apiGroups: [extensions, networking.k8s.io], kinds: [Ingress]", "networking.k8s.io: [ingresses]"),
+        ("apiGroups: [a.org], kinds: [Mouse]", "a.org: [mice]"),
+        ("apiGroups: [a.org], kinds: [Goose]", "a.org: ['*']"),
+        ("apiGroups: [a.org, batch]", "a.org: ['*'], batch: ['*']"),
+        ("kinds: [Service]", "'': [services, services/status], '*': ['*']"),
+        ("apiGroups: [''], kinds: [Deployment]", ""),
+    ] {
+        let constraint = constraint("a", &format!("match: {{kinds: [{{{kinds}}}]}}"));
+        let Policies { program, warnings } = read(&[template(ALWAYS), constraint, crd.clone()]).unwrap();
+
+        let rules = program
+            .rules
+            .iter()
+            .map(|rule| (rule["apiGroups"][0].as_str().unwrap(), rule["resources"].clone()));
+        assert_eq!(rules.collect::<Value>(), yaml(&format!("{{{expected}}}")), "{kinds}");
+        assert_eq!(warnings.len(), usize::from(expected.is_empty()), "{kinds}");
+    }
+}
+
+#[test]
+fn an_unreadable_file_is_not_skipped() {
+    let directory = directory(&[]);
+    std::os::unix::fs::symlink("unmounted", directory.path().join("constraints")).unwrap();
+    assert!(matches!(Files::scan(directory.path(), &[]), Err(RegoError::Io { .. })));
+}

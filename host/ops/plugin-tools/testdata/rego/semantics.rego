@@ -1,0 +1,55 @@
+# Reports each expression whose value differs from OPA's. With OPA, this prints an empty list:
+#
+#     echo {} | opa eval --v0-compatible --stdin-input --format=pretty --data=semantics.rego data.semantics.violation
+package semantics
+
+import future.keywords
+
+violation[{"msg": msg}] {
+	some name, [actual, expected] in checks
+	actual != expected
+	msg := sprintf("%v: got %v, expected %v", [name, actual, expected])
+}
+
+violation[{"msg": "an expression is undefined"}] {
+	not checks
+}
+
+nothing := input.missing
+
+is_one(value) if value == 1
+
+without_braces if not is_one(input.missing)
+
+checks := {
+	"sprintf terms": [sprintf("%v %v %s", [{"a": [1.5, null]}, set(), {"b"}]), `{"a": [1.5, null]} set() {"b"}`],
+	"sprintf options": [sprintf("%-3s|%03d|%.1f|%q|%+v|%%", ["a", -7, 1.26, "b", 1]), `a  |-07|1.3|"b"|1|%`],
+	"sprintf mistakes": [sprintf("%d %s %v", ["a", 1]), "%!d(string=a) %!s(int=1) %!v(MISSING)"],
+	"sprintf extra": [sprintf("a", [true]), "a%!(EXTRA string=true)"],
+	"sprintf index": [sprintf("%[2]v %[1]v", [1, 2]), "2 1"],
+	"to_number": [[text | some text in ["010", "+6", ".5", "1e1", "6Gi"]; to_number(text) > 5], ["010", "+6", "1e1"]],
+	"count": [count("a🙂"), 2],
+	"deprecated": [[any([false, true]), all([]), re_match("a", "b"), set_diff({1, 2}, {1})], [true, true, false, {2}]],
+	"regex ASCII": [regex.match(`^\w{1,253}$`, "é"), false],
+	"regex literals": [regex.match(`^[\w-.]+[[]{x}\<[[:alpha:]&&][]]$`, "a-.[{x}<&]"), true],
+	"regex split": [[regex.split(",", ",a,"), regex.split("", "ab")], [["", "a", ""], ["a", "b"]]],
+	"regex find": [regex.find_all_string_submatch_n(`(a)(b)?`, "ab a", -1), [["ab", "a", "b"], ["a", "a", ""]]],
+	"regex replace": [regex.replace("a:1", `(\w):(\d)`, "$2=$1"), "1=a"],
+	"glob": [[pattern | some pattern in ["*.c", "**.c", "{a,x}.?.[!d]"]; glob.match(pattern, [], "a.b.c")], ["**.c", "{a,x}.?.[!d]"]],
+	"glob delimiters": [[glob.match("a*", ["/"], "a/b"), glob.match("a*", null, "a.b")], [false, true]],
+	"cidr": [[net.cidr_contains("10.0.0.0/8", "10.1.2.3"), net.cidr_intersects("10.1.0.0/16", "10.2.0.0/16")], [true, false]],
+	"date": [time.date(time.parse_rfc3339_ns("2026-03-01T00:30:00+01:00")), [2026, 2, 28]],
+	"clock": [[time.clock(time.parse_duration_ns("1.5h2s")), time.weekday(0)], [[1, 30, 2], "Thursday"]],
+	"now": [time.now_ns() > 0, true],
+	"not reference": [[1 | not input.missing], [1]],
+	"not equal": [[1 | not input.missing == 1], [1]],
+	"not call": [[1 | true; not startswith(input.missing, "a")], []],
+	"not rule": [[1 | not is_one(nothing)], []],
+	"not nested call": [[1 | not count(input.missing) == 0], []],
+	"not comparison": [[1 | not input.missing > 1], []],
+	"not in": [[1 | not 1 in input.missing], []],
+	"not index": [[1 | not input[input.missing]], []],
+	"not parentheses": [[1 | not (count("a") + 1) * (2 - count("a")) > 5], [1]],
+	"not with": [[1 | not is_one(input.missing) with input as {"missing": 2}], [1]],
+	"not without braces": [[1 | without_braces], []],
+}
