@@ -39,6 +39,8 @@ enum Comparison {
     Versus(versus::Options),
     /// Start new clusters of Orlop and Kubernetes in turns, and measure them until their first pods are ready
     Start(versus::StartOptions),
+    /// Measure the latency that a Rego policy adds to a request, as a plugin and as a webhook in OPA
+    Rego(versus::RegoOptions),
 }
 
 fn existing_file(text: &str) -> Result<PathBuf> {
@@ -50,10 +52,11 @@ fn existing_file(text: &str) -> Result<PathBuf> {
 pub(crate) fn run(args: Args) -> Result<()> {
     let Args { binary, names, comparison } = args;
     if let Some(comparison) = comparison {
-        ensure!(names.is_empty(), "`versus` and `start` cannot be combined with other benchmarks");
+        ensure!(names.is_empty(), "`versus`, `start` and `rego` cannot be combined with other benchmarks");
         return match comparison {
             Comparison::Versus(options) => versus::run(binary, &options),
             Comparison::Start(options) => versus::run_start(binary, options),
+            Comparison::Rego(options) => versus::run_rego(binary, &options),
         };
     }
 

@@ -186,7 +186,7 @@ impl Client {
         Ok(body.lines().map(|line| Ok(serde_json::from_str(&line?)?)))
     }
 
-    async fn exchange(&self, request: &Request) -> Result<Response<Vec<Bytes>>> {
+    pub(crate) async fn exchange(&self, request: &Request) -> Result<Response<Vec<Bytes>>> {
         let exchange = async {
             let mut connection = match self.take_idle() {
                 Some(connection) => connection,

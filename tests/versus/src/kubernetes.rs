@@ -72,7 +72,7 @@ fn spawn(host: &mut Host, binaries: &Path, name: &str, flags: &[&[&str]]) -> Res
     host.spawn(name, &binaries.join(name), &flags.concat())
 }
 
-fn write_keys(directory: &Path) -> Result<()> {
+pub(crate) fn write_keys(directory: &Path) -> Result<()> {
     let mut params = CertificateParams::default();
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     let ca = CertifiedIssuer::self_signed(params, KeyPair::generate()?)?;

@@ -1,5 +1,5 @@
 //! Runs the same workloads on Orlop and Kubernetes in turns, and prints a Markdown table. Run by
-//! `cargo xtask bench versus` and `cargo xtask bench start`.
+//! `cargo xtask bench versus`, `start` and `rego`.
 //!
 //! Invariant: `workloads` does not know which system it measures.
 #![forbid(unsafe_code)]
@@ -12,6 +12,7 @@ mod objects;
 mod options;
 mod orlop;
 mod process;
+mod rego;
 mod report;
 mod start;
 mod wait;
@@ -33,6 +34,8 @@ enum Benchmark {
     Versus(Args),
     /// Measure the start of new clusters
     Start(start::Args),
+    /// Measure the latency of a Rego policy as a plugin and as a webhook
+    Rego(rego::Args),
 }
 
 #[derive(clap::Args)]
@@ -90,6 +93,7 @@ async fn run(benchmark: &Benchmark) -> Result<()> {
     match benchmark {
         Benchmark::Versus(args) => run_workloads(args).await,
         Benchmark::Start(args) => start::run(args).await,
+        Benchmark::Rego(args) => rego::run(args).await,
     }
 }
 

@@ -1,5 +1,5 @@
-//! The options of `cargo xtask bench versus` and `start`. xtask includes this file, to reject bad options before it
-//! builds anything.
+//! The options of `cargo xtask bench versus`, `start` and `rego`. xtask includes this file, to reject bad options
+//! before it builds anything.
 
 use anyhow::{Result, ensure};
 use clap::{ValueEnum, value_parser};
@@ -44,6 +44,16 @@ pub(crate) struct StartOptions {
     /// Directory with etcd, kube-apiserver, kube-controller-manager and kube-scheduler, instead of conda-forge's
     #[arg(long, value_name = "DIR", value_parser = kubernetes_directory)]
     pub(crate) kubernetes: Option<PathBuf>,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct RegoOptions {
+    /// Number of rounds; the table covers the requests of all of them
+    #[arg(long, value_name = "COUNT", default_value_t = 5, value_parser = value_parser!(u16).range(1..))]
+    pub(crate) rounds: u16,
+    /// Number of allowed pods, and of denied pods, in each turn
+    #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = value_parser!(u16).range(1..))]
+    pub(crate) pods: u16,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

@@ -5,11 +5,12 @@ mod options;
 
 use crate::artifacts::{self, Profile};
 use crate::shell::{self, step, target, which};
+use crate::tools::Tool;
 use crate::{prerequisites, progress};
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use options::System;
-pub(crate) use options::{Options, StartOptions};
+pub(crate) use options::{Options, RegoOptions, StartOptions};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -17,6 +18,7 @@ use std::process::Command;
 
 /// The version that the acceptance tier compares with.
 const KUBERNETES: &str = "1.34";
+const OPA: Tool = Tool::new("opa", "1.17.0");
 
 pub(crate) fn run(binary: Option<PathBuf>, options: &Options) -> Result<()> {
     ensure!(binary.is_none() || options.measures(System::Orlop), "--binary conflicts with --only kubernetes");
@@ -54,6 +56,19 @@ pub(crate) fn run_start(binary: Option<PathBuf>, options: StartOptions) -> Resul
     command.arg("--binary").arg(binary.map_or_else(build_orlop, Ok)?);
     artifacts::test_image()?;
     command.arg("--image").arg(artifacts::image_file());
+    build_and_exec(command)
+}
+
+pub(crate) fn run_rego(binary: Option<PathBuf>, options: &RegoOptions) -> Result<()> {
+    ensure_root()?;
+
+    let mut command = benchmark(Profile::Release, "rego");
+    command.args([format!("--rounds={}", options.rounds), format!("--pods={}", options.pods)]);
+    command.arg("--opa").arg(OPA.install()?);
+    command.arg("--plugin-cache").arg(artifacts::plugin_cache());
+
+    prerequisites::packages_to_run()?;
+    command.arg("--binary").arg(binary.map_or_else(build_orlop, Ok)?);
     build_and_exec(command)
 }
 
