@@ -10,6 +10,7 @@ mod analysis;
 #[rustfmt::skip]
 mod bindings;
 mod builtins;
+mod grammar;
 mod inventory;
 mod json;
 mod matching;

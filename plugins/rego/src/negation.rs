@@ -12,7 +12,7 @@ struct Insertion {
 }
 
 /// Returns the rewritten text of a module.
-pub(crate) fn guard_operands(module: &Module, text: &str) -> String {
+pub(crate) fn guard_operands(module: &Module) -> String {
     let mut insertions = Vec::new();
     let mut pending: Vec<_> = module.policy.iter().map(|rule| Node::Rule(rule)).collect();
     while let Some(node) = pending.pop() {
@@ -22,7 +22,7 @@ pub(crate) fn guard_operands(module: &Module, text: &str) -> String {
         pending.extend(node.children());
     }
 
-    let mut text = text.to_owned();
+    let mut text = module.package.span.source.contents().clone();
     insertions.sort_unstable_by_key(|insertion| insertion.offset);
     for insertion in insertions.iter().rev() {
         text.insert_str(insertion.offset, &insertion.text);

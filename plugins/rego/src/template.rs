@@ -1,7 +1,8 @@
 //! Compiles and evaluates the Rego of one template. Each has its own engine, so packages and libraries never collide.
 
 use crate::analysis::{self, Needs};
-use crate::{builtins, json, negation, program};
+use crate::syntax::{Reference, rule_name};
+use crate::{builtins, grammar, json, negation, program};
 use anyhow::{Context, Result, bail, ensure};
 use regorus::unstable::{Module, Parser};
 use regorus::{Engine, PolicyLengthConfig, Source, Value};
@@ -36,8 +37,8 @@ impl Evaluator {
             .set_policy_length_config(PolicyLengthConfig { max_col: NonZeroU32::MAX, ..Default::default() });
         builtins::register(&mut engine)?;
 
-        for (index, (module, text)) in modules.iter().zip(&template.modules).enumerate() {
-            let mut text = negation::guard_operands(module, text);
+        for (index, module) in modules.iter().enumerate() {
+            let mut text = negation::guard_operands(module);
             if index == 0 {
                 // As in Gatekeeper, the name of the template's package has no meaning.
                 let package = &module.package.span;
@@ -49,13 +50,8 @@ impl Evaluator {
             engine.add_policy("hook".to_owned(), HOOK.to_owned())?;
         }
 
-        let mut rules = modules
-            .iter()
-            .take(1)
-            .flat_map(|module| &module.policy)
-            .map(|rule| crate::syntax::rule_name(rule));
-        let has_violation =
-            rules.any(|name| crate::syntax::Reference::new(name).variable() == Some("violation"));
+        let mut rules = modules.iter().take(1).flat_map(|module| &module.policy).map(|rule| rule_name(rule));
+        let has_violation = rules.any(|name| Reference::new(name).variable() == Some("violation"));
         ensure!(has_violation, "{}: the template has no rule `violation`", template.file);
 
         // This finds unsafe variables, and does the work that the first request would otherwise wait for.
@@ -89,6 +85,8 @@ impl Evaluator {
 
 fn parse(template: &program::Template, text: &str) -> Result<Module> {
     let source = Source::from_contents(template.file.clone(), text.to_owned())?;
+    let source = Source::from_contents(template.file.clone(), grammar::normalize(&source)?)?;
+
     let mut parser = Parser::new(&source)?;
     parser.set_max_col(NonZeroU32::MAX);
     if template.is_rego_v1 {

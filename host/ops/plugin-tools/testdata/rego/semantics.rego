@@ -21,7 +21,31 @@ is_one(value) if value == 1
 
 without_braces if not is_one(input.missing)
 
+empty := set()
+
+chained[n] {
+	n := 1
+} {
+	n := 2
+	empty
+	(n - 1) > 0
+}
+
+wrap(n) = {"n": n} {
+	n == 1
+} {
+	n == 2
+}
+
+otherwise = {1} {
+	false
+} else = {2} {
+	true
+}
+
 checks := {
+	"chained bodies": [[chained, wrap(2), otherwise], [{1, 2}, {"n": 2}, {2}]],
+	"not literals": [[1 | not object.get({"a": `b`}, ["c"][0], 1) > 1; not count({"a"} - empty) == 0], [1]],
 	"sprintf terms": [sprintf("%v %v %s", [{"a": [1.5, null]}, set(), {"b"}]), `{"a": [1.5, null]} set() {"b"}`],
 	"sprintf options": [sprintf("%-3s|%03d|%.1f|%q|%+v|%%", ["a", -7, 1.26, "b", 1]), `a  |-07|1.3|"b"|1|%`],
 	"sprintf mistakes": [sprintf("%d %s %v", ["a", 1]), "%!d(string=a) %!s(int=1) %!v(MISSING)"],
