@@ -3,7 +3,9 @@
 use crate::artifacts::Profile;
 use crate::lints::Alongside;
 use crate::shell::{cargo, run, step, which};
-use crate::{api_support, artifacts, bindings, book, dependencies, lints, prerequisites, rego, tidy};
+use crate::{
+    api_support, artifacts, bindings, book, dependencies, golang, lints, prerequisites, rego, scripts, tidy,
+};
 use anyhow::{Result, ensure};
 use std::process::Command;
 use std::thread;
@@ -114,12 +116,16 @@ fn static_checks() -> Result<()> {
     tidy::check()?;
     bindings::check()?;
     book::check()?;
-    dependencies::check()
+    dependencies::check()?;
+    golang::check()?;
+    scripts::check()
 }
 
 /// Formats the code, and applies clippy's automatic fixes.
 pub(crate) fn fix() -> Result<()> {
     run(cargo().args(["clippy", "--workspace", "--all-targets", "--fix", "--allow-dirty"]))?;
     run(&mut rego::formatter())?;
-    run(cargo().args(["fmt", "--all"]))
+    run(cargo().args(["fmt", "--all"]))?;
+    golang::fix()?;
+    scripts::fix()
 }

@@ -1,7 +1,8 @@
 //! The fuzz targets and their invariants.
 
 use crate::{
-    cdi, devices, dns, expressions, images, members, plans, requests, scripts, seeds, traces, watch,
+    cdi, devices, dns, expressions, images, members, plans, requests, scripts, seeds, signatures, traces,
+    watch,
 };
 use anyhow::{Result, ensure};
 use orlop_apimachinery::patch::{json_patch, merge_diff, merge_patch};
@@ -12,6 +13,7 @@ use orlop_plugin::admission::{AdmissionWorld, Request};
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::scheduler::{Delta, SchedulerWorld};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, Slot};
+use orlop_plugin_manager::chunks;
 use orlop_plugin_manager::object::config;
 use orlop_scheduler::config::SchedulerConfig;
 use orlop_scheduler::framework::Descriptor;
@@ -30,10 +32,11 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 25] = [
+pub const ALL: [Target; 27] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
+    Target { name: "chunk", seeds: chunk_seeds, run: chunk },
     Target { name: "source", seeds: crate::sources::seeds, run: crate::sources::run },
     Target { name: "load", seeds: seeds::plugins, run: load },
     Target { name: "answer", seeds: seeds::answers, run: answer },
@@ -58,6 +61,7 @@ pub const ALL: [Target; 25] = [
     Target { name: "expression", seeds: expressions::seeds, run: expressions::run },
     Target { name: "layer", seeds: images::layers, run: images::layer },
     Target { name: "image", seeds: images::manifests, run: images::manifest },
+    Target { name: "signature", seeds: signatures::seeds, run: signatures::run },
     Target { name: "token", seeds: requests::tokens, run: requests::token },
     Target { name: "list", seeds: requests::queries, run: requests::list_options },
 ];
@@ -103,6 +107,19 @@ fn inspect(input: &[u8]) -> Result<()> {
     match orlop_plugin::inspect(input) {
         Ok(inspection) => ensure!(inspection.size == input.len(), "wrong plugin size: {}", inspection.size),
         Err(error) => ensure!(!error.to_string().is_empty(), "the error message is empty"),
+    }
+    Ok(())
+}
+
+fn chunk_seeds() -> Result<Vec<Vec<u8>>> {
+    let module = b"\0asm".repeat(chunks::CHUNK_BYTES / 4 + 9);
+    Ok(chunks::split(&module)?.into_iter().map(|chunk| chunk.data).collect())
+}
+
+/// A chunk never expands beyond its limit.
+fn chunk(input: &[u8]) -> Result<()> {
+    if let Ok(part) = chunks::decompress(input) {
+        ensure!(part.len() <= chunks::CHUNK_BYTES, "a chunk expanded to {} bytes", part.len());
     }
     Ok(())
 }

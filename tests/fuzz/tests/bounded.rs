@@ -25,6 +25,11 @@ fn plugin_files() -> Result<()> {
 }
 
 #[test]
+fn chunks() -> Result<()> {
+    bounded("chunk", 100)
+}
+
+#[test]
 fn source_sections() -> Result<()> {
     bounded("source", 4_000)
 }
@@ -122,6 +127,11 @@ fn image_layers() -> Result<()> {
 #[test]
 fn image_manifests() -> Result<()> {
     bounded("image", 2_000)
+}
+
+#[test]
+fn image_signatures() -> Result<()> {
+    bounded("signature", 1_000)
 }
 
 #[test]

@@ -8,8 +8,8 @@ mod profiles;
 mod scheduling;
 
 use crate::acceptance::Watched;
-use crate::access::{PluginAuthorizer, Reviews};
-use crate::admission::PluginAdmission;
+use crate::access::Reviews;
+use crate::admission::{PluginAdmission, audit};
 use crate::controller;
 use crate::manager::{Builtins, PluginManager};
 use crate::modules::ModuleStore;
@@ -163,7 +163,7 @@ impl PluginSystem {
     /// Returns the authorizer for the `spec.grants` of plugins.
     #[must_use]
     pub fn authorizer(&self) -> Arc<dyn Authorizer> {
-        Arc::new(PluginAuthorizer::new(self.manager.sets()))
+        Arc::new(self.manager.authorizer())
     }
 
     /// Renders the metrics of plugins in Prometheus' text format.
@@ -204,7 +204,8 @@ impl PluginSystem {
     #[must_use]
     pub fn clouds(&self) -> orlop_cloud::Clouds {
         let (tell, clouds) = tokio::sync::watch::channel(std::collections::BTreeMap::new());
-        let following = crate::cloud::follow(self.runtime.clone(), self.manager.sets(), tell);
+        let following =
+            crate::cloud::follow(self.runtime.clone(), self.manager.endpoints(), self.manager.sets(), tell);
         self.options.tasks.spawn(self.options.cancel.clone().run_until_cancelled_owned(following));
         clouds
     }
@@ -217,7 +218,7 @@ impl PluginSystem {
 
     /// Loads all plugins and starts the components that call them.
     pub fn run(self) {
-        let Self { options, runtime, monitor, manager, sources, decisions, .. } = self;
+        let Self { options, runtime, monitor, manager, admission, sources, decisions } = self;
         let Options {
             clients,
             tasks,
@@ -236,6 +237,15 @@ impl PluginSystem {
         };
 
         tasks.spawn(manage(manager.clone(), sources, clients(PLUGIN_MANAGER), tasks.clone(), cancel.clone()));
+
+        let audits = audit::Supervisor {
+            admission,
+            manager: manager.clone(),
+            access: Arc::new(Reviews::new(clients(PLUGIN_MANAGER))),
+            client: clients(audit::USER),
+            tasks: tasks.clone(),
+        };
+        tasks.spawn(audits.run());
 
         let acting = clients.clone();
         let controllers = ControllerManager::new(

@@ -178,6 +178,10 @@ impl New {
         if language != "rego" {
             add_wit(&mut files, kind);
         }
+        // It would not follow the permissions that the code declares.
+        if !files.contains_key("manifest.json") {
+            files.remove("rbac.yaml");
+        }
         Ok(files)
     }
 
@@ -194,7 +198,7 @@ impl New {
         if files.contains_key("Cargo.toml") {
             let manifest =
                 files.get("manifest.json").and_then(|text| orlop_plugin::Manifest::parse(text).ok());
-            let mut build = self.fill("rust", if manifest.is_some() { "all" } else { "controller" });
+            let mut build = self.fill(if manifest.is_some() { "rust" } else { "rust-handlers" }, "all");
             build.retain(|name, _| {
                 name.starts_with('.') || ["Cargo.toml", "orlop-plugin.json"].contains(&name.as_str())
             });
@@ -214,7 +218,7 @@ impl New {
             ("{{camel}}", camel(&self.name)),
             ("{{kind}}", kind.to_owned()),
         ];
-        if language == "rust" {
+        if language.starts_with("rust") {
             let sdk = self.sdk.as_deref().unwrap_or(Path::new("sdk"));
             words.push(("{{sdk}}", sdk.to_string_lossy().into_owned()));
             let handlers =
@@ -326,8 +330,8 @@ mod tests {
                     assert!(files.iter().any(|f| f == wanted), "{language}/{kind}: {wanted}");
                 }
                 assert!(files.iter().any(|f| f.starts_with("tests/")), "{language}/{kind}: a golden test");
-                assert!(directory.join(format!("wit/{kind}.wit")).is_file());
-                assert!(directory.join("wit/deps/types/types.wit").is_file());
+                assert_eq!(directory.join(format!("wit/{kind}.wit")).is_file(), language != "rego");
+                assert_eq!(directory.join("wit/deps/types/types.wit").is_file(), language != "rego");
                 for file in files.iter().filter(|f| !f.starts_with("wit/")) {
                     let text = fs::read_to_string(directory.join(file)).unwrap();
                     for word in ["name", "snake", "camel", "kind", "sdk", "handlers"] {

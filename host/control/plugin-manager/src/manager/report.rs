@@ -3,7 +3,8 @@
 use super::observed::{Agreed, MasterReport};
 use super::stage::Stage;
 use super::summary::Deviation;
-use crate::object::PLUGINS;
+use crate::finalizers::{self, Finalizer};
+use crate::object::{INSTALL_FAILED, NOT_SERVED, PLUGINS};
 use crate::set::ActivePlugin;
 use orlop_apimachinery::{Object, Reason};
 use orlop_client::write::Reference;
@@ -27,9 +28,6 @@ const MASTERS: usize = 16;
 
 /// The message of a healthy active plugin.
 const ACTIVE: &str = "active";
-
-/// The reason of the conditions about resources that the API does not serve.
-const NOT_SERVED: &str = "NotServed";
 
 /// The field manager that writes the status.
 pub(super) const MANAGER: &str = "orlop-plugin-manager";
@@ -106,10 +104,16 @@ pub(crate) struct PluginStatus {
     /// The latest metrics of `shadow` and `canary`.
     pub(crate) shadow: Value,
     pub(crate) canary: Value,
+    /// The endpoints that are not granted, or fail on any master.
+    pub(crate) endpoints: Vec<orlop_gateway::Problem>,
     /// The unknown names in the manifest.
     pub(crate) unknown: String,
     /// Which of its resources are not served, and the effect. Empty if all are.
     pub(crate) unserved: String,
+    /// Why a CRD of the active revision is not installed.
+    pub(crate) crd_error: Option<String>,
+    /// The finalizers of the revisions that decide.
+    pub(crate) finalizers: Vec<Finalizer>,
     /// For a built-in admission plugin, why it does not check every request.
     pub(crate) weakened: Option<String>,
     /// Whether the active revision is a controller whose plans keep failing, whatever the state of a newer one.
@@ -452,8 +456,10 @@ impl Reporter {
             "admission": replacing(&before["status"]["admission"], &json!(standing.agreed.scope)),
             "candidateRevision": number(standing.candidate_revision),
             "standbyRevision": number(standing.standby_revision),
+            "endpoints": (!standing.endpoints.is_empty()).then_some(&standing.endpoints),
             "kind": standing.kind,
             "plugin": standing.plugin,
+            "finalizers": finalizers::record(&before["status"]["finalizers"], &standing.finalizers),
             "failures": standing.failures,
             "profiles": standing.profiles,
             "needs": standing.needs,
@@ -557,11 +563,17 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     if !standing.unknown.is_empty() {
         all.push(("NamesKnown", "False", "UnknownNames", standing.unknown.clone()));
     }
+    if let Some(error) = &standing.crd_error {
+        all.push(("CRDsInstalled", "False", INSTALL_FAILED, error.clone()));
+    }
     if !standing.unserved.is_empty() {
         all.push(("ResourcesServed", "False", NOT_SERVED, standing.unserved.clone()));
     }
     if let Some((deviation, message)) = &standing.deviation {
         all.push(("MastersAgree", "False", deviation.reason(), message.clone()));
+    }
+    if let Some(first) = standing.endpoints.first() {
+        all.push(("EndpointsReady", "False", &first.reason, super::endpoints::describe(&standing.endpoints)));
     }
     if standing.makes_no_progress {
         all.push(("Progressing", "False", "NoProgress", NO_PROGRESS.to_owned()));

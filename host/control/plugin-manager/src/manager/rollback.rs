@@ -234,6 +234,7 @@ impl PluginManager {
             spec,
             kept,
             policy: self.policy.borrow().clone(),
+            current_namespaces: self.current_namespaces(name),
             revision: serial,
             number,
             health: Arc::new(Health::new(self.changed.clone())),
@@ -243,7 +244,7 @@ impl PluginManager {
     }
 
     /// Returns a copy of the revision with fresh health.
-    pub(super) fn renew(&self, plugin: &ActivePlugin) -> ActivePlugin {
+    pub(crate) fn renew(&self, plugin: &ActivePlugin) -> ActivePlugin {
         ActivePlugin {
             object: plugin.object.clone(),
             revision: self.next_serial(),
@@ -253,6 +254,7 @@ impl PluginManager {
             health: Arc::new(Health::new(self.changed.clone())),
             builtin: plugin.builtin,
             facts: plugin.facts.clone(),
+            namespaces: plugin.namespaces.clone(),
             grants: plugin.grants.clone(),
             number: AtomicU64::new(plugin.number()),
             outbound: plugin.outbound.clone(),

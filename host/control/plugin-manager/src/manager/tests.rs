@@ -1,9 +1,13 @@
 //! Tests the manager against an in-memory API, with small plugins in WebAssembly text.
 
+mod chunks;
+mod confinement;
+mod crds;
 mod identity;
 mod masters;
 pub(crate) mod modules;
 mod newcomers;
+mod outbound;
 mod planners;
 mod reporting;
 mod rollback;
