@@ -25,6 +25,7 @@ mod pgo;
 mod prerequisites;
 mod progress;
 mod publishing;
+mod rego;
 mod release;
 mod releases;
 mod scripts;

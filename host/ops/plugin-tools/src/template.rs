@@ -175,7 +175,9 @@ impl New {
         }
 
         let mut files = self.fill(language, kind.as_str());
-        add_wit(&mut files, kind);
+        if language != "rego" {
+            add_wit(&mut files, kind);
+        }
         // It would not follow the permissions that the code declares.
         if !files.contains_key("manifest.json") {
             files.remove("rbac.yaml");
@@ -328,8 +330,8 @@ mod tests {
                     assert!(files.iter().any(|f| f == wanted), "{language}/{kind}: {wanted}");
                 }
                 assert!(files.iter().any(|f| f.starts_with("tests/")), "{language}/{kind}: a golden test");
-                assert!(directory.join(format!("wit/{kind}.wit")).is_file());
-                assert!(directory.join("wit/deps/types/types.wit").is_file());
+                assert_eq!(directory.join(format!("wit/{kind}.wit")).is_file(), language != "rego");
+                assert_eq!(directory.join("wit/deps/types/types.wit").is_file(), language != "rego");
                 for file in files.iter().filter(|f| !f.starts_with("wit/")) {
                     let text = fs::read_to_string(directory.join(file)).unwrap();
                     for word in ["name", "snake", "camel", "kind", "sdk", "handlers"] {
