@@ -1,0 +1,3 @@
+# The directory of Pebble, the test server.
+directory: /dir
+acceptTerms: true

@@ -1,0 +1,1 @@
+zone: apps.example.org
