@@ -12,7 +12,7 @@ use std::process::Command;
 const DIRECTORY: &str = "docs/extending/tutorials";
 
 /// Every tutorial has a test of its own below.
-const TUTORIALS: [&str; 8] = [
+const TUTORIALS: [&str; 9] = [
     "follow-a-request",
     "control-across-namespaces",
     "schedule-several-pods",
@@ -21,6 +21,7 @@ const TUTORIALS: [&str; 8] = [
     "write-a-planner",
     "write-a-scheduling-plugin",
     "write-an-admission-check",
+    "your-first-plugin",
 ];
 
 fn read(tutorial: &str) -> Result<Vec<Block>> {
@@ -125,6 +126,11 @@ fn works_on(c: &Cluster, blocks: &[Block]) -> Result<()> {
     ensure!(names(&place)?.is_empty(), "files are left behind: {:?}", names(&place)?);
     println!("{seen}");
     Ok(())
+}
+
+#[test]
+fn a_first_plugin() -> Result<()> {
+    works("your-first-plugin")
 }
 
 #[test]
