@@ -136,7 +136,10 @@ impl Snapshot {
 fn excluded_files(project: &Path, excluded: &[PathBuf]) -> BTreeSet<FileId> {
     let mut relative = Vec::from(IGNORED_DIRECTORIES.map(PathBuf::from));
     if let Ok(plan) = BuildPlan::load(project) {
-        relative.push(plan.artifact.into());
+        // Without commands, the artifact is itself the source.
+        if !plan.build.is_empty() {
+            relative.push(plan.artifact.into());
+        }
         relative.extend(plan.interpreter.map(|interpreter| interpreter.artifact.into()));
         relative.extend(plan.ignore);
     }
@@ -181,8 +184,7 @@ mod tests {
     fn only_sources_are_watched() {
         let directory = tempfile::tempdir().unwrap();
         let project = directory.path();
-        let plan =
-            r#"{"name": "t", "language": "C", "build": [], "artifact": "t.wasm", "ignore": ["./gen/"]}"#;
+        let plan = r#"{"name": "t", "language": "C", "build": [["cc"]], "artifact": "t.wasm", "ignore": ["./gen/"]}"#;
         let sources = [".cargo/config.toml", "orlop-plugin.json", "src/lib.rs", "src/target/tests/a.rs"];
         let others = "t.wasm gen/a.c target/a tests/a.json src/.lib.rs.swp src/lib.rs~ src/#lib.rs# src/4913 Cargo.lock \
                       .git/index a/__pycache__/b env/pyvenv.cfg out/CACHEDIR.TAG cluster/store dev.log";
