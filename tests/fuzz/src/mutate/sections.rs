@@ -15,7 +15,7 @@ pub(super) fn mutate(input: &[u8], other: &[u8], random: &mut Random) -> Option<
             let again = sections.get(at)?.clone();
             sections.insert(random.below(sections.len() + 1), again);
         }
-        2 => {
+        2 if !sections.is_empty() => {
             let with = random.below(sections.len());
             sections.swap(at, with);
         }
