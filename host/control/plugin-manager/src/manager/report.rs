@@ -434,7 +434,10 @@ impl Reporter {
         let mine = json!(standing.own);
         if !standing.leads {
             let said = object.to_value().pointer("/status/masters").and_then(Value::as_array).cloned();
-            if said.is_some_and(|said| said.contains(&mine)) {
+            // After this master has written another report, the cached object may still show the one before it.
+            let is_unchanged =
+                self.told.get(object.name()).is_none_or(|told| told.standing.own == standing.own);
+            if is_unchanged && said.is_some_and(|said| said.contains(&mine)) {
                 return Ok(());
             }
             return self.patch(object, json!({ "masters": masters(object, mine) })).await;

@@ -229,12 +229,13 @@ impl PluginManager {
         serial: u64,
     ) -> (Request, Arc<Progress>) {
         let (number, kept) = kept.map_or((0, None), |(number, kept)| (number, Some(kept)));
+        let current_namespaces = self.current_namespaces(name);
         let request = Request {
             object: name.to_owned(),
             spec,
             kept,
             policy: self.policy.borrow().clone(),
-            current_namespaces: self.current_namespaces(name),
+            current_namespaces,
             revision: serial,
             number,
             health: Arc::new(Health::new(self.changed.clone())),
