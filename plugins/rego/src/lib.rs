@@ -18,6 +18,7 @@ mod negation;
 mod policies;
 mod program;
 mod review;
+mod subresource;
 mod syntax;
 mod template;
 mod verdict;

@@ -148,7 +148,7 @@ fn select<'a>(
 
     let mut evaluations = Vec::new();
     for (index, (template, parameters)) in program.templates.iter().zip(parameters).enumerate() {
-        if !review.operation.is_empty() && !template.operations.contains(&review.operation) {
+        if !review.is_for(&template.operations) {
             continue;
         }
 

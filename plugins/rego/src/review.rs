@@ -3,6 +3,7 @@
 use crate::Request;
 use crate::json::{self, object, text};
 use crate::program::EnforcementPoint;
+use crate::subresource;
 use anyhow::Result;
 use regorus::Value;
 
@@ -11,12 +12,20 @@ pub(crate) struct Review {
     pub(crate) value: Value,
     pub(crate) point: EnforcementPoint,
     /// Selects the templates. It is empty for a plain object in a suite.
-    pub(crate) operation: String,
+    operation: String,
     /// The object's Namespace, or null.
     pub(crate) namespace: Value,
 }
 
 impl Review {
+    /// Whether a template with these operations applies. An audit covers those for either kind of write.
+    pub(crate) fn is_for(&self, operations: &[String]) -> bool {
+        if self.point == EnforcementPoint::Audit {
+            return operations.iter().any(|operation| operation == "CREATE" || operation == "UPDATE");
+        }
+        self.operation.is_empty() || operations.contains(&self.operation)
+    }
+
     /// The case of a suite has the whole review in place of the object.
     pub(crate) fn from_case(request: &Request) -> Result<Self> {
         let value = json::parse(&request.object)?;
@@ -25,15 +34,24 @@ impl Review {
     }
 
     pub(crate) fn from_request(request: &Request, attributes: &Value) -> Result<Self> {
-        let operation = match request.operation {
+        let mut operation = match request.operation {
             1 => "CREATE",
             2 => "UPDATE",
             3 => "DELETE",
             4 => "CONNECT",
             _ => "UNKNOWN",
         };
-        let old = json::parse(&request.old_object)?;
-        let new = if operation == "DELETE" { old.clone() } else { json::parse(&request.object)? };
+        let mut old = json::parse(&request.old_object)?;
+        let mut new = if operation == "DELETE" { old.clone() } else { json::parse(&request.object)? };
+
+        if request.subresource == "scale" && text(&new["kind"]) != "Scale" {
+            old = subresource::scale(&old);
+            new = subresource::scale(&new);
+        } else if request.subresource == "binding" && text(&new["kind"]) != "Binding" {
+            operation = "CREATE";
+            old = Value::Null;
+            new = subresource::binding(&new);
+        }
 
         let is_namespace = request.group.is_empty() && request.kind == "Namespace";
         let namespace_name = if is_namespace { "" } else { &request.namespace };
@@ -44,7 +62,8 @@ impl Review {
             Some(api_version) => api_version.split_once('/').unwrap_or(("", api_version)),
             None => (request.group.as_str(), request.version.as_str()),
         };
-        let kind = strings(&[("group", group), ("version", version), ("kind", &request.kind)]);
+        let kind = json::string(&new["kind"]).unwrap_or(&request.kind);
+        let kind = strings(&[("group", group), ("version", version), ("kind", kind)]);
         let resource = strings(&[
             ("group", &request.group),
             ("version", &request.version),

@@ -139,7 +139,10 @@ fn rules(templates: &[program::Template], resources: &Resources<'_>) -> Vec<Valu
             for GroupResource { group, resource } in
                 kinds.iter().chain(&everything).flat_map(|kinds| resources.matching(kinds))
             {
-                rules.entry((group, &template.operations)).or_default().insert(resource);
+                let operations = resources::operations(&resource, &template.operations);
+                if !operations.is_empty() {
+                    rules.entry((group, operations)).or_default().insert(resource);
+                }
             }
         }
     }

@@ -41,6 +41,19 @@ pub(super) struct GroupResource {
     pub(super) resource: String,
 }
 
+/// Returns the operations with which a plugin receives the requests that a webhook receives with `wanted`.
+pub(super) fn operations<'a>(resource: &str, wanted: &'a [String]) -> Vec<&'a str> {
+    let wanted = wanted.iter().map(String::as_str);
+    let (for_webhook, for_plugin) = match resource.split_once('/').map(|(_, subresource)| subresource) {
+        None => return wanted.filter(|operation| *operation != "CONNECT").collect(),
+        Some("attach" | "exec" | "portforward" | "proxy") => ("CONNECT", "CONNECT"),
+        Some("binding") => ("CREATE", "UPDATE"),
+        Some("eviction") => ("CREATE", "CREATE"),
+        Some(_) => ("UPDATE", "UPDATE"),
+    };
+    wanted.filter(|operation| *operation == for_webhook).map(|_| for_plugin).collect()
+}
+
 pub(super) fn gvk(group: &str, version: &str, kind: &str) -> Gvk {
     Gvk { group: group.to_owned().into(), version: version.to_owned().into(), kind: kind.to_owned().into() }
 }

@@ -5,6 +5,7 @@ mod sandbox;
 use super::*;
 use orlop_apimachinery::ErrorChain;
 use serde_json::Value;
+use std::collections::BTreeMap;
 use std::fs;
 use tempfile::TempDir;
 
@@ -95,7 +96,7 @@ fn rules_cover_every_resource_that_can_have_the_kind() {
     );
     for (kinds, expected) in [
         ("apiGroups: [''], kinds: [Pod]", "'': [pods, pods/ephemeralcontainers, pods/resize]"),
-        ("apiGroups: [''], kinds: [PodExecOptions]", "'': [pods/exec]"),
+        ("apiGroups: [''], kinds: [Binding, PodExecOptions]", "'': [bindings, pods/binding]"),
         ("apiGroups: [policy], kinds: [Eviction]", "'': [pods/eviction]"),
         ("apiGroups: [extensions, networking.k8s.io], kinds: [Ingress]", "networking.k8s.io: [ingresses]"),
         ("apiGroups: [a.org], kinds: [Mouse]", "a.org: [mice]"),
@@ -107,11 +108,14 @@ fn rules_cover_every_resource_that_can_have_the_kind() {
         let constraint = constraint("a", &format!("match: {{kinds: [{{{kinds}}}]}}"));
         let Policies { program, warnings } = read(&[template(ALWAYS), constraint, crd.clone()]).unwrap();
 
-        let rules = program
-            .rules
-            .iter()
-            .map(|rule| (rule["apiGroups"][0].as_str().unwrap(), rule["resources"].clone()));
-        assert_eq!(rules.collect::<Value>(), yaml(&format!("{{{expected}}}")), "{kinds}");
+        let mut found = BTreeMap::<_, Vec<_>>::new();
+        for rule in &program.rules {
+            found
+                .entry(rule["apiGroups"][0].as_str().unwrap())
+                .or_default()
+                .extend(schema::items(&rule["resources"]));
+        }
+        assert_eq!(json!(found), yaml(&format!("{{{expected}}}")), "{kinds}");
         assert_eq!(warnings.len(), usize::from(expected.is_empty()), "{kinds}");
     }
 }

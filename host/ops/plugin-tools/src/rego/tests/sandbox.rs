@@ -233,6 +233,33 @@ fn a_template_receives_the_whole_review_of_its_operations() {
 }
 
 #[test]
+fn subresources_have_the_objects_that_a_webhook_receives() {
+    let rules = r#"violation[{"msg": json.marshal([r.operation, r.kind.kind, fields])}] {
+        r := input.review
+        fields := object.filter(r.object, ["spec", "status", "target"])
+    }"#;
+    let plugin =
+        build(&[template(rules), constraint("a", "match: {kinds: [{kinds: [Scale, Binding]}]}")]).unwrap();
+
+    for (subresource, parent, expected) in [
+        (
+            "scale",
+            "{kind: Deployment, spec: {replicas: 2, selector: {matchLabels: {a: b}}}}",
+            "[UPDATE, Scale, {spec: {replicas: 2}, status: {replicas: 0, selector: a=b}}]",
+        ),
+        ("binding", "{kind: Pod, spec: {nodeName: a}}", "[CREATE, Binding, {target: {kind: Node, name: a}}]"),
+    ] {
+        let request = Request {
+            operation: operation::UPDATE,
+            subresource: subresource.into(),
+            object: bytes(parent),
+            ..pod()
+        };
+        assert_eq!(decide(&plugin, request)["message"], format!("[a] {}", yaml(expected)));
+    }
+}
+
+#[test]
 fn the_inventory_is_fetched_only_as_far_as_it_is_read() {
     let rules = r#"violation[{"msg": name}] {
         pod := input.review.object
