@@ -131,7 +131,7 @@ pub(crate) struct NewArgs {
     /// Start from a copy of an example instead of a template
     #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples()))]
     example: Option<String>,
-    /// Programming language: rust, python, typescript, go, js or c; cloud plugins and planners have a template only in rust
+    /// Programming language: rust, rust-handlers, python, typescript, go, js or c; cloud plugins and planners have a template only in rust
     #[arg(long, value_name = "LANGUAGE", default_value = "rust")]
     lang: String,
     /// Directory in which to create the project
