@@ -169,7 +169,14 @@ impl LoopbackClient {
     }
 
     async fn may(&self, at: &ResourceRef<'_>, verb: &str) -> Result<(), Status> {
-        let attributes = attributes(at, verb);
+        // As over HTTPS, the only cluster-scoped object that a RoleBinding covers is its own Namespace.
+        let is_namespace = at.gvr.group.is_empty() && at.gvr.resource == "namespaces";
+        let is_own_namespace = is_namespace && at.name == at.namespace && verb != "create";
+        let mut attributes = attributes(at, verb);
+        if !is_own_namespace && self.row(at.gvr).is_ok_and(|row| !row.namespaced) {
+            attributes.namespace = "";
+        }
+
         match self.api.authorizer.authorize_request(self.trail(), &self.user, &attributes).await {
             Ok(()) => Ok(()),
             Err(denial) => Err(not_found_or(denial, &self.api.cache, &self.user, &attributes).await),

@@ -306,3 +306,23 @@ fn an_update_that_creates_needs_the_create_permission() {
         apply().await.ok();
     });
 }
+
+#[test]
+fn a_role_binding_does_not_cover_cluster_scoped_objects_in_process() {
+    use orlop_apimachinery::{Gvr, UserInfo};
+    use orlop_client::ResourceRef;
+
+    run(async {
+        let f = start().await;
+        f.bind("default", "cluster-admin", "jane").await;
+        let client = f.server.loopback(UserInfo { name: "jane".into(), ..UserInfo::default() });
+        let namespaces = Gvr::new("", "v1", "namespaces");
+        let roles = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterroles");
+
+        client.get(ResourceRef::new(&namespaces, "default", "default")).await.unwrap();
+        for (gvr, name) in [(&namespaces, "kube-system"), (&roles, "view")] {
+            let error = client.get(ResourceRef::new(gvr, "default", name)).await.unwrap_err();
+            assert!(error.to_string().contains("at the cluster scope"), "{error}");
+        }
+    });
+}
