@@ -33,10 +33,13 @@ pub(crate) fn test_once() -> Result<()> {
     ensure!(prerequisites::is_root()?, "{ROOT}");
     prerequisites::packages_to_test()?;
     prerequisites::wasm_target()?;
-    static_checks()?;
     let lints = Alongside::new()?;
-    step("building the libraries, with their lints");
-    artifacts::embedded_beside(|| run(lints.tell(cargo().args(["build", "--workspace", "--lib"]))))?;
+    // The static checks use one CPU or wait for downloads, so the plugins are built meanwhile.
+    artifacts::embedded_beside(|| {
+        static_checks()?;
+        step("building the libraries, with their lints");
+        run(lints.tell(cargo().args(["build", "--workspace", "--lib"])))
+    })?;
     rego::lint()?;
     artifacts::precompile_with(lints.tell(cargo().args(["build", "--workspace"])))?;
     step("building the binary and the tests, with their lints");
