@@ -290,11 +290,18 @@ pub(crate) fn parse(text: &str) -> Result<Url, UrlError> {
         return Err(UrlError::Credentials);
     }
     // The parser has resolved `..` segments, except for those that only some servers recognize: `..%2f`, `..;`.
-    let path = url.path().to_ascii_lowercase();
-    if path.replace("%2e", ".").contains("..") || path.contains("%25") {
+    if has_ambiguous_path(url.path()) {
         return Err(UrlError::AmbiguousPath);
     }
     Ok(url)
+}
+
+/// Whether a URL or a path has `..` in any spelling, or double encoding, before its query.
+pub(crate) fn has_ambiguous_path(text: &str) -> bool {
+    let path = text.split(['?', '#']).next().unwrap_or_default();
+    // URL parsers skip these characters.
+    let path = path.replace(['\t', '\n', '\r'], "").to_ascii_lowercase();
+    path.replace("%2e", ".").contains("..") || path.contains("%25")
 }
 
 /// Whether `url` is at or below `base`.

@@ -61,6 +61,10 @@ impl Request {
         if !endpoint::covers(&client.base, &url) {
             return Err(GatewayError::OutsideEndpoint(client.base.to_string()));
         }
+        // A tenant's part of a path, as in `/NAMESPACE/KEY`, must not cancel the plugin's part.
+        if client.endpoint.is_named() && endpoint::has_ambiguous_path(&self.url) {
+            return Err(GatewayError::Url(endpoint::UrlError::AmbiguousPath));
+        }
         if self.body.len() > client.limits.request_bytes {
             return Err(GatewayError::BodyTooLarge(client.limits.request_bytes));
         }

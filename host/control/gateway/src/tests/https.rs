@@ -48,6 +48,9 @@ async fn urls_stay_below_a_declared_and_granted_endpoint() {
     for url in ["../admin", &server.url("/v10")] {
         assert_fails(host.get(url).await, "not at or below");
     }
+    for url in ["/shop/../bank", "/shop/%2E./bank", "/shop/.\t.\\bank"] {
+        assert_fails(host.get(url).await, "no `..`");
+    }
     let to = |name: &str| host.send(Https { endpoint: name.into(), ..query("GET", "") }, SHOP);
     assert_fails(to("undeclared").await, "does not declare");
     assert_fails(to("other").await, "`orlop plugin grant mine --endpoint other=URL`");
