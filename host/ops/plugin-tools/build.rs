@@ -124,7 +124,7 @@ fn collect(directory: &Path, prefix: &str, files: &mut Vec<(String, PathBuf)>) -
 /// Lists a directory without the files that build tools leave there.
 fn entries(directory: &Path) -> io::Result<Vec<PathBuf>> {
     let is_source = |name: &str| match name.strip_prefix('.') {
-        Some(hidden) => ["cargo", "gitignore"].contains(&hidden),
+        Some(hidden) => ["cargo", "gitattributes", "gitignore"].contains(&hidden),
         None => !["target", "node_modules", "__pycache__", "package-lock.json"].contains(&name),
     };
     let mut paths =
