@@ -15,17 +15,47 @@ mod writer;
 pub(crate) use children::AppliedChildren;
 pub(crate) use kinds::{Kinds, Phase, Subject};
 pub(crate) use primary::add_finalizer;
-pub(crate) use retention::delete_unreferenced;
+pub(crate) use retention::{delete_unreferenced, release_protected};
 pub(crate) use writer::{ObjectId, OwnWrites, Transition, Writer};
 
+use crate::cache::Caches;
 use crate::plan::{Failure, Op, Plan, PlannedWrite};
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{Gvr, Object};
+use std::collections::HashSet;
+use std::sync::Arc;
+
+fn deletes(write: &PlannedWrite) -> bool {
+    matches!(write.op, Op::Delete | Op::DeleteCollection) || write.subresource == "eviction"
+}
+
+/// Returns an object that the plan's `writes` delete, and that was edited after the decision had seen it.
+pub(crate) fn edited_target<'o>(
+    caches: &Caches,
+    plan: &Plan,
+    mut seen: impl Iterator<Item = (&'o Gvr, &'o Arc<Object>)>,
+) -> Option<ObjectId> {
+    let target = |write: &PlannedWrite| ObjectId {
+        gvr: write.gvr(),
+        namespace: write.namespace.clone(),
+        name: write.name.clone(),
+    };
+    let targets: HashSet<_> = plan.writes.iter().filter(|write| deletes(write)).map(target).collect();
+    if targets.is_empty() {
+        return None;
+    }
+
+    seen.find_map(|(gvr, object)| {
+        let id = targets.get(&ObjectId::of(gvr, object))?;
+        let current = caches.existing(gvr)?.cache.get(&id.namespace, &id.name)?;
+        (!current.is_being_deleted() && !applied::is_same(&current, object)).then(|| id.clone())
+    })
+}
 
 /// One plan that is being committed.
 pub(crate) struct Commit<'c, 'w> {
     pub(crate) writer: &'c mut Writer<'w>,
     pub(crate) plan: &'c mut Plan,
-    /// Whether the decision had no error and no failed query.
+    /// Whether the decision had no error, no failed query and no [`edited_target`].
     pub(crate) may_delete: bool,
     /// Set if a deletion was left out, so that the key must be retried.
     pub(crate) has_withheld: bool,
@@ -34,9 +64,6 @@ pub(crate) struct Commit<'c, 'w> {
 impl Commit<'_, '_> {
     /// Performs the plan's `writes`, which is all that a key without a primary has.
     pub(crate) async fn writes(&mut self, about: Option<&Object>) -> Result<(), Failure> {
-        let deletes = |write: &PlannedWrite| {
-            matches!(write.op, Op::Delete | Op::DeleteCollection) || write.subresource == "eviction"
-        };
         if let Some(first) = self.plan.writes.iter().position(deletes).filter(|_| !self.may_delete) {
             // Later writes may rely on the deletion, or record it.
             self.plan.writes.truncate(first);
@@ -61,8 +88,11 @@ impl Commit<'_, '_> {
         let mut result = Ok(());
         let mut obsolete = Vec::new();
         if let Some(bodies) = self.plan.children.take().filter(|_| !has_error) {
-            let desired = children::identify(self.writer.controller, subject, bodies)?;
+            let mut desired = children::identify(self.writer.controller, subject, bodies)?;
             obsolete = children::obsolete(subject, &desired);
+            if !self.may_delete {
+                self.has_withheld |= children::keep_data(subject, &mut desired, &self.writer.child_manager());
+            }
 
             if is_alive && !subject.is_finalizing {
                 let failures = children::apply(self.writer, subject, desired, applied).await?;

@@ -14,7 +14,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Object, Reason};
-use orlop_retention::managed_fields;
+use orlop_retention::{PRUNE, managed_fields};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -90,6 +90,32 @@ pub(super) fn obsolete<'s>(subject: &'s Subject, desired: &[Desired]) -> Vec<&'s
         .collect()
 }
 
+/// Adds the keys that the plan would remove from Secrets and ConfigMaps. Returns whether there are any.
+pub(super) fn keep_data(subject: &Subject, desired: &mut [Desired], manager: &str) -> bool {
+    let existing = by_id(subject);
+    let mut has_kept = false;
+
+    for Desired { id, body } in desired.iter_mut().filter(|child| child.id.gvr.group.is_empty()) {
+        let Some(live) = existing.get(id).map(|live| live.to_value()) else { continue };
+        let owned = managed_fields(&live, manager);
+        for field in ["data", "binaryData"] {
+            for (key, value) in live[field].as_object().into_iter().flatten() {
+                let is_dropped =
+                    ["data", "binaryData", "stringData"].iter().all(|it| body[it][key].is_null());
+                if is_dropped && owned[format!("f:{field}")][format!("f:{key}")].is_object() {
+                    merge_patch(body, &json!({ field: { key: value } }));
+                    has_kept = true;
+                }
+            }
+        }
+    }
+    has_kept
+}
+
+fn by_id(subject: &Subject) -> HashMap<ObjectId, &Arc<Object>> {
+    subject.children.iter().map(|child| (ObjectId::of(&child.gvr, &child.object), &child.object)).collect()
+}
+
 /// Applies the children in order, and returns the failure in each namespace. A failure skips the later children of its
 /// namespace, and one that shows a stale decision skips all.
 pub(super) async fn apply(
@@ -98,11 +124,7 @@ pub(super) async fn apply(
     desired: Vec<Desired>,
     applied: &mut AppliedChildren,
 ) -> Result<BTreeMap<String, Failure>, Failure> {
-    let existing: HashMap<ObjectId, &Arc<Object>> = subject
-        .children
-        .iter()
-        .map(|child| (ObjectId::of(&child.gvr, &child.object), &child.object))
-        .collect();
+    let existing = by_id(subject);
     let before = std::mem::take(applied);
     let mut children = Children { writer, subject, before, applied };
 
@@ -173,6 +195,11 @@ impl Children<'_, '_> {
         {
             self.applied.insert(fingerprint);
             return Ok(());
+        }
+
+        if retention::would_empty_secret(&body, &live, &manager) {
+            let problem = format!("would lose all its data; annotate it with {PRUNE}=true to allow that");
+            return Err(refused(id, Reason::Forbidden, &problem));
         }
 
         let changed = || refused(id, Reason::Conflict, "changed during the decision");

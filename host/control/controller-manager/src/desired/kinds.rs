@@ -58,6 +58,12 @@ pub(crate) struct Subject {
 }
 
 impl Subject {
+    /// Returns the primary and its children.
+    pub(crate) fn objects(&self) -> impl Iterator<Item = (&Gvr, &Arc<Object>)> {
+        let children = self.children.iter().map(|child| (&child.gvr, &child.object));
+        children.chain([(&self.kind.shared.gvr, &self.object)])
+    }
+
     /// Returns the primary's latest cached version, unless it was deleted.
     pub(super) fn current(&self) -> Option<Arc<Object>> {
         let cached = self.kind.shared.cache.get(self.object.namespace(), self.object.name());

@@ -1,7 +1,8 @@
 //! The annotation that marks an object as a child: `RESOURCE/NAMESPACE/NAME/DIGEST`, where the first three name its primary.
 //!
-//! The digest covers the plugin, the primary's UID and the child's own name. The annotation is therefore invalid on a
-//! copy, for another plugin and for a new primary with the same name, and cannot be computed without the primary's UID.
+//! The digest covers the plugin, the primary and the child's own name, so the annotation is invalid on a copy and for
+//! another plugin. In its own namespace, a primary is identified by name: when it is recreated or restored, it must find
+//! its password instead of generating another. Elsewhere it is identified by UID, which other tenants do not know.
 
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::ResourceRef;
@@ -32,8 +33,13 @@ impl Owner<'_> {
 
     /// Returns the annotation for a child. Stored objects depend on this format.
     pub(super) fn annotation(&self, child: ResourceRef<'_>) -> String {
-        let parts = [self.user, self.primary.uid(), &child.gvr.group_resource(), child.namespace, child.name];
-        format!("{}/{:.32}", self.path(), hex::encode(Sha256::digest(parts.join("/"))))
+        let is_namespace = self.gvr.group_resource() == "namespaces";
+        let own_namespace = if is_namespace { self.primary.name() } else { self.primary.namespace() };
+        let path = self.path();
+        let primary = if child.namespace == own_namespace { &path } else { self.primary.uid() };
+
+        let parts = [self.user, primary, &child.gvr.group_resource(), child.namespace, child.name];
+        format!("{path}/{:.32}", hex::encode(Sha256::digest(parts.join("/"))))
     }
 
     pub(super) fn owns(&self, gvr: &Gvr, object: &Object) -> bool {

@@ -73,6 +73,17 @@ pub(super) fn will_be_prunable(desired: &mut Value, live: &Value, manager: &str)
     check(desired, by_user.or(annotation(desired)), has_foreign_data(&remaining, manager)).is_ok()
 }
 
+/// Whether an apply would remove all of the plugin's keys from a Secret that may not be pruned. The usual cause is an
+/// endpoint's successful but empty response.
+pub(super) fn would_empty_secret(desired: &Value, live: &Value, manager: &str) -> bool {
+    let has_keys = |map: &Value| map.as_object().is_some_and(|map| map.keys().any(|key| key != "."));
+    desired["apiVersion"] == "v1"
+        && desired["kind"] == "Secret"
+        && !has_keys(&desired["data"])
+        && has_keys(&managed_fields(live, manager)["f:data"])
+        && annotation(desired).or(annotation(live)) != Some("true")
+}
+
 /// Checks what the garbage collector would delete after the child, in the garbage collector's own indexes.
 fn check_dependents(caches: &Caches, child: &Object, manager: &str) -> Result<(), Retention> {
     let watched: Vec<_> = caches.served().collectable().filter_map(|it| caches.existing(&it.gvr)).collect();
@@ -103,6 +114,23 @@ fn remove_reference(child: &Object, primary: &Object) -> Option<Edit> {
         owners.retain(|owner| owner["uid"] != primary.uid());
         Edit::Merge(json!({ "metadata": { "ownerReferences": owners } }))
     })
+}
+
+/// Removes the owner references of children that a user has protected or added data to. This must not wait for a plan
+/// with children: a primary that keeps failing is the most likely one to be deleted.
+pub(crate) async fn release_protected(
+    writer: &mut Writer<'_>,
+    primary: &Object,
+    children: &[Child],
+) -> Result<(), Failure> {
+    let manager = writer.child_manager();
+    for Child { gvr, object } in children.iter().filter(|child| refers_to(&child.object, primary)) {
+        tokio::task::coop::consume_budget().await;
+        if matches!(check_live(object, &manager), Err(Retention::OptedOut | Retention::ForeignData)) {
+            writer.edit(gvr, object.clone(), |latest| Ok(remove_reference(latest, primary))).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Deletes the children that may be deleted, and reports the others. Returns the first failure.

@@ -3,11 +3,11 @@
 use super::Context;
 use super::decision::{self, Decided, Role, Transcript, Undecided};
 use super::lanes::{Lane, Slot};
-use super::revision::{Input, Revision};
+use super::revision::{Content, Input, Revision};
 use super::tracker::{History, Next};
 use super::trial::Trial;
 use crate::controller::{Controller, MAX_SILENT_CONFLICTS, cooldown_after};
-use crate::desired::{self, Commit, Phase, Writer};
+use crate::desired::{self, Commit, Phase, Subject, Writer};
 use crate::inputs::{self, GatherError, PendingKey};
 use crate::keys::Key;
 use crate::plan::{Failure, Plan};
@@ -23,6 +23,9 @@ const BACKOFF: Duration = Duration::from_millis(100);
 /// The same, if the decision sent a request.
 const OUTBOUND_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(300);
+/// A key that does not converge is decided once in this interval, after a burst.
+const THROTTLE_INTERVAL: Duration = Duration::from_secs(1);
+const THROTTLE_BURST: u32 = 50;
 
 /// Why a key is retried.
 #[derive(Debug, thiserror::Error)]
@@ -51,7 +54,10 @@ pub(super) async fn process(context: Arc<Context>, key: Key, mut history: Box<Hi
         match Box::pin(attempt.run()).await {
             Err(KeyError::Undecided(Undecided::Busy(needed))) => lane = needed,
             _ if context.stopped.is_cancelled() => return,
-            result => break (attempt.settle(result), cooldown_after(attempt.transcript.request_bytes)),
+            result => {
+                let cooldown = cooldown_after(attempt.transcript.request_bytes).max(attempt.throttle());
+                break (attempt.settle(result), cooldown);
+            }
         }
     };
 
@@ -123,7 +129,7 @@ impl<'a> Attempt<'a> {
         self.commit(&input, decided.plan?).await
     }
 
-    /// Prunes the children of deleted primaries, and adds the finalizer.
+    /// Prunes the children of deleted primaries, releases protected ones, and adds the finalizer.
     async fn prepare(&mut self) -> Result<(), KeyError> {
         let Context { kinds, tracker, .. } = &**self.context;
         let deleted = kinds.take_deleted(self.key);
@@ -145,6 +151,7 @@ impl<'a> Attempt<'a> {
                 self.history.deleted.pop();
             }
             let Some(object) = self.object.clone() else { return Ok(()) };
+            desired::release_protected(&mut writer, &object, &kinds.children(kind, &object)).await?;
             desired::add_finalizer(&mut writer, kind, object).await
         };
         let result = writes.await.map_err(KeyError::Write).and(writer.catch_up().await.map_err(behind));
@@ -220,9 +227,24 @@ impl<'a> Attempt<'a> {
         Decided { plan: Ok(Plan::default()), transcript: Transcript::default() }
     }
 
+    /// Returns the reason if a plan's deletions may be based on missing or outdated data.
+    fn reason_to_withhold(&self, input: &Input, plan: &Plan) -> Option<String> {
+        let lists = self.transcript.answers.iter().filter_map(|answer| match &answer.content {
+            Content::Objects(gvr, objects) => Some(objects.iter().map(move |object| (gvr, object))),
+            _ => None,
+        });
+        let seen = input.subject.iter().flat_map(Subject::objects).chain(lists.flatten());
+
+        self.transcript.failed_query.clone().or_else(|| {
+            let edited = desired::edited_target(&self.controller.caches, plan, seen)?;
+            Some(format!("{edited} changed during the decision"))
+        })
+    }
+
     async fn commit(&mut self, input: &Input, mut plan: Plan) -> Result<(), KeyError> {
         let tracker = &self.context.tracker;
-        let may_delete = plan.error.is_empty() && self.transcript.failed_query.is_none();
+        let reason_to_withhold = self.reason_to_withhold(input, &plan);
+        let may_delete = plan.error.is_empty() && reason_to_withhold.is_none();
         let mut writer = Writer::new(self.controller, &mut self.history.unseen);
 
         tracker.begin_writing(self.key);
@@ -231,7 +253,7 @@ impl<'a> Attempt<'a> {
             Some(subject) => commit.all(subject, &mut self.history.applied).await,
             None => commit.writes(self.object.as_deref()).await,
         };
-        let withheld = self.transcript.failed_query.clone().filter(|_| commit.has_withheld);
+        let withheld = reason_to_withhold.filter(|_| commit.has_withheld);
 
         // After an error, the next decision waits again before it starts.
         let _ = writer.catch_up().await;
@@ -269,6 +291,24 @@ impl<'a> Attempt<'a> {
             tracker.wake(self.key.clone());
         }
         result
+    }
+
+    /// Counts the decision towards the key's rate limit, and returns how long the next one must wait.
+    fn throttle(&mut self) -> Option<Duration> {
+        let requeues_at_once = self.after.is_some_and(|after| after < THROTTLE_INTERVAL);
+        if !self.has_written && !self.transcript.has_sent && !requeues_at_once {
+            return None;
+        }
+
+        let now = Instant::now();
+        let refilled_at = self.history.refilled_at.unwrap_or(now).max(now) + THROTTLE_INTERVAL;
+        self.history.refilled_at = Some(refilled_at);
+        let delay = (refilled_at - now).checked_sub(THROTTLE_INTERVAL * THROTTLE_BURST)?;
+
+        let message = "the object is reconciled continuously; check whether the plugin writes a new value each time, \
+                       such as a timestamp, or requeues without a delay";
+        self.controller.applier.warn(self.object.as_deref(), "ReconcileThrottled", message.to_owned());
+        Some(delay)
     }
 
     fn settle(&mut self, result: Result<(), KeyError>) -> Next {

@@ -33,6 +33,8 @@ pub(super) struct History {
     /// Earlier primaries with this key, whose children must still be pruned.
     pub(super) deleted: Vec<Arc<Object>>,
     pub(super) replay: Option<Replay>,
+    /// When the key's rate limit allows a full burst again.
+    pub(super) refilled_at: Option<Instant>,
 }
 
 /// When a key is reconciled next, apart from changes.

@@ -208,3 +208,57 @@ async fn an_apply_needs_both_verbs_and_does_not_own_its_object() {
     assert!(cluster.get("configmaps/c", "/metadata/ownerReferences").is_null());
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_recreated_primary_inherits_only_the_children_in_its_namespace() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let children =
+        ["default", "other"].map(|it| child("Secret", "s", json!({"metadata": {"namespace": it}})));
+    cluster.script("deployments/a", &[], json!({"children": children, "status": {"done": true}}));
+    cluster.becomes("deployments/a", "/status/done", true).await;
+
+    cluster.delete("deployments/a").await;
+    cluster.script("deployments/a", &[], json!({}));
+    let item = plugin.decided(&cluster, "a", 2).await;
+    assert_eq!(item["children"][0]["metadata"]["namespace"], "default");
+    assert!(item["children"][1].is_null() && cluster.exists("secrets/other/s"));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_child_can_be_protected_while_its_primary_fails() {
+    let cluster = Scripted::new("v1").start();
+    cluster.script("deployments/a", &[], json!({"children": [child("ConfigMap", "c", json!({}))]}));
+    cluster.becomes("configmaps/c", "/metadata/ownerReferences/0/name", "a").await;
+    cluster.script("deployments/a", &[], json!({"error": "broken"}));
+    cluster.await_event("ReconcileFailed", "broken").await;
+
+    edit_as_user(
+        &cluster,
+        "configmaps",
+        "c",
+        json!({"metadata": {"annotations": {"orlop.dev/prune": "false"}}}),
+    );
+    cluster.becomes("configmaps/c", "/metadata/ownerReferences/0", Value::Null).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_secret_keeps_its_keys_after_a_failed_query_or_an_empty_plan() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let plan = |key: &str| json!({"children": [child("Secret", "s", json!({"stringData": {key: "a"}}))]});
+    cluster.script("deployments/a", &[], plan("old"));
+    cluster.until("it exists", || cluster.exists("secrets/s")).await;
+
+    cluster.script("deployments/a", &[https("GET", "down")], plan("new"));
+    cluster.becomes("secrets/s", "/data", json!({"old": "YQ==", "new": "YQ=="})).await;
+    plugin.release.cancel();
+    cluster.becomes("secrets/s", "/data", json!({"new": "YQ=="})).await;
+
+    cluster.script("deployments/a", &[], json!({"children": [child("Secret", "s", json!({}))]}));
+    cluster.await_event("ReconcileFailed", "would lose all its data").await;
+    assert_eq!(cluster.get("secrets/s", "/data/new"), "YQ==");
+    cluster.stop().await;
+}

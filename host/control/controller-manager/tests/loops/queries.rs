@@ -221,3 +221,33 @@ async fn a_start_key_is_a_timer_without_an_object() {
     assert!(item["object"].is_null() && item["key"]["resource"].is_null(), "{item}");
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn an_object_that_is_edited_during_a_decision_is_not_deleted_by_it() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let delete = json!({"op": "delete", "apiVersion": "apps/v1", "resource": "deployments", "namespace": "default",
+        "name": "a"});
+    cluster.script("deployments/a", &[https("GET", "slow")], json!({"writes": [delete]}));
+    cluster.until("it waits", || plugin.sent().len() == 1).await;
+    cluster.script("deployments/a", &[], json!({"writes": []}));
+    cluster.drain().await;
+
+    plugin.release.cancel();
+    cluster.await_event("ReconcileFailed", "default/a changed during the decision").await;
+    assert!(cluster.exists("deployments/a"));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_key_that_does_not_converge_is_throttled() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let began = std::time::Instant::now();
+    cluster.script("deployments/a", &[https("POST", "fast")], json!({"afterMilliseconds": 1}));
+
+    cluster.await_event("ReconcileThrottled", "reconciled continuously").await;
+    cluster.drain().await;
+    assert!(plugin.sent().len() as u64 <= 51 + began.elapsed().as_secs());
+    cluster.stop().await;
+}
