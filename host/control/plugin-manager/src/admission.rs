@@ -1,7 +1,7 @@
 //! Runs admission plugins for the API server.
 //!
 //! A request is matched against the rules of the active plugins, their context objects are looked up, and the request
-//! is queued for a worker thread. The worker takes all waiting requests through the chain as one batch. Async threads
+//! is queued for a worker thread. The worker takes waiting requests through the chain in batches. Async threads
 //! never run plugin code, and workers never wait for the answers to queries; see [`waiting`].
 //!
 //! Invariant: if a plugin fails and its policy is `Fail`, the request is denied; [`failure`] has the exceptions that
@@ -170,7 +170,7 @@ impl PluginAdmission {
     /// Lets a worker take requests through the chain until each is decided or has to wait.
     async fn dispatch(&self, phase: Phase, chain: &Arc<Chain>, cases: Vec<Case>) -> Option<Vec<Case>> {
         let (reply, answer) = tokio::sync::oneshot::channel();
-        self.workers.send(Job { phase, chain: chain.clone(), cases, reply }).await;
+        self.workers.send(Job::new(phase, chain.clone(), cases, reply)).await;
         answer.await.ok()
     }
 

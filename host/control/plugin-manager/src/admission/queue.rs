@@ -1,6 +1,9 @@
 //! The queues in front of the threads that run admission plugins.
 //!
 //! Large requests have a queue and a thread of their own, so that they never delay ordinary ones.
+//!
+//! A small request can keep a custom plugin busy until its deadline too. So in each queue, a namespace has only one job
+//! for custom plugins in line or running, and that job shares its batch with no other.
 
 use super::chain::Chain;
 use super::context::ContextSource;
@@ -9,7 +12,7 @@ use super::worker::{Case, Worker};
 use orlop_plugin::admission::MAX_BATCH;
 use orlop_plugin::manifest::admission::Phase;
 use parking_lot::{Condvar, Mutex};
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
@@ -30,11 +33,15 @@ pub(super) struct Job {
     pub(super) chain: Arc<Chain>,
     pub(super) cases: Vec<Case>,
     pub(super) reply: oneshot::Sender<Vec<Case>>,
+    /// The namespace whose turn it takes, if it calls a custom plugin.
+    tenant: Option<String>,
 }
 
 #[derive(Default)]
 struct State {
     jobs: VecDeque<Job>,
+    /// The further jobs of each namespace that has one in line or running.
+    backlogs: HashMap<String, VecDeque<Job>>,
     is_closed: bool,
 }
 
@@ -50,6 +57,42 @@ struct Queue {
 pub(super) struct Workers {
     ordinary: Arc<Queue>,
     large: Arc<Queue>,
+}
+
+impl Job {
+    pub(super) fn new(
+        phase: Phase,
+        chain: Arc<Chain>,
+        cases: Vec<Case>,
+        reply: oneshot::Sender<Vec<Case>>,
+    ) -> Self {
+        let mut custom = chain.links().iter().filter(|link| !link.active.builtin);
+        let case = custom.find_map(|link| cases.iter().find(|case| link.concerns(phase, &case.request)));
+        let tenant = case.map(|case| case.request.namespace.clone());
+        Self { phase, chain, cases, reply, tenant }
+    }
+}
+
+impl State {
+    fn push(&mut self, job: Job) {
+        if let Some(tenant) = &job.tenant {
+            if let Some(backlog) = self.backlogs.get_mut(tenant) {
+                backlog.push_back(job);
+                return;
+            }
+            self.backlogs.insert(tenant.clone(), VecDeque::new());
+        }
+        self.jobs.push_back(job);
+    }
+
+    /// Puts the namespace's next job at the end of the line.
+    fn end_turn(&mut self, tenant: &str) {
+        if let Some(next) = self.backlogs.get_mut(tenant).and_then(VecDeque::pop_front) {
+            self.jobs.push_back(next);
+        } else {
+            self.backlogs.remove(tenant);
+        }
+    }
 }
 
 impl Workers {
@@ -70,7 +113,7 @@ impl Workers {
         let queue = if is_large { &self.large } else { &self.ordinary };
         if let Ok(permit) = queue.capacity.acquire().await {
             permit.forget();
-            queue.state.lock().jobs.push_back(job);
+            queue.state.lock().push(job);
             queue.waiting.notify_one();
         }
     }
@@ -108,8 +151,14 @@ impl Queue {
                 take_batch(&mut state.jobs, if self.is_for_large { 1 } else { MAX_BATCH })
             };
             self.capacity.add_permits(jobs.len());
+
+            let tenant = jobs.first_mut().and_then(|job| job.tenant.take());
             jobs.retain(|job| !job.reply.is_closed());
             worker.process(jobs);
+
+            if let Some(tenant) = tenant {
+                self.state.lock().end_turn(&tenant);
+            }
             if self.is_for_large {
                 worker.drop_instances();
             }
@@ -117,13 +166,15 @@ impl Queue {
     }
 }
 
-/// The first jobs that share phase and chain, up to `max` requests.
+/// The first jobs that share phase and chain, up to `max` requests, or one job for custom plugins.
 fn take_batch(jobs: &mut VecDeque<Job>, max: usize) -> Vec<Job> {
     let mut taken: Vec<Job> = Vec::new();
     let mut count = 0;
     while let Some(next) = jobs.front() {
         let fits = taken.first().is_none_or(|first| {
-            first.phase == next.phase
+            first.tenant.is_none()
+                && next.tenant.is_none()
+                && first.phase == next.phase
                 && Arc::ptr_eq(&first.chain, &next.chain)
                 && count + next.cases.len() <= max
         });
@@ -134,4 +185,35 @@ fn take_batch(jobs: &mut VecDeque<Job>, max: usize) -> Vec<Job> {
         taken.extend(jobs.pop_front());
     }
     taken
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn take(state: &mut State) -> Vec<String> {
+        take_batch(&mut state.jobs, MAX_BATCH).into_iter().map(|job| job.tenant.unwrap_or_default()).collect()
+    }
+
+    #[test]
+    fn namespaces_take_turns_and_none_occupies_two_threads() {
+        let chain = Arc::new(Chain::default());
+        let mut state = State::default();
+        for tenant in [Some("slow"), Some("slow"), Some("slow"), None, None, Some("shop")] {
+            let job = Job::new(Phase::Validate, chain.clone(), Vec::new(), oneshot::channel().0);
+            state.push(Job { tenant: tenant.map(str::to_owned), ..job });
+        }
+
+        assert_eq!(take(&mut state), ["slow"]);
+        state.end_turn("slow");
+        for expected in [&["", ""][..], &["shop"], &["slow"], &[]] {
+            assert_eq!(take(&mut state), expected);
+        }
+
+        state.end_turn("slow");
+        assert_eq!(take(&mut state), ["slow"]);
+        state.end_turn("slow");
+        state.end_turn("shop");
+        assert!(state.backlogs.is_empty());
+    }
 }
