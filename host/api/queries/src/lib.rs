@@ -146,6 +146,9 @@ pub enum Outcome {
     Result(Value),
     /// Why there is no result. It contains no credentials.
     Error(String),
+    /// An error that concerns only this image, and is no sign of an outage. The plugin sees no difference.
+    #[serde(rename = "error", skip_deserializing)]
+    Refused(String),
 }
 
 /// Whether a query may change something outside the cluster.

@@ -40,7 +40,10 @@ impl Outbound for Revision {
     async fn image(&self, query: &Image, origin: Origin<'_>) -> Outcome {
         match self.look_up(query, origin).await {
             Ok(result) => Outcome::Result(result),
-            Err(error) => Outcome::Error(format!("image {:.500}: {}", query.reference, ErrorChain(&error))),
+            Err(error) => {
+                let message = format!("image {:.500}: {}", query.reference, ErrorChain(&error));
+                if error.is_outage() { Outcome::Error(message) } else { Outcome::Refused(message) }
+            }
         }
     }
 }

@@ -57,7 +57,7 @@ impl Host {
 fn into_result(outcome: Outcome) -> Result<Value, String> {
     match outcome {
         Outcome::Result(value) => Ok(value),
-        Outcome::Error(message) => Err(message),
+        Outcome::Error(message) | Outcome::Refused(message) => Err(message),
     }
 }
 

@@ -47,7 +47,7 @@ impl From<Outcome> for Content {
     fn from(outcome: Outcome) -> Self {
         match outcome {
             Outcome::Result(result) => Self::Result(result.to_string().into(), result["status"].as_u64()),
-            Outcome::Error(message) => Self::Error(message),
+            Outcome::Error(message) | Outcome::Refused(message) => Self::Error(message),
         }
     }
 }

@@ -40,6 +40,22 @@ impl From<GatewayError> for ImageError {
 }
 
 impl ImageError {
+    /// Whether the registry or the plugin is broken. Naming or pushing an image must not be enough to cause this, because
+    /// an outage exempts some requests from admission.
+    pub(crate) fn is_outage(&self) -> bool {
+        match self {
+            Self::Gateway(error) => error.failure().is_some_and(|failure| {
+                matches!(
+                    failure.reason,
+                    Reason::InvalidSecret | Reason::Unreachable | Reason::Throttled | Reason::Slow
+                )
+            }),
+            Self::Status(status) => status.is_server_error() || *status == StatusCode::TOO_MANY_REQUESTS,
+            Self::Key(_) => true,
+            _ => false,
+        }
+    }
+
     /// Whether another namespace might have got a result.
     pub(super) fn is_throttled(&self) -> bool {
         self.failure().is_some_and(|failure| failure.reason == Reason::Throttled)

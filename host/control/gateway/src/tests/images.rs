@@ -73,6 +73,19 @@ async fn tags_resolve_once_and_only_within_the_grant() {
 }
 
 #[tokio::test]
+async fn the_choice_of_an_image_is_not_an_outage() {
+    let host = host_with(|path| respond(path.rsplit('/').next()?.parse().ok()?, "", "")).await;
+    let look_up = async |reference: &str| {
+        host.outbound.image(&Image { reference: reference.into(), public_keys: Vec::new() }, SHOP).await
+    };
+
+    for reference in ["not valid", "other/app", "app:404", "app:403", "app:200"] {
+        assert!(matches!(look_up(reference).await, Outcome::Refused(_)), "{reference}");
+    }
+    assert!(matches!(look_up("app:500").await, Outcome::Error(_)));
+}
+
+#[tokio::test]
 async fn signatures_of_cosign_are_verified() {
     let host = host_with(registry).await;
     for (key, other) in [("p256", "p384"), ("p384", "rsa"), ("rsa", "p256")] {

@@ -25,6 +25,8 @@ pub(super) struct Answered {
     pub(super) json: Bytes,
     /// Whether the plugin may be unable to decide because something that it depends on is broken.
     pub(super) may_be_outage: bool,
+    /// See [`orlop_queries::Outcome::Refused`]. It explains a failure, whatever the other answers are.
+    pub(super) is_refused: bool,
     /// Set if this was an index look-up in the request's own resource, and found nothing.
     pub(super) vacancy: Option<Filter>,
 }
@@ -72,7 +74,8 @@ impl Decision {
     }
 
     pub(super) fn may_be_outage(&self) -> bool {
-        self.transcript.answers.iter().any(|answer| answer.may_be_outage)
+        let answers = &self.transcript.answers;
+        answers.iter().any(|answer| answer.may_be_outage) && !answers.iter().any(|answer| answer.is_refused)
     }
 
     /// Returns the input of the next call.

@@ -163,6 +163,7 @@ impl Resolver {
 
         Ok(match outcome {
             Outcome::Error(message) => Answered { may_be_outage: true, ..failure(query, &message) },
+            Outcome::Refused(message) => Answered { is_refused: true, ..failure(query, &message) },
             // Only the plugin can tell whether an endpoint's response makes sense.
             Outcome::Result(result) => Answered {
                 may_be_outage: matches!(query, Query::Https(_)),
@@ -242,5 +243,5 @@ fn failure(query: &Query, message: &str) -> Answered {
 fn encode(query: &Query, field: &str, json: &[u8]) -> Answered {
     let head = format!(r#"{{"query":{},"{field}":"#, json!(query));
     let json = [head.as_bytes(), json, b"}"].concat().into();
-    Answered { query: query.clone(), json, may_be_outage: false, vacancy: None }
+    Answered { query: query.clone(), json, may_be_outage: false, is_refused: false, vacancy: None }
 }

@@ -36,7 +36,7 @@ impl Outbound for Endpoint {
     }
 
     async fn image(&self, _: &Image, _: Origin<'_>) -> Outcome {
-        Outcome::Error("no registry is granted".into())
+        Outcome::Refused("no registry is granted".into())
     }
 }
 
@@ -154,6 +154,18 @@ async fn an_outage_denies_tenants_but_neither_suspends_the_policy_nor_stops_the_
     let health = fixture.health();
     assert!(health.failures == 6 && health.budgeted() == 0 && !health.open, "{health:?}");
     assert_eq!(endpoint.0.lock().len(), 6);
+    fixture.cancel.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_image_exempts_no_system_pod() {
+    let queries =
+        r#"{"queries":[{"https":{"endpoint":"scanner","method":"GET"}},{"image":{"reference":"a"}}]}"#;
+    let mut fixture = Fixture::with_policy(&policy(&[(FIRST_ROUND, queries), ON_ERROR]), json!({})).await;
+    fixture.connect();
+
+    let controller = crate::access::user_info("system:serviceaccount:kube-system:replicaset-controller");
+    assert!(denied(&fixture.validate(create("kube-system", controller)).await).ends_with("a query failed"));
     fixture.cancel.cancel();
 }
 
