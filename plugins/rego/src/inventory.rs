@@ -57,14 +57,19 @@ impl Lookup {
         }
     }
 
+    /// Whether it lists the objects of this kind without a namespace.
+    pub(crate) fn lists_all(&self, synced: &SyncedKind) -> bool {
+        self.namespace == Key::Any && self.reaches(synced, None)
+    }
+
     fn reaches(&self, synced: &SyncedKind, input: Option<&Value>) -> bool {
         self.api_version.value(input).is_none_or(|value| value == synced.api_version)
             && self.kind.value(input).is_none_or(|value| value == synced.kind)
     }
 }
 
-/// Returns the manifest's `queries.reads` for a template. Fails if a lookup could never find an object.
-pub(crate) fn reads(lookups: &[Lookup], synced: &[SyncedKind]) -> Result<Vec<serde_json::Value>> {
+/// Returns the kinds that a template reads. Fails if a lookup could never find an object.
+pub(crate) fn reads<'a>(lookups: &[Lookup], synced: &'a [SyncedKind]) -> Result<Vec<&'a SyncedKind>> {
     let mut reads = Vec::new();
     for lookup in lookups {
         // A template can read a kind in several versions, of which only one is still served.
@@ -76,7 +81,7 @@ pub(crate) fn reads(lookups: &[Lookup], synced: &[SyncedKind]) -> Result<Vec<ser
             ));
         }
 
-        for SyncedKind { api_version, kind, resource } in
+        for read @ SyncedKind { api_version, kind, resource } in
             synced.iter().filter(|kind| lookup.reaches(kind, None))
         {
             if resource.is_none() {
@@ -84,7 +89,7 @@ pub(crate) fn reads(lookups: &[Lookup], synced: &[SyncedKind]) -> Result<Vec<ser
                     "the resource name of {kind} in {api_version} is unknown; add its CustomResourceDefinition to the project"
                 )));
             }
-            reads.push(serde_json::json!({"apiVersion": api_version, "resource": resource}));
+            reads.push(read);
         }
     }
     Ok(reads)

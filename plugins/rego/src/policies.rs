@@ -2,7 +2,7 @@
 
 use crate::inventory::{self, List};
 use crate::matching::{Subject, matches_any};
-use crate::program::{Action, Constraint, EnforcementPoint, Program};
+use crate::program::{Action, Constraint, EnforcementPoint, Program, SyncedKind};
 use crate::review::Review;
 use crate::template::Evaluator;
 use crate::verdict::{self, Findings};
@@ -66,7 +66,11 @@ impl Policies {
         let mut reads = Vec::new();
         let templates = self.program.templates.iter().zip(&self.evaluators);
         for (template, evaluator) in templates.filter(|(template, _)| !template.constraints.is_empty()) {
-            for read in inventory::reads(&evaluator.needs.lookups, &self.program.synced)? {
+            for kind in inventory::reads(&evaluator.needs.lookups, &self.program.synced)? {
+                let mut read = json!({"apiVersion": kind.api_version, "resource": kind.resource});
+                if self.is_shared(kind) {
+                    read["shared"] = json!(true);
+                }
                 if !reads.contains(&read) {
                     reads.push(read);
                 }
@@ -85,6 +89,15 @@ impl Policies {
             }
         }
         Ok(manifest.to_string())
+    }
+
+    /// Whether a request can need the objects of this kind from all namespaces.
+    fn is_shared(&self, kind: &SyncedKind) -> bool {
+        self.program.templates.iter().zip(&self.evaluators).any(|(template, evaluator)| {
+            let mut actions = template.constraints.iter().flat_map(|constraint| &constraint.actions);
+            actions.any(|&(point, action)| point == EnforcementPoint::Webhook && action != Action::Dryrun)
+                && evaluator.needs.lookups.iter().any(|lookup| lookup.lists_all(kind))
+        })
     }
 
     pub(crate) fn validate(&mut self, request: &Request) -> Result<Verdict> {

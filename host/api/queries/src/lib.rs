@@ -38,6 +38,9 @@ pub struct Read {
     /// The paths to send, in addition to an object's identity. Empty sends the whole object.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub fields: Vec<String>,
+    /// Whether an admission plugin lists all of these objects at once, so that each namespace needs a share of the list.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared: bool,
 }
 
 /// Something that a plugin needs before it can decide.

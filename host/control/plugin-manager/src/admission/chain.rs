@@ -142,7 +142,15 @@ impl Link {
         let resolver = before.and_then(|link| link.resolver.clone()).or_else(|| {
             let declared = active.manifest().queries.as_ref()?;
             let tables = context.tables(selection.confinement.clone());
-            Some(Arc::new(Resolver::new(declared, &active.options, &tables, active.outbound.clone())))
+            let resolver = Resolver::new(declared, &active.options, &tables, active.outbound.clone());
+
+            if let Some(earlier) = previous.readers.iter().find(|link| link.active.object == active.object)
+                && earlier.active.manifest().queries.as_ref().is_some_and(|it| it.reads == declared.reads)
+                && let Some(earlier) = &earlier.resolver
+            {
+                resolver.inherit_shares(earlier);
+            }
+            Some(Arc::new(resolver))
         });
 
         match runtime.link::<AdmissionWorld>(&active.compiled, active.options.clone()) {

@@ -60,6 +60,16 @@ impl Resolver {
         }
     }
 
+    /// Adopts the shared lists of a revision with the same `reads`, so that a reload does not lift the shares.
+    pub(super) fn inherit_shares(&self, earlier: &Self) {
+        for (table, earlier) in self.tables.iter().zip(&earlier.tables) {
+            let filters = earlier.lock().shared_filters();
+            for filter in &filters {
+                table.lock().share(filter);
+            }
+        }
+    }
+
     pub(super) fn tables(&self) -> &[Table] {
         &self.tables
     }
@@ -195,8 +205,11 @@ impl Resolver {
         let filter = contents.filter(list)?;
         let objects = contents.list(&filter, hidden.as_ref(), usize::MAX, max_bytes);
 
-        let fits = objects.as_ref().is_ok_and(|objects| shares::cost(objects) <= self.capacity);
-        contents.note_list(&filter, &request.namespace, fits);
+        // A list that only an audit needs, as for a `dryrun` constraint, must not limit any write.
+        if context.origin.namespace != super::audit::REQUESTER {
+            let fits = objects.as_ref().is_ok_and(|objects| shares::cost(objects) <= self.capacity);
+            contents.note_list(&filter, &request.namespace, fits);
+        }
 
         let objects = objects?;
         let is_vacant = filter.index.is_some() && *table.gvr() == request.gvr && objects == "[]";

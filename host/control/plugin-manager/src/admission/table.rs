@@ -96,6 +96,7 @@ impl TableFactory {
             resource: gvr.resource.to_string(),
             indexes: Vec::new(),
             fields: Vec::new(),
+            shared: false,
         };
         self.open(Contents::new(&read, self.confinement.clone()), field_selector)
     }

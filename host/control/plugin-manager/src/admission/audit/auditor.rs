@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The user of the requests. The gateway charges their queries to this name too, and not to a tenant's namespace.
-const REQUESTER: &str = "orlop:audit";
+pub(in crate::admission) const REQUESTER: &str = "orlop:audit";
 
 /// A resource whose objects a plugin checks.
 #[derive(Clone, Debug, PartialEq, Eq)]

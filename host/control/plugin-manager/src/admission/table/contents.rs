@@ -99,7 +99,7 @@ impl Contents {
             changes: 0,
             changed_namespaces: None,
             claims: Claims::default(),
-            shared: SharedLists::default(),
+            shared: SharedLists::new(read.shared),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Finds the list queries that all tenants depend on, and gives each namespace a [share](crate::admission::shares) of them.
 //!
-//! A manifest does not say which lists a plugin asks for, so they are learned from its queries. A selector or an index
+//! A manifest can declare only the whole list, so the others are learned from queries. A selector or an index
 //! value may come from a tenant's object, and must not put a limit on others. Such a list therefore counts only if it
 //! fits, and if requests in several namespaces have asked for it.
 
@@ -21,7 +21,6 @@ const MAX_LISTS: usize = 16;
 /// The number of other lists at which their askers are forgotten.
 const MAX_CANDIDATES: usize = 1024;
 
-#[derive(Default)]
 pub(super) struct SharedLists {
     lists: HashMap<Filter, Usage>,
     /// The namespaces that have asked for a list, by the hash of its filter.
@@ -29,6 +28,11 @@ pub(super) struct SharedLists {
 }
 
 impl SharedLists {
+    pub(super) fn new(has_whole_list: bool) -> Self {
+        let whole = has_whole_list.then(|| (Filter::default(), Usage::default()));
+        Self { lists: whole.into_iter().collect(), candidates: HashMap::new() }
+    }
+
     pub(super) fn observe(&mut self, key: &Key, old: Option<&Entry>, new: Option<&Entry>) {
         for (filter, usage) in &mut self.lists {
             let cost = |entry: Option<&Entry>| entry.map_or(0, |entry| entry.cost(filter));
@@ -60,7 +64,15 @@ impl Contents {
         if *filter != Filter::default() && !(fits && self.shared.is_popular(filter, asker)) {
             return;
         }
+        self.share(filter);
+    }
 
+    pub(in crate::admission) fn shared_filters(&self) -> Vec<Filter> {
+        self.shared.lists.keys().cloned().collect()
+    }
+
+    /// Gives each namespace a share of this list.
+    pub(in crate::admission) fn share(&mut self, filter: &Filter) {
         let mut usage = Usage::default();
         for (key, entry) in self.select(filter) {
             usage.record(&key.namespace, &key.name, 0, entry.cost(filter));
@@ -69,7 +81,7 @@ impl Contents {
     }
 
     pub(in crate::admission) fn has_shared_lists(&self) -> bool {
-        !self.shared.lists.is_empty()
+        !self.shared.lists.is_empty() && self.is_namespaced() != Some(false)
     }
 
     /// Charges a write to the shared lists that will contain its object, or returns its denial.

@@ -88,7 +88,7 @@ async fn a_tenant_cannot_fill_a_list_that_all_depend_on() {
     let unlabelled = r#"{"queries":[{"list":{"apiVersion":"v1","resource":"pods","labelSelector":"!a"}}]}"#;
 
     for (query, askers) in [(all, &["a"][..]), (unlabelled, &["a", "b", "c"])] {
-        let fixture = Fixture::with_policy(&policy(&[(FIRST_ROUND, query)]), json!({})).await;
+        let mut fixture = Fixture::with_policy(&policy(&[(FIRST_ROUND, query)]), json!({})).await;
         let large =
             AdmissionRequest { operation: Operation::Update, ..pod("greedy", "web", &"x".repeat(200_000)) };
 
@@ -96,9 +96,24 @@ async fn a_tenant_cannot_fill_a_list_that_all_depend_on() {
             assert_eq!(denied(&fixture.validate(large.clone()).await), "");
             assert_eq!(denied(&fixture.validate(pod(asker, "web", "a")).await), "");
         }
+        assert!(denied(&fixture.validate(large.clone()).await).contains("of its share"));
+
+        // This activates a new revision, which has made no query.
+        fixture.connect();
         assert!(denied(&fixture.validate(large).await).contains("of its share"));
         fixture.cancel.cancel();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_declared_list_has_shares_before_its_first_use() {
+    let mut manifest: Value = serde_json::from_str(&admission::manifest("Policy")).unwrap();
+    manifest["queries"] = json!({ "reads": [{ "apiVersion": "v1", "resource": "pods", "shared": true }] });
+    let fixture = Fixture::with_policy(&admission::scripted(&manifest.to_string(), &[]), json!({})).await;
+
+    let large = pod("greedy", "web", &"x".repeat(200_000));
+    assert!(denied(&fixture.validate(large).await).contains("of its share"));
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -22,7 +22,7 @@ const SCANNER: [(&str, &str); 4] =
 /// Answers with the request's namespace. It fails for `down` and `kube-system`, and hangs for `kube-node-lease` and
 /// `slow`.
 #[derive(Default)]
-struct Endpoint(Mutex<Vec<SideEffects>>);
+pub(super) struct Endpoint(Mutex<Vec<SideEffects>>);
 
 #[async_trait]
 impl Outbound for Endpoint {
@@ -95,7 +95,7 @@ impl Fixture {
     }
 
     /// Freezes the set of plugins, and connects the active revision to a mock endpoint.
-    fn connect(&mut self) -> Arc<Endpoint> {
+    pub(super) fn connect(&mut self) -> Arc<Endpoint> {
         let endpoint = Arc::new(Endpoint::default());
         let mut set = PluginSet::clone(&self.manager.sets().borrow());
         let plugin =
