@@ -31,6 +31,8 @@ pub enum RegoError {
     Io { path: PathBuf, source: io::Error },
     #[error("invalid YAML in {}", .path.display())]
     Yaml { path: PathBuf, source: orlop_yaml::Error },
+    #[error("{} is empty; restore it or delete it", .path.display())]
+    EmptyFile { path: PathBuf },
     #[error("{object}: {}", .errors.join("; "))]
     Schema { object: String, errors: Vec<String> },
     #[error("{object}: {reason}")]

@@ -111,6 +111,10 @@ impl Files {
 pub(super) fn read(root: &Path, path: &Path) -> Result<Vec<Document>, RegoError> {
     let bytes = fs::read(path).map_err(unreadable(path))?;
     let contents: Rc<str> = String::from_utf8_lossy(&bytes).into();
+    if contents.trim().is_empty() {
+        return Err(RegoError::EmptyFile { path: path.to_owned() });
+    }
+
     let file = path.strip_prefix(root).ok().filter(|_| path != root).unwrap_or(path);
     let malformed = |source| RegoError::Yaml { path: path.to_owned(), source };
 

@@ -65,6 +65,15 @@ impl Policies {
             template.compiled.constraints.push(constraint);
         }
 
+        for Template { kind, compiled, .. } in templates.values() {
+            if compiled.constraints.is_empty() {
+                policies.warnings.push(format!(
+                    "{}: {kind} is not enforced, because no YAML file has a Constraint for it",
+                    compiled.file
+                ));
+            }
+        }
+
         let program = &mut policies.program;
         program.templates = templates.into_values().map(|template| template.compiled).collect();
         program.synced = synced.iter().filter_map(|gvk| resources.synced(gvk)).collect();

@@ -126,3 +126,12 @@ fn an_unreadable_file_is_not_skipped() {
     std::os::unix::fs::symlink("unmounted", directory.path().join("constraints")).unwrap();
     assert!(matches!(Files::scan(directory.path(), &[]), Err(RegoError::Io { .. })));
 }
+
+#[test]
+fn a_lost_constraint_is_reported() {
+    assert!(read(&[template(ALWAYS)]).unwrap().warnings[0].starts_with("0.yaml: Check is not enforced"));
+
+    let directory = directory(&[]);
+    fs::write(directory.path().join("constraint.yaml"), "").unwrap();
+    assert!(matches!(Files::scan(directory.path(), &[]), Err(RegoError::EmptyFile { .. })));
+}
