@@ -13,13 +13,15 @@ use orlop_plugin::{PluginError, PluginOptions};
 use orlop_queries::{DeclaredQueries, List, Origin, Outbound, Outcome, Query};
 use serde_json::json;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The number of queries of one round that are in flight at once.
 const CONCURRENCY: usize = 8;
 /// The answers of a decision may take this fraction of the plugin's memory.
 const MEMORY_DIVISOR: usize = 8;
 const MAX_BYTES: usize = 32 << 20;
+/// A query that times out sooner than this shows no outage: its request has used up the time with other queries.
+const MIN_OUTAGE: Duration = Duration::from_millis(500);
 
 pub(super) struct Resolver {
     tables: Vec<Table>,
@@ -127,13 +129,18 @@ impl Resolver {
         max_bytes: usize,
     ) -> Answered {
         let answering = self.answer_one(&query, context, since, max_bytes);
-        if Instant::now() < context.deadline
+        let remaining = context.deadline.saturating_duration_since(Instant::now());
+        if !remaining.is_zero()
             && let Ok(result) = tokio::time::timeout_at(context.deadline.into(), answering).await
         {
             return result.unwrap_or_else(|error| Answered {
                 may_be_outage: matches!(error, ReadError::Unavailable { .. }),
                 ..failure(&query, &error.to_string())
             });
+        }
+
+        if remaining < MIN_OUTAGE {
+            return failure(&query, "earlier queries have used up the time for this request");
         }
 
         let source = match &query {

@@ -25,6 +25,11 @@ impl Fixture {
 
     /// Returns the answer as the plugin receives it. The default resource is pods.
     async fn query(&self, kind: &str, fields: Value) -> Value {
+        let decision = self.query_within(waiting::TIMEOUT, kind, fields).await;
+        serde_json::from_slice::<Value>(&decision.round().attributes).unwrap()["answers"][0].take()
+    }
+
+    async fn query_within(&self, timeout: Duration, kind: &str, fields: Value) -> Decision {
         let mut query = json!({ "apiVersion": "v1", "resource": "pods" });
         json_patch::merge(&mut query, &fields);
         let queries = serde_json::from_value(json!([{ kind: query }])).unwrap();
@@ -32,14 +37,23 @@ impl Fixture {
         let link = self.door.chain().readers()[0].clone();
         let request = &create("shop", anybody());
         let origin = Origin { namespace: "shop", side_effects: SideEffects::Allowed };
-        let deadline = Instant::now() + waiting::TIMEOUT;
+        let deadline = Instant::now() + timeout;
         let context = QueryContext { request, origin, deadline, hides_object: false, replay: &[] };
 
         let mut decision =
             Decision::new("policy", "1", wire::request(link.manifest().unwrap(), request, Vec::new()));
         link.resolver.as_ref().unwrap().answer(&mut decision, queries, context).await.unwrap();
-        serde_json::from_slice::<Value>(&decision.round().attributes).unwrap()["answers"][0].take()
+        decision
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_request_that_uses_up_its_time_is_not_an_outage() {
+    let fixture = Fixture::with_policy(&policy(&UNIQUE), json!({})).await;
+    let decision = fixture.query_within(Duration::ZERO, "list", json!({})).await;
+
+    assert!(decision.is_overdue && !decision.may_be_outage());
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

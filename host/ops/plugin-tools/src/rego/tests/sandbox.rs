@@ -294,3 +294,14 @@ fn the_inventory_is_fetched_only_as_far_as_it_is_read() {
         "[a] cannot list services for data.inventory: not synced"
     );
 }
+
+#[test]
+fn a_list_of_all_namespaces_is_declared_unless_only_audits_need_it() {
+    let template = template(r#"violation[{"msg": name}] { data.inventory.namespace[_].v1.Service[name] }"#);
+    let sync = object("syncset.gatekeeper.sh", "SyncSet", "a", "gvks: [{version: v1, kind: Service}]");
+
+    for (spec, is_shared) in [("", true), ("enforcementAction: dryrun", false)] {
+        let plugin = build(&[template.clone(), constraint("a", spec), sync.clone()]).unwrap();
+        assert_eq!(plugin.manifest().queries.as_ref().unwrap().reads[0].shared, is_shared);
+    }
+}
