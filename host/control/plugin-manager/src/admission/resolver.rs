@@ -13,13 +13,15 @@ use orlop_plugin::{PluginError, PluginOptions};
 use orlop_queries::{DeclaredQueries, List, Origin, Outbound, Outcome, Query};
 use serde_json::json;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 /// The number of queries of one round that are in flight at once.
 const CONCURRENCY: usize = 8;
 /// The answers of a decision may take this fraction of the plugin's memory.
 const MEMORY_DIVISOR: usize = 8;
 const MAX_BYTES: usize = 32 << 20;
+/// A query that times out sooner than this shows no outage: its request has used up the time with other queries.
+const MIN_OUTAGE: Duration = Duration::from_millis(500);
 
 pub(super) struct Resolver {
     tables: Vec<Table>,
@@ -57,6 +59,16 @@ impl Resolver {
             confinement: tables.confinement.clone(),
             max_bytes: (options.limits.memory_bytes / MEMORY_DIVISOR).min(MAX_BYTES),
             capacity: shares::capacity(options),
+        }
+    }
+
+    /// Adopts the shared lists of a revision with the same `reads`, so that a reload does not lift the shares.
+    pub(super) fn inherit_shares(&self, earlier: &Self) {
+        for (table, earlier) in self.tables.iter().zip(&earlier.tables) {
+            let filters = earlier.lock().shared_filters();
+            for filter in &filters {
+                table.lock().share(filter);
+            }
         }
     }
 
@@ -117,13 +129,18 @@ impl Resolver {
         max_bytes: usize,
     ) -> Answered {
         let answering = self.answer_one(&query, context, since, max_bytes);
-        if Instant::now() < context.deadline
+        let remaining = context.deadline.saturating_duration_since(Instant::now());
+        if !remaining.is_zero()
             && let Ok(result) = tokio::time::timeout_at(context.deadline.into(), answering).await
         {
             return result.unwrap_or_else(|error| Answered {
                 may_be_outage: matches!(error, ReadError::Unavailable { .. }),
                 ..failure(&query, &error.to_string())
             });
+        }
+
+        if remaining < MIN_OUTAGE {
+            return failure(&query, "earlier queries have used up the time for this request");
         }
 
         let source = match &query {
@@ -163,6 +180,7 @@ impl Resolver {
 
         Ok(match outcome {
             Outcome::Error(message) => Answered { may_be_outage: true, ..failure(query, &message) },
+            Outcome::Refused(message) => Answered { is_refused: true, ..failure(query, &message) },
             // Only the plugin can tell whether an endpoint's response makes sense.
             Outcome::Result(result) => Answered {
                 may_be_outage: matches!(query, Query::Https(_)),
@@ -194,8 +212,11 @@ impl Resolver {
         let filter = contents.filter(list)?;
         let objects = contents.list(&filter, hidden.as_ref(), usize::MAX, max_bytes);
 
-        let fits = objects.as_ref().is_ok_and(|objects| shares::cost(objects) <= self.capacity);
-        contents.note_list(&filter, &request.namespace, fits);
+        // A list that only an audit needs, as for a `dryrun` constraint, must not limit any write.
+        if context.origin.namespace != super::audit::REQUESTER {
+            let fits = objects.as_ref().is_ok_and(|objects| shares::cost(objects) <= self.capacity);
+            contents.note_list(&filter, &request.namespace, fits);
+        }
 
         let objects = objects?;
         let is_vacant = filter.index.is_some() && *table.gvr() == request.gvr && objects == "[]";
@@ -242,5 +263,5 @@ fn failure(query: &Query, message: &str) -> Answered {
 fn encode(query: &Query, field: &str, json: &[u8]) -> Answered {
     let head = format!(r#"{{"query":{},"{field}":"#, json!(query));
     let json = [head.as_bytes(), json, b"}"].concat().into();
-    Answered { query: query.clone(), json, may_be_outage: false, vacancy: None }
+    Answered { query: query.clone(), json, may_be_outage: false, is_refused: false, vacancy: None }
 }

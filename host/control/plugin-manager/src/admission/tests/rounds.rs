@@ -22,7 +22,7 @@ const SCANNER: [(&str, &str); 4] =
 /// Answers with the request's namespace. It fails for `down` and `kube-system`, and hangs for `kube-node-lease` and
 /// `slow`.
 #[derive(Default)]
-struct Endpoint(Mutex<Vec<SideEffects>>);
+pub(super) struct Endpoint(Mutex<Vec<SideEffects>>);
 
 #[async_trait]
 impl Outbound for Endpoint {
@@ -36,7 +36,7 @@ impl Outbound for Endpoint {
     }
 
     async fn image(&self, _: &Image, _: Origin<'_>) -> Outcome {
-        Outcome::Error("no registry is granted".into())
+        Outcome::Refused("no registry is granted".into())
     }
 }
 
@@ -95,7 +95,7 @@ impl Fixture {
     }
 
     /// Freezes the set of plugins, and connects the active revision to a mock endpoint.
-    fn connect(&mut self) -> Arc<Endpoint> {
+    pub(super) fn connect(&mut self) -> Arc<Endpoint> {
         let endpoint = Arc::new(Endpoint::default());
         let mut set = PluginSet::clone(&self.manager.sets().borrow());
         let plugin =
@@ -154,6 +154,18 @@ async fn an_outage_denies_tenants_but_neither_suspends_the_policy_nor_stops_the_
     let health = fixture.health();
     assert!(health.failures == 6 && health.budgeted() == 0 && !health.open, "{health:?}");
     assert_eq!(endpoint.0.lock().len(), 6);
+    fixture.cancel.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_refused_image_exempts_no_system_pod() {
+    let queries =
+        r#"{"queries":[{"https":{"endpoint":"scanner","method":"GET"}},{"image":{"reference":"a"}}]}"#;
+    let mut fixture = Fixture::with_policy(&policy(&[(FIRST_ROUND, queries), ON_ERROR]), json!({})).await;
+    fixture.connect();
+
+    let controller = crate::access::user_info("system:serviceaccount:kube-system:replicaset-controller");
+    assert!(denied(&fixture.validate(create("kube-system", controller)).await).ends_with("a query failed"));
     fixture.cancel.cancel();
 }
 
