@@ -6,6 +6,7 @@
 use orlop_admission::context::RequestCx;
 use orlop_admission::offload::offload_in_place;
 use orlop_admission::target::Target;
+use orlop_apimachinery::json::list;
 use orlop_apimachinery::user::GROUP_MASTERS;
 use orlop_apimachinery::{Gvr, Status, field, names};
 use orlop_auth::authz::{
@@ -126,7 +127,8 @@ impl Guards {
                     let why = "only system:masters may record a module as that of spec.source.file or spec.source.image";
                     return Err(Status::forbidden(&target.row.gvr, name, why));
                 }
-                return self.guard_grants(cx, target, new, old).await;
+                self.guard_grants(cx, target, new, old).await?;
+                return self.guard_confinement(cx, target, new, old).await;
             }
             _ => {
                 let role = new.get("roleRef").and_then(|r| RoleRef::deserialize(r).ok());
@@ -180,6 +182,43 @@ impl Guards {
             self.must_hold_in(cx, target, name, grants(&revision)?, reach)?;
         }
         Ok(())
+    }
+
+    /// Keeps the writer of a confined plugin from extending it. Grants do not bound that: an admission plugin needs none
+    /// to change objects, and an endpoint needs none to use a Secret.
+    async fn guard_confinement(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        new: &Value,
+        old: Option<&Value>,
+    ) -> Result<(), Status> {
+        let Some(old) = old.filter(|old| old["spec"]["namespaces"].is_array()) else { return Ok(()) };
+
+        let granted = list(&old["spec"]["endpoints"]);
+        let change = if adds_namespaces(old, namespaces(new)?.as_deref()) {
+            "adding namespaces"
+        } else if list(&new["spec"]["endpoints"]).iter().any(|endpoint| !granted.contains(endpoint)) {
+            "adding or changing an endpoint"
+        } else {
+            return Ok(());
+        };
+
+        let gvr = &target.row.gvr;
+        let attributes = Attributes {
+            verb: "escalate",
+            group: &gvr.group,
+            version: &gvr.version,
+            resource: &gvr.resource,
+            name: target.name,
+            ..Attributes::default()
+        };
+        if matches!(self.authorizer.authorize(&cx.user, &attributes).await, Decision::Allow(_)) {
+            return Ok(());
+        }
+
+        let why = format!("the plugin is confined, so {change} needs the permission to escalate it");
+        Err(Status::forbidden(gvr, target.name, &why))
     }
 
     /// Checks a plugin's grants in each of the namespaces, or else in the whole cluster.

@@ -234,6 +234,46 @@ fn the_grants_of_a_confined_plugin_cannot_be_widened() {
 }
 
 #[test]
+fn extending_a_confined_plugin_needs_the_permission_to_escalate() {
+    run(async {
+        let f = start().await;
+        let allow = async |verb: &str| {
+            let name = format!("{verb}-mine");
+            let role = json!({"metadata": {"name": name}, "rules": [
+                {"verbs": [verb], "apiGroups": ["orlop.dev"], "resources": ["plugins"], "resourceNames": ["mine"]}]});
+            f.post(&format!("{RBAC}/clusterroles"), &role).await.ok();
+            f.bind("", &name, "jane").await;
+        };
+        allow("patch").await;
+
+        let plugin = json!({"metadata": {"name": "mine"}, "spec": {"source": {"inline": ""},
+            "namespaces": ["a", "b"], "endpoints": [{"name": "dns", "url": "https://dns.example/zones/a"}]}});
+        f.post("/apis/orlop.dev/v1/plugins", &plugin).await.ok();
+
+        let path = "/apis/orlop.dev/v1/plugins/mine";
+        let as_jane = [("content-type", "application/merge-patch+json"), ("impersonate-user", "jane")];
+        let patch =
+            |spec: Value| f.call(Caller::Admin, "PATCH", path, &as_jane, json!({"spec": spec}).to_string());
+        let extensions = [
+            json!({"endpoints": [{"name": "dns", "url": "https://dns.example"}]}),
+            json!({"namespaces": ["kube-system"]}),
+            json!({"namespaces": null}),
+        ];
+        for spec in extensions.clone() {
+            let message = patch(spec).await.refused(403);
+            assert!(message.contains("escalate"), "{message}");
+        }
+        patch(json!({"namespaces": ["a"], "config": {}})).await.ok();
+        patch(json!({"endpoints": []})).await.ok();
+
+        allow("escalate").await;
+        for spec in extensions {
+            patch(spec).await.ok();
+        }
+    });
+}
+
+#[test]
 fn only_the_control_plane_records_the_module_of_an_image() {
     run(async {
         let f = start().await;
