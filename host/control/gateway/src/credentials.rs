@@ -74,7 +74,10 @@ impl Credentials {
                     Some(header) => credentials.set_header(&header, &token)?,
                     None => credentials.set_header("authorization", &format!("Bearer {token}"))?,
                 }
-                credentials.secrets.push(token);
+                // A token with a scheme or an ID, such as `Token KEY` or `ID:KEY`, is echoed without it.
+                let mut parts = token.split([' ', '\t', '=', ':', ',', '"']);
+                credentials.secrets.extend(parts.rfind(|part| part.len() >= MIN_FRAGMENT).map(str::to_owned));
+                credentials.secrets.extend([token.trim().to_owned(), token]);
             }
             [None, None, Some(user), Some(password)] => {
                 let both = format!("{user}:{password}");
@@ -185,6 +188,27 @@ mod tests {
         assert_eq!(with(&[("username", "u"), ("password", "p")]).unwrap(), "authorization: Basic dTpw");
         assert!(with(&[("username", "u")]).unwrap_err().to_string().contains("`password`"));
         assert!(with(&[("token", "a\nb")]).unwrap_err().to_string().contains("cannot be in a header"));
+    }
+
+    #[test]
+    fn a_key_is_redacted_without_its_scheme() {
+        let url = "https://a.example".parse().unwrap();
+        for form in ["Token KEY", "Token token=\"KEY\"", "sso-key a-long-account-id:KEY", "KEY "] {
+            let token = STANDARD.encode(form.replace("KEY", "0123456789abcdef"));
+            let secret = json!({ "data": { "token": token, "hosts": STANDARD.encode("a.example") } });
+            let credentials = Credentials::read(&secret, "cloud", &Endpoint::default(), &url).unwrap();
+
+            let mut redactor = Redactor::default();
+            credentials.apply(
+                &url,
+                &mut reqwest::Request::new(http::Method::GET, url.clone()),
+                &mut redactor,
+            );
+            assert_eq!(
+                redactor.text(b"a-long-account-id: 0123456789abcdef"),
+                "a-long-account-id: [redacted]"
+            );
+        }
     }
 
     #[test]
