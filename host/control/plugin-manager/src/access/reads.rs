@@ -19,10 +19,8 @@ pub(crate) struct Reader<'a> {
 /// Where a plugin lacks a permission.
 #[derive(Debug)]
 pub(crate) enum Denied {
-    /// The plugin is not confined.
-    Everywhere,
-    /// In one namespace of a confined plugin.
-    In(String),
+    /// Where `spec.grants` would apply.
+    Grantable,
     /// The plugin is confined, and the resource is cluster-scoped.
     ClusterScoped,
 }
@@ -30,14 +28,12 @@ pub(crate) enum Denied {
 impl Denied {
     /// Returns the end of the error message.
     pub(crate) fn advice(&self, object: &str, gvr: &Gvr) -> String {
-        let grant = format!(
-            "; grant that in spec.grants ({{apiGroups: [\"{}\"], resources: [{}], verbs: [list, watch]}}), with a \
-             role, or with `orlop plugin grant {object}`",
-            gvr.group, gvr.resource
-        );
         match self {
-            Self::Everywhere => grant,
-            Self::In(namespace) => format!(" in the namespace {namespace}{grant}"),
+            Self::Grantable => format!(
+                "; grant that in spec.grants ({{apiGroups: [\"{}\"], resources: [{}], verbs: [list, watch]}}), with a \
+                 ClusterRoleBinding, or with `orlop plugin grant {object}`",
+                gvr.group, gvr.resource
+            ),
             Self::ClusterScoped => {
                 "; with spec.namespaces, a cluster-scoped resource needs a ClusterRoleBinding".to_owned()
             }
@@ -88,21 +84,14 @@ impl Reader<'_> {
         is_confinable: bool,
     ) -> Result<Option<Denied>, orlop_client::ApiError> {
         let user = UserInfo::plugin(self.object);
-        let is_granted = (self.namespaces.is_none() || is_confinable)
+        let is_grantable = self.namespaces.is_none() || is_confinable;
+        let is_granted = is_grantable
             && grants(self.grants).iter().any(|grant| grant.allows(verb, &gvr.group, &gvr.resource, ""));
+
+        // RoleBindings do not count. Deleting one, or its namespace, would stop the plugin in all other namespaces.
         if is_granted || access.allows(&user, verb, gvr, "").await? {
             return Ok(None);
         }
-
-        let Some(namespaces) = self.namespaces else { return Ok(Some(Denied::Everywhere)) };
-        if !is_confinable {
-            return Ok(Some(Denied::ClusterScoped));
-        }
-        for namespace in namespaces {
-            if !access.allows(&user, verb, gvr, namespace).await? {
-                return Ok(Some(Denied::In(namespace.clone())));
-            }
-        }
-        Ok(None)
+        Ok(Some(if is_grantable { Denied::Grantable } else { Denied::ClusterScoped }))
     }
 }

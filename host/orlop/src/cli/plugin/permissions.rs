@@ -125,9 +125,11 @@ pub(super) async fn missing(client: kube::Client, name: &str, plugin: &DynamicOb
                     .any(|it| applies(&it.api_groups, group) && it.allows(verb, group, resource, sub))
             })
         };
+        let accepts_role_bindings =
+            reach == Reach::OwnNamespaces && !rule.verbs.iter().any(|verb| verb == "watch");
         rule.verbs = rule.verbs.iter().filter(|verb| !is_granted(verb)).cloned().collect();
 
-        let places = namespaces.as_deref().filter(|_| reach == Reach::OwnNamespaces).unwrap_or(&[""]);
+        let places = namespaces.as_deref().filter(|_| accepts_role_bindings).unwrap_or(&[""]);
         rule.verbs = denied_verbs(&client, Some(&user), &rule, places).await?;
         match reach {
             _ if rule.verbs.is_empty() => {}

@@ -50,7 +50,7 @@ async fn grants_apply_only_within_the_namespaces() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_role_in_each_namespace_suffices() {
+async fn no_plugin_depends_on_a_role_that_one_of_its_namespaces_can_remove() {
     struct RoleInA;
     #[async_trait::async_trait]
     impl Access for RoleInA {
@@ -66,10 +66,11 @@ async fn a_role_in_each_namespace_suffices() {
     }
 
     let cluster = Cluster::start_with(used_api(), builtins(), Arc::new(RoleInA)).await;
-    cluster.apply("mine", json!({ "source": reading("secrets"), "namespaces": ["a", "b"] }));
-    cluster.await_message("mine", "may not list in the namespace b").await;
-    assert_eq!(cluster.status("mine", "needs")[0]["resources"], json!(["secrets"]));
     cluster.apply("mine", json!({ "source": reading("secrets"), "namespaces": ["a"] }));
+    cluster.await_message("mine", "grant that in spec.grants").await;
+    assert_eq!(cluster.status("mine", "needs")[0]["resources"], json!(["secrets"]));
+    cluster
+        .apply("mine", json!({ "source": reading("secrets"), "namespaces": ["a"], "grants": everything() }));
     cluster.until("mine", "Active").await;
 
     cluster.apply("good", json!({ "source": { "builtin": "good" }, "namespaces": ["a"] }));
