@@ -54,6 +54,17 @@ pub(super) async fn get(plugins: &Api<DynamicObject>, name: &str) -> Result<Dyna
     found.with_context(|| format!("plugin.orlop.dev/{name} does not exist; see `orlop plugin list`"))
 }
 
+/// Continues without a part of the output that the user may not read.
+pub(super) fn skip_if_forbidden<T>(result: Result<T>) -> Result<()> {
+    let Err(error) = result else { return Ok(()) };
+    if !matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 403) {
+        return Err(error);
+    }
+
+    eprintln!("note: {error}: forbidden");
+    Ok(())
+}
+
 /// Returns the items of a list field, or none if it is absent.
 pub(super) fn items<'o>(object: &'o DynamicObject, pointer: &str) -> &'o [Value] {
     pointer::list(&object.data, pointer)

@@ -7,7 +7,7 @@ use super::api::{
 use super::inspect::warn;
 use super::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, revise, signature};
 use super::{ApplyArgs, NameArgs, PromoteArgs, RollbackArgs, Verdict, show};
-use super::{permissions, registry, upload};
+use super::{finalizers, permissions, registry, upload};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 
@@ -66,17 +66,15 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     };
 
     let client = plugins.clone().into_client();
+    let current = plugins.get_opt(&name).await?;
     let is_confined = match &settings.confinement {
-        Confinement::Keep => {
-            plugins.get_opt(&name).await?.is_some_and(|plugin| namespaces(&plugin).is_some())
-        }
+        Confinement::Keep => current.as_ref().and_then(namespaces).is_some(),
         Confinement::Remove => false,
         Confinement::Set(_) => true,
     };
     if args.grant {
-        let current = plugins.get_opt(&name).await?;
         let has_audit =
-            settings.audit.enables(current.is_some_and(|it| it.data["spec"]["audit"].is_object()));
+            settings.audit.enables(current.as_ref().is_some_and(|it| it.data["spec"]["audit"].is_object()));
         settings.grants = permissions::requested(&client, &found.manifest, is_confined, has_audit).await?;
     }
 
@@ -92,6 +90,10 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         write(&plugins, &name, &found, &located, &settings).await?;
     // Until now nothing referred to the chunks, so a very slow upload may have lost its first ones.
     upload::upload(client, &located.chunks).await?;
+
+    if let (Some(previous), Confinement::Set(remaining)) = (&current, &settings.confinement) {
+        finalizers::warn_of_stranded(&plugins, previous, remaining).await;
+    }
 
     settings.grants.iter().for_each(|rule| println!("granted: {}", permissions::format_rule(rule)));
     if !is_change {
@@ -333,7 +335,10 @@ async fn replace(plugins: &Api<DynamicObject>, name: &str, object: &Value) -> ku
 
 /// Returns the name of the object that already runs `plugin`, so that applying replaces it, or else derives a name.
 pub(super) async fn object_name(plugins: &Api<DynamicObject>, plugin: &str) -> Result<String> {
-    let all = plugins.list(&ListParams::default()).await.context("cannot list the cluster's plugins")?;
+    let all = match plugins.list(&ListParams::default()).await {
+        Err(kube::Error::Api(status)) if status.code == 403 => return Ok(kebab(plugin)),
+        all => all.context("cannot list the cluster's plugins")?,
+    };
     let same = all.items.iter().find(|o| field(o, "/status/plugin") == plugin);
     Ok(same.and_then(|o| o.metadata.name.clone()).unwrap_or_else(|| kebab(plugin)))
 }

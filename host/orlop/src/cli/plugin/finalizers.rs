@@ -1,6 +1,7 @@
 //! Finds and releases the objects that have a plugin's finalizers.
 
 use super::api::{MAX_ATTEMPTS, discover, items, namespaces};
+use super::{format_error, show};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams, ResourceExt};
 use kube::discovery::Scope;
@@ -8,6 +9,7 @@ use orlop_plugin_manager::access;
 use orlop_plugin_manager::finalizers::Finalizer;
 use serde::Deserialize;
 use serde_json::json;
+use std::collections::BTreeSet;
 use std::fmt;
 
 /// An object with one of the finalizers.
@@ -45,6 +47,33 @@ pub(super) async fn holders(plugins: &Api<DynamicObject>, plugin: &DynamicObject
         holders.extend(found);
     }
     Ok(holders)
+}
+
+/// Warns of the objects that keep the plugin's finalizers if it is confined to the `remaining` namespaces.
+pub(super) async fn warn_of_stranded(
+    plugins: &Api<DynamicObject>,
+    plugin: &DynamicObject,
+    remaining: &BTreeSet<String>,
+) {
+    if namespaces(plugin).is_some_and(|all| all.into_iter().all(|namespace| remaining.contains(namespace))) {
+        return;
+    }
+
+    let mut stranded = match holders(plugins, plugin).await {
+        Ok(holders) => holders,
+        Err(error) => return eprintln!("warning: cannot check for finalizers: {}", format_error(&error)),
+    };
+    stranded
+        .retain(|holder| !holder.namespace.as_ref().is_some_and(|namespace| remaining.contains(namespace)));
+
+    if let Some(first) = stranded.first() {
+        eprintln!(
+            "warning: objects outside these namespaces keep the plugin's finalizer: {} in all, such as {}; to delete \
+             them, add their namespace again or remove the finalizer with kubectl",
+            stranded.len(),
+            show::printable(&first.to_string())
+        );
+    }
 }
 
 async fn list(client: &kube::Client, plugin: &DynamicObject, finalizer: &Finalizer) -> Result<Vec<Holder>> {

@@ -1,6 +1,6 @@
 //! `orlop plugin status`: a one-screen summary of a plugin.
 
-use super::api::{field, get, items, namespaces, plugins};
+use super::api::{field, get, items, namespaces, plugins, skip_if_forbidden};
 use super::{NameArgs, Verdict, cluster, format_error, permissions, show};
 use anyhow::Result;
 use orlop_apimachinery::json::pointer::{list, text};
@@ -103,7 +103,7 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
         writeln!(out, "{label:12}{}", show::printable(text))?;
     }
     writeln!(out)?;
-    cluster::history(args).await?;
+    skip_if_forbidden(cluster::history(args).await)?;
     Ok(if is_healthy { Verdict::Success } else { Verdict::Failure })
 }
 

@@ -1,6 +1,6 @@
 //! `orlop plugin logs` and `record`: stream data from a running plugin.
 
-use super::api::client;
+use super::api::{client, skip_if_forbidden};
 use super::{LogsArgs, RecordArgs, Verdict};
 use crate::cli::terminal::printable;
 use anyhow::{Context, Result, bail};
@@ -43,7 +43,7 @@ pub(super) async fn log_lines(
 }
 
 pub(super) async fn logs(args: LogsArgs) -> Result<Verdict> {
-    events(&args).await?;
+    skip_if_forbidden(events(&args).await)?;
 
     let client = client(&args.connection).await?;
     let mut lines = pin!(log_lines(client, &args.name, args.tail, args.follow).await?);
