@@ -149,6 +149,20 @@ async fn list(client: &HttpsClient, gvr: Gvr, options: ListOptions, report: &mut
     }
 }
 
+async fn plugin_chunks(client: &HttpsClient, plugins: &[Value], report: &mut Report) {
+    if !plugins.iter().any(|plugin| plugin["spec"]["source"]["chunks"].is_array()) {
+        return;
+    }
+
+    match client.list(&Gvr::new("orlop.dev", "v1", "pluginchunks"), &ListOptions::default()).await {
+        Ok(chunks) => {
+            let stored: Vec<_> = chunks.items.iter().map(|chunk| chunk.name()).collect();
+            objects::plugin_chunks(plugins, &stored, report);
+        }
+        Err(error) => report.not_examined.push(format!("pluginchunks: {error}")),
+    }
+}
+
 /// Tests admission with a dry-run write.
 async fn admission(client: &HttpsClient, report: &mut Report) {
     let body =
@@ -198,6 +212,7 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
 
     let plugins = values(ours("plugins"), all(), report).await;
     objects::plugins(&plugins, report);
+    plugin_chunks(client, &plugins, report).await;
     crate::policies::admission(&plugins, report);
     crate::policies::authorization(client, report).await;
     objects::policies("schedulerprofile", &values(ours("schedulerprofiles"), all(), report).await, report);

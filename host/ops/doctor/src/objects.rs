@@ -49,6 +49,14 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
             report.warning("plugin-endpoint", &subject, cause, &remedy);
         }
 
+        if let Some(cause) = condition(plugin, "CRDsInstalled")["message"].as_str() {
+            report.warning("plugin-crds", &subject, cause, &format!("{status} shows more"));
+        }
+        if text(plugin, "/status/audit/state") == "Incomplete" {
+            let cause = format!("the audit is incomplete: {}", text(plugin, "/status/audit/message"));
+            report.warning("plugin-audit", &subject, &cause, &format!("{status} shows more"));
+        }
+
         // The state can be that of a newer revision, such as a shadow.
         let progress = condition(plugin, "Progressing");
         let reason = text(condition(plugin, "Ready"), "/reason");
@@ -95,6 +103,23 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
             }
         };
         report.add(severity, code, &subject, &format!("{state}: {message}"), &remedy);
+    }
+}
+
+/// Reports the plugins that lack a chunk. They run from memory, so their status does not show it.
+pub(crate) fn plugin_chunks(plugins: &[Value], stored: &[&str], report: &mut Report) {
+    for plugin in plugins {
+        let mut chunks = items(&plugin["spec"]["source"]["chunks"]).filter_map(Value::as_str);
+        let Some(missing) = chunks.find(|chunk| !stored.contains(chunk)) else { continue };
+
+        report.warning(
+            "plugin-chunk-missing",
+            &format!("plugin {}", text(plugin, "/metadata/name")),
+            &format!(
+                "the PluginChunk {missing} does not exist, so a master that restarts cannot load the module"
+            ),
+            "upload the module again with `orlop plugin apply`",
+        );
     }
 }
 
@@ -443,6 +468,24 @@ mod tests {
         let mut report = Report::default();
         plugins(&[json!({"status": {"state": "Active", "conditions": [failing]}})], &mut report);
         assert!(report.has("plugin-endpoint"));
+    }
+
+    #[test]
+    fn an_active_plugin_is_reported_if_it_lacks_crds_reports_or_chunks() {
+        let crds = json!({"type": "CRDsInstalled", "status": "False", "message": "forbidden"});
+        let all = [json!({
+            "spec": {"source": {"chunks": ["a", "b"]}},
+            "status": {"state": "Active", "conditions": [crds], "audit": {"state": "Incomplete"}},
+        })];
+        let mut report = Report::default();
+        plugin_chunks(&all, &["a", "b"], &mut report);
+        assert!(report.findings.is_empty());
+
+        plugins(&all, &mut report);
+        plugin_chunks(&all, &["a"], &mut report);
+        for code in ["plugin-crds", "plugin-audit", "plugin-chunk-missing"] {
+            assert!(report.has(code), "{code}");
+        }
     }
 
     #[test]
