@@ -97,7 +97,8 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
 
     settings.grants.iter().for_each(|rule| println!("granted: {}", permissions::format_rule(rule)));
     if !is_change {
-        wait_for_recheck(&plugins, &name).await?;
+        // A master retries an active revision that lacked a chunk less often than a new one.
+        wait_for_recheck(&plugins, &name, if uploaded > 0 { TIMEOUT } else { RECHECK_TIMEOUT }).await?;
     }
     let wanted = found.digest.to_string();
     let is_expected = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
@@ -121,12 +122,10 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
 
 /// Waits for the cluster to recheck a plugin that lacked a permission or a chunk. Either may have been added since,
 /// without a change to the object.
-async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str) -> Result<()> {
+async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<()> {
     let lacks =
         |c: &Value| c["type"] == "Ready" && (c["reason"] == FORBIDDEN || c["reason"] == CHUNK_MISSING);
-    until(plugins, name, RECHECK_TIMEOUT, |p| !items(p, "/status/conditions").iter().any(lacks))
-        .await
-        .map(drop)
+    until(plugins, name, timeout, |p| !items(p, "/status/conditions").iter().any(lacks)).await.map(drop)
 }
 
 /// Waits as [`settle`] does, and prints the result.
