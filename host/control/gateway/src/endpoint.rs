@@ -153,6 +153,9 @@ pub enum UrlError {
     /// Servers may disagree on what the path refers to.
     #[error("url must have no `..` and no `%25` in its path")]
     AmbiguousPath,
+    /// A part of the URL would not be sent.
+    #[error("url must have no `#` and no path segment `.`; percent-encode the values in it")]
+    DroppedPart,
 }
 
 impl Endpoint {
@@ -296,12 +299,23 @@ pub(crate) fn parse(text: &str) -> Result<Url, UrlError> {
     Ok(url)
 }
 
-/// Whether a URL or a path has `..` in any spelling, or double encoding, before its query.
-pub(crate) fn has_ambiguous_path(text: &str) -> bool {
+/// Returns the text before the query, with each spelling of a dot replaced by `.`.
+fn with_plain_dots(text: &str) -> String {
     let path = text.split(['?', '#']).next().unwrap_or_default();
     // URL parsers skip these characters.
-    let path = path.replace(['\t', '\n', '\r'], "").to_ascii_lowercase();
-    path.replace("%2e", ".").contains("..") || path.contains("%25")
+    let path = path.trim_end_matches(|c| c <= ' ').replace(['\t', '\n', '\r'], "");
+    path.to_ascii_lowercase().replace("%2e", ".")
+}
+
+/// Whether a URL or a path has `..` in any spelling, or double encoding, before its query.
+pub(crate) fn has_ambiguous_path(text: &str) -> bool {
+    let path = with_plain_dots(text);
+    path.contains("..") || path.contains("%25")
+}
+
+/// Whether a URL has a fragment, which cuts off its end, or a segment `.`, which turns an item into its collection.
+pub(crate) fn has_dropped_part(text: &str) -> bool {
+    text.contains('#') || with_plain_dots(text).split(['/', '\\']).any(|segment| segment == ".")
 }
 
 /// Whether `url` is at or below `base`.

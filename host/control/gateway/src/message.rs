@@ -65,6 +65,9 @@ impl Request {
         if client.endpoint.is_named() && endpoint::has_ambiguous_path(&self.url) {
             return Err(GatewayError::Url(endpoint::UrlError::AmbiguousPath));
         }
+        if client.endpoint.is_named() && endpoint::has_dropped_part(&self.url) {
+            return Err(GatewayError::Url(endpoint::UrlError::DroppedPart));
+        }
         if self.body.len() > client.limits.request_bytes {
             return Err(GatewayError::BodyTooLarge(client.limits.request_bytes));
         }

@@ -28,6 +28,11 @@ impl Redactor {
             // Go's JSON, and HTML.
             json.replace('&', "\\u0026").replace('<', "\\u003c").replace('>', "\\u003e"),
             secret.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;"),
+            // The punctuation of a base64 key, as escaped by .NET, Gson, Go's HTML templates and Python's URLs.
+            json.replace('+', "\\u002B"),
+            json.replace('=', "\\u003d"),
+            secret.replace('+', "&#43;"),
+            in_url.to_string().replace("%2F", "/"),
             in_url.to_string(),
             in_url.map(lower_case_escapes).collect(),
             STANDARD.encode(secret),
@@ -78,6 +83,15 @@ pub(crate) fn replace(bytes: Vec<u8>, old: &str, new: &str) -> Vec<u8> {
 mod tests {
     use super::*;
     use proptest::prelude::*;
+
+    #[test]
+    fn a_key_with_escaped_punctuation_is_redacted() {
+        let mut redactor = Redactor::default();
+        redactor.add("a+b/c=");
+        for form in [r"a\u002Bb/c=", r"a+b/c\u003d", "a&#43;b/c=", "a%2Bb/c%3D"] {
+            assert_eq!(redactor.text(form.as_bytes()), "[redacted]");
+        }
+    }
 
     proptest! {
         #[test]

@@ -51,6 +51,9 @@ async fn urls_stay_below_a_declared_and_granted_endpoint() {
     for url in ["/shop/../bank", "/shop/%2E./bank", "/shop/.\t.\\bank"] {
         assert_fails(host.get(url).await, "no `..`");
     }
+    for url in ["/www.bank#.shop", "/shop/.", "/shop/%2E?a", "/shop/. "] {
+        assert_fails(host.get(url).await, "percent-encode");
+    }
     let to = |name: &str| host.send(Https { endpoint: name.into(), ..query("GET", "") }, SHOP);
     assert_fails(to("undeclared").await, "does not declare");
     assert_fails(to("other").await, "`orlop plugin grant mine --endpoint other=URL`");
