@@ -6,6 +6,7 @@
 
 mod applied;
 mod children;
+mod deletions;
 mod kinds;
 pub(crate) mod ownership;
 mod primary;
@@ -13,50 +14,23 @@ mod retention;
 mod writer;
 
 pub(crate) use children::AppliedChildren;
+pub(crate) use deletions::add_preconditions;
 pub(crate) use kinds::{Kinds, Phase, Subject};
 pub(crate) use primary::add_finalizer;
 pub(crate) use retention::{delete_unreferenced, release_protected};
 pub(crate) use writer::{ObjectId, OwnWrites, Transition, Writer};
 
-use crate::cache::Caches;
-use crate::plan::{Failure, Op, Plan, PlannedWrite};
-use orlop_apimachinery::{Gvr, Object};
-use std::collections::HashSet;
-use std::sync::Arc;
-
-fn deletes(write: &PlannedWrite) -> bool {
-    matches!(write.op, Op::Delete | Op::DeleteCollection) || write.subresource == "eviction"
-}
-
-/// Returns an object that the plan's `writes` delete, and that was edited after the decision had seen it.
-pub(crate) fn edited_target<'o>(
-    caches: &Caches,
-    plan: &Plan,
-    mut seen: impl Iterator<Item = (&'o Gvr, &'o Arc<Object>)>,
-) -> Option<ObjectId> {
-    let target = |write: &PlannedWrite| ObjectId {
-        gvr: write.gvr(),
-        namespace: write.namespace.clone(),
-        name: write.name.clone(),
-    };
-    let targets: HashSet<_> = plan.writes.iter().filter(|write| deletes(write)).map(target).collect();
-    if targets.is_empty() {
-        return None;
-    }
-
-    seen.find_map(|(gvr, object)| {
-        let id = targets.get(&ObjectId::of(gvr, object))?;
-        let current = caches.existing(gvr)?.cache.get(&id.namespace, &id.name)?;
-        (!current.is_being_deleted() && !applied::is_same(&current, object)).then(|| id.clone())
-    })
-}
+use crate::plan::{Failure, Plan};
+use orlop_apimachinery::Object;
 
 /// One plan that is being committed.
 pub(crate) struct Commit<'c, 'w> {
     pub(crate) writer: &'c mut Writer<'w>,
     pub(crate) plan: &'c mut Plan,
-    /// Whether the decision had no error, no failed query and no [`edited_target`].
+    /// Whether the decision had no error, no failed query and no error from [`add_preconditions`].
     pub(crate) may_delete: bool,
+    /// Whether the decision has changed something outside the cluster.
+    pub(crate) has_side_effects: bool,
     /// Set if a deletion was left out, so that the key must be retried.
     pub(crate) has_withheld: bool,
 }
@@ -64,7 +38,9 @@ pub(crate) struct Commit<'c, 'w> {
 impl Commit<'_, '_> {
     /// Performs the plan's `writes`, which is all that a key without a primary has.
     pub(crate) async fn writes(&mut self, about: Option<&Object>) -> Result<(), Failure> {
-        if let Some(first) = self.plan.writes.iter().position(deletes).filter(|_| !self.may_delete) {
+        if let Some(first) =
+            self.plan.writes.iter().position(deletions::is_destructive).filter(|_| !self.may_delete)
+        {
             // Later writes may rely on the deletion, or record it.
             self.plan.writes.truncate(first);
             self.has_withheld = true;
@@ -78,12 +54,20 @@ impl Commit<'_, '_> {
         subject: &Subject,
         applied: &mut AppliedChildren,
     ) -> Result<(), Failure> {
+        let result = self.steps(subject, applied).await;
+        if self.plan.error.is_empty() && result.as_ref().is_err_and(|failure| failure.reason != "Conflict") {
+            // The first failure is the one to report, and the key is retried anyway.
+            let _ = primary::write_not_ready(self.writer, subject, self.plan).await;
+        }
+        result
+    }
+
+    async fn steps(&mut self, subject: &Subject, applied: &mut AppliedChildren) -> Result<(), Failure> {
         let has_error = !self.plan.error.is_empty();
 
         // A decision can take minutes. If its primary was edited meanwhile, the next decision prunes.
-        let current = subject.current();
-        let is_alive = current.as_ref().is_some_and(|current| !current.is_being_deleted());
-        let is_unchanged = current.is_some_and(|current| applied::is_same(&current, &subject.object));
+        let is_alive = subject.current().is_some_and(|current| !current.is_being_deleted());
+        let is_unchanged = subject.is_unchanged();
 
         let mut result = Ok(());
         let mut obsolete = Vec::new();
@@ -95,7 +79,8 @@ impl Commit<'_, '_> {
             }
 
             if is_alive && !subject.is_finalizing {
-                let failures = children::apply(self.writer, subject, desired, applied).await?;
+                let failures =
+                    children::apply(self.writer, subject, desired, applied, self.has_side_effects).await?;
                 // A child stays until its replacement exists, but one namespace does not hold up the others.
                 obsolete.retain(|child| !failures.contains_key(child.object.namespace()));
                 result = failures.into_values().next().map_or(Ok(()), Err);

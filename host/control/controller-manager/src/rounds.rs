@@ -10,6 +10,7 @@ mod decision;
 mod dependencies;
 mod difference;
 mod lanes;
+mod protection;
 mod reads;
 mod reconcile;
 mod replay;
@@ -21,7 +22,7 @@ use crate::controller::Controller;
 use crate::desired::Kinds;
 use crate::watches::Watches;
 use lanes::Lanes;
-use orlop_client::Delta;
+use orlop_client::{Delta, WorkQueue};
 use parking_lot::Mutex;
 use replay::ReplayBudget;
 use revision::Revision;
@@ -57,7 +58,17 @@ pub(crate) async fn run(controller: &Arc<Controller>, tasks: &TaskTracker, stopp
         let tracker = tracker.clone();
         move |key, delta: &Delta| tracker.changed(key, delta)
     };
-    let _children = kinds.watch_children(changed.clone());
+    let protected = WorkQueue::default();
+    let _children = kinds.watch_children({
+        let changed = changed.clone();
+        let protected = protected.clone();
+        move |key, delta| {
+            if protection::is_requested(delta) {
+                protected.add(key.clone());
+            }
+            changed(key, delta);
+        }
+    });
     let _primaries = kinds.watch_primaries(changed).await;
 
     let revision = || Revision::start(spec.plugin.clone(), caches, &tracker, stopped);
@@ -76,6 +87,7 @@ pub(crate) async fn run(controller: &Arc<Controller>, tasks: &TaskTracker, stopp
     trial::replace(&context, candidates.borrow_and_update().clone());
     tracing::info!(plugin = %name, "started controller");
 
+    let mut protection = std::pin::pin!(protection::run(&context, &protected));
     loop {
         tokio::select! {
             key = queue.get() => {
@@ -83,6 +95,7 @@ pub(crate) async fn run(controller: &Arc<Controller>, tasks: &TaskTracker, stopp
                 let history = tracker.start(&key);
                 tasks.spawn(reconcile::process(context.clone(), key, history));
             }
+            () = &mut protection => return,
             () = tracker.fire_timer() => {}
             Ok(()) = candidates.changed() => trial::replace(&context, candidates.borrow_and_update().clone()),
             () = watches.changed() => if !watches.follow().await { return },

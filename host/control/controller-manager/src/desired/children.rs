@@ -90,7 +90,7 @@ pub(super) fn obsolete<'s>(subject: &'s Subject, desired: &[Desired]) -> Vec<&'s
         .collect()
 }
 
-/// Adds the keys that the plan would remove from Secrets and ConfigMaps. Returns whether there are any.
+/// Adds the keys that the plan would remove or blank in Secrets and ConfigMaps. Returns whether there are any.
 pub(super) fn keep_data(subject: &Subject, desired: &mut [Desired], manager: &str) -> bool {
     let existing = by_id(subject);
     let mut has_kept = false;
@@ -100,9 +100,14 @@ pub(super) fn keep_data(subject: &Subject, desired: &mut [Desired], manager: &st
         let owned = managed_fields(&live, manager);
         for field in ["data", "binaryData"] {
             for (key, value) in live[field].as_object().into_iter().flatten() {
-                let is_dropped =
-                    ["data", "binaryData", "stringData"].iter().all(|it| body[it][key].is_null());
-                if is_dropped && owned[format!("f:{field}")][format!("f:{key}")].is_object() {
+                let planned = ["data", "binaryData", "stringData"].map(|it| &body[it][key]);
+                let is_dropped = planned.iter().all(|it| it.is_null());
+                let is_blanked =
+                    retention::has_value(value) && !planned.into_iter().any(retention::has_value);
+                if (is_dropped || is_blanked) && owned[format!("f:{field}")][format!("f:{key}")].is_object() {
+                    if let Some(strings) = body.get_mut("stringData").and_then(Value::as_object_mut) {
+                        strings.remove(key);
+                    }
                     merge_patch(body, &json!({ field: { key: value } }));
                     has_kept = true;
                 }
@@ -118,20 +123,28 @@ fn by_id(subject: &Subject) -> HashMap<ObjectId, &Arc<Object>> {
 
 /// Applies the children in order, and returns the failure in each namespace. A failure skips the later children of its
 /// namespace, and one that shows a stale decision skips all.
+///
+/// With `has_side_effects`, a Secret may have the only copy of a password that an endpoint has accepted or issued, so only
+/// the failure of another Secret in its namespace skips it.
 pub(super) async fn apply(
     writer: &mut Writer<'_>,
     subject: &Subject,
     desired: Vec<Desired>,
     applied: &mut AppliedChildren,
+    has_side_effects: bool,
 ) -> Result<BTreeMap<String, Failure>, Failure> {
     let existing = by_id(subject);
     let before = std::mem::take(applied);
     let mut children = Children { writer, subject, before, applied };
 
     let mut failures = BTreeMap::new();
+    let mut conflict = None;
+    let mut with_failed_secret = HashSet::new();
     for Desired { id, body } in desired {
         tokio::task::coop::consume_budget().await;
-        if failures.contains_key(&id.namespace) {
+        let is_secret = id.gvr.group_resource() == "secrets";
+        let must_store = has_side_effects && is_secret && !with_failed_secret.contains(&id.namespace);
+        if !must_store && (conflict.is_some() || failures.contains_key(&id.namespace)) {
             continue;
         }
 
@@ -141,13 +154,19 @@ pub(super) async fn apply(
             Some(live) => children.update(&id, body, live).await,
             None => children.create(&id, body).await,
         };
-        match result {
-            Ok(()) => {}
-            Err(failure) if failure.reason == "Conflict" => return Err(failure),
-            Err(failure) => drop(failures.insert(id.namespace, failure)),
+        let Err(failure) = result else { continue };
+        if is_secret {
+            with_failed_secret.insert(id.namespace.clone());
+        }
+        match failure.reason.as_str() {
+            "Conflict" if is_secret => return Err(failure),
+            "Conflict" => conflict = Some(failure),
+            _ => {
+                failures.entry(id.namespace).or_insert(failure);
+            }
         }
     }
-    Ok(failures)
+    conflict.map_or(Ok(failures), Err)
 }
 
 struct Children<'c, 'w> {

@@ -1,6 +1,7 @@
 //! Finds and watches the primaries of a controller, and their children.
 
-use super::ownership::{self, Owner};
+use super::applied;
+use super::ownership::{self, Owner, ReplacedSecret};
 use crate::cache::{Caches, IndexKind, Shared, Subscription};
 use crate::declaration::{Declaration, Primary};
 use crate::keys::{Key, key_of};
@@ -64,6 +65,11 @@ impl Subject {
         children.chain([(&self.kind.shared.gvr, &self.object)])
     }
 
+    /// Whether the primary still exists, and at most its status has changed.
+    pub(super) fn is_unchanged(&self) -> bool {
+        self.current().is_some_and(|current| applied::is_same(&current, &self.object))
+    }
+
     /// Returns the primary's latest cached version, unless it was deleted.
     pub(super) fn current(&self) -> Option<Arc<Object>> {
         let cached = self.kind.shared.cache.get(self.object.namespace(), self.object.name());
@@ -80,6 +86,7 @@ pub(crate) struct Kinds {
     orphaning: Mutex<HashSet<String>>,
     /// Deleted primaries whose children may remain.
     deleted: Mutex<HashMap<Key, Vec<Arc<Object>>>>,
+    replaced: Mutex<HashMap<Key, Vec<ReplacedSecret>>>,
 }
 
 impl Kinds {
@@ -101,6 +108,7 @@ impl Kinds {
             owned,
             orphaning: Mutex::default(),
             deleted: Mutex::default(),
+            replaced: Mutex::default(),
         }
     }
 
@@ -132,6 +140,11 @@ impl Kinds {
     /// Returns the primaries with this key that were deleted since the last call.
     pub(crate) fn take_deleted(&self, key: &Key) -> Vec<Arc<Object>> {
         self.deleted.lock().remove(key).unwrap_or_default()
+    }
+
+    /// Returns the key's Secrets that were replaced since the last call.
+    pub(crate) fn take_replaced(&self, key: &Key) -> Vec<ReplacedSecret> {
+        self.replaced.lock().remove(key).unwrap_or_default()
     }
 
     /// Reports every existing primary, and then every change.
@@ -189,6 +202,9 @@ impl Kinds {
                 let mut keys: Vec<Key> = versions.filter_map(|child| kinds.primary_of(&gvr, child)).collect();
                 keys.dedup();
                 for key in keys {
+                    if let Some(secret) = ReplacedSecret::detect(&gvr, delta, &key.namespace) {
+                        kinds.replaced.lock().entry(key.clone()).or_default().push(secret);
+                    }
                     changed(key, delta);
                 }
             }))

@@ -2,7 +2,7 @@
 
 use super::kinds::{Phase, PrimaryKind, Subject};
 use super::writer::{Edit, Writer};
-use crate::plan::{Failure, Plan};
+use crate::plan::{Condition, ConditionStatus, Failure, Plan};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::patch::{merge_diff, merge_patch};
@@ -62,6 +62,24 @@ pub(super) async fn write_status(
         }
         failure
     })
+}
+
+/// Sets the `Ready` condition of a plan that could not be committed to false. Plans without one write nothing.
+pub(super) async fn write_not_ready(
+    writer: &mut Writer<'_>,
+    subject: &Subject,
+    plan: &Plan,
+) -> Result<(), Failure> {
+    let Some(ready) = plan.conditions.iter().find(|condition| condition.kind == "Ready") else {
+        return Ok(());
+    };
+    let not_ready = Condition {
+        kind: ready.kind.clone(),
+        status: ConditionStatus::False,
+        reason: "ReconcileFailed".to_owned(),
+        message: "A write failed; see the object's Events".to_owned(),
+    };
+    write_status(writer, subject, &Plan { conditions: vec![not_ready], ..Plan::default() }).await
 }
 
 /// `generation` is the one that the decision saw.

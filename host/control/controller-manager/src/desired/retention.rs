@@ -73,14 +73,21 @@ pub(super) fn will_be_prunable(desired: &mut Value, live: &Value, manager: &str)
     check(desired, by_user.or(annotation(desired)), has_foreign_data(&remaining, manager)).is_ok()
 }
 
-/// Whether an apply would remove all of the plugin's keys from a Secret that may not be pruned. The usual cause is an
+pub(super) fn has_value(value: &Value) -> bool {
+    !text(value).is_empty()
+}
+
+/// Whether an apply would remove all of the plugin's values from a Secret that may not be pruned. The usual cause is an
 /// endpoint's successful but empty response.
 pub(super) fn would_empty_secret(desired: &Value, live: &Value, manager: &str) -> bool {
-    let has_keys = |map: &Value| map.as_object().is_some_and(|map| map.keys().any(|key| key != "."));
+    let owned = &managed_fields(live, manager)["f:data"];
+    let mut planned = desired["data"].as_object().into_iter().flatten();
+    let mut stored = live["data"].as_object().into_iter().flatten();
+
     desired["apiVersion"] == "v1"
         && desired["kind"] == "Secret"
-        && !has_keys(&desired["data"])
-        && has_keys(&managed_fields(live, manager)["f:data"])
+        && !planned.any(|(_, value)| has_value(value))
+        && stored.any(|(key, value)| has_value(value) && owned[format!("f:{key}")].is_object())
         && annotation(desired).or(annotation(live)) != Some("true")
 }
 

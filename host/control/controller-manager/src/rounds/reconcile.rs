@@ -7,7 +7,7 @@ use super::revision::{Content, Input, Revision};
 use super::tracker::{History, Next};
 use super::trial::Trial;
 use crate::controller::{Controller, MAX_SILENT_CONFLICTS, cooldown_after};
-use crate::desired::{self, Commit, Phase, Subject, Writer};
+use crate::desired::{self, Commit, Phase, Writer};
 use crate::inputs::{self, GatherError, PendingKey};
 use crate::keys::Key;
 use crate::plan::{Failure, Plan};
@@ -129,14 +129,16 @@ impl<'a> Attempt<'a> {
         self.commit(&input, decided.plan?).await
     }
 
-    /// Prunes the children of deleted primaries, releases protected ones, and adds the finalizer.
+    /// Prunes the children of deleted primaries, restores replaced ones, releases protected ones, and adds the finalizer.
     async fn prepare(&mut self) -> Result<(), KeyError> {
         let Context { kinds, tracker, .. } = &**self.context;
         let deleted = kinds.take_deleted(self.key);
+        let replaced = kinds.take_replaced(self.key);
         if self.revision.is_none() {
             return Ok(());
         }
         self.history.deleted.extend(deleted);
+        self.history.replaced.extend(replaced);
 
         let behind = |error| KeyError::Inputs(GatherError::Api(error));
         let mut writer = Writer::new(self.controller, &mut self.history.unseen);
@@ -150,6 +152,11 @@ impl<'a> Attempt<'a> {
                 desired::delete_unreferenced(&mut writer, primary, &kinds.children(kind, primary)).await?;
                 self.history.deleted.pop();
             }
+            while let Some(secret) = self.history.replaced.last() {
+                secret.restore(&mut writer).await?;
+                self.history.replaced.pop();
+            }
+
             let Some(object) = self.object.clone() else { return Ok(()) };
             desired::release_protected(&mut writer, &object, &kinds.children(kind, &object)).await?;
             desired::add_finalizer(&mut writer, kind, object).await
@@ -227,28 +234,36 @@ impl<'a> Attempt<'a> {
         Decided { plan: Ok(Plan::default()), transcript: Transcript::default() }
     }
 
-    /// Returns the reason if a plan's deletions may be based on missing or outdated data.
-    fn reason_to_withhold(&self, input: &Input, plan: &Plan) -> Option<String> {
+    /// Adds preconditions to a plan's deletions. Returns the reason if they may be based on missing or outdated data.
+    fn guard_deletions(&self, input: &Input, plan: &mut Plan) -> Option<String> {
         let lists = self.transcript.answers.iter().filter_map(|answer| match &answer.content {
             Content::Objects(gvr, objects) => Some(objects.iter().map(move |object| (gvr, object))),
             _ => None,
         });
-        let seen = input.subject.iter().flat_map(Subject::objects).chain(lists.flatten());
+        let caches = &self.controller.caches;
 
         self.transcript.failed_query.clone().or_else(|| {
-            let edited = desired::edited_target(&self.controller.caches, plan, seen)?;
+            let edited =
+                desired::add_preconditions(caches, &mut plan.writes, input.subject.as_ref(), lists.flatten())
+                    .err()?;
             Some(format!("{edited} changed during the decision"))
         })
     }
 
     async fn commit(&mut self, input: &Input, mut plan: Plan) -> Result<(), KeyError> {
         let tracker = &self.context.tracker;
-        let reason_to_withhold = self.reason_to_withhold(input, &plan);
+        let reason_to_withhold = self.guard_deletions(input, &mut plan);
         let may_delete = plan.error.is_empty() && reason_to_withhold.is_none();
         let mut writer = Writer::new(self.controller, &mut self.history.unseen);
 
         tracker.begin_writing(self.key);
-        let mut commit = Commit { writer: &mut writer, plan: &mut plan, may_delete, has_withheld: false };
+        let mut commit = Commit {
+            writer: &mut writer,
+            plan: &mut plan,
+            may_delete,
+            has_side_effects: self.transcript.has_side_effects,
+            has_withheld: false,
+        };
         let written = match &input.subject {
             Some(subject) => commit.all(subject, &mut self.history.applied).await,
             None => commit.writes(self.object.as_deref()).await,

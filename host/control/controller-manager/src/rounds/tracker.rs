@@ -4,6 +4,7 @@
 
 use super::dependencies::Dependency;
 use super::replay::Replay;
+use crate::desired::ownership::ReplacedSecret;
 use crate::desired::{AppliedChildren, ObjectId, OwnWrites, Transition};
 use crate::keys::Key;
 use orlop_apimachinery::Object;
@@ -32,6 +33,8 @@ pub(super) struct History {
     pub(super) unseen: BTreeMap<ObjectId, Option<u64>>,
     /// Earlier primaries with this key, whose children must still be pruned.
     pub(super) deleted: Vec<Arc<Object>>,
+    /// The Secrets that must become children again before the next decision.
+    pub(super) replaced: Vec<ReplacedSecret>,
     pub(super) replay: Option<Replay>,
     /// When the key's rate limit allows a full burst again.
     pub(super) refilled_at: Option<Instant>,

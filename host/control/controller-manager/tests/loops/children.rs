@@ -262,3 +262,74 @@ async fn a_secret_keeps_its_keys_after_a_failed_query_or_an_empty_plan() {
     assert_eq!(cluster.get("secrets/s", "/data/new"), "YQ==");
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn a_child_can_be_protected_during_a_slow_decision() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    cluster.script("deployments/a", &[], json!({"children": [child("ConfigMap", "c", json!({}))]}));
+    cluster.becomes("configmaps/c", "/metadata/ownerReferences/0/name", "a").await;
+    cluster.script("deployments/a", &[https("GET", "slow")], json!({}));
+    cluster.until("it waits", || plugin.sent().len() == 1).await;
+
+    let protect = json!({"metadata": {"annotations": {"orlop.dev/prune": "false"}}});
+    edit_as_user(&cluster, "configmaps", "c", protect);
+    cluster.becomes("configmaps/c", "/metadata/ownerReferences/0", Value::Null).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_secret_is_not_blanked() {
+    let cluster = Scripted::new("v1").start();
+    let secret =
+        |data: Value| child("Secret", "s", json!({"metadata": {"namespace": "default"}, "stringData": data}));
+    cluster.script("deployments/a", &[], json!({"children": [secret(json!({"p": "a"}))]}));
+    cluster.until("it exists", || cluster.exists("secrets/s")).await;
+    cluster.script("deployments/a", &[], json!({"children": [secret(json!({"p": ""}))]}));
+    cluster.await_event("ReconcileFailed", "would lose all its data").await;
+
+    let down = [https("GET", "down")];
+    let apply =
+        json!({"op": "apply", "apiVersion": "v1", "resource": "secrets", "body": secret(json!({"p": ""}))});
+    cluster.script("deployments/b", &down, json!({"writes": [apply]}));
+    cluster.await_event("ReconcileFailed", "nothing is deleted").await;
+
+    cluster.script("deployments/a", &down, json!({"children": [secret(json!({"p": "", "user": "a"}))]}));
+    cluster.becomes("secrets/s", "/data", json!({"p": "YQ==", "user": "YQ=="})).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_rejected_child_clears_ready_but_a_sent_password_is_stored() {
+    let cluster = Scripted::new("v1").start();
+    cluster.set("configmaps/taken", json!({}));
+    cluster.script("deployments/a", &[], json!({"conditions": [{"type": "Ready", "status": "True"}]}));
+    cluster.becomes("deployments/a", "/status/conditions/0/status", "True").await;
+
+    let children = [("ConfigMap", "taken"), ("Service", "s"), ("Secret", "s")]
+        .map(|(kind, name)| child(kind, name, json!({})));
+    cluster.script("deployments/a", &[https("PUT", "fast")], json!({"children": children}));
+    cluster.becomes("deployments/a", "/status/conditions/0/status", "False").await;
+    assert!(cluster.exists("secrets/s") && !cluster.exists("services/s"));
+
+    cluster.delete("configmaps/taken").await;
+    cluster.becomes("deployments/a", "/status/conditions/0/status", "True").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_replaced_secret_stays_a_child_until_it_is_detached() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    cluster.script("deployments/a", &[], json!({"children": [child("Secret", "s", json!({}))]}));
+    cluster.until("it exists", || cluster.exists("secrets/s")).await;
+    cluster.drain().await;
+
+    cluster.set("secrets/s", json!({"metadata": {"annotations": null}, "data": {"p": "mine"}}));
+    assert_eq!(plugin.decided(&cluster, "a", 2).await["children"][0]["data"]["p"], "mine");
+    cluster.drain().await;
+
+    cluster.set("secrets/s", json!({"metadata": {"annotations": {"orlop.dev/owner": null}}}));
+    cluster.await_event("ReconcileFailed", "default/s already exists").await;
+    cluster.stop().await;
+}

@@ -4,6 +4,7 @@ use crate::scripted::{FINALIZER, Scripted, child, https};
 use orlop_apimachinery::Status;
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
+use orlop_testkit::Verb;
 use serde_json::{Value, json};
 
 pub(crate) fn pods(verb: &str, fields: Value) -> Value {
@@ -249,5 +250,49 @@ async fn a_key_that_does_not_converge_is_throttled() {
     cluster.await_event("ReconcileThrottled", "reconciled continuously").await;
     cluster.drain().await;
     assert!(plugin.sent().len() as u64 <= 51 + began.elapsed().as_secs());
+    cluster.stop().await;
+}
+
+fn delete_pod() -> Value {
+    json!({"writes": [{"op": "delete", "apiVersion": "v1", "resource": "pods", "namespace": "default", "name": "p"}]})
+}
+
+#[tokio::test]
+async fn a_decision_whose_primary_was_edited_deletes_nothing() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    cluster.set("pods/p", json!({}));
+    cluster.script("deployments/a", &[https("GET", "slow")], delete_pod());
+    cluster.until("it waits", || plugin.sent().len() == 1).await;
+    cluster.script("deployments/a", &[], json!({"writes": []}));
+    cluster.drain().await;
+
+    plugin.release.cancel();
+    plugin.decided(&cluster, "a", 2).await;
+    assert!(cluster.exists("pods/p"));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn an_edit_that_the_cache_has_not_seen_prevents_a_deletion() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    cluster.set("pods/p", json!({}));
+    cluster.drain().await;
+    let api = cluster.api.clone();
+    cluster.api.intercept(move |call| {
+        if call.verb == Verb::Delete && call.name == "p" {
+            let edit = json!({"spec": {"priority": api.revision()}});
+            api.modify(&call.gvr, "default", "p", |pod| merge_patch(pod, &edit)).unwrap();
+        }
+        Ok(())
+    });
+
+    cluster.script("deployments/a", &[pods("list", json!({}))], delete_pod());
+    plugin.decided(&cluster, "a", 2).await;
+    assert!(cluster.exists("pods/p"));
+
+    cluster.api.pass();
+    cluster.until("it is deleted", || !cluster.exists("pods/p")).await;
     cluster.stop().await;
 }

@@ -1,0 +1,31 @@
+//! Removes a child's owner reference as soon as a user protects it. The primary's next decision does so too, but that can
+//! wait minutes for an endpoint, and the user's next command is often to delete the primary.
+
+use super::Context;
+use crate::desired::{self, Writer};
+use crate::keys::Key;
+use orlop_client::{Delta, WorkQueue};
+use orlop_retention::PRUNE;
+use std::collections::BTreeMap;
+
+/// Whether a change makes a child with an owner reference opt out of pruning.
+pub(super) fn is_requested(delta: &Delta) -> bool {
+    let (Some(old), Some(new)) = (&delta.old, &delta.new) else { return false };
+    !new.meta().owner_references.is_empty()
+        && new.annotation(PRUNE).is_some_and(|value| value != "true" && old.annotation(PRUNE) != Some(value))
+}
+
+/// Releases the protected children of the queue's primaries.
+pub(super) async fn run(context: &Context, queue: &WorkQueue<Key>) {
+    while let Some(key) = queue.get().await {
+        queue.done(&key);
+        let Some(kind) = context.kinds.of(&key).filter(|_| context.active.is_some()) else { continue };
+        let Some(primary) = kind.shared.cache.get(&key.namespace, &key.name) else { continue };
+
+        let mut unseen = BTreeMap::new();
+        let mut writer = Writer::new(&context.controller, &mut unseen);
+        // The next decision retries and reports a failure.
+        let _ =
+            desired::release_protected(&mut writer, &primary, &context.kinds.children(kind, &primary)).await;
+    }
+}
