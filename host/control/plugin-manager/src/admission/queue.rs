@@ -2,8 +2,8 @@
 //!
 //! Large requests have a queue and a thread of their own, so that they never delay ordinary ones.
 //!
-//! A small request can keep a custom plugin busy until its deadline too. So in each queue, a namespace has only one job
-//! for custom plugins in line or running, and that job shares its batch with no other.
+//! A small request can keep a custom plugin busy until its deadline too. So jobs for custom plugins have their own queue
+//! and threads as well. A namespace has only one such job in line or running, which shares its batch with no other.
 
 use super::chain::Chain;
 use super::context::ContextSource;
@@ -18,9 +18,10 @@ use std::thread;
 use std::time::Duration;
 use tokio::sync::{Semaphore, oneshot};
 
-/// The number of threads for ordinary requests. A bad plugin can block each for one deadline.
+/// The number of threads for built-in plugins, and for custom ones. A bad plugin can block each for one deadline.
 const THREADS: usize = 2;
-/// The capacity of each queue. Senders wait when it is full.
+/// The capacity of each queue. Senders wait when it is full. Jobs that take turns do not count, because one namespace
+/// could fill it; the limit on requests in flight bounds them.
 const CAPACITY: usize = 1024;
 /// Instances that are idle for this long are dropped.
 const IDLE: Duration = Duration::from_secs(60);
@@ -56,6 +57,7 @@ struct Queue {
 /// A handle to the threads, which exit when it is dropped.
 pub(super) struct Workers {
     ordinary: Arc<Queue>,
+    custom: Arc<Queue>,
     large: Arc<Queue>,
 }
 
@@ -77,6 +79,7 @@ impl State {
     fn push(&mut self, job: Job) {
         if let Some(tenant) = &job.tenant {
             if let Some(backlog) = self.backlogs.get_mut(tenant) {
+                backlog.retain(|job| !job.reply.is_closed());
                 backlog.push_back(job);
                 return;
             }
@@ -97,10 +100,14 @@ impl State {
 
 impl Workers {
     pub(super) fn start(context: &Arc<ContextSource>) -> std::io::Result<Self> {
-        let workers = Self { ordinary: Queue::new(false), large: Queue::new(true) };
+        let workers =
+            Self { ordinary: Queue::new(false), custom: Queue::new(false), large: Queue::new(true) };
         let shadow = Shadow::start(context)?;
         let ordinary = (0..THREADS).map(|i| (format!("admission-{i}"), workers.ordinary.clone()));
-        for (name, queue) in ordinary.chain([("admission-large".to_owned(), workers.large.clone())]) {
+        let custom = (0..THREADS).map(|i| (format!("admission-user{i}"), workers.custom.clone()));
+        for (name, queue) in
+            ordinary.chain(custom).chain([("admission-large".to_owned(), workers.large.clone())])
+        {
             let (context, shadow) = (context.clone(), shadow.clone());
             thread::Builder::new().name(name).spawn(move || queue.serve(Worker::new(context, shadow)))?;
         }
@@ -110,18 +117,24 @@ impl Workers {
     /// Queues a job; waits while the queue is full. Cancel-safe: a cancelled job is not queued.
     pub(super) async fn send(&self, job: Job) {
         let is_large = job.cases.iter().any(|case| case.weight() > LARGE_BYTES);
-        let queue = if is_large { &self.large } else { &self.ordinary };
-        if let Ok(permit) = queue.capacity.acquire().await {
+        let queue = match job.tenant {
+            _ if is_large => &self.large,
+            Some(_) => &self.custom,
+            None => &self.ordinary,
+        };
+
+        if job.tenant.is_none() {
+            let Ok(permit) = queue.capacity.acquire().await else { return };
             permit.forget();
-            queue.state.lock().push(job);
-            queue.waiting.notify_one();
         }
+        queue.state.lock().push(job);
+        queue.waiting.notify_one();
     }
 }
 
 impl Drop for Workers {
     fn drop(&mut self) {
-        for queue in [&self.ordinary, &self.large] {
+        for queue in [&self.ordinary, &self.custom, &self.large] {
             queue.state.lock().is_closed = true;
             queue.waiting.notify_all();
         }
@@ -150,7 +163,7 @@ impl Queue {
                 }
                 take_batch(&mut state.jobs, if self.is_for_large { 1 } else { MAX_BATCH })
             };
-            self.capacity.add_permits(jobs.len());
+            self.capacity.add_permits(jobs.iter().filter(|job| job.tenant.is_none()).count());
 
             let tenant = jobs.first_mut().and_then(|job| job.tenant.take());
             jobs.retain(|job| !job.reply.is_closed());
@@ -190,17 +203,34 @@ fn take_batch(jobs: &mut VecDeque<Job>, max: usize) -> Vec<Job> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use futures::FutureExt;
 
     fn take(state: &mut State) -> Vec<String> {
         take_batch(&mut state.jobs, MAX_BATCH).into_iter().map(|job| job.tenant.unwrap_or_default()).collect()
     }
 
     #[test]
+    fn abandoned_jobs_for_custom_plugins_take_no_capacity_and_no_ordinary_thread() {
+        let workers =
+            Workers { ordinary: Queue::new(false), custom: Queue::new(false), large: Queue::new(true) };
+        for _ in 0..2 * CAPACITY {
+            let job = Job::new(Phase::Validate, Arc::default(), Vec::new(), oneshot::channel().0);
+            workers.send(Job { tenant: Some("slow".into()), ..job }).now_or_never().unwrap();
+        }
+
+        assert_eq!(workers.custom.state.lock().backlogs["slow"].len(), 1);
+        assert!(workers.ordinary.state.lock().jobs.is_empty());
+    }
+
+    #[test]
     fn namespaces_take_turns_and_none_occupies_two_threads() {
         let chain = Arc::new(Chain::default());
         let mut state = State::default();
+        let mut clients = Vec::new();
         for tenant in [Some("slow"), Some("slow"), Some("slow"), None, None, Some("shop")] {
-            let job = Job::new(Phase::Validate, chain.clone(), Vec::new(), oneshot::channel().0);
+            let (reply, client) = oneshot::channel();
+            clients.push(client);
+            let job = Job::new(Phase::Validate, chain.clone(), Vec::new(), reply);
             state.push(Job { tenant: tenant.map(str::to_owned), ..job });
         }
 
