@@ -214,7 +214,7 @@ impl Resolver {
 
         // A list that only an audit needs, as for a `dryrun` constraint, must not limit any write.
         if context.origin.namespace != super::audit::REQUESTER {
-            let fits = objects.as_ref().is_ok_and(|objects| shares::cost(objects) <= self.capacity);
+            let fits = || objects.as_ref().is_ok_and(|objects| shares::query_cost(objects) <= self.capacity);
             contents.note_list(&filter, &request.namespace, fits);
         }
 

@@ -17,6 +17,10 @@ use std::time::{Duration, Instant};
 
 /// What each JSON value costs in addition to its text. Many small values are the most expensive input for a parser.
 const VALUE_COST: usize = 16;
+/// The minimum cost of each item that a policy may loop over. An interpreter takes much longer for that than for parsing.
+const ITEM_COST: usize = 256;
+/// A JSON object with more members is a map, such as labels, and the further members count as items.
+const MAX_FIELDS: usize = 32;
 /// The memory that a plugin needs to parse one byte.
 const MEMORY_PER_BYTE: usize = 16;
 /// The bytes that an interpreted language parses in a millisecond.
@@ -68,6 +72,40 @@ pub(super) const fn is_shared(context: &ContextObject) -> bool {
 pub(super) fn cost(json: &[u8]) -> usize {
     let values = json.iter().filter(|byte| matches!(**byte, b'{' | b'[' | b',')).count();
     json.len() + VALUE_COST * values
+}
+
+/// Returns the cost of JSON in the answer to a query.
+pub(super) fn query_cost(json: &[u8]) -> usize {
+    cost(json).max(ITEM_COST * count_items(json))
+}
+
+/// Counts the items of all arrays and maps. An empty array counts as one.
+fn count_items(json: &[u8]) -> usize {
+    let mut items = 0;
+    // For each open array or object, the number of further members that do not count.
+    let mut free = Vec::new();
+    let mut is_in_string = false;
+
+    let mut bytes = json.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            b'\\' => _ = bytes.next(),
+            b'"' => is_in_string = !is_in_string,
+            _ if is_in_string => {}
+            b'{' => free.push(MAX_FIELDS - 1),
+            b'[' => {
+                free.push(0);
+                items += 1;
+            }
+            b'}' | b']' => _ = free.pop(),
+            b',' => match free.last_mut() {
+                Some(members) if *members > 0 => *members -= 1,
+                _ => items += 1,
+            },
+            _ => {}
+        }
+    }
+    items
 }
 
 /// Returns the total cost that a plugin with these limits can handle.
@@ -247,6 +285,16 @@ mod tests {
     use crate::access::user_info;
     use crate::admission::tests::create;
     use serde_json::json;
+
+    #[test]
+    fn many_small_items_cost_more_than_their_text() {
+        let labels: HashMap<_, _> = (0..MAX_FIELDS + 100).map(|i| (i.to_string(), "")).collect();
+        let dense = json!({ "a": "\"[,\\", "labels": labels, "rules": vec![json!({}); 900] }).to_string();
+        assert_eq!(query_cost(dense.as_bytes()), 1000 * ITEM_COST);
+
+        let ordinary = json!({ "rules": [{ "host": "a,".repeat(100) }] }).to_string();
+        assert_eq!(query_cost(ordinary.as_bytes()), cost(ordinary.as_bytes()));
+    }
 
     #[test]
     fn a_write_counts_until_it_is_cached_or_has_expired() {

@@ -83,7 +83,7 @@ impl Entry {
 
     /// What it adds to a shared list.
     pub(super) fn cost(&self, filter: &Filter) -> usize {
-        if filter.matches(&self.object) { shares::cost(&self.json()) } else { 0 }
+        if filter.matches(&self.object) { shares::query_cost(&self.json()) } else { 0 }
     }
 }
 

@@ -56,12 +56,17 @@ impl SharedLists {
 
 impl Contents {
     /// Records that a request in the namespace `asker` has asked for a list, and whether the plugin can handle it.
-    pub(in crate::admission) fn note_list(&mut self, filter: &Filter, asker: &str, fits: bool) {
+    pub(in crate::admission) fn note_list(
+        &mut self,
+        filter: &Filter,
+        asker: &str,
+        fits: impl FnOnce() -> bool,
+    ) {
         let spans_namespaces = filter.namespace.is_empty() && self.is_namespaced() == Some(true);
         if !spans_namespaces || self.shared.lists.contains_key(filter) {
             return;
         }
-        if *filter != Filter::default() && !(fits && self.shared.is_popular(filter, asker)) {
+        if *filter != Filter::default() && !(fits() && self.shared.is_popular(filter, asker)) {
             return;
         }
         self.share(filter);
