@@ -14,6 +14,7 @@ mod context;
 mod decision;
 mod failure;
 mod grounds;
+mod learned_lists;
 mod memo;
 mod mutations;
 mod namespaces;

@@ -238,6 +238,8 @@ impl PluginSystem {
 
         tasks.spawn(manage(manager.clone(), sources, clients(PLUGIN_MANAGER), tasks.clone(), cancel.clone()));
 
+        tasks.spawn(admission.clone().sync_learned_lists(clients(PLUGIN_MANAGER)));
+
         let audits = audit::Supervisor {
             admission,
             manager: manager.clone(),

@@ -148,7 +148,7 @@ impl Link {
                 && earlier.active.manifest().queries.as_ref().is_some_and(|it| it.reads == declared.reads)
                 && let Some(earlier) = &earlier.resolver
             {
-                resolver.inherit_shares(earlier);
+                resolver.share(&earlier.shared_lists());
             }
             Some(Arc::new(resolver))
         });

@@ -14,6 +14,7 @@ use orlop_queries::{DeclaredQueries, List, Origin, Outbound, Outcome, Query};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::Notify;
 
 /// The number of queries of one round that are in flight at once.
 const CONCURRENCY: usize = 8;
@@ -31,6 +32,8 @@ pub(super) struct Resolver {
     max_bytes: usize,
     /// See [`shares::capacity`].
     capacity: usize,
+    /// Notified when a query makes a list shared.
+    pub(super) learned: Notify,
 }
 
 /// The circumstances of a decision.
@@ -59,17 +62,33 @@ impl Resolver {
             confinement: tables.confinement.clone(),
             max_bytes: (options.limits.memory_bytes / MEMORY_DIVISOR).min(MAX_BYTES),
             capacity: shares::capacity(options),
+            learned: Notify::new(),
         }
     }
 
-    /// Adopts the shared lists of a revision with the same `reads`, so that a reload does not lift the shares.
-    pub(super) fn inherit_shares(&self, earlier: &Self) {
-        for (table, earlier) in self.tables.iter().zip(&earlier.tables) {
-            let filters = earlier.lock().shared_filters();
-            for filter in &filters {
-                table.lock().share(filter);
+    /// Adopts the shared lists of a revision with the same `reads`, so that neither a reload nor a restart lifts the shares.
+    pub(super) fn share(&self, lists: &[List]) {
+        for list in lists {
+            let Ok(table) = self.table(&list.api_version, &list.resource) else { continue };
+            let mut contents = table.lock();
+            if let Ok(filter) = contents.filter(list) {
+                contents.share(&filter);
             }
         }
+    }
+
+    pub(super) fn shared_lists(&self) -> Vec<List> {
+        let mut lists = Vec::new();
+        for table in &self.tables {
+            lists.extend(table.lock().shared_filters().into_iter().map(|filter| List {
+                api_version: table.gvr().api_version(),
+                resource: table.gvr().resource.to_string(),
+                namespace: filter.namespace,
+                label_selector: filter.labels.to_string(),
+                index: filter.index,
+            }));
+        }
+        lists
     }
 
     pub(super) fn tables(&self) -> &[Table] {
@@ -215,7 +234,9 @@ impl Resolver {
         // A list that only an audit needs, as for a `dryrun` constraint, must not limit any write.
         if context.origin.namespace != super::audit::REQUESTER {
             let fits = || objects.as_ref().is_ok_and(|objects| shares::query_cost(objects) <= self.capacity);
-            contents.note_list(&filter, &request.namespace, fits);
+            if contents.note_list(&filter, &request.namespace, fits) {
+                self.learned.notify_one();
+            }
         }
 
         let objects = objects?;

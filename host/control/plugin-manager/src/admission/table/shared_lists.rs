@@ -56,20 +56,22 @@ impl SharedLists {
 
 impl Contents {
     /// Records that a request in the namespace `asker` has asked for a list, and whether the plugin can handle it.
+    /// Returns whether that made the list shared.
     pub(in crate::admission) fn note_list(
         &mut self,
         filter: &Filter,
         asker: &str,
         fits: impl FnOnce() -> bool,
-    ) {
+    ) -> bool {
         let spans_namespaces = filter.namespace.is_empty() && self.is_namespaced() == Some(true);
         if !spans_namespaces || self.shared.lists.contains_key(filter) {
-            return;
+            return false;
         }
         if *filter != Filter::default() && !(fits() && self.shared.is_popular(filter, asker)) {
-            return;
+            return false;
         }
         self.share(filter);
+        true
     }
 
     pub(in crate::admission) fn shared_filters(&self) -> Vec<Filter> {
@@ -78,6 +80,10 @@ impl Contents {
 
     /// Gives each namespace a share of this list.
     pub(in crate::admission) fn share(&mut self, filter: &Filter) {
+        if self.shared.lists.contains_key(filter) {
+            return;
+        }
+
         let mut usage = Usage::default();
         for (key, entry) in self.select(filter) {
             usage.record(&key.namespace, &key.name, 0, entry.cost(filter));

@@ -5,8 +5,9 @@ use super::rounds::{FIRST_ROUND, NAMESPACES, ON_ERROR, PODS, pod, policy};
 use super::*;
 use crate::admission::decision::Decision;
 use crate::admission::resolver::QueryContext;
-use orlop_client::{DeleteOptions, ResourceRef};
+use orlop_client::{DeleteOptions, PatchType, ResourceRef, WriteOptions};
 use orlop_queries::{Origin, SideEffects};
+use orlop_testkit::eventually;
 use serde_json::Value;
 
 const BY_HOST: &str = r#"{"queries":[{"list":{"apiVersion":"v1","resource":"pods","index":{"path":"spec.hosts[]","value":"www"}}}]}"#;
@@ -117,6 +118,39 @@ async fn a_tenant_cannot_fill_a_list_that_all_depend_on() {
         assert!(denied(&fixture.validate(large).await).contains("of its share"));
         fixture.cancel.cancel();
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_master_that_starts_later_applies_the_learned_shares() {
+    let query = r#"{"queries":[{"list":{"apiVersion":"v1","resource":"pods","labelSelector":"!a"}}]}"#;
+    let fixture = Fixture::with_policy(&policy(&[(FIRST_ROUND, query)]), json!({})).await;
+    let start = || {
+        let tasks = TaskTracker::new();
+        let admission = PluginAdmission::start(
+            fixture.door.runtime.clone(),
+            &fixture.manager,
+            fixture.door.policy.clone(),
+            fixture.api.client(),
+            tasks.clone(),
+            fixture.cancel.clone(),
+        );
+        let admission = Arc::new(admission.unwrap());
+        tasks.spawn(admission.clone().sync_learned_lists(fixture.api.client()));
+        admission
+    };
+
+    start().validate(&mut ["a", "b", "c"].map(|asker| pod(asker, "web", "a"))).await;
+    eventually("the list is recorded", || fixture.plugin_status("sharedLists").is_object()).await.unwrap();
+
+    let later = start();
+    let large = AdmissionRequest { dry_run: true, ..pod("greedy", "web", &"x".repeat(200_000)) };
+    eventually("the shares apply", || later.context.charge(&later.chain(), &large).is_err()).await.unwrap();
+
+    let at = ResourceRef::new(&crate::object::PLUGINS, "", "policy");
+    let disable = json!({ "spec": { "enabled": false } }).to_string();
+    fixture.api.patch(at, PatchType::Merge, disable.into(), &WriteOptions::default()).await.unwrap();
+    eventually("the record is removed", || fixture.plugin_status("sharedLists").is_null()).await.unwrap();
+    fixture.cancel.cancel();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
