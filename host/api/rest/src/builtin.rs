@@ -11,6 +11,7 @@ pub mod definitions;
 pub(crate) mod escalation;
 pub mod kubelet_version;
 pub(crate) mod namespaces;
+mod plugin_chunks;
 mod pod_cidrs;
 pub mod pods;
 pub mod policy_status;

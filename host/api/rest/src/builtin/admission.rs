@@ -2,6 +2,7 @@
 
 use super::escalation::Guards;
 use super::kubelet_version;
+use super::plugin_chunks::{self, ChunkAdmission};
 use super::pod_cidrs;
 use super::pods::topology::label_with_topology;
 use super::queues::QueueAdmission;
@@ -21,6 +22,7 @@ use std::sync::Arc;
 /// The built-in steps of the admission chain.
 pub struct NativeAdmission {
     cache: Arc<WatchCache>,
+    chunks: ChunkAdmission,
     guards: Guards,
     queues: QueueAdmission,
 }
@@ -28,7 +30,8 @@ pub struct NativeAdmission {
 impl NativeAdmission {
     pub fn new(cache: Arc<WatchCache>, authorizer: Arc<dyn Authorizer>, rbac: Arc<Rbac>) -> Self {
         let queues = QueueAdmission::new(cache.clone(), authorizer.clone());
-        Self { guards: Guards { cache: cache.clone(), authorizer, rbac }, queues, cache }
+        let chunks = ChunkAdmission::new(cache.clone(), authorizer.clone());
+        Self { chunks, guards: Guards { cache: cache.clone(), authorizer, rbac }, queues, cache }
     }
 }
 
@@ -70,6 +73,9 @@ impl BuiltinAdmission for NativeAdmission {
         }
         if let Err(refusal) = pod_cidrs::check(&self.cache, &cx.user, target, new, write.change.old()) {
             return Some(Box::pin(std::future::ready(Err(refusal))));
+        }
+        if plugin_chunks::applies(&cx.user, target) {
+            return Some(Box::pin(self.chunks.check(&cx.user, target, write, new)));
         }
         self.queues.complete(cx, target, write, new)
     }
