@@ -284,6 +284,7 @@ impl PluginManager {
             Informer::new(client.clone(), PLUGINS.clone(), ListOptions::default()).with_handler(Box::new(
                 move |delta| {
                     manager.stager.endpoints.observe(delta);
+                    manager.stager.names.observe(delta);
                     manager.observe(delta);
                     if let Some(object) = delta.latest() {
                         dirty.lock().insert(object.name().to_owned());

@@ -285,6 +285,7 @@ impl Entry {
             standing.active_revision = active.number();
             standing.kind = active.manifest().kind.as_str();
             standing.plugin = active.name().to_owned();
+            standing.controller = active.facts.names.controller.clone().filter(|_| !active.builtin);
             let is_admission = active.manifest().admission.is_some();
             standing.makes_no_progress = report.degraded && !report.open && !is_admission;
             if report.open {

@@ -100,6 +100,8 @@ pub(crate) struct PluginStatus {
     pub(crate) kind: &'static str,
     /// Name in profiles and policies.
     pub(crate) plugin: String,
+    /// The controller name of a custom plugin. The status keeps it while the active revision is not loaded.
+    pub(super) controller: Option<String>,
     pub(crate) failures: u64,
     /// The latest metrics of `shadow` and `canary`.
     pub(crate) shadow: Value,
@@ -471,6 +473,9 @@ impl Reporter {
             "masters": masters(object, mine),
             "conditions": conditions(object, standing),
         });
+        if let Some(controller) = &standing.controller {
+            status["controller"] = json!(controller);
+        }
         for (field, value) in loading.as_ref().and_then(Value::as_object).into_iter().flatten() {
             status[field] = value.clone();
         }

@@ -1,6 +1,7 @@
 //! Modules whose source is `PluginChunk` objects.
 
 use super::*;
+use crate::chunks::CHUNKS;
 use crate::chunks::tests::upload;
 
 fn spec(api: &MemoryApi, wasm: &[u8]) -> Value {
@@ -30,6 +31,26 @@ async fn a_new_master_loads_and_rolls_back_a_module_from_its_chunks() {
     cluster.apply("mine", json!({ "source": { "chunks": ["0".repeat(64)] } }));
     cluster.await_message("mine", "does not exist; upload it").await;
     cluster.runs(&first).await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_plugin_that_cannot_be_loaded_keeps_its_name() {
+    let api = used_api();
+    let chunks = upload(&api, &admission::plugin("Mine", admission::DENY));
+
+    let cluster = Cluster::start(api.clone()).await;
+    cluster.apply("mine", json!({ "source": { "chunks": chunks } }));
+    cluster.active_revision("mine", 1).await;
+    cluster.stop().await;
+    api.delete(ResourceRef::new(&CHUNKS, "", &chunks[0]), &DeleteOptions::default()).await.unwrap();
+
+    let cluster = Cluster::start(api).await;
+    cluster.put("other", &admission::plugin("Mine", admission::ALLOW));
+    cluster.await_message("other", "is taken by the plugin \"mine\"").await;
+
+    cluster.delete("mine").await;
+    cluster.until("other", "Active").await;
     cluster.stop().await;
 }
 
