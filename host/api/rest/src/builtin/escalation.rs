@@ -19,6 +19,9 @@ use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
 
+/// The default of a Plugin's `spec.revisionHistoryLimit`.
+const DEFAULT_HISTORY: u64 = 10;
+
 /// Checks writes that could give their author more permissions.
 pub(crate) struct Guards {
     pub cache: Arc<WatchCache>,
@@ -92,6 +95,9 @@ impl Guards {
         }
         if guard == Guard::None || cx.user.in_group(GROUP_MASTERS) {
             return Ok(());
+        }
+        if guard == Guard::Grants && old.is_some_and(|old| old["spec"] == new["spec"]) {
+            self.guard_confinement(cx, target, new, old).await?;
         }
         // A label can aggregate a role into another. Garbage collection changes only owner references and finalizers.
         let guarded: &[&str] = match guard {
@@ -196,10 +202,23 @@ impl Guards {
         let Some(old) = old.filter(|old| old["spec"]["namespaces"].is_array()) else { return Ok(()) };
 
         let granted = list(&old["spec"]["endpoints"]);
+        let finalizers = list(&old["metadata"]["finalizers"]);
+        let history =
+            |plugin: &Value| plugin["spec"]["revisionHistoryLimit"].as_u64().unwrap_or(DEFAULT_HISTORY);
+
         let change = if adds_namespaces(old, namespaces(new)?.as_deref()) {
             "adding namespaces"
         } else if list(&new["spec"]["endpoints"]).iter().any(|endpoint| !granted.contains(endpoint)) {
             "adding or changing an endpoint"
+        } else if history(new) > history(old).max(DEFAULT_HISTORY) {
+            // Each revision can hold a module.
+            "raising revisionHistoryLimit"
+        } else if list(&new["metadata"]["finalizers"]).iter().any(|it| !finalizers.contains(it)) {
+            // The plugin would keep running after an administrator has deleted it.
+            "adding a finalizer"
+        } else if new["status"] != old["status"] {
+            // Masters reject the requests in `status.admission` until they run the revision that the status names.
+            "writing its status"
         } else {
             return Ok(());
         };

@@ -240,7 +240,7 @@ fn extending_a_confined_plugin_needs_the_permission_to_escalate() {
         let allow = async |verb: &str| {
             let name = format!("{verb}-mine");
             let role = json!({"metadata": {"name": name}, "rules": [
-                {"verbs": [verb], "apiGroups": ["orlop.dev"], "resources": ["plugins"], "resourceNames": ["mine"]}]});
+                {"verbs": [verb], "apiGroups": ["orlop.dev"], "resources": ["plugins", "plugins/status"], "resourceNames": ["mine"]}]});
             f.post(&format!("{RBAC}/clusterroles"), &role).await.ok();
             f.bind("", &name, "jane").await;
         };
@@ -256,11 +256,21 @@ fn extending_a_confined_plugin_needs_the_permission_to_escalate() {
             |spec: Value| f.call(Caller::Admin, "PATCH", path, &as_jane, json!({"spec": spec}).to_string());
         let extensions = [
             json!({"endpoints": [{"name": "dns", "url": "https://dns.example"}]}),
+            json!({"revisionHistoryLimit": 11}),
             json!({"namespaces": ["kube-system"]}),
             json!({"namespaces": null}),
         ];
         for spec in extensions.clone() {
             let message = patch(spec).await.refused(403);
+            assert!(message.contains("escalate"), "{message}");
+        }
+        for (subresource, body) in [
+            ("", json!({"metadata": {"finalizers": ["example.org/keep"]}})),
+            ("/status", json!({"status": {"activeRevision": 9}})),
+        ] {
+            let path = format!("{path}{subresource}");
+            let message =
+                f.call(Caller::Admin, "PATCH", &path, &as_jane, body.to_string()).await.refused(403);
             assert!(message.contains("escalate"), "{message}");
         }
         patch(json!({"namespaces": ["a"], "config": {}})).await.ok();
