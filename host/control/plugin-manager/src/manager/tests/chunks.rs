@@ -3,6 +3,7 @@
 use super::*;
 use crate::chunks::CHUNKS;
 use crate::chunks::tests::upload;
+use orlop_client::DeleteOptions;
 
 fn spec(api: &MemoryApi, wasm: &[u8]) -> Value {
     json!({ "source": { "chunks": upload(api, wasm) } })
