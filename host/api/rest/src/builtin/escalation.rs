@@ -216,6 +216,9 @@ impl Guards {
         } else if list(&new["metadata"]["finalizers"]).iter().any(|it| !finalizers.contains(it)) {
             // The plugin would keep running after an administrator has deleted it.
             "adding a finalizer"
+        } else if self.pins_unconfined(target, new, old).await? {
+            // It may be of a kind that cannot be confined.
+            "pinning a revision from before its confinement"
         } else if new["status"] != old["status"] {
             // Masters reject the requests in `status.admission` until they run the revision that the status names.
             "writing its status"
@@ -238,6 +241,14 @@ impl Guards {
 
         let why = format!("the plugin is confined, so {change} needs the permission to escalate it");
         Err(Status::forbidden(gvr, target.name, &why))
+    }
+
+    async fn pins_unconfined(&self, target: &Target<'_>, new: &Value, old: &Value) -> Result<bool, Status> {
+        let Some(number) = pinned(target, new).filter(|number| pinned(target, old) != Some(*number)) else {
+            return Ok(false);
+        };
+        let revision = self.revision(&format!("{}-{number}", target.name)).await?;
+        Ok(namespaces(&revision)?.is_none())
     }
 
     /// Checks a plugin's grants in each of the namespaces, or else in the whole cluster.

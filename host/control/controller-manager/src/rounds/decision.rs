@@ -184,7 +184,9 @@ impl Decision<'_> {
 
         let failure = match &content {
             Content::Error(message) => format!("{subject} failed: {message}"),
-            Content::Result(_, Some(status @ (429 | 500..))) => format!("{subject} returned status {status}"),
+            Content::Result(_, Some(status @ (401 | 403 | 408 | 429 | 500..))) => {
+                format!("{subject} returned status {status}")
+            }
             _ => return Ok(content),
         };
         self.transcript.failed_query.get_or_insert(failure);
