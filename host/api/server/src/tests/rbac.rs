@@ -249,6 +249,9 @@ fn extending_a_confined_plugin_needs_the_permission_to_escalate() {
         let plugin = json!({"metadata": {"name": "mine"}, "spec": {"source": {"inline": ""},
             "namespaces": ["a", "b"], "endpoints": [{"name": "dns", "url": "https://dns.example/zones/a"}]}});
         f.post("/apis/orlop.dev/v1/plugins", &plugin).await.ok();
+        let unconfined = json!({"metadata": {"name": "mine-1"},
+            "spec": {"plugin": "mine", "revision": 1, "source": {"inline": ""}}});
+        f.post("/apis/orlop.dev/v1/pluginrevisions", &unconfined).await.ok();
 
         let path = "/apis/orlop.dev/v1/plugins/mine";
         let as_jane = [("content-type", "application/merge-patch+json"), ("impersonate-user", "jane")];
@@ -257,6 +260,7 @@ fn extending_a_confined_plugin_needs_the_permission_to_escalate() {
         let extensions = [
             json!({"endpoints": [{"name": "dns", "url": "https://dns.example"}]}),
             json!({"revisionHistoryLimit": 11}),
+            json!({"revision": 1}),
             json!({"namespaces": ["kube-system"]}),
             json!({"namespaces": null}),
         ];
