@@ -82,7 +82,12 @@ impl Credentials {
             [None, None, Some(user), Some(password)] => {
                 let both = format!("{user}:{password}");
                 credentials.set_header("authorization", &format!("Basic {}", STANDARD.encode(&both)))?;
-                credentials.secrets.extend([both, password]);
+
+                // Some APIs take their key as the username. Redacting their password `X` would corrupt every response.
+                let is_placeholder =
+                    password.len() == 1 || matches!(&*password, "api_token" | "x-oauth-basic");
+                let secret = if is_placeholder && user.len() >= MIN_FRAGMENT { user } else { password };
+                credentials.secrets.extend([both, secret]);
             }
             [None, None, None, None] if credentials.url.is_some() => {}
             _ => return Err(CredentialsError::MissingKeys),
@@ -208,6 +213,20 @@ mod tests {
                 redactor.text(b"a-long-account-id: 0123456789abcdef"),
                 "a-long-account-id: [redacted]"
             );
+        }
+    }
+
+    #[test]
+    fn a_username_is_redacted_only_with_a_placeholder_password() {
+        let url = "https://a.example".parse().unwrap();
+        for (user, password, redacted) in
+            [("0123456789ab", "X", "0123456789ab"), ("Administrator", "hunter2", "hunter2")]
+        {
+            let keys = [("username", user), ("password", password), ("hosts", "a.example")];
+            let data: Value = keys.iter().map(|(key, value)| (*key, STANDARD.encode(value))).collect();
+            let read =
+                Credentials::read(&json!({ "data": data }), "cloud", &Endpoint::default(), &url).unwrap();
+            assert_eq!(read.secrets, [&format!("{user}:{password}"), redacted]);
         }
     }
 
