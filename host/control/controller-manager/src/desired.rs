@@ -38,14 +38,22 @@ pub(crate) struct Commit<'c, 'w> {
 impl Commit<'_, '_> {
     /// Performs the plan's `writes`, which is all that a key without a primary has.
     pub(crate) async fn writes(&mut self, about: Option<&Object>) -> Result<(), Failure> {
-        if let Some(first) =
-            self.plan.writes.iter().position(deletions::is_destructive).filter(|_| !self.may_delete)
-        {
-            // Later writes may rely on the deletion, or record it.
-            self.plan.writes.truncate(first);
-            self.has_withheld = true;
+        let mut allowed = 0;
+        let mut result = Ok(());
+        for write in &self.plan.writes {
+            match deletions::must_withhold(self.writer.controller, write, self.may_delete).await {
+                Ok(false) => allowed += 1,
+                withheld => {
+                    result = withheld.map(drop);
+                    self.has_withheld = true;
+                    break;
+                }
+            }
         }
-        self.writer.apply(about, &self.plan.writes).await
+
+        // Later writes may rely on the deletion, or record it.
+        self.plan.writes.truncate(allowed);
+        self.writer.apply(about, &self.plan.writes).await.and(result)
     }
 
     /// Commits the plan for a primary.

@@ -1,28 +1,85 @@
-//! Keeps the deletions in a plan's `writes` from acting on an outdated decision.
+//! Keeps the deletions in a plan's `writes` from acting on an outdated or incomplete decision.
 
 use super::applied;
 use super::kinds::Subject;
-use super::retention::has_value;
+use super::retention::{annotation, has_value};
 use super::writer::ObjectId;
+use crate::apply::failure;
 use crate::cache::Caches;
-use crate::plan::{Op, PlannedWrite};
+use crate::controller::Controller;
+use crate::plan::{Failure, Op, PlannedWrite};
 use orlop_apimachinery::patch::merge_patch;
-use orlop_apimachinery::{Gvr, Object};
-use serde_json::json;
+use orlop_apimachinery::{Gvr, Object, Status};
+use orlop_client::{ApiError, PatchType, WriteOptions};
+use orlop_retention::{PRUNE, managed_fields};
+use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
+
+const DATA_FIELDS: [&str; 3] = ["data", "binaryData", "stringData"];
 
 fn deletes(write: &PlannedWrite) -> bool {
     matches!(write.op, Op::Delete | Op::DeleteCollection) || write.subresource == "eviction"
 }
 
-/// Whether a write deletes an object, or applies a Secret or a ConfigMap without any value.
-pub(super) fn is_destructive(write: &PlannedWrite) -> bool {
+/// Returns whether a write must be left out, because it deletes an object or a value although the decision may not.
+///
+/// # Errors
+/// The write would empty a Secret that may not be pruned, or its object cannot be read.
+pub(super) async fn must_withhold(
+    controller: &Controller,
+    write: &PlannedWrite,
+    may_delete: bool,
+) -> Result<bool, Failure> {
     let applies_data = write.is_apply
         && write.api_version == "v1"
         && matches!(write.resource.as_str(), "secrets" | "configmaps");
-    let maps = ["data", "binaryData", "stringData"].iter().filter_map(|field| write.body[field].as_object());
-    deletes(write) || applies_data && !maps.flat_map(|map| map.values()).any(has_value)
+    if !applies_data {
+        return Ok(!may_delete && deletes(write));
+    }
+
+    let maps = DATA_FIELDS.iter().filter_map(|field| write.body[field].as_object());
+    let is_empty_secret = write.resource == "secrets" && !maps.flat_map(|map| map.values()).any(has_value);
+    if may_delete && !is_empty_secret {
+        return Ok(false);
+    }
+
+    let id = ObjectId { gvr: write.gvr(), namespace: write.namespace.clone(), name: write.name.clone() };
+    let failed = |error: ApiError| failure(write.op, &write.resource, &error);
+    let live = read_as_plugin(controller, &id).await.map_err(failed)?;
+    if !loses_value(&write.body, &live, &controller.name) {
+        return Ok(false);
+    }
+
+    if may_delete && annotation(&write.body).or(annotation(&live)) != Some("true") {
+        let why = format!("it would lose all its data; annotate it with {PRUNE}=true to allow that");
+        return Err(failed(Status::forbidden(&id.gvr, &id.name, &why).into()));
+    }
+    Ok(!may_delete)
+}
+
+/// Returns an object, or null, through an empty dry-run patch. The plugin may lack `get`, and a read with the host's
+/// permissions would tell it about objects that it cannot access.
+async fn read_as_plugin(controller: &Controller, id: &ObjectId) -> Result<Value, ApiError> {
+    let _permit = controller.applier.admit(["patch"], id.at()).await?;
+    let options = WriteOptions { dry_run: true, ..WriteOptions::default() };
+    match controller.applier.client.patch(id.at(), PatchType::Merge, "{}".into(), &options).await {
+        Err(error) if error.is_not_found() => Ok(Value::Null),
+        result => result.map(|live| live.to_value()),
+    }
+}
+
+/// Whether applying `body` would remove or blank a value of `live`.
+fn loses_value(body: &Value, live: &Value, manager: &str) -> bool {
+    let owned = managed_fields(live, manager);
+    DATA_FIELDS.iter().any(|field| {
+        live[field].as_object().into_iter().flatten().any(|(key, value)| {
+            let planned = DATA_FIELDS.map(|it| &body[it][key]);
+            let is_affected = DATA_FIELDS.iter().any(|it| body[it].get(key).is_some())
+                || owned[format!("f:{field}")][format!("f:{key}")].is_object();
+            is_affected && has_value(value) && !planned.into_iter().any(has_value)
+        })
+    })
 }
 
 /// Adds a precondition to the deletion of each object that the decision has seen, because the cache may be behind.

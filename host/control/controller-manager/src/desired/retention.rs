@@ -30,7 +30,7 @@ enum Retention {
     Dependent(String),
 }
 
-fn annotation(object: &Value) -> Option<&str> {
+pub(super) fn annotation(object: &Value) -> Option<&str> {
     object["metadata"]["annotations"][PRUNE].as_str()
 }
 

@@ -333,3 +333,27 @@ async fn a_replaced_secret_stays_a_child_until_it_is_detached() {
     cluster.await_event("ReconcileFailed", "default/s already exists").await;
     cluster.stop().await;
 }
+
+#[tokio::test]
+async fn an_applied_secret_keeps_its_values_after_a_failed_query_or_an_empty_plan() {
+    let plugin = Scripted::new("v1");
+    let cluster = plugin.start();
+    let plan = |data: Value| {
+        let body = child("Secret", "s", json!({"metadata": {"namespace": "default"}, "data": data}));
+        json!({"writes": [{"op": "apply", "apiVersion": "v1", "resource": "secrets", "body": body}]})
+    };
+    let down = [https("GET", "down")];
+    cluster.script("deployments/a", &down, plan(json!({"old": "YQ=="})));
+    cluster.becomes("secrets/s", "/data/old", "YQ==").await;
+
+    cluster.script("deployments/a", &down, plan(json!({"new": "YQ=="})));
+    cluster.await_event("ReconcileFailed", "nothing is deleted").await;
+    assert_eq!(cluster.get("secrets/s", "/data/old"), "YQ==");
+    plugin.release.cancel();
+    cluster.becomes("secrets/s", "/data", json!({"new": "YQ=="})).await;
+
+    cluster.script("deployments/a", &[], plan(json!({})));
+    cluster.await_event("ReconcileFailed", "would lose all its data").await;
+    assert_eq!(cluster.get("secrets/s", "/data/new"), "YQ==");
+    cluster.stop().await;
+}
