@@ -5,7 +5,7 @@ pub(crate) mod authentication;
 pub(crate) mod backup;
 pub(crate) mod certs;
 pub(crate) mod check;
-mod client;
+pub(crate) mod client;
 pub(crate) mod cluster;
 pub(crate) mod config;
 pub(crate) mod dashboard;

@@ -25,6 +25,7 @@
 //! ```
 
 mod address;
+mod canonical;
 mod connection;
 mod discovery;
 mod exchange;
@@ -42,7 +43,7 @@ pub use address::{AddressError, ServerAddress};
 pub use kubeconfig::KubeconfigError;
 pub use masters::former_masters;
 pub use token::TokenSource;
-pub use transport::{Transport, TransportError};
+pub use transport::{ResponseBody, Transport, TransportError};
 pub use watch::{MAX_LINE, WatchDecoder};
 
 use crate::api::{
@@ -56,8 +57,8 @@ use exchange::{JSON, Request};
 use futures::StreamExt;
 use futures::stream::BoxStream;
 use http::{HeaderMap, HeaderValue, Method};
-use http_body_util::BodyExt;
-use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use objects::ManagedFields;
+use orlop_apimachinery::{Gvr, Object};
 use paths::Target;
 use pool::Pool;
 use rustls::ClientConfig;
@@ -136,9 +137,9 @@ pub enum ConfigError {
 }
 
 /// The source of a client's connections.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 enum Backend {
-    Pool(Box<Pool>),
+    Pool(Arc<Pool>),
     Transport(Arc<dyn Transport>),
 }
 
@@ -151,7 +152,7 @@ impl Backend {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Shared {
     backend: Backend,
     token: Option<TokenSource>,
@@ -159,6 +160,7 @@ struct Shared {
     headers: HeaderMap,
     retry_timeout: Duration,
     deadline: Duration,
+    managed_fields: ManagedFields,
 }
 
 /// An [`ApiClient`] over HTTPS. Cheap to clone; clones share their connections.
@@ -178,7 +180,7 @@ impl HttpsClient {
             .map_err(|_| ConfigError::UserAgent { text: config.user_agent })?;
         let tasks = Tasks { tracker: config.tracker, cancel: config.cancel };
         Ok(Self(Arc::new(Shared {
-            backend: Backend::Pool(Box::new(Pool::new(
+            backend: Backend::Pool(Arc::new(Pool::new(
                 config.servers,
                 config.server_name,
                 &config.tls,
@@ -189,7 +191,23 @@ impl HttpsClient {
             headers: config.headers,
             retry_timeout: config.retry_timeout,
             deadline: config.deadline,
+            managed_fields: ManagedFields::Keep,
         })))
+    }
+
+    /// Returns a client on the same connections that also sends these headers, for example to impersonate a user.
+    #[must_use]
+    pub fn with_headers(&self, headers: HeaderMap) -> Self {
+        let mut shared = Shared::clone(&self.0);
+        shared.headers.extend(headers);
+        Self(Arc::new(shared))
+    }
+
+    /// Returns a client on the same connections whose lists and watches discard `metadata.managedFields`, which are
+    /// often half of an object. An update without them leaves them unchanged.
+    #[must_use]
+    pub fn without_managed_fields(&self) -> Self {
+        Self(Arc::new(Shared { managed_fields: ManagedFields::Discard, ..Shared::clone(&self.0) }))
     }
 
     /// Uses these TLS settings from the next request on. Also call it after the certificates in the current settings
@@ -216,10 +234,9 @@ impl HttpsClient {
         &self,
         target: &str,
     ) -> Result<BoxStream<'static, Result<Bytes, ApiError>>, ApiError> {
-        let body = self.0.open(&Request::get(target)).await?.response.into_body();
-        let interrupted =
-            |error: hyper::Error| ApiError::Transport { message: ErrorChain(&error).to_string() };
-        Ok(StreamExt::boxed(body.into_data_stream().map(move |chunk| chunk.map_err(interrupted))))
+        let body = self.0.open(&Request::get(target)).await?.body;
+        let interrupted = |error: TransportError| ApiError::Transport { message: error.to_string() };
+        Ok(body.map(move |chunk| chunk.map_err(interrupted)).boxed())
     }
 
     async fn write(
@@ -281,14 +298,15 @@ impl ApiClient for HttpsClient {
 
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
         let target = Target::collection(gvr, &options.namespace).listing(options);
-        objects::list(&self.0.whole(&Request::get(target.as_str())).await?)
+        objects::list(&self.0.whole(&Request::get(target.as_str())).await?, self.0.managed_fields)
     }
 
     async fn watch(&self, gvr: &Gvr, options: &WatchOptions) -> Result<WatchStream, ApiError> {
         let lifetime = Duration::from_secs(rand::random_range(WATCH_TIMEOUT));
         let target = Target::collection(gvr, &options.namespace).watching(options, lifetime);
         let opened = self.0.open(&Request::get(target.as_str())).await?;
-        let decoder = options.delta_bases.as_deref().map(WatchDecoder::with_deltas).unwrap_or_default();
+        let mut decoder = options.delta_bases.as_deref().map(WatchDecoder::with_deltas).unwrap_or_default();
+        decoder.managed_fields = self.0.managed_fields;
         Ok(watch::events(opened, decoder, lifetime + GRACE))
     }
 

@@ -4,13 +4,17 @@
 //! certificates, tokens, token files and `exec` plugins. Commands that call the host's libraries get an [`HttpsClient`]
 //! that sends its requests through that same client.
 
+mod long_running;
+
 use anyhow::{Context, Result, bail};
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
 use http::HeaderValue;
+use http_body_util::BodyDataStream;
 use kube::client::Body;
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use orlop_client::https::{HttpsClient, Transport, TransportError};
+use orlop_client::https::{HttpsClient, ResponseBody, Transport, TransportError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +28,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kubeconfig files of a command, in order of precedence.
 #[derive(Debug)]
-pub(super) enum Kubeconfigs {
+pub(crate) enum Kubeconfigs {
     /// One file, which must exist.
     Explicit(PathBuf),
     /// The files in `$KUBECONFIG`, or else `~/.kube/config`. As in kubectl, they are merged and missing ones are skipped.
@@ -33,7 +37,7 @@ pub(super) enum Kubeconfigs {
 
 impl Kubeconfigs {
     /// Selects `explicit` if it is set, and otherwise the files that kubectl would use.
-    pub(super) fn new(explicit: Option<&Path>) -> Self {
+    pub(crate) fn new(explicit: Option<&Path>) -> Self {
         if let Some(file) = explicit {
             return Self::Explicit(file.to_owned());
         }
@@ -80,13 +84,10 @@ impl Kubeconfigs {
     /// Creates a client for the host's libraries.
     pub(super) async fn https_client(&self) -> Result<HttpsClient> {
         let mut config = self.config().await?;
-        // HttpsClient retries by itself, and knows which requests are safe to repeat.
-        config.default_retry = false;
         config.read_timeout = Some(READ_TIMEOUT);
         config.reset_reader_on_write = true;
-        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-        let transport = KubeTransport { server, client: connect(config)? };
-        Ok(HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT))
+        let transport = KubeTransport::new(config)?;
+        Ok(HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT, Duration::MAX))
     }
 }
 
@@ -135,6 +136,7 @@ fn describe(files: &[impl AsRef<Path>]) -> String {
 }
 
 /// Sends the requests of an [`HttpsClient`] through kube-rs.
+#[derive(Clone)]
 struct KubeTransport {
     server: String,
     client: kube::Client,
@@ -147,6 +149,13 @@ impl std::fmt::Debug for KubeTransport {
 }
 
 impl KubeTransport {
+    fn new(mut config: kube::Config) -> Result<Self> {
+        // HttpsClient retries by itself, and knows which requests are safe to repeat.
+        config.default_retry = false;
+        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
+        Ok(Self { server, client: connect(config)? })
+    }
+
     fn classify(&self, error: &kube::Error) -> TransportError {
         let first: &(dyn std::error::Error + 'static) = error;
         let chain = || std::iter::successors(Some(first), |error| error.source());
@@ -160,12 +169,14 @@ impl KubeTransport {
 
 #[async_trait]
 impl Transport for KubeTransport {
-    async fn send(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>, TransportError> {
+    async fn send(
+        &self,
+        request: http::Request<Bytes>,
+    ) -> Result<http::Response<ResponseBody>, TransportError> {
         let response =
             self.client.send(request.map(Body::from)).await.map_err(|error| self.classify(&error))?;
-        let (head, body) = response.into_parts();
-        let body = body.collect_bytes().await.map_err(|error| self.classify(&error))?;
-        Ok(http::Response::from_parts(head, body))
+        let this = self.clone();
+        Ok(response.map(|body| BodyDataStream::new(body).map_err(move |error| this.classify(&error)).boxed()))
     }
 }
 

@@ -148,7 +148,11 @@ fn aggregated(group: Group) -> impl Iterator<Item = ApiResource> {
     group.versions.into_iter().flat_map(move |Version { version, resources }| {
         let name = name.clone();
         resources.into_iter().filter_map(move |resource| {
-            let kind = resource.response_kind?;
+            let mut kind = resource.response_kind?;
+            // kube-apiserver omits the group and the version if they are those of the resource.
+            if kind.version.is_empty() {
+                (kind.group, kind.version) = (name.clone(), version.clone());
+            }
             Some(ApiResource {
                 gvr: Gvr {
                     group: name.clone().into(),

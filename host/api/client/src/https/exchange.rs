@@ -6,9 +6,11 @@
 
 use super::connection::{Connection, is_unsent};
 use super::objects::error_status;
-use super::{Backend, Shared, TokenSource, Transport, TransportError};
+use super::pool::Pool;
+use super::{Backend, ResponseBody, Shared, TokenSource, Transport, TransportError};
 use crate::api::ApiError;
 use bytes::{Bytes, BytesMut};
+use futures::{StreamExt, TryStreamExt};
 use http::{HeaderValue, Method, Response, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
@@ -16,6 +18,7 @@ use orlop_apimachinery::{ErrorChain, Status};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
 
 /// Maximum response size, enough for a list of all pods in a large cluster.
 const MAX_RESPONSE_SIZE: usize = 512 << 20;
@@ -45,9 +48,16 @@ impl<'a> Request<'a> {
 pub(super) const JSON: &str = "application/json";
 
 /// A successful response whose body has not been read.
-pub(super) struct Opened {
-    pub(super) response: Response<Incoming>,
-    pub(super) connection: Arc<Connection>,
+struct Opened {
+    response: Response<Incoming>,
+    connection: Arc<Connection>,
+}
+
+/// The body of a successful response.
+pub(super) struct Streamed {
+    pub(super) body: ResponseBody,
+    /// Fires when the client fails over to another server.
+    pub(super) left: CancellationToken,
 }
 
 /// The reason one attempt failed.
@@ -60,6 +70,21 @@ enum Failure {
     Lost(String),
     /// An error response, and the delay before a retry if one is allowed.
     Refused(Status, Option<Duration>),
+}
+
+impl From<TransportError> for Failure {
+    fn from(error: TransportError) -> Self {
+        match error {
+            TransportError::NotSent(message) => Self::Unsent(message),
+            TransportError::Interrupted(message) => Self::Lost(message),
+        }
+    }
+}
+
+impl From<BodyError> for Failure {
+    fn from(error: BodyError) -> Self {
+        Self::Lost(ErrorChain(&error).to_string())
+    }
 }
 
 /// The reason a response body could not be read.
@@ -76,20 +101,41 @@ enum BodyError {
 impl Shared {
     /// Sends a request and returns the whole response body.
     pub(super) async fn whole(&self, request: &Request<'_>) -> Result<Bytes, ApiError> {
-        if let Backend::Transport(transport) = &self.backend {
-            return self.retry(request, || self.send_through(&**transport, request)).await;
-        }
+        let pool = match &self.backend {
+            Backend::Pool(pool) => pool,
+            Backend::Transport(transport) => {
+                let attempt = || async {
+                    self.collect(&mut self.send_through(&**transport, request).await?, MAX_RESPONSE_SIZE)
+                        .await
+                };
+                return self.retry(request, attempt).await;
+            }
+        };
         self.retry(request, || async {
-            let mut opened = self.once(request).await?;
-            let body = self.body(opened.response.body_mut(), MAX_RESPONSE_SIZE).await;
-            body.map_err(|error| Failure::Lost(ErrorChain(&error).to_string()))
+            let mut opened = self.once(pool, request).await?;
+            Ok(self.body(opened.response.body_mut(), MAX_RESPONSE_SIZE).await?)
         })
         .await
     }
 
     /// Sends a request and returns the response with its body unread, for streaming.
-    pub(super) async fn open(&self, request: &Request<'_>) -> Result<Opened, ApiError> {
-        self.retry(request, || self.once(request)).await
+    pub(super) async fn open(&self, request: &Request<'_>) -> Result<Streamed, ApiError> {
+        match &self.backend {
+            Backend::Pool(pool) => {
+                let Opened { response, connection } =
+                    self.retry(request, || self.once(pool, request)).await?;
+                let left = connection.left.clone();
+
+                // The closure holds the connection, so the pool counts this stream.
+                let interrupted = move |error| TransportError::Interrupted(describe(&connection, &error));
+                let body = TryStreamExt::map_err(response.into_body().into_data_stream(), interrupted);
+                Ok(Streamed { body: StreamExt::boxed(body), left })
+            }
+            Backend::Transport(transport) => {
+                let body = self.retry(request, || self.send_through(&**transport, request)).await?;
+                Ok(Streamed { body, left: CancellationToken::new() })
+            }
+        }
     }
 
     async fn retry<T, F>(&self, request: &Request<'_>, attempt: impl Fn() -> F + Send) -> Result<T, ApiError>
@@ -124,11 +170,7 @@ impl Shared {
         }
     }
 
-    async fn once(&self, request: &Request<'_>) -> Result<Opened, Failure> {
-        let pool = self.backend.pool().ok_or_else(|| Failure::Unreachable {
-            message: "a client with an external transport cannot stream responses".to_owned(),
-            is_final: true,
-        })?;
+    async fn once(&self, pool: &Pool, request: &Request<'_>) -> Result<Opened, Failure> {
         let connection = pool.connection().await.map_err(|unreachable| Failure::Unreachable {
             message: unreachable.message,
             is_final: unreachable.is_final,
@@ -167,16 +209,34 @@ impl Shared {
     }
 
     /// Makes one attempt through an external transport.
-    async fn send_through(&self, transport: &dyn Transport, request: &Request<'_>) -> Result<Bytes, Failure> {
+    async fn send_through(
+        &self,
+        transport: &dyn Transport,
+        request: &Request<'_>,
+    ) -> Result<ResponseBody, Failure> {
         let message = self.message(request, &"").map_err(invalid_request)?;
-        let response = transport.send(message).await.map_err(|error| match error {
-            TransportError::NotSent(message) => Failure::Unsent(message),
-            TransportError::Interrupted(message) => Failure::Lost(message),
-        })?;
+        let mut response =
+            timeout(self.deadline, transport.send(message)).await.map_err(|_| BodyError::TimedOut)??;
         if response.status().is_success() {
             return Ok(response.into_body());
         }
-        Err(rejection(request, &response, response.body()))
+
+        let body = self.collect(response.body_mut(), MAX_ERROR_SIZE).await.unwrap_or_default();
+        Err(rejection(request, &response, &body))
+    }
+
+    /// Reads a whole body from an external transport.
+    async fn collect(&self, body: &mut ResponseBody, limit: usize) -> Result<Bytes, Failure> {
+        let mut whole = BytesMut::new();
+        while let Some(chunk) =
+            timeout(self.deadline, body.try_next()).await.map_err(|_| BodyError::TimedOut)??
+        {
+            if whole.len() + chunk.len() > limit {
+                return Err(BodyError::TooLarge { limit }.into());
+            }
+            whole.extend_from_slice(&chunk);
+        }
+        Ok(whole.freeze())
     }
 
     fn message(

@@ -3,50 +3,70 @@
 //! Objects remain JSON text. Other servers write fields in their own order and omit the kind from list items, so such
 //! JSON is re-encoded. Every [`Object`] then has the canonical form that Orlop's server stores.
 
+use super::canonical;
 use crate::api::{ApiError, ObjectList};
 use bytes::Bytes;
 use orlop_apimachinery::{ErrorChain, Object, ObjectError, Reason, Status, raw};
 use serde::Deserialize;
 use serde_json::Value;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// Maximum length kept of an error body that is not a `Status`, such as a proxy's error page.
 const MAX_MESSAGE_LENGTH: usize = 1024;
 
 /// The JSON of `apiVersion` and `kind`, for objects that omit them.
-struct Kind {
+pub(super) struct Kind {
     api_version: String,
     kind: String,
 }
 
-/// Decodes an object into its own allocation, so that it does not keep the rest of the response alive.
-pub(super) fn object(text: &[u8]) -> Result<Object, ObjectError> {
-    read(text, None)
+/// What a client does with `metadata.managedFields` in lists and watches.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum ManagedFields {
+    #[default]
+    Keep,
+    Discard,
 }
 
-fn read(text: &[u8], kind: Option<&Kind>) -> Result<Object, ObjectError> {
-    if is_canonical(text) {
-        let silent = kind.filter(|_| raw::member(text, "kind").is_none());
-        return Object::from_json(match silent {
-            None => Bytes::copy_from_slice(text),
-            Some(Kind { api_version, kind }) => {
-                let more = [("apiVersion", Some(api_version.as_bytes())), ("kind", Some(kind.as_bytes()))];
-                raw::with_members(text, &more).into()
-            }
-        });
+/// Decodes an object into its own allocation, so that it does not keep the rest of the response alive.
+pub(super) fn object(text: &[u8]) -> Result<Object, ObjectError> {
+    read(text, None, ManagedFields::Keep)
+}
+
+pub(super) fn read(text: &[u8], kind: Option<&Kind>, managed: ManagedFields) -> Result<Object, ObjectError> {
+    let mut text = Cow::Borrowed(text);
+    if managed == ManagedFields::Discard
+        && let Some(trimmed) = without_managed_fields(&text)
+    {
+        text = trimmed.into();
     }
-    let mut value: Value = serde_json::from_slice(text).map_err(ObjectError::Malformed)?;
-    if let (Value::Object(members), Some(kind)) = (&mut value, kind) {
-        for (name, text) in [("apiVersion", &kind.api_version), ("kind", &kind.kind)] {
-            let known = || serde_json::from_str(text).unwrap_or_default();
-            members.entry(name).or_insert_with(known);
-        }
+
+    if !is_canonical(&text) {
+        let through_value = || serde_json::to_vec(&serde_json::from_slice::<Value>(&text)?);
+        text =
+            canonical::rewrite(&text).map_or_else(through_value, Ok).map_err(ObjectError::Malformed)?.into();
     }
-    Object::from_value(&value)
+
+    let is_untyped = |_: &&Kind| text.starts_with(b"{") && raw::member(&text, "kind").is_none();
+    if let Some(Kind { api_version, kind }) = kind.filter(is_untyped) {
+        let more = [("apiVersion", Some(api_version.as_bytes())), ("kind", Some(kind.as_bytes()))];
+        text = raw::with_members(&text, &more).into();
+    }
+    Object::from_json(text.into_owned().into_boxed_slice().into())
+}
+
+/// Cuts the member out of compact JSON in any order. It is never the first member of a stored object's metadata.
+fn without_managed_fields(text: &[u8]) -> Option<Vec<u8>> {
+    let (_, metadata) = raw::members(text).find(|(key, _)| *key == b"metadata")?;
+    let (_, fields) = raw::members(metadata).find(|(key, _)| *key == b"managedFields")?;
+
+    let (before, rest) = text.split_at(fields.as_ptr().addr() - text.as_ptr().addr());
+    Some([before.strip_suffix(br#","managedFields":"#)?, &rest[fields.len()..]].concat())
 }
 
 /// Returns whether the members are sorted and there is no whitespace. Go sorts maps but never structs: in a stored
-/// object's metadata, it writes `uid` before `resourceVersion`.
+/// object's metadata, it writes `uid` before `resourceVersion`. It sorts custom objects, but escapes `<`, `>` and `&`.
 fn is_canonical(text: &[u8]) -> bool {
     let sorted = |text: &[u8]| {
         let mut members = raw::members(text);
@@ -59,7 +79,9 @@ fn is_canonical(text: &[u8]) -> bool {
         }
         text.get(members.end()..) == Some(b"}")
     };
-    sorted(text) && raw::member(text, "metadata").is_none_or(sorted)
+    sorted(text)
+        && raw::member(text, "metadata").is_none_or(sorted)
+        && memchr::memmem::find(text, br"\u").is_none()
 }
 
 #[derive(Default)]
@@ -94,7 +116,7 @@ struct ListMeta {
 }
 
 /// Reads a list.
-pub(super) fn list(text: &[u8]) -> Result<ObjectList, ApiError> {
+pub(super) fn list(text: &[u8], managed: ManagedFields) -> Result<ObjectList, ApiError> {
     let list = List::read(text).map_err(|e| invalid_response("a list", &e))?;
     let quoted = |text: &str| Value::from(text).to_string();
     let kind = list
@@ -104,7 +126,8 @@ pub(super) fn list(text: &[u8]) -> Result<ObjectList, ApiError> {
         .map(|kind| Kind { api_version: quoted(&list.api_version), kind: quoted(kind) });
     let version = list.metadata.resource_version.parse();
     let resource_version = version.map_err(|e| invalid_response("a list with a resourceVersion", &e))?;
-    let items = list.items.into_iter().map(|item| read(item.as_bytes(), kind.as_ref()).map(Arc::new));
+    let items =
+        list.items.into_iter().map(|item| read(item.as_bytes(), kind.as_ref(), managed).map(Arc::new));
     let items =
         items.collect::<Result<Vec<_>, _>>().map_err(|e| invalid_response("a list of objects", &e))?;
     Ok(ObjectList { items, resource_version })
@@ -177,6 +200,13 @@ mod tests {
     }
 
     #[test]
+    fn only_the_objects_own_managed_fields_are_discarded() {
+        let text = br#"{"metadata":{"name":"p","managedFields":[{"manager":"m"}]},"data":{"a":1,"managedFields":2}}"#;
+        let read = read(text, None, ManagedFields::Discard).unwrap();
+        assert_eq!(read.bytes(), r#"{"data":{"a":1,"managedFields":2},"metadata":{"name":"p"}}"#);
+    }
+
+    #[test]
     fn items_get_the_kind_of_their_list() {
         for item in [
             r#"{"metadata":{"name":"a","resourceVersion":"3","uid":"u"},"spec":{}}"#,
@@ -185,20 +215,23 @@ mod tests {
             let text = format!(
                 r#"{{"kind":"PodList","apiVersion":"v1","metadata":{{"resourceVersion":"9"}},"items":[{item}]}}"#
             );
-            let list = list(text.as_bytes()).unwrap();
+            let list = list(text.as_bytes(), ManagedFields::Keep).unwrap();
             assert_eq!(list.resource_version, 9);
             let expected = r#"{"apiVersion":"v1","kind":"Pod","metadata":{"name":"a","resourceVersion":"3","uid":"u"},"spec":{}}"#;
             assert_eq!(list.items[0].bytes(), expected);
         }
         let none = br#"{"kind":"PodList","metadata":{"resourceVersion":"9"},"items":null}"#;
-        assert!(list(none).unwrap().items.is_empty());
+        assert!(list(none, ManagedFields::Keep).unwrap().items.is_empty());
         for wrong in [
             "",
             "{}",
             r#"{"metadata":{"resourceVersion":"x"}}"#,
             r#"{"metadata":{"resourceVersion":"1"},"items":[1]}"#,
         ] {
-            assert!(matches!(list(wrong.as_bytes()), Err(ApiError::Transport { .. })), "{wrong}");
+            assert!(
+                matches!(list(wrong.as_bytes(), ManagedFields::Keep), Err(ApiError::Transport { .. })),
+                "{wrong}"
+            );
         }
     }
 

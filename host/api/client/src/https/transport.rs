@@ -1,23 +1,30 @@
 //! Runs an [`HttpsClient`] over another library's connections.
 //!
 //! The command line uses this to support every kind of credential that a kubeconfig can specify. The client still builds
-//! the requests, retries them and decodes the responses. It cannot watch, and it does not fail over to other servers.
+//! the requests, retries them and decodes the responses. It does not fail over to other servers.
 
-use super::{Backend, HttpsClient, Shared};
+use super::{Backend, HttpsClient, ManagedFields, Shared};
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::stream::BoxStream;
 use http::{HeaderMap, HeaderValue};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Connects to an API server, authenticates, and exchanges one request for a complete response.
+/// The chunks of a response.
+pub type ResponseBody = BoxStream<'static, Result<Bytes, TransportError>>;
+
+/// Connects to an API server, authenticates, and sends requests.
 #[async_trait]
 pub trait Transport: std::fmt::Debug + Send + Sync {
     /// Sends a request whose URI is only a path and a query. A response with any status code is `Ok`.
     ///
     /// # Errors
-    /// If no complete response arrives. The transport must enforce its own timeouts.
-    async fn send(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>, TransportError>;
+    /// If no response arrives.
+    async fn send(
+        &self,
+        request: http::Request<Bytes>,
+    ) -> Result<http::Response<ResponseBody>, TransportError>;
 }
 
 /// Why a [`Transport`] has no response. The messages come from the transport's library.
@@ -33,11 +40,13 @@ pub enum TransportError {
 
 impl HttpsClient {
     /// Creates a client that sends its requests through `transport`, and retries each one for up to `retry_timeout`.
+    /// For `deadline`, see [`HttpsConfig`](super::HttpsConfig).
     #[must_use]
     pub fn with_transport(
         transport: Arc<dyn Transport>,
         user_agent: HeaderValue,
         retry_timeout: Duration,
+        deadline: Duration,
     ) -> Self {
         Self(Arc::new(Shared {
             backend: Backend::Transport(transport),
@@ -45,7 +54,8 @@ impl HttpsClient {
             user_agent,
             headers: HeaderMap::new(),
             retry_timeout,
-            deadline: Duration::MAX,
+            deadline,
+            managed_fields: ManagedFields::Keep,
         }))
     }
 }

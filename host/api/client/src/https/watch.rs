@@ -2,13 +2,12 @@
 //!
 //! Buffering is bounded by the longest line ([`MAX_LINE`]), and an event keeps only its own object alive.
 
-use super::exchange::Opened;
-use super::objects::{error_status, object};
+use super::exchange::Streamed;
+use super::objects::{ManagedFields, error_status, object, read};
 use crate::api::{ApiError, WatchEvent, WatchStream};
 use crate::delta::ObjectDelta;
 use futures::StreamExt;
 use futures::stream;
-use http_body_util::BodyExt;
 use orlop_apimachinery::{ErrorChain, Object, raw};
 use serde::Deserialize;
 use std::collections::{BTreeMap, HashMap, VecDeque};
@@ -28,6 +27,7 @@ pub struct WatchDecoder {
     begun: Vec<u8>,
     /// The last version of each object by UID, if the watch accepts deltas.
     bases: Option<Bases>,
+    pub(super) managed_fields: ManagedFields,
 }
 
 type Bases = HashMap<Box<str>, Arc<Object>>;
@@ -79,7 +79,7 @@ impl WatchDecoder {
     #[must_use]
     pub fn with_deltas(known: &[Arc<Object>]) -> Self {
         let bases = known.iter().map(|object| ((*object.meta().uid).into(), object.clone())).collect();
-        Self { begun: Vec::new(), bases: Some(bases) }
+        Self { bases: Some(bases), ..Self::default() }
     }
 
     /// Appends the events that `piece` completes to `events`.
@@ -88,15 +88,15 @@ impl WatchDecoder {
     /// Returns the error with which the server ended the watch, or [`ApiError::Transport`] for an invalid stream. The
     /// decoder must not be used afterwards. The events before the error are in `events`.
     pub fn feed(&mut self, mut piece: &[u8], events: &mut VecDeque<WatchEvent>) -> Result<(), ApiError> {
-        while let Some(end) = piece.iter().position(|byte| *byte == b'\n') {
+        while let Some(end) = memchr::memchr(b'\n', piece) {
             let (line, rest) = piece.split_at(end);
             piece = rest.get(1..).unwrap_or_default();
             if self.begun.is_empty() {
-                events.extend(event(line, self.bases.as_mut())?);
+                events.extend(event(line, self.bases.as_mut(), self.managed_fields)?);
                 continue;
             }
             self.extend(line)?;
-            let event = event(&self.begun, self.bases.as_mut());
+            let event = event(&self.begun, self.bases.as_mut(), self.managed_fields);
             self.begun.clear();
             self.begun.shrink_to(RETAINED_CAPACITY);
             events.extend(event?);
@@ -128,13 +128,17 @@ fn apply_delta(text: &[u8], bases: Option<&Bases>) -> Result<Arc<Object>, ApiErr
 }
 
 /// Decodes one line. Returns `None` for an empty line or an unknown event type.
-fn event(line: &[u8], bases: Option<&mut Bases>) -> Result<Option<WatchEvent>, ApiError> {
+fn event(
+    line: &[u8],
+    bases: Option<&mut Bases>,
+    managed: ManagedFields,
+) -> Result<Option<WatchEvent>, ApiError> {
     if line.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
     }
     let line = Line::read(line).map_err(|e| broken(ErrorChain(&e)))?;
     let text = line.object.as_bytes();
-    let object = || object(text).map(Arc::new).map_err(|e| broken(ErrorChain(&e)));
+    let object = || read(text, None, managed).map(Arc::new).map_err(|e| broken(ErrorChain(&e)));
     let event = match line.kind.as_str() {
         "ADDED" => WatchEvent::Added(object()?),
         "MODIFIED" => WatchEvent::Modified(object()?),
@@ -173,9 +177,9 @@ fn event(line: &[u8], bases: Option<&mut Bases>) -> Result<Option<WatchEvent>, A
 
 /// Streams the events of a response. The stream ends when the server ends it, when the client fails over to another
 /// server, or after `lifetime`.
-pub(super) fn events(opened: Opened, decoder: WatchDecoder, lifetime: Duration) -> WatchStream {
+pub(super) fn events(opened: Streamed, decoder: WatchDecoder, lifetime: Duration) -> WatchStream {
     struct Watch {
-        opened: Opened,
+        opened: Streamed,
         decoder: WatchDecoder,
         events: VecDeque<WatchEvent>,
         /// Whether the stream has ended. Only `events` and this error remain.
@@ -200,17 +204,14 @@ pub(super) fn events(opened: Opened, decoder: WatchDecoder, lifetime: Duration) 
             if watch.ended {
                 return watch.error.take().map(|error| (Err(error), None));
             }
-            let Opened { response, connection } = &mut watch.opened;
+            let Streamed { body, left } = &mut watch.opened;
             let frame = tokio::select! {
-                frame = response.body_mut().frame() => frame,
-                () = connection.left.cancelled() => return None,
+                frame = body.next() => frame,
+                () = left.cancelled() => return None,
                 () = tokio::time::sleep_until(watch.until) => return None,
             };
             watch.error = match frame {
-                Some(Ok(frame)) => {
-                    let Ok(data) = frame.into_data() else { continue };
-                    watch.decoder.feed(&data, &mut watch.events).err()
-                }
+                Some(Ok(data)) => watch.decoder.feed(&data, &mut watch.events).err(),
                 Some(Err(error)) => Some(broken(ErrorChain(&error))),
                 None => {
                     watch.ended = true;

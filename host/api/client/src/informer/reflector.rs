@@ -188,7 +188,11 @@ impl Reflector {
                 self.watch_list = false;
                 return Err(broken("timed out waiting for the end of a watch's initial events"));
             };
-            match event.ok_or_else(|| broken("a watch ended before all its initial events had arrived"))?? {
+            let event =
+                event.ok_or_else(|| broken("a watch ended before all its initial events had arrived"))?;
+            // kube-apiserver accepts the request and then fails if its etcd is too old for watch-list.
+            self.watch_list &= !matches!(&event, Err(ApiError::Status(status)) if status.code == 500);
+            match event? {
                 WatchEvent::Added(object) | WatchEvent::Modified(object) => {
                     initial.insert(key_of(&object), object);
                 }
