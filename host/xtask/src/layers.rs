@@ -58,7 +58,7 @@ const LAYERS: &[&[&str]] = &[
         "host/trust/keys",
     ],
     &["host/control/plugin-manager", "host/ops/supervisor"],
-    &["host/ops/simulator"],
+    &["host/control/attach", "host/ops/simulator"],
     &["host/ops/dashboard", "host/ops/plugin-tools"],
     &["host/orlop", "host/xtask"],
 ];
