@@ -5,7 +5,6 @@
 
 use super::canonical;
 use crate::api::{ApiError, ObjectList};
-use bytes::Bytes;
 use orlop_apimachinery::{ErrorChain, Object, ObjectError, Reason, Status, raw};
 use serde::Deserialize;
 use serde_json::Value;
@@ -110,7 +109,7 @@ impl<'a> List<'a> {
 }
 
 #[derive(Default, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", default)]
 struct ListMeta {
     resource_version: String,
 }
@@ -124,7 +123,9 @@ pub(super) fn list(text: &[u8], managed: ManagedFields) -> Result<ObjectList, Ap
         .strip_suffix("List")
         .filter(|kind| !kind.is_empty())
         .map(|kind| Kind { api_version: quoted(&list.api_version), kind: quoted(kind) });
-    let version = list.metadata.resource_version.parse();
+    // Metrics are not stored, so their lists have no version.
+    let is_metrics = list.api_version.starts_with("metrics.k8s.io/");
+    let version = if is_metrics { Ok(0) } else { list.metadata.resource_version.parse() };
     let resource_version = version.map_err(|e| invalid_response("a list with a resourceVersion", &e))?;
     let items =
         list.items.into_iter().map(|item| read(item.as_bytes(), kind.as_ref(), managed).map(Arc::new));
@@ -222,6 +223,8 @@ mod tests {
         }
         let none = br#"{"kind":"PodList","metadata":{"resourceVersion":"9"},"items":null}"#;
         assert!(list(none, ManagedFields::Keep).unwrap().items.is_empty());
+        let metrics = br#"{"apiVersion":"metrics.k8s.io/v1beta1","metadata":{},"items":[{"metadata":{}}]}"#;
+        assert_eq!(list(metrics, ManagedFields::Keep).unwrap().items.len(), 1);
         for wrong in [
             "",
             "{}",
