@@ -3,12 +3,13 @@
 //! Source: `pkg/registry/rbac/*/policybased`, `pkg/registry/rbac/escalation_check.go`. Users who may `escalate` or
 //! `bind` a role pass the check, and so does `system:masters`.
 
+use super::plugin_grants::{Author, PluginWrite, namespaces};
+use async_trait::async_trait;
 use orlop_admission::context::RequestCx;
 use orlop_admission::offload::offload_in_place;
 use orlop_admission::target::Target;
-use orlop_apimachinery::json::list;
 use orlop_apimachinery::user::GROUP_MASTERS;
-use orlop_apimachinery::{Gvr, Status, field, names};
+use orlop_apimachinery::{Gvr, Status, field};
 use orlop_auth::authz::{
     Attributes, Authorizer, Decision, GROUP, Rbac, RoleRef, Rule, describe, missing_within_limits,
 };
@@ -18,9 +19,6 @@ use orlop_registry::{Guard, find};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
-
-/// The default of a Plugin's `spec.revisionHistoryLimit`.
-const DEFAULT_HISTORY: u64 = 10;
 
 /// Checks writes that could give their author more permissions.
 pub(crate) struct Guards {
@@ -96,13 +94,14 @@ impl Guards {
         if guard == Guard::None || cx.user.in_group(GROUP_MASTERS) {
             return Ok(());
         }
-        if guard == Guard::Grants && old.is_some_and(|old| old["spec"] == new["spec"]) {
-            self.guard_confinement(cx, target, new, old).await?;
+        if guard == Guard::Grants {
+            let name = orlop_admission::metadata::text(new, "name");
+            let author = RbacAuthor { guards: self, cx, target, name };
+            return PluginWrite { author: &author, gvr: &target.row.gvr, name, new, old }.check().await;
         }
         // A label can aggregate a role into another. Garbage collection changes only owner references and finalizers.
         let guarded: &[&str] = match guard {
             Guard::Role => &["/rules", "/aggregationRule", "/metadata/labels", "/metadata/annotations"],
-            Guard::Grants => &["/spec", "/metadata/annotations/orlop.dev~1module"],
             _ => &["/roleRef", "/subjects", "/metadata/labels", "/metadata/annotations"],
         };
         if old.is_some_and(|old| guarded.iter().all(|field| old.pointer(field) == new.pointer(field))) {
@@ -128,14 +127,6 @@ impl Guards {
                     .map_err(|error| Status::bad_request(format!("invalid rules in {name}: {error}")))?
                     .unwrap_or_default()
             }
-            Guard::Grants => {
-                if records_source_module(new) {
-                    let why = "only system:masters may record a module as that of spec.source.file or spec.source.image";
-                    return Err(Status::forbidden(&target.row.gvr, name, why));
-                }
-                self.guard_grants(cx, target, new, old).await?;
-                return self.guard_confinement(cx, target, new, old).await;
-            }
             _ => {
                 let role = new.get("roleRef").and_then(|r| RoleRef::deserialize(r).ok());
                 let role = role.ok_or_else(|| Status::bad_request("roleRef is missing"))?;
@@ -155,134 +146,6 @@ impl Guards {
             }
         };
         self.must_hold(cx, target, name, &wanted, "")
-    }
-
-    /// Checks the grants of a `Plugin` or `PluginRevision`, and those of the revisions that the write puts into effect.
-    async fn guard_grants(
-        &self,
-        cx: &RequestCx,
-        target: &Target<'_>,
-        new: &Value,
-        old: Option<&Value>,
-    ) -> Result<(), Status> {
-        let name = orlop_admission::metadata::text(new, "name");
-        let confined = namespaces(new)?;
-        self.must_hold_in(cx, target, name, grants(new)?, confined.clone())?;
-
-        if let Some(number) = pinned(target, new) {
-            // A plugin that is rolled back gets the grants recorded in that revision.
-            let revision = self.revision(&format!("{name}-{number}")).await?;
-            self.must_hold_in(cx, target, name, grants(&revision)?, namespaces(&revision)?)?;
-        }
-
-        // The list also restricts the earlier revisions, which run if the new one is refused or fails.
-        let Some(old) = old.filter(|old| adds_namespaces(old, confined.as_deref())) else { return Ok(()) };
-        for field in ["activeRevision", "standbyRevision"] {
-            let Some(number) = old["status"][field].as_u64() else { continue };
-            let revision = self.revision(&format!("{name}-{number}")).await?;
-
-            let mut reach = namespaces(&revision)?.or_else(|| confined.clone());
-            if let (Some(reach), Some(confined)) = (&mut reach, &confined) {
-                reach.retain(|namespace| confined.contains(namespace));
-            }
-            self.must_hold_in(cx, target, name, grants(&revision)?, reach)?;
-        }
-        Ok(())
-    }
-
-    /// Keeps the writer of a confined plugin from extending it. Grants do not bound that: an admission plugin needs none
-    /// to change objects, and an endpoint needs none to use a Secret.
-    async fn guard_confinement(
-        &self,
-        cx: &RequestCx,
-        target: &Target<'_>,
-        new: &Value,
-        old: Option<&Value>,
-    ) -> Result<(), Status> {
-        let Some(old) = old.filter(|old| old["spec"]["namespaces"].is_array()) else { return Ok(()) };
-
-        let granted = list(&old["spec"]["endpoints"]);
-        let finalizers = list(&old["metadata"]["finalizers"]);
-        let history =
-            |plugin: &Value| plugin["spec"]["revisionHistoryLimit"].as_u64().unwrap_or(DEFAULT_HISTORY);
-
-        let change = if adds_namespaces(old, namespaces(new)?.as_deref()) {
-            "adding namespaces"
-        } else if list(&new["spec"]["endpoints"]).iter().any(|endpoint| !granted.contains(endpoint)) {
-            "adding or changing an endpoint"
-        } else if history(new) > history(old).max(DEFAULT_HISTORY) {
-            // Each revision can hold a module.
-            "raising revisionHistoryLimit"
-        } else if list(&new["metadata"]["finalizers"]).iter().any(|it| !finalizers.contains(it)) {
-            // The plugin would keep running after an administrator has deleted it.
-            "adding a finalizer"
-        } else if self.pins_unconfined(target, new, old).await? {
-            // It may be of a kind that cannot be confined.
-            "pinning a revision from before its confinement"
-        } else if new["status"] != old["status"] {
-            // Masters reject the requests in `status.admission` until they run the revision that the status names.
-            "writing its status"
-        } else {
-            return Ok(());
-        };
-
-        let gvr = &target.row.gvr;
-        let attributes = Attributes {
-            verb: "escalate",
-            group: &gvr.group,
-            version: &gvr.version,
-            resource: &gvr.resource,
-            name: target.name,
-            ..Attributes::default()
-        };
-        if matches!(self.authorizer.authorize(&cx.user, &attributes).await, Decision::Allow(_)) {
-            return Ok(());
-        }
-
-        let why = format!("the plugin is confined, so {change} needs the permission to escalate it");
-        Err(Status::forbidden(gvr, target.name, &why))
-    }
-
-    async fn pins_unconfined(&self, target: &Target<'_>, new: &Value, old: &Value) -> Result<bool, Status> {
-        let Some(number) = pinned(target, new).filter(|number| pinned(target, old) != Some(*number)) else {
-            return Ok(false);
-        };
-        let revision = self.revision(&format!("{}-{number}", target.name)).await?;
-        Ok(namespaces(&revision)?.is_none())
-    }
-
-    /// Checks a plugin's grants in each of the namespaces, or else in the whole cluster.
-    fn must_hold_in(
-        &self,
-        cx: &RequestCx,
-        target: &Target<'_>,
-        name: &str,
-        wanted: Vec<Rule>,
-        namespaces: Option<Vec<&str>>,
-    ) -> Result<(), Status> {
-        if wanted.is_empty() {
-            return Ok(());
-        }
-        let Some(namespaces) = namespaces else { return self.must_hold(cx, target, name, &wanted, "") };
-
-        // A rule that names this group installs the CRDs of a module, even if the plugin is confined.
-        let (of_crds, wanted): (Vec<_>, Vec<_>) = wanted
-            .into_iter()
-            .partition(|rule| rule.api_groups.iter().any(|group| group == "apiextensions.k8s.io"));
-        self.must_hold(cx, target, name, &of_crds, "")?;
-
-        namespaces.into_iter().try_for_each(|namespace| {
-            let intro = format!("in namespace {namespace:?}, ");
-            self.must_hold(cx, &Target { namespace, ..*target }, name, &wanted, &intro)
-        })
-    }
-
-    /// Returns the current state of the named `PluginRevision`.
-    async fn revision(&self, name: &str) -> Result<Value, Status> {
-        let absent = || Status::not_found(&Gvr::new("orlop.dev", "v1", "pluginrevisions"), name);
-        let row = find("orlop.dev", "v1", "pluginrevisions").ok_or_else(absent)?;
-        let found = self.cache.read_from_store(row, "", name).await?.ok_or_else(absent)?;
-        Ok(found.object().to_value())
     }
 
     async fn may(&self, cx: &RequestCx, verb: &str, resource: &str, namespace: &str, name: &str) -> bool {
@@ -334,47 +197,32 @@ impl Guards {
     }
 }
 
-/// Parses `spec.grants`.
-fn grants(object: &Value) -> Result<Vec<Rule>, Status> {
-    let Some(grants) = object.pointer("/spec/grants").filter(|g| !g.is_null()) else { return Ok(Vec::new()) };
-    Vec::deserialize(grants).map_err(|e| {
-        Status::bad_request(format!("spec.grants must be a list of rules as in a ClusterRole: {e}"))
-    })
+/// The user who writes a plugin, according to this server's RBAC.
+struct RbacAuthor<'a> {
+    guards: &'a Guards,
+    cx: &'a RequestCx,
+    target: &'a Target<'a>,
+    name: &'a str,
 }
 
-/// Parses `spec.namespaces`. `None` means the whole cluster.
-fn namespaces(object: &Value) -> Result<Option<Vec<&str>>, Status> {
-    const MAX_NAMESPACES: usize = 256;
-
-    let is_name = |name: &&str| names::dns1123_label(name).is_empty();
-    match Option::<Vec<&str>>::deserialize(&object["spec"]["namespaces"]) {
-        Ok(None) => Ok(None),
-        Ok(Some(all)) if (1..=MAX_NAMESPACES).contains(&all.len()) && all.iter().all(is_name) => {
-            Ok(Some(all))
-        }
-        _ => Err(Status::bad_request(format!(
-            "spec.namespaces must list 1 to {MAX_NAMESPACES} namespaces; omit the field for all namespaces"
-        ))),
+#[async_trait]
+impl Author for RbacAuthor<'_> {
+    async fn must_hold(&self, rules: &[Rule], namespace: &str) -> Result<(), Status> {
+        let intro =
+            if namespace.is_empty() { String::new() } else { format!("in namespace {namespace:?}, ") };
+        self.guards.must_hold(self.cx, &Target { namespace, ..*self.target }, self.name, rules, &intro)
     }
-}
 
-/// Whether `new` allows a namespace that the object `old` does not.
-fn adds_namespaces(old: &Value, new: Option<&[&str]>) -> bool {
-    let Some(old) = old["spec"]["namespaces"].as_array() else { return false };
-    new.is_none_or(|new| new.iter().any(|namespace| !old.iter().any(|it| it == namespace)))
-}
+    async fn may(&self, attributes: &Attributes<'_>) -> Result<bool, Status> {
+        Ok(matches!(self.guards.authorizer.authorize(&self.cx.user, attributes).await, Decision::Allow(_)))
+    }
 
-/// Returns the revision number that a `Plugin` is pinned to. In a `PluginRevision`, the same field is its own number.
-fn pinned(target: &Target<'_>, object: &Value) -> Option<u64> {
-    let is_plugin = target.row.gvr.resource == "plugins";
-    object.pointer("/spec/revision").and_then(Value::as_u64).filter(|n| is_plugin && *n > 0)
-}
-
-/// Whether a `PluginRevision` records its module as the content of a file or an image. The module would inherit any
-/// trust placed in that source.
-fn records_source_module(object: &Value) -> bool {
-    let has = |path: &str| object.pointer(path).and_then(Value::as_str).is_some_and(|text| !text.is_empty());
-    has("/spec/module") && (has("/spec/source/file") || has("/spec/source/image"))
+    async fn revision(&self, name: &str) -> Result<Value, Status> {
+        let absent = || Status::not_found(&Gvr::new("orlop.dev", "v1", "pluginrevisions"), name);
+        let row = find("orlop.dev", "v1", "pluginrevisions").ok_or_else(absent)?;
+        let found = self.guards.cache.read_from_store(row, "", name).await?.ok_or_else(absent)?;
+        Ok(found.object().to_value())
+    }
 }
 
 /// Returns all permissions, because an aggregated role may come to hold any of them.

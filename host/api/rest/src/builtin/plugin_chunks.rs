@@ -7,7 +7,7 @@ use orlop_admission::metadata;
 use orlop_admission::target::Target;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::user::GROUP_MASTERS;
-use orlop_apimachinery::{Status, UserInfo};
+use orlop_apimachinery::{Gvr, Status, UserInfo};
 use orlop_auth::authz::{Attributes, Authorizer, Decision};
 use orlop_cacher::cache::WatchCache;
 use parking_lot::Mutex;
@@ -26,6 +26,12 @@ const RESERVATION_TIMEOUT: Duration = Duration::from_secs(65);
 pub(super) struct ChunkAdmission {
     cache: Arc<WatchCache>,
     authorizer: Arc<dyn Authorizer>,
+    quota: ChunkQuota,
+}
+
+/// The limits for users who are not exempt.
+#[derive(Default)]
+pub struct ChunkQuota {
     reservations: Mutex<Reservations>,
 }
 
@@ -40,7 +46,7 @@ pub(super) fn applies(user: &UserInfo, target: &Target<'_>) -> bool {
 
 impl ChunkAdmission {
     pub(super) fn new(cache: Arc<WatchCache>, authorizer: Arc<dyn Authorizer>) -> Self {
-        Self { cache, authorizer, reservations: Mutex::default() }
+        Self { cache, authorizer, quota: ChunkQuota::default() }
     }
 
     pub(super) async fn check(
@@ -62,6 +68,24 @@ impl ChunkAdmission {
             return Ok(());
         }
 
+        let chunks = self.cache.require(target.row)?.all();
+        let stored = chunks.iter().map(|chunk| (chunk.object().name(), chunk.object().size())).collect();
+        self.quota.check(gvr, new, write.change.old(), stored)
+    }
+}
+
+impl ChunkQuota {
+    /// Reserves space for a write. `stored` has the size of each existing chunk as JSON, by name.
+    ///
+    /// # Errors
+    /// 403 if the chunk does not fit, or has finalizers.
+    pub fn check(
+        &self,
+        gvr: &Gvr,
+        new: &Value,
+        old: Option<&Value>,
+        stored: HashMap<&str, usize>,
+    ) -> Result<(), Status> {
         let name = metadata::text(new, "name");
         if !list(&new["metadata"]["finalizers"]).is_empty() {
             return Err(Status::forbidden(
@@ -72,13 +96,11 @@ impl ChunkAdmission {
         }
 
         let size = new.to_string().len();
-        let grows = write.change.old().is_none_or(|old| size > old.to_string().len());
+        let grows = old.is_none_or(|old| size > old.to_string().len());
         if !grows {
             return Ok(());
         }
 
-        let chunks = self.cache.require(target.row)?.all();
-        let stored = chunks.iter().map(|chunk| (chunk.object().name(), chunk.object().size())).collect();
         if self.reservations.lock().reserve(stored, name, size, Instant::now()) {
             return Ok(());
         }
