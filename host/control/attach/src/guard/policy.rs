@@ -1,0 +1,248 @@
+//! The guard's webhook entry, and the ValidatingAdmissionPolicy that denies the same writes while that entry is missing.
+//!
+//! The policy's parameter is the webhook configuration itself, so kube-apiserver reads both from one informer. That
+//! informer always runs. For other built-in kinds, it stops for good when the last binding is deleted
+//! (kubernetes/kubernetes#130887).
+//!
+//! A missing parameter denies a request before the policy's conditions can exempt administrators. The binding therefore
+//! refers to the configuration only while that exists.
+
+use super::GROUP;
+use crate::crds;
+use crate::installation::{CRDS, Installation, NAME};
+use crate::webhook::{VALIDATING, notify_changes};
+use orlop_apimachinery::{ErrorChain, Gvr};
+use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+pub static POLICIES: Gvr = Gvr::new("admissionregistration.k8s.io", "v1", "validatingadmissionpolicies");
+pub static BINDINGS: Gvr =
+    Gvr::new("admissionregistration.k8s.io", "v1", "validatingadmissionpolicybindings");
+
+const WEBHOOK: &str = "guard.orlop.dev";
+const DENIAL: &str =
+    "only a cluster administrator may write this object while Orlop's webhook is not configured";
+
+/// How often kube-apiserver reloads its policies.
+const RELOAD_INTERVAL: Duration = Duration::from_secs(1);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(30);
+const RESYNC: Duration = Duration::from_secs(30);
+
+/// Why the guard is not in effect.
+#[derive(Debug, thiserror::Error)]
+pub enum InstallError {
+    /// Retryable, unless a permission is missing.
+    #[error("cannot install the ValidatingAdmissionPolicy {NAME} and its binding")]
+    Api(#[source] ApiError),
+    #[error(
+        "the API server does not enforce the ValidatingAdmissionPolicy {NAME}; Orlop needs Kubernetes 1.30 or later \
+         with the admission plugin ValidatingAdmissionPolicy"
+    )]
+    NotEnforced,
+}
+
+/// Returns the guard's entry in the ValidatingWebhookConfiguration, without `clientConfig`.
+#[must_use]
+pub fn webhook(installation: &Installation) -> Value {
+    let conditions = exemptions(installation)
+        .map(|(name, exempt)| json!({ "name": name, "expression": format!("!({exempt})") }));
+    json!({
+        "name": WEBHOOK,
+        "admissionReviewVersions": ["v1"],
+        "failurePolicy": "Fail",
+        "sideEffects": "NoneOnDryRun",
+        "timeoutSeconds": 20,
+        "rules": [guarded_writes()],
+        "matchConditions": conditions,
+    })
+}
+
+fn guarded_writes() -> Value {
+    let plurals = crds::NAMES.iter().filter_map(|name| name.split('.').next());
+    let resources: Vec<_> =
+        plurals.flat_map(|plural| [plural.to_owned(), format!("{plural}/status")]).collect();
+    json!({ "operations": ["CREATE", "UPDATE"], "apiGroups": [GROUP], "apiVersions": ["*"], "resources": resources })
+}
+
+/// Returns named CEL expressions for the writes that are not checked. The cost limit allows two authorizer checks in each.
+fn exemptions(installation: &Installation) -> [(&'static str, String); 3] {
+    // The policy outlives the installation, after which somebody else could create a ServiceAccount of that name.
+    let host = format!(
+        "request.userInfo.username == {} && authorizer.group('{}').resource('{}').name('{NAME}').check('patch').allowed()",
+        json!(installation.user),
+        POLICIES.group,
+        POLICIES.resource,
+    );
+    let administrator = "authorizer.group('*').resource('*').check('*').allowed()";
+
+    // It removes finalizers and owner references. An annotation can hold the module.
+    let garbage_collector = "request.userInfo.username in \
+        ['system:serviceaccount:kube-system:generic-garbage-collector', 'system:kube-controller-manager'] \
+        && request.operation == 'UPDATE' && !has(request.subResource) \
+        && object.metadata.generation == oldObject.metadata.generation \
+        && object.metadata.?annotations == oldObject.metadata.?annotations";
+
+    [
+        ("exclude-orlop", host),
+        ("exclude-administrators", administrator.to_owned()),
+        ("exclude-garbage-collector", garbage_collector.to_owned()),
+    ]
+}
+
+fn policy_spec(installation: &Installation) -> Value {
+    // The policy also denies a dry run that creates the CRD, which shows that it is loaded before Plugins can exist.
+    let probe = json!({
+        "operations": ["CREATE"], "apiGroups": [CRDS.group], "apiVersions": ["*"], "resources": [CRDS.resource],
+        "resourceNames": [crds::PLUGINS],
+    });
+    let is_guarded = format!("request.resource.group == '{GROUP}'");
+    let conditions = exemptions(installation).map(|(name, exempt)| {
+        json!({ "name": name, "expression": format!("{is_guarded} ? !({exempt}) : request.dryRun") })
+    });
+    let has_webhook = format!(
+        "{is_guarded} && params != null && has(params.webhooks) \
+         && params.webhooks.exists(w, w.name == '{WEBHOOK}' && w.failurePolicy == 'Fail')"
+    );
+
+    json!({
+        "failurePolicy": "Fail",
+        "paramKind": { "apiVersion": VALIDATING.api_version(), "kind": "ValidatingWebhookConfiguration" },
+        "matchConstraints": { "resourceRules": [guarded_writes(), probe] },
+        "matchConditions": conditions,
+        "validations": [{ "expression": has_webhook, "message": DENIAL, "reason": "Forbidden" }],
+    })
+}
+
+/// Applies the policy and its binding. If the CRDs do not exist yet, it waits until the policy is enforced.
+///
+/// # Errors
+/// See [`InstallError`].
+pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Result<(), InstallError> {
+    let failed = |error: ApiError| {
+        if error.is_not_found() { InstallError::NotEnforced } else { InstallError::Api(error) }
+    };
+
+    let has_crds = exists(client, &CRDS, crds::PLUGINS).await.map_err(failed)?;
+    let objects = [
+        (&POLICIES, "ValidatingAdmissionPolicy", policy_spec(installation)),
+        (
+            &BINDINGS,
+            "ValidatingAdmissionPolicyBinding",
+            json!({ "policyName": NAME, "validationActions": ["Deny"] }),
+        ),
+    ];
+    for (gvr, kind, spec) in objects {
+        if has_crds && !exists(client, gvr, NAME).await.map_err(failed)? {
+            tracing::warn!(
+                gvk = kind,
+                name = NAME,
+                "a part of the guard was missing; review the existing Plugins"
+            );
+        }
+
+        let object = json!({ "apiVersion": gvr.api_version(), "kind": kind, "metadata": { "name": NAME }, "spec": spec });
+        apply(client, ResourceRef::new(gvr, "", NAME), &object, false).await.map_err(failed)?;
+    }
+
+    let has_configuration =
+        installation.endpoint.is_some() && exists(client, &VALIDATING, NAME).await.map_err(failed)?;
+    set_parameter(client, has_configuration).await.map_err(failed)?;
+    if has_crds {
+        return Ok(());
+    }
+
+    let deadline = Instant::now() + LOAD_TIMEOUT;
+    while !is_enforced(client).await.map_err(failed)? {
+        if Instant::now() > deadline {
+            return Err(InstallError::NotEnforced);
+        }
+        tokio::time::sleep(RELOAD_INTERVAL / 2).await;
+    }
+
+    // The other API servers cannot be asked.
+    tokio::time::sleep(RELOAD_INTERVAL).await;
+    Ok(())
+}
+
+async fn is_enforced(client: &dyn ApiClient) -> Result<bool, ApiError> {
+    let crd = json!(crds::definition(crds::PLUGINS));
+    match apply(client, ResourceRef::new(&CRDS, "", crds::PLUGINS), &crd, true).await {
+        Err(error) if error.to_string().contains(DENIAL) => Ok(true),
+        // The previous binding is still loaded.
+        Err(error) if error.to_string().contains("failed to configure") => Ok(false),
+        Err(error) => Err(error),
+        // Another replica may have seen the denial and created the CRD.
+        Ok(()) => exists(client, &CRDS, crds::PLUGINS).await,
+    }
+}
+
+/// Updates the binding whenever the webhook configuration is created or deleted, until it is dropped.
+pub async fn maintain(client: Arc<dyn ApiClient>, installation: Installation) {
+    if installation.endpoint.is_none() {
+        return std::future::pending().await;
+    }
+
+    let changed = Arc::new(Notify::new());
+    let (configurations, watching) = notify_changes(client.clone(), &VALIDATING, "", NAME, changed.clone());
+    let maintaining = async {
+        configurations.synced().await;
+        loop {
+            if let Err(error) = set_parameter(&*client, !configurations.is_empty()).await {
+                tracing::warn!(error = %ErrorChain(&error), "cannot update the binding of the guard's policy");
+            }
+            tokio::select! {
+                () = changed.notified() => {}
+                () = orlop_polling::tick(RESYNC) => {}
+            }
+        }
+    };
+    tokio::select! {
+        () = watching => {}
+        () = maintaining => {}
+    }
+}
+
+/// Lets only administrators write, even without a webhook configuration. It takes effect within about a second.
+///
+/// # Errors
+/// If the binding exists and cannot be updated.
+pub async fn restrict_to_administrators(client: &dyn ApiClient) -> Result<(), ApiError> {
+    match set_parameter(client, false).await {
+        Err(error) if error.is_not_found() => Ok(()),
+        result => result,
+    }
+}
+
+async fn set_parameter(client: &dyn ApiClient, has_configuration: bool) -> Result<(), ApiError> {
+    let at = ResourceRef::new(&BINDINGS, "", NAME);
+    let wanted = json!(has_configuration.then(|| json!({ "name": NAME, "parameterNotFoundAction": "Deny" })));
+    if client.get(at).await?.value_at("spec")["paramRef"] == wanted {
+        return Ok(());
+    }
+
+    // Unlike an apply, this cannot recreate the binding after an uninstall.
+    let patch = json!({ "spec": { "paramRef": wanted } });
+    let options = WriteOptions { field_manager: NAME.to_owned(), ..WriteOptions::default() };
+    client.patch(at, PatchType::Merge, patch.to_string().into(), &options).await.map(drop)
+}
+
+async fn apply(
+    client: &dyn ApiClient,
+    at: ResourceRef<'_>,
+    object: &Value,
+    dry_run: bool,
+) -> Result<(), ApiError> {
+    let options = WriteOptions { field_manager: NAME.to_owned(), force: true, dry_run };
+    client.patch(at, PatchType::Apply, object.to_string().into(), &options).await.map(drop)
+}
+
+async fn exists(client: &dyn ApiClient, gvr: &Gvr, name: &str) -> Result<bool, ApiError> {
+    match client.get(ResourceRef::new(gvr, "", name)).await {
+        Err(error) if error.is_not_found() => Ok(false),
+        result => result.map(|_| true),
+    }
+}
