@@ -19,6 +19,7 @@ pub mod mutate;
 pub mod plans;
 pub mod random;
 mod requests;
+mod reviews;
 mod scripts;
 pub mod seeds;
 mod signatures;

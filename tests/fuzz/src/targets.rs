@@ -32,7 +32,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 27] = [
+pub const ALL: [Target; 28] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
@@ -64,6 +64,7 @@ pub const ALL: [Target; 27] = [
     Target { name: "signature", seeds: signatures::seeds, run: signatures::run },
     Target { name: "token", seeds: requests::tokens, run: requests::token },
     Target { name: "list", seeds: requests::queries, run: requests::list_options },
+    Target { name: "review", seeds: crate::reviews::seeds, run: crate::reviews::run },
 ];
 
 /// An accepted manifest survives a round trip, and each consumer of a section accepts it or reports a reason.

@@ -25,6 +25,11 @@ fn plugin_files() -> Result<()> {
 }
 
 #[test]
+fn admission_reviews() -> Result<()> {
+    bounded("review", 1_000)
+}
+
+#[test]
 fn chunks() -> Result<()> {
     bounded("chunk", 100)
 }

@@ -14,6 +14,7 @@ mod context;
 mod decision;
 mod failure;
 mod grounds;
+pub mod hooks;
 mod learned_lists;
 mod memo;
 mod mutations;
@@ -34,6 +35,7 @@ use super::manager::PluginManager;
 use super::policy::PluginPolicy;
 use super::set::PluginSets;
 use async_trait::async_trait;
+use awaited::Rejections;
 use chain::Chain;
 use context::{ContextSource, Lists};
 use failure::Role;
@@ -126,12 +128,55 @@ impl PluginAdmission {
         chain.clone()
     }
 
+    async fn mutate_with(
+        &self,
+        chain: Arc<Chain>,
+        requests: &mut [AdmissionRequest],
+        rejections: Rejections,
+    ) -> Vec<Verdict> {
+        let done = self.run(Phase::Mutate, chain, requests.iter_mut().map(lend).collect()).await;
+        rejections.apply(restore(requests, done))
+    }
+
+    async fn validate_with(
+        &self,
+        chain: Arc<Chain>,
+        requests: &mut [AdmissionRequest],
+        rejections: Rejections,
+    ) -> Vec<Verdict> {
+        let mut contexts = Vec::with_capacity(requests.len());
+        let mut known = Vec::with_capacity(requests.len());
+        let mut lists = Lists::default();
+        for request in &*requests {
+            let prefetched = self.context.prefetch(&chain, Phase::Validate, request, &mut lists).await;
+            known.push(memo::validated(&chain, request, &prefetched));
+            contexts.push(prefetched);
+        }
+
+        let verdicts = if known.iter().all(Option::is_some) {
+            known.into_iter().flatten().collect()
+        } else {
+            let cases = requests.iter_mut().map(lend).zip(contexts);
+            let cases = cases.map(|(request, context)| Case::new(request, context, Verdict::allow()));
+            let done = self.ask(Phase::Validate, chain.clone(), cases.collect()).await;
+            restore(requests, done)
+        };
+
+        let mut verdicts = rejections.apply(verdicts);
+        for (request, verdict) in requests.iter().zip(&mut verdicts) {
+            if verdict.denied.is_none() {
+                verdict.denied = self.context.charge(&chain, request).err();
+            }
+        }
+        verdicts
+    }
+
     async fn run(
         &self,
         phase: Phase,
+        chain: Arc<Chain>,
         requests: Vec<AdmissionRequest>,
     ) -> (Vec<AdmissionRequest>, Vec<Verdict>) {
-        let chain = self.chain();
         let mut cases = Vec::with_capacity(requests.len());
         let mut recalled = true;
         let mut lists = Lists::default();
@@ -261,42 +306,16 @@ impl Admission for PluginAdmission {
         if let Some(refused) = self.gate(requests).await {
             return refused;
         }
-        let rejections = self.await_plugins(requests).await;
-        let done = self.run(Phase::Mutate, requests.iter_mut().map(lend).collect()).await;
-        rejections.apply(restore(requests, done))
+        let rejections = self.await_plugins(requests, &|_| true).await;
+        self.mutate_with(self.chain(), requests, rejections).await
     }
 
     async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
         if let Some(refused) = self.gate(requests).await {
             return refused;
         }
-        let rejections = self.await_plugins(requests).await;
-        let chain = self.chain();
-        let mut contexts = Vec::with_capacity(requests.len());
-        let mut known = Vec::with_capacity(requests.len());
-        let mut lists = Lists::default();
-        for request in &*requests {
-            let prefetched = self.context.prefetch(&chain, Phase::Validate, request, &mut lists).await;
-            known.push(memo::validated(&chain, request, &prefetched));
-            contexts.push(prefetched);
-        }
-
-        let verdicts = if known.iter().all(Option::is_some) {
-            known.into_iter().flatten().collect()
-        } else {
-            let cases = requests.iter_mut().map(lend).zip(contexts);
-            let cases = cases.map(|(request, context)| Case::new(request, context, Verdict::allow()));
-            let done = self.ask(Phase::Validate, chain.clone(), cases.collect()).await;
-            restore(requests, done)
-        };
-
-        let mut verdicts = rejections.apply(verdicts);
-        for (request, verdict) in requests.iter().zip(&mut verdicts) {
-            if verdict.denied.is_none() {
-                verdict.denied = self.context.charge(&chain, request).err();
-            }
-        }
-        verdicts
+        let rejections = self.await_plugins(requests, &|_| true).await;
+        self.validate_with(self.chain(), requests, rejections).await
     }
 }
 

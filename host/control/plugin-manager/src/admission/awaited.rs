@@ -14,6 +14,9 @@ use std::time::Instant;
 
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
+/// Selects plugins by the names of their objects.
+type Filter<'a> = dyn Fn(&str) -> bool + Sync + 'a;
+
 /// The rejected requests of a batch, by position.
 #[derive(Default)]
 pub(super) struct Rejections {
@@ -36,7 +39,11 @@ impl Rejections {
 
 impl PluginAdmission {
     /// Waits for the plugins that these requests need, and rejects the requests whose plugins stay missing.
-    pub(super) async fn await_plugins(&self, requests: &[AdmissionRequest]) -> Rejections {
+    pub(super) async fn await_plugins(
+        &self,
+        requests: &[AdmissionRequest],
+        is_called: &Filter<'_>,
+    ) -> Rejections {
         if self.sets.borrow().awaited.is_empty() {
             return Rejections::default();
         }
@@ -44,7 +51,7 @@ impl PluginAdmission {
         let mut sets = self.sets.clone();
         loop {
             let set = sets.borrow_and_update().clone();
-            let rejections = self.rejections(&set, requests).await;
+            let rejections = self.rejections(&set, requests, is_called).await;
 
             let Some(deadline) = rejections.deadline else { return rejections };
             if !matches!(tokio::time::timeout_at(deadline.into(), sets.changed()).await, Ok(Ok(()))) {
@@ -53,11 +60,16 @@ impl PluginAdmission {
         }
     }
 
-    async fn rejections(&self, set: &PluginSet, requests: &[AdmissionRequest]) -> Rejections {
+    async fn rejections(
+        &self,
+        set: &PluginSet,
+        requests: &[AdmissionRequest],
+        is_called: &Filter<'_>,
+    ) -> Rejections {
         let mut rejections = Rejections::default();
         for (position, request) in requests.iter().enumerate() {
-            for awaited in set.awaited.values() {
-                if self.needs(awaited.scope.as_ref(), request).await {
+            for (name, awaited) in &set.awaited {
+                if is_called(name) && self.needs(awaited.scope.as_ref(), request).await {
                     let message = failure::message(&awaited.plugin, &awaited.message);
                     rejections.verdicts.push((position, Verdict::deny(Status::internal(message))));
                     rejections.deadline = rejections.deadline.max(awaited.deadline);
@@ -92,7 +104,7 @@ impl PluginAdmission {
             && self.selects_namespace(&selection, request).await
     }
 
-    async fn selects_namespace(&self, selection: &Selection, request: &AdmissionRequest) -> bool {
+    pub(super) async fn selects_namespace(&self, selection: &Selection, request: &AdmissionRequest) -> bool {
         match &request.object {
             Some(itself) if is_namespace(request) && request.subresource.is_empty() => {
                 selection.takes_namespace(itself)

@@ -23,6 +23,8 @@ pub(super) struct Chain {
     set: Arc<PluginSet>,
     policy: Option<Arc<PluginPolicy>>,
     links: Vec<Arc<Link>>,
+    /// The revisions of the whole chain, even if this is [a part](Self::part) of it.
+    revisions: Arc<[u64]>,
     shared_lists: Vec<SharedList>,
     /// The plugins with `queries` that decide requests.
     readers: Vec<Arc<Link>>,
@@ -77,10 +79,23 @@ impl Chain {
             })
             .collect();
 
-        let active = links.iter().filter(|link| !link.idle && !link.selection.is_audit_only);
+        let candidates = links.iter().filter_map(|link| Some(&link.trial.as_ref()?.link));
+        let revisions = links.iter().chain(candidates).map(|link| link.active.revision).collect();
+        Self { set, policy: Some(policy), revisions, ..Self::default() }.part(links.clone(), &links)
+    }
+
+    /// Returns a chain that calls `links`, and charges writes to the shared lists of `charged`.
+    pub(super) fn part(&self, links: Vec<Arc<Link>>, charged: &[Arc<Link>]) -> Self {
+        let active = charged.iter().filter(|link| link.decides());
         let readers = active.clone().filter(|link| link.resolver.is_some()).cloned().collect();
         let shared_lists = active.flat_map(|link| SharedList::of_plugin(link)).collect();
-        Self { set, policy: Some(policy), links, shared_lists, readers }
+
+        let revisions = self.revisions.clone();
+        Self { set: self.set.clone(), policy: self.policy.clone(), links, revisions, shared_lists, readers }
+    }
+
+    pub(super) fn has_revision(&self, revision: u64) -> bool {
+        self.revisions.contains(&revision)
     }
 
     pub(super) fn is_of(&self, set: &Arc<PluginSet>, policy: &Arc<PluginPolicy>) -> bool {
@@ -170,6 +185,11 @@ impl Link {
                 None
             }
         }
+    }
+
+    /// Whether it has an active revision that decides requests.
+    pub(super) const fn decides(&self) -> bool {
+        !self.idle && !self.selection.is_audit_only
     }
 
     /// Whether the plugin or its candidate may match such requests. Scopes are checked later.

@@ -47,7 +47,7 @@ impl Trial {
 
     /// Whether the candidate decides this request, even if only by not matching it.
     pub(super) fn decides(&self, request: &AdmissionRequest) -> bool {
-        !self.is_shadow() && self.candidate.decides(&key(request))
+        !self.is_shadow() && self.candidate.decides(correlation(request).unwrap_or(&key(request)))
     }
 
     /// Keeps those of the active revision's answers that the shadow would have received too. Asking again would find
@@ -72,6 +72,20 @@ impl Trial {
 
 pub(super) fn key(request: &AdmissionRequest) -> String {
     format!("{}/{}/{}", request.gvr.resource, request.namespace, request.name)
+}
+
+/// Prefixes the UID with a key that is the same in both phases, for an API server that sends a new UID with each call
+/// and generates names between the phases.
+pub(super) fn correlate(request: &mut AdmissionRequest) {
+    let created = request.object.as_ref().filter(|_| request.operation == Operation::Create);
+    let name =
+        created.and_then(|object| object["metadata"]["generateName"].as_str()).unwrap_or(&request.name);
+    request.uid = format!("{}/{}/{name}#{}", request.gvr.resource, request.namespace, request.uid);
+}
+
+/// Returns the key that [`correlate`] has added.
+fn correlation(request: &AdmissionRequest) -> Option<&str> {
+    request.uid.rsplit_once('#').map(|(key, _)| key)
 }
 
 /// The result of the active revision for a request, or of no plugin if none is active.
@@ -159,8 +173,9 @@ impl Watcher {
     fn compare(&mut self, decided: Decided) {
         let Decided { trial, phase, mut request, denied, mut object, took, transcript, _permit } = decided;
         let (comparison, revision) = (&trial.candidate.comparison, trial.link.active.revision);
+        let id = correlation(&request).unwrap_or(&request.uid).to_owned();
         if phase == Phase::Validate && trial.link.wants(Phase::Mutate, &request) {
-            match (self.mutations.take(revision, &request.uid), &mut request.object) {
+            match (self.mutations.take(revision, &id), &mut request.object) {
                 (None, _) => return comparison.dropped(),
                 // The candidate would have denied the request earlier, which was already counted as a difference.
                 (Some(Mutation::Denied), _) => return,
@@ -212,7 +227,7 @@ impl Watcher {
                 }
                 _ => Mutation::Same,
             };
-            self.mutations.put(revision, &request.uid, mutation);
+            self.mutations.put(revision, &id, mutation);
         }
     }
 
@@ -380,7 +395,23 @@ fn list_changes(path: &str, before: &Value, after: &Value, out: &mut Vec<String>
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::admission::tests::{anybody, create};
     use serde_json::json;
+
+    #[test]
+    fn the_phases_of_a_request_with_a_generated_name_are_correlated() {
+        let [first, second] = [("1", ""), ("2", "web-bcdfg")].map(|(uid, name)| {
+            let object = Some(json!({ "metadata": { "generateName": "web-", "name": name } }));
+            let mut request =
+                AdmissionRequest { uid: uid.into(), name: name.into(), object, ..create("shop", anybody()) };
+            assert_eq!(correlation(&request), None);
+            correlate(&mut request);
+            request
+        });
+
+        assert_eq!([correlation(&first), correlation(&second)], [Some("pods/shop/web-"); 2]);
+        assert_ne!(first.uid, second.uid, "random numbers are seeded with the UID");
+    }
 
     #[test]
     fn changes_are_listed_by_path() {

@@ -114,14 +114,10 @@ impl Worker {
     /// Takes jobs that share a phase and a chain through that chain.
     pub(super) fn process(&mut self, jobs: Vec<Job>) {
         let Some((phase, chain)) = jobs.first().map(|j| (j.phase, j.chain.clone())) else { return };
-        let is_of = |link: &Link, revision| {
-            link.active.revision == revision
-                || link.trial.as_ref().is_some_and(|t| t.link.active.revision == revision)
-        };
 
         // A request that has waited may have an outdated chain.
         if jobs.iter().flat_map(|job| &job.cases).any(|case| case.pending.is_none()) {
-            self.slots.retain(|revision, _| chain.links().iter().any(|l| is_of(l, *revision)));
+            self.slots.retain(|revision, _| chain.has_revision(*revision));
         }
 
         let mut replies = Vec::with_capacity(jobs.len());

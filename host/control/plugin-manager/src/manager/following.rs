@@ -68,6 +68,7 @@ impl PluginManager {
             standing.weakened = self.weakened(entry, &standing);
         }
         self.summarize(entry, &mut standing);
+        self.note_registration(entry, &mut standing);
         standing
     }
 

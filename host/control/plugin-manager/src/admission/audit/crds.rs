@@ -3,8 +3,9 @@
 use super::report::{CLUSTER_SCOPED, GROUP, NAMESPACED};
 use super::write_options;
 use crate::crds::CRDS;
+use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Reason, Status};
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef};
 use serde_json::{Value, json};
 
 struct Definition {
@@ -38,12 +39,24 @@ pub(super) async fn install(client: &dyn ApiClient) -> Result<(), ApiError> {
             "spec": { "group": GROUP, "scope": scope, "names": names, "versions": [version] },
         });
 
-        if let Err(error) =
-            client.create(ResourceRef::new(&CRDS, "", ""), crd.to_string().into(), &write_options()).await
-            && !error.is(Reason::AlreadyExists)
-        {
-            return Err(error);
-        }
+        create(client, &gvr.group_resource(), crd.to_string().into()).await?;
     }
     Ok(())
+}
+
+async fn create(client: &dyn ApiClient, name: &str, crd: Bytes) -> Result<(), ApiError> {
+    match client.create(ResourceRef::new(&CRDS, "", ""), crd.clone(), &write_options()).await {
+        Err(error) if error.is(Reason::AlreadyExists) => return Ok(()),
+        Err(error) if error.is(Reason::Forbidden) => {}
+        result => return result.map(drop),
+    }
+
+    // A permission with resourceNames allows creating an object only by server-side apply.
+    let at = ResourceRef::new(&CRDS, "", name);
+    match client.get(at).await {
+        Err(error) if error.is_not_found() => {
+            client.patch(at, PatchType::Apply, crd, &write_options()).await.map(drop)
+        }
+        result => result.map(drop),
+    }
 }

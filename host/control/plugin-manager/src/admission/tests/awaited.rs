@@ -61,6 +61,7 @@ impl Place {
             access,
             modules,
             "local",
+            crate::Environment::default(),
         );
         let manager = Arc::new(manager.with_startup_timeout(Duration::from_millis(200)));
         let (cancel, tasks) = (CancellationToken::new(), TaskTracker::new());

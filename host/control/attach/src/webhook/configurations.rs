@@ -1,0 +1,362 @@
+//! Maintains the two webhook configurations.
+//!
+//! Invariants: only the leader writes the webhooks, and only once it knows all plugins. A running replica never
+//! creates a configuration, so deleting one is final.
+
+use super::entries::{self, Target};
+use super::exemptions;
+use crate::certificate::Certificate;
+use crate::installation::{Installation, NAME};
+use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason};
+use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_plugin::manifest::admission::{Phase, Rule};
+use orlop_plugin_manager::hooks::{AdmissionHooks, Hook, Registration};
+use serde_json::{Value, json};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Notify;
+use tokio_util::sync::CancellationToken;
+
+pub static MUTATING: Gvr = Gvr::new("admissionregistration.k8s.io", "v1", "mutatingwebhookconfigurations");
+pub static VALIDATING: Gvr =
+    Gvr::new("admissionregistration.k8s.io", "v1", "validatingwebhookconfigurations");
+static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+
+const RESYNC: Duration = Duration::from_secs(2);
+/// The time that API servers get to load a changed configuration. They do not report when they have.
+const PROPAGATION: Duration = Duration::from_secs(1);
+/// The maximum size of the rules and selectors of one hook, and of all. A configuration must fit in one object.
+const MAX_HOOK_BYTES: usize = 64 << 10;
+const MAX_TOTAL_BYTES: usize = 1 << 20;
+/// The size of the rest of an entry, with its `managedFields`.
+const ENTRY_BYTES: usize = 5 << 10;
+
+/// A webhook configuration cannot be written. The operator must act, unless the cause is temporary.
+#[derive(Debug, thiserror::Error)]
+pub enum InstallError {
+    #[error(
+        "the {kind} {NAME} does not exist; upgrade the Helm release, or restart Orlop with permission to create it"
+    )]
+    Missing { kind: &'static str },
+    #[error("cannot update the {kind} {NAME}")]
+    Api {
+        kind: &'static str,
+        #[source]
+        source: ApiError,
+    },
+}
+
+impl InstallError {
+    fn new(phase: Phase, source: ApiError) -> Self {
+        let kind = kind(phase);
+        if source.is_not_found() { Self::Missing { kind } } else { Self::Api { kind, source } }
+    }
+
+    fn is_temporary(&self) -> bool {
+        match self {
+            Self::Missing { .. } => false,
+            Self::Api { source: ApiError::Status(status), .. } => matches!(status.code, 409 | 429 | 500..),
+            Self::Api { .. } => true,
+        }
+    }
+}
+
+const fn kind(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Mutate => "MutatingWebhookConfiguration",
+        Phase::Validate => "ValidatingWebhookConfiguration",
+    }
+}
+
+fn reference(phase: Phase) -> ResourceRef<'static> {
+    ResourceRef::new(if phase == Phase::Mutate { &MUTATING } else { &VALIDATING }, "", NAME)
+}
+
+/// Makes the Namespace own both configurations, and creates them if that is allowed. Their webhooks are kept, unless
+/// the installation has no webhook address.
+///
+/// # Errors
+/// See [`InstallError`].
+pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Result<(), InstallError> {
+    for phase in [Phase::Mutate, Phase::Validate] {
+        let written = match installation.endpoint {
+            Some(_) => adopt(client, phase, &installation.namespace).await,
+            None => patch(client, phase, json!({ "webhooks": null }), false).await,
+        };
+
+        // A deleted configuration must not keep the controllers and the scheduler from starting. `maintain` reports it.
+        if let Err(error) = written
+            && !error.is_not_found()
+            && !error.is(Reason::Forbidden)
+        {
+            return Err(InstallError::new(phase, error));
+        }
+    }
+    Ok(())
+}
+
+async fn adopt(client: &dyn ApiClient, phase: Phase, namespace: &str) -> Result<Arc<Object>, ApiError> {
+    let owner = client.get(ResourceRef::new(&NAMESPACES, "", namespace)).await?;
+    let owner = json!({ "apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": owner.uid() });
+
+    let at = reference(phase);
+    let metadata = json!({ "name": NAME, "ownerReferences": [owner] });
+    let object = json!({ "apiVersion": at.gvr.api_version(), "kind": kind(phase), "metadata": metadata });
+    let options = WriteOptions { field_manager: format!("{NAME}-owner"), force: true, dry_run: false };
+    client.patch(at, PatchType::Apply, object.to_string().into(), &options).await
+}
+
+async fn patch(
+    client: &dyn ApiClient,
+    phase: Phase,
+    body: Value,
+    dry_run: bool,
+) -> Result<Arc<Object>, ApiError> {
+    let options = WriteOptions { field_manager: NAME.to_owned(), force: false, dry_run };
+    client.patch(reference(phase), PatchType::Merge, body.to_string().into(), &options).await
+}
+
+/// Watches one object while the returned future runs.
+pub(crate) fn notify_changes(
+    client: Arc<dyn ApiClient>,
+    gvr: &Gvr,
+    namespace: &str,
+    name: &str,
+    changed: Arc<Notify>,
+) -> (Cache, impl Future<Output = ()> + Send + use<>) {
+    let field_selector = format!("metadata.name={name}");
+    let options = ListOptions { namespace: namespace.to_owned(), field_selector, ..ListOptions::default() };
+    Informer::new(client, gvr.clone(), options)
+        .with_handler(Box::new(move |_| changed.notify_one()))
+        .start(CancellationToken::new())
+}
+
+/// Keeps the webhooks equal to the plugins' hooks until it is dropped. Replicas that do not lead only compare them.
+pub async fn maintain(
+    client: Arc<dyn ApiClient>,
+    installation: Installation,
+    certificate: Certificate,
+    mut plugins: AdmissionHooks,
+) {
+    let Some(endpoint) = installation.endpoint.clone() else { return std::future::pending().await };
+    let mut target = Target { installation, endpoint, ca_bundle: String::new() };
+
+    let changed = Arc::new(Notify::new());
+    let (mutating, watching_mutating) = notify_changes(client.clone(), &MUTATING, "", NAME, changed.clone());
+    let (validating, watching_validating) =
+        notify_changes(client.clone(), &VALIDATING, "", NAME, changed.clone());
+
+    let maintaining = async {
+        tokio::join!(mutating.synced(), validating.synced());
+        let mut configurations =
+            [(Phase::Mutate, mutating), (Phase::Validate, validating)].map(|(phase, cache)| Configuration {
+                client: client.clone(),
+                phase,
+                cache,
+                plan: None,
+                registered: Vec::new(),
+                error: None,
+            });
+
+        loop {
+            target.ca_bundle = certificate.bundle();
+            reconcile(&mut configurations, &target, &plugins).await;
+            tokio::select! {
+                () = changed.notified() => {}
+                () = plugins.changed() => {}
+                () = orlop_polling::tick(RESYNC) => {}
+            }
+        }
+    };
+    tokio::select! {
+        () = watching_mutating => {}
+        () = watching_validating => {}
+        () = maintaining => {}
+    }
+}
+
+async fn reconcile(configurations: &mut [Configuration; 2], target: &Target, plugins: &AdmissionHooks) {
+    let hooks = if target.installation.features.admission {
+        plugins.hooks()
+    } else {
+        plugins.hooks().map(|_| Vec::new())
+    };
+    let Some(hooks) = hooks else { return };
+
+    let mut has_written = false;
+    for configuration in &mut *configurations {
+        let result = configuration.sync(target, &hooks, plugins).await;
+        has_written |= matches!(result, Ok(true));
+        configuration.set_error(result.err());
+    }
+    if has_written {
+        tokio::time::sleep(PROPAGATION).await;
+    }
+
+    let registrations = hooks.into_iter().filter_map(|hook| {
+        let mut problem = None;
+        for configuration in configurations.iter().filter(|it| hook.phases.contains(&it.phase)) {
+            problem = problem.or(configuration.registration(&hook)?.problem);
+        }
+        Some(Registration {
+            problem: problem.or_else(|| exemptions::conflict(&target.installation, &hook)),
+            hook,
+        })
+    });
+    plugins.report(registrations.collect());
+}
+
+/// The configuration of one phase.
+struct Configuration {
+    client: Arc<dyn ApiClient>,
+    phase: Phase,
+    cache: Cache,
+    plan: Option<Plan>,
+    /// The outcome for each hook when the stored webhooks last matched a plan.
+    registered: Vec<Registration>,
+    error: Option<InstallError>,
+}
+
+/// The desired webhooks, and what they were computed from.
+struct Plan {
+    target: Target,
+    registrations: Vec<Registration>,
+    /// As the API server would store them, with its defaults.
+    webhooks: Value,
+}
+
+impl Configuration {
+    /// Returns whether it has changed the stored webhooks.
+    async fn sync(
+        &mut self,
+        target: &Target,
+        hooks: &[Hook],
+        plugins: &AdmissionHooks,
+    ) -> Result<bool, InstallError> {
+        let phase = self.phase;
+        let failed = |error| InstallError::new(phase, error);
+        let stored = self.cache.get("", NAME).ok_or(InstallError::Missing { kind: kind(phase) })?;
+
+        let plan = match self.plan.take() {
+            Some(plan)
+                if plan.target == *target && plan.registrations.iter().map(|it| &it.hook).eq(hooks) =>
+            {
+                plan
+            }
+            _ => self.compute_plan(target, hooks).await.map_err(failed)?,
+        };
+        let plan = self.plan.insert(plan);
+
+        let is_outdated = stored.value_at("webhooks") != plan.webhooks;
+        if is_outdated {
+            if !plugins.leads() {
+                return Ok(false);
+            }
+
+            // The precondition stops a former leader whose watches lag.
+            let metadata = json!({ "resourceVersion": stored.meta().resource_version.to_string() });
+            let body = json!({ "metadata": metadata, "webhooks": plan.webhooks });
+            patch(&*self.client, phase, body, false).await.map_err(failed)?;
+            tracing::info!(gvk = kind(phase), "updated the webhook configuration");
+        }
+
+        self.registered.clone_from(&plan.registrations);
+        Ok(is_outdated)
+    }
+
+    /// Leaves out the hooks that would make the API server reject the whole configuration.
+    async fn compute_plan(&self, target: &Target, hooks: &[Hook]) -> Result<Plan, ApiError> {
+        let mut registrations = limit_size(hooks);
+        let mut webhooks = self.dry_run(target, &registrations).await;
+
+        if webhooks.as_ref().is_err_and(is_invalid) {
+            // If the address is what is invalid, no plugin must lose its rules.
+            self.dry_run(target, &[Registration { hook: probe(), problem: None }]).await?;
+
+            for registration in &mut registrations {
+                match self.dry_run(target, std::slice::from_ref(registration)).await {
+                    Err(error) if is_invalid(&error) => {
+                        registration.problem = Some(format!(
+                            "it is not called, because the API server rejects its rules or selectors: {error}"
+                        ));
+                    }
+                    result => drop(result?),
+                }
+            }
+            webhooks = self.dry_run(target, &registrations).await;
+        }
+        Ok(Plan { target: target.clone(), registrations, webhooks: webhooks? })
+    }
+
+    async fn dry_run(&self, target: &Target, registrations: &[Registration]) -> Result<Value, ApiError> {
+        let hooks: Vec<_> =
+            registrations.iter().filter(|it| it.problem.is_none()).map(|it| it.hook.clone()).collect();
+        let body = json!({ "webhooks": target.entries(self.phase, &hooks) });
+        Ok(patch(&*self.client, self.phase, body, true).await?.value_at("webhooks"))
+    }
+
+    fn set_error(&mut self, error: Option<InstallError>) {
+        if let Some(error) = &error
+            && self.error.as_ref().is_none_or(|earlier| earlier.is_temporary() != error.is_temporary())
+        {
+            tracing::warn!(error = %ErrorChain(error), "cannot maintain the webhook configuration");
+        }
+        self.error = error;
+    }
+
+    /// Returns `None` while the hook is still to be written.
+    fn registration(&self, hook: &Hook) -> Option<Registration> {
+        match &self.error {
+            Some(error) if !error.is_temporary() => {
+                Some(Registration { hook: hook.clone(), problem: Some(ErrorChain(error).to_string()) })
+            }
+            _ => self.registered.iter().find(|registration| registration.hook == *hook).cloned(),
+        }
+    }
+}
+
+fn is_invalid(error: &ApiError) -> bool {
+    error.is(Reason::Invalid) || error.is(Reason::BadRequest)
+}
+
+/// Returns a hook that every API server accepts.
+fn probe() -> Hook {
+    let any = || vec!["*".to_owned()];
+    let rule = Rule {
+        operations: any(),
+        api_groups: any(),
+        resources: any(),
+        scope: "*".to_owned(),
+        omit: Default::default(),
+    };
+    Hook {
+        plugin: "probe".to_owned(),
+        phases: vec![Phase::Mutate, Phase::Validate],
+        rules: vec![rule],
+        ..Hook::default()
+    }
+}
+
+/// Gives a problem to the largest hooks, until the others fit.
+fn limit_size(hooks: &[Hook]) -> Vec<Registration> {
+    let size = |hook: &Hook| {
+        json!([entries::rules(hook), hook.namespace_selector, hook.object_selector, hook.namespaces])
+            .to_string()
+            .len()
+    };
+    let mut registrations: Vec<_> =
+        hooks.iter().map(|hook| Registration { hook: hook.clone(), problem: None }).collect();
+    let mut by_size: Vec<_> = registrations.iter_mut().map(|it| (size(&it.hook), it)).collect();
+    by_size.sort_by_key(|(size, _)| *size);
+
+    let mut total = 0;
+    for (size, registration) in by_size {
+        total += ENTRY_BYTES + size;
+        if size > MAX_HOOK_BYTES || total > MAX_TOTAL_BYTES {
+            registration.problem = Some(format!(
+                "it is not called, because its {size} bytes of rules and selectors do not fit in the webhook configuration"
+            ));
+        }
+    }
+    registrations
+}

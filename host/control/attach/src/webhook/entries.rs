@@ -1,0 +1,249 @@
+//! Renders hooks as the entries of a webhook configuration. No I/O.
+//!
+//! Plugins with the same selectors and failure policy share an entry, whose path names them. It matches exactly the
+//! requests that one of them matches.
+
+use super::{GUARD_PATH, exemptions};
+use crate::{Endpoint, Installation, guard};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin_manager::hooks::{Call, Hook, Purpose};
+use serde_json::{Value, json};
+
+/// Longer than the queries of plugins may take, and short enough for two phases within kube-apiserver's 34 s.
+const TIMEOUT_SECONDS: usize = 12;
+/// For calls that wait for no plugin.
+const SHORT_TIMEOUT_SECONDS: usize = 1;
+/// Keeps a webhook's name, and a group's path, short.
+const MAX_NAME: usize = 63;
+const MAX_GROUP: usize = 32;
+
+/// What all entries have in common.
+#[derive(Clone, PartialEq)]
+pub(super) struct Target {
+    pub(super) installation: Installation,
+    pub(super) endpoint: Endpoint,
+    pub(super) ca_bundle: String,
+}
+
+impl Target {
+    /// Returns the `webhooks` of the configuration of one phase.
+    pub(super) fn entries(&self, phase: Phase, hooks: &[Hook]) -> Vec<Value> {
+        let groups = group(phase, hooks);
+        let optional =
+            groups.iter().filter(|group| !group.first.fails_closed && !group.first.is_shadow).count();
+        let last = groups.iter().rposition(|group| !group.first.is_shadow);
+
+        let mut entries = Vec::new();
+        for (index, group) in groups.iter().enumerate() {
+            let mut entry = self.entry(phase, index, group);
+            entry["timeoutSeconds"] = json!(match group.first {
+                hook if hook.is_shadow || hook.purpose == Purpose::Shares => SHORT_TIMEOUT_SECONDS,
+                // These are called in turn. If Orlop hangs, they must not use up the request's time.
+                hook if phase == Phase::Mutate && !hook.fails_closed => (TIMEOUT_SECONDS / optional).max(1),
+                _ => TIMEOUT_SECONDS,
+            });
+
+            // An earlier entry would also be called again whenever a later plugin changes the object.
+            if phase == Phase::Mutate && Some(index) == last {
+                entry["reinvocationPolicy"] = "IfNeeded".into();
+            }
+            entries.push(entry);
+        }
+
+        if phase == Phase::Validate {
+            let mut entry = guard::webhook(&self.installation);
+            entry["clientConfig"] = self.client_config(GUARD_PATH);
+            entries.insert(0, entry);
+        }
+        entries
+    }
+
+    fn entry(&self, phase: Phase, index: usize, group: &Group<'_>) -> Value {
+        let hook = group.first;
+        let purpose = purpose_name(hook.purpose);
+        let name = match group.plugins.as_slice() {
+            [plugin] if plugin.len() <= MAX_NAME => format!("{plugin}.{purpose}.orlop.dev"),
+            _ => format!("{purpose}-{}.orlop.dev", index + 1),
+        };
+        let path = format!("/{}/{purpose}/{}", phase_name(phase), group.plugins.join("/"));
+
+        json!({
+            "name": name,
+            "clientConfig": self.client_config(&path),
+            "admissionReviewVersions": ["v1"],
+            "sideEffects": "NoneOnDryRun",
+            "failurePolicy": if hook.fails_closed { "Fail" } else { "Ignore" },
+            "matchPolicy": "Exact",
+            "rules": group.rules,
+            "namespaceSelector": namespace_selector(hook),
+            "objectSelector": hook.object_selector,
+            "matchConditions": exemptions::conditions(&self.installation, hook.nodes_only),
+        })
+    }
+
+    fn client_config(&self, path: &str) -> Value {
+        let bundle = BASE64_STANDARD.encode(&self.ca_bundle);
+        match &self.endpoint {
+            Endpoint::Service(name) => json!({
+                "caBundle": bundle,
+                "service": { "namespace": self.installation.namespace, "name": name, "path": path },
+            }),
+            Endpoint::Url(url) => {
+                json!({ "caBundle": bundle, "url": format!("{}{path}", url.trim_end_matches('/')) })
+            }
+        }
+    }
+}
+
+/// The plugins of one entry.
+struct Group<'a> {
+    first: &'a Hook,
+    plugins: Vec<&'a str>,
+    rules: Vec<Value>,
+}
+
+impl Group<'_> {
+    fn accepts(&self, hook: &Hook) -> bool {
+        let settings = |hook: &Hook| Hook {
+            plugin: String::new(),
+            phases: Vec::new(),
+            rules: Vec::new(),
+            ..hook.clone()
+        };
+        self.plugins.len() < MAX_GROUP && settings(self.first) == settings(hook)
+    }
+}
+
+fn group(phase: Phase, hooks: &[Hook]) -> Vec<Group<'_>> {
+    // Shadows go last, so that they do not change how the other plugins are called.
+    let mut hooks: Vec<_> = hooks.iter().filter(|hook| hook.phases.contains(&phase)).collect();
+    hooks.sort_by_key(|hook| hook.is_shadow);
+
+    let mut groups: Vec<Group<'_>> = Vec::new();
+    for hook in hooks {
+        let mut rules = rules(hook);
+        if rules.is_empty() {
+            continue;
+        }
+
+        // Mutating entries are called in order, so only neighbours can share one.
+        let reach = if phase == Phase::Mutate { 1 } else { usize::MAX };
+        if let Some(group) = groups.iter_mut().rev().take(reach).find(|group| group.accepts(hook)) {
+            rules.retain(|rule| !group.rules.contains(rule));
+            group.rules.append(&mut rules);
+            group.plugins.push(&hook.plugin);
+        } else {
+            groups.push(Group { first: hook, plugins: vec![&hook.plugin], rules });
+        }
+    }
+    groups
+}
+
+/// Unlike a manifest, a webhook's rule must not list a wildcard beside a value that it covers.
+pub(super) fn rules(hook: &Hook) -> Vec<Value> {
+    let collapse = |values: &[String]| {
+        if values.iter().any(|value| value == "*") { json!(["*"]) } else { json!(values) }
+    };
+
+    let mut rules = Vec::new();
+    for rule in &hook.rules {
+        let scope = match &hook.namespaces {
+            Some(namespaces) if namespaces.is_empty() || rule.scope == "Cluster" => continue,
+            Some(_) => "Namespaced",
+            None => rule.scope.as_str(),
+        };
+
+        let (wildcards, plain): (Vec<_>, Vec<_>) = rule.resources.iter().partition(|name| name.contains('*'));
+        for resources in wildcards.chunks(1).chain([plain.as_slice()]).filter(|names| !names.is_empty()) {
+            rules.push(json!({
+                "operations": collapse(&rule.operations),
+                "apiGroups": collapse(&rule.api_groups),
+                "apiVersions": ["*"],
+                "resources": resources,
+                "scope": scope,
+            }));
+        }
+    }
+    rules
+}
+
+fn namespace_selector(hook: &Hook) -> Value {
+    let mut selector = hook.namespace_selector.clone().filter(Value::is_object).unwrap_or_else(|| json!({}));
+    if let Some(namespaces) = &hook.namespaces {
+        // kube-apiserver maintains this label.
+        let mut expressions = selector["matchExpressions"].as_array().cloned().unwrap_or_default();
+        expressions
+            .push(json!({ "key": "kubernetes.io/metadata.name", "operator": "In", "values": namespaces }));
+        selector["matchExpressions"] = expressions.into();
+    }
+    selector
+}
+
+/// Parses `/PHASE/PURPOSE/PLUGIN/…`.
+pub(super) fn parse_path(path: &str) -> Option<Call> {
+    let segments: Vec<_> = path.split('/').collect();
+    let ["", phase, purpose, plugins @ ..] = segments.as_slice() else { return None };
+
+    Some(Call {
+        phase: [Phase::Mutate, Phase::Validate].into_iter().find(|it| phase_name(*it) == *phase)?,
+        purpose: [Purpose::Plugin, Purpose::Candidate, Purpose::Shares]
+            .into_iter()
+            .find(|it| purpose_name(*it) == *purpose)?,
+        plugins: (plugins.len() <= MAX_GROUP)
+            .then(|| plugins.iter().map(|name| (*name).to_owned()).collect())?,
+    })
+}
+
+const fn phase_name(phase: Phase) -> &'static str {
+    match phase {
+        Phase::Mutate => "mutate",
+        Phase::Validate => "validate",
+    }
+}
+
+const fn purpose_name(purpose: Purpose) -> &'static str {
+    match purpose {
+        Purpose::Plugin => "plugins",
+        Purpose::Candidate => "candidates",
+        Purpose::Shares => "shares",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hook(plugin: &str, fails_closed: bool) -> Hook {
+        let rule = json!({ "operations": ["CREATE", "*"], "apiGroups": [""], "resources": ["pods", "*"] });
+        Hook {
+            plugin: plugin.to_owned(),
+            phases: vec![Phase::Mutate, Phase::Validate],
+            rules: vec![serde_json::from_value(rule).unwrap()],
+            fails_closed,
+            ..Hook::default()
+        }
+    }
+
+    #[test]
+    fn plugins_share_an_entry_only_if_that_keeps_their_order_and_failure_policy() {
+        let shadow = Hook { is_shadow: true, ..hook("b", false) };
+        let hooks = [hook("a", true), shadow, hook("c", true), hook("d", false), hook("e", true)];
+        let grouped = |phase| Vec::from_iter(group(phase, &hooks).iter().map(|group| group.plugins.concat()));
+
+        assert_eq!(grouped(Phase::Mutate), ["ac", "d", "e", "b"]);
+        assert_eq!(grouped(Phase::Validate), ["ace", "d", "b"]);
+    }
+
+    #[test]
+    fn a_confined_plugin_matches_only_the_objects_in_its_namespaces() {
+        let confined = Hook { namespaces: Some(["shop".to_owned()].into()), ..hook("a", true) };
+        let expected = ["*", "pods"].map(|resource| {
+            json!({ "operations": ["*"], "apiGroups": [""], "apiVersions": ["*"], "resources": [resource], "scope": "Namespaced" })
+        });
+
+        assert_eq!(rules(&confined), expected);
+        assert_eq!(namespace_selector(&confined)["matchExpressions"][0]["values"], json!(["shop"]));
+        assert!(rules(&Hook { namespaces: Some([].into()), ..confined }).is_empty());
+    }
+}

@@ -1,0 +1,89 @@
+//! The requests that kube-apiserver never sends to plugins, so that Orlop can always start and be repaired.
+//!
+//! Invariant: no exemption depends on a label or on anything else that a tenant can set.
+
+use crate::Installation;
+use orlop_plugin_manager::hooks::Hook;
+use serde_json::{Value, json};
+
+const IS_NODE: &str = "has(request.userInfo.groups) && 'system:nodes' in request.userInfo.groups";
+const IS_JOINING: &str = "has(request.userInfo.groups) && 'system:bootstrappers' in request.userInfo.groups";
+const IS_CONTROL_PLANE: &str = "request.userInfo.username.startsWith('system:kube-') \
+    || request.userInfo.username.startsWith('system:serviceaccount:kube-system:')";
+/// kubeadm's administrators are not in `system:masters`.
+const IS_ADMINISTRATOR: &str = "authorizer.group('*').resource('*').check('*').allowed()";
+/// The request's `GROUP/RESOURCE`, and the same with its subresource.
+const RESOURCE: &str = "(request.resource.group + '/' + request.resource.resource)";
+const PATH: &str = "(request.resource.group + '/' + request.resource.resource \
+    + (has(request.subResource) ? '/' + request.subResource : ''))";
+
+fn namespaces(installation: &Installation) -> [&str; 3] {
+    [&installation.namespace, "kube-system", "kube-node-lease"]
+}
+
+/// Returns the `matchConditions` of a webhook.
+pub(super) fn conditions(installation: &Installation, nodes_only: bool) -> Vec<Value> {
+    let namespaces =
+        format!("has(request.namespace) && request.namespace in {}", json!(namespaces(installation)));
+
+    // On Orlop, a plugin receives the bound pod. It could not decide the same about a Binding.
+    let resources = format!(
+        "request.resource.group in ['orlop.dev', 'authentication.k8s.io', 'authorization.k8s.io'] \
+         || {PATH} in ['/pods/binding', '/bindings']"
+    );
+    let control_plane = format!(
+        "request.userInfo.username == 'system:apiserver' \
+         || ({IS_NODE} || {IS_JOINING} || {IS_CONTROL_PLANE}) && ({PATH} == '/serviceaccounts/token' \
+         || {RESOURCE} in ['/nodes', 'storage.k8s.io/csinodes', 'coordination.k8s.io/leases', \
+         'certificates.k8s.io/certificatesigningrequests'])"
+    );
+    let own_objects = format!(
+        "request.resource.group in ['rbac.authorization.k8s.io', 'apiextensions.k8s.io'] \
+         && has(request.name) && request.name.contains('orlop') && ({IS_CONTROL_PLANE} || {IS_ADMINISTRATOR})"
+    );
+
+    let exemptions = [
+        ("system-namespaces", namespaces),
+        ("resources", resources),
+        ("control-plane", control_plane),
+        ("orlop-objects", own_objects),
+        ("orlop-user", own_requests(installation)),
+    ];
+    let conditions = exemptions
+        .map(|(name, cel)| json!({ "name": format!("exclude-{name}"), "expression": format!("!({cel})") }));
+    let nodes = nodes_only.then(|| json!({ "name": "nodes-only", "expression": IS_NODE }));
+    conditions.into_iter().chain(nodes).collect()
+}
+
+fn own_requests(installation: &Installation) -> String {
+    let is_own = format!("request.userInfo.username == {}", json!(installation.user));
+    if installation.user.starts_with(&format!("system:serviceaccount:{}:", installation.namespace)) {
+        return is_own;
+    }
+
+    // A person may use the same kubeconfig, and expects policies to apply to their workloads.
+    format!(
+        "{is_own} && ({PATH} in ['/events', '/pods/status'] || request.resource.group in \
+         ['rbac.authorization.k8s.io', 'apiextensions.k8s.io', 'events.k8s.io', 'wgpolicyk8s.io'])"
+    )
+}
+
+/// Returns a message for the Plugin's status if it asks by name for requests that it never receives.
+pub(super) fn conflict(installation: &Installation, hook: &Hook) -> Option<String> {
+    let exempt = namespaces(installation);
+    if let Some(namespace) = hook.namespaces.iter().flatten().find(|name| exempt.contains(&name.as_str())) {
+        return Some(format!(
+            "plugins receive no requests in the namespace {namespace}; remove it from spec.namespaces"
+        ));
+    }
+
+    // A Rego policy for all kinds names `pods/binding` beside its wildcard.
+    let mut resources = hook.rules.iter().flat_map(|rule| &rule.resources);
+    if resources.clone().any(|name| name == "*") {
+        return None;
+    }
+
+    let resource = resources
+        .find(|name| *name == "pods/binding" || hook.nodes_only && name.split('/').next() == Some("nodes"))?;
+    Some(format!("its rule for {resource} has no effect, because this cluster exempts those requests"))
+}

@@ -1,0 +1,103 @@
+//! Derives the [`Hook`]s of the cluster's admission plugins, and reflects their registration in the status.
+
+use super::PluginManager;
+use super::entry::Entry;
+use super::report::{PluginStatus, State};
+use crate::comparison::Mode;
+use crate::hooks::{Hook, Purpose, Registration};
+use crate::object::PluginSpec;
+use crate::scope::Scope;
+use crate::set::{ActivePlugin, FailurePolicy};
+use orlop_plugin::Kind;
+use orlop_plugin::manifest::admission::Phase;
+
+const NOT_REGISTERED: &str = "RulesNotRegistered";
+
+impl PluginManager {
+    /// Returns the hooks in call order. Those of a revision that this master does not run come from the status.
+    pub(crate) fn hooks(&self) -> Vec<Hook> {
+        let entries = self.entries.lock();
+        let awaited = self.enforcement(&entries).awaited;
+        let policy = self.policy.borrow().clone();
+
+        let mut all: Vec<_> = self.observed.lock().clone().into_iter().collect();
+        all.sort_by_key(|(name, observed)| {
+            let active = entries.get(name).and_then(|entry| entry.active.as_ref());
+            let plugin = active.map_or(observed.plugin.as_str(), |active| active.name());
+            policy.admission.iter().position(|listed| listed == plugin).unwrap_or(usize::MAX)
+        });
+
+        let mut hooks = Vec::new();
+        for (name, observed) in all {
+            let entry = entries.get(&name);
+            let fails_closed = awaited.contains_key(&name);
+            let is_active = observed.kind == Some(Kind::Admission) && observed.agreed.number() > 0;
+            let is_missing = entry.is_none_or(|entry| entry.active.is_none() || entry.is_behind());
+
+            if fails_closed || is_active && is_missing {
+                let recorded = awaited.get(&name).map_or(&observed.agreed.scope, |awaited| &awaited.scope);
+                let scope =
+                    recorded.clone().unwrap_or_else(|| Scope::from_record(0, &PluginSpec::default(), None));
+                hooks.push(Hook {
+                    fails_closed,
+                    ..Hook::new(&name, scope, &[Phase::Mutate, Phase::Validate])
+                });
+            } else if let Some(entry) = entry {
+                hooks.extend(self.loaded_hooks(entry));
+            }
+        }
+        hooks
+    }
+
+    fn loaded_hooks(&self, entry: &Entry) -> Vec<Hook> {
+        let active = entry.active.as_ref().and_then(|active| self.hook(active));
+        let fails_closed = entry.active.as_ref().is_some_and(|it| it.failure_policy == FailurePolicy::Fail);
+
+        // A candidate fails open, because the active revision decides if it fails.
+        let candidate = entry.candidate.as_ref().and_then(|rolling| {
+            let hook = self.hook(&rolling.candidate.plugin).filter(|hook| Some(hook) != active.as_ref())?;
+            let purpose = if active.is_some() { Purpose::Candidate } else { Purpose::Plugin };
+            Some(Hook { purpose, is_shadow: rolling.candidate.mode == Mode::Shadow, ..hook })
+        });
+        active.map(|hook| Hook { fails_closed, ..hook }).into_iter().chain(candidate).collect()
+    }
+
+    fn hook(&self, plugin: &ActivePlugin) -> Option<Hook> {
+        let phases = &plugin.manifest().admission.as_ref()?.phases;
+        let scope = Scope::from_plugin(plugin)?;
+
+        let is_enabled = self.policy.borrow().calls(plugin.name(), plugin.builtin);
+        let is_called = is_enabled || self.sets.borrow().enabled_elsewhere.contains(&plugin.object);
+        is_called.then(|| Hook::new(&plugin.object, scope, phases))
+    }
+
+    pub(crate) fn set_registrations(&self, registrations: Vec<Registration>) {
+        let mut known = self.registrations.lock();
+        if known.as_ref() != Some(&registrations) {
+            *known = Some(registrations);
+            self.changed.notify_one();
+        }
+    }
+
+    /// A plugin is not Active while the API server does not send its requests.
+    pub(super) fn note_registration(&self, entry: &Entry, status: &mut PluginStatus) {
+        let registrations = self.registrations.lock();
+        let Some(registrations) = registrations.as_ref().filter(|_| status.leads) else { return };
+
+        for hook in self.loaded_hooks(entry) {
+            let (state, message) = match registrations.iter().find(|registration| registration.hook == hook) {
+                Some(Registration { problem: None, .. }) => continue,
+                Some(Registration { problem: Some(problem), .. }) => (State::Degraded, problem.as_str()),
+                None => (State::Loading, "its rules are not registered with the API server yet"),
+            };
+
+            if status.state == State::Active {
+                status.state = state;
+                status.reason = NOT_REGISTERED;
+                message.clone_into(&mut status.message);
+            } else {
+                status.note_uncalled(message);
+            }
+        }
+    }
+}
