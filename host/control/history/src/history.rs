@@ -1,5 +1,6 @@
 //! The records of pods and nodes, and how they are merged.
 
+use crate::objects::ContextObject;
 use crate::reduce;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, text};
@@ -40,6 +41,18 @@ pub struct PodRecord {
     /// Whether it was created with a node, so that no scheduler saw it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub pinned: bool,
+    /// Its PodGroup in Volcano. Only a file has this field and the following ones.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// Whether it mounts a PVC.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_volume_claims: bool,
+    /// Whether it requests DRA devices.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_resource_claims: bool,
+    /// Whether a scheduler preempted it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub preempted: bool,
 }
 
 /// The state of a node at one time.
@@ -69,6 +82,9 @@ pub struct History {
     pub pods: Vec<PodRecord>,
     /// Oldest first.
     pub nodes: Vec<NodeRecord>,
+    /// Other objects, oldest first. Only a file has them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub objects: Vec<ContextObject>,
     #[serde(skip)]
     index: Index,
 }
@@ -90,18 +106,26 @@ impl History {
     /// Merges histories, oldest first. For each event in the life of a pod, the first record of it counts.
     pub fn merge(parts: impl IntoIterator<Item = Self>) -> Self {
         let mut merged = Self::default();
-        for part in parts {
-            merged.scheduler_config = part.scheduler_config;
-            merged.starts.extend(part.starts);
-            merged.nodes.extend(part.nodes);
-            let templates: Vec<usize> =
-                part.templates.into_iter().map(|template| merged.intern(template)).collect();
-            for pod in part.pods {
-                let Some(template) = templates.get(pod.template).copied() else { continue };
-                merged.put(PodRecord { template, ..pod });
-            }
-        }
+        parts.into_iter().for_each(|part| merged.append(part));
         merged
+    }
+
+    pub(crate) fn append(&mut self, part: Self) {
+        self.scheduler_config = part.scheduler_config;
+        self.starts.extend(part.starts);
+        self.nodes.extend(part.nodes);
+        self.objects.extend(part.objects);
+
+        let templates: Vec<usize> =
+            part.templates.into_iter().map(|template| self.intern(template)).collect();
+        for pod in part.pods {
+            let Some(template) = templates.get(pod.template).copied() else { continue };
+            self.put(PodRecord { template, ..pod });
+        }
+    }
+
+    pub(crate) fn pod_mut(&mut self, uid: &str) -> Option<&mut PodRecord> {
+        self.pods.get_mut(*self.index.pods.get(uid)?)
     }
 
     fn intern(&mut self, template: JsonText<'static>) -> usize {
@@ -115,9 +139,11 @@ impl History {
     }
 
     fn put(&mut self, pod: PodRecord) {
-        match self.index.pods.get(&pod.uid).and_then(|at| self.pods.get_mut(*at)) {
+        match self.pod_mut(&pod.uid) {
             Some(known) => {
                 known.bound = known.bound.take().or(pod.bound);
+                known.group = known.group.take().or(pod.group);
+                known.preempted |= pod.preempted;
                 if known.ended.is_none() {
                     (known.ended, known.completed) = (pod.ended, pod.completed);
                 }
@@ -192,13 +218,9 @@ impl PodRecord {
         let value = pod.to_unmanaged_value();
         let status = &value["status"];
         let arrived = time(&value["metadata"]["creationTimestamp"]).unwrap_or_default();
-        let scheduled =
-            items(&status["conditions"]).find(|c| c["type"] == "PodScheduled" && c["status"] == "True");
-        let since = scheduled.and_then(|condition| time(&condition["lastTransitionTime"])).unwrap_or(arrived);
+        let since = scheduled_at(status).unwrap_or(arrived);
         let node = Some(text(&value["spec"]["nodeName"])).filter(|node| !node.is_empty());
-        let finished =
-            items(&status["containerStatuses"]).filter_map(|c| time(&c["state"]["terminated"]["finishedAt"]));
-        let ended = (Stage::of(pod) == Stage::Ended).then(|| finished.max().unwrap_or(since).max(since));
+        let ended = (Stage::of(pod) == Stage::Ended).then(|| finished_at(status).unwrap_or(since).max(since));
         Self {
             uid: pod.uid().to_owned(),
             name: pod.name().to_owned(),
@@ -208,6 +230,7 @@ impl PodRecord {
             ended,
             completed: ended.is_some() && !pod.is_being_deleted(),
             pinned: pod.controller_ref().is_some_and(|owner| &*owner.kind == "Node"),
+            ..Self::default()
         }
     }
 }
@@ -239,7 +262,20 @@ fn string(object: &Object, path: &str) -> Option<String> {
     serde_json::from_slice(&object.written(path)?).ok().filter(|text: &String| !text.is_empty())
 }
 
-fn time(value: &Value) -> Option<Millis> {
+pub(crate) fn scheduled_at(status: &Value) -> Option<Millis> {
+    let scheduled =
+        items(&status["conditions"]).find(|c| c["type"] == "PodScheduled" && c["status"] == "True")?;
+    time(&scheduled["lastTransitionTime"])
+}
+
+pub(crate) fn finished_at(status: &Value) -> Option<Millis> {
+    let times =
+        items(&status["containerStatuses"]).filter_map(|c| time(&c["state"]["terminated"]["finishedAt"]));
+    // Runtimes report 1970 for some containers that never ran.
+    times.max().filter(|time| *time > 0)
+}
+
+pub(crate) fn time(value: &Value) -> Option<Millis> {
     Some(value.as_str()?.parse::<jiff::Timestamp>().ok()?.as_millisecond())
 }
 

@@ -4,13 +4,17 @@
 //! SchedulingHistory object, a *segment*. Each segment is complete in itself, so the oldest can be deleted at any time,
 //! and [`History::merge`] tolerates duplicates, so the recorder can stop at any point.
 //!
+//! The [`Observer`] writes the same records to a [`mod@file`], from any cluster that it can read.
+//!
 //! Only the fields in [`reduce`] are recorded. They never include commands, environment or volumes.
 #![forbid(unsafe_code)]
 
+pub mod file;
 mod history;
+pub mod objects;
 mod recorder;
 pub mod reduce;
 pub mod segment;
 
 pub use history::{History, Millis, NodeRecord, PodRecord};
-pub use recorder::Recorder;
+pub use recorder::{ObserveError, Observer, Recorder};

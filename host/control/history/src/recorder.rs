@@ -1,10 +1,14 @@
 //! Watches pods and nodes, and writes their changes as segments. An idle cluster causes no writes.
 
 mod archive;
+mod observer;
 #[cfg(test)]
 mod tests;
 
+pub use observer::{ObserveError, Observer};
+
 use crate::history::{History, Millis, Stage};
+use crate::objects::Source;
 use crate::segment::Segment;
 use archive::Archive;
 use orlop_apimachinery::{Gvr, Object};
@@ -39,9 +43,27 @@ enum Change {
         object: Arc<Object>,
         is_deleted: bool,
     },
+    ExistingPod(Arc<Object>),
+    Object {
+        source: &'static Source,
+        object: Arc<Object>,
+    },
     Started,
     /// `scheduler.yaml` changed. Every segment includes it.
     Configured,
+}
+
+impl Change {
+    fn add_to(&self, history: &mut History, at: Millis) {
+        match self {
+            Self::Pod { object, from, to } => history.add_transition(object, *from, *to, at),
+            Self::Node { object, is_deleted } => history.add_node(object, *is_deleted, at),
+            Self::ExistingPod(object) => history.add_pod(object),
+            Self::Object { source, object } => history.objects.push(source.reduce(object)),
+            Self::Started => history.starts.push(at),
+            Self::Configured => {}
+        }
+    }
 }
 
 /// The changes that are not written yet.
@@ -53,6 +75,20 @@ struct Pending {
 }
 
 impl Pending {
+    /// Returns an informer that adds the changes of a resource.
+    fn informer(
+        self: &Arc<Self>,
+        client: Arc<dyn ApiClient>,
+        gvr: &Gvr,
+        label_selector: &str,
+        change: impl Fn(&Delta) -> Option<Change> + Send + Sync + 'static,
+    ) -> Informer {
+        let pending = self.clone();
+        let options = ListOptions { label_selector: label_selector.to_owned(), ..ListOptions::default() };
+        Informer::new(client, gvr.clone(), options)
+            .with_handler(Box::new(move |delta| pending.push(|| change(delta))))
+    }
+
     fn push(&self, change: impl FnOnce() -> Option<Change>) {
         let mut changes = self.changes.lock();
         let Some(changes) = changes.as_mut().filter(|changes| changes.len() < MAX_PENDING) else { return };
@@ -89,10 +125,7 @@ impl Recorder {
         }
         let pending = Arc::new(Pending::default());
         let informer = |gvr: &Gvr, change: fn(&Delta) -> Option<Change>| {
-            let pending = pending.clone();
-            Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
-                .with_handler(Box::new(move |delta| pending.push(|| change(delta))))
-                .start(cancel.clone())
+            pending.informer(self.client.clone(), gvr, "", change).start(cancel.clone())
         };
         let ((pods, watch_pods), (nodes, watch_nodes)) =
             (informer(&PODS, pod_change), informer(&NODES, node_change));
@@ -178,12 +211,7 @@ fn segments(changes: Vec<(Millis, Change)>, config: Option<&str>) -> Vec<Segment
         }
         let Some(Segment { until, history, .. }) = segments.last_mut() else { continue };
         *until = at;
-        match change {
-            Change::Pod { object, from, to } => history.add_transition(&object, from, to, at),
-            Change::Node { object, is_deleted } => history.add_node(&object, is_deleted, at),
-            Change::Started => history.starts.push(at),
-            Change::Configured => {}
-        }
+        change.add_to(history, at);
     }
     segments
 }

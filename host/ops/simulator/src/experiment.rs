@@ -8,6 +8,7 @@ use crate::modules::{FirstFailure, Modules};
 use crate::queues::Queued;
 use crate::report::{Report, VariantResult};
 use crate::variant::{PluginChange, Variant};
+use crate::workload::Workload;
 use orlop_apimachinery::ErrorChain;
 use orlop_history::reduce::POD_FIELDS;
 use orlop_plugin::Manifest;
@@ -97,7 +98,7 @@ impl Experiment {
             self.input.workload(self.seeds.start).map_err(|error| Error::Invalid(error.to_string()))?;
         let has_queued = workload.jobs.iter().any(|job| job.is_queued);
         let prepare = |variant| {
-            let prepared = self.prepare(variant, has_queued)?;
+            let prepared = self.prepare(variant, &workload, has_queued)?;
             variant.outages(&variant.nodes(&workload.nodes)?)?;
             Ok(prepared)
         };
@@ -154,7 +155,12 @@ impl Experiment {
         }
     }
 
-    fn prepare<'a>(&self, whole: &'a Variant, has_queued: bool) -> Result<Prepared<'a>, Error> {
+    fn prepare<'a>(
+        &self,
+        whole: &'a Variant,
+        workload: &Workload,
+        has_queued: bool,
+    ) -> Result<Prepared<'a>, Error> {
         let mut modules = self.modules.clone();
         let name = |change: &PluginChange| {
             change.file().map_or_else(|| Ok(change.name.clone()), |file| modules.add_file(file))
@@ -196,6 +202,13 @@ impl Experiment {
                 .filter_map(|name| self.caveat(&modules, name)),
         );
         let enabled = known.iter().filter(|name| is_enabled(&parsed, name));
+        if self.input.is_observed() {
+            let custom = enabled.clone().filter(|name| !modules.is_builtin(name));
+            notes.extend(custom.filter_map(|name| missing_objects(modules.manifest(name)?, workload)));
+            if queued == Queued::All && workload.jobs.iter().all(|job| job.submission.is_none()) {
+                notes.insert("The recording has no batch jobs, so nothing is queued.".to_owned());
+            }
+        }
         let needs_owners = enabled.filter_map(|name| modules.manifest(name)).any(sees_owners);
         let shares_gpus = is_enabled(&parsed, GPU_PACKING);
         let profiles = parsed.profiles.into_iter().map(|profile| profile.scheduler_name).collect();
@@ -281,8 +294,13 @@ impl Experiment {
     }
 
     fn simulate(&self, prepared: &Prepared<'_>, seed: u64, progress: &Progress) -> Result<Outcome, Error> {
-        let workload = self.input.workload(seed).map_err(|error| Error::Invalid(error.to_string()))?;
+        let mut workload = self.input.workload(seed).map_err(|error| Error::Invalid(error.to_string()))?;
         let nodes = prepared.variant.nodes(&workload.nodes)?;
+        let notes = match self.input.is_observed() {
+            true => prepared.variant.adapt(workload.to_mut(), &nodes, &prepared.profiles),
+            false => Vec::new(),
+        };
+
         let (factory, failure) = prepared.modules.factory();
         let (mut engine, _) = standalone::engine(&prepared.config, &factory, seed)?;
         if prepared.queued != Queued::None {
@@ -307,6 +325,12 @@ impl Experiment {
             progress: &progress.done,
         };
         let mut outcome = Outcome { seed, ..cluster::run(setup, engine, failure)? };
+        outcome.notes.extend(notes);
+        if prepared.variant.is_observed {
+            let recorded = workload.jobs.iter().filter_map(|job| job.recorded.as_ref());
+            outcome.preemptions = recorded.filter(|it| it.was_preempted).count() as u64;
+            outcome.never_started_reasons.clear();
+        }
         if rounds_up_fractions {
             outcome.notes.insert(format!(
                 "Without {GPU_PACKING}, a pod that needs a fraction of a GPU takes a whole one."
@@ -351,6 +375,22 @@ fn take_planner(
         return invalid("`queues` has no effect without a planner; add BatchPlanner to `plugins`");
     }
     Ok((queued, args))
+}
+
+/// Returns a note if a plugin watches resources of which the workload has no objects.
+fn missing_objects(manifest: &Manifest, workload: &Workload) -> Option<String> {
+    let is_present = |resource: &str| {
+        matches!(resource, "pods" | "nodes") || workload.objects.iter().any(|it| it.resource == resource)
+    };
+    let watched = manifest.scheduler.as_ref()?.watches.iter().map(|watch| watch.resource.as_str());
+    let missing: Vec<&str> = watched.filter(|resource| !is_present(resource)).collect();
+    (!missing.is_empty()).then(|| {
+        format!(
+            "{} watches {}, which the recording does not have; pass them with --objects.",
+            manifest.name,
+            missing.join(", ")
+        )
+    })
 }
 
 /// Whether a plugin's decisions can depend on the owner of a pod.

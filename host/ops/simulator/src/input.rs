@@ -17,6 +17,7 @@ use crate::error::Error;
 use crate::snapshot::Snapshot;
 use crate::variant::Variant;
 use crate::workload::{MAX_PODS, NodeEvent, Workload};
+use orlop_history::file::{FileError, Recording};
 use scenario::Scenario;
 pub use scenario::{Queue, ScenarioCluster};
 use std::borrow::Cow;
@@ -60,7 +61,7 @@ impl fmt::Display for InputError {
 pub enum Format {
     /// Nodes and generated workloads, in YAML.
     Scenario,
-    /// A [`Snapshot`] of a cluster's history.
+    /// A [`Snapshot`] of a cluster's history, or a [`Recording`].
     History,
     /// The Standard Workload Format.
     Swf,
@@ -134,8 +135,8 @@ impl Input {
     ) -> Result<Self, Error> {
         let read_nodes = |path: &Path| nodes::parse(&read_file(path)?).map_err(|error| error.in_file(path));
         let nodes = nodes.map(read_nodes).transpose()?;
-        let mut input =
-            Self::from_text(&read_file(path)?, format, nodes, fill).map_err(|error| error.in_file(path))?;
+        let mut input = Self::from_bytes(text::read_bytes(path)?, format, nodes, fill)
+            .map_err(|error| error.in_file(path))?;
         input.title = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
         if let Source::Scenario(scenario) = &mut input.source {
             scenario.variants.iter_mut().for_each(|variant| variant.resolve_paths(path));
@@ -149,7 +150,7 @@ impl Input {
     /// If one is invalid.
     pub fn parse(workload: &[u8], nodes: Option<&[u8]>, fill: Option<f64>) -> Result<Self, InputError> {
         let nodes = nodes.map(|nodes| nodes::parse(&text::decode(nodes.to_vec())?)).transpose()?;
-        Self::from_text(&text::decode(workload.to_vec())?, None, nodes, fill)
+        Self::from_bytes(workload.to_vec(), None, nodes, fill)
     }
 
     /// Replays the history of a cluster.
@@ -168,12 +169,19 @@ impl Input {
         })
     }
 
-    fn from_text(
-        text: &str,
+    fn from_bytes(
+        bytes: Vec<u8>,
         format: Option<Format>,
         nodes: Option<Vec<NodeEvent>>,
         fill: Option<f64>,
     ) -> Result<Self, InputError> {
+        let recording = match Recording::decode(&bytes) {
+            Err(FileError::Foreign) => None,
+            decoded => Some(decoded.map_err(InputError::new)?),
+        };
+        let format = format.or(recording.as_ref().map(|_| Format::History));
+        let text = &if recording.is_some() { String::new() } else { text::decode(bytes)? };
+
         let source = match format.map_or_else(|| Format::detect(text), Ok)? {
             Format::History if nodes.is_some() || fill.is_some() => {
                 return Err(InputError::new(
@@ -181,7 +189,9 @@ impl Input {
                 ));
             }
             Format::History => {
-                return Self::from_snapshot(Snapshot::from_json(text).map_err(InputError::new)?);
+                let snapshot =
+                    recording.map_or_else(|| Snapshot::from_json(text), |recording| Ok(recording.into()));
+                return Self::from_snapshot(snapshot.map_err(InputError::new)?);
             }
             Format::Scenario => Source::Scenario(Box::new(Scenario::parse(text, nodes)?)),
             Format::Swf => Source::Trace(swf::parse(text, nodes)?.into()),
@@ -197,6 +207,28 @@ impl Input {
             check_size(workload.pods())?;
         }
         Ok(Self { source, title: String::new(), fill, load_factor: None, cluster: None })
+    }
+
+    /// Returns whether this is a recording, to which [`Variant::observed`] applies.
+    #[must_use]
+    pub fn is_observed(&self) -> bool {
+        self.cluster.as_ref().is_some_and(|cluster| cluster.is_observed)
+    }
+
+    /// Adds the objects in a file of manifests, which replace those of the same names.
+    ///
+    /// # Errors
+    /// If it cannot be read or is invalid.
+    pub fn add_objects(&mut self, path: &Path) -> Result<(), Error> {
+        let manifests =
+            scenario::Manifest::parse_all(&read_file(path)?).map_err(|error| error.in_file(path))?;
+        match &mut self.source {
+            Source::Scenario(scenario) => scenario.objects.extend(manifests),
+            Source::Trace(workload) => {
+                workload.objects.extend(manifests.into_iter().map(|manifest| manifest.0))
+            }
+        }
+        Ok(())
     }
 
     /// Divides the submit times by `factor`, which multiplies the load by it.

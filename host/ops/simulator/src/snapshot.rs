@@ -7,6 +7,8 @@ use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES, SUBMISSION_ANNOTATION};
 use orlop_client::{ApiClient, ListOptions};
+use orlop_history::file::Recording;
+use orlop_history::objects::{SCHEDULING_CONTEXT, Source};
 use orlop_history::segment::{RESOURCE, Segment};
 use orlop_history::{History, Millis};
 use orlop_plugin_manager::object::unpack_text;
@@ -18,13 +20,6 @@ use std::sync::Arc;
 
 /// The format that this release writes, and the newest that it reads.
 const FORMAT: u32 = 1;
-
-/// The objects that affect scheduling besides pods and nodes, each with the fields that matter.
-const SURROUNDINGS: [(&str, &str, &[&str]); 3] = [
-    ("v1", "namespaces", &["metadata.labels"]),
-    ("v1", "services", &["spec.selector"]),
-    ("policy/v1", "poddisruptionbudgets", &["spec.selector", "status.disruptionsAllowed"]),
-];
 
 /// The active revision of a scheduler or planner plugin.
 #[derive(Clone, Debug, Deserialize, Serialize)]
@@ -49,7 +44,7 @@ impl ClusterPlugin {
 }
 
 /// See the module.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Snapshot {
     kind: String,
@@ -69,6 +64,23 @@ pub struct Snapshot {
     pub(crate) disabled: Vec<String>,
     pub(crate) objects: Vec<ContextObject>,
     pub(crate) history: History,
+    /// Whether it is from `orlop attach observe`, so that other schedulers placed its pods.
+    #[serde(skip)]
+    pub(crate) is_observed: bool,
+}
+
+impl From<Recording> for Snapshot {
+    fn from(mut recording: Recording) -> Self {
+        Self {
+            from: recording.from,
+            until: recording.until,
+            notes: recording.notes(),
+            objects: std::mem::take(&mut recording.history.objects),
+            history: recording.history,
+            is_observed: true,
+            ..Self::default()
+        }
+    }
 }
 
 /// A saved snapshot cannot be read.
@@ -113,13 +125,14 @@ impl Snapshot {
             disabled,
             objects: Vec::new(),
             history: History::default(),
+            is_observed: false,
         };
         this.fetch_history(client).await?;
         for profile in list(client, "orlop.dev/v1", "schedulerprofiles", &ListOptions::default()).await? {
             let accepted = profile.to_value()["status"]["accepted"].take();
             this.profiles.extend(accepted.is_object().then(|| (profile.name().to_owned(), accepted)));
         }
-        for (api_version, resource, fields) in SURROUNDINGS {
+        for Source { api_version, resource, fields, .. } in &SCHEDULING_CONTEXT {
             this.fetch_objects(client, api_version, resource, &ListOptions::default(), fields).await?;
         }
         if this.history.templates.iter().any(|template| template.get().contains(SUBMISSION_ANNOTATION)) {

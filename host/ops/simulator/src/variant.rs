@@ -1,6 +1,7 @@
 //! A variant: what differs from the baseline in the scheduler's configuration and in the nodes.
 
 mod nodes;
+mod observed;
 
 use crate::error::Error;
 use crate::input::Queue;
@@ -36,6 +37,9 @@ pub struct Variant {
     /// Queues to add, or to replace those of the same names.
     #[serde(default)]
     pub queues: Vec<Queue>,
+    /// Whether all pods are bound as they were recorded. See [`Self::observed`].
+    #[serde(skip)]
+    pub is_observed: bool,
 }
 
 /// A plugin that a variant enables.

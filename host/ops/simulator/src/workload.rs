@@ -3,6 +3,7 @@
 use crate::span::{MAX_TIME, Millis, from_seconds, to_seconds};
 use orlop_apimachinery::json::text;
 use orlop_batch::Submission;
+pub(crate) use orlop_history::objects::ContextObject;
 use orlop_scheduler::resources::{Amounts, pod_requests};
 use orlop_sdk::scheduler::gpu;
 use serde_json::{Map, Value, json};
@@ -45,7 +46,7 @@ pub(crate) enum End {
 }
 
 /// What a cluster recorded about a pod.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct Recorded {
     pub(crate) uid: String,
     /// When and where it was bound.
@@ -54,6 +55,17 @@ pub(crate) struct Recorded {
     pub(crate) is_pinned: bool,
     /// The only node on which it exists, if it belongs to a DaemonSet or is static.
     pub(crate) home: Option<String>,
+    /// Whether it waits and is bound as it was recorded. Unlike a pinned pod, it is measured.
+    pub(crate) is_fixed: bool,
+    pub(crate) was_preempted: bool,
+    pub(crate) gang: Option<Gang>,
+}
+
+/// Recorded pods that start together if they are queued.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Gang {
+    pub(crate) id: usize,
+    pub(crate) size: u32,
 }
 
 /// Pods that run together.
@@ -78,15 +90,6 @@ pub(crate) struct NodeEvent {
     pub(crate) name: String,
     /// A Node, whose name need not be set.
     pub(crate) node: Option<Value>,
-}
-
-/// An object that plugins or the scheduler watch.
-#[derive(Clone, Debug, PartialEq, Eq, serde::Deserialize, serde::Serialize)]
-#[serde(rename_all = "camelCase")]
-pub(crate) struct ContextObject {
-    pub(crate) api_version: String,
-    pub(crate) resource: String,
-    pub(crate) object: Value,
 }
 
 /// See the module.

@@ -22,8 +22,8 @@ use what_if::WhatIf;
                   the same output."
 )]
 pub(crate) struct SimulateArgs {
-    /// Workload: a scenario in YAML, a saved history, a trace in the Standard Workload Format, sacct output, or the pod
-    /// list of Alibaba's GPU trace. It can be compressed with gzip, xz or zstd
+    /// Workload: a scenario in YAML, a file from `orlop attach observe` or --save, a trace in the Standard Workload Format,
+    /// sacct output, or the pod list of Alibaba's GPU trace. Text files can be compressed with gzip, xz or zstd
     #[arg(value_name = "FILE", group = "input")]
     file: Option<PathBuf>,
     /// Replay this much of the cluster's own history, such as 30d or 12h, with its current scheduler configuration
@@ -38,6 +38,9 @@ pub(crate) struct SimulateArgs {
     /// Nodes for the workload: YAML with a list `nodes`, the output of `kubectl get nodes -o yaml`, or Alibaba's node list
     #[arg(long, value_name = "FILE", conflicts_with = "history")]
     nodes: Option<PathBuf>,
+    /// Manifests of further objects that plugins watch, such as the output of `kubectl get configmap NAME -o yaml`
+    #[arg(long, value_name = "FILE")]
+    objects: Option<PathBuf>,
     /// Measure how full the cluster gets: jobs arrive in random order and never end, until they request this percentage
     /// of the GPUs, or of the CPUs if no job requests a GPU
     #[arg(long, value_name = "PERCENT", conflicts_with = "history", value_parser = clap::value_parser!(u16).range(1..=1000))]
@@ -124,9 +127,15 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<()> {
     if let Some(factor) = args.load_factor {
         input.set_load_factor(factor)?;
     }
+    if let Some(file) = &args.objects {
+        input.add_objects(file)?;
+    }
     variants.splice(0..0, input.variants().iter().cloned());
     if !args.what_if.no_baseline {
         variants.insert(0, Variant { name: "baseline".to_owned(), ..Variant::default() });
+        if input.is_observed() {
+            variants.insert(0, Variant::observed());
+        }
     }
     let builtins = crate::embedded::plugins()?.iter().map(|(_, wasm)| *wasm);
     let experiment = Experiment {
@@ -167,7 +176,7 @@ fn check_output(path: &Path, args: &SimulateArgs) -> Result<()> {
     let directory = path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
     anyhow::ensure!(directory.is_dir(), "cannot write {}: its directory does not exist", path.display());
     anyhow::ensure!(!path.is_dir(), "cannot write {}: it is a directory", path.display());
-    let inputs = [&args.file, &args.nodes, &args.scheduler_config].into_iter().flatten();
+    let inputs = [&args.file, &args.nodes, &args.objects, &args.scheduler_config].into_iter().flatten();
     let is_input = path
         .canonicalize()
         .is_ok_and(|path| inputs.flat_map(|input| input.canonicalize()).any(|input| input == path));

@@ -16,6 +16,10 @@ use orlop_sdk::scheduler::gpu;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
+/// The `schedulerName` of pods that are bound as they were recorded.
+const NO_SCHEDULER: &str = "recorded.orlop.dev";
+const FIXED_REASON: &str = "it needs a volume or a device, and was never bound or its node is gone";
+
 /// A job that has arrived and has not ended.
 pub(super) struct ActiveJob {
     /// By index; `None` while a lost pod waits for its replacement.
@@ -53,8 +57,12 @@ fn stamp(pod: &mut Value, number: usize, job: &Job, submission: Option<&Submissi
         return;
     };
     if !(job.is_queued && job.recorded.is_some()) {
-        let submission = Submission { gang_size: job.pods, ..submission.clone() };
-        pod["metadata"]["labels"][JOB_LABEL] = format!("job-{number}").into();
+        let (name, gang_size) = match job.recorded.as_ref().and_then(|recorded| recorded.gang) {
+            Some(gang) => (format!("gang-{}", gang.id), gang.size),
+            None => (format!("job-{number}"), job.pods),
+        };
+        let submission = Submission { gang_size, ..submission.clone() };
+        pod["metadata"]["labels"][JOB_LABEL] = name.into();
         pod["metadata"]["annotations"][SUBMISSION_ANNOTATION] =
             serde_json::to_string(&submission).ok().into();
     }
@@ -85,9 +93,10 @@ impl<'a> Cluster<'a> {
             return Ok(());
         }
         let pods = vec![None; job.pods as usize];
+        let reason = recorded.is_some_and(|it| it.is_fixed).then(|| FIXED_REASON.into());
         self.jobs.insert(
             number,
-            ActiveJob { pods, bound: 0, created: 0, attempts: 0, running_since: None, reason: None },
+            ActiveJob { pods, bound: 0, created: 0, attempts: 0, running_since: None, reason },
         );
         if is_measured(job) {
             self.meter.job_arrived(self.now, job);
@@ -159,6 +168,9 @@ impl<'a> Cluster<'a> {
         if template.gpu_fraction > 0 && self.setup.rounds_up_fractions {
             metadata["labels"].as_object_mut().map(|labels| labels.remove(gpu::FRACTION_LABEL));
             pod["spec"]["containers"][0]["resources"]["requests"][GPU] = "1".into();
+        }
+        if job.recorded.as_ref().is_some_and(|recorded| recorded.is_fixed) {
+            pod["spec"]["schedulerName"] = NO_SCHEDULER.into();
         }
         stamp(&mut pod, number, job, self.setup.queued.submission(job));
         pod["status"] = json!({ "phase": "Pending" });

@@ -1,5 +1,7 @@
 //! Converts the history of a cluster to a workload.
 
+mod observed;
+
 use super::InputError;
 use crate::queues;
 use crate::snapshot::Snapshot;
@@ -26,19 +28,32 @@ pub(super) fn workload(snapshot: &mut Snapshot) -> Result<Workload, InputError> 
     workload.objects = std::mem::take(&mut snapshot.objects);
     workload.notes = std::mem::take(&mut snapshot.notes);
     workload.nodes = node_events(nodes, time);
+
+    let mut adapter = snapshot.is_observed.then(|| observed::Adapter::new(&mut workload));
     let mut controllers = BTreeMap::new();
     for record in pods.iter().filter(|pod| pod.ended.is_none_or(|ended| ended > from)) {
         let pod = templates
             .get(record.template)
             .and_then(|template| serde_json::from_str::<Value>(template.get()).ok());
         let is_pod = |pod: &Value| pod["metadata"].is_object() && pod["spec"].is_object();
-        let pod = pod
+        let mut pod = pod
             .filter(is_pod)
             .ok_or_else(|| InputError::new(format!("the pod {:?} has no template", record.name)))?;
         controllers.extend(controller(&pod).filter(|(key, _)| !controllers.contains_key(key)));
-        let template = workload.template(&pod, None);
-        workload.jobs.push(job(record, &pod, template, from, time));
+
+        if let Some(adapter) = &adapter {
+            adapter.restrict(record, &mut pod);
+        }
+        let mut job = job(record, &pod, workload.template(&pod, None), from, time);
+        if let Some(adapter) = &mut adapter {
+            adapter.add(workload.jobs.len(), &mut job, record, &pod);
+        }
+        workload.jobs.push(job);
     }
+    if let Some(adapter) = adapter {
+        adapter.finish(&mut workload, time);
+    }
+
     if workload.jobs.is_empty() || workload.nodes.is_empty() {
         let length = Span(time(until));
         return Err(InputError::new(format!("the cluster had no pods or no nodes in the last {length}")));
@@ -67,7 +82,13 @@ fn job(record: &PodRecord, pod: &Value, template: usize, from: i64, time: impl F
     let home = named
         .or_else(|| bound.as_ref().filter(|_| record.pinned).map(|(_, node)| node.as_str()))
         .map(str::to_owned);
-    let recorded = Recorded { uid: record.uid.clone(), bound, is_pinned: record.pinned || was_running, home };
+    let recorded = Recorded {
+        uid: record.uid.clone(),
+        bound,
+        is_pinned: record.pinned || was_running,
+        home,
+        ..Recorded::default()
+    };
     let (name, arrival) = (record.name.as_str().into(), time(record.arrived));
     let stamped =
         serde_json::from_str::<Submission>(text(&pod["metadata"]["annotations"][SUBMISSION_ANNOTATION]));

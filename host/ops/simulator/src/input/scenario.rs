@@ -33,7 +33,7 @@ pub(super) struct Scenario {
     #[serde(default)]
     workloads: Vec<Generator>,
     #[serde(default)]
-    objects: Vec<Manifest>,
+    pub(super) objects: Vec<Manifest>,
     #[serde(default)]
     queues: Vec<Queue>,
     #[serde(default)]
@@ -78,7 +78,27 @@ enum Effect {
 /// An object with its `apiVersion` and `kind`.
 #[derive(Debug, Deserialize)]
 #[serde(try_from = "Value")]
-struct Manifest(ContextObject);
+pub(super) struct Manifest(pub(super) ContextObject);
+
+impl Manifest {
+    /// Parses YAML documents, each an object or a List.
+    pub(super) fn parse_all(file: &str) -> Result<Vec<Self>, InputError> {
+        let mut objects = Vec::new();
+        for document in orlop_yaml::documents(file.as_bytes()) {
+            let mut object: Value = document.and_then(|it| it.parse()).map_err(InputError::new)?;
+            match object.get_mut("items").and_then(Value::as_array_mut) {
+                Some(items) => objects.append(items),
+                None => objects.push(object),
+            }
+        }
+
+        objects.retain(|object| !object.is_null());
+        if objects.is_empty() {
+            return Err(InputError::new("the file has no objects"));
+        }
+        objects.into_iter().map(Self::try_from).collect()
+    }
+}
 
 impl TryFrom<Value> for Manifest {
     type Error = InputError;

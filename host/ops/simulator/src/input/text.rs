@@ -15,9 +15,11 @@ const XZ_MEMORY_KIB: u32 = 256 << 10;
 /// # Errors
 /// If it cannot be read, or is not text.
 pub fn read_file(path: &Path) -> Result<String, Error> {
-    let bytes = std::fs::File::open(path).and_then(bounded);
-    let bytes = bytes.map_err(|source| Error::Io { path: path.to_owned(), source })?;
-    decode(bytes).map_err(|error| error.in_file(path))
+    decode(read_bytes(path)?).map_err(|error| error.in_file(path))
+}
+
+pub(super) fn read_bytes(path: &Path) -> Result<Vec<u8>, Error> {
+    std::fs::File::open(path).and_then(bounded).map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
 pub(super) fn decode(bytes: Vec<u8>) -> Result<String, InputError> {

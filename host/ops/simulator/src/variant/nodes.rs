@@ -3,9 +3,14 @@
 use super::{Failure, NodeChange, Variant};
 use crate::error::Error;
 use crate::workload::{HOSTNAME_LABEL, MAX_NODES, NodeEvent, ZONE_LABEL};
+use orlop_apimachinery::json::items;
 use orlop_apimachinery::selector::Selector;
+use orlop_scheduler::resources::amounts;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+
+const CONTROL_PLANE_TAINTS: [&str; 2] =
+    ["node-role.kubernetes.io/control-plane", "node-role.kubernetes.io/master"];
 
 /// A node, with its first state.
 type Named<'a> = (&'a str, &'a Value);
@@ -14,10 +19,11 @@ impl Variant {
     /// Returns the nodes of this variant, in the order of time. Failures are separate: see [`Self::outages`].
     pub(crate) fn nodes(&self, events: &[NodeEvent]) -> Result<Vec<NodeEvent>, Error> {
         let all = first_states(events);
+        let temporary = temporary_nodes(events);
         let mut removed = BTreeSet::new();
         for change in &self.remove_nodes {
             let like = select(&all, change)?;
-            let like: Vec<&str> =
+            let mut like: Vec<&str> =
                 like.iter().map(|(name, _)| *name).filter(|name| !removed.contains(name)).collect();
             if like.len() < change.count {
                 return Err(Error::Invalid(format!(
@@ -26,6 +32,8 @@ impl Variant {
                     like.len()
                 )));
             }
+            // Removing a node that an autoscaler added for a few minutes would show nothing.
+            like.sort_by_key(|name| !temporary.contains(name));
             removed.extend(like.into_iter().rev().take(change.count));
         }
         let mut nodes: Vec<NodeEvent> =
@@ -78,9 +86,33 @@ fn select<'a>(all: &[Named<'a>], change: &NodeChange) -> Result<Vec<Named<'a>>, 
         return matching(all, like);
     }
     let mut by_size: BTreeMap<String, Vec<Named<'a>>> = BTreeMap::new();
-    all.iter()
-        .for_each(|node| by_size.entry(node.1["status"]["allocatable"].to_string()).or_default().push(*node));
+    let has_workers = all.iter().any(|(_, node)| is_worker(node));
+    for node in all.iter().filter(|(_, node)| !has_workers || is_worker(node)) {
+        by_size.entry(size(node.1)).or_default().push(*node);
+    }
     Ok(by_size.into_values().max_by_key(Vec::len).unwrap_or_default())
+}
+
+fn is_worker(node: &Value) -> bool {
+    !items(&node["spec"]["taints"]).any(|taint| CONTROL_PLANE_TAINTS.iter().any(|key| taint["key"] == *key))
+}
+
+/// Real nodes of one type differ slightly in their memory and storage.
+fn size(node: &Value) -> String {
+    let mut size = amounts(node.pointer("/status/allocatable"));
+    size.remove("ephemeral-storage");
+    if let Some(memory) = size.get_mut("memory") {
+        *memory = memory.saturating_add(1 << 29) >> 30;
+    }
+    format!("{size:?}")
+}
+
+/// Returns the nodes that join after the start, or leave.
+fn temporary_nodes(events: &[NodeEvent]) -> BTreeSet<&str> {
+    let mut seen = BTreeSet::new();
+    let changes =
+        events.iter().filter(|event| (seen.insert(&event.name) && event.at > 0) || event.node.is_none());
+    changes.map(|event| event.name.as_str()).collect()
 }
 
 /// Returns the node with this name, or the nodes that this label selector matches.
