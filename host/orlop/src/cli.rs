@@ -1,5 +1,6 @@
 //! The command line.
 
+pub(crate) mod attach;
 pub(crate) mod audit;
 pub(crate) mod authentication;
 pub(crate) mod backup;
@@ -30,6 +31,7 @@ pub(crate) mod request_header;
 pub(crate) mod reset;
 pub(crate) mod resources;
 pub(crate) mod runtime;
+mod server_kind;
 pub(crate) mod simulate;
 pub(crate) mod store;
 pub(crate) mod supervisor;
@@ -68,6 +70,9 @@ pub(crate) enum Command {
     Agent(Box<AgentArgs>),
     /// Run a development cluster with simulated nodes, without root
     Dev(Box<dev::DevArgs>),
+    /// Use Orlop's plugins on an existing Kubernetes cluster, without root
+    #[command(subcommand)]
+    Attach(attach::AttachCommand),
     /// Run a management host outside the cluster for administrator logins, audit logs and backups
     Supervisor(Box<supervisor::SupervisorArgs>),
     /// Check that this host meets the requirements of a node, and show how to install what is missing
@@ -165,12 +170,16 @@ impl ApiAccess {
         Kubeconfigs::new(self.kubeconfig.as_deref().or(own.as_deref()))
     }
 
-    /// Runs `work` with an API client.
+    /// Runs `work` with a client of an Orlop cluster.
     ///
     /// # Errors
     /// If there is no usable kubeconfig, or `work` fails.
     pub(crate) fn run(&self, work: impl AsyncFnOnce(HttpsClient) -> Result<()>) -> Result<()> {
-        block_on(async { work(self.kubeconfigs().https_client().await?).await })
+        block_on(async {
+            let client = self.kubeconfigs().https_client().await?;
+            server_kind::require_orlop(&client, "this command").await?;
+            work(client).await
+        })
     }
 }
 

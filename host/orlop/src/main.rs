@@ -38,6 +38,7 @@ fn run(args: cli::Args) -> Result<ExitCode> {
         cli::Command::Server(args) => roles::notes::server(args),
         cli::Command::Agent(args) => roles::notes::agent(&args),
         cli::Command::Dev(args) => return Ok(roles::dev::run(&args)),
+        cli::Command::Attach(command) => return Ok(cli::attach::run(command)),
         cli::Command::Check(args) => return Ok(cli::check::run(&args)),
         cli::Command::Kubeconfig(args) => cli::kubeconfig::run(&args),
         cli::Command::Version(args) => cli::version::run(&args),

@@ -1,8 +1,9 @@
 //! Starts and stops the components of a process: a master ([`master`]), which is also a node, a worker ([`agent`]),
-//! or a development cluster ([`dev`]).
+//! a development cluster ([`dev`]), or a plugin host for an existing Kubernetes cluster ([`attach`]).
 
 pub(crate) mod agent;
 mod api_server;
+pub(crate) mod attach;
 mod backups;
 mod certificates;
 mod cloud;
@@ -65,6 +66,11 @@ struct Tasks {
 }
 
 impl Tasks {
+    /// Runs `work` until the group stops.
+    fn spawn(&self, work: impl Future<Output = ()> + Send + 'static) {
+        self.tracker.spawn(self.cancel.clone().run_until_cancelled_owned(work));
+    }
+
     /// Stops all tasks, and makes the process exit with an error.
     fn fail(&self, error: impl Into<anyhow::Error>) {
         self.failure.lock().get_or_insert_with(|| error.into());
@@ -97,7 +103,7 @@ pub(crate) fn is_worker(data: &std::path::Path) -> bool {
 }
 
 /// Waits for SIGTERM, SIGINT or SIGPWR.
-async fn signalled() -> Result<&'static str> {
+pub(crate) async fn signalled() -> Result<&'static str> {
     let (mut terminate, mut interrupt) = (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
     let mut power = signal(SignalKind::from_raw(nix::libc::SIGPWR))?;
     Ok(tokio::select! {

@@ -8,6 +8,9 @@
 //! | in-process clients and the authorizer of plugins | [`identity`] and [`grants`] |
 //! | the Leases of the API servers | [`replicas`] |
 //! | the routes for logs, recordings and decisions | [`diagnostics`] |
+//! | the API server's probes and metrics | [`health`] |
+//!
+//! [`preflight`] first checks the cluster and the [`permissions`].
 #![forbid(unsafe_code)]
 
 pub mod certificate;
@@ -15,9 +18,11 @@ pub mod crds;
 pub mod diagnostics;
 pub mod grants;
 pub mod guard;
+pub mod health;
 pub mod identity;
 pub mod installation;
 pub mod permissions;
+pub mod preflight;
 pub mod replicas;
 pub mod server;
 pub mod uninstall;

@@ -1,6 +1,7 @@
 //! The plugin system: manages the active plugins and adapts them to the components that call them.
 //!
 //! - [`system`]: starts and runs everything
+//! - [`environment`]: the enabled plugins, their prerequisites and the Leases
 //! - [`manager`]: turns `Plugin` objects and embedded modules into the set of active plugins
 //! - [`set`]: that set, as an immutable snapshot
 //! - [`activations`]: the order in which revisions were active
@@ -41,6 +42,7 @@ mod crds;
 mod custom_metrics;
 mod discovery;
 mod endpoints;
+mod environment;
 pub mod finalizers;
 mod health;
 pub mod ignored;
@@ -66,8 +68,9 @@ pub mod tap;
 mod views;
 pub mod vocabulary;
 
-pub use admission::audit;
+pub use admission::{audit, hooks};
+pub use environment::{Environment, Leases, PrerequisiteError, Prerequisites, Revision};
 pub use manager::Builtins;
 pub use policy::PolicyError;
 pub use policy::signature::sign;
-pub use system::{Options, PluginSystem, StartError};
+pub use system::{ClusterConfig, Options, PluginSystem, StartError};

@@ -23,6 +23,7 @@ mod endpoints;
 mod enforcement;
 mod entry;
 mod following;
+mod hooks;
 mod leadership;
 mod metrics;
 mod observed;
@@ -38,12 +39,16 @@ mod summary;
 
 use super::access::{Access, PluginAuthorizer};
 use super::chunks::collector;
+use super::environment::Environment;
 use super::masters::Masters;
 use super::modules::ModuleStore;
 use super::names::NameRegistry;
-use super::object::{Fetched, PLUGINS, PluginSpec, ROLLOUT_IMPOSSIBLE, StageError};
+use super::object::{
+    BUILTIN_LABEL, Fetched, PLUGINS, PluginSpec, ROLLOUT_IMPOSSIBLE, StageError, is_unmodified_builtin,
+};
 use super::planner::Roles;
 use super::policy::PluginPolicy;
+use super::policy::admission::is_on_by_default;
 use super::set::{ActivePlugin, PluginSet, PluginSets};
 use catch_up::CaughtUp;
 use enforcement::Enforcement;
@@ -125,6 +130,8 @@ pub(crate) struct PluginManager {
     leadership: Leadership,
     /// Which scheduler profiles enable which plugin.
     profiles: Mutex<EffectiveConfig>,
+    /// `None` if the API server calls the whole admission chain, so that no hook must be registered.
+    registrations: Mutex<Option<Vec<crate::hooks::Registration>>>,
 }
 
 /// The result of a staging: the plugin's name, the staging's serial, and the outcome.
@@ -138,6 +145,8 @@ struct Session {
     staging: JoinSet<Staged>,
     catching_up: JoinSet<CaughtUp>,
     fallback_not_before: JoinSet<FallbackResult>,
+    /// The built-in plugins whose objects could not be created.
+    uncreated: BTreeSet<String>,
 }
 
 impl PluginManager {
@@ -149,7 +158,15 @@ impl PluginManager {
         policy: watch::Receiver<Arc<PluginPolicy>>,
     ) -> Self {
         let access = Arc::new(super::access::GrantsOnly);
-        Self::with_access(runtime, builtins, policy, access, ModuleStore::default(), "local")
+        Self::with_access(
+            runtime,
+            builtins,
+            policy,
+            access,
+            ModuleStore::default(),
+            "local",
+            Environment::default(),
+        )
     }
 
     /// Creates a manager without plugins. `access` checks roles, `modules` stores fetched modules, and `identity` names
@@ -161,9 +178,13 @@ impl PluginManager {
         access: Arc<dyn Access>,
         modules: ModuleStore,
         identity: &str,
+        environment: Environment,
     ) -> Self {
         let sets = watch::Sender::new(Arc::default());
-        let (embedded, builtins) = (builtins, standing(builtins));
+        let embedded = environment.select_builtins(builtins);
+        let builtins = standing(embedded);
+        let leadership = Leadership::new(identity, environment.leases.clone());
+
         Self {
             stager: Arc::new(Stager {
                 runtime,
@@ -175,6 +196,7 @@ impl PluginManager {
                 client: std::sync::OnceLock::new(),
                 modules: Arc::new(modules),
                 room: StagingLimits::default(),
+                environment,
             }),
             builtins,
             identity: identity.to_owned(),
@@ -189,8 +211,9 @@ impl PluginManager {
             entries: Mutex::default(),
             observed: Mutex::default(),
             counts: Counts::default(),
-            leadership: Leadership::new(identity),
+            leadership,
             profiles: Mutex::default(),
+            registrations: Mutex::default(),
         }
     }
 
@@ -309,6 +332,7 @@ impl PluginManager {
             staging,
             catching_up: JoinSet::new(),
             fallback_not_before,
+            uncreated: BTreeSet::new(),
         };
         let (known, following_leases) = self.leadership.follow(client, self.changed.clone(), cancel.clone());
         let work = async {
@@ -348,6 +372,7 @@ impl PluginManager {
         loop {
             let mut names = std::mem::take(&mut *dirty.lock());
             names.extend(self.due());
+            names.append(&mut session.uncreated);
             for name in names {
                 self.reconcile(&mut session, &name).await;
             }
@@ -360,7 +385,9 @@ impl PluginManager {
             self.check_crds(&session).await;
             let standings: Vec<(String, PluginStatus)> =
                 self.entries.lock().iter().map(|(n, e)| (n.clone(), self.standing(n, e))).collect();
-            let all_written = reporter.publish(&session.cache, &standings).await && recorded;
+            let all_written = reporter.publish(&session.cache, &standings).await
+                && recorded
+                && session.uncreated.is_empty();
 
             // An activation replaces the standby, so the audit under a new policy must come first.
             let is_audit_due = policy.has_changed().unwrap_or(false);
@@ -404,6 +431,11 @@ impl PluginManager {
         known.extend(OPT_IN.map(|(_, plugin)| plugin.to_owned()));
         known.insert("UserIdentity".to_owned());
         for (place, name) in policy.names().filter(|(_, name)| !known.contains(*name)) {
+            // The order always has the default plugins, even where they are not enabled.
+            if place == "admission.order" && is_on_by_default(name) {
+                continue;
+            }
+
             let near = orlop_plugin::nearest(name, known.iter().map(String::as_str)).unwrap_or_default();
             tracing::warn!(
                 plugin = name,
@@ -452,11 +484,22 @@ impl PluginManager {
             let spec = self.with_entry(name, |entry| restored(name, entry));
             self.stage_if_changed(session, name, spec.clone(), None).await;
             // Do not recreate the object until the built-in plugin has replaced the user's revision.
-            if self.with_entry(name, |entry| entry.staging.is_none()) {
-                create_builtin_object(session.client.as_ref(), name, &spec).await;
+            if self.with_entry(name, |entry| entry.staging.is_none())
+                && !create_builtin_object(session.client.as_ref(), name, &spec).await
+            {
+                session.uncreated.insert(name.to_owned());
             }
             return;
         };
+
+        // The object belongs to a member that runs this built-in plugin, or did.
+        if object.label(BUILTIN_LABEL).is_some()
+            && self.stager.excludes_builtin(name)
+            && is_unmodified_builtin(&object)
+        {
+            return self.retire(name);
+        }
+
         let before = self.with_entry(name, |e| std::mem::replace(&mut e.uid, object.uid().into()));
         if !before.is_empty() && *before != *object.uid() {
             self.reset_entry(session, name);
@@ -482,14 +525,6 @@ impl PluginManager {
             }
             Ok(spec) => self.stage_if_changed(session, name, spec, Some(&object)).await,
         }
-    }
-
-    /// Whether this is the unmodified object of a built-in plugin, which the embedded module fully describes.
-    fn is_unchanged(&self, object: &Object) -> bool {
-        let spec = PluginSpec::of(object);
-        spec.is_ok_and(|s| {
-            s.is_enabled() && s.rollout.is_none() && s.content() == PluginSpec::builtin(object.name())
-        })
     }
 
     /// Forgets a plugin whose object was replaced by another with the same name. A built-in plugin's name always keeps
@@ -646,6 +681,10 @@ impl PluginManager {
         orlop_plugin::Digest::of(format!("{spec}\n{policy}").as_bytes()).hex()
     }
 
+    fn uid(&self, name: &str) -> Box<str> {
+        self.entries.lock().get(name).map(|entry| entry.uid.clone()).unwrap_or_default()
+    }
+
     fn with_entry<T>(&self, name: &str, f: impl FnOnce(&mut Entry) -> T) -> T {
         f(self.entries.lock().entry(name.to_owned()).or_default())
     }
@@ -711,12 +750,12 @@ fn restored(name: &str, entry: &Entry) -> PluginSpec {
     }
 }
 
-/// Creates the object of a built-in plugin.
-async fn create_builtin_object(client: &dyn ApiClient, name: &str, spec: &PluginSpec) {
+/// Creates the object of a built-in plugin. Returns whether it exists.
+async fn create_builtin_object(client: &dyn ApiClient, name: &str, spec: &PluginSpec) -> bool {
     let object = serde_json::json!({
         "apiVersion": "orlop.dev/v1",
         "kind": "Plugin",
-        "metadata": { "name": name, "labels": { "orlop.dev/builtin": "true" } },
+        "metadata": { "name": name, "labels": { BUILTIN_LABEL: "true" } },
         "spec": spec,
     });
     let options = WriteOptions { field_manager: report::MANAGER.to_owned(), ..WriteOptions::default() };
@@ -725,7 +764,9 @@ async fn create_builtin_object(client: &dyn ApiClient, name: &str, spec: &Plugin
         && !error.is(orlop_apimachinery::Reason::AlreadyExists)
     {
         tracing::warn!(plugin = name, %error, "failed to create the object of a built-in plugin");
+        return false;
     }
+    true
 }
 
 #[cfg(test)]

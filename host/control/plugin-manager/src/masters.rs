@@ -4,7 +4,7 @@
 //! renewal, so a restart does not end its membership.
 
 use orlop_client::Delta;
-use orlop_client::lease::apiserver::{ADDRESS, LABEL, LEAVING, NODE_NAME};
+use orlop_client::lease::apiserver::{ADDRESS, LEAVING, NODE_NAME};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -46,8 +46,8 @@ impl Masters {
     }
 
     /// Records the change of a Lease that is valid until `expiry`. Returns whether a master has come or gone.
-    pub(crate) fn observe(&self, delta: &Delta, expiry: impl FnOnce() -> Instant) -> bool {
-        let Some(lease) = delta.latest().filter(|lease| lease.label(LABEL).is_some()) else { return false };
+    pub(crate) fn observe(&self, delta: &Delta, label: &str, expiry: impl FnOnce() -> Instant) -> bool {
+        let Some(lease) = delta.latest().filter(|lease| lease.label(label).is_some()) else { return false };
         let Some(address) = lease.annotation(ADDRESS).and_then(|address| address.parse().ok()) else {
             return false;
         };
@@ -60,10 +60,10 @@ impl Masters {
         let name = lease.annotation(NODE_NAME).filter(|name| !name.is_empty());
         let master = Master { name, address, is_live: lease.annotation(LEAVING).is_none() };
         let before = leases.insert(lease.name().to_owned(), (master.clone(), expiry()));
-        let mut has_changed = before.is_none_or(|(before, _)| before != master);
+        let now = Instant::now();
+        let mut has_changed = before.is_none_or(|(before, expiry)| before != master || expiry <= now);
 
         // This master's own renewals are the timer. While it is cut off, it therefore declares nobody dead.
-        let now = Instant::now();
         for (master, _) in leases.values_mut().filter(|(_, expiry)| *expiry <= now) {
             has_changed |= std::mem::take(&mut master.is_live);
         }
@@ -75,6 +75,13 @@ impl Masters {
         let leases = self.leases.lock();
         let all = leases.values().map(|(master, _)| master);
         all.filter(|master| master.name.as_ref() != Some(&self.identity)).cloned().collect()
+    }
+
+    /// Whether this master still sees the renewals of its own Lease.
+    pub(crate) fn is_live(&self) -> bool {
+        let now = Instant::now();
+        let leases = self.leases.lock();
+        leases.values().any(|(master, expiry)| master.name.as_ref() == Some(&self.identity) && *expiry > now)
     }
 
     /// Whether this is the only master, or the live one with the lowest name.

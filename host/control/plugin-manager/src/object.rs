@@ -41,6 +41,11 @@ pub static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
 /// prints the spec in full.
 pub const MODULE: &str = "orlop.dev/module";
 
+/// The label of the objects that the manager creates for built-in plugins.
+pub const BUILTIN_LABEL: &str = "orlop.dev/builtin";
+
+/// The reason for refusing a plugin that the [`crate::Environment`] excludes.
+pub(crate) const NOT_ENABLED: &str = "NotEnabled";
 /// The reason for refusing a plugin that lacks a permission.
 pub const FORBIDDEN: &str = "Forbidden";
 /// The reason for refusing a module of which a chunk does not exist.
@@ -106,6 +111,14 @@ pub(crate) enum StageError {
         .denied.advice(.object, .gvr)
     )]
     Forbidden { object: String, verb: &'static str, gvr: Box<Gvr>, denied: Denied },
+    /// See [`crate::Prerequisites`].
+    #[error("{0}")]
+    Prerequisite(String),
+    /// The active revision stays recorded, so that it returns when the kind is enabled again.
+    #[error("{kind} plugins are not enabled in this installation (enabled kinds: {enabled})")]
+    KindNotEnabled { kind: &'static str, enabled: String },
+    #[error("this installation does not run the built-in plugin \"{0}\"")]
+    BuiltinNotEnabled(String),
     /// A confined plugin reads a resource that could be cluster-scoped. A running revision keeps running.
     #[error(
         "the API does not serve {0}, so it is unknown whether spec.namespaces applies to it; install the \
@@ -156,7 +169,8 @@ impl StageError {
             Self::Fetch(_) => "FetchFailed",
             Self::Digest { .. } => "DigestMismatch",
             Self::Signature(_) => "SignatureRefused",
-            Self::Forbidden { .. } => FORBIDDEN,
+            Self::Forbidden { .. } | Self::Prerequisite(_) => FORBIDDEN,
+            Self::KindNotEnabled { .. } | Self::BuiltinNotEnabled(_) => NOT_ENABLED,
             Self::UnknownScope(_) => NOT_SERVED,
             Self::Crd(error) if error.is_forbidden() => FORBIDDEN,
             Self::Crd(_) => INSTALL_FAILED,
@@ -170,7 +184,11 @@ impl StageError {
 
     /// Whether the operator forbids the plugin, so that its active revision must stop too.
     pub(crate) const fn is_ban(&self) -> bool {
-        matches!(self, Self::UserPluginsDisabled | Self::Signature(_) | Self::Forbidden { .. })
+        matches!(self, Self::UserPluginsDisabled | Self::Signature(_)) || self.lacks_permission()
+    }
+
+    pub(crate) const fn lacks_permission(&self) -> bool {
+        matches!(self, Self::Forbidden { .. } | Self::Prerequisite(_))
     }
 
     /// Whether a retry may succeed without a change to the object.
@@ -179,6 +197,7 @@ impl StageError {
             self,
             Self::Fetch(_)
                 | Self::Forbidden { .. }
+                | Self::Prerequisite(_)
                 | Self::UnknownScope(_)
                 | Self::Crd(_)
                 | Self::Review(_)
@@ -366,6 +385,14 @@ impl PluginSpec {
     pub(crate) const fn is_builtin(&self) -> bool {
         self.source.builtin.is_some()
     }
+}
+
+/// Whether this is the unmodified object of a built-in plugin, which the embedded module fully describes.
+#[must_use]
+pub fn is_unmodified_builtin(object: &Object) -> bool {
+    PluginSpec::of(object).is_ok_and(|spec| {
+        spec.is_enabled() && spec.rollout.is_none() && spec.content() == PluginSpec::builtin(object.name())
+    })
 }
 
 /// Validates `spec.namespaces`.

@@ -11,6 +11,7 @@ use crate::acceptance::Watched;
 use crate::access::Reviews;
 use crate::admission::{PluginAdmission, audit};
 use crate::controller;
+use crate::environment::Environment;
 use crate::manager::{Builtins, PluginManager};
 use crate::modules::ModuleStore;
 use crate::monitor::{Monitor, MonitorStreams};
@@ -18,11 +19,11 @@ use crate::policy::PolicyError;
 use crate::policy::sources::PolicySources;
 use orlop_client::admission::Admission;
 use orlop_client::authorization::Authorizer;
-use orlop_client::lease::{LEASES, LeaderConfig};
+use orlop_client::lease::{LEASES, LeaderConfig, LeaderElector};
 use orlop_client::plugin_streams::PluginStreams;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_controller_manager::{ControllerManager, ManagerOptions};
-use orlop_plugin::{Runtime, RuntimeError, RuntimeOptions};
+use orlop_plugin::{Kind, Runtime, RuntimeError, RuntimeOptions};
 use orlop_policy_file::PolicyFile;
 use orlop_scheduler::{Clients, Decisions};
 use scheduling::Scheduling;
@@ -50,15 +51,12 @@ pub struct Options {
     pub policy_file: PolicyFile,
     /// `scheduler.yaml`
     pub scheduler_file: PolicyFile,
-    /// The maximum size of the scheduling history.
-    pub history_bytes: u64,
-    /// Published to every namespace.
-    pub ca_certificate: String,
-    /// The cluster's pod CIDR, from which each node gets a subnet.
-    pub cluster_cidr: String,
-    /// Comma-separated CIDRs from which load balancers get no address.
-    pub reserved: String,
-    /// The identity and timing for leader elections. Its Lease name is overridden with upstream's.
+    /// The maximum size of the scheduling history. `None` if the API cannot store one.
+    pub history_bytes: Option<u64>,
+    /// `None` if no built-in controller runs.
+    pub cluster: Option<ClusterConfig>,
+    pub environment: Environment,
+    /// The identity and timing for leader elections. The Leases are those of `environment`.
     pub election: LeaderConfig,
     /// Whether this master may run the scheduler.
     pub schedules: bool,
@@ -72,6 +70,28 @@ pub struct Options {
     pub tasks: TaskTracker,
     /// Stops the plugin system.
     pub cancel: CancellationToken,
+}
+
+/// The settings of the built-in controllers.
+pub struct ClusterConfig {
+    /// Published to every namespace.
+    pub ca_certificate: String,
+    /// The cluster's pod CIDR, from which each node gets a subnet.
+    pub cluster_cidr: String,
+    /// Comma-separated CIDRs from which load balancers get no address.
+    pub reserved: String,
+}
+
+impl ClusterConfig {
+    fn by_plugin(&self) -> Vec<(String, Value)> {
+        let rootca = json!({ "rootCA": self.ca_certificate });
+        vec![
+            ("root-ca-certificate-publisher-controller".to_owned(), rootca.clone()),
+            ("serviceaccount-token-controller".to_owned(), rootca),
+            ("load-balancer-controller".to_owned(), json!({ "reserved": self.reserved })),
+            ("node-ipam-controller".to_owned(), node_ipam(&self.cluster_cidr)),
+        ]
+    }
 }
 
 /// Why the plugin system does not start.
@@ -123,16 +143,8 @@ impl PluginSystem {
             ..RuntimeOptions::default()
         });
         let runtime = Arc::new(runtime.map_err(StartError::Runtime)?);
-        let rootca = json!({ "rootCA": options.ca_certificate });
-        let sources = PolicySources::new(
-            options.policy_file.clone(),
-            vec![
-                ("root-ca-certificate-publisher-controller".to_owned(), rootca.clone()),
-                ("serviceaccount-token-controller".to_owned(), rootca),
-                ("load-balancer-controller".to_owned(), json!({ "reserved": options.reserved })),
-                ("node-ipam-controller".to_owned(), node_ipam(&options.cluster_cidr)),
-            ],
-        )?;
+        let host_config = options.cluster.as_ref().map(ClusterConfig::by_plugin).unwrap_or_default();
+        let sources = PolicySources::new(options.policy_file.clone(), host_config)?;
         let policy = &sources.policy;
         let manager = Arc::new(PluginManager::with_access(
             runtime.clone(),
@@ -141,6 +153,7 @@ impl PluginSystem {
             Arc::new(Reviews::new((options.clients)(PLUGIN_MANAGER))),
             ModuleStore::open(options.modules.clone()),
             &options.election.identity,
+            options.environment.clone(),
         ));
         let admission = PluginAdmission::start(
             runtime.clone(),
@@ -158,6 +171,12 @@ impl PluginSystem {
     #[must_use]
     pub fn admission(&self) -> Arc<dyn Admission> {
         self.admission.clone()
+    }
+
+    /// Returns the admission chain for an API server in another process. The caller must register its hooks.
+    #[must_use]
+    pub fn admission_hooks(&self) -> crate::hooks::AdmissionHooks {
+        crate::hooks::AdmissionHooks::new(self.admission.clone(), self.manager.clone())
     }
 
     /// Returns the authorizer for the `spec.grants` of plugins.
@@ -226,12 +245,13 @@ impl PluginSystem {
             scheduler_file,
             history_bytes,
             election,
+            environment,
             schedules,
             controls,
             ..
         } = options;
         let lease = |name: &str| LeaderConfig {
-            namespace: "kube-system".into(),
+            namespace: environment.leases.namespace.clone(),
             name: name.into(),
             ..election.clone()
         };
@@ -252,11 +272,24 @@ impl PluginSystem {
         let acting = clients.clone();
         let controllers = ControllerManager::new(
             Arc::new(move |user: &str| acting(user)),
-            ManagerOptions { lease: lease(CONTROLLERS), ..ManagerOptions::new(&election.identity) },
+            ManagerOptions {
+                lease: lease(environment.leases.controllers),
+                ..ManagerOptions::new(&election.identity)
+            },
         );
         tasks.spawn(controller::follow(runtime.clone(), manager.sets(), controllers.clone(), cancel.clone()));
         let mut complete = manager.complete();
-        let newcomer = lease_never_held(clients(CONTROLLER_MANAGER), lease(CONTROLLERS));
+        let newcomer = lease_never_held(clients(CONTROLLER_MANAGER), lease(environment.leases.controllers));
+
+        // The holder of this Lease also leads for admission plugins, so it is needed even without controllers.
+        let election_only = (!environment.kinds.contains(&Kind::Controller)).then(|| {
+            LeaderElector::start(
+                clients(CONTROLLER_MANAGER),
+                lease(environment.leases.controllers),
+                cancel.clone(),
+            )
+            .1
+        });
         tasks.spawn({
             let cancel = cancel.clone();
             async move {
@@ -267,7 +300,9 @@ impl PluginSystem {
                     _ = complete.wait_for(|c| *c) => {}
                     () = newcomer => {}
                 }
-                if controls {
+                if let Some(election) = election_only {
+                    election.await;
+                } else if controls {
                     controllers.run(cancel).await;
                 }
             }
@@ -281,7 +316,8 @@ impl PluginSystem {
             manager,
             config_file: scheduler_file,
             history_bytes,
-            lease: lease("kube-scheduler"),
+            lease: lease(environment.leases.scheduler),
+            secondary: environment.secondary_scheduler.clone(),
             tasks: tasks.clone(),
             decisions,
         };
@@ -303,7 +339,7 @@ async fn manage(
     let Some(objects) = objects.await else { return };
     sources.apply(&objects);
     tasks.spawn(manager.clone().run(client, cancel));
-    sources.follow(objects, || manager.leads_for(orlop_plugin::Kind::Controller)).await;
+    sources.follow(objects, || manager.leads_for(Kind::Controller)).await;
 }
 
 /// Returns if this Lease was never held. Otherwise it never returns.
@@ -329,9 +365,7 @@ fn node_ipam(cluster_cidr: &str) -> Value {
     config
 }
 
-/// The Lease of the controllers.
-const CONTROLLERS: &str = "kube-controller-manager";
-/// The user that runs them.
+/// The user that runs the controllers.
 const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";
 /// The user that manages plugins.
 const PLUGIN_MANAGER: &str = "system:plugin-manager";

@@ -6,7 +6,7 @@ use crate::embedded;
 use anyhow::{Result, anyhow};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, LeaderConfig};
-use orlop_plugin_manager::PluginSystem;
+use orlop_plugin_manager::{ClusterConfig, Environment, PluginSystem};
 use orlop_policy_file::PolicyFile;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -21,10 +21,9 @@ pub(super) struct Options {
     pub(super) kubeconfig: PathBuf,
     pub(super) policy_file: PolicyFile,
     pub(super) scheduler_file: PolicyFile,
-    pub(super) history_bytes: u64,
-    pub(super) ca_certificate: String,
-    pub(super) cluster_cidr: String,
-    pub(super) reserved: String,
+    pub(super) history_bytes: Option<u64>,
+    pub(super) cluster: Option<ClusterConfig>,
+    pub(super) environment: Environment,
     pub(super) election: LeaderConfig,
     pub(super) schedules: bool,
     pub(super) controls: bool,
@@ -42,9 +41,8 @@ pub(super) fn create(options: Options, clients: Clients, tasks: &Tasks) -> Resul
         policy_file: options.policy_file,
         scheduler_file: options.scheduler_file,
         history_bytes: options.history_bytes,
-        ca_certificate: options.ca_certificate,
-        cluster_cidr: options.cluster_cidr,
-        reserved: options.reserved,
+        cluster: options.cluster,
+        environment: options.environment,
         election: options.election,
         schedules: options.schedules,
         controls: options.controls,

@@ -25,10 +25,12 @@ pub(super) struct PolicyFiles {
 
 impl PolicyFiles {
     pub(super) fn new(directory: Option<&Path>, layout: &Layout) -> Self {
+        Self::with_copies(directory, &layout.policy_copies())
+    }
+
+    pub(super) fn with_copies(directory: Option<&Path>, copies: &Path) -> Self {
         let Some(directory) = directory else { return Self::default() };
-        let file = |name: &str, copy: &str| {
-            PolicyFile::with_copy(directory.join(name), layout.policy_copies().join(copy))
-        };
+        let file = |name: &str, copy: &str| PolicyFile::with_copy(directory.join(name), copies.join(copy));
         Self {
             // Under the file's own name, a backup would bring back the grants of a deleted file.
             authorization: file("authorization.yaml", "last-authorization.yaml"),
@@ -52,6 +54,29 @@ impl PolicyFiles {
         (!lines.is_empty()).then(|| lines.join("\n"))
     }
 
+    /// Logs the problems whenever they change, for a process without a Node.
+    pub(super) async fn log_problems(self) {
+        let mut problems = None;
+        loop {
+            orlop_polling::tick(POLL_INTERVAL).await;
+            self.log_changes(&mut problems);
+        }
+    }
+
+    /// Updates `known`, and returns whether it has changed.
+    fn log_changes(&self, known: &mut Option<String>) -> bool {
+        let current = self.problems();
+        if current == *known {
+            return false;
+        }
+
+        for problem in current.iter().flat_map(|all| all.lines()) {
+            tracing::warn!(problem, "a policy file needs attention");
+        }
+        *known = current;
+        true
+    }
+
     async fn report(self, client: Arc<dyn ApiClient>, node: String) {
         let mut problems = None;
         // The first write removes what an earlier process has published.
@@ -59,12 +84,7 @@ impl PolicyFiles {
 
         loop {
             orlop_polling::tick(POLL_INTERVAL).await;
-            let current = self.problems();
-            if current != problems {
-                for problem in current.iter().flat_map(|all| all.lines()) {
-                    tracing::warn!(problem, "a policy file needs attention");
-                }
-                problems = current;
+            if self.log_changes(&mut problems) {
                 due = Some(Instant::now());
             }
             if due.is_none_or(|due| due > Instant::now()) {

@@ -10,6 +10,7 @@ use super::revisions::REFUSED;
 use super::stage::{Stage, check_origin};
 use super::{PluginManager, Session, confinement};
 use crate::access::Reader;
+use crate::environment::Revision;
 use crate::object::StageError;
 use crate::rollout::MIN_SAMPLES;
 use crate::set::ActivePlugin;
@@ -38,7 +39,16 @@ impl PluginManager {
             grants: &plugin.grants,
             namespaces: namespaces.as_ref(),
         };
-        reader.check(self.stager.access.as_ref(), &self.stager.discovery).await
+        reader.check(self.stager.access.as_ref(), &self.stager.discovery).await?;
+
+        let revision = Revision {
+            object: &plugin.object,
+            uid: &self.uid(&plugin.object),
+            manifest: plugin.manifest(),
+            spec: &facts.spec,
+            namespaces: namespaces.as_ref(),
+        };
+        self.stager.environment.check_prerequisites(&revision).await
     }
 
     /// Whether an earlier revision may be reactivated unchanged: it is allowed, and the policy still gives it the same

@@ -6,7 +6,7 @@ use super::entry::Entry;
 use super::report::PluginStatus;
 use super::stage::Refusal;
 use super::{PluginManager, Session, revisions};
-use crate::object::{PluginSpec, StageError};
+use crate::object::{NOT_ENABLED, PluginSpec, StageError};
 use crate::scope::Scope;
 use crate::set::ActivePlugin;
 use futures::FutureExt;
@@ -26,7 +26,8 @@ pub(super) struct LoadError {
     /// Whether the operator forbids it.
     is_ban: bool,
     lacks_permission: bool,
-    retry_at: Instant,
+    /// `None` if only a restart can help.
+    retry_at: Option<Instant>,
 }
 
 impl LoadError {
@@ -35,8 +36,8 @@ impl LoadError {
             number,
             message: error.to_string(),
             is_ban: error.is_ban(),
-            lacks_permission: matches!(error, StageError::Forbidden { .. }),
-            retry_at: Instant::now() + RETRY,
+            lacks_permission: error.lacks_permission(),
+            retry_at: (error.reason() != NOT_ENABLED).then(|| Instant::now() + RETRY),
         }
     }
 }
@@ -89,7 +90,7 @@ impl Entry {
             && self.is_settled()
             && (self.leads || self.observed.is_current && !is_promoted)
             && self.catching_up != Some(self.attempt())
-            && self.load_error().is_none_or(|error| error.retry_at <= Instant::now())
+            && self.load_error().is_none_or(|error| error.retry_at.is_some_and(|at| at <= Instant::now()))
     }
 }
 

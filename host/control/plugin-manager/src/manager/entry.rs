@@ -10,7 +10,7 @@ use crate::comparison::{Candidate, Mode, Numbers};
 use crate::discovery::Discovery;
 use crate::latency::Snapshot;
 use crate::names::Names;
-use crate::object::{CHUNK_MISSING, FORBIDDEN, INSTALL_FAILED, NOT_SERVED};
+use crate::object::{CHUNK_MISSING, FORBIDDEN, INSTALL_FAILED, NOT_SERVED, StageError};
 use crate::rollout::Rollout;
 use crate::scope::Scope;
 use crate::set::{ActivePlugin, Facts};
@@ -29,6 +29,8 @@ const FAST_RETRIES: u32 = 60;
 /// How long an update may load before the status says so.
 const SLOW_STAGING: Duration = Duration::from_millis(400);
 const LAST_RETRY: Duration = Duration::from_secs(300);
+/// Providing a prerequisite does not change the Plugin, so only a retry notices it.
+const PREREQUISITE_RETRY: Duration = Duration::from_secs(20);
 
 /// The state of one plugin.
 #[derive(Default)]
@@ -195,14 +197,17 @@ fn rollout_metrics(numbers: &Numbers) -> Value {
 
 impl Entry {
     /// Schedules the next retry with exponential backoff.
-    pub(super) fn try_later(&mut self) {
+    pub(super) fn try_later(&mut self, error: &StageError) {
         let tries = self.retry.map_or(0, |(_, n)| n);
         if [FORBIDDEN, CHUNK_MISSING, NOT_SERVED].contains(&self.standing.reason) && tries < FAST_RETRIES {
             // The user who installs it is probably about to grant it a role, or to create the missing object.
             self.retry = Some((Instant::now() + FAST_RETRY, tries + 1));
             return;
         }
-        let wait = (FIRST_RETRY * 2u32.saturating_pow(tries.min(10))).min(LAST_RETRY);
+
+        let limit =
+            if matches!(error, StageError::Prerequisite(_)) { PREREQUISITE_RETRY } else { LAST_RETRY };
+        let wait = (FIRST_RETRY * 2u32.saturating_pow(tries.min(10))).min(limit);
         self.retry = Some((Instant::now() + wait, tries + 1));
     }
 

@@ -5,6 +5,7 @@
 //! them. The leader writes the plugin's status, evaluates its rollout and prunes old revisions. The other masters load
 //! the same revisions, follow its decisions, and report their own state in `status.masters`.
 
+use crate::environment::Leases;
 use crate::masters::Masters;
 use orlop_apimachinery::Object;
 use orlop_client::lease::LEASES;
@@ -17,11 +18,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
-
-const NAMESPACE: &str = "kube-system";
-/// Leases of the scheduler and of the controller manager.
-const SCHEDULER: &str = "kube-scheduler";
-const CONTROLLERS: &str = "kube-controller-manager";
 
 /// `spec` of a Lease.
 #[derive(Default, Deserialize)]
@@ -44,13 +40,14 @@ struct Held {
 #[derive(Clone, Default)]
 pub(super) struct Leadership {
     pub(super) masters: Masters,
+    leases: Leases,
     held: Arc<Mutex<HashMap<String, Held>>>,
 }
 
 impl Leadership {
     /// Creates the tracker for this master.
-    pub(super) fn new(identity: &str) -> Self {
-        Self { masters: Masters::new(identity), held: Arc::default() }
+    pub(super) fn new(identity: &str, leases: Leases) -> Self {
+        Self { masters: Masters::new(identity), leases, held: Arc::default() }
     }
 
     /// Watches the Leases until `cancel` fires, and notifies `changed` when others hold them. Returns after the initial
@@ -63,11 +60,12 @@ impl Leadership {
     ) -> (impl Future<Output = ()> + Send + use<>, impl Future<Output = ()> + Send + use<>) {
         let held = self.held.clone();
         let masters = self.masters.clone();
-        let options = ListOptions { namespace: NAMESPACE.to_owned(), ..ListOptions::default() };
+        let names = self.leases.clone();
+        let options = ListOptions { namespace: names.namespace.clone(), ..ListOptions::default() };
         let leases = Informer::new(client, LEASES.clone(), options).with_handler(Box::new(move |delta| {
             let seconds = || delta.latest().and_then(|lease| spec_of(lease).lease_duration_seconds);
             let expiry = || Instant::now() + Duration::from_secs(seconds().unwrap_or_default());
-            if masters.observe(delta, expiry) || see(&mut held.lock(), delta) {
+            if masters.observe(delta, names.member_label, expiry) || see(&mut held.lock(), &names, delta) {
                 changed.notify_one();
             }
         }));
@@ -87,17 +85,17 @@ impl Leadership {
     /// Whether this master leads for plugins of this kind. `None` is a plugin of unknown kind.
     pub(super) fn leads_for(&self, kind: Option<Kind>) -> bool {
         self.leads(if matches!(kind, Some(Kind::Scheduler | Kind::Planner)) {
-            SCHEDULER
+            self.leases.scheduler
         } else {
-            CONTROLLERS
+            self.leases.controllers
         })
     }
 }
 
 /// Records a Lease update, and returns whether another master now holds it.
-fn see(held: &mut HashMap<String, Held>, delta: &Delta) -> bool {
+fn see(held: &mut HashMap<String, Held>, names: &Leases, delta: &Delta) -> bool {
     let Some(object) = delta.latest() else { return false };
-    if ![SCHEDULER, CONTROLLERS].contains(&object.name()) {
+    if ![names.scheduler, names.controllers].contains(&object.name()) {
         return false;
     }
     let spec = spec_of(object);
@@ -126,14 +124,17 @@ mod tests {
     use super::*;
     use serde_json::json;
 
+    const SCHEDULER: &str = "kube-scheduler";
+
     #[test]
     fn the_lease_holder_leads() {
-        let leadership = Leadership::new("a");
+        let leadership = Leadership::new("a", Leases::default());
         let told = |holder: &str, seconds: u64, renewed: &str| {
-            let lease = json!({ "metadata": { "name": SCHEDULER, "namespace": NAMESPACE },
+            let lease = json!({ "metadata": { "name": SCHEDULER, "namespace": "kube-system" },
                 "spec": { "holderIdentity": holder, "leaseDurationSeconds": seconds, "renewTime": renewed } });
             see(
                 &mut leadership.held.lock(),
+                &leadership.leases,
                 &Delta { old: None, new: Some(Arc::new(Object::from_value(&lease).unwrap())) },
             )
         };

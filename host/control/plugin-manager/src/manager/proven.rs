@@ -23,10 +23,17 @@ impl Entry {
         }
     }
 
-    /// Returns the records for the report of the master `identity`, oldest first.
-    pub(super) fn proven(&self, identity: &str) -> Vec<String> {
+    /// Returns the records for the report of the master `identity`, oldest first. It inherits those of `departed`.
+    pub(super) fn proven(&self, identity: &str, departed: &[String]) -> Vec<String> {
         let earlier = self.observed.reports.iter().find(|report| report.name == identity);
         let mut all = earlier.map(|report| report.proven.clone()).unwrap_or_default();
+
+        let inherited = self.observed.reports.iter().filter(|report| departed.contains(&report.name));
+        for record in inherited.flat_map(|report| &report.proven) {
+            if !all.contains(record) {
+                all.push(record.clone());
+            }
+        }
 
         let candidate = self.candidate.iter().map(|rolling| &rolling.candidate.plugin);
         for plugin in self.standby.iter().chain(&self.active).chain(candidate) {

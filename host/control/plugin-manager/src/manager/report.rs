@@ -132,6 +132,8 @@ pub(crate) struct PluginStatus {
     pub(crate) leads: bool,
     /// This master's entry in `status.masters`.
     pub(crate) own: MasterReport,
+    /// The former members whose entries this master removes.
+    pub(crate) departed: Vec<String>,
     /// The cluster's active revision.
     pub(crate) agreed: Agreed,
     /// Whether the object's status lacks this master's entry, or the leader's last decision.
@@ -442,7 +444,7 @@ impl Reporter {
             if is_unchanged && said.is_some_and(|said| said.contains(&mine)) {
                 return Ok(());
             }
-            return self.patch(object, json!({ "masters": masters(object, mine) })).await;
+            return self.patch(object, json!({ "masters": masters(object, mine, &[]) })).await;
         }
         let loading = standing.is_loading(object).then(|| standing.loading_fields());
         if let Some(loading) = loading.clone().filter(|_| standing.generation == 0) {
@@ -470,7 +472,7 @@ impl Reporter {
             "needs": standing.needs,
             "shadow": replacing(&before["status"]["shadow"], &standing.shadow),
             "canary": replacing(&before["status"]["canary"], &standing.canary),
-            "masters": masters(object, mine),
+            "masters": masters(object, mine, &standing.departed),
             "conditions": conditions(object, standing),
         });
         if let Some(controller) = &standing.controller {
@@ -545,10 +547,11 @@ fn replacing(old: &Value, new: &Value) -> Value {
 }
 
 /// Returns the entries of all masters, with this one last.
-fn masters(object: &Object, mine: Value) -> Vec<Value> {
+fn masters(object: &Object, mine: Value, departed: &[String]) -> Vec<Value> {
     let value = object.to_value();
     let said = value.pointer("/status/masters").and_then(Value::as_array).cloned().unwrap_or_default();
     let mut all: Vec<Value> = said.into_iter().filter(|m| m.get("name") != mine.get("name")).collect();
+    all.retain(|entry| departed.iter().all(|name| entry["name"] != *name));
     all.push(mine);
     all.drain(..all.len().saturating_sub(MASTERS));
     all

@@ -232,6 +232,7 @@ impl PluginManager {
         let current_namespaces = self.current_namespaces(name);
         let request = Request {
             object: name.to_owned(),
+            uid: self.uid(name),
             spec,
             kept,
             policy: self.policy.borrow().clone(),

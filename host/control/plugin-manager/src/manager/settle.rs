@@ -112,7 +112,7 @@ impl PluginManager {
             entry.rejected =
                 facts.clone().map(|facts| Rejected { facts, number: 0, stage: REFUSED, message });
             if error.is_retryable() {
-                entry.try_later();
+                entry.try_later(error);
             } else {
                 entry.retry = None;
             }

@@ -5,6 +5,7 @@ use crate::access::{Access, Reader};
 use crate::custom_metrics::CustomMetrics;
 use crate::discovery::Discovery;
 use crate::endpoints::{self, Endpoints};
+use crate::environment::{Environment, Revision};
 use crate::health::Health;
 use crate::manifest_names;
 use crate::modules::ModuleStore;
@@ -121,6 +122,7 @@ impl Progress {
 /// The input of a staging.
 pub(super) struct Request {
     pub(super) object: String,
+    pub(super) uid: Box<str>,
     pub(super) spec: PluginSpec,
     /// The module, if a `PluginRevision` or the disk has it.
     pub(super) kept: Option<Fetched>,
@@ -173,6 +175,7 @@ pub(super) struct Stager {
     pub(super) client: OnceLock<Arc<dyn ApiClient>>,
     pub(super) modules: Arc<ModuleStore>,
     pub(super) room: StagingLimits,
+    pub(super) environment: Environment,
 }
 
 /// Limits concurrent stagings of user plugins, so that many large ones cannot exhaust memory. Registries can be slow,
@@ -200,7 +203,14 @@ impl StagingLimits {
 }
 
 impl Stager {
+    pub(super) fn excludes_builtin(&self, name: &str) -> bool {
+        self.environment.builtin_filter.is_some() && self.builtins.iter().all(|(builtin, _)| *builtin != name)
+    }
+
     async fn fetch(&self, spec: &PluginSpec) -> Result<Fetched, StageError> {
+        if let Some(name) = spec.source.builtin.as_ref().filter(|name| self.excludes_builtin(name)) {
+            return Err(StageError::BuiltinNotEnabled(name.clone()));
+        }
         spec.source.fetch(self.builtins, self.client.get().map(Arc::as_ref)).await
     }
 
@@ -241,8 +251,18 @@ impl Stager {
         progress: &Arc<Progress>,
         known: &mut Option<Arc<Facts>>,
     ) -> Result<ActivePlugin, StageError> {
-        let Request { object, spec, kept, policy, current_namespaces, revision, number, health, metrics } =
-            request;
+        let Request {
+            object,
+            uid,
+            spec,
+            kept,
+            policy,
+            current_namespaces,
+            revision,
+            number,
+            health,
+            metrics,
+        } = request;
         progress.enter(Stage::Fetch);
         check_origin(&spec, &policy)?;
         let _room = self.room.enter(&spec).await;
@@ -260,6 +280,7 @@ impl Stager {
             }
         };
         let (facts, manifest, module) = blocking(verify).await?;
+        self.environment.check_kind(manifest.kind)?;
         *known = Some(facts.clone());
 
         // The disk is synced while the other stages run.
@@ -284,6 +305,15 @@ impl Stager {
                 namespaces: namespaces.as_ref(),
             };
             reader.check(self.access.as_ref(), &self.discovery).await?;
+
+            let staged = Revision {
+                object: &object,
+                uid: &uid,
+                manifest: &manifest,
+                spec: &spec,
+                namespaces: namespaces.as_ref(),
+            };
+            self.environment.check_prerequisites(&staged).await?;
         }
         let options =
             policy.options(&object, &manifest, spec.is_builtin(), spec.limits()?, spec.config.as_ref());

@@ -6,7 +6,7 @@
 
 use super::report;
 use super::{PluginManager, Session, USER_IDENTITY};
-use crate::object::PluginSpec;
+use crate::object::{PluginSpec, is_unmodified_builtin};
 use orlop_apimachinery::Object;
 use orlop_plugin::Kind;
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl PluginManager {
         session.cache.synced().await;
         session.revision_store.synced().await;
         let mut changed = session.cache.list();
-        changed.retain(|object| !self.is_unchanged(object) || object.name() == USER_IDENTITY);
+        changed.retain(|object| !is_unmodified_builtin(object) || object.name() == USER_IDENTITY);
         // The built-in plugins that these objects replace stay active if the objects are refused.
         let enabled = |name: &&str| {
             let object = changed.iter().find(|o| o.name() == *name);

@@ -137,13 +137,20 @@ impl PluginManager {
             policy,
             candidate,
             admission: scope,
-            proven: entry.proven(&self.identity),
+            proven: entry.proven(&self.identity, &status.departed),
             endpoints: self.own_endpoint_problems(entry, status.leads),
         }
     }
 
     /// Turns this master's status into the cluster's.
     pub(super) fn summarize(&self, entry: &Entry, status: &mut PluginStatus) {
+        // A leader whose watch of the Leases lags would take new members for departed ones.
+        if status.leads && self.stager.environment.prunes_reports && self.masters().is_live() {
+            let peers = self.peers(&entry.observed);
+            let names = self.other_reports(entry).map(|report| report.name.clone());
+            status.departed = names.filter(|name| peers.iter().all(|peer| peer.name != *name)).collect();
+        }
+
         status.own = self.own_report(entry, status);
         status.is_outdated = entry.agreed.history != entry.observed.agreed.history
             || !entry.observed.reports.iter().any(|report| report.name == self.identity);

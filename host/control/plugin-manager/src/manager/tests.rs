@@ -3,6 +3,7 @@
 mod chunks;
 mod confinement;
 mod crds;
+mod environments;
 mod identity;
 mod masters;
 pub(crate) mod modules;
@@ -68,7 +69,8 @@ impl Cluster {
     /// Starts a master with an identity other than `local`.
     async fn start_as(identity: &str, api: Arc<MemoryApi>) -> Self {
         let access = Arc::new(crate::access::GrantsOnly);
-        Self::start_all(identity, api, builtins(), access, ModuleStore::default()).await
+        Self::start_all(identity, api, builtins(), access, ModuleStore::default(), Environment::default())
+            .await
     }
 
     async fn start_over(
@@ -77,7 +79,7 @@ impl Cluster {
         access: Arc<dyn Access>,
         modules: ModuleStore,
     ) -> Self {
-        Self::start_all("local", api, builtins, access, modules).await
+        Self::start_all("local", api, builtins, access, modules, Environment::default()).await
     }
 
     async fn start_all(
@@ -86,11 +88,19 @@ impl Cluster {
         builtins: Builtins,
         access: Arc<dyn Access>,
         modules: ModuleStore,
+        environment: Environment,
     ) -> Self {
         let runtime = Arc::new(Runtime::new(&RuntimeOptions::default()).unwrap());
         let policy = watch::Sender::new(Arc::new(PluginPolicy::parse(policy::DEFAULT).unwrap()));
-        let manager =
-            PluginManager::with_access(runtime, builtins, policy.subscribe(), access, modules, identity);
+        let manager = PluginManager::with_access(
+            runtime,
+            builtins,
+            policy.subscribe(),
+            access,
+            modules,
+            identity,
+            environment,
+        );
         let manager = Arc::new(manager);
         manager.load_builtins(Kind::Admission).await;
         let (cancel, tasks) = (CancellationToken::new(), TaskTracker::new());

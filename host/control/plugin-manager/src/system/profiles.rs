@@ -17,6 +17,7 @@ pub(super) async fn start(
     objects: Watched,
     scheduler: Scheduler,
     manager: Arc<PluginManager>,
+    default_profile: String,
 ) -> impl Future<Output = ()> {
     let (mut seen, mut changes) = (objects.cache.changes(), scheduler.effective_config());
     let mut tried = apply(&objects, &scheduler, Tried::new()).await;
@@ -45,7 +46,7 @@ pub(super) async fn start(
             if let Some(reason) =
                 effective_config.refusal.as_ref().filter(|_| effective_config.refusal != refusal)
             {
-                objects.announce("default-scheduler", "FileRefused", format!("scheduler.yaml: {reason}"));
+                objects.announce(&default_profile, "FileRefused", format!("scheduler.yaml: {reason}"));
             }
             refusal = effective_config.refusal;
             let other_plugins = tokio::select! {

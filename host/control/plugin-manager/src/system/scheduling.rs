@@ -25,7 +25,8 @@ pub(super) struct Scheduling {
     pub(super) monitor: Arc<Monitor>,
     pub(super) manager: Arc<PluginManager>,
     pub(super) config_file: PolicyFile,
-    pub(super) history_bytes: u64,
+    pub(super) history_bytes: Option<u64>,
+    pub(super) secondary: Option<String>,
     pub(super) lease: LeaderConfig,
     pub(super) tasks: TaskTracker,
     pub(super) decisions: orlop_scheduler::Decisions,
@@ -80,6 +81,7 @@ impl Scheduling {
             config_file: self.config_file.clone(),
             // UIDs are random, so ties are still broken at random, and a replay can break them in the same way.
             seed: 0,
+            secondary: self.secondary.clone(),
         };
         let Some(scheduler) = start(options, &cancel).await else { return };
         let scheduler = scheduler.explaining_to(self.decisions.clone());
@@ -90,7 +92,9 @@ impl Scheduling {
         let objects =
             Watched::start(client, "SchedulerProfile", "schedulerprofiles", &self.tasks, cancel.clone());
         let Some(objects) = objects.await else { return };
-        self.tasks.spawn(profiles::start(objects, scheduler.clone(), self.manager.clone()).await);
+        let default_profile = self.secondary.clone().unwrap_or_else(|| "default-scheduler".to_owned());
+        self.tasks
+            .spawn(profiles::start(objects, scheduler.clone(), self.manager.clone(), default_profile).await);
 
         // Release the Lease only after the scheduler has stopped, so that two never run at once.
         let electing = CancellationToken::new();
@@ -112,16 +116,20 @@ impl Scheduling {
                     term.cancel();
                     outcome
                 };
-                let recorder = Recorder {
-                    client: self.client.clone(),
-                    max_bytes: self.history_bytes,
-                    scheduler_config: self.config_file.copy(),
+                let recording = async {
+                    let Some(max_bytes) = self.history_bytes else { return };
+                    let recorder = Recorder {
+                        client: self.client.clone(),
+                        max_bytes,
+                        scheduler_config: self.config_file.copy(),
+                    };
+                    recorder.run(term.clone()).await;
                 };
                 let ((), (), outcome) = tokio::join!(
                     async {
                         tokio::select! { () = lost => {}, () = term.cancelled() => {} }
                     },
-                    recorder.run(term.clone()),
+                    recording,
                     work
                 );
                 if let Err(error) = outcome {

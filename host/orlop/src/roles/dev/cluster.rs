@@ -18,7 +18,7 @@ use orlop_apiserver::{ApiServer, Config, TokenIssuers};
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_doctor::notes::{Note, PolicyProblems};
 use orlop_pki::{Names, Pki};
-use orlop_plugin_manager::PluginSystem;
+use orlop_plugin_manager::{ClusterConfig, Environment, PluginSystem};
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -189,10 +189,13 @@ fn create_plugin_host(
         kubeconfig: layout.kubeconfig(),
         policy_file: policies.plugins.clone(),
         scheduler_file: policies.scheduler.clone(),
-        history_bytes: HISTORY_BYTES,
-        ca_certificate: storage.pki.clients().ca(),
-        cluster_cidr: cluster.cluster_cidr.to_string(),
-        reserved: cluster.reserved_addresses(),
+        history_bytes: Some(HISTORY_BYTES),
+        cluster: Some(ClusterConfig {
+            ca_certificate: storage.pki.clients().ca(),
+            cluster_cidr: cluster.cluster_cidr.to_string(),
+            reserved: cluster.reserved_addresses(),
+        }),
+        environment: Environment::default(),
         election: storage.backend.election(NAME),
         schedules: true,
         controls: true,

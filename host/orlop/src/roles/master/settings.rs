@@ -16,6 +16,7 @@ use orlop_doctor::notes::{Members, Note};
 use orlop_join::JoinToken;
 use orlop_network::{Ipv4Net, usable_cidr};
 use orlop_pki::Names;
+use orlop_plugin_manager::{ClusterConfig, Environment};
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
@@ -161,10 +162,13 @@ impl Settings {
             modules: layout.plugin_modules(),
             policy_file: self.policies.plugins.clone(),
             scheduler_file: self.policies.scheduler.clone(),
-            history_bytes: self.args.history_size,
-            ca_certificate: storage.pki.clients().ca(),
-            cluster_cidr: self.cluster.cluster_cidr.to_string(),
-            reserved: self.cluster.reserved_addresses(),
+            history_bytes: Some(self.args.history_size),
+            cluster: Some(ClusterConfig {
+                ca_certificate: storage.pki.clients().ca(),
+                cluster_cidr: self.cluster.cluster_cidr.to_string(),
+                reserved: self.cluster.reserved_addresses(),
+            }),
+            environment: Environment::default(),
             election: self.election(&storage.backend),
             schedules: self.args.node.runs(Component::Scheduler),
             controls: self.args.node.runs(Component::ControllerManager),
