@@ -122,6 +122,7 @@ pub struct Batch {
     is_loading: bool,
     /// Whether a round of publications is in progress.
     is_publishing: bool,
+    is_disabled: bool,
 }
 
 impl Batch {
@@ -182,6 +183,13 @@ impl Batch {
     /// [`Engine::batch_loaded`](crate::Engine::batch_loaded).
     pub fn enable_publishing(&mut self) {
         self.jobs.outbox.enable();
+        self.is_loading = true;
+    }
+
+    /// Makes the batch queue ignore all pods, because their labels and annotations cannot be trusted.
+    pub(crate) const fn disable(&mut self) {
+        self.is_disabled = true;
+        // Its objects never arrive.
         self.is_loading = true;
     }
 

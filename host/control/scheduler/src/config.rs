@@ -7,6 +7,7 @@
 
 mod overlay;
 mod points;
+pub(crate) mod secondary;
 mod sorting;
 
 use crate::framework::Hooks;

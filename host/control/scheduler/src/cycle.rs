@@ -223,6 +223,13 @@ impl Cycle {
         let priority = pod.priority;
         let was_reported = pod.gated.is_some();
 
+        if !has_gates && let Some(message) = placer.unsupported_feature(pod) {
+            placer.status().gated(uid, Some(message.clone()));
+            // With the reason Unschedulable, an autoscaler would add nodes.
+            placer.status().condition(uid, "UnsupportedFeature", message);
+            return Ok(Some(self.hints.group(class, EventSet::NONE, WaitReason::Gate, priority)));
+        }
+
         let blocked = placer.plugins().gate(class, false, now)?;
         let (events, message) = match blocked {
             Some(blocked) => (blocked.events, blocked.message.clone()),

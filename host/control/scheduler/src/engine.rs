@@ -54,6 +54,12 @@ impl Engine {
         }
     }
 
+    /// Makes this a [secondary scheduler](crate::SchedulerOptions::secondary). Must precede all changes.
+    pub fn make_secondary(&mut self) {
+        self.placer.make_secondary();
+        self.batch.disable();
+    }
+
     /// The node table.
     #[must_use]
     pub const fn table(&self) -> &NodeTable {

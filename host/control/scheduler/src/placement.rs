@@ -21,6 +21,7 @@ mod plugins;
 mod pod_changes;
 mod pods;
 mod profiles;
+mod secondary;
 mod siblings;
 mod status;
 mod unread;
@@ -46,6 +47,7 @@ use crate::pod::Uid;
 use crate::profile::Profile;
 use crate::surroundings::Surroundings;
 use crate::table::{NodeTable, Slot};
+use secondary::Secondary;
 use siblings::Siblings;
 use unread::UnreadFields;
 use usage::Usage;
@@ -75,6 +77,7 @@ pub(crate) struct Placer {
     seed: u64,
     actions: Vec<Action>,
     decisions: Decisions,
+    secondary: Option<Secondary>,
 }
 
 impl Placer {
@@ -144,6 +147,7 @@ impl Placer {
     pub(crate) fn take_actions(&mut self) -> Vec<Action> {
         let mut actions = std::mem::take(&mut self.actions);
         self.plugins().report_isolated(&mut actions);
+        self.drop_foreign_reports(&mut actions);
         actions
     }
 }

@@ -59,6 +59,9 @@ pub struct SchedulerOptions {
     pub config_file: PolicyFile,
     /// Breaks ties between equally good nodes.
     pub seed: u64,
+    /// Its name, if it runs beside the cluster's own scheduler. A secondary scheduler accepts only the profiles `NAME`
+    /// and `NAME-…`, and respects the nominations of other schedulers. It has no batch queue and allocates no devices.
+    pub secondary: Option<String>,
 }
 
 struct Running {
@@ -90,7 +93,11 @@ impl Scheduler {
     /// Fails if the configuration is invalid for another reason. The call can be retried once it is fixed.
     pub fn new(options: SchedulerOptions) -> Result<Self, SchedulerError> {
         let (sources, (config, effective_config)) = options.config_file.load(|text| {
-            let sources = Sources { file: text.map(str::to_owned), overlays: Overlays::default() };
+            let sources = Sources {
+                file: text.map(str::to_owned),
+                overlays: Overlays::default(),
+                secondary: options.secondary.clone(),
+            };
             let resolved = sources.resolve(
                 options.plugins.as_ref(),
                 UnusablePlugins::Tolerate,
@@ -129,7 +136,7 @@ impl Scheduler {
     ) -> Result<(), SchedulerError> {
         let mut sources = self.sources.lock();
         let mut new = sources.clone();
-        new.overlays.set(name, spec)?;
+        new.set_profile(name, spec)?;
         if new != *sources {
             let (config, effective_config) =
                 new.resolve(self.options.plugins.as_ref(), UnusablePlugins::Tolerate, faults)?;
@@ -234,7 +241,9 @@ impl Scheduler {
         let (nodes, run_nodes) = node_informer(client.clone(), inbox.clone()).start(inner.clone());
         tracker.spawn(run_pods);
         tracker.spawn(run_nodes);
-        let informers = Informers::new(self.clients(), inbox.clone(), tracker.clone(), inner.clone());
+        let is_secondary = self.options.secondary.is_some();
+        let informers =
+            Informers::new(self.clients(), inbox.clone(), tracker.clone(), inner.clone(), is_secondary);
         informers.follow_surroundings();
         informers.follow(watched);
         let synced = tokio::select! {
@@ -242,7 +251,7 @@ impl Scheduler {
             (nodes, pods) = async {
                 informers.settled().await;
                 let synced = (nodes.synced().await, pods.synced().await);
-                informers.follow_batch().await;
+                if !is_secondary { informers.follow_batch().await; }
                 synced
             } => nodes && pods,
         };
@@ -283,6 +292,9 @@ impl Scheduler {
         engine.explain_to(self.decisions.clone());
         engine.batch_mut().enable_publishing();
         engine.batch_mut().limit_passes(PassLimit { budget: PASS_BUDGET, clock: Instant::now });
+        if self.options.secondary.is_some() {
+            engine.make_secondary();
+        }
         Ok((engine, installed.watches()))
     }
 
@@ -311,8 +323,9 @@ impl Scheduler {
             inbox: inbox_of,
             recorder: recorder.clone(),
             tracker: tracker.clone(),
+            cancel: inner.clone(),
         };
-        tracker.spawn(executor.run(actions, inner.clone()));
+        tracker.spawn(executor.run(actions));
         let (reads_usage, wanted) = watch::channel(false);
         tracker.spawn(node_metrics::follow(self.options.client.clone(), inbox.clone(), wanted));
         let (ended, end) = oneshot::channel();

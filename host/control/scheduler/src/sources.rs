@@ -1,9 +1,10 @@
 //! The sources of the configuration: a file, and objects merged into it.
 
-use crate::config::{Overlays, Remarks, SchedulerConfig};
+use crate::config::{ConfigError, DEFAULT_CONFIG, Overlays, Remarks, SchedulerConfig, secondary};
 use crate::error::SchedulerError;
 use crate::framework::{Hooks, PluginFactory};
 use crate::plan::UnusablePlugins;
+use serde_json::Value;
 use std::collections::BTreeMap;
 
 /// The user-visible state of the effective configuration.
@@ -25,9 +26,31 @@ pub(crate) struct Sources {
     /// `None` if there is no file.
     pub(crate) file: Option<String>,
     pub(crate) overlays: Overlays,
+    /// The name of a secondary scheduler.
+    pub(crate) secondary: Option<String>,
 }
 
 impl Sources {
+    /// Sets or removes the spec of a SchedulerProfile.
+    pub(crate) fn set_profile(&mut self, name: &str, spec: Option<&Value>) -> Result<(), ConfigError> {
+        if let Some((scheduler, spec)) = self.secondary.as_deref().zip(spec) {
+            secondary::check_profile(scheduler, name, spec, "spec")?;
+        }
+        self.overlays.set(name, spec)
+    }
+
+    fn merge(&self, known: &[String]) -> Result<(String, Remarks), ConfigError> {
+        let file = self.file.as_deref();
+        let Some(scheduler) = &self.secondary else {
+            return self.overlays.upon(file.unwrap_or(DEFAULT_CONFIG), file.is_some(), known);
+        };
+
+        // The file's profiles need their names before the merge, which can add more profiles.
+        let named = secondary::restrict(scheduler, file)?;
+        let (merged, remarks) = self.overlays.upon(&named, file.is_some(), known)?;
+        Ok((secondary::restrict(scheduler, Some(&merged))?, remarks))
+    }
+
     /// Resolves the configuration against the current plugins. `absent` selects how to handle plugins that do not
     /// exist, and `unsorted` how to handle profiles with different queue sort plugins.
     pub(crate) fn resolve(
@@ -36,8 +59,13 @@ impl Sources {
         absent: UnusablePlugins,
         unsorted: UnusablePlugins,
     ) -> Result<(SchedulerConfig, EffectiveConfig), SchedulerError> {
-        let (known, off) = (plugins.names(), plugins.off());
-        let (text, mut remarks) = self.overlays.upon(self.file.as_deref(), &known)?;
+        let known = plugins.names();
+        let mut off = plugins.off();
+        if self.secondary.is_some() {
+            off.push(secondary::DYNAMIC_RESOURCES.to_owned());
+        }
+
+        let (text, mut remarks) = self.merge(&known)?;
         for (place, plugin) in
             SchedulerConfig::unknown_plugins(&text, &known).iter().filter(|(_, name)| !off.contains(name))
         {

@@ -1,6 +1,6 @@
 //! Builds an engine without an API server, from the same configuration sources as in a cluster.
 
-use crate::config::{ConfigError, Overlays};
+use crate::config::{ConfigError, DEFAULT_CONFIG, Overlays};
 use crate::engine::Engine;
 use crate::error::SchedulerError;
 use crate::framework::PluginFactory;
@@ -21,7 +21,8 @@ pub fn merge<'a>(
     for (name, spec) in profiles {
         overlays.set(name, Some(spec))?;
     }
-    orlop_yaml::from_str(&overlays.upon(file, known)?.0).map_err(ConfigError::Malformed)
+    let (merged, _) = overlays.upon(file.unwrap_or(DEFAULT_CONFIG), file.is_some(), known)?;
+    orlop_yaml::from_str(&merged).map_err(ConfigError::Malformed)
 }
 
 /// Creates an engine from a `KubeSchedulerConfiguration`.
@@ -33,7 +34,7 @@ pub fn engine(
     plugins: &dyn PluginFactory,
     seed: u64,
 ) -> Result<(Engine, EffectiveConfig), SchedulerError> {
-    let sources = Sources { file: Some(config.to_string()), overlays: Overlays::default() };
+    let sources = Sources { file: Some(config.to_string()), overlays: Overlays::default(), secondary: None };
     let (config, effective) = sources.resolve(plugins, UnusablePlugins::Refuse, UnusablePlugins::Refuse)?;
     let prepared = prepare(&config, plugins, &InstalledPlugins::default(), UnusablePlugins::Refuse)?;
     Ok((Engine::new(prepared.into_profiles(), config.backoff, seed), effective))

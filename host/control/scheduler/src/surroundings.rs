@@ -28,10 +28,12 @@ pub enum Surrounding {
     ResourceSlice,
     /// Affects only the requests of queued pods, and is released after a failed placement.
     ResourceClaim,
+    /// Can name a batch queue. Only a secondary scheduler needs it, to keep such pods pending.
+    Job,
 }
 
 impl Surrounding {
-    /// All kinds.
+    /// The kinds that a cluster's own scheduler needs.
     pub const ALL: [Self; 9] = [
         Self::Namespace,
         Self::Service,
@@ -57,6 +59,7 @@ impl Surrounding {
             Self::DeviceClass => Gvr::new("resource.k8s.io", "v1", "deviceclasses"),
             Self::ResourceSlice => Gvr::new("resource.k8s.io", "v1", "resourceslices"),
             Self::ResourceClaim => Gvr::new("resource.k8s.io", "v1", "resourceclaims"),
+            Self::Job => Gvr::new("batch", "v1", "jobs"),
         }
     }
 

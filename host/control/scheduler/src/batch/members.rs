@@ -55,7 +55,8 @@ impl Batch {
 
     /// Whether a pod waits for a planner instead of in the scheduling queue.
     pub(crate) fn is_queued(&self, uid: &Uid, pod: &Object) -> bool {
-        pod.label(JOB_LABEL).is_some()
+        !self.is_disabled
+            && pod.label(JOB_LABEL).is_some()
             && (self.jobs.members.contains_key(uid) || !matches!(Submission::of(pod), Ok(None)))
     }
 

@@ -2,7 +2,7 @@
 //!
 //! An object extends the profile of the same name, or creates it. If both name a plugin, the file wins.
 
-use super::{ConfigError, DEFAULT_CONFIG, File, FileProfile, invalid};
+use super::{ConfigError, File, FileProfile, invalid};
 use orlop_apimachinery::json::items;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,14 +35,15 @@ impl Overlays {
         Ok(())
     }
 
-    /// Returns the merged configuration as text. `file` is `None` if there is no file. `known` lists the existing
-    /// plugins.
+    /// Returns the merged configuration as text. `is_file` is false if `text` is the built-in configuration. `known`
+    /// lists the existing plugins.
     pub(crate) fn upon(
         &self,
-        file: Option<&str>,
+        text: &str,
+        is_file: bool,
         known: &[String],
     ) -> Result<(String, Remarks), ConfigError> {
-        let (text, mut remarks) = (file.unwrap_or(DEFAULT_CONFIG), Remarks::new());
+        let mut remarks = Remarks::new();
         if self.0.is_empty() {
             return Ok((text.to_owned(), remarks));
         }
@@ -58,7 +59,7 @@ impl Overlays {
                     profiles.push(json!({ "schedulerName": name }));
                 }
                 if let Some(profile) = profiles.iter_mut().find(|p| is_it(p)) {
-                    let winner = if file.is_some() { profile.clone() } else { Value::Null };
+                    let winner = if is_file { profile.clone() } else { Value::Null };
                     remarks.insert(name.clone(), add(profile, spec, &winner, known));
                 }
             }
@@ -99,19 +100,19 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
 }
 
 /// Extension point, `enabled` or `disabled`, and the plugin.
-fn choices(profile: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
+pub(super) fn choices(profile: &Value) -> impl Iterator<Item = (&str, &str, &Value)> {
     let sets = profile["plugins"].as_object().into_iter().flatten();
     let lists =
         sets.flat_map(|(point, set)| ["enabled", "disabled"].map(|list| (point.as_str(), list, &set[list])));
     lists.flat_map(|(point, list, plugins)| items(plugins).map(move |plugin| (point, list, plugin)))
 }
 
-fn name_of(plugin: &Value) -> &str {
+pub(super) fn name_of(plugin: &Value) -> &str {
     plugin["name"].as_str().unwrap_or_default()
 }
 
 /// Edits the list at `path`, creating it if necessary.
-fn edit(mut at: &mut Value, path: &[&str], change: impl FnOnce(&mut Vec<Value>)) {
+pub(super) fn edit(mut at: &mut Value, path: &[&str], change: impl FnOnce(&mut Vec<Value>)) {
     for field in path {
         if !at.is_object() {
             *at = json!({});
@@ -126,7 +127,7 @@ fn edit(mut at: &mut Value, path: &[&str], change: impl FnOnce(&mut Vec<Value>))
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::SchedulerConfig;
+    use crate::config::{DEFAULT_CONFIG, SchedulerConfig};
 
     #[test]
     fn a_file_wins_and_the_built_in_configuration_loses() {
@@ -136,8 +137,9 @@ mod tests {
         let spec = json!({"plugins": {"multiPoint": {"enabled": enabled}}, "pluginConfig": [{"name": "NodeResourcesFit", "args": {"a": 1}}]});
         let mut overlays = Overlays::default();
         overlays.set("default-scheduler", Some(&spec)).unwrap();
-        let seen = |file| {
-            let (text, remarks) = overlays.upon(file, &known).unwrap();
+        let seen = |file: Option<&str>| {
+            let (text, remarks) =
+                overlays.upon(file.unwrap_or(DEFAULT_CONFIG), file.is_some(), &known).unwrap();
             let plugins = SchedulerConfig::parse(&text, &known).unwrap().profiles.remove(0).plugins;
             (
                 plugins[0].args["a"] == 1,

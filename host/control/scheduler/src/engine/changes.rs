@@ -88,7 +88,7 @@ impl Engine {
             }
             _ => {
                 self.cycle.remove(uid);
-                self.placer.status().remove_nomination(uid);
+                self.placer.sync_foreign_nomination(uid);
             }
         }
     }
@@ -172,6 +172,12 @@ impl Engine {
                 for uid in self.placer.devices_mut().set_claim((namespace.into(), name.into()), object) {
                     self.placer.status().release_claims(&uid);
                     self.track_member(&uid, now);
+                }
+            }
+            Surrounding::Job => {
+                let is_queued = object.is_some_and(|job| job.label(orlop_batch::QUEUE_LABEL).is_some());
+                for uid in self.placer.set_job_queued(&(namespace.into(), name.into()), is_queued) {
+                    self.reclassify(&uid, now);
                 }
             }
             Surrounding::ResourceSlice => {

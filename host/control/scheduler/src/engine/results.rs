@@ -29,6 +29,15 @@ impl Engine {
         }
     }
 
+    /// Handles an [`Action::Condition`](super::Action::Condition) that the API server could not process. The pod's next
+    /// attempt requests it again, because users and autoscalers depend on it.
+    pub fn condition_failed(&mut self, uid: &Uid, now: Instant) {
+        if self.placer.pods().get(uid).is_some_and(|pod| pod.state == State::Waiting) {
+            self.reclassify(uid, now);
+            self.cycle.wake_later(uid, now);
+        }
+    }
+
     /// Handles a failed eviction. The preemptor must try again.
     pub fn eviction_failed(&mut self, victim: &Uid, by: &Uid, now: Instant) {
         if preemption::eviction_failed(&mut self.placer, victim, by) {

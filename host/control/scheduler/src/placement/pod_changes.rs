@@ -248,6 +248,7 @@ fn foreign(profiles: &[Profile], object: &Object) -> Option<ParsedPod> {
     let is_foreign = profiles.iter().all(|profile| profile.name() != scheduler)
             && object.written("spec.nodeName").is_none()
             && object.written("status.phase").is_none_or(|phase| phase == "\"Pending\"")
+            && object.written("status.nominatedNodeName").is_none()
             // The batch queue counts the requests of all its members.
             && object.label(JOB_LABEL).is_none();
     is_foreign.then(|| ParsedPod { scheduler: scheduler.into(), ..ParsedPod::default() })

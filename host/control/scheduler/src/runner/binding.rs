@@ -16,6 +16,7 @@ use orlop_client::{ApiClient, ApiError, DeleteOptions, PatchType, ResourceRef, W
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -31,6 +32,8 @@ const CONCURRENT_BINDINGS: usize = 64;
 const CONCURRENT_PATCHES: usize = 16;
 /// The number of tracked patches above which completed ones are dropped.
 const MAX_TRACKED_PATCHES: usize = 1024;
+/// The pause after a request that the API server could not process.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The latest write for each pod. The channel closes when it completes. The pod's next write and its binding wait for that.
 type Patches = HashMap<Uid, oneshot::Receiver<()>>;
@@ -42,17 +45,18 @@ pub(crate) struct Executor {
     pub(crate) inbox: Arc<Inbox>,
     pub(crate) recorder: Recorder,
     pub(crate) tracker: TaskTracker,
+    pub(crate) cancel: CancellationToken,
 }
 
 impl Executor {
     /// Executes actions until `cancel` fires or the sender is dropped. Actions that have started finish on the tracker.
-    pub(crate) async fn run(self, mut actions: mpsc::Receiver<Vec<Action>>, cancel: CancellationToken) {
+    pub(crate) async fn run(self, mut actions: mpsc::Receiver<Vec<Action>>) {
         let bindings = Arc::new(Semaphore::new(CONCURRENT_BINDINGS));
         let patches = Arc::new(Semaphore::new(CONCURRENT_PATCHES));
         let mut last = Patches::new();
         loop {
             let some = tokio::select! {
-                () = cancel.cancelled() => return,
+                () = self.cancel.cancelled() => return,
                 some = actions.recv() => some,
             };
             let Some(some) = some else { return };
@@ -65,7 +69,9 @@ impl Executor {
                     Action::Bind { .. } | Action::Write { .. } => &bindings,
                     _ => &patches,
                 };
-                let Ok(permit) = permits.clone().acquire_owned().await else { return };
+                // The Lease can be lost during this wait.
+                let permit = self.cancel.run_until_cancelled(permits.clone().acquire_owned()).await;
+                let Some(Ok(permit)) = permit else { return };
                 self.begin(action, permit, &mut last);
             }
         }
@@ -77,9 +83,10 @@ impl Executor {
             Action::Bind { pod, node } => {
                 // A patch that arrived after the binding would write an outdated status.
                 let before = last.remove(&pod.uid);
+                let cancel = self.cancel.clone();
                 self.tracker.spawn(async move {
                     ended(before).await;
-                    let result = bind(client.as_ref(), &pod, &node).await;
+                    let result = bind(client.as_ref(), &pod, &node, &cancel).await;
                     if let BindResult::Failed(error) = &result {
                         let (namespace, name) = (&*pod.namespace, &*pod.name);
                         tracing::warn!(namespace, name, node = %node, %error, "binding failed");
@@ -98,7 +105,14 @@ impl Executor {
             }
             Action::Condition { pod, reason, message, since, nominated } => {
                 let status = unscheduled(&pod, reason, &message, since.as_deref(), nominated.as_deref());
-                self.patch(pod, status, permit, last);
+                self.in_order(pod.uid.clone(), last, async move {
+                    let should_retry = patch_status(client.as_ref(), &pod, status).await;
+                    drop(permit);
+                    if should_retry {
+                        tokio::time::sleep(RETRY_PAUSE).await;
+                        inbox.report(Report::ConditionFailed(pod.uid));
+                    }
+                });
             }
             Action::Nominate { pod, node } => {
                 self.patch(pod, json!({ "nominatedNodeName": node }), permit, last);
@@ -314,32 +328,47 @@ async fn create_eviction(client: &dyn ApiClient, pod: &PodRef) -> Result<(), Api
     client.create(at, bytes_of(&body), &WriteOptions::default()).await.map(drop)
 }
 
-async fn bind(client: &dyn ApiClient, pod: &PodRef, node: &str) -> BindResult {
-    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name);
-    match client.bind(at, &pod.uid, node).await {
-        Ok(()) => BindResult::Bound,
-        Err(error) if error.is_not_found() => BindResult::Gone,
-        Err(error @ ApiError::Transport { .. }) => look(client, pod, node, error).await,
-        Err(error) if error.is(Reason::Conflict) => look(client, pod, node, error).await,
-        Err(error) => BindResult::Failed(error.to_string()),
+/// Whether the API server was unreachable or overloaded.
+fn is_transient(error: &ApiError) -> bool {
+    match error {
+        ApiError::Transport { .. } => true,
+        ApiError::Status(status) => matches!(status.code, 429 | 500..=599),
     }
 }
 
-/// Reads the pod after a failed binding request, because the write may have succeeded anyway.
-async fn look(client: &dyn ApiClient, pod: &PodRef, node: &str, error: ApiError) -> BindResult {
-    match client.get(ResourceRef::new(&PODS, &pod.namespace, &pod.name)).await {
-        Ok(found) if found.uid() != pod.uid.as_ref() => BindResult::Gone,
-        Ok(found) => {
-            let value = found.to_value();
-            match value.pointer("/spec/nodeName").and_then(Value::as_str) {
-                Some(bound) if bound == node => BindResult::Bound,
-                _ => BindResult::Failed(error.to_string()),
-            }
+/// Whether the API server reports that this pod does not exist. A proxy can also respond with 404.
+fn is_deleted(pod: &PodRef, error: &ApiError) -> bool {
+    let ApiError::Status(status) = error else { return false };
+    error.is_not_found() && status.details.as_ref().is_some_and(|details| *details.name == *pod.name)
+}
+
+async fn bind(client: &dyn ApiClient, pod: &PodRef, node: &str, cancel: &CancellationToken) -> BindResult {
+    let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name);
+    let Err(error) = client.bind(at, &pod.uid, node).await else { return BindResult::Bound };
+    if is_deleted(pod, &error) {
+        return BindResult::Gone;
+    }
+
+    let may_be_bound = error.is_conflict() || (is_transient(&error) && !error.is(Reason::TooManyRequests));
+    if may_be_bound
+        && let Some(Some(result)) = cancel.run_until_cancelled(read_binding(client, pod, node)).await
+    {
+        return result;
+    }
+    // Retrying is safe, because the API server rejects a second binding.
+    BindResult::Failed(error.to_string())
+}
+
+/// Reads the outcome of a binding request, and returns `None` if it has failed. This waits for an unavailable API server,
+/// so that no other pod gets the capacity that this one may be using.
+async fn read_binding(client: &dyn ApiClient, pod: &PodRef, node: &str) -> Option<BindResult> {
+    loop {
+        match client.get(ResourceRef::new(&PODS, &pod.namespace, &pod.name)).await {
+            Ok(found) if found.uid() != pod.uid.as_ref() => return Some(BindResult::Gone),
+            Ok(found) => return (found.value_at("spec.nodeName") == node).then_some(BindResult::Bound),
+            Err(error) if is_transient(&error) => tokio::time::sleep(RETRY_PAUSE).await,
+            Err(error) => return is_deleted(pod, &error).then_some(BindResult::Gone),
         }
-        Err(e) if e.is_not_found() => BindResult::Gone,
-        // The outcome is unknown until the informer reports it. Retrying is safe, because the API server rejects a
-        // second binding.
-        Err(_) => BindResult::Failed(error.to_string()),
     }
 }
 
@@ -373,7 +402,8 @@ fn observed(pod: &PodRef, condition: &mut Value) {
     }
 }
 
-async fn patch_status(client: &dyn ApiClient, pod: &PodRef, status: Value) {
+/// Returns whether the patch failed in a way that a retry may fix.
+async fn patch_status(client: &dyn ApiClient, pod: &PodRef, status: Value) -> bool {
     let body = json!({"metadata": {"uid": pod.uid}, "status": status});
     let at = ResourceRef::new(&PODS, &pod.namespace, &pod.name).subresource("status");
     let options = WriteOptions::default();
@@ -382,8 +412,9 @@ async fn patch_status(client: &dyn ApiClient, pod: &PodRef, status: Value) {
         Err(error) if !error.is_not_found() && !error.is_conflict() => {
             let (namespace, name) = (&*pod.namespace, &*pod.name);
             tracing::warn!(namespace, name, %error, "failed to update the pod's status");
+            is_transient(&error)
         }
-        _ => {}
+        _ => false,
     }
 }
 

@@ -51,6 +51,8 @@ pub(crate) enum Report {
     Bound(Uid, Arc<str>, BindResult),
     /// The writes of a plugin for a pod, by their ticket.
     Written(Uid, u64, Result<(), WriteError>),
+    /// The pod's condition could not be written, but a retry may succeed.
+    ConditionFailed(Uid),
     /// The first pod could not be evicted for the second.
     NotEvicted(Uid, Uid),
     /// The pod could not be evicted for rebalancing.

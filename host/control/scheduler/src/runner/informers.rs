@@ -37,6 +37,7 @@ pub(crate) struct Informers {
     cancel: CancellationToken,
     watched: Arc<Mutex<HashMap<WatchKey, Running>>>,
     surroundings: Arc<Mutex<Vec<Running>>>,
+    is_secondary: bool,
 }
 
 impl Informers {
@@ -45,21 +46,27 @@ impl Informers {
         inbox: Arc<Inbox>,
         tracker: TaskTracker,
         cancel: CancellationToken,
+        is_secondary: bool,
     ) -> Self {
         let (watched, surroundings) = (Arc::default(), Arc::default());
-        Self { clients, inbox, tracker, cancel, watched, surroundings }
+        Self { clients, inbox, tracker, cancel, watched, surroundings, is_secondary }
     }
 
     /// Starts watching namespaces, Services and controllers.
     pub(crate) fn follow_surroundings(&self) {
-        for kind in Surrounding::ALL {
+        for kind in Surrounding::ALL.into_iter().chain(self.is_secondary.then_some(Surrounding::Job)) {
+            let mut options = ListOptions::default();
+            if kind == Surrounding::Job {
+                options.label_selector = orlop_batch::QUEUE_LABEL.into();
+            }
+
             let inbox = self.inbox.clone();
             let handler = move |delta: &Delta| {
                 if let Some(object) = delta.latest() {
                     inbox.surrounding(kind, object, delta.new.clone());
                 }
             };
-            let running = self.start("", kind.gvr(), ListOptions::default(), handler);
+            let running = self.start("", kind.gvr(), options, handler);
             self.surroundings.lock().push(running);
         }
     }
@@ -158,6 +165,12 @@ impl Informers {
         let client = (self.clients)(user);
         let cancel = self.cancel.child_token();
         let (sender, settled) = watch::channel(false);
+        if self.is_secondary && user.is_empty() && gvr.group == Surrounding::ResourceClaim.gvr().group {
+            // The scheduler has no permission to read devices. Built-in plugins see none.
+            sender.send_replace(true);
+            return Running { cancel, settled };
+        }
+
         let stop = cancel.clone();
         self.tracker.spawn(async move {
             tokio::select! {
@@ -182,7 +195,13 @@ async fn until_served(
     options: &ListOptions,
     settled: &watch::Sender<bool>,
 ) {
-    while let Err(error) = client.list(gvr, options).await
+    // No object has this name, so the objects are not transferred twice.
+    let probe = ListOptions {
+        field_selector: "metadata.name=-".to_owned(),
+        resource_version: Some(0),
+        ..options.clone()
+    };
+    while let Err(error) = client.list(gvr, &probe).await
         && error.is(Reason::NotFound)
     {
         if !settled.send_replace(true) {

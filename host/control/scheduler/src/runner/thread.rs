@@ -132,6 +132,7 @@ fn apply_batch(engine: &mut Engine, fairness: &mut Fairness, mut batch: Batch) {
         match report {
             Report::Bound(uid, node, result) => engine.bound(&uid, &node, result, now),
             Report::Written(uid, ticket, result) => engine.written(&uid, ticket, result, now),
+            Report::ConditionFailed(uid) => engine.condition_failed(&uid, now),
             Report::NotEvicted(victim, by) => engine.eviction_failed(&victim, &by, now),
             Report::NotRebalanced(uid) => engine.rebalance_failed(&uid, now),
             Report::Published(failed) => engine.batch_mut().published(failed),

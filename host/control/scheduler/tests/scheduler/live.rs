@@ -49,6 +49,7 @@ impl Live {
             plugins,
             config_file: config_file.map(orlop_policy_file::PolicyFile::new).unwrap_or_default(),
             seed: 1,
+            secondary: None,
         };
         let scheduler = Scheduler::new(options).unwrap();
         let cancel = CancellationToken::new();

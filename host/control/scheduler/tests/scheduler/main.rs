@@ -23,6 +23,7 @@ mod rebalancing;
 mod reference;
 mod reload;
 mod scripted;
+mod secondary;
 mod siblings;
 mod sorting;
 mod startup;

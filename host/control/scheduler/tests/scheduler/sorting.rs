@@ -50,6 +50,7 @@ fn start(file: PathBuf) -> Result<Scheduler, String> {
         plugins: Arc::new(WithSorter(Shared::default())),
         config_file: orlop_policy_file::PolicyFile::new(file),
         seed: 1,
+        secondary: None,
     });
     scheduler.map_err(|e| e.to_string())
 }
