@@ -1,1 +1,194 @@
-//! Placeholder.
+//! The users as which the host makes its requests.
+//!
+//! A custom plugin's requests impersonate `system:plugin:NAME`. Its ClusterRole covers several revisions, so it is bound
+//! to a group, which a request has only if the grants of a running revision allow it.
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue};
+use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX};
+use orlop_apimachinery::{Gvr, Object, Status, UserInfo};
+use orlop_client::authorization::{Attributes, Authorizer, Decision};
+use orlop_client::https::HttpsClient;
+use orlop_client::{
+    ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
+    WatchOptions, WatchStream, WriteOptions,
+};
+use std::sync::{Arc, OnceLock};
+
+/// Returns the group that holds a plugin's `spec.grants`.
+#[must_use]
+pub fn grants_group(plugin: &str) -> String {
+    format!("orlop:grants:{plugin}")
+}
+
+/// Creates clients that share the host's connection.
+#[derive(Clone)]
+pub struct Identities {
+    host: HttpsClient,
+    authorizer: Arc<OnceLock<Arc<dyn Authorizer>>>,
+}
+
+impl Identities {
+    #[must_use]
+    pub fn new(host: HttpsClient) -> Self {
+        Self { host, authorizer: Arc::default() }
+    }
+
+    /// Sets the authorizer of `spec.grants`, once. Until then, no grant applies.
+    pub fn set_authorizer(&self, authorizer: Arc<dyn Authorizer>) {
+        self.authorizer.get_or_init(|| authorizer);
+    }
+
+    /// Returns the client of a plugin's user, or the host's own for any other name.
+    #[must_use]
+    pub fn client(&self, user: &str) -> Arc<dyn ApiClient> {
+        match user.strip_prefix(PLUGIN_PREFIX) {
+            Some(name) => Arc::new(PluginClient {
+                identities: self.clone(),
+                user: UserInfo::plugin(name),
+                group: grants_group(name),
+            }),
+            None if user == "system:kube-scheduler" => Arc::new(self.host.without_managed_fields()),
+            None => Arc::new(self.host.clone()),
+        }
+    }
+}
+
+struct PluginClient {
+    identities: Identities,
+    user: UserInfo,
+    group: String,
+}
+
+impl PluginClient {
+    /// Returns the client for a request that needs all these verbs.
+    async fn impersonate(&self, verbs: &[&str], at: ResourceRef<'_>) -> Result<HttpsClient, Status> {
+        let value = |text: &str| {
+            HeaderValue::from_str(text)
+                .map_err(|_| Status::bad_request(format!("cannot impersonate {text:?}")))
+        };
+
+        let mut headers = HeaderMap::new();
+        headers.append("impersonate-user", value(&self.user.name)?);
+        headers.append("impersonate-group", value(GROUP_PLUGINS)?);
+        if self.is_granted(verbs, at).await {
+            headers.append("impersonate-group", value(&self.group)?);
+        }
+        Ok(self.identities.host.with_headers(headers))
+    }
+
+    async fn is_granted(&self, verbs: &[&str], at: ResourceRef<'_>) -> bool {
+        let Some(authorizer) = self.identities.authorizer.get() else { return false };
+        for verb in verbs {
+            let request = Attributes {
+                verb,
+                group: &at.gvr.group,
+                version: &at.gvr.version,
+                resource: &at.gvr.resource,
+                subresource: at.subresource,
+                namespace: at.namespace,
+                name: at.name,
+                path: "",
+            };
+            for attributes in std::iter::once(request).chain(escalation(request)) {
+                if !matches!(authorizer.authorize(&self.user, &attributes).await, Decision::Allow(_)) {
+                    return false;
+                }
+            }
+        }
+        true
+    }
+}
+
+/// Returns what else must be granted for a write that passes permissions on. The API server would let it pass on all
+/// those of the group, including those of earlier revisions.
+fn escalation(request: Attributes<'_>) -> Option<Attributes<'_>> {
+    let (verb, resource) = match (request.group, request.resource) {
+        _ if !matches!(request.verb, "create" | "update" | "patch") => return None,
+        ("rbac.authorization.k8s.io", "rolebindings") => ("bind", "roles"),
+        ("rbac.authorization.k8s.io", "clusterrolebindings") => ("bind", "clusterroles"),
+        ("rbac.authorization.k8s.io", resource) => ("escalate", resource),
+        ("orlop.dev", "plugins" | "pluginrevisions") => ("escalate", "plugins"),
+        _ => return None,
+    };
+    Some(Attributes { verb, resource, subresource: "", ..request })
+}
+
+#[async_trait]
+impl ApiClient for PluginClient {
+    fn prefers_watch_list(&self) -> bool {
+        self.identities.host.prefers_watch_list()
+    }
+
+    async fn resources(&self) -> Result<Vec<ApiResource>, ApiError> {
+        self.identities.host.resources().await
+    }
+
+    async fn get(&self, at: ResourceRef<'_>) -> Result<Arc<Object>, ApiError> {
+        self.impersonate(&["get"], at).await?.get(at).await
+    }
+
+    async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
+        let at = ResourceRef::new(gvr, &options.namespace, "");
+        self.impersonate(&["list"], at).await?.list(gvr, options).await
+    }
+
+    async fn watch(&self, gvr: &Gvr, options: &WatchOptions) -> Result<WatchStream, ApiError> {
+        let at = ResourceRef::new(gvr, &options.namespace, "");
+        self.impersonate(&["watch"], at).await?.watch(gvr, options).await
+    }
+
+    async fn create(
+        &self,
+        at: ResourceRef<'_>,
+        body: Bytes,
+        options: &WriteOptions,
+    ) -> Result<Arc<Object>, ApiError> {
+        self.impersonate(&["create"], at).await?.create(at, body, options).await
+    }
+
+    async fn update(
+        &self,
+        at: ResourceRef<'_>,
+        body: Bytes,
+        options: &WriteOptions,
+    ) -> Result<Arc<Object>, ApiError> {
+        self.impersonate(&["update"], at).await?.update(at, body, options).await
+    }
+
+    async fn patch(
+        &self,
+        at: ResourceRef<'_>,
+        patch: PatchType,
+        body: Bytes,
+        options: &WriteOptions,
+    ) -> Result<Arc<Object>, ApiError> {
+        let has_uid = || Object::from_json(body.clone()).is_ok_and(|object| !object.uid().is_empty());
+        let may_create = patch == PatchType::Apply && at.subresource.is_empty() && !has_uid();
+
+        let verbs: &[&str] = if may_create { &["patch", "create"] } else { &["patch"] };
+        self.impersonate(verbs, at).await?.patch(at, patch, body, options).await
+    }
+
+    async fn delete(&self, at: ResourceRef<'_>, options: &DeleteOptions) -> Result<(), ApiError> {
+        self.impersonate(&["delete"], at).await?.delete(at, options).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passing_permissions_on_needs_its_own_grant() {
+        let needs = |verb, group, resource| {
+            escalation(Attributes { verb, group, resource, ..Attributes::default() }).map(|it| it.verb)
+        };
+
+        assert_eq!(needs("create", "rbac.authorization.k8s.io", "rolebindings"), Some("bind"));
+        assert_eq!(needs("patch", "rbac.authorization.k8s.io", "roles"), Some("escalate"));
+        assert_eq!(needs("delete", "rbac.authorization.k8s.io", "roles"), None);
+        assert_eq!(needs("create", "", "secrets"), None);
+    }
+}

@@ -2,7 +2,7 @@
 //!
 //! The paths and parameters are those of the clients in `k8s.io/metrics`.
 
-use crate::cache::Caches;
+use crate::cache::{API_SERVICES, Caches};
 use crate::live::{message, no_matches, within_timeout};
 use crate::paths;
 use orlop_apimachinery::gvk::split_api_version;
@@ -13,7 +13,6 @@ use orlop_client::ResourceRef;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
 const CUSTOM: &str = "custom.metrics.k8s.io";
 /// The versions of [`CUSTOM`] that can be read; the last one is preferred among equals.
 const CUSTOM_VERSIONS: [&str; 2] = ["v1beta1", "v1beta2"];

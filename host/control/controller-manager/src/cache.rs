@@ -10,6 +10,7 @@ use crate::paths;
 use crate::read_view::index_values;
 use crate::served::Served;
 use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
 use orlop_client::informer::Key as ObjectKey;
 use orlop_client::{ApiClient, ApiResource, Cache, Delta, Informer, ListOptions};
@@ -25,6 +26,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+pub(crate) static CRDS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
+pub(crate) static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
 
 /// The maximum number of label indexes per resource. They speed up selectors.
 const MAX_LABELS: usize = 8;
@@ -484,11 +487,47 @@ impl Caches {
         });
     }
 
+    /// Whether a resource that discovery lacks may have objects. Discovery is incomplete while kube-apiserver starts,
+    /// and while an aggregated API server is unavailable.
+    pub(crate) fn is_defined(&self, gvr: &Gvr) -> bool {
+        let has = |definitions: &Gvr, name: String, defines: &dyn Fn(&Object) -> bool| {
+            self.existing(definitions).is_some_and(|shared| {
+                shared.cache.resource_version() == 0
+                    || shared.cache.get("", &name).is_some_and(|it| defines(&it))
+            })
+        };
+        let serves_version = |crd: &Object| {
+            let versions = crd.value_at("spec.versions");
+            list(&versions).iter().any(|version| version["name"] == *gvr.version && version["served"] == true)
+        };
+        let is_unavailable = |service: &Object| {
+            service.value_at("spec.service").is_object()
+                && !self
+                    .served()
+                    .all()
+                    .iter()
+                    .any(|it| it.gvr.group == gvr.group && it.gvr.version == gvr.version)
+        };
+
+        has(&CRDS, gvr.group_resource(), &serves_version)
+            || has(&API_SERVICES, format!("{}.{}", gvr.version, gvr.group), &is_unavailable)
+    }
+
     /// Stops the informers of resources that are neither served nor used.
     pub(crate) fn sweep(&self) {
         let served = self.served();
+        self.stop_unused_except(|gvr| served.serves(gvr));
+    }
+
+    /// Stops all unused informers. The permission to watch can end with the last controller that needs it, and a
+    /// later controller must not start from the cache that is left.
+    pub(crate) fn stop_unused(&self) {
+        self.stop_unused_except(|_| false);
+    }
+
+    fn stop_unused_except(&self, keep: impl Fn(&Gvr) -> bool) {
         self.shared.lock().retain(|gvr, shared| {
-            let stays = Arc::strong_count(shared) > 1 || served.serves(gvr);
+            let stays = Arc::strong_count(shared) > 1 || keep(gvr);
             if !stays {
                 shared.cancel.cancel();
             }
@@ -558,6 +597,15 @@ impl Caches {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_resource_may_exist_until_the_crds_are_known() {
+        let client = orlop_testkit::MemoryApi::new().client();
+        let caches = Caches::new(client, Vec::new(), TaskTracker::new(), CancellationToken::new());
+
+        let _unsynced = caches.resource(&CRDS);
+        assert!(caches.is_defined(&Gvr::new("example.com", "v1", "widgets")));
+    }
 
     #[tokio::test]
     async fn resources_neither_served_nor_used_are_not_watched() {

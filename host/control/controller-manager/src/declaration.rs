@@ -198,6 +198,19 @@ impl Declaration {
         all
     }
 
+    /// The resources that the host watches to find keys and to prune safely, without showing them to the plugin.
+    #[must_use]
+    pub fn auxiliary_resources(&self) -> BTreeSet<Gvr> {
+        let rules = self.watches.iter().flat_map(|watch| &watch.keys);
+        let linked = rules.filter_map(|rule| match rule {
+            KeyRule::Controller { then: Some(then), .. } => {
+                Some(Gvr::from_api_version(&then.api_version, &then.resource))
+            }
+            _ => Some(rule.link()?.gvr()),
+        });
+        linked.chain((!self.owns.is_empty()).then(|| crate::desired::PVCS.clone())).collect()
+    }
+
     /// The primaries that have a finalizer, which stays on their objects when the plugin is deleted.
     pub fn finalizers(&self) -> impl Iterator<Item = &Primary> {
         self.primaries.iter().filter(|primary| !primary.finalizer.is_empty())

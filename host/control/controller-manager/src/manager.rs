@@ -4,10 +4,9 @@
 //! current batch of writes. Once those are visible, the new revision starts on a new queue with every object as a key,
 //! so there is no state to migrate. Other controllers are not delayed.
 
-use crate::cache::{Caches, Shared, Subscription};
+use crate::cache::{API_SERVICES, CRDS, Caches, Shared, Subscription};
 use crate::controller::Controller;
 use crate::framework::{Clients, ControllerSpec};
-use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, ApiResource, Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -24,6 +23,7 @@ pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
 /// The delay before failed discovery is retried.
 const RETRY: Duration = Duration::from_secs(1);
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The manager's settings.
 #[derive(Clone)]
@@ -267,10 +267,15 @@ impl ControllerManager {
         controller.cancel.cancel();
         let status = StatusHandle { name, all: self.statuses.clone() };
         let caches = term.caches.clone();
+        let is_replaced = self.specs.borrow().contains_key(&status.name);
         term.tasks.spawn(async move {
             finished(&status.name, controller.task).await;
             status.update(|s| s.running = false);
-            caches.sweep();
+            if is_replaced {
+                caches.sweep();
+            } else {
+                caches.stop_unused();
+            }
         })
     }
 }
@@ -303,20 +308,22 @@ async fn definitions(
     tasks: &TaskTracker,
     cancel: &CancellationToken,
 ) -> Vec<(Subscription, Arc<Shared>)> {
-    static DEFINITIONS: [Gvr; 2] = [
-        Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions"),
-        Gvr::new("apiregistration.k8s.io", "v1", "apiservices"),
-    ];
     let defined = Arc::new(Notify::new());
     let mut watched = Vec::new();
-    for gvr in DEFINITIONS.iter().filter(|gvr| caches.served().serves(gvr)) {
+    for gvr in [&CRDS, &API_SERVICES].into_iter().filter(|gvr| caches.served().serves(gvr)) {
         let (shared, defined) = (caches.resource(gvr), defined.clone());
         watched.push((shared.subscribe(move |_| defined.notify_one()).await, shared));
     }
     let caches = caches.clone();
     tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
+        let mut delay = DISCOVERY_INTERVAL;
         loop {
-            let _either = tokio::time::timeout(Duration::from_secs(30), defined.notified()).await;
+            match tokio::time::timeout(delay, defined.notified()).await {
+                // kube-apiserver updates discovery some time after it has reported the change.
+                Ok(()) => delay = RETRY,
+                Err(_) if delay < DISCOVERY_INTERVAL => delay = (delay * 3).min(DISCOVERY_INTERVAL),
+                Err(_) => caches.stop_unused(),
+            }
             caches.serve(discover(client.as_ref()).await);
         }
     }));

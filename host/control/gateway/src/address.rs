@@ -71,6 +71,14 @@ fn may_resolve_to(name: &str, address: IpAddr) -> bool {
     if name == "localhost" { address.is_loopback() } else { is_routable(address) }
 }
 
+/// Returns the namespace and the name of the Service that a host name refers to.
+pub(crate) fn service(host: &str) -> Option<(&str, &str)> {
+    match host.split('.').collect::<Vec<_>>()[..] {
+        [name, namespace, "svc"] | [name, namespace, "svc", "cluster", "local"] => Some((namespace, name)),
+        _ => None,
+    }
+}
+
 /// Resolves the names of one endpoint.
 #[derive(Clone)]
 pub(crate) struct Resolver {
@@ -85,11 +93,9 @@ impl Resolver {
 
     async fn allowed_addresses(&self, name: &str) -> Result<Vec<IpAddr>, ResolveError> {
         // Masters do not use the cluster's DNS.
-        let mut addresses = match name.split('.').collect::<Vec<_>>()[..] {
-            [service, namespace, "svc"] | [service, namespace, "svc", "cluster", "local"] => {
-                vec![self.cluster_ip(namespace, service).await?]
-            }
-            _ => self.query(name.to_owned()).await?,
+        let mut addresses = match service(name) {
+            Some((namespace, service)) => vec![self.cluster_ip(namespace, service).await?],
+            None => self.query(name.to_owned()).await?,
         };
 
         addresses.retain(|address| may_resolve_to(name, *address));

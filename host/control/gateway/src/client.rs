@@ -196,6 +196,9 @@ impl EndpointClient {
         let credentials = match self.api.get(ResourceRef::new(&SECRETS, NAMESPACE, name)).await {
             Ok(secret) => Credentials::read(&secret.to_value(), &self.plugin, &self.endpoint, url),
             Err(error) if error.is_not_found() => Err(CredentialsError::NotFound),
+            Err(error) if error.is(orlop_apimachinery::Reason::Forbidden) => {
+                Err(CredentialsError::Forbidden(self.plugin.to_string()))
+            }
             Err(error) => Err(CredentialsError::Read(Box::new(error))),
         };
         credentials.map_err(|source| GatewayError::Secret { name: name.clone(), source })

@@ -21,6 +21,8 @@ pub(crate) const NAMESPACE: &str = "kube-system";
 pub enum CredentialsError {
     #[error("it does not exist; create it")]
     NotFound,
+    #[error("the plugin host may not get it; run `orlop plugin grant {0}`")]
+    Forbidden(String),
     #[error(transparent)]
     Read(Box<orlop_client::ApiError>),
     #[error("the plugin {0} may not use it; add that name to the Secret's key `plugins`")]

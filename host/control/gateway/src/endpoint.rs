@@ -159,6 +159,15 @@ pub enum UrlError {
 }
 
 impl Endpoint {
+    /// Returns the names of the Services that the gateway reads to reach it.
+    #[must_use]
+    pub fn services(&self) -> Vec<String> {
+        let url = parse(&self.url).ok();
+        let others = self.allowed_hosts.iter().filter_map(|host| host.split(':').next());
+        let hosts = url.iter().filter_map(|url| url.host_str()).chain(others);
+        hosts.filter_map(crate::address::service).map(|(_, name)| name.to_owned()).collect()
+    }
+
     /// The maximum number of named endpoints per plugin.
     pub const MAX_NAMED: usize = 64;
 

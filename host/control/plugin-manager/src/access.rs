@@ -28,9 +28,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 mod reads;
+mod requests;
 mod review;
 
 pub(crate) use reads::{Denied, Reader};
+pub use requests::Requests;
 pub(crate) use review::Reviews;
 
 /// Returns the user with this name and its groups: plugin groups for `system:plugin:…` and service account groups for

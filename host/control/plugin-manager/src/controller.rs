@@ -332,7 +332,7 @@ impl ControllerInstance for WasmInstance {
 }
 
 /// Returns the intersection of two lists of permissions.
-fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
+pub(crate) fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
     fn common(a: &[String], b: &[String]) -> Vec<String> {
         let mut all = BTreeSet::new();
         for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (x, y))) {

@@ -9,8 +9,8 @@ use crate::access::{self, Access};
 use crate::set::ActivePlugin;
 use merge::SchemaConflict;
 use orlop_apimachinery::json::text;
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use orlop_apimachinery::{Gvr, Object, Reason};
+use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_plugin::Digest;
 use serde_json::{Value, json};
 
@@ -31,7 +31,7 @@ pub(crate) struct CrdError {
 
 impl CrdError {
     pub(crate) const fn is_forbidden(&self) -> bool {
-        matches!(*self.cause, Cause::Forbidden { .. })
+        matches!(*self.cause, Cause::Forbidden { .. } | Cause::HostForbidden { .. })
     }
 }
 
@@ -39,6 +39,8 @@ impl CrdError {
 enum Cause {
     #[error("the plugin may not {verb} CRDs; run `orlop plugin grant {plugin}`")]
     Forbidden { plugin: String, verb: &'static str },
+    #[error("{error}; run `orlop plugin grant {plugin}`")]
+    HostForbidden { plugin: String, error: ApiError },
     #[error(
         "the existing one does not belong to this plugin, and cannot store {path}; update it, or hand it over with \
          the annotation {OWNER}={plugin}"
@@ -90,8 +92,12 @@ impl Installation<'_> {
                 Err(error) if error.is_not_found() => self.create(name, wanted).await,
                 Err(error) => Err(error.into()),
             };
-            if !matches!(&result, Err(Cause::Api(error)) if error.is_conflict()) {
-                return result;
+            match result {
+                Err(Cause::Api(error)) if error.is_conflict() => {}
+                Err(Cause::Api(error)) if is_unauthorized(&error) => {
+                    return Err(Cause::HostForbidden { plugin: self.plugin.object.clone(), error });
+                }
+                result => return result,
             }
         }
     }
@@ -106,8 +112,18 @@ impl Installation<'_> {
             "spec": wanted["spec"],
         });
         self.set_metadata(&mut crd, wanted);
+        let at = ResourceRef::new(&CRDS, "", "");
+        match self.client.create(at, crd.to_string().into(), &WriteOptions::default()).await {
+            Err(error) if is_unauthorized(&error) => {}
+            result => return Ok(result.map(drop)?),
+        }
+
+        // RBAC can restrict only an apply to certain names. The version makes it fail if the CRD exists by now.
+        crd["metadata"]["resourceVersion"] = "1".into();
+        let options =
+            WriteOptions { field_manager: "orlop-plugin-manager".to_owned(), ..WriteOptions::default() };
         self.client
-            .create(ResourceRef::new(&CRDS, "", ""), crd.to_string().into(), &WriteOptions::default())
+            .patch(ResourceRef { name, ..at }, PatchType::Apply, crd.to_string().into(), &options)
             .await?;
         Ok(())
     }
@@ -154,6 +170,11 @@ impl Installation<'_> {
         annotations[OWNER] = self.plugin.object.as_str().into();
         annotations[APPLIED] = digest(wanted).into();
     }
+}
+
+/// Whether authorization has denied a request. Only the message distinguishes that from a denial by admission.
+fn is_unauthorized(error: &ApiError) -> bool {
+    error.is(Reason::Forbidden) && error.to_string().contains(" is forbidden: User ")
 }
 
 fn digest(definition: &Value) -> String {

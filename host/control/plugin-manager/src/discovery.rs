@@ -18,6 +18,9 @@ use tokio_util::sync::CancellationToken;
 
 /// The delay before failed discovery is retried, and between two looks for a missing resource.
 const RETRY: Duration = Duration::from_secs(2);
+/// A resource that is still missing after this many looks is looked for once in [`SLOW_RETRY`].
+const FAST_RETRIES: u32 = 30;
+const SLOW_RETRY: Duration = Duration::from_secs(30);
 
 /// The latest discovery result.
 #[derive(Default)]
@@ -56,6 +59,22 @@ impl Discovery {
         found
     }
 
+    /// Waits until discovery is due. Takes and returns the number of consecutive looks without a changed definition.
+    async fn wait(&self, defined: &Notify, mut retries: u32) -> u32 {
+        loop {
+            let delay = if retries < FAST_RETRIES { RETRY } else { SLOW_RETRY };
+            if tokio::time::timeout(delay, defined.notified()).await.is_ok() {
+                return 0;
+            }
+
+            // The first look after a change may have come too early.
+            if retries == 0 || self.is_wanted.load(Ordering::Relaxed) {
+                return retries.saturating_add(1);
+            }
+            retries = 1;
+        }
+    }
+
     /// Keeps the result up to date until `cancel` fires, and notifies `changed` of changes.
     pub(crate) async fn follow(
         &self,
@@ -70,6 +89,7 @@ impl Discovery {
         });
         let (_cache, following) = definitions.start(cancel);
         let discovering = async {
+            let mut retries = 0;
             loop {
                 match client.resources().await {
                     Ok(resources) => {
@@ -79,9 +99,7 @@ impl Discovery {
                             *self.served.write() = served;
                             changed.notify_one();
                         }
-                        while tokio::time::timeout(RETRY, defined.notified()).await.is_err()
-                            && !self.is_wanted.load(Ordering::Relaxed)
-                        {}
+                        retries = self.wait(&defined, retries).await;
                     }
                     Err(error) => {
                         tracing::warn!(%error, "the resources of the API could not be discovered, retrying");

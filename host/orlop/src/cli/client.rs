@@ -96,6 +96,12 @@ pub(super) fn connect(config: kube::Config) -> Result<kube::Client> {
     kube::Client::try_from(config).context("cannot use the kubeconfig")
 }
 
+/// Creates a client for the host's libraries on an existing connection.
+pub(super) fn api_client(client: &kube::Client) -> HttpsClient {
+    let transport = KubeTransport { server: "request failed".to_owned(), client: client.clone() };
+    HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT, READ_TIMEOUT)
+}
+
 /// Reads one file. As in kubectl, an empty `current-context` does not hide that of a later file.
 pub(super) fn read(file: &Path) -> Result<Kubeconfig> {
     let mut kubeconfig = Kubeconfig::read_from(file)?;

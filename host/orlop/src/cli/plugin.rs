@@ -4,18 +4,20 @@
 //! on success; 1 for a negative result (a test failed, performance regressed, decisions differ, or the cluster rejected
 //! the plugin); 2 if the command could not run.
 
-mod api;
+pub(super) mod api;
+pub(super) mod attached;
 mod audit;
 mod audit_flags;
 mod author;
 mod cluster;
 mod delete;
 mod endpoints;
-mod finalizers;
+pub(super) mod finalizers;
 mod inspect;
 mod list;
 mod permissions;
 mod profiles;
+mod rbac;
 mod registry;
 mod show;
 mod spec;
@@ -64,8 +66,11 @@ pub(crate) enum PluginCommand {
     Status(NameArgs),
     /// Grant a plugin its missing permissions through `spec.grants`; you must hold them yourself
     ///
-    /// With --endpoint or --registry, this grants only those endpoints.
+    /// With --endpoint or --registry, this grants only those endpoints. With `orlop attach`, it also updates the
+    /// plugin's RBAC objects.
     Grant(endpoints::GrantArgs),
+    /// Print the RBAC objects that a plugin needs with `orlop attach`, to manage them with another tool
+    Rbac(rbac::RbacArgs),
     /// Revoke endpoints or registries from all revisions of a controller or an admission plugin
     Revoke(endpoints::RevokeArgs),
     /// Show what an admission plugin would do to the existing objects if they were created now
@@ -359,7 +364,7 @@ pub(crate) struct Connection {
 }
 
 /// The result of a command that ran to completion.
-enum Verdict {
+pub(super) enum Verdict {
     Success,
     Failure,
 }
@@ -379,6 +384,7 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::Disable(args) => block_on(profiles::disable(args)),
         PluginCommand::Status(args) => block_on(status::status(args)),
         PluginCommand::Grant(args) => block_on(endpoints::grant(args)),
+        PluginCommand::Rbac(args) => block_on(rbac::print(args)),
         PluginCommand::Revoke(args) => block_on(endpoints::revoke(args)),
         PluginCommand::Audit(args) => block_on(audit::audit(args)),
         PluginCommand::Push(args) => block_on(registry::push(args)),
@@ -392,6 +398,11 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::Promote(args) => block_on(cluster::promote(args)),
         PluginCommand::Rollback(args) => block_on(cluster::rollback(args)),
     };
+    exit_code(ended)
+}
+
+/// Prints the error of a command, if it has one.
+pub(super) fn exit_code(ended: anyhow::Result<Verdict>) -> ExitCode {
     match ended {
         Ok(Verdict::Success) => ExitCode::SUCCESS,
         Ok(Verdict::Failure) => ExitCode::from(1),

@@ -5,15 +5,19 @@
 use super::applied;
 use super::kinds::Child;
 use super::writer::{Edit, ObjectId, Writer};
-use crate::cache::{Caches, IndexKind};
+use crate::apply::VISIBILITY_TIMEOUT;
+use crate::cache::{Caches, IndexKind, Shared};
 use crate::plan::Failure;
-use orlop_apimachinery::Object;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
+use orlop_apimachinery::{Gvr, Object};
 use orlop_retention::{PRUNE, has_foreign_data, is_disposable, managed_fields};
 use serde_json::{Value, json};
 use std::collections::HashSet;
+use std::sync::Arc;
+
+pub(crate) static PVCS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
 
 /// Why a child is kept.
 #[derive(Debug, thiserror::Error)]
@@ -91,14 +95,36 @@ pub(super) fn would_empty_secret(desired: &Value, live: &Value, manager: &str) -
         && annotation(desired).or(annotation(live)) != Some("true")
 }
 
-/// Checks what the garbage collector would delete after the child, in the garbage collector's own indexes.
-fn check_dependents(caches: &Caches, child: &Object, manager: &str) -> Result<(), Retention> {
-    let watched: Vec<_> = caches.served().collectable().filter_map(|it| caches.existing(&it.gvr)).collect();
+/// Returns the caches in which to look for dependents. If the garbage collector runs in this process, they are its
+/// own. Otherwise they have the PVCs, and whatever controllers watch.
+async fn dependent_caches(caches: &Caches) -> Result<Vec<Arc<Shared>>, Failure> {
+    let served = caches.served();
+    let pvcs = served.collects(&PVCS).then(|| caches.resource(&PVCS));
+    if let Some(pvcs) = &pvcs
+        && tokio::time::timeout(VISIBILITY_TIMEOUT, pvcs.cache.synced()).await != Ok(true)
+    {
+        return Err(Failure {
+            op: "list",
+            resource: PVCS.resource.to_string(),
+            reason: "Timeout".to_owned(),
+            message: "no child is pruned until it is known whether it owns a PVC".to_owned(),
+        });
+    }
+
+    let watched: Vec<_> = served.collectable().filter_map(|it| caches.existing(&it.gvr)).collect();
+    for shared in &watched {
+        shared.ensure_index(&IndexKind::Owners);
+    }
+    Ok(watched)
+}
+
+/// Checks what the garbage collector would delete after the child.
+fn check_dependents(watched: &[Arc<Shared>], child: &Object, manager: &str) -> Result<(), Retention> {
     let mut seen = HashSet::new();
     let mut owners = vec![child.meta().uid.clone()];
 
     while let Some(owner) = owners.pop() {
-        for shared in &watched {
+        for shared in watched {
             for dependent in shared.by_index_in(&IndexKind::Owners, &owner, child.namespace()) {
                 if seen.insert(dependent.meta().uid.clone()) {
                     check_live(&dependent, manager)
@@ -146,7 +172,12 @@ pub(super) async fn prune(
     primary: &Object,
     children: Vec<&Child>,
 ) -> Result<(), Failure> {
+    if children.is_empty() {
+        return Ok(());
+    }
+
     let controller = writer.controller;
+    let watched = dependent_caches(&controller.cluster_caches).await?;
     let manager = writer.child_manager();
     let mut result = Ok(());
 
@@ -157,8 +188,8 @@ pub(super) async fn prune(
         }
 
         let id = ObjectId::of(gvr, object);
-        let checked = check_live(object, &manager)
-            .and_then(|()| check_dependents(&controller.cluster_caches, object, &manager));
+        let checked =
+            check_live(object, &manager).and_then(|()| check_dependents(&watched, object, &manager));
         if let Err(reason) = &checked
             && !matches!(reason, Retention::OptedOut)
         {

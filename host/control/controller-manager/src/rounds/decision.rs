@@ -213,7 +213,7 @@ impl Decision<'_> {
             if matches!(self.role, Role::Deciding { .. }) {
                 self.transcript.dependencies.push(source.dependents.add(&self.input.key, &filter));
             }
-            Ok(Content::Objects(gvr, source.read(caches, &filter)?))
+            Ok(Content::Objects(gvr, source.read(&self.context.controller, &filter)?))
         });
 
         result.unwrap_or_else(|error| {

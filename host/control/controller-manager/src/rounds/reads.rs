@@ -162,10 +162,14 @@ impl Source {
     }
 
     /// Returns the objects, sorted by namespace and name.
-    pub(super) fn read(&self, caches: &Caches, filter: &Filter<'_>) -> Result<Vec<Arc<Object>>, ReadError> {
+    pub(super) fn read(
+        &self,
+        controller: &Controller,
+        filter: &Filter<'_>,
+    ) -> Result<Vec<Arc<Object>>, ReadError> {
         let shared = &self.shared;
-        let is_served = caches.served().serves(&shared.gvr);
-        if !is_served && shared.cache.is_empty() {
+        let is_served = controller.caches.served().serves(&shared.gvr);
+        if !is_served && shared.cache.is_empty() && !controller.cluster_caches.is_defined(&shared.gvr) {
             return Err(ReadError::NotServed(shared.gvr.clone()));
         }
         if !is_served || shared.cache.resource_version() == 0 {

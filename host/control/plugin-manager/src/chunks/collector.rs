@@ -6,10 +6,10 @@
 use super::{CHUNKS, UNUSED};
 use crate::manager::REVISIONS;
 use crate::object::PLUGINS;
-use orlop_apimachinery::{ErrorChain, Object};
+use orlop_apimachinery::{ErrorChain, Object, ObjectError};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
 use serde::Deserialize;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,6 +22,8 @@ pub(super) const GRACE_PERIOD: Duration = Duration::from_hours(1);
 pub(super) enum CollectError {
     #[error(transparent)]
     Api(#[from] ApiError),
+    #[error("invalid list of PluginChunks")]
+    List(#[source] ObjectError),
     #[error("cannot parse the source of {object}")]
     Source {
         object: String,
@@ -51,7 +53,7 @@ pub(super) struct Collector {
 
 impl Collector {
     pub(super) async fn collect(&mut self, client: &dyn ApiClient, now: Instant) -> Result<(), CollectError> {
-        let chunks = client.list(&CHUNKS, &ListOptions::default()).await?.items;
+        let chunks = list_chunks(client).await?;
         if chunks.is_empty() {
             return Ok(());
         }
@@ -81,6 +83,42 @@ impl Collector {
 
         self.labeled_since = labeled_since;
         Ok(())
+    }
+}
+
+/// Returns at least the metadata of all chunks. A remote server sends them in pages, so they are never all in memory.
+async fn list_chunks(client: &dyn ApiClient) -> Result<Vec<Arc<Object>>, CollectError> {
+    #[derive(Deserialize)]
+    struct Page {
+        metadata: Value,
+        items: Vec<Item>,
+    }
+    #[derive(Deserialize)]
+    struct Item {
+        metadata: Value,
+    }
+
+    if !client.prefers_watch_list() {
+        return Ok(client.list(&CHUNKS, &ListOptions::default()).await?.items);
+    }
+
+    let mut chunks = Vec::new();
+    let mut next = String::new();
+    loop {
+        let body =
+            client.query(ResourceRef::new(&CHUNKS, "", ""), &[("limit", "8"), ("continue", &next)]).await?;
+        let page: Page =
+            serde_json::from_slice(&body).map_err(ObjectError::Malformed).map_err(CollectError::List)?;
+        for Item { metadata } in page.items {
+            chunks.push(Arc::new(
+                Object::from_value(&json!({ "metadata": metadata })).map_err(CollectError::List)?,
+            ));
+        }
+
+        page.metadata["continue"].as_str().unwrap_or_default().clone_into(&mut next);
+        if next.is_empty() {
+            return Ok(chunks);
+        }
     }
 }
 

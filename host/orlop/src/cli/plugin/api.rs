@@ -21,13 +21,15 @@ pub(super) async fn client(connection: &Connection) -> Result<kube::Client> {
     Kubeconfigs::new(connection.kubeconfig.as_deref()).kube_client().await
 }
 
-pub(super) fn api(client: kube::Client, kind: &str, resource: &str) -> Api<DynamicObject> {
+pub(in crate::cli) fn api(client: kube::Client, kind: &str, resource: &str) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk(&PLUGINS.group, &PLUGINS.version, kind);
     Api::all_with(client, &ApiResource::from_gvk_with_plural(&kind, resource))
 }
 
 pub(super) async fn plugins(connection: &Connection) -> Result<Api<DynamicObject>> {
-    Ok(api(client(connection).await?, "Plugin", &PLUGINS.resource))
+    let client = client(connection).await?;
+    super::attached::check(&client).await?;
+    Ok(api(client, "Plugin", &PLUGINS.resource))
 }
 
 /// Returns a field as text, or an empty string if it is absent.

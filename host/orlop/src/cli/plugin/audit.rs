@@ -2,9 +2,9 @@
 //!
 //! The plugin runs in this process, and sees only what the user may list. Nothing is written.
 
-use super::api::{get, plugins};
+use super::api::{client, get, plugins};
 use super::{Connection, Verdict, author, inspect, registry, show, spec};
-use crate::cli::client::Kubeconfigs;
+use crate::cli::client::{Kubeconfigs, api_client};
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_apimachinery::Object;
 use orlop_client::{ApiClient, ListOptions};
@@ -90,23 +90,31 @@ async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
     }
     let object = get(&plugins(&args.connection).await?, &args.plugin).await?;
     let spec = PluginSpec::of(&Object::from_value(&serde_json::to_value(object)?)?)?;
+    let Some(wasm) = fetch(&spec, client(&args.connection)).await? else {
+        bail!("only the masters have the module of {}; pass a copy of its file instead", args.plugin);
+    };
+    Ok((wasm, spec))
+}
+
+/// Returns the module of a spec, unless it is a file on another host. It connects only to read chunks.
+pub(super) async fn fetch(
+    spec: &PluginSpec,
+    connect: impl Future<Output = Result<kube::Client>>,
+) -> Result<Option<Vec<u8>>> {
     let wasm = if let Some(text) = &spec.source.inline {
         unpack_text(text)?
     } else if let Some(names) = &spec.source.chunks {
-        let kubeconfigs = Kubeconfigs::new(args.connection.kubeconfig.as_deref());
-        orlop_plugin_manager::chunks::read(&kubeconfigs.https_client().await?, names).await?
+        orlop_plugin_manager::chunks::read(&api_client(&connect.await?), names).await?
     } else if let Some(image) = &spec.source.image {
         registry::load(format!("oci://{}", image.trim_start_matches("oci://")).as_ref()).await?.0
     } else if let Some((_, wasm)) =
         crate::embedded::PLUGINS.iter().find(|(name, _)| spec.source.builtin.as_deref() == Some(name))
     {
         wasm.unpack()?
-    } else if let Some(wasm) = local_copy(&spec) {
-        wasm
     } else {
-        bail!("only the masters have the module of {}; pass a copy of its file instead", args.plugin);
+        return Ok(local_copy(spec));
     };
-    Ok((wasm, spec))
+    Ok(Some(wasm))
 }
 
 /// Returns the module of `source.file` if this host has it too, as with `orlop dev`.

@@ -1,10 +1,12 @@
 //! Plugin objects of a running cluster: apply, history, promote, rollback.
 
 use super::api::{
-    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, client, field, get, is_built_in, items, namespaces, number,
-    plugins, until,
+    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, field, get, is_built_in, items, namespaces, number, plugins,
+    until,
 };
+use super::attached::{self, Liveness};
 use super::inspect::warn;
+use super::rbac::{self, Revisions};
 use super::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, revise, signature};
 use super::{ApplyArgs, NameArgs, PromoteArgs, RollbackArgs, Verdict, show};
 use super::{finalizers, permissions, registry, upload};
@@ -58,7 +60,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         (None, Some(reference)) => ModuleLocation::Image(reference),
         (None, None) => ModuleLocation::Inline,
     };
-    let located = place.locate(&wasm)?;
+    let mut located = place.locate(&wasm)?;
     let plugins = plugins(&args.connection).await?;
     let name = match args.name {
         Some(name) => name,
@@ -66,6 +68,10 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     };
 
     let client = plugins.clone().into_client();
+    if attached::is_attached(&client).await? {
+        located.fit_kubernetes(&wasm)?;
+    }
+
     let current = plugins.get_opt(&name).await?;
     let is_confined = match &settings.confinement {
         Confinement::Keep => current.as_ref().and_then(namespaces).is_some(),
@@ -88,6 +94,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
 
     let Written { generation, is_change, kept_config } =
         write(&plugins, &name, &found, &located, &settings).await?;
+    let has_new_roles = rbac::write_or_note(&plugins, &name, Revisions::Applied(&found.manifest)).await;
     // Until now nothing referred to the chunks, so a very slow upload may have lost its first ones.
     upload::upload(client, &located.chunks).await?;
 
@@ -98,7 +105,12 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     settings.grants.iter().for_each(|rule| println!("granted: {}", permissions::format_rule(rule)));
     if !is_change {
         // A master retries an active revision that lacked a chunk less often than a new one.
-        wait_for_recheck(&plugins, &name, if uploaded > 0 { TIMEOUT } else { RECHECK_TIMEOUT }).await?;
+        wait_for_recheck(
+            &plugins,
+            &name,
+            if uploaded > 0 || has_new_roles { TIMEOUT } else { RECHECK_TIMEOUT },
+        )
+        .await?;
     }
     let wanted = found.digest.to_string();
     let is_expected = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
@@ -122,7 +134,11 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
 
 /// Waits for the cluster to recheck a plugin that lacked a permission or a chunk. Either may have been added since,
 /// without a change to the object.
-async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<()> {
+pub(super) async fn wait_for_recheck(
+    plugins: &Api<DynamicObject>,
+    name: &str,
+    timeout: Duration,
+) -> Result<()> {
     let lacks =
         |c: &Value| c["type"] == "Ready" && (c["reason"] == FORBIDDEN || c["reason"] == CHUNK_MISSING);
     until(plugins, name, timeout, |p| !items(p, "/status/conditions").iter().any(lacks)).await.map(drop)
@@ -180,7 +196,9 @@ pub(super) async fn settle(
     is_expected: impl Fn(&DynamicObject) -> bool,
 ) -> Result<DynamicObject> {
     let (begin, mut shown, mut waiting_since) = (Instant::now(), String::new(), None);
+    let mut liveness = Liveness::new(plugins.clone().into_client());
     loop {
+        liveness.check().await?;
         let plugin = get(plugins, name).await?;
         let state = field(&plugin, "/status/state");
         let message = show::printable(&field(&plugin, "/status/message"));
@@ -355,7 +373,7 @@ fn kebab(name: &str) -> String {
 }
 
 /// Lists the revisions of a plugin, sorted by number.
-async fn revisions(client: kube::Client, name: &str) -> Result<Vec<DynamicObject>> {
+pub(super) async fn revisions(client: kube::Client, name: &str) -> Result<Vec<DynamicObject>> {
     let all = api(client, "PluginRevision", "pluginrevisions");
     let of = ListParams::default().fields(&format!("spec.plugin={name}"));
     let mut found = all.list(&of).await.context("cannot list the plugin's revisions")?.items;
@@ -364,9 +382,17 @@ async fn revisions(client: kube::Client, name: &str) -> Result<Vec<DynamicObject
 }
 
 pub(super) async fn history(args: NameArgs) -> Result<Verdict> {
-    let client = client(&args.connection).await?;
-    let plugin = get(&api(client.clone(), "Plugin", &PLUGINS.resource), &args.name).await?;
-    let active = number(&plugin, "/status/activeRevision");
+    let plugins = plugins(&args.connection).await?;
+    let plugin = get(&plugins, &args.name).await?;
+    print_history(plugins.into_client(), &args.name, &plugin).await
+}
+
+pub(super) async fn print_history(
+    client: kube::Client,
+    name: &str,
+    plugin: &DynamicObject,
+) -> Result<Verdict> {
+    let active = number(plugin, "/status/activeRevision");
     let row = |revision: &DynamicObject| {
         let number = number(revision, "/spec/revision");
         let created =
@@ -380,7 +406,7 @@ pub(super) async fn history(args: NameArgs) -> Result<Verdict> {
             field(revision, "/status/message"),
         ]
     };
-    let rows: Vec<[String; 6]> = revisions(client, &args.name).await?.iter().map(row).collect();
+    let rows: Vec<[String; 6]> = revisions(client, name).await?.iter().map(row).collect();
     show::table(["REVISION", "ACTIVE", "STAGE", "DIGEST", "AGE", "MESSAGE"], &rows)?;
     Ok(Verdict::Success)
 }
@@ -422,11 +448,12 @@ fn is_update_pending(plugin: &DynamicObject) -> bool {
 }
 
 pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
-    let client = client(&args.connection).await?;
-    let plugins = api(client.clone(), "Plugin", &PLUGINS.resource);
+    let plugins = plugins(&args.connection).await?;
+    let client = plugins.clone().into_client();
     let plugin = get(&plugins, &args.name).await?;
     if args.undo {
         let generation = patch(&plugins, &args.name, json!({ "revision": null, "enabled": null })).await?;
+        rbac::write_or_note(&plugins, &args.name, Revisions::Requested).await;
         return wait(&plugins, &args.name, generation, args.wait.timeout, |_| true).await;
     }
     let active = number(&plugin, "/status/activeRevision");
@@ -467,6 +494,9 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
         }
     };
     let generation = patch(&plugins, &args.name, json!({ "revision": to })).await?;
+    if ![active, number(&plugin, "/status/standbyRevision")].contains(&to) {
+        rbac::write_or_note(&plugins, &args.name, Revisions::Requested).await;
+    }
     let verdict = wait(&plugins, &args.name, generation, args.wait.timeout, |p| {
         number(p, "/status/activeRevision") == to
     })
@@ -493,6 +523,11 @@ async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str, timeout: Durat
 /// Disables a plugin, and waits until the cluster confirms that.
 pub(super) async fn disable(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<()> {
     let generation = patch(plugins, name, json!({ "enabled": false })).await?;
+    // The next replica to start will not load it.
+    if attached::outage(&plugins.clone().into_client()).await.is_some() {
+        return Ok(());
+    }
+
     let begin = Instant::now();
     loop {
         let plugin = get(plugins, name).await?;

@@ -1,13 +1,10 @@
 //! `orlop plugin delete`.
 
 use super::api::{field, get, is_built_in, items, plugins};
-use super::finalizers::{Holder, holders};
+use super::finalizers::{FinalizerAction, Holder, holders, summarize};
 use super::{NameArgs, Verdict, cluster, profiles, show};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, DeleteParams, DynamicObject, Preconditions, ResourceExt};
-
-/// The number of objects that the error lists.
-const MAX_LISTED: usize = 20;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct DeleteArgs {
@@ -17,12 +14,6 @@ pub(crate) struct DeleteArgs {
     /// [default: list the objects, and delete nothing]
     #[arg(long, value_name = "ACTION")]
     finalizers: Option<FinalizerAction>,
-}
-
-#[derive(Clone, Copy, Debug, clap::ValueEnum)]
-enum FinalizerAction {
-    Remove,
-    Keep,
 }
 
 pub(super) async fn delete(args: DeleteArgs) -> Result<Verdict> {
@@ -51,12 +42,7 @@ pub(super) async fn delete(args: DeleteArgs) -> Result<Verdict> {
 
 fn explain(name: &str, holders: &[Holder]) {
     eprintln!("error: plugin.orlop.dev/{name} was not deleted, because these objects have its finalizers:");
-    for holder in holders.iter().take(MAX_LISTED) {
-        eprintln!("  {}", show::printable(&holder.to_string()));
-    }
-    if holders.len() > MAX_LISTED {
-        eprintln!("  and {} more", holders.len() - MAX_LISTED);
-    }
+    eprintln!("{}", summarize(holders));
 
     eprintln!("Delete them first, so that the plugin cleans up, or pass one of these flags:");
     eprintln!("  --finalizers=remove  releases them without the plugin's cleanup");

@@ -4,6 +4,7 @@ mod flags;
 
 use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, field, get, items, plugins};
 use super::cluster::{TIMEOUT, wait};
+use super::rbac::{self, Revisions};
 use super::{NameArgs, Verdict, permissions, spec};
 use anyhow::{Context, Result, bail, ensure};
 use clap::Args;
@@ -85,6 +86,7 @@ async fn edit(
         };
 
         println!("updated the endpoints of plugin.orlop.dev/{name}");
+        rbac::write_or_note(&plugins, name, Revisions::None).await;
         if field(&written, "/spec/enabled") == "false" {
             return Ok(Verdict::Success);
         }

@@ -9,11 +9,20 @@ use orlop_plugin_manager::access;
 use orlop_plugin_manager::finalizers::Finalizer;
 use serde::Deserialize;
 use serde_json::json;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+/// The number of objects that a message lists.
+const MAX_LISTED: usize = 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(in crate::cli) enum FinalizerAction {
+    Remove,
+    Keep,
+}
+
 /// An object with one of the finalizers.
-pub(super) struct Holder {
+pub(in crate::cli) struct Holder {
     resource: ApiResource,
     namespace: Option<String>,
     name: String,
@@ -47,6 +56,32 @@ pub(super) async fn holders(plugins: &Api<DynamicObject>, plugin: &DynamicObject
         holders.extend(found);
     }
     Ok(holders)
+}
+
+/// Returns the objects with a finalizer of any Plugin, in that Plugin's namespaces.
+pub(in crate::cli) async fn all_holders(plugins: &Api<DynamicObject>) -> Result<Vec<Holder>> {
+    let client = plugins.clone().into_client();
+    let mut holders = BTreeMap::new();
+
+    for plugin in plugins.list(&ListParams::default()).await? {
+        for recorded in items(&plugin, "/status/finalizers") {
+            let finalizer = Finalizer::deserialize(recorded).context("invalid status.finalizers")?;
+            let found = list(&client, &plugin, &finalizer).await;
+            let found = found.with_context(|| format!("cannot list {}", finalizer.resource))?;
+
+            let own = found.into_iter().filter(|holder| holder.is_in_scope(&plugin));
+            holders.extend(own.map(|holder| ((holder.to_string(), finalizer.group.clone()), holder)));
+        }
+    }
+    Ok(holders.into_values().collect())
+}
+
+/// Lists the first objects on indented lines, and counts the others.
+pub(in crate::cli) fn summarize(objects: &[impl fmt::Display]) -> String {
+    let listed =
+        objects.iter().take(MAX_LISTED).map(|object| format!("  {}", show::printable(&object.to_string())));
+    let others = (objects.len() > MAX_LISTED).then(|| format!("  and {} more", objects.len() - MAX_LISTED));
+    listed.chain(others).collect::<Vec<_>>().join("\n")
 }
 
 /// Warns of the objects that keep the plugin's finalizers if it is confined to the `remaining` namespaces.
@@ -114,7 +149,7 @@ impl Holder {
     }
 
     /// Removes the finalizer, and keeps all others.
-    pub(super) async fn release(&self, client: &kube::Client) -> Result<()> {
+    pub(in crate::cli) async fn release(&self, client: &kube::Client) -> Result<()> {
         let api = api(client, &self.resource, self.namespace.as_deref());
         for _ in 0..MAX_ATTEMPTS {
             let Some(object) = api.get_metadata_opt(&self.name).await? else { return Ok(()) };

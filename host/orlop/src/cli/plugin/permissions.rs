@@ -1,7 +1,8 @@
 //! Finds and grants the permissions that a plugin lacks.
 
 use super::api::{discover, get, items, namespaces, number, plugins};
-use super::cluster::{TIMEOUT, patch, wait};
+use super::cluster::{TIMEOUT, patch, wait, wait_for_recheck};
+use super::rbac::{self, Revisions};
 use super::{NameArgs, Verdict};
 use anyhow::{Context, Result, ensure};
 use kube::core::DynamicObject;
@@ -165,7 +166,7 @@ async fn denied_verbs(
     Ok(denied)
 }
 
-async fn may(client: &kube::Client, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
+pub(super) async fn may(client: &kube::Client, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
     let (kind, mut spec) = match user {
         Some(user) => ("SubjectAccessReview", json!({ "user": user.name, "groups": user.groups })),
         None => ("SelfSubjectAccessReview", json!({})),
@@ -202,6 +203,10 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
         cluster_scoped.iter().map(format_rule).collect::<Vec<_>>().join("; ")
     );
     if missing.is_empty() {
+        if rbac::write(&plugins, &name, Revisions::InUse).await? {
+            wait_for_recheck(&plugins, &name, TIMEOUT).await?;
+            return wait(&plugins, &name, plugin.metadata.generation.unwrap_or(0), TIMEOUT, |_| true).await;
+        }
         println!("plugin.orlop.dev/{name} already has all the permissions that it needs");
         return Ok(Verdict::Success);
     }
@@ -210,6 +215,7 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
     let generation =
         patch(&plugins, &name, json!({ "grants": joined(&plugin.data["spec"]["grants"], &missing) })).await?;
     missing.iter().for_each(|rule| println!("granted: {}", format_rule(rule)));
+    rbac::write_or_note(&plugins, &name, Revisions::InUse).await;
     wait(&plugins, &name, generation, TIMEOUT, |_| true).await
 }
 

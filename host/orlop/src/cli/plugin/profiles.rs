@@ -2,10 +2,11 @@
 
 use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, api, field, items, number, plugins, until};
 use super::cluster::TIMEOUT;
-use super::{Connection, Verdict, spec};
+use super::{Connection, Verdict, attached, spec};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, ListParams, PostParams, ResourceExt};
 use kube::core::DynamicObject;
+use orlop_attach::installation::SCHEDULER_NAME;
 use orlop_scheduler::config::DEFAULT_PLUGINS;
 use orlop_scheduler::profile_spec;
 use serde_json::{Value, json};
@@ -19,7 +20,8 @@ const LAG: Duration = Duration::from_secs(10);
 pub(crate) struct Target {
     /// Name of the Plugin object, or the name in its manifest
     name: String,
-    /// Scheduler profile, which is the `schedulerName` of its pods; a new profile starts with the default plugins
+    /// Scheduler profile, which is the `schedulerName` of its pods; a new profile starts with the default plugins. With
+    /// `orlop attach`, the default stands for `orlop`
     #[arg(long, default_value = DEFAULT_PROFILE)]
     profile: String,
     #[command(flatten)]
@@ -96,6 +98,9 @@ async fn change(
             "profiles are for scheduler plugins; this {kind} plugin is in effect unless its spec.enabled is false"
         ),
     }
+
+    let is_attached = attached::is_attached(&plugins.clone().into_client()).await?;
+    let profile = if is_attached && profile == DEFAULT_PROFILE { SCHEDULER_NAME } else { profile };
 
     let verdict = edit_and_wait(&plugins, plugin, profile, enables, edit).await?;
     if matches!(verdict, Verdict::Success) {

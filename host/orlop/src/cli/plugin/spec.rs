@@ -20,6 +20,8 @@ use std::path::Path;
 
 /// The maximum size of an embedded module in base64. The store accepts 2 MiB, including the rest of the object.
 const MAX_INLINE: usize = (2 << 20) - (128 << 10);
+/// The same on Kubernetes, which limits all annotations of an object to 256 KiB.
+const MAX_INLINE_ON_KUBERNETES: usize = 192 << 10;
 /// The maximum size of a configuration file, which is that of a request.
 const MAX_CONFIG: usize = 3 << 20;
 /// The length of an ed25519 signature.
@@ -43,6 +45,21 @@ pub(super) struct ResolvedSource {
     module: Option<String>,
     /// The chunks that must be uploaded.
     pub(super) chunks: Vec<Chunk>,
+}
+
+impl ResolvedSource {
+    /// Moves an embedded module to chunks if kube-apiserver would reject it.
+    pub(super) fn fit_kubernetes(&mut self, wasm: &[u8]) -> Result<()> {
+        if self.module.as_ref().is_some_and(|text| text.len() > MAX_INLINE_ON_KUBERNETES) {
+            *self = Self::from_chunks(chunks::split(wasm)?);
+        }
+        Ok(())
+    }
+
+    fn from_chunks(chunks: Vec<Chunk>) -> Self {
+        let names: Vec<_> = chunks.iter().map(|chunk| &chunk.name).collect();
+        Self { source: json!({ "chunks": names }), module: None, chunks }
+    }
 }
 
 impl ModuleLocation {
@@ -224,8 +241,7 @@ fn in_cluster(wasm: &[u8]) -> Result<ResolvedSource> {
         }
     }
 
-    let names: Vec<_> = chunks.iter().map(|chunk| &chunk.name).collect();
-    Ok(ResolvedSource { source: json!({ "chunks": names }), module: None, chunks })
+    Ok(ResolvedSource::from_chunks(chunks))
 }
 
 #[cfg(test)]

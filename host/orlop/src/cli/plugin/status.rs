@@ -1,7 +1,7 @@
 //! `orlop plugin status`: a one-screen summary of a plugin.
 
 use super::api::{field, get, items, namespaces, plugins, skip_if_forbidden};
-use super::{NameArgs, Verdict, cluster, format_error, permissions, show};
+use super::{NameArgs, Verdict, attached, cluster, format_error, permissions, rbac, show};
 use anyhow::Result;
 use orlop_apimachinery::json::pointer::{list, text};
 use orlop_apimachinery::selector::format_label_selector;
@@ -76,7 +76,24 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
             format!("revision {revision} at {percent} %: {requests} decisions, {failures} failures"),
         ));
     }
-    match permissions::missing(plugins.into_client(), name, &plugin).await {
+
+    let client = plugins.into_client();
+    is_healthy &= attached::outage(&client).await.is_none();
+    match rbac::unbound_namespaces(&client, &plugin).await {
+        Ok(unbound) if unbound.is_empty() => {}
+        Ok(unbound) => {
+            is_healthy = false;
+            lines.push((
+                "may not",
+                format!(
+                    "write in {}; `orlop plugin grant {name}` creates its RoleBindings",
+                    unbound.join(", ")
+                ),
+            ));
+        }
+        Err(error) => lines.push(("bindings", format_error(&error))),
+    }
+    match permissions::missing(client.clone(), name, &plugin).await {
         Ok(missing) => {
             let place = if namespaces(&plugin).is_some() { "its" } else { "all" };
             for (rules, advice) in [
@@ -103,7 +120,7 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
         writeln!(out, "{label:12}{}", show::printable(text))?;
     }
     writeln!(out)?;
-    skip_if_forbidden(cluster::history(args).await)?;
+    skip_if_forbidden(cluster::print_history(client, name, &plugin).await)?;
     Ok(if is_healthy { Verdict::Success } else { Verdict::Failure })
 }
 

@@ -1,0 +1,228 @@
+//! Writes the RBAC objects of a plugin.
+//!
+//! Invariant: an object that no Plugin of this name owns is never changed, deleted or bound.
+
+use super::GrantsError;
+use super::roles::{GROUP, PluginRoles, SECRETS_NAMESPACE};
+use super::rules::{MAX_ACTIONS, Rules};
+use crate::installation::NAME;
+use orlop_apimachinery::json::text;
+use orlop_apimachinery::{Gvr, Object, Reason};
+use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, ResourceRef, WriteOptions};
+use orlop_plugin_manager::object::PLUGINS;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(crate) static RESOURCES: [Gvr; 4] = [
+    Gvr::new(GROUP, "v1", "clusterrolebindings"),
+    Gvr::new(GROUP, "v1", "rolebindings"),
+    Gvr::new(GROUP, "v1", "clusterroles"),
+    Gvr::new(GROUP, "v1", "roles"),
+];
+
+/// The label of the objects, whose value is [`NAME`].
+pub(crate) const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
+
+/// The replicas and a command may all write the same objects.
+const MAX_ATTEMPTS: usize = 20;
+
+/// What happens to the rules of a ClusterRole that the given revisions do not need.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OtherRules {
+    /// Other revisions may be in use.
+    Keep,
+    Remove,
+}
+
+/// The result of [`Writer::write`].
+#[derive(Debug, Default)]
+pub struct Changes {
+    /// A line for each changed object.
+    pub written: Vec<String>,
+    /// The failures in single namespaces, which must not affect the others.
+    pub skipped: Vec<GrantsError>,
+}
+
+/// Writes for one Plugin.
+pub struct Writer<'a> {
+    pub client: &'a dyn ApiClient,
+    pub host_user: &'a str,
+    pub plugin: &'a Object,
+    pub other_rules: OtherRules,
+}
+
+/// Identifies an object.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct ObjectId {
+    pub(crate) gvr: Gvr,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
+}
+
+impl ObjectId {
+    pub(crate) fn new(gvr: &Gvr, namespace: &str, name: &str) -> Self {
+        Self { gvr: gvr.clone(), namespace: namespace.to_owned(), name: name.to_owned() }
+    }
+
+    fn from_value(object: &Value) -> Self {
+        let resource = format!("{}s", text(&object["kind"]).to_lowercase());
+        let gvr = Gvr::from_api_version(text(&object["apiVersion"]), &resource);
+        Self::new(&gvr, text(&object["metadata"]["namespace"]), text(&object["metadata"]["name"]))
+    }
+
+    pub(crate) fn at(&self) -> ResourceRef<'_> {
+        ResourceRef::new(&self.gvr, &self.namespace, &self.name)
+    }
+
+    fn error(&self, source: ApiError) -> GrantsError {
+        GrantsError::Write { object: self.to_string(), source: Box::new(source) }
+    }
+}
+
+impl std::fmt::Display for ObjectId {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.gvr.resource, self.name)?;
+        if !self.namespace.is_empty() {
+            write!(f, " in {}", self.namespace)?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the UID of the Plugin for which an RBAC object was written.
+pub(crate) fn owner(object: &Object) -> Option<&str> {
+    let plugin =
+        ["orlop:plugin:", "orlop:host:"].iter().find_map(|prefix| object.name().strip_prefix(prefix))?;
+    let mut owners = object.meta().owner_references.iter();
+    let owner = owners.find(|it| {
+        *it.api_version == PLUGINS.api_version() && &*it.kind == "Plugin" && &*it.name == plugin
+    })?;
+    Some(&owner.uid)
+}
+
+impl Writer<'_> {
+    /// Creates, updates and deletes objects until they match `roles`.
+    ///
+    /// # Errors
+    /// See [`GrantsError`].
+    pub async fn write(&self, roles: &PluginRoles) -> Result<Changes, GrantsError> {
+        let mut changes = Changes::default();
+        for _ in 1..MAX_ATTEMPTS {
+            match self.write_once(roles.clone(), &mut changes).await {
+                Err(error) if is_race(&error) => changes.skipped.clear(),
+                result => return result.map(|()| changes),
+            }
+        }
+        self.write_once(roles.clone(), &mut changes).await.map(|()| changes)
+    }
+
+    async fn write_once(&self, mut roles: PluginRoles, changes: &mut Changes) -> Result<(), GrantsError> {
+        let mut existing = self.read(&roles).await?;
+        if self.other_rules == OtherRules::Keep {
+            self.keep_rules(&existing, &roles.plugin_role(), &mut roles.plugin)?;
+            self.keep_rules(&existing, &roles.host_role(), &mut roles.host)?;
+        }
+
+        for wanted in roles.objects(self.host_user) {
+            let id = ObjectId::from_value(&wanted);
+            match self.put(&id, wanted, existing.remove(&id)).await {
+                Ok(change) => changes.written.extend(change.map(|change| format!("{id} {change}"))),
+                Err(error) if id.gvr.resource == "rolebindings" && !is_race(&error) => {
+                    changes.skipped.push(error)
+                }
+                Err(error) => return Err(error),
+            }
+        }
+
+        for (id, object) in &existing {
+            if owner(object).is_some() {
+                self.delete(id, object).await?;
+                changes.written.push(format!("{id} deleted"));
+            }
+        }
+        Ok(())
+    }
+
+    async fn read(&self, roles: &PluginRoles) -> Result<BTreeMap<ObjectId, Arc<Object>>, GrantsError> {
+        let mut found = BTreeMap::new();
+        for (name, namespace) in [(roles.plugin_role(), ""), (roles.host_role(), SECRETS_NAMESPACE)] {
+            for gvr in &RESOURCES {
+                let namespace = if gvr.resource.starts_with("cluster") { "" } else { namespace };
+                let options = ListOptions {
+                    namespace: namespace.to_owned(),
+                    field_selector: format!("metadata.name={name}"),
+                    ..ListOptions::default()
+                };
+
+                let list = self.client.list(gvr, &options).await;
+                let list = list.map_err(|error| ObjectId::new(gvr, namespace, &name).error(error))?;
+                found
+                    .extend(list.items.into_iter().map(|it| (ObjectId::new(gvr, it.namespace(), &name), it)));
+            }
+        }
+        Ok(found)
+    }
+
+    fn keep_rules(
+        &self,
+        existing: &BTreeMap<ObjectId, Arc<Object>>,
+        name: &str,
+        rules: &mut Rules,
+    ) -> Result<(), GrantsError> {
+        let role = existing.get(&ObjectId::new(&Gvr::new(GROUP, "v1", "clusterroles"), "", name));
+        if let Some(role) = role.filter(|role| owner(role) == Some(self.plugin.uid())) {
+            rules.add_rules(&role.value_at("rules"));
+        }
+        if rules.0.len() > MAX_ACTIONS { Err(GrantsError::TooMany) } else { Ok(()) }
+    }
+
+    /// Returns the word for the change, if there is one.
+    async fn put(
+        &self,
+        id: &ObjectId,
+        mut wanted: Value,
+        existing: Option<Arc<Object>>,
+    ) -> Result<Option<&'static str>, GrantsError> {
+        let options = WriteOptions { field_manager: NAME.to_owned(), ..WriteOptions::default() };
+        wanted["metadata"]["labels"] = json!({ MANAGED_BY: NAME });
+        wanted["metadata"]["ownerReferences"] = json!([{
+            "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "name": self.plugin.name(), "uid": self.plugin.uid(),
+        }]);
+
+        if let Some(existing) = existing {
+            let uid = owner(&existing).ok_or_else(|| GrantsError::Foreign(id.to_string()))?;
+            if uid == self.plugin.uid() {
+                if ["rules", "roleRef", "subjects"]
+                    .iter()
+                    .all(|field| existing.value_at(field) == wanted[field])
+                {
+                    return Ok(None);
+                }
+
+                // Other labels are dropped, because they could aggregate the new rules into another role.
+                wanted["metadata"]["resourceVersion"] = existing.meta().resource_version.to_string().into();
+                let updated = self.client.update(id.at(), wanted.to_string().into(), &options).await;
+                return updated.map(|_| Some("configured")).map_err(|error| id.error(error));
+            }
+
+            // It belongs to a deleted Plugin, and the garbage collector may be about to delete it.
+            self.delete(id, &existing).await?;
+        }
+
+        let created = self.client.create(id.at(), wanted.to_string().into(), &options).await;
+        created.map(|_| Some("created")).map_err(|error| id.error(error))
+    }
+
+    async fn delete(&self, id: &ObjectId, object: &Object) -> Result<(), GrantsError> {
+        let options = DeleteOptions { uid: object.uid().to_owned(), ..DeleteOptions::default() };
+        match self.client.delete(id.at(), &options).await {
+            Err(error) if !error.is_not_found() => Err(id.error(error)),
+            _ => Ok(()),
+        }
+    }
+}
+
+fn is_race(error: &GrantsError) -> bool {
+    matches!(error, GrantsError::Write { source, .. } if source.is_conflict() || source.is(Reason::AlreadyExists))
+}
