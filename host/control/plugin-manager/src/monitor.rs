@@ -8,7 +8,7 @@
 //! Invariant: nothing here delays a plugin. A slow reader misses lines and is notified of that.
 
 mod log;
-mod peers;
+pub mod peers;
 mod recording;
 mod streams;
 

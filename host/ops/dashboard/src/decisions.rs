@@ -13,6 +13,7 @@ mod placement;
 mod related;
 mod runtime;
 mod scheduling;
+pub(crate) mod secondary;
 #[cfg(test)]
 mod tests;
 
@@ -21,12 +22,13 @@ pub use explanation::explain_from_status;
 
 use crate::{Options, UserRequest, status};
 use explanation::SchedulerView;
-use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use futures::{Stream, StreamExt, stream};
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::{Gvr, Status};
 use orlop_client::ResourceRef;
 use orlop_responses::decisions::{PodDecisions, RecordedDecision};
+use orlop_scheduler::Decisions;
 use orlop_scheduler::decisions::Question;
 use serde_json::Value;
 use std::time::Duration;
@@ -77,17 +79,15 @@ pub(crate) async fn answer(
     };
 
     let mut recorded = options.decisions.of(&query.question.uid);
-    let mut answer = query.ask_here(options).await;
+    let mut answer = query.ask_here(&options.decisions).await;
     if !has("here") {
         query.ask_others(user_request, options, &mut answer, &mut recorded).await;
     }
-    recorded.sort_by(|a, b| a.time.cmp(&b.time));
-    for decision in &mut recorded {
-        decision.bound = query.is_binding(decision);
-    }
+    query.sort_and_mark(&mut recorded);
 
     if !has("here") {
-        let view = SchedulerView { state: answer.state.take(), recorded: &recorded, sees_nodes };
+        let view =
+            SchedulerView { state: answer.state.take(), recorded: &recorded, sees_nodes, missing: None };
         answer.why = Some(explanation::explain(&*client, &pod, &view).await);
     }
 
@@ -117,8 +117,21 @@ impl Query<'_> {
         decision.node.as_deref() == Some(text(self.pod, "/spec/nodeName")) && decision.message.is_none()
     }
 
-    async fn ask_here(&self, options: &Options) -> PodDecisions {
-        let is_here = options.decisions.is_here();
+    /// Sorts decisions by time, and marks those that led to the pod's binding.
+    fn sort_and_mark(&self, recorded: &mut [RecordedDecision]) {
+        recorded.sort_by(|a, b| a.time.cmp(&b.time));
+        for decision in recorded {
+            decision.bound = self.is_binding(decision);
+        }
+    }
+
+    fn is_complete(&self, answer: &PodDecisions, recorded: &[RecordedDecision]) -> bool {
+        answer.schedules
+            && (self.state || self.replays() || recorded.iter().any(|decision| self.is_binding(decision)))
+    }
+
+    async fn ask_here(&self, decisions: &Decisions) -> PodDecisions {
+        let is_here = decisions.is_here();
         let mut answer = PodDecisions {
             schedules: is_here,
             uid: Some(self.question.uid.clone()),
@@ -127,7 +140,7 @@ impl Query<'_> {
         if !is_here || !(self.state || self.replays()) {
             return answer;
         }
-        match tokio::time::timeout(QUERY_TIMEOUT, options.decisions.ask(self.question.clone())).await {
+        match tokio::time::timeout(QUERY_TIMEOUT, decisions.ask(self.question.clone())).await {
             Ok(Ok(result)) => {
                 if self.state {
                     answer.state = Some(result.state);
@@ -152,11 +165,7 @@ impl Query<'_> {
         answer: &mut PodDecisions,
         recorded: &mut Vec<RecordedDecision>,
     ) {
-        let is_complete = |answer: &PodDecisions, recorded: &[RecordedDecision]| {
-            answer.schedules
-                && (self.state || self.replays() || recorded.iter().any(|decision| self.is_binding(decision)))
-        };
-        if is_complete(answer, recorded) {
+        if self.is_complete(answer, recorded) {
             return;
         }
         let (namespace, name) = (text(self.pod, "/metadata/namespace"), text(self.pod, "/metadata/name"));
@@ -169,10 +178,19 @@ impl Query<'_> {
         }
         // The list includes this master, which responds like the others.
         let addresses = masters::addresses(user_request).await;
-        let mut others: FuturesUnordered<_> =
+        let others: FuturesUnordered<_> =
             addresses.into_iter().map(|master| masters::ask(options, master, &path)).collect();
-        while let Some(theirs) = others.next().await {
-            let Ok(mut theirs) = theirs else { continue };
+        self.merge(others.flat_map(stream::iter), answer, recorded).await;
+    }
+
+    /// Reads responses until the answer is complete.
+    async fn merge(
+        &self,
+        mut others: impl Stream<Item = PodDecisions> + Unpin,
+        answer: &mut PodDecisions,
+        recorded: &mut Vec<RecordedDecision>,
+    ) {
+        while let Some(mut theirs) = others.next().await {
             // The pod may have been replaced by another with the same name. Older masters send no UID.
             if theirs.uid.as_deref().is_some_and(|uid| uid != self.question.uid) {
                 continue;
@@ -185,7 +203,7 @@ impl Query<'_> {
             if theirs.schedules {
                 *answer = theirs;
             }
-            if is_complete(answer, recorded) {
+            if self.is_complete(answer, recorded) {
                 break;
             }
         }

@@ -17,6 +17,7 @@ mod search;
 mod simulate;
 
 pub use decisions::explain_from_status;
+pub use decisions::secondary::{decision_source, explain_foreign_pod, explain_from_replicas};
 pub use orlop_responses::sessions::Issuer;
 
 use async_trait::async_trait;

@@ -1,5 +1,6 @@
 //! `orlop dashboard`.
 
+use super::server_kind::require_orlop;
 use super::{ApiAccess, block_on, client};
 use anyhow::{Context, Result, bail, ensure};
 use orlop_responses::sessions::LoginCode;
@@ -49,11 +50,14 @@ async fn login(args: &DashboardArgs) -> Result<(String, LoginCode)> {
     let server = config.cluster_url.to_string();
     let body = json!({"seconds": args.duration.as_secs()}).to_string();
     let request = http::Request::post("/dashboard/api/login").body(body.into_bytes())?;
-    match client::connect(config)?.request(request).await {
+
+    let cluster = client::connect(config)?;
+    match cluster.request(request).await {
         Ok(login) => Ok((server, login)),
         Err(kube::Error::Api(status))
             if status.code == 404 || status.message.contains("/dashboard/api/login") =>
         {
+            require_orlop(&client::api_client(&cluster), "the dashboard").await?;
             bail!(
                 "{server} has no dashboard: it runs with `--disable dashboard`, or is older than this binary"
             )

@@ -5,6 +5,7 @@ mod probe;
 use super::cluster::read_only_options;
 use super::config::{ConfigArgs, ConfigError};
 use super::dry_run::{self, DryRunError};
+use super::server_kind::require_orlop;
 use super::{ApiAccess, block_on};
 use crate::directories::{Layout, is_dev_cluster};
 use anyhow::{Result, bail, ensure};
@@ -95,6 +96,10 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
     );
 
     let target = target(&args.api).await;
+    if let Ok(Target { client: Some(Ok(client)), .. }) = &target {
+        require_orlop(client, "`orlop doctor`").await?;
+    }
+
     let problem = if is_dev { None } else { settings_problem(args, target.as_ref().ok()) };
     let has_kubeconfig = target.as_ref().is_ok_and(|target| target.kubeconfig.is_some());
     ensure!(

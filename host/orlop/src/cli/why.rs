@@ -1,8 +1,10 @@
 //! `orlop why`: explains a pod's state.
 
+mod attached;
 mod devices;
 mod text;
 
+use super::server_kind::is_kubernetes;
 use super::{ApiAccess, block_on, terminal};
 use anyhow::{Context, Result, bail, ensure};
 use bytes::Bytes;
@@ -98,7 +100,11 @@ async fn fetch(client: &HttpsClient, namespace: &str, name: &str) -> Result<Valu
             .with_context(|| format!("the server's response to {path} is not an explanation")),
         // The server may lack this path. If the error is about the pod instead, reading the pod repeats it.
         Err(error) if error.is_not_found() || error.is(Reason::Forbidden) => {
-            let explanation = orlop_dashboard::explain_from_status(client, namespace, name).await;
+            let explanation = if is_kubernetes(client).await {
+                attached::explain(client, namespace, name).await
+            } else {
+                orlop_dashboard::explain_from_status(client, namespace, name).await
+            };
             Ok(serde_json::to_value(explanation.map_err(failed)?)?)
         }
         Err(error) => Err(failed(error)),

@@ -17,14 +17,34 @@ use tokio_util::sync::CancellationToken;
 const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Log lines without their line feeds.
-pub(super) type Lines = BoxStream<'static, io::Result<String>>;
+pub type Lines = BoxStream<'static, io::Result<String>>;
 
 /// One master's log.
-pub(super) struct MasterLog {
+pub struct MasterLog {
     pub(super) master: String,
-    pub(super) stored: io::Result<Vec<String>>,
+    /// The lines so far, or why the log cannot be read.
+    pub stored: io::Result<Vec<String>>,
     /// The lines to come. It is opened first, so it may begin with some of the stored ones.
     pub(super) coming: Option<Lines>,
+}
+
+impl MasterLog {
+    /// Reads the log of `master`. `open` requests it with the given query parameters.
+    pub async fn read<F>(master: String, tail: usize, follow: bool, open: impl Fn(String) -> F) -> Self
+    where
+        F: Future<Output = io::Result<Lines>>,
+    {
+        let mut coming = None;
+        let read = async {
+            if follow {
+                coming = Some(open("tailLines=0&follow=true".to_owned()).await?);
+            }
+            open(format!("tailLines={tail}")).await?.try_collect().await
+        };
+
+        let stored = tokio::time::timeout(TIMEOUT, read).await.unwrap_or_else(|late| Err(late.into()));
+        Self { master, stored, coming }
+    }
 }
 
 /// A request for a plugin's log.
@@ -38,19 +58,11 @@ pub(super) struct Query {
 
 impl Query {
     pub(super) async fn send(&self, master: &Master) -> MasterLog {
-        let mut coming = None;
-        let read = async {
-            if self.follow {
-                coming = Some(self.open(master, "tailLines=0&follow=true").await?);
-            }
-            self.open(master, &format!("tailLines={}", self.tail)).await?.try_collect().await
-        };
-
-        let stored = tokio::time::timeout(TIMEOUT, read).await.unwrap_or_else(|late| Err(late.into()));
-        MasterLog { master: master.display_name(), stored, coming }
+        let open = |parameters| self.open(master, parameters);
+        MasterLog::read(master.display_name(), self.tail, self.follow, open).await
     }
 
-    async fn open(&self, master: &Master, parameters: &str) -> io::Result<Lines> {
+    async fn open(&self, master: &Master, parameters: String) -> io::Result<Lines> {
         let own = HttpsConfig::from_kubeconfig(&self.kubeconfig, None, "orlop-plugin-manager");
         let own = own.map_err(io::Error::other)?.masters_only();
 
@@ -77,18 +89,19 @@ impl Query {
 }
 
 /// Returns the last `tail` stored lines in the order of their timestamps, and then new lines as they arrive.
-pub(super) fn merge(logs: Vec<MasterLog>, tail: usize) -> BoxStream<'static, Bytes> {
+/// Warnings call the source of a log a `noun`.
+pub fn merge(logs: Vec<MasterLog>, tail: usize, noun: &'static str) -> BoxStream<'static, Bytes> {
     let mut lines = Vec::new();
     let mut warnings = Vec::new();
     let mut followed = Vec::new();
 
     for MasterLog { master, stored, coming } in logs {
         let stored = stored.unwrap_or_else(|error| {
-            warnings.push(incomplete(&master, &error));
+            warnings.push(incomplete(noun, &master, &error));
             Vec::new()
         });
         lines.extend(stored.iter().map(|line| attribute(&master, line)));
-        followed.extend(coming.map(|coming| follow(master, stored, coming)));
+        followed.extend(coming.map(|coming| follow(noun, master, stored, coming)));
     }
 
     lines.sort_by(|a, b| a.split(' ').next().cmp(&b.split(' ').next()));
@@ -98,15 +111,20 @@ pub(super) fn merge(logs: Vec<MasterLog>, tail: usize) -> BoxStream<'static, Byt
 }
 
 /// Streams a master's new lines, and then a warning that they have ended.
-fn follow(master: String, stored: Vec<String>, coming: Lines) -> BoxStream<'static, String> {
+fn follow(
+    noun: &'static str,
+    master: String,
+    stored: Vec<String>,
+    coming: Lines,
+) -> BoxStream<'static, String> {
     let stored: HashSet<String> = stored.into_iter().collect();
     let new = coming.try_skip_while(move |line| future::ok(stored.contains(line))).boxed();
 
-    let next = |state: Option<(String, Lines)>| async move {
+    let next = move |state: Option<(String, Lines)>| async move {
         let (master, mut lines) = state?;
         Some(match lines.next().await.unwrap_or_else(|| Err(io::Error::other("it closed the connection"))) {
             Ok(line) => (attribute(&master, &line), Some((master, lines))),
-            Err(error) => (incomplete(&master, &error), None),
+            Err(error) => (incomplete(noun, &master, &error), None),
         })
     };
     stream::unfold(Some((master, new)), next).boxed()
@@ -118,8 +136,8 @@ fn attribute(master: &str, line: &str) -> String {
     format!("{time} {master} {rest}\n")
 }
 
-fn incomplete(master: &str, error: &io::Error) -> String {
-    format!("... cannot read the log of master {master}: {}\n", ErrorChain(error))
+fn incomplete(noun: &str, master: &str, error: &io::Error) -> String {
+    format!("... cannot read the log of {noun} {master}: {}\n", ErrorChain(error))
 }
 
 #[cfg(test)]
@@ -139,7 +157,7 @@ mod tests {
         let logs =
             vec![log("m1", ["1 a", "3 c"], None), log("m2", ["2 b", "4 d"], Some(coming)), unreachable];
 
-        let merged: Vec<Bytes> = merge(logs, 3).collect().await;
+        let merged: Vec<Bytes> = merge(logs, 3, "master").collect().await;
         assert_eq!(
             String::from_utf8(merged.concat()).unwrap(),
             "2 m2 b\n3 m1 c\n4 m2 d\n... cannot read the log of master m3: refused\n5 m2 e\n\

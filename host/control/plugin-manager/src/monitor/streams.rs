@@ -40,7 +40,7 @@ impl MonitorStreams {
             let mut logs = futures::future::join_all(others.iter().map(|other| query.send(other))).await;
             let stored = Ok(stored.collect().await);
             logs.push(MasterLog { master, stored, coming });
-            peers::merge(logs, query.tail)
+            peers::merge(logs, query.tail, "master")
         };
         stream::once(merged).flatten().boxed()
     }

@@ -17,6 +17,8 @@ pub(super) struct SchedulerView<'a> {
     pub(super) recorded: &'a [RecordedDecision],
     /// Whether the user may list Nodes.
     pub(super) sees_nodes: bool,
+    /// What to tell the user if the state or the record is missing, when the cause is known.
+    pub(super) missing: Option<&'a str>,
 }
 
 /// Explains a pod from its status and Events alone, for an API server that does not serve explanations.

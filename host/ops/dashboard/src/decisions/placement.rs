@@ -11,7 +11,7 @@ pub(super) fn explain(pod: &Value, view: &SchedulerView<'_>, explanation: &mut E
     let decision = view.recorded.iter().rfind(|decision| decision.bound);
     let own = decision.and_then(|decision| decision.verdicts.rows.iter().find(|row| row.node == node));
     let Some((decision, own)) = decision.zip(own) else {
-        return explanation.details.push(without_record(pod).to_owned());
+        return explanation.details.push(without_record(pod, view.missing).to_owned());
     };
 
     let verdicts = &decision.verdicts;
@@ -74,13 +74,15 @@ fn describe(placement: &Placement, node: &str, decisive: &str) -> String {
     }
 }
 
-fn without_record(pod: &Value) -> &'static str {
+fn without_record<'a>(pod: &Value, cause: Option<&'a str>) -> &'a str {
     // A binding records no field manager.
     let sets_node = |manager: &Value| manager["fieldsV1"]["f:spec"].get("f:nodeName").is_some();
     if pod["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some() {
         "It is a static pod, which its node runs without a scheduler."
     } else if items(pod, "/metadata/managedFields").any(sets_node) {
         "The pod was created with `spec.nodeName`, so no scheduler chose its node."
+    } else if let Some(cause) = cause {
+        cause
     } else {
         "There is no record of why this node was chosen. Records are kept in memory for recent pods, by the master \
          that scheduled them."

@@ -47,6 +47,13 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut E
     explanation.events.drain(..explanation.events.len().saturating_sub(MAX_EVENTS));
 }
 
+/// Adds the warnings and unbound claims of a pending pod for which there is no diagnosis.
+pub(super) async fn add_undiagnosed(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
+    explanation.events = events(client, "Pod", pod, |event| event["type"] == "Warning").await;
+    add_claims(client, pod, explanation).await;
+    explanation.events.drain(..explanation.events.len().saturating_sub(MAX_EVENTS));
+}
+
 /// Returns an object's Events, oldest first.
 async fn events(
     client: &dyn ApiClient,

@@ -23,7 +23,7 @@ pub(super) fn explain(pod: &Value, view: &SchedulerView<'_>, explanation: &mut E
         let hint = "The controller or user that added a gate must remove it from `spec.schedulingGates`.";
         return explanation.hints.push(hint.to_owned());
     }
-    let Some(state) = &view.state else { return from_status(pod, explanation) };
+    let Some(state) = &view.state else { return from_status(pod, view, explanation) };
     match state {
         SchedulingState::Unknown => {
             explanation.conclude(PodState::Queued, "The scheduler has not seen the pod yet.")
@@ -152,7 +152,7 @@ fn failed_preemption(message: &str) -> Option<String> {
 }
 
 /// Explains a pod without the scheduler's help.
-fn from_status(pod: &Value, explanation: &mut Explanation) {
+fn from_status(pod: &Value, view: &SchedulerView<'_>, explanation: &mut Explanation) {
     let scheduled = condition(pod, "PodScheduled");
     let (message, nominated) = (text(scheduled, "/message"), text(pod, "/status/nominatedNodeName"));
     match text(scheduled, "/reason") {
@@ -173,9 +173,9 @@ fn from_status(pod: &Value, explanation: &mut Explanation) {
             explanation.conclude(PodState::Unknown, summary);
         }
     }
-    explanation.details.push(
+    let cause = view.missing.unwrap_or(
         "This is based only on the pod's status, because Orlop's scheduler could not be queried. It is busy or not \
-         running, or a master has its dashboard disabled or runs another version."
-            .to_owned(),
+         running, or a master has its dashboard disabled or runs another version.",
     );
+    explanation.details.push(cause.to_owned());
 }

@@ -16,7 +16,7 @@ fn explain(
     recorded: &[RecordedDecision],
     sees_nodes: bool,
 ) -> Value {
-    json!(of_pod(pod, &SchedulerView { state, recorded, sees_nodes }))
+    json!(of_pod(pod, &SchedulerView { state, recorded, sees_nodes, missing: None }))
 }
 
 fn pending(state: SchedulingState) -> Value {

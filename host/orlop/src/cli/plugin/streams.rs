@@ -1,14 +1,20 @@
 //! `orlop plugin logs` and `record`: stream data from a running plugin.
 
 use super::api::{client, skip_if_forbidden};
+use super::attached::is_attached;
 use super::{LogsArgs, RecordArgs, Verdict};
+use crate::cli::client::api_client;
 use crate::cli::terminal::printable;
+use crate::cli::why::check_name;
 use anyhow::{Context, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::{AsyncBufRead, AsyncBufReadExt, Stream, StreamExt};
+use futures::{AsyncBufReadExt, Stream, StreamExt, stream};
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
+use orlop_apimachinery::ErrorChain;
+use orlop_attach::diagnostics::{self, DiagnosticsError, Purpose};
+use orlop_plugin_manager::monitor::peers::Lines;
 use orlop_plugin_manager::object::PLUGINS;
 use orlop_plugin_manager::record::{Entry, Header};
 use std::fs::File;
@@ -23,11 +29,46 @@ async fn open(
     method: http::Method,
     subresource: &str,
     query: &str,
-) -> Result<impl AsyncBufRead + use<>> {
+) -> Result<Lines> {
     let path = format!("/apis/{}/{}/{name}/{subresource}?{query}", PLUGINS.api_version(), PLUGINS.resource);
     let request = http::Request::builder().method(method).uri(path).body(Vec::new())?;
-    let opened = client.request_stream(request).await;
-    opened.with_context(|| format!("cannot get the {subresource} of plugin.orlop.dev/{name}"))
+    Ok(client.request_stream(request).await?.lines().boxed())
+}
+
+/// Finds the replicas of an attached cluster. Returns `None` on an Orlop cluster.
+async fn replicas(
+    client: &kube::Client,
+    name: &str,
+    purpose: Purpose,
+) -> Result<Option<diagnostics::Client>> {
+    if !is_attached(client).await? {
+        return Ok(None);
+    }
+
+    check_name("plugin", name)?;
+    Ok(Some(diagnostics::Client::new(&api_client(client), purpose).await?))
+}
+
+async fn open_log(client: kube::Client, name: &str, tail: usize, follow: bool) -> Result<Lines> {
+    match replicas(&client, name, Purpose::Logs).await? {
+        Some(replicas) => Ok(replicas.log(name, tail, follow).await?),
+        None => {
+            open(client, name, http::Method::GET, "log", &format!("tailLines={tail}&follow={follow}")).await
+        }
+    }
+}
+
+async fn open_recording(client: kube::Client, args: &RecordArgs) -> Result<Lines> {
+    let query = format!("seconds={}&calls={}", args.seconds, args.calls);
+    let Some(replicas) = replicas(&client, &args.name, Purpose::Recordings).await? else {
+        return open(client, &args.name, http::Method::POST, "recording", &query).await;
+    };
+
+    let warn = |error: &DiagnosticsError| {
+        eprintln!("warning: calls may be missing: {}", printable(&ErrorChain(error).to_string()));
+    };
+    let lines = replicas.record(&args.name, &query).await?;
+    Ok(lines.flat_map(move |line| stream::iter(line.inspect_err(warn))).map(Ok).boxed())
 }
 
 /// Streams the lines of a plugin's log, without control characters.
@@ -37,8 +78,8 @@ pub(super) async fn log_lines(
     tail: usize,
     follow: bool,
 ) -> Result<impl Stream<Item = Result<String>> + use<>> {
-    let query = format!("tailLines={tail}&follow={follow}");
-    let lines = open(client, name, http::Method::GET, "log", &query).await?.lines();
+    let lines = open_log(client, name, tail, follow).await;
+    let lines = lines.with_context(|| format!("cannot get the log of plugin.orlop.dev/{name}"))?;
     Ok(lines.map(|line| Ok(printable(&line.context("the log stream was interrupted")?))))
 }
 
@@ -107,16 +148,19 @@ impl Sink {
 }
 
 pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
-    let query = format!("seconds={}&calls={}", args.seconds, args.calls);
-    let lines =
-        open(client(&args.connection).await?, &args.name, http::Method::POST, "recording", &query).await?;
+    let lines = open_recording(client(&args.connection).await?, &args).await;
+    let mut lines =
+        lines.with_context(|| format!("cannot get the recording of plugin.orlop.dev/{}", args.name))?;
     eprintln!("recording {} for {} s or {} calls …", args.name, args.seconds, args.calls);
     let mut file = Sink::create(&args.output)?;
     let (mut calls, mut instances, mut dropped) = (0_u64, 0_u64, 0_u64);
-    let mut lines = pin!(lines);
-    let mut line = Vec::new();
     let mut first = true;
-    while lines.read_until(b'\n', &mut line).await.context("the recording stream was interrupted")? > 0 {
+
+    // Several replicas together can exceed the limit.
+    while calls < args.calls
+        && let Some(line) = lines.next().await
+    {
+        let line = (line.context("the recording stream was interrupted")? + "\n").into_bytes();
         if first {
             serde_json::from_slice::<Header>(&line).context("the server sent an invalid recording header")?;
         } else {
@@ -130,8 +174,8 @@ pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
         }
         first = false;
         file.write(&line).with_context(|| format!("cannot write {}", args.output.display()))?;
-        line.clear();
     }
+
     file.finish().with_context(|| format!("cannot write {}", args.output.display()))?;
     println!("{}: {calls} calls of {instances} instances", args.output.display());
     if dropped > 0 {

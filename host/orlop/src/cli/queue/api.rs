@@ -1,6 +1,7 @@
 //! Reads the batch queue's objects.
 
 use crate::cli::ApiAccess;
+use crate::cli::server_kind::require_orlop;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
@@ -31,7 +32,9 @@ struct PageMetadata {
 
 impl Api {
     pub(super) async fn connect(access: &ApiAccess) -> Result<Self> {
-        Ok(Self(access.kubeconfigs().https_client().await?))
+        let client = access.kubeconfigs().https_client().await?;
+        require_orlop(&client, "the batch queue").await?;
+        Ok(Self(client))
     }
 
     /// Reads a list page by page, and keeps only the wanted objects. An empty namespace stands for all.
