@@ -1,6 +1,8 @@
 //! Installs the third-party programs that the acceptance tests run. Each directory of `tests/` is one part of the tier.
 #![forbid(unsafe_code)]
 
+pub mod kubernetes;
+
 use anyhow::{Context, Result};
 use orlop_tests::{capture, repository, succeed};
 use std::fs::{self, File};

@@ -3,22 +3,20 @@
 
 mod changes;
 mod combinations;
-mod kubelet;
 mod observe;
 mod scenario;
 mod templates;
 
 use crate::objects::{self, Object};
 use crate::report::Report;
-use crate::servers::{Both, Controllers, Server, Servers, both};
+use crate::servers::{Both, Controllers, FEATURE_GATES, Server, Servers, both};
 use anyhow::{Context, Result, anyhow};
-use kubelet::Kubelet;
+use orlop_acceptance::kubernetes::{Kubelet, NODE};
 use orlop_tests::{Driver, Options};
 use scenario::Scenario;
 use std::fs;
 use std::path::PathBuf;
 
-const NODE: &str = "node-1";
 /// The scenarios that run at the same time.
 const PARALLEL: usize = 6;
 
@@ -43,13 +41,12 @@ fn compare(scenarios: Vec<Scenario>) -> Result<()> {
     let args = ["--disable=scheduler,network-policy,load-balancer,ingress,dashboard", "--resolv-conf="];
     let options = Options { driver, args: args.map(str::to_owned).into(), ..Options::default() };
     let servers = Servers::start_with(Controllers::Running, options)?;
-    let kubelet =
-        Kubelet::start(&servers.bin, &servers.netns, servers.directory.path(), &servers.kubernetes)?;
+    let kubelet = Kubelet::start(&servers.control_plane, &[FEATURE_GATES])?;
 
     let nodes = [
         Node {
             server: &servers.kubernetes,
-            host_paths: servers.directory.path().join("host"),
+            host_paths: servers.control_plane.dir().join("host"),
             pods_directory: kubelet.pods_directory(),
             mount_table: kubelet.mount_table(),
         },

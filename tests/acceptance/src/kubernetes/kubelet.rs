@@ -1,6 +1,6 @@
 //! A kubelet and its containerd. They have their own mount and PID namespaces, so nothing outlives them.
 
-use crate::servers::{FEATURE_GATES, Server, without_proxy};
+use super::{ControlPlane, Server, without_proxy};
 use anyhow::{Context, Result, bail};
 use orlop_tests::containerd::Containerd;
 use orlop_tests::{NetNs, Running, artifact, eventually, succeed};
@@ -10,10 +10,12 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-pub(super) struct Kubelet {
+pub const NODE: &str = "node-1";
+
+pub struct Kubelet {
     directory: PathBuf,
     process: Running,
-    _containerd: Containerd,
+    containerd: Containerd,
     namespaces: Namespaces,
 }
 
@@ -23,7 +25,7 @@ impl Namespaces {
     fn create(netns: &NetNs, directory: &Path) -> Result<Self> {
         let mut command = netns.command("unshare");
         command.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "sh"]);
-        command.arg(crate::own_file("node/host.sh")).arg(directory);
+        command.args(["-c", include_str!("host.sh"), "host.sh"]).arg(directory);
 
         let namespaces = Self(Running(command.spawn()?));
         eventually("the kubelet's namespaces", || Ok(directory.join("ready").exists().then_some(())))?;
@@ -45,14 +47,13 @@ impl Namespaces {
 }
 
 impl Kubelet {
-    /// `directory` is the API server's, and has the certificate with which it calls kubelets.
-    pub(super) fn start(bin: &Path, netns: &NetNs, directory: &Path, server: &Server) -> Result<Self> {
+    /// Starts the node [`NODE`] on the control plane's host, with the test image.
+    pub fn start(control_plane: &ControlPlane, args: &[&str]) -> Result<Self> {
+        let ControlPlane { bin, netns, server, .. } = control_plane;
+        let directory = control_plane.dir();
         let namespaces = Namespaces::create(netns, directory)?;
         let containerd =
             Containerd::with_command(namespaces.command("containerd"), &directory.join("containerd"), true)?;
-        let mut import = Command::new("ctr");
-        import.arg("--address").arg(containerd.socket()).args(["--namespace=k8s.io", "images", "import"]);
-        succeed(import.arg(artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?))?;
 
         let config = json!({
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
@@ -78,17 +79,28 @@ impl Kubelet {
 
         let log = File::create(directory.join("kubelet.log"))?;
         let mut command = namespaces.command(bin.join("kubelet"));
-        without_proxy(&mut command).args([FEATURE_GATES, "--hostname-override", super::NODE]);
+        without_proxy(&mut command).args(args).args(["--hostname-override", NODE]);
         command.arg("--node-ip").arg(netns.address().to_string());
         command.arg("--config").arg(directory.join("kubelet.json"));
         command.arg("--kubeconfig").arg(server.kubeconfig());
         command.arg("--root-dir").arg(directory.join("kubelet"));
         let process = Running(command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn()?);
 
-        let mut kubelet =
-            Self { directory: directory.to_owned(), process, _containerd: containerd, namespaces };
+        let mut kubelet = Self { directory: directory.to_owned(), process, containerd, namespaces };
         kubelet.wait_until_ready(server).with_context(|| kubelet.log_tail())?;
+        kubelet.import(&artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?)?;
         Ok(kubelet)
+    }
+
+    pub fn import(&self, image: &Path) -> Result<()> {
+        self.ctr(&["images", "import", &image.to_string_lossy()])
+    }
+
+    /// Runs containerd's client on the kubelet's containers and images.
+    pub fn ctr(&self, args: &[&str]) -> Result<()> {
+        let mut ctr = Command::new("ctr");
+        succeed(ctr.arg("--address").arg(self.containerd.socket()).arg("--namespace=k8s.io").args(args))
+            .map(drop)
     }
 
     fn wait_until_ready(&mut self, server: &Server) -> Result<()> {
@@ -96,22 +108,22 @@ impl Kubelet {
             if let Some(status) = self.process.0.try_wait()? {
                 bail!("the kubelet exited with {status}");
             }
-            let node = server.get(&format!("/api/v1/nodes/{}", super::NODE))?.body;
-            let conditions = crate::objects::items(&node, "/status/conditions");
-            Ok(conditions.iter().any(|it| it["type"] == "Ready" && it["status"] == "True").then_some(()))
+            let node = server.get(&format!("/api/v1/nodes/{NODE}"))?.body;
+            let mut conditions = node["status"]["conditions"].as_array().into_iter().flatten();
+            Ok(conditions.any(|it| it["type"] == "Ready" && it["status"] == "True").then_some(()))
         })
     }
 
-    pub(super) fn log_tail(&self) -> String {
+    pub fn log_tail(&self) -> String {
         let tail = succeed(Command::new("tail").arg("-n40").arg(self.directory.join("kubelet.log")));
         tail.unwrap_or_else(|error| error.to_string())
     }
 
-    pub(super) fn pods_directory(&self) -> PathBuf {
+    pub fn pods_directory(&self) -> PathBuf {
         self.directory.join("kubelet/pods")
     }
 
-    pub(super) fn mount_table(&self) -> PathBuf {
+    pub fn mount_table(&self) -> PathBuf {
         self.namespaces.proc("mountinfo").into()
     }
 }
