@@ -38,6 +38,7 @@ mod tools;
 
 use anyhow::Result;
 use clap::{Parser, Subcommand};
+use std::path::PathBuf;
 use std::process::ExitCode;
 
 #[derive(Parser)]
@@ -91,8 +92,11 @@ enum Command {
     },
     /// Build a Debian package, an RPM and a tarball
     Package(package::Args),
-    /// Build the packages, container image, SBOM, notices and checksums into target/release-files/
+    /// Build the packages, container image, Helm chart, SBOM, notices and checksums into target/release-files/
     Release(release::Args),
+    /// Build the Helm chart and its image from a binary, for the acceptance part `attach`
+    #[command(hide = true)]
+    TestChart { binary: PathBuf, out: PathBuf },
     /// Build an earlier release from git without optimization, and print the path of its binary
     PreviousRelease {
         /// The release's commit
@@ -136,6 +140,7 @@ fn run(command: Command) -> Result<()> {
         Command::Fix => suite::fix(),
         Command::Package(args) => package::make(args),
         Command::Release(args) => release::make(&args),
+        Command::TestChart { binary, out } => release::make_test_chart(&binary, &out),
         Command::Plugins { no_image, precompile } => {
             prerequisites::wasm_target()?;
             if no_image { artifacts::embedded_files() } else { artifacts::embedded() }?;

@@ -135,14 +135,23 @@ impl Packing {
         tar
     }
 
+    /// Starts the tree with the binary and its licences, which is all that the container image needs.
+    pub(crate) fn gather_binary(&self, binary: &Path, notices: &str) -> Result<()> {
+        remove_directory(&self.work())?;
+        copy(binary, &self.binary())?;
+        run(Command::new(self.arch.tool("strip")).arg(self.binary()))?;
+
+        copy(&root().join("LICENSE"), &self.tree().join("share/doc/orlop/copyright"))?;
+        write(&self.tree().join(NOTICES), notices)
+    }
+
     /// Assembles the tree.
     pub(crate) fn gather(&self, binary: &Path, notices: &str) -> Result<()> {
         step("gathering the files");
-        remove_directory(&self.work())?;
+        self.gather_binary(binary, notices)?;
         let tree = self.tree();
-        gather(self.arch, binary, &tree)?;
+        gather(self.arch, &tree)?;
 
-        write(&tree.join(NOTICES), notices)?;
         let readme =
             template("README.txt")?.replace("@VERSION@", VERSION).replace("@LIBC@", &self.required_libc()?);
         write(&tree.join("README.txt"), &readme)?;
@@ -186,11 +195,9 @@ fn source_date_epoch() -> Result<u64> {
         .with_context(|| format!("SOURCE_DATE_EPOCH must be a number of seconds, not `{seconds}`"))
 }
 
-/// Fills `tree` with the files for `/usr` or `/usr/local`.
-fn gather(arch: Architecture, binary: &Path, tree: &Path) -> Result<()> {
+/// Fills `tree` with the other files for `/usr` or `/usr/local`.
+fn gather(arch: Architecture, tree: &Path) -> Result<()> {
     let program = tree.join("bin/orlop");
-    copy(binary, &program)?;
-    run(Command::new(arch.tool("strip")).arg(&program))?;
     for (shell, file) in [
         ("bash", "bash-completion/completions/orlop"),
         ("zsh", "zsh/vendor-completions/_orlop"),
@@ -214,7 +221,6 @@ fn gather(arch: Architecture, binary: &Path, tree: &Path) -> Result<()> {
         ("packaging/orlop-supervisor.service", "lib/systemd/system/orlop-supervisor.service"),
         ("packaging/orlop.env", "share/orlop/orlop.env"),
         ("packaging/remove.sh", "share/orlop/remove.sh"),
-        ("LICENSE", "share/doc/orlop/copyright"),
     ] {
         copy(&root().join(from), &tree.join(to))?;
     }

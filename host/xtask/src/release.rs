@@ -2,6 +2,7 @@
 //!
 //! Everything that can be checked without the binary is checked before it is built.
 
+mod chart;
 mod container;
 mod github;
 mod sbom;
@@ -30,11 +31,12 @@ const TOOLS: [(&str, &str); 5] = [
 ];
 
 /// The directories that the packages or the binary contain with all their files.
-const SHIPPED_DIRECTORIES: [&str; 9] = [
+const SHIPPED_DIRECTORIES: [&str; 10] = [
     "docs",
     "host/api/machinery/src",
     "host/ops/plugin-tools/templates",
     "packaging/debian",
+    "packaging/helm",
     "plugins/handlers/src",
     "plugins/sdk/src",
     "policies",
@@ -74,6 +76,7 @@ struct Platform {
 pub(crate) fn make(args: &Args) -> Result<()> {
     step("checking the release");
     check_args(args)?;
+    chart::check_version()?;
     prerequisites::programs(&TOOLS.map(|(program, package)| (program.to_owned(), package.to_owned())))?;
     let commit = checked_commit(args.tag.as_deref())?;
     let changelog = fs::read_to_string(root().join("CHANGELOG.md"))?;
@@ -121,6 +124,17 @@ pub(crate) fn make(args: &Args) -> Result<()> {
         println!("{}", file.display());
     }
     repository.map_or(Ok(()), |repository| repository.publish(&notes, &files))
+}
+
+/// Writes only the image and the chart. The image has no third-party notices, so it must not be distributed.
+pub(crate) fn make_test_chart(binary: &Path, out: &Path) -> Result<()> {
+    let out = std::path::absolute(out)?;
+    let packing = Packing::new(Architecture::HOST, &out, true)?;
+    packing.gather_binary(binary, "This image is for tests. Do not distribute it.\n")?;
+
+    container::write_archive(&packing, &System::find(Architecture::HOST)?, "test")?;
+    chart::write_archive(&packing, &out)?;
+    remove_directory(&packing.work())
 }
 
 fn check_args(args: &Args) -> Result<()> {
@@ -182,6 +196,7 @@ fn build(args: &Args, platform: Platform, commit: &str, out: &Path) -> Result<()
 
     step("building the container image");
     container::write_archive(&packing, &system, commit)?;
+    chart::write_archive(&packing, out)?;
     components.extend(system.components);
     write(&packing.file("cdx.json"), &sbom::render(&packing, &components, commit)?)?;
     write(&packing.file("notices.txt"), &notices)?;

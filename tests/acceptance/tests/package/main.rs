@@ -18,6 +18,7 @@ fn the_tarball_the_package_and_the_image_have_notices_and_run_without_root() -> 
     let run = |script: &str| root.run(host.command("unshare"), &format!("{DEV_AS_USER}\n{script}"));
 
     run("sha256sum --check --strict SHA256SUMS
+        tar -tf orlop-*.tgz orlop/Chart.yaml
         grep -q '^wasmtime ' orlop-*.notices.txt
         as_user tar -xf /in/orlop-*.tar.gz
         cmp orlop-*.notices.txt $home/orlop-*/share/orlop/THIRD-PARTY-NOTICES.txt

@@ -1,0 +1,7 @@
+apiVersion: v2
+name: orlop
+description: WebAssembly controllers, admission policies and scheduler plugins for an existing Kubernetes cluster
+type: application
+version: 0.2.1
+appVersion: 0.2.1
+kubeVersion: ">=1.31.0-0"

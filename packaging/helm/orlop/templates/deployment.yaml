@@ -1,0 +1,95 @@
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: orlop
+  {{- include "orlop.metadata" . | nindent 2 }}
+spec:
+  replicas: {{ .Values.replicaCount }}
+  strategy:
+    type: RollingUpdate
+    rollingUpdate: {maxUnavailable: 0, maxSurge: 1}
+  selector:
+    matchLabels: {{- include "orlop.selector" . | nindent 6 }}
+  template:
+    metadata:
+      labels:
+        {{- include "orlop.labels" . | nindent 8 }}
+        {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      annotations:
+        # A running replica keeps a policy whose file is removed, and reads the client CA only once.
+        checksum/files: {{ include "orlop.files" . | sha256sum | quote }}
+        {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+    spec:
+      # Orlop's scheduler cannot place the pods in which it runs.
+      schedulerName: default-scheduler
+      serviceAccountName: orlop
+      # Orlop's settings are also variables that start with ORLOP_.
+      enableServiceLinks: false
+      # There is no fsGroup, because only the owner may write to the cache of native code.
+      securityContext:
+        runAsNonRoot: true
+        seccompProfile: {type: RuntimeDefault}
+      containers:
+        - name: orlop
+          {{- with .Values.image }}
+          image: "{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
+          imagePullPolicy: {{ .pullPolicy }}
+          {{- end }}
+          args:
+            - attach
+            - run
+            - --namespace={{ .Release.Namespace }}
+            - --pod-name=$(POD_NAME)
+            - --enable={{ include "orlop.features" . }}
+            - --webhook-service=orlop
+            - --listen=[::]:{{ .Values.webhook.port }}
+            - --health-listen=[::]:8081
+            - --policies=/etc/orlop
+            - --cache-dir=/tmp/orlop
+            - {{ print "--log=" .Values.log | quote }}
+            {{- if .Values.webhook.clientCA }}
+            - --webhook-client-ca=/etc/orlop/client-ca.crt
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom:
+                fieldRef: {apiVersion: v1, fieldPath: metadata.name}
+            {{- with .Values.env }}{{ toYaml . | nindent 12 }}{{ end }}
+          ports:
+            - {name: https, containerPort: {{ .Values.webhook.port }}}
+            - {name: metrics, containerPort: 8081}
+          readinessProbe:
+            httpGet: {path: /readyz, port: metrics}
+            periodSeconds: 2
+            timeoutSeconds: 5
+          # It passes while plugins compile and while the API server is down, so there is no startup probe.
+          livenessProbe:
+            httpGet: {path: /livez, port: metrics}
+            timeoutSeconds: 5
+            failureThreshold: 6
+          {{- with .Values.resources }}
+          resources: {{- toYaml . | nindent 12 }}
+          {{- end }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          terminationMessagePolicy: FallbackToLogsOnError
+          volumeMounts:
+            - {name: files, mountPath: /etc/orlop, readOnly: true}
+            - {name: tmp, mountPath: /tmp}
+      volumes:
+        - {name: files, configMap: {name: orlop}}
+        - {name: tmp, emptyDir: {}}
+      {{- range $field := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
+      {{- with get $.Values $field }}{{ dict $field . | toYaml | nindent 6 }}{{ end }}
+      {{- end }}
+      topologySpreadConstraints:
+        {{- with .Values.topologySpreadConstraints }}{{ toYaml . | nindent 8 }}{{ else }}
+        - topologyKey: kubernetes.io/hostname
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          matchLabelKeys: [pod-template-hash]
+          labelSelector:
+            matchLabels: {{- include "orlop.selector" . | nindent 14 }}
+        {{- end }}

@@ -1,0 +1,5 @@
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: orlop
+  {{- include "orlop.metadata" . | nindent 2 }}
