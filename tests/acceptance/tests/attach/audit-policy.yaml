@@ -1,0 +1,7 @@
+# The requests of the ServiceAccounts in Orlop's namespace.
+apiVersion: audit.k8s.io/v1
+kind: Policy
+omitStages: [RequestReceived]
+rules:
+  - level: Metadata
+    userGroups: ["system:serviceaccounts:orlop-system"]
