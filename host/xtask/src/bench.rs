@@ -41,6 +41,8 @@ enum Comparison {
     Start(versus::StartOptions),
     /// Measure the latency that a Rego policy adds to a request, as a plugin and as a webhook in OPA
     Rego(versus::RegoOptions),
+    /// Run kube-scheduler and `orlop attach` in turns on the same kube-apiserver
+    Attach(versus::AttachOptions),
 }
 
 fn existing_file(text: &str) -> Result<PathBuf> {
@@ -52,11 +54,15 @@ fn existing_file(text: &str) -> Result<PathBuf> {
 pub(crate) fn run(args: Args) -> Result<()> {
     let Args { binary, names, comparison } = args;
     if let Some(comparison) = comparison {
-        ensure!(names.is_empty(), "`versus`, `start` and `rego` cannot be combined with other benchmarks");
+        ensure!(
+            names.is_empty(),
+            "`versus`, `start`, `rego` and `attach` cannot be combined with other benchmarks"
+        );
         return match comparison {
             Comparison::Versus(options) => versus::run(binary, &options),
             Comparison::Start(options) => versus::run_start(binary, options),
             Comparison::Rego(options) => versus::run_rego(binary, &options),
+            Comparison::Attach(options) => versus::run_attach(binary, options),
         };
     }
 
@@ -97,6 +103,7 @@ mod tests {
         for line in [
             "",
             "store engine",
+            "attach --scale 5 --rounds 2",
             "start --binary /bin/sh --rounds 3",
             "--binary /bin/sh versus",
             "versus --binary /bin/sh --workloads spread,general",

@@ -54,6 +54,15 @@ impl Host {
         Ok(())
     }
 
+    /// The server that was started last.
+    pub(crate) fn newest(&self) -> Result<&Process> {
+        self.processes.last().context("no server is running")
+    }
+
+    pub(crate) fn kill_newest(&mut self) {
+        self.processes.pop();
+    }
+
     /// Sets a command to run after the servers are killed.
     pub(crate) fn clean_up_with(&mut self, command: Command) {
         self.cleanup = Some(command);

@@ -35,7 +35,7 @@ pub(crate) fn version(binaries: &Path) -> Result<String> {
 }
 
 pub(crate) async fn start(mut host: Host, binaries: &Path) -> Result<Cluster> {
-    let client = start_api(&mut host, binaries, &[]).await?;
+    let client = start_api(&mut host, binaries, &[], &[]).await?;
     spawn_controllers(&mut host, binaries)?;
 
     host.supervise(Client::when_ready(host.directory(), CONTROLLER_MANAGER_PORT, "/healthz")).await?;
@@ -44,14 +44,19 @@ pub(crate) async fn start(mut host: Host, binaries: &Path) -> Result<Cluster> {
 }
 
 /// Generates the keys, starts etcd and kube-apiserver, and waits until the API is ready.
-pub(crate) async fn start_api(host: &mut Host, binaries: &Path, etcd_flags: &[&str]) -> Result<Client> {
+pub(crate) async fn start_api(
+    host: &mut Host,
+    binaries: &Path,
+    etcd_flags: &[&str],
+    api_flags: &[&str],
+) -> Result<Client> {
     spawn(host, binaries, "etcd", &[&["--data-dir=etcd"], etcd_flags])?;
     write_keys(host.directory())?;
     write_kubeconfig(host.directory())?;
 
     // After a refused connection, kube-apiserver would back off for a second.
     host.supervise(wait::retry("etcd", async || Ok(TcpStream::connect(ETCD_ADDRESS).await?))).await?;
-    spawn(host, binaries, "kube-apiserver", &[SERVING_FLAGS, API_SERVER_FLAGS])?;
+    spawn(host, binaries, "kube-apiserver", &[SERVING_FLAGS, API_SERVER_FLAGS, api_flags])?;
     host.supervise(Client::when_ready(host.directory(), API_PORT, "/readyz")).await
 }
 
@@ -66,6 +71,12 @@ pub(crate) fn spawn_controllers(host: &mut Host, binaries: &Path) -> Result<()> 
     ];
     spawn(host, binaries, "kube-controller-manager", &[SERVING_FLAGS, CLIENT_FLAGS, &controller_flags])?;
     spawn(host, binaries, "kube-scheduler", &[SERVING_FLAGS, CLIENT_FLAGS])
+}
+
+/// Starts kube-scheduler with leader election and without a rate limit.
+pub(crate) fn spawn_elected_scheduler(host: &mut Host, binaries: &Path) -> Result<()> {
+    let flags = ["--kubeconfig=kubeconfig", "--leader-elect=true", "--kube-api-qps=-1"];
+    spawn(host, binaries, "kube-scheduler", &[SERVING_FLAGS, &flags])
 }
 
 fn spawn(host: &mut Host, binaries: &Path, name: &str, flags: &[&[&str]]) -> Result<()> {

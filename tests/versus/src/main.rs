@@ -1,9 +1,10 @@
 //! Runs the same workloads on Orlop and Kubernetes in turns, and prints a Markdown table. Run by
-//! `cargo xtask bench versus`, `start` and `rego`.
+//! `cargo xtask bench versus`, `start`, `rego` and `attach`.
 //!
 //! Invariant: `workloads` does not know which system it measures.
 #![forbid(unsafe_code)]
 
+mod attach;
 mod client;
 mod cluster;
 mod host;
@@ -36,6 +37,8 @@ enum Benchmark {
     Start(start::Args),
     /// Measure the latency of a Rego policy as a plugin and as a webhook
     Rego(rego::Args),
+    /// Measure kube-scheduler and `orlop attach` on the same API server
+    Attach(attach::Args),
 }
 
 #[derive(clap::Args)]
@@ -94,6 +97,7 @@ async fn run(benchmark: &Benchmark) -> Result<()> {
         Benchmark::Versus(args) => run_workloads(args).await,
         Benchmark::Start(args) => start::run(args).await,
         Benchmark::Rego(args) => rego::run(args).await,
+        Benchmark::Attach(args) => attach::run(args).await,
     }
 }
 

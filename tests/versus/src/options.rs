@@ -1,5 +1,5 @@
-//! The options of `cargo xtask bench versus`, `start` and `rego`. xtask includes this file, to reject bad options
-//! before it builds anything.
+//! The options of `cargo xtask bench versus`, `start`, `rego` and `attach`. xtask includes this file, to reject bad
+//! options before it builds anything.
 
 use anyhow::{Result, ensure};
 use clap::{ValueEnum, value_parser};
@@ -54,6 +54,19 @@ pub(crate) struct RegoOptions {
     /// Number of allowed pods, and of denied pods, in each turn
     #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = value_parser!(u16).range(1..))]
     pub(crate) pods: u16,
+}
+
+#[derive(clap::Args)]
+pub(crate) struct AttachOptions {
+    /// Number of rounds; the table shows their medians and ranges
+    #[arg(long, value_name = "COUNT", default_value_t = 1, value_parser = value_parser!(u16).range(1..))]
+    pub(crate) rounds: u16,
+    /// Percentage of the nodes and pods to create, for a quick try
+    #[arg(long, value_name = "PERCENT", default_value_t = 100, value_parser = value_parser!(u8).range(1..=100))]
+    pub(crate) scale: u8,
+    /// Directory with etcd, kube-apiserver, kube-controller-manager and kube-scheduler, instead of conda-forge's
+    #[arg(long, value_name = "DIR", value_parser = kubernetes_directory)]
+    pub(crate) kubernetes: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]

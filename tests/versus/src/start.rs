@@ -134,7 +134,7 @@ async fn control_plane(args: &Args, binaries: &Path, size: Size) -> Result<Start
     // By default, a new etcd waits for up to a second before it elects itself.
     let etcd_flags = ["--heartbeat-interval=10", "--election-timeout=50"];
     let start = Instant::now();
-    let client = kubernetes::start_api(&mut host, binaries, &etcd_flags).await?;
+    let client = kubernetes::start_api(&mut host, binaries, &etcd_flags, &[]).await?;
     let api_ready = start.elapsed();
 
     kubernetes::spawn_controllers(&mut host, binaries)?;

@@ -12,7 +12,7 @@ use std::fmt;
 use std::time::Instant;
 
 /// Concurrent requests that create pods and nodes.
-const CONNECTIONS: usize = 32;
+pub(crate) const CONNECTIONS: usize = 32;
 /// Like kubectl, the general workload sends one request at a time.
 const SEQUENTIAL: usize = 1;
 const LIST_REPEATS: usize = 5;

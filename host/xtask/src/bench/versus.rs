@@ -10,7 +10,7 @@ use crate::{prerequisites, progress};
 use anyhow::{Context, Result, ensure};
 use clap::ValueEnum;
 use options::System;
-pub(crate) use options::{Options, RegoOptions, StartOptions};
+pub(crate) use options::{AttachOptions, Options, RegoOptions, StartOptions};
 use std::fs;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
@@ -66,6 +66,19 @@ pub(crate) fn run_rego(binary: Option<PathBuf>, options: &RegoOptions) -> Result
     command.args([format!("--rounds={}", options.rounds), format!("--pods={}", options.pods)]);
     command.arg("--opa").arg(OPA.install()?);
     command.arg("--plugin-cache").arg(artifacts::plugin_cache());
+
+    prerequisites::packages_to_run()?;
+    command.arg("--binary").arg(binary.map_or_else(build_orlop, Ok)?);
+    build_and_exec(command)
+}
+
+pub(crate) fn run_attach(binary: Option<PathBuf>, options: AttachOptions) -> Result<()> {
+    let AttachOptions { rounds, scale, kubernetes } = options;
+    ensure_root()?;
+
+    let mut command = benchmark(Profile::Release, "attach");
+    command.args([format!("--rounds={rounds}"), format!("--scale={scale}")]);
+    command.arg("--kubernetes").arg(kubernetes.map_or_else(install_kubernetes, Ok)?);
 
     prerequisites::packages_to_run()?;
     command.arg("--binary").arg(binary.map_or_else(build_orlop, Ok)?);
