@@ -366,7 +366,10 @@ async fn read_binding(client: &dyn ApiClient, pod: &PodRef, node: &str) -> Optio
         match client.get(ResourceRef::new(&PODS, &pod.namespace, &pod.name)).await {
             Ok(found) if found.uid() != pod.uid.as_ref() => return Some(BindResult::Gone),
             Ok(found) => return (found.value_at("spec.nodeName") == node).then_some(BindResult::Bound),
-            Err(error) if is_transient(&error) => tokio::time::sleep(RETRY_PAUSE).await,
+            // A starting kube-apiserver responds with 403 until it has loaded the RBAC objects.
+            Err(error) if is_transient(&error) || error.is(Reason::Forbidden) => {
+                tokio::time::sleep(RETRY_PAUSE).await
+            }
             Err(error) => return is_deleted(pod, &error).then_some(BindResult::Gone),
         }
     }
