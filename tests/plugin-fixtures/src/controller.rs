@@ -38,6 +38,11 @@ pub fn assemble(text: &str, manifest: &str) -> Vec<u8> {
     module(text, &world("controller", "controller"), manifest)
 }
 
+/// A controller with this manifest that always returns `answer`.
+pub fn constant(manifest: &str, answer: &str) -> Vec<u8> {
+    assemble(&code("", answer, ""), manifest)
+}
+
 /// A controller with a finalizer, a metric, and the CRD of Widgets, which have one string `field`.
 pub fn widgets(field: &str) -> Vec<u8> {
     let schema = json!({ "type": "object", "properties": { field: { "type": "string" } } });

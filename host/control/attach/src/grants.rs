@@ -35,6 +35,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(400);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(55);
 /// A revision that was not checked for this long is no longer in use.
 const RETENTION: Duration = Duration::from_mins(15);
+const CONFIRMATION_DELAY: Duration = Duration::from_secs(2);
 const CONCURRENT_REVIEWS: usize = 8;
 
 /// Why the objects cannot be written.
@@ -90,8 +91,14 @@ impl Prerequisites for Grants {
 
         let write_error = self.write(revision).await.map_err(PrerequisiteError::Unknown)?.err();
         let timeout = if previous.is_none() { GRACE_PERIOD } else { Duration::ZERO };
-        let denial =
+        let mut denial =
             self.wait_for(&roles, Instant::now() + timeout).await.map_err(PrerequisiteError::Unknown)?;
+
+        // A kube-apiserver that has just started denies requests until it has read all roles.
+        if denial.is_some() && previous.is_some_and(|check| check.has_passed) {
+            tokio::time::sleep(CONFIRMATION_DELAY).await;
+            denial = self.denial(&roles).await.map_err(PrerequisiteError::Unknown)?;
+        }
 
         let mut checks = self.checks.lock();
         checks.retain(|_, check| check.at.elapsed() < RETENTION);

@@ -9,8 +9,8 @@ mod cluster;
 mod controllers;
 mod diagnostics;
 mod guard;
-mod replicas;
 mod observe;
+mod replicas;
 mod scheduling;
 
 use anyhow::Result;

@@ -54,7 +54,7 @@ async fn uninstall(args: Args) -> Result<Verdict> {
 
     let client = api_client(&kube);
     let recorded = Installation::discover(&client).await?.map(|installation| installation.namespace);
-    let namespace = recorded.as_deref().or(args.namespace.as_deref()).unwrap_or("orlop-system");
+    let namespace = recorded.as_deref().or(args.namespace.as_deref()).unwrap_or(super::DEFAULT_NAMESPACE);
     ensure!(
         args.namespace.as_deref().is_none_or(|given| given == namespace),
         "Orlop is installed in the namespace {namespace}"

@@ -105,12 +105,10 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     settings.grants.iter().for_each(|rule| println!("granted: {}", permissions::format_rule(rule)));
     if !is_change {
         // A master retries an active revision that lacked a chunk less often than a new one.
-        wait_for_recheck(
-            &plugins,
-            &name,
-            if uploaded > 0 || has_new_roles { TIMEOUT } else { RECHECK_TIMEOUT },
-        )
-        .await?;
+        wait_for_recheck(&plugins, &name, if uploaded > 0 { TIMEOUT } else { RECHECK_TIMEOUT }).await?;
+    }
+    if has_new_roles {
+        rbac::wait_until_noticed(&plugins, &name, generation, args.wait.timeout).await?;
     }
     let wanted = found.digest.to_string();
     let is_expected = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
@@ -134,11 +132,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
 
 /// Waits for the cluster to recheck a plugin that lacked a permission or a chunk. Either may have been added since,
 /// without a change to the object.
-pub(super) async fn wait_for_recheck(
-    plugins: &Api<DynamicObject>,
-    name: &str,
-    timeout: Duration,
-) -> Result<()> {
+async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<()> {
     let lacks =
         |c: &Value| c["type"] == "Ready" && (c["reason"] == FORBIDDEN || c["reason"] == CHUNK_MISSING);
     until(plugins, name, timeout, |p| !items(p, "/status/conditions").iter().any(lacks)).await.map(drop)
@@ -453,7 +447,7 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let plugin = get(&plugins, &args.name).await?;
     if args.undo {
         let generation = patch(&plugins, &args.name, json!({ "revision": null, "enabled": null })).await?;
-        rbac::write_or_note(&plugins, &args.name, Revisions::Requested).await;
+        restore_roles(&plugins, &args, generation).await?;
         return wait(&plugins, &args.name, generation, args.wait.timeout, |_| true).await;
     }
     let active = number(&plugin, "/status/activeRevision");
@@ -495,7 +489,7 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     };
     let generation = patch(&plugins, &args.name, json!({ "revision": to })).await?;
     if ![active, number(&plugin, "/status/standbyRevision")].contains(&to) {
-        rbac::write_or_note(&plugins, &args.name, Revisions::Requested).await;
+        restore_roles(&plugins, &args, generation).await?;
     }
     let verdict = wait(&plugins, &args.name, generation, args.wait.timeout, |p| {
         number(p, "/status/activeRevision") == to
@@ -508,6 +502,14 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
         );
     }
     Ok(verdict)
+}
+
+/// `orlop plugin grant` removes the RBAC rules of revisions that are not in use.
+async fn restore_roles(plugins: &Api<DynamicObject>, args: &RollbackArgs, generation: i64) -> Result<()> {
+    if rbac::write_or_note(plugins, &args.name, Revisions::Requested).await {
+        rbac::wait_until_noticed(plugins, &args.name, generation, args.wait.timeout).await?;
+    }
+    Ok(())
 }
 
 /// Rolls back a plugin that has no earlier revision by disabling it.

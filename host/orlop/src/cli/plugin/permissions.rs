@@ -1,7 +1,7 @@
 //! Finds and grants the permissions that a plugin lacks.
 
 use super::api::{discover, get, items, namespaces, number, plugins};
-use super::cluster::{TIMEOUT, patch, wait, wait_for_recheck};
+use super::cluster::{TIMEOUT, patch, wait};
 use super::rbac::{self, Revisions};
 use super::{NameArgs, Verdict};
 use anyhow::{Context, Result, ensure};
@@ -194,7 +194,7 @@ fn ensure_unpinned(name: &str, plugin: &DynamicObject) -> Result<()> {
 pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Verdict> {
     let plugins = plugins(&connection).await?;
     let plugin = get(&plugins, &name).await?;
-    let Missing { grantable: missing, cluster_scoped } =
+    let Missing { grantable: mut missing, cluster_scoped } =
         missing(plugins.clone().into_client(), &name, &plugin).await?;
     ensure!(
         cluster_scoped.is_empty(),
@@ -202,10 +202,17 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
          ClusterRoleBinding for: {}",
         cluster_scoped.iter().map(format_rule).collect::<Vec<_>>().join("; ")
     );
+
+    // The CRDs may exist already, and this grant would lock out the team that maintains a confined plugin.
+    if namespaces(&plugin).is_some() && rbac::is_lacking(&plugin) {
+        missing.retain(|rule| *rule != access::crd_permission());
+    }
+
     if missing.is_empty() {
-        if rbac::write(&plugins, &name, Revisions::InUse).await? {
-            wait_for_recheck(&plugins, &name, TIMEOUT).await?;
-            return wait(&plugins, &name, plugin.metadata.generation.unwrap_or(0), TIMEOUT, |_| true).await;
+        if rbac::write(&plugins, &name, Revisions::InUse).await? || rbac::is_lacking(&plugin) {
+            let generation = plugin.metadata.generation.unwrap_or(0);
+            rbac::wait_until_noticed(&plugins, &name, generation, TIMEOUT).await?;
+            return wait(&plugins, &name, generation, TIMEOUT, |_| true).await;
         }
         println!("plugin.orlop.dev/{name} already has all the permissions that it needs");
         return Ok(Verdict::Success);
@@ -215,7 +222,9 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
     let generation =
         patch(&plugins, &name, json!({ "grants": joined(&plugin.data["spec"]["grants"], &missing) })).await?;
     missing.iter().for_each(|rule| println!("granted: {}", format_rule(rule)));
-    rbac::write_or_note(&plugins, &name, Revisions::InUse).await;
+    if rbac::write_or_note(&plugins, &name, Revisions::InUse).await {
+        rbac::wait_until_noticed(&plugins, &name, generation, TIMEOUT).await?;
+    }
     wait(&plugins, &name, generation, TIMEOUT, |_| true).await
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct Target {
     /// Name of the Plugin object, or the name in its manifest
     name: String,
     /// Scheduler profile, which is the `schedulerName` of its pods; a new profile starts with the default plugins. With
-    /// `orlop attach`, the default stands for `orlop`
+    /// `orlop attach`, the default is `orlop`
     #[arg(long, default_value = DEFAULT_PROFILE)]
     profile: String,
     #[command(flatten)]
@@ -100,7 +100,17 @@ async fn change(
     }
 
     let is_attached = attached::is_attached(&plugins.clone().into_client()).await?;
-    let profile = if is_attached && profile == DEFAULT_PROFILE { SCHEDULER_NAME } else { profile };
+    let profile = if is_attached && profile == DEFAULT_PROFILE {
+        // The parsed arguments do not tell a default from an explicit value.
+        let is_explicit = std::env::args_os().any(|arg| arg.as_encoded_bytes().starts_with(b"--profile"));
+        ensure!(
+            !is_explicit,
+            "the profile {DEFAULT_PROFILE} belongs to kube-scheduler; Orlop's is {SCHEDULER_NAME}"
+        );
+        SCHEDULER_NAME
+    } else {
+        profile
+    };
 
     let verdict = edit_and_wait(&plugins, plugin, profile, enables, edit).await?;
     if matches!(verdict, Verdict::Success) {

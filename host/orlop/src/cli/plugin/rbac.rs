@@ -1,21 +1,26 @@
 //! Writes and prints the RBAC objects of a plugin in a cluster that `orlop attach` serves.
 
-use super::api::{client, field, get, namespaces, number, plugins};
+use super::api::{client, field, get, namespaces, number, plugins, until};
 use super::attached::{NOT_ATTACHED, is_attached};
 use super::{Connection, Verdict, audit, cluster, format_error, permissions, registry, show, spec};
 use crate::cli::client::api_client;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ResourceExt};
-use orlop_apimachinery::{Object, UserInfo};
+use orlop_apimachinery::{Object, Reason, UserInfo};
 use orlop_attach::Installation;
 use orlop_attach::grants::{OtherRules, PluginRoles, Writer};
 use orlop_attach::identity::grants_group;
+use orlop_attach::installation::DiscoverError;
 use orlop_plugin::{Manifest, manifest_of};
 use orlop_plugin_manager::object::{PluginSpec, unpack_text};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::PathBuf;
+use std::time::Duration;
+
+/// The longest time until all replicas have retried a revision that lacked a permission.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(35);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct RbacArgs {
@@ -102,8 +107,32 @@ pub(super) async fn write_or_note(
     })
 }
 
+/// Waits until a generation has a status that does not report a permission missing from the RBAC objects.
+pub(super) async fn wait_until_noticed(
+    plugins: &Api<DynamicObject>,
+    name: &str,
+    generation: i64,
+    timeout: Duration,
+) -> Result<()> {
+    cluster::settle(plugins, name, generation, timeout, |_| true).await?;
+    until(plugins, name, RETRY_TIMEOUT, |plugin| !is_lacking(plugin)).await.map(drop)
+}
+
+/// Whether a replica has reported that the RBAC objects are insufficient.
+pub(super) fn is_lacking(plugin: &DynamicObject) -> bool {
+    let message = field(plugin, "/status/message");
+    let lacks_crd_access =
+        field(plugin, "/status/state") == "Refused" && message.contains(" is forbidden: User ");
+    lacks_crd_access || message.contains("`orlop plugin rbac")
+}
+
 async fn host_user(client: &kube::Client) -> Result<String> {
-    Ok(Installation::discover(&api_client(client)).await?.context(NOT_ATTACHED)?.user)
+    match Installation::discover(&api_client(client)).await {
+        Err(DiscoverError::Api(error)) if error.is(Reason::Forbidden) => {
+            bail!("you may not get the CRD plugins.orlop.dev, which names the host's user")
+        }
+        installation => Ok(installation?.context(NOT_ATTACHED)?.user),
+    }
 }
 
 fn to_object(plugin: &DynamicObject) -> Result<Object> {

@@ -91,7 +91,7 @@ pub(super) async fn status(args: NameArgs) -> Result<Verdict> {
                 ),
             ));
         }
-        Err(error) => lines.push(("bindings", format_error(&error))),
+        Err(error) => skip_if_forbidden::<()>(Err(error.context("cannot check the plugin's RoleBindings")))?,
     }
     match permissions::missing(client.clone(), name, &plugin).await {
         Ok(missing) => {

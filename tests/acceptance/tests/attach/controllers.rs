@@ -1,0 +1,129 @@
+//! The life of a controller under a host with minimal permissions, from `apply` to `uninstall`.
+
+use crate::cluster::{Cluster, Parts};
+use anyhow::Result;
+use orlop_plugin_fixtures::controller::{constant, widgets};
+use orlop_tests::eventually;
+use serde_json::{Value, json};
+
+const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+const WIDGETS: &str = "/apis/example.org/v1/namespaces/default/widgets";
+const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+
+#[test]
+fn controllers_run_with_their_grants_until_orlop_is_uninstalled() -> Result<()> {
+    let c = Cluster::start(Parts::ApiServer)?;
+    c.plugin("list", 2, "not attached")?;
+    let mut replica = c.attach("controllers", &[])?;
+
+    install_with_crd(&c)?;
+    prune_and_roll_back(&c)?;
+    assert!(!replica.log()?.contains("plugin was refused"));
+    keep_foreign_role(&c)?;
+
+    assert!(c.try_orlop(&["attach", "uninstall"])?.stderr.contains("is running"));
+    replica.stop()?;
+    c.plugin("status widgets", 1, "no replica")?;
+    uninstall(&c)
+}
+
+fn install_with_crd(c: &Cluster) -> Result<()> {
+    // It is too large for an annotation.
+    let noise = std::iter::successors(Some(1u32), |n| Some(n.wrapping_mul(1_664_525).wrapping_add(1)));
+    let noise: Vec<u8> = noise.map(|n| n.to_be_bytes()[0]).take(1200 << 10).collect();
+    let mut module = widgets("color");
+    orlop_plugin_fixtures::section(&mut module, "noise", &noise);
+    std::fs::write(c.dir().join("widgets.wasm"), module)?;
+    c.plugin("apply widgets.wasm --grant", 0, "is active")?;
+
+    c.create(
+        WIDGETS,
+        &json!({ "apiVersion": "example.org/v1", "kind": "Widget", "metadata": { "name": "a" } }),
+    )?;
+    c.wait_for(&["widget", "a"], "{.metadata.finalizers[0]}", "example.org/cleanup")
+}
+
+/// Applies a controller that gives each Widget these ConfigMaps.
+fn apply_parent(c: &Cluster, children: &[&str], flags: &str, wanted: &str) -> Result<String> {
+    let manifest = json!({
+        "manifestVersion": 1, "name": "parent", "kind": "controller", "world": "orlop:controller/controller@1.0.0",
+        "permissions": [{ "apiGroups": [""], "resources": ["configmaps"], "verbs": ["create", "patch", "delete"] }],
+        "controller": {
+            "name": "parent",
+            "primaries": [{ "apiVersion": "example.org/v1", "resource": "widgets", "kind": "Widget" }],
+            "owns": [{ "apiVersion": "v1", "resource": "configmaps", "kind": "ConfigMap" }],
+        },
+    });
+    let child = |name| json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } });
+    let plans = json!({ "plans": [{ "children": children.iter().map(child).collect::<Value>() }] });
+
+    std::fs::write(c.dir().join("parent.wasm"), constant(&manifest.to_string(), &plans.to_string()))?;
+    c.plugin(&format!("apply parent.wasm {flags}"), 0, wanted)
+}
+
+fn wait_for_children(c: &Cluster, names: &str) -> Result<()> {
+    c.wait_for(&["configmaps"], "{.items[*].metadata.name}", names)
+}
+
+fn prune_and_roll_back(c: &Cluster) -> Result<()> {
+    apply_parent(c, &["data", "empty"], "--grant", "is active")?;
+    wait_for_children(c, "data empty")?;
+
+    let uid = c.get(&format!("{CONFIG_MAPS}/data"))?["metadata"]["uid"].take();
+    let owner = json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": "data", "uid": uid });
+    let pvc = json!({
+        "metadata": { "name": "data", "ownerReferences": [owner] },
+        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
+    });
+    c.create("/api/v1/namespaces/default/persistentvolumeclaims", &pvc)?;
+
+    apply_parent(c, &[], "--shadow --namespaces default", "clusterrolebindings/orlop:plugin:parent deleted")?;
+    c.plugin("promote parent", 0, "is active")?;
+    wait_for_children(c, "data")?;
+    eventually("an Event about the child that owns the PVC", || {
+        Ok(c.list("/api/v1/namespaces/default/events?fieldSelector=reason=ChildRetained")?.pop())
+    })?;
+
+    c.plugin("rollback parent", 0, "revision 1 is active")?;
+    wait_for_children(c, "data empty")
+}
+
+fn keep_foreign_role(c: &Cluster) -> Result<()> {
+    let printed = c.orlop(&["plugin", "rbac", "parent"])?;
+    c.apply(&printed)?;
+    c.plugin("grant parent", 0, "already has all")?;
+
+    let disown = json!({ "metadata": { "ownerReferences": null } });
+    c.send(
+        "PATCH",
+        &format!("{RBAC}/clusterroles/orlop:plugin:parent"),
+        "application/merge-patch+json",
+        &disown,
+    )?;
+    c.plugin("grant parent", 2, "does not belong to the Plugin").map(drop)
+}
+
+fn uninstall(c: &Cluster) -> Result<()> {
+    let uninstall = |flags: &[&str]| c.orlop(&[&["attach", "uninstall"], flags].concat());
+    let spec = json!({ "schedulerName": "orlop", "containers": [{ "name": "a", "image": "a" }] });
+    c.create("/api/v1/namespaces/default/pods", &json!({ "metadata": { "name": "waiting" }, "spec": spec }))?;
+
+    let planned = uninstall(&["--dry-run"])?;
+    assert!(planned.contains("Widget default/a") && planned.contains("default/waiting"), "{planned}");
+    assert_eq!(uninstall(&[])?, planned.replace(" (dry run)", ""));
+    assert!(!uninstall(&[])?.contains("deleted"));
+
+    assert!(uninstall(&["--purge"]).is_err());
+    for _ in 0..2 {
+        uninstall(&["--purge", "--finalizers=remove"])?;
+    }
+
+    let kinds = "crds,validatingadmissionpolicies,validatingwebhookconfigurations,mutatingwebhookconfigurations,leases,secrets";
+    assert_eq!(
+        c.jsonpath(&[kinds, "--namespace=orlop-system"], "{.items[*].metadata.name}")?,
+        "widgets.example.org"
+    );
+    assert!(c.get(&format!("{WIDGETS}/a"))?["metadata"]["finalizers"].is_null());
+    assert!(c.get(&format!("{RBAC}/clusterroles/orlop:host:parent")).is_err());
+    c.get(&format!("{RBAC}/clusterroles/orlop:plugin:parent")).map(drop)
+}
