@@ -10,12 +10,12 @@ use std::path::{Path, PathBuf};
 /// An encoded entry.
 pub(crate) struct Frame {
     bytes: Vec<u8>,
-    is_checkpoint: bool,
+    kind: EntryKind,
 }
 
 impl Frame {
     pub(crate) fn encode(entry: &Entry) -> io::Result<Self> {
-        Ok(Self { bytes: compress(entry)?, is_checkpoint: entry.kind != EntryKind::Changes })
+        Ok(Self { bytes: compress(entry)?, kind: entry.kind })
     }
 
     fn size(&self) -> u64 {
@@ -106,17 +106,21 @@ impl Writer {
         }
     }
 
-    /// Queues a frame for [`Self::flush`]. If too much is unwritten, it is dropped, which begins a gap.
+    /// Queues a frame for [`Self::flush`]. If it or the backlog is too large, it is dropped, which begins a gap.
     pub(crate) fn enqueue(&mut self, frame: Frame) -> Result<(), FileError> {
-        let needed = frame.size() * if frame.is_checkpoint { 4 } else { 8 };
-        if needed > self.max_bytes {
-            return Err(FileError::LimitTooSmall(needed));
+        if frame.kind != EntryKind::Changes && frame.size() > self.max_bytes / 4 {
+            return Err(FileError::LimitTooSmall(4 * frame.size()));
         }
 
-        self.changed_bytes = match self.changed_bytes {
+        self.changed_bytes = match frame.kind {
             _ if self.is_backlogged() => None,
-            _ if frame.is_checkpoint => Some(0),
-            bytes => bytes.map(|bytes| bytes + frame.size()),
+            EntryKind::Start => Some(0),
+            EntryKind::Checkpoint => self.changed_bytes.and(Some(0)),
+            EntryKind::Changes if frame.size() > self.max_bytes / 8 => {
+                tracing::warn!("a burst of changes is too large for --max-size; the history has a gap");
+                None
+            }
+            EntryKind::Changes => self.changed_bytes.map(|bytes| bytes + frame.size()),
         };
         if self.changed_bytes.is_some() {
             self.unwritten.push(frame);
@@ -141,7 +145,7 @@ impl Writer {
             // A retry overwrites a partial frame with the same bytes.
             self.file.write_all_at(&self.unwritten[0].bytes, self.length)?;
             self.file.sync_data()?;
-            if self.unwritten.remove(0).is_checkpoint {
+            if self.unwritten.remove(0).kind != EntryKind::Changes {
                 self.checkpoints.push(self.length);
             }
             self.length += size;

@@ -312,6 +312,42 @@ fn a_saved_history_of_format_1_opens() {
     assert!(error(&text.replacen("\"format\":1", "\"format\":2", 1), None).contains("by a later release"));
 }
 
+/// Recorded from Kubernetes 1.34, with simulated nodes and with Jobs in the formats of Kueue and Volcano.
+const RECORDING: &[u8] = include_bytes!("../../testdata/format-1/cluster.history");
+
+#[test]
+fn a_recording_of_format_1_has_the_queues_and_gangs_of_other_systems() {
+    let workload = read(RECORDING, None).unwrap();
+    let job = |prefix: &str| workload.jobs.iter().find(|job| job.name.starts_with(prefix)).unwrap();
+    let recorded = |prefix: &str| job(prefix).recorded.clone().unwrap();
+
+    for (prefix, queue, gang) in [
+        ("kueue", Some("team-nlp"), Some(2)),
+        ("mpi", Some("research"), Some(2)),
+        ("large", Some("default"), None),
+        ("web", None, None),
+    ] {
+        assert_eq!(job(prefix).submission.as_ref().map(|it| it.queue.as_str()), queue);
+        assert_eq!(recorded(prefix).gang.map(|gang| gang.size), gang);
+    }
+    // Its pods were created after a minute.
+    assert_eq!(job("kueue").arrival / SECOND, 18);
+    assert!(recorded("dra").is_fixed && recorded("no-volume").is_fixed && recorded("low").was_preempted);
+    assert!(workload.templates[job("db").template].pod.contains(crate::workload::ZONE_LABEL));
+}
+
+#[test]
+fn removing_recorded_nodes_spares_the_control_plane_and_displaces_only_movable_pods() {
+    let mut workload = read(RECORDING, None).unwrap();
+    let variant =
+        Variant { remove_nodes: vec![crate::NodeChange { count: 2, like: None }], ..Variant::default() };
+    let nodes = variant.nodes(&workload.nodes).unwrap();
+
+    let notes = variant.adapt(&mut workload, &nodes, &["default-scheduler".to_owned()].into());
+    assert!(notes[0].ends_with("the pods of volcano."), "{notes:?}");
+    assert!(notes[1].contains("gpu-2, gpu-3.") && notes[1].ends_with(": 2."), "{notes:?}");
+}
+
 /// The queue, user and time limit of each job.
 fn submissions(workload: &Workload) -> Vec<(&str, &str, Option<u64>)> {
     let submissions = workload.jobs.iter().filter_map(|job| job.submission.as_deref());

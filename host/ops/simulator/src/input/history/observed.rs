@@ -125,6 +125,12 @@ impl<'a> Adapter<'a> {
             }
         }
 
+        let pinned =
+            workload.jobs.iter().filter(|job| job.recorded.as_ref().is_some_and(|it| it.is_pinned)).count();
+        workload.note_count(
+            pinned,
+            "Pods that ran at the start or bypassed the scheduler, and have no wait time",
+        );
         workload.note_count(gangs, "Gangs, whose pods wait for each other only with --plugin BatchPlanner");
         workload.note_count(
             self.volume_claims,
