@@ -36,8 +36,8 @@ pub enum PreflightError {
          `kubectl annotate crd plugins.orlop.dev {ANNOTATION}-`"
     )]
     OtherNamespace(String),
-    #[error("the replica {replica} is running as {user}; stop it, or use the same user")]
-    OtherUser { replica: String, user: String },
+    #[error("the replica {replica} is running as {user}; stop it, or use the same user and webhook address")]
+    OtherSettings { replica: String, user: String },
     #[error(
         "the recorded installation is invalid; remove it with `kubectl annotate crd plugins.orlop.dev {ANNOTATION}-`"
     )]
@@ -130,12 +130,12 @@ async fn check_existing(
         return Err(PreflightError::OtherNamespace(existing.namespace));
     }
 
-    // The guard exempts one user, so this process would lock the others out. A rolling update must be able to do that.
-    if existing.user != installation.user && !is_pod {
+    // This process would lock the others out, or remove their webhooks. A rolling update must be able to change both.
+    if (existing.user != installation.user || existing.endpoint != installation.endpoint) && !is_pod {
         let mut running =
             replicas::list(client, &existing.namespace).await.map_err(failed("list the replicas"))?;
         if let Some(replica) = running.pop() {
-            return Err(PreflightError::OtherUser { replica: replica.name, user: existing.user });
+            return Err(PreflightError::OtherSettings { replica: replica.name, user: existing.user });
         }
     }
     Ok(())

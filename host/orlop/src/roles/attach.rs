@@ -18,6 +18,8 @@ use std::time::Duration;
 /// How long a stopping replica keeps serving webhooks, while it is removed from the endpoints of its Service.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
+/// A starting kube-apiserver forbids all requests until it has loaded the RBAC objects.
+const MAX_FORBIDDEN_RETRIES: u32 = 3;
 
 /// The groups of tasks, in the order in which they stop.
 #[derive(Default)]
@@ -160,6 +162,7 @@ fn start_handlers(
 async fn retry<T, E: Into<anyhow::Error>, F: Future<Output = Result<T, E>>>(
     step: impl Fn() -> F,
 ) -> Result<T> {
+    let mut forbidden = 0;
     loop {
         let error: anyhow::Error = match step().await {
             Ok(value) => return Ok(value),
@@ -167,6 +170,10 @@ async fn retry<T, E: Into<anyhow::Error>, F: Future<Output = Result<T, E>>>(
         };
 
         let is_temporary = error.chain().filter_map(|cause| cause.downcast_ref()).any(|cause| match cause {
+            ApiError::Status(status) if status.code == 403 => {
+                forbidden += 1;
+                forbidden <= MAX_FORBIDDEN_RETRIES
+            }
             ApiError::Status(status) => matches!(status.code, 409 | 429 | 500..),
             ApiError::Transport { .. } => true,
         });

@@ -47,7 +47,12 @@ pub(crate) struct Args {
     #[arg(long, value_name = "DIR")]
     pub(crate) cache_dir: Option<PathBuf>,
     /// Log filter, such as `info` or `info,orlop_scheduler=debug`
-    #[arg(long, value_name = "FILTER", env = "ORLOP_LOG", default_value = "info")]
+    #[arg(
+        long,
+        value_name = "FILTER",
+        env = "ORLOP_LOG",
+        default_value = "info,kube_client::client::builder=off"
+    )]
     pub(crate) log: String,
 }
 
