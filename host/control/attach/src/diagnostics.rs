@@ -185,7 +185,9 @@ impl Diagnostics {
     async fn require_plugin(&self, name: &str) -> Result<(), Status> {
         match self.client.get(ResourceRef::new(&PLUGINS, "", name)).await {
             Ok(_) => Ok(()),
-            Err(ApiError::Status(status)) if status.is(Reason::NotFound) => Err(status),
+            Err(ApiError::Status(status)) if status.is(Reason::NotFound) || status.is(Reason::BadRequest) => {
+                Err(status)
+            }
             Err(error) => Err(Status::internal(format!("cannot read the Plugin: {error}"))),
         }
     }

@@ -20,7 +20,7 @@ use std::time::Duration;
 /// Assumed for a user who may not read the CRD of Plugins.
 const DEFAULT_NAMESPACE: &str = "orlop-system";
 /// The time limit for the start of a response. It is longer than a replica waits for its scheduler.
-const TIMEOUT: Duration = Duration::from_secs(10);
+pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a replica may take to learn a new token.
 const ROTATION_DELAY: Duration = Duration::from_secs(1);
 
@@ -36,7 +36,8 @@ pub enum DiagnosticsError {
     #[error("no replica of Orlop is running; see `kubectl get pods --namespace {namespace}`")]
     NoReplica { namespace: String },
     #[error(
-        "you may not query Orlop's replicas; ask an administrator for the Role {role} in Orlop's namespace"
+        "you may not query Orlop's replicas; ask an administrator for the Role {role} in Orlop's namespace \
+         (unless that is {DEFAULT_NAMESPACE}, you also need `get` on the CRD plugins.orlop.dev)"
     )]
     Forbidden { role: &'static str },
     /// Retryable: a running replica repairs the Secret.

@@ -1,11 +1,12 @@
 //! Combines the logs and recordings of the replicas.
 
-use super::client::{Client, DiagnosticsError, failed};
+use super::client::{Client, DiagnosticsError, TIMEOUT, failed};
 use futures::future::join_all;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use orlop_plugin_manager::monitor::peers::{self, Lines, MasterLog};
 use std::io;
+use std::time::Duration;
 
 impl Client {
     /// Streams a plugin's log. With several replicas, each line names its replica.
@@ -37,21 +38,24 @@ impl Client {
     }
 
     /// Records a plugin on all replicas, because admission requests reach any of them and the leader can change. The
-    /// limits in `query` apply to each replica. An error in the stream ends only the calls of that replica.
+    /// limits apply to each replica. An error in the stream ends only the calls of that replica.
     ///
     /// # Errors
     /// Fails if no replica starts a recording.
     pub async fn record(
         &self,
         plugin: &str,
-        query: &str,
+        seconds: u64,
+        calls: u64,
     ) -> Result<BoxStream<'static, Result<String, DiagnosticsError>>, DiagnosticsError> {
         let count = self.replicas.len() as u64;
         let starts = self.replicas.iter().zip(0..).map(|(replica, index)| async move {
-            let mut lines = self.open(replica, plugin, query.to_owned()).await.map_err(failed(replica))?;
+            let lines = self.open(replica, plugin, format!("seconds={seconds}&calls={calls}")).await;
+            let mut lines =
+                until_failure(lines.map_err(failed(replica))?, Duration::from_secs(seconds) + TIMEOUT);
+
             let header = lines.next().await.unwrap_or_else(|| Err(io::ErrorKind::UnexpectedEof.into()));
-            let entries =
-                until_error(lines.map_ok(move |line| renumber(&line, index, count).unwrap_or(line)).boxed());
+            let entries = lines.map_ok(move |line| renumber(&line, index, count).unwrap_or(line));
             Ok((header.map_err(failed(replica))?, entries.map_err(failed(replica))))
         });
 
@@ -76,9 +80,12 @@ impl Client {
     }
 }
 
-/// Ends a stream after its first error.
-fn until_error(lines: Lines) -> Lines {
-    let next = |mut lines: Lines| async move { Ok(lines.try_next().await?.map(|line| (line, lines))) };
+/// Ends a stream after its first error. A replica whose node has failed only falls silent, so that is an error too.
+fn until_failure(lines: Lines, max_silence: Duration) -> Lines {
+    let next = move |mut lines: Lines| async move {
+        let line = tokio::time::timeout(max_silence, lines.try_next()).await??;
+        Ok(line.map(|line| (line, lines)))
+    };
     stream::try_unfold(lines, next).boxed()
 }
 

@@ -59,15 +59,15 @@ async fn open_log(client: kube::Client, name: &str, tail: usize, follow: bool) -
 }
 
 async fn open_recording(client: kube::Client, args: &RecordArgs) -> Result<Lines> {
-    let query = format!("seconds={}&calls={}", args.seconds, args.calls);
     let Some(replicas) = replicas(&client, &args.name, Purpose::Recordings).await? else {
+        let query = format!("seconds={}&calls={}", args.seconds, args.calls);
         return open(client, &args.name, http::Method::POST, "recording", &query).await;
     };
 
     let warn = |error: &DiagnosticsError| {
         eprintln!("warning: calls may be missing: {}", printable(&ErrorChain(error).to_string()));
     };
-    let lines = replicas.record(&args.name, &query).await?;
+    let lines = replicas.record(&args.name, args.seconds, args.calls).await?;
     Ok(lines.flat_map(move |line| stream::iter(line.inspect_err(warn))).map(Ok).boxed())
 }
 
