@@ -12,6 +12,7 @@ mod bindings;
 mod plugins;
 mod policy;
 
+pub(crate) use policy::is_in;
 pub use policy::{BINDINGS, InstallError, POLICIES, install, maintain, restrict_to_administrators, webhook};
 
 use crate::Installation;
@@ -85,7 +86,12 @@ impl Guard {
         }
 
         match &*request.gvr.resource {
-            "plugins" => plugins::check(&author, new, old).await,
+            "plugins" => {
+                // In the mutating phase, kube-apiserver has not yet discarded the client's status.
+                let mut new = new.clone();
+                new["status"] = old.map(|old| old["status"].clone()).unwrap_or_default();
+                plugins::check(&author, &new, old).await
+            }
             "pluginchunks" => self.check_chunk(&author, new, old).await,
             "schedulerprofiles" => plugins::check_kind(&author, "scheduler").await,
             _ => Err(author.needs_administrator(&format!("write a {}", request.gvk.kind))),

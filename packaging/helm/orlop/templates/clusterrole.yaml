@@ -36,7 +36,7 @@ rules:
   - {apiGroups: [""], resources: [events], verbs: [create, patch]}
 
   # Checking that a Plugin gives its author no further permissions
-  - {apiGroups: [admissionregistration.k8s.io], resources: [validatingwebhookconfigurations], verbs: [get]}
+  - {apiGroups: [admissionregistration.k8s.io], resources: [mutatingwebhookconfigurations], verbs: [get]}
   - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterrolebindings, rolebindings], verbs: [list]}
   - {apiGroups: [rbac.authorization.k8s.io], resources: [clusterroles, roles], verbs: [get]}
   {{- if .Values.controllers.enabled }}

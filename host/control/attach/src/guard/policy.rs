@@ -1,6 +1,10 @@
 //! The guard's webhook entry, and the ValidatingAdmissionPolicy that denies the same writes while that entry is missing.
 //!
-//! The policy's parameter is the webhook configuration itself, so kube-apiserver reads both from one informer. That
+//! kube-apiserver runs mutating webhooks, policies and validating webhooks in turn, and their configuration can change
+//! in between. So the guard is in both phases, and the policy requires the mutating entry, which is added last. If that
+//! is just being removed, it has already checked the write. If it was just added, the validating entry will.
+//!
+//! The policy's parameter is the mutating configuration itself, so kube-apiserver reads both from one informer. That
 //! informer always runs. For other built-in kinds, it stops for good when the last binding is deleted
 //! (kubernetes/kubernetes#130887).
 //!
@@ -10,8 +14,9 @@
 use super::GROUP;
 use crate::crds;
 use crate::installation::{CRDS, Installation, NAME};
-use crate::webhook::{VALIDATING, notify_changes};
-use orlop_apimachinery::{ErrorChain, Gvr};
+use crate::webhook::{MUTATING, notify_changes};
+use orlop_apimachinery::json::list;
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -39,13 +44,13 @@ pub enum InstallError {
     #[error("cannot install the ValidatingAdmissionPolicy {NAME} and its binding")]
     Api(#[source] ApiError),
     #[error(
-        "the API server does not enforce the ValidatingAdmissionPolicy {NAME}; Orlop needs Kubernetes 1.30 or later \
-         with the admission plugin ValidatingAdmissionPolicy"
+        "the API server does not enforce the ValidatingAdmissionPolicy {NAME}; enable its admission plugin \
+         ValidatingAdmissionPolicy"
     )]
     NotEnforced,
 }
 
-/// Returns the guard's entry in the ValidatingWebhookConfiguration, without `clientConfig`.
+/// Returns the guard's entry in both webhook configurations, without `clientConfig`.
 #[must_use]
 pub fn webhook(installation: &Installation) -> Value {
     let conditions = exemptions(installation)
@@ -55,10 +60,15 @@ pub fn webhook(installation: &Installation) -> Value {
         "admissionReviewVersions": ["v1"],
         "failurePolicy": "Fail",
         "sideEffects": "NoneOnDryRun",
-        "timeoutSeconds": 20,
+        "timeoutSeconds": 15,
         "rules": [guarded_writes()],
         "matchConditions": conditions,
     })
+}
+
+/// Whether a webhook configuration has the guard's entry.
+pub(crate) fn is_in(configuration: &Object) -> bool {
+    list(&configuration.value_at("webhooks")).iter().any(|entry| entry["name"] == WEBHOOK)
 }
 
 fn guarded_writes() -> Value {
@@ -83,7 +93,7 @@ fn exemptions(installation: &Installation) -> [(&'static str, String); 3] {
     let garbage_collector = "request.userInfo.username in \
         ['system:serviceaccount:kube-system:generic-garbage-collector', 'system:kube-controller-manager'] \
         && request.operation == 'UPDATE' && !has(request.subResource) \
-        && object.metadata.generation == oldObject.metadata.generation \
+        && object.?spec == oldObject.?spec \
         && object.metadata.?annotations == oldObject.metadata.?annotations";
 
     [
@@ -110,7 +120,7 @@ fn policy_spec(installation: &Installation) -> Value {
 
     json!({
         "failurePolicy": "Fail",
-        "paramKind": { "apiVersion": VALIDATING.api_version(), "kind": "ValidatingWebhookConfiguration" },
+        "paramKind": { "apiVersion": MUTATING.api_version(), "kind": "MutatingWebhookConfiguration" },
         "matchConstraints": { "resourceRules": [guarded_writes(), probe] },
         "matchConditions": conditions,
         "validations": [{ "expression": has_webhook, "message": DENIAL, "reason": "Forbidden" }],
@@ -149,7 +159,7 @@ pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Res
     }
 
     let has_configuration =
-        installation.endpoint.is_some() && exists(client, &VALIDATING, NAME).await.map_err(failed)?;
+        installation.endpoint.is_some() && exists(client, &MUTATING, NAME).await.map_err(failed)?;
     set_parameter(client, has_configuration).await.map_err(failed)?;
     if has_crds {
         return Ok(());
@@ -187,7 +197,7 @@ pub async fn maintain(client: Arc<dyn ApiClient>, installation: Installation) {
     }
 
     let changed = Arc::new(Notify::new());
-    let (configurations, watching) = notify_changes(client.clone(), &VALIDATING, "", NAME, changed.clone());
+    let (configurations, watching) = notify_changes(client.clone(), &MUTATING, "", NAME, changed.clone());
     let maintaining = async {
         configurations.synced().await;
         loop {

@@ -99,7 +99,7 @@ fn plugin_manager() -> Vec<Rule> {
 fn guard() -> Vec<Rule> {
     table(&[
         // kube-apiserver requires this of whoever sets the policy's `paramKind`.
-        (ADMISSION, &["validatingwebhookconfigurations"], &["get"]),
+        (ADMISSION, &["mutatingwebhookconfigurations"], &["get"]),
         (RBAC, &["clusterrolebindings", "rolebindings"], &["list"]),
         (RBAC, &["clusterroles", "roles"], &["get"]),
     ])

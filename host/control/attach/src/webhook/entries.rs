@@ -24,6 +24,8 @@ pub(super) struct Target {
     pub(super) installation: Installation,
     pub(super) endpoint: Endpoint,
     pub(super) ca_bundle: String,
+    /// Whether the guard's validating entry is stored. It must be in effect before the mutating one.
+    pub(super) has_validating_guard: bool,
 }
 
 impl Target {
@@ -51,7 +53,7 @@ impl Target {
             entries.push(entry);
         }
 
-        if phase == Phase::Validate {
+        if phase == Phase::Validate || self.has_validating_guard {
             let mut entry = guard::webhook(&self.installation);
             entry["clientConfig"] = self.client_config(GUARD_PATH);
             entries.insert(0, entry);

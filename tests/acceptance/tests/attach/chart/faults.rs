@@ -35,7 +35,12 @@ pub(super) fn reloads(r: &mut Release) -> Result<()> {
 
 pub(super) fn killed_leader(r: &mut Release) -> Result<()> {
     load::during(r, "killed", |r| {
+        // It hangs first. Otherwise its container would restart and regain the Lease before the other replica does.
         let leader = r.leader()?;
+        r.signal(&leader, "SIGSTOP")?;
+        eventually("a failover", || {
+            Ok((r.leader()?["metadata"]["uid"] != leader["metadata"]["uid"]).then_some(()))
+        })?;
         r.signal(&leader, "SIGKILL")?;
 
         let name = leader["metadata"]["name"].as_str().context("the pod has no name")?;
@@ -143,7 +148,8 @@ fn create_unchecked_namespace(r: &Release) -> Result<String> {
     eventually("all webhooks to exclude the namespace", || {
         let configuration =
             r.get("/apis/admissionregistration.k8s.io/v1/mutatingwebhookconfigurations/orlop-attach")?;
-        let mut webhooks = configuration["webhooks"].as_array().into_iter().flatten();
+        let webhooks = configuration["webhooks"].as_array().into_iter().flatten();
+        let mut webhooks = webhooks.filter(|webhook| webhook["name"] != "guard.orlop.dev");
         Ok(webhooks.all(|webhook| webhook.to_string().contains("unchecked")).then_some(()))
     })?;
     create_namespace(r, "unchecked")
