@@ -20,10 +20,10 @@ fn webhooks_cover_exactly_the_requests_of_their_plugins() -> Result<()> {
     }
     wait_until("only the guard is registered", || Ok(webhooks(&c)? == ["guard.orlop.dev"]))?;
 
-    // Each plugin appends its name. The invalid rule and the shadow have no effect.
+    // Each plugin appends its name. The shadow has no effect, and kube-apiserver rejects an empty resource name.
     let denial = json!({"code": 422, "message": "not today"});
     let append = |name| json!([{"op": "add", "path": "/metadata/finalizers/-", "value": format!("example.org/{name}")}]);
-    install(&c, "invalid", "mutate", "", &denial, json!({}))?;
+    install(&c, "invalid", "mutate", "configmaps,", &append("d"), json!({"namespaces": ["shop"]}))?;
     install(&c, "shadow", "validate", "*/*", &denial, json!({"rollout": {"shadow": {}, "paused": true}}))?;
     install(&c, "c", "mutate", "configmaps", &append("c"), json!({"failurePolicy": "Ignore"}))?;
     for name in ["b", "a"] {
@@ -36,7 +36,7 @@ fn webhooks_cover_exactly_the_requests_of_their_plugins() -> Result<()> {
     }
     let finalizers = &write(&c, "shop", 201)?["metadata"]["finalizers"];
     ensure!(
-        *finalizers == json!(["orphan", "example.org/a", "example.org/b", "example.org/c"]),
+        *finalizers == json!(["orphan", "example.org/a", "example.org/b", "example.org/c", "example.org/d"]),
         "{finalizers}"
     );
 
@@ -101,11 +101,11 @@ fn install(
     c: &Cluster,
     name: &str,
     phase: &str,
-    resource: &str,
+    resources: &str,
     verdict: &Value,
     mut spec: Value,
 ) -> Result<()> {
-    let rule = json!({"operations": ["*"], "apiGroups": ["", "*"], "resources": [resource]});
+    let rule = json!({"operations": ["*"], "apiGroups": ["", "*"], "resources": Vec::from_iter(resources.split(','))});
     let manifest = json!({
         "manifestVersion": 1, "name": name, "kind": "admission", "world": "orlop:admission/admission@1.0.0",
         "admission": {"phases": [phase], "rules": [rule]},

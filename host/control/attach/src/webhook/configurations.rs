@@ -6,8 +6,9 @@
 use super::entries::{self, Target};
 use super::exemptions;
 use crate::certificate::Certificate;
+use crate::guard;
 use crate::installation::{Installation, NAME};
-use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason};
+use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason, Status};
 use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
 use orlop_plugin::manifest::admission::{Phase, Rule};
 use orlop_plugin_manager::hooks::{AdmissionHooks, Hook, Registration};
@@ -27,9 +28,7 @@ const RESYNC: Duration = Duration::from_secs(2);
 const PROPAGATION: Duration = Duration::from_secs(1);
 /// The maximum size of the rules and selectors of one hook, and of all. A configuration must fit in one object.
 const MAX_HOOK_BYTES: usize = 64 << 10;
-const MAX_TOTAL_BYTES: usize = 1 << 20;
-/// The size of the rest of an entry, with its `managedFields`.
-const ENTRY_BYTES: usize = 5 << 10;
+const MAX_TOTAL_BYTES: usize = 512 << 10;
 
 /// A webhook configuration cannot be written. The operator must act, unless the cause is temporary.
 #[derive(Debug, thiserror::Error)]
@@ -139,7 +138,7 @@ pub async fn maintain(
     mut plugins: AdmissionHooks,
 ) {
     let Some(endpoint) = installation.endpoint.clone() else { return std::future::pending().await };
-    let mut target = Target { installation, endpoint, ca_bundle: String::new() };
+    let mut target = Target { installation, endpoint, ca_bundle: String::new(), has_validating_guard: false };
 
     let changed = Arc::new(Notify::new());
     let (mutating, watching_mutating) = notify_changes(client.clone(), &MUTATING, "", NAME, changed.clone());
@@ -149,17 +148,20 @@ pub async fn maintain(
     let maintaining = async {
         tokio::join!(mutating.synced(), validating.synced());
         let mut configurations =
-            [(Phase::Mutate, mutating), (Phase::Validate, validating)].map(|(phase, cache)| Configuration {
-                client: client.clone(),
-                phase,
-                cache,
-                plan: None,
-                registered: Vec::new(),
-                error: None,
+            [(Phase::Mutate, mutating), (Phase::Validate, validating.clone())].map(|(phase, cache)| {
+                Configuration {
+                    client: client.clone(),
+                    phase,
+                    cache,
+                    plan: None,
+                    registered: Vec::new(),
+                    error: None,
+                }
             });
 
         loop {
             target.ca_bundle = certificate.bundle();
+            target.has_validating_guard = validating.get("", NAME).is_some_and(|it| guard::is_in(&it));
             reconcile(&mut configurations, &target, &plugins).await;
             tokio::select! {
                 () = changed.notified() => {}
@@ -175,7 +177,7 @@ pub async fn maintain(
     }
 }
 
-async fn reconcile(configurations: &mut [Configuration; 2], target: &Target, plugins: &AdmissionHooks) {
+async fn reconcile(configurations: &mut [Configuration], target: &Target, plugins: &AdmissionHooks) {
     let hooks = if target.installation.features.admission {
         plugins.hooks()
     } else {
@@ -264,34 +266,54 @@ impl Configuration {
         Ok(is_outdated)
     }
 
-    /// Leaves out the hooks that would make the API server reject the whole configuration.
+    /// Widens the hooks that would make the API server reject the whole configuration.
     async fn compute_plan(&self, target: &Target, hooks: &[Hook]) -> Result<Plan, ApiError> {
-        let mut registrations = limit_size(hooks);
-        let mut webhooks = self.dry_run(target, &registrations).await;
+        let mut registrations: Vec<_> =
+            hooks.iter().map(|hook| Registration { hook: hook.clone(), problem: None }).collect();
+        let max_bytes = MAX_HOOK_BYTES.min(MAX_TOTAL_BYTES / hooks.len().max(1));
+        let mut webhooks = self.dry_run(target, hooks, max_bytes).await;
 
         if webhooks.as_ref().is_err_and(is_invalid) {
-            // If the address is what is invalid, no plugin must lose its rules.
-            self.dry_run(target, &[Registration { hook: probe(), problem: None }]).await?;
-
+            let mut accepted = Vec::new();
             for registration in &mut registrations {
-                match self.dry_run(target, std::slice::from_ref(registration)).await {
-                    Err(error) if is_invalid(&error) => {
-                        registration.problem = Some(format!(
-                            "it is not called, because the API server rejects its rules or selectors: {error}"
-                        ));
-                    }
-                    result => drop(result?),
-                }
+                accepted.push(self.widen(target, registration, max_bytes).await?);
             }
-            webhooks = self.dry_run(target, &registrations).await;
+            webhooks = self.dry_run(target, &accepted, max_bytes).await;
         }
         Ok(Plan { target: target.clone(), registrations, webhooks: webhooks? })
     }
 
-    async fn dry_run(&self, target: &Target, registrations: &[Registration]) -> Result<Value, ApiError> {
-        let hooks: Vec<_> =
-            registrations.iter().filter(|it| it.problem.is_none()).map(|it| it.hook.clone()).collect();
-        let body = json!({ "webhooks": target.entries(self.phase, &hooks) });
+    /// Returns the first form of a hook that the API server accepts. The plugin decides the same in each, because the
+    /// chain matches requests again.
+    async fn widen(
+        &self,
+        target: &Target,
+        registration: &mut Registration,
+        max_bytes: usize,
+    ) -> Result<Hook, ApiError> {
+        let exact = &registration.hook;
+        let unselected = Hook { namespace_selector: None, object_selector: None, ..exact.clone() };
+        let widest = with_all_resources(&unselected);
+
+        for hook in [exact.clone(), unselected, with_all_resources(exact)] {
+            let error = match self.dry_run(target, std::slice::from_ref(&hook), max_bytes).await {
+                Err(error) if is_invalid(&error) => error,
+                result => return result.map(|_| hook),
+            };
+            registration.problem.get_or_insert_with(|| {
+                format!("its webhook matches more requests than the plugin checks; correct its rules or selectors: {error}")
+            });
+        }
+        Ok(widest)
+    }
+
+    async fn dry_run(&self, target: &Target, hooks: &[Hook], max_bytes: usize) -> Result<Value, ApiError> {
+        // A dry run does not apply the size limit of etcd.
+        if hooks.iter().any(|hook| size(hook) > max_bytes) {
+            return Err(Status::bad_request(format!("they exceed {max_bytes} bytes")).into());
+        }
+
+        let body = json!({ "webhooks": target.entries(self.phase, hooks) });
         Ok(patch(&*self.client, self.phase, body, true).await?.value_at("webhooks"))
     }
 
@@ -319,44 +341,17 @@ fn is_invalid(error: &ApiError) -> bool {
     error.is(Reason::Invalid) || error.is(Reason::BadRequest)
 }
 
-/// Returns a hook that every API server accepts.
-fn probe() -> Hook {
-    let any = || vec!["*".to_owned()];
+fn with_all_resources(hook: &Hook) -> Hook {
     let rule = Rule {
-        operations: any(),
-        api_groups: any(),
-        resources: any(),
+        operations: vec!["*".to_owned()],
+        api_groups: vec!["*".to_owned()],
+        resources: vec!["*/*".to_owned()],
         scope: "*".to_owned(),
         omit: Default::default(),
     };
-    Hook {
-        plugin: "probe".to_owned(),
-        phases: vec![Phase::Mutate, Phase::Validate],
-        rules: vec![rule],
-        ..Hook::default()
-    }
+    Hook { rules: vec![rule], ..hook.clone() }
 }
 
-/// Gives a problem to the largest hooks, until the others fit.
-fn limit_size(hooks: &[Hook]) -> Vec<Registration> {
-    let size = |hook: &Hook| {
-        json!([entries::rules(hook), hook.namespace_selector, hook.object_selector, hook.namespaces])
-            .to_string()
-            .len()
-    };
-    let mut registrations: Vec<_> =
-        hooks.iter().map(|hook| Registration { hook: hook.clone(), problem: None }).collect();
-    let mut by_size: Vec<_> = registrations.iter_mut().map(|it| (size(&it.hook), it)).collect();
-    by_size.sort_by_key(|(size, _)| *size);
-
-    let mut total = 0;
-    for (size, registration) in by_size {
-        total += ENTRY_BYTES + size;
-        if size > MAX_HOOK_BYTES || total > MAX_TOTAL_BYTES {
-            registration.problem = Some(format!(
-                "it is not called, because its {size} bytes of rules and selectors do not fit in the webhook configuration"
-            ));
-        }
-    }
-    registrations
+fn size(hook: &Hook) -> usize {
+    json!([entries::rules(hook), hook.namespace_selector, hook.object_selector]).to_string().len()
 }
