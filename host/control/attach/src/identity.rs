@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX};
-use orlop_apimachinery::{Gvr, Object, Status, UserInfo};
+use orlop_apimachinery::{Gvr, Object, Reason, Status, UserInfo};
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
 use orlop_client::https::HttpsClient;
 use orlop_client::{
@@ -16,10 +16,18 @@ use orlop_client::{
 };
 use std::sync::{Arc, OnceLock};
 
+static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+
 /// Returns the group that holds a plugin's `spec.grants`.
 #[must_use]
 pub fn grants_group(plugin: &str) -> String {
     format!("orlop:grants:{plugin}")
+}
+
+/// Returns the name of the group and the ClusterRole with which a confined plugin removes its finalizers in a terminating
+/// namespace. Kubernetes deletes the plugin's RoleBinding there, and allows no new one.
+pub(crate) fn finalizers_group(plugin: &str) -> String {
+    format!("orlop:finalizers:{plugin}")
 }
 
 /// Creates clients that share the host's connection.
@@ -48,6 +56,7 @@ impl Identities {
                 identities: self.clone(),
                 user: UserInfo::plugin(name),
                 group: grants_group(name),
+                finalizers_group: finalizers_group(name),
             }),
             None if user == "system:kube-scheduler" => Arc::new(self.host.without_managed_fields()),
             None => Arc::new(self.host.clone()),
@@ -59,11 +68,16 @@ struct PluginClient {
     identities: Identities,
     user: UserInfo,
     group: String,
+    finalizers_group: String,
 }
 
 impl PluginClient {
     /// Returns the client for a request that needs all these verbs.
     async fn impersonate(&self, verbs: &[&str], at: ResourceRef<'_>) -> Result<HttpsClient, Status> {
+        self.with_group(self.is_granted(verbs, at).await.then_some(&self.group))
+    }
+
+    fn with_group(&self, group: Option<&str>) -> Result<HttpsClient, Status> {
         let value = |text: &str| {
             HeaderValue::from_str(text)
                 .map_err(|_| Status::bad_request(format!("cannot impersonate {text:?}")))
@@ -72,10 +86,20 @@ impl PluginClient {
         let mut headers = HeaderMap::new();
         headers.append("impersonate-user", value(&self.user.name)?);
         headers.append("impersonate-group", value(GROUP_PLUGINS)?);
-        if self.is_granted(verbs, at).await {
-            headers.append("impersonate-group", value(&self.group)?);
+        if let Some(group) = group {
+            headers.append("impersonate-group", value(group)?);
         }
         Ok(self.identities.host.with_headers(headers))
+    }
+
+    /// Whether RBAC has denied a granted request in a terminating namespace.
+    async fn has_lost_binding(&self, error: &ApiError, verbs: &[&str], at: ResourceRef<'_>) -> bool {
+        let namespace = ResourceRef::new(&NAMESPACES, "", at.namespace);
+        error.is(Reason::Forbidden)
+            && error.to_string().contains(" is forbidden: User ")
+            && !at.namespace.is_empty()
+            && self.is_granted(verbs, at).await
+            && self.identities.host.get(namespace).await.is_ok_and(|it| it.is_being_deleted())
     }
 
     async fn is_granted(&self, verbs: &[&str], at: ResourceRef<'_>) -> bool {
@@ -168,11 +192,20 @@ impl ApiClient for PluginClient {
         let may_create = patch == PatchType::Apply && at.subresource.is_empty() && !has_uid();
 
         let verbs: &[&str] = if may_create { &["patch", "create"] } else { &["patch"] };
-        self.impersonate(verbs, at).await?.patch(at, patch, body, options).await
+        match self.impersonate(verbs, at).await?.patch(at, patch, body.clone(), options).await {
+            Err(error) if self.has_lost_binding(&error, verbs, at).await => {
+                self.with_group(Some(&self.finalizers_group))?.patch(at, patch, body, options).await
+            }
+            result => result,
+        }
     }
 
     async fn delete(&self, at: ResourceRef<'_>, options: &DeleteOptions) -> Result<(), ApiError> {
-        self.impersonate(&["delete"], at).await?.delete(at, options).await
+        match self.impersonate(&["delete"], at).await?.delete(at, options).await {
+            // The namespace controller deletes the object.
+            Err(error) if self.has_lost_binding(&error, &["delete"], at).await => Ok(()),
+            result => result,
+        }
     }
 }
 

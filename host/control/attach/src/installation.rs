@@ -6,6 +6,8 @@ use serde::{Deserialize, Serialize};
 
 /// The name of the webhook configurations, the admission policy and its binding. A cluster has one installation.
 pub const NAME: &str = "orlop-attach";
+/// The namespace of an installation, unless `--namespace` specifies another.
+pub const DEFAULT_NAMESPACE: &str = "orlop-system";
 /// The `schedulerName` of the default profile.
 pub const SCHEDULER_NAME: &str = "orlop";
 /// The annotation of the CRD of Plugins that holds the [`Installation`] as JSON.

@@ -22,6 +22,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -374,7 +375,7 @@ fn owner_key(group: &str, kind: &str, uid: &str) -> String {
 }
 
 /// A bounded map of the most recently added entries.
-struct Recent<K, V> {
+pub(crate) struct Recent<K, V> {
     all: HashMap<K, V>,
     order: VecDeque<K>,
 }
@@ -388,7 +389,7 @@ impl<K, V> Default for Recent<K, V> {
 impl<K: Clone + Eq + Hash, V> Recent<K, V> {
     const MAX_ENTRIES: usize = 4096;
 
-    fn add(&mut self, key: K, value: V) {
+    pub(crate) fn add(&mut self, key: K, value: V) {
         if self.all.insert(key.clone(), value).is_some() {
             return;
         }
@@ -400,7 +401,7 @@ impl<K: Clone + Eq + Hash, V> Recent<K, V> {
         }
     }
 
-    fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -411,6 +412,10 @@ impl<K: Clone + Eq + Hash, V> Recent<K, V> {
 /// All resources that any controller watches or reads, for one term of leadership.
 pub(crate) struct Caches {
     pub(crate) client: Arc<dyn ApiClient>,
+    /// See [`crate::ManagerOptions::has_external_garbage_collector`].
+    pub(crate) has_external_garbage_collector: bool,
+    /// By UID, when a child was found to own a protected object, and that object's resource.
+    pub(crate) retained: Mutex<Recent<String, (Instant, String)>>,
     served: watch::Sender<Arc<Served>>,
     /// The kinds of resources that are no longer served. Deletions of their last objects may still arrive.
     former: Mutex<HashMap<Gvr, String>>,
@@ -430,7 +435,17 @@ impl Caches {
     ) -> Self {
         let (served, _) = watch::channel(Arc::new(Served::new(resources)));
         let (former, shared, gone) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { client, served, former, shared, gone, tasks, cancel }
+        Self {
+            client,
+            has_external_garbage_collector: false,
+            retained: Mutex::default(),
+            served,
+            former,
+            shared,
+            gone,
+            tasks,
+            cancel,
+        }
     }
 
     /// Returns separate caches that read through another client until `cancel` fires. They share the served resources.

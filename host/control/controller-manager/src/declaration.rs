@@ -198,7 +198,7 @@ impl Declaration {
         all
     }
 
-    /// The resources that the host watches to find keys and to prune safely, without showing them to the plugin.
+    /// The resources that the host watches to find keys, without showing them to the plugin.
     #[must_use]
     pub fn auxiliary_resources(&self) -> BTreeSet<Gvr> {
         let rules = self.watches.iter().flat_map(|watch| &watch.keys);
@@ -208,7 +208,7 @@ impl Declaration {
             }
             _ => Some(rule.link()?.gvr()),
         });
-        linked.chain((!self.owns.is_empty()).then(|| crate::desired::PVCS.clone())).collect()
+        linked.collect()
     }
 
     /// The primaries that have a finalizer, which stays on their objects when the plugin is deleted.

@@ -7,6 +7,7 @@
 mod applied;
 mod children;
 mod deletions;
+mod dependents;
 mod kinds;
 pub(crate) mod ownership;
 mod primary;
@@ -17,7 +18,7 @@ pub(crate) use children::AppliedChildren;
 pub(crate) use deletions::add_preconditions;
 pub(crate) use kinds::{Kinds, Phase, Subject};
 pub(crate) use primary::add_finalizer;
-pub(crate) use retention::{PVCS, delete_unreferenced, release_protected};
+pub(crate) use retention::{delete_unreferenced, release_protected};
 pub(crate) use writer::{ObjectId, OwnWrites, Transition, Writer};
 
 use crate::plan::{Failure, Plan};

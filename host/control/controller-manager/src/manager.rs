@@ -35,6 +35,8 @@ pub struct ManagerOptions {
     pub user: String,
     /// The clock for plugins.
     pub clock: Clock,
+    /// Whether another process collects garbage, so that the caches do not show what a child owns.
+    pub has_external_garbage_collector: bool,
 }
 
 impl ManagerOptions {
@@ -45,6 +47,7 @@ impl ManagerOptions {
             lease: LeaderConfig::new("kube-system", "kube-controller-manager", identity),
             user: "system:kube-controller-manager".into(),
             clock: Arc::new(|| jiff::Timestamp::now().as_millisecond()),
+            has_external_garbage_collector: false,
         }
     }
 }
@@ -190,7 +193,9 @@ impl ControllerManager {
         let Some(resources) = term.run_until_cancelled(discover(client.as_ref())).await else { return };
         let tasks = TaskTracker::new();
         let watching = CancellationToken::new();
-        let caches = Arc::new(Caches::new(client.clone(), resources, tasks.clone(), watching.clone()));
+        let mut caches = Caches::new(client.clone(), resources, tasks.clone(), watching.clone());
+        caches.has_external_garbage_collector = self.options.has_external_garbage_collector;
+        let caches = Arc::new(caches);
         let _definitions = definitions(&caches, client, &tasks, &watching).await;
         let shared = Term { caches: caches.clone(), leader, fence, tasks: tasks.clone() };
         let mut specs = self.specs.subscribe();

@@ -19,7 +19,7 @@ mod tracker;
 mod trial;
 
 use crate::controller::Controller;
-use crate::desired::{Kinds, PVCS};
+use crate::desired::Kinds;
 use crate::watches::Watches;
 use lanes::Lanes;
 use orlop_client::{Delta, WorkQueue};
@@ -58,10 +58,6 @@ pub(crate) async fn run(controller: &Arc<Controller>, tasks: &TaskTracker, stopp
         let tracker = tracker.clone();
         move |key, delta: &Delta| tracker.changed(key, delta)
     };
-    // Pruning needs this cache, and would otherwise list the PVCs again after every pause.
-    let may_prune = !controller.declaration().owns.is_empty() && caches.served().collects(&PVCS);
-    let _pvcs = may_prune.then(|| controller.cluster_caches.resource(&PVCS));
-
     let protected = WorkQueue::default();
     let _children = kinds.watch_children({
         let changed = changed.clone();

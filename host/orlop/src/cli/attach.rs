@@ -7,9 +7,8 @@ mod uninstall;
 
 use anyhow::{Result, ensure};
 use orlop_attach::Features;
+use orlop_attach::installation::DEFAULT_NAMESPACE;
 use std::process::ExitCode;
-
-const DEFAULT_NAMESPACE: &str = "orlop-system";
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum AttachCommand {

@@ -50,7 +50,8 @@ pub(crate) enum PluginCommand {
     /// Record the calls to a plugin in a cluster, and its responses
     ///
     /// The recording contains everything that the plugin receives, including Secrets, so protect it accordingly.
-    /// Recording requires permission to `create` `plugins/recording`.
+    /// Recording requires permission to `create` `plugins/recording`, or with `orlop attach` the Role
+    /// `orlop-attach-recordings`.
     Record(RecordArgs),
     /// Replay a recording against a module and compare the responses
     Replay(ReplayArgs),

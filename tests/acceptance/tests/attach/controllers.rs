@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const WIDGETS: &str = "/apis/example.org/v1/namespaces/default/widgets";
-const CONFIG_MAPS: &str = "/api/v1/namespaces/default/configmaps";
+const SERVICES: &str = "/api/v1/namespaces/default/services";
 
 #[test]
 fn controllers_run_with_their_grants_until_orlop_is_uninstalled() -> Result<()> {
@@ -17,6 +17,7 @@ fn controllers_run_with_their_grants_until_orlop_is_uninstalled() -> Result<()> 
     let mut replica = c.attach("controllers", &[])?;
 
     install_with_crd(&c)?;
+    finalize_in_terminating_namespace(&c)?;
     prune_and_roll_back(&c)?;
     assert!(!replica.log()?.contains("plugin was refused"));
     keep_foreign_role(&c)?;
@@ -43,46 +44,76 @@ fn install_with_crd(c: &Cluster) -> Result<()> {
     c.wait_for(&["widget", "a"], "{.metadata.finalizers[0]}", "example.org/cleanup")
 }
 
-/// Applies a controller that gives each Widget these ConfigMaps.
+fn finalize_in_terminating_namespace(c: &Cluster) -> Result<()> {
+    c.kubectl(&["create", "namespace", "shop"])?;
+    c.plugin("apply widgets.wasm --namespaces default,shop", 0, "is active")?;
+    let widget = json!({ "apiVersion": "example.org/v1", "kind": "Widget", "metadata": { "name": "a" } });
+    c.create(&WIDGETS.replace("default", "shop"), &widget)?;
+    c.wait_for(&["widget", "a", "--namespace=shop"], "{.metadata.finalizers[0]}", "example.org/cleanup")?;
+
+    // This is what the namespace controller does.
+    c.kubectl(&["delete", "namespace", "shop", "--wait=false"])?;
+    c.kubectl(&["delete", "rolebindings", "--all", "--namespace=shop"])?;
+    c.kubectl(&["delete", "widgets", "--all", "--namespace=shop", "--timeout=60s"]).map(drop)
+}
+
+/// Applies a controller that gives each Widget a ConfigMap and a Service with each of these names.
 fn apply_parent(c: &Cluster, children: &[&str], flags: &str, wanted: &str) -> Result<String> {
     let manifest = json!({
         "manifestVersion": 1, "name": "parent", "kind": "controller", "world": "orlop:controller/controller@1.0.0",
-        "permissions": [{ "apiGroups": [""], "resources": ["configmaps"], "verbs": ["create", "patch", "delete"] }],
+        "permissions": [{ "apiGroups": [""], "resources": ["configmaps", "services"], "verbs": ["create", "patch", "delete"] }],
         "controller": {
             "name": "parent",
             "primaries": [{ "apiVersion": "example.org/v1", "resource": "widgets", "kind": "Widget" }],
-            "owns": [{ "apiVersion": "v1", "resource": "configmaps", "kind": "ConfigMap" }],
+            "owns": [
+                { "apiVersion": "v1", "resource": "configmaps", "kind": "ConfigMap" },
+                { "apiVersion": "v1", "resource": "services", "kind": "Service" },
+            ],
         },
     });
-    let child = |name| json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } });
-    let plans = json!({ "plans": [{ "children": children.iter().map(child).collect::<Value>() }] });
+    let pair = |name| {
+        [
+            json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } }),
+            json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": name }, "spec": { "clusterIP": "None" } }),
+        ]
+    };
+    let plans = json!({ "plans": [{ "children": children.iter().flat_map(pair).collect::<Value>() }] });
 
     std::fs::write(c.dir().join("parent.wasm"), constant(&manifest.to_string(), &plans.to_string()))?;
     c.plugin(&format!("apply parent.wasm {flags}"), 0, wanted)
 }
 
 fn wait_for_children(c: &Cluster, names: &str) -> Result<()> {
-    c.wait_for(&["configmaps"], "{.items[*].metadata.name}", names)
+    c.wait_for(&["services", "--selector=!component"], "{.items[*].metadata.name}", names)
 }
 
 fn prune_and_roll_back(c: &Cluster) -> Result<()> {
     apply_parent(c, &["data", "empty"], "--grant", "is active")?;
     wait_for_children(c, "data empty")?;
 
-    let uid = c.get(&format!("{CONFIG_MAPS}/data"))?["metadata"]["uid"].take();
-    let owner = json!({ "apiVersion": "v1", "kind": "ConfigMap", "name": "data", "uid": uid });
-    let pvc = json!({
-        "metadata": { "name": "data", "ownerReferences": [owner] },
-        "spec": { "accessModes": ["ReadWriteOnce"], "resources": { "requests": { "storage": "1Gi" } } },
-    });
-    c.create("/api/v1/namespaces/default/persistentvolumeclaims", &pvc)?;
+    let uid = c.get(&format!("{SERVICES}/data"))?["metadata"]["uid"].take();
+    let owner = json!({ "apiVersion": "v1", "kind": "Service", "name": "data", "uid": uid });
+    let secret = json!({ "metadata": { "name": "data", "ownerReferences": [owner] } });
+    c.create("/api/v1/namespaces/default/secrets", &secret)?;
 
     apply_parent(c, &[], "--shadow --namespaces default", "clusterrolebindings/orlop:plugin:parent deleted")?;
     c.plugin("promote parent", 0, "is active")?;
-    wait_for_children(c, "data")?;
-    eventually("an Event about the child that owns the PVC", || {
+    c.wait_for(&["configmaps"], "{.items[*].metadata.finalizers[0]}", "orphan orphan")?;
+    eventually("an Event about the children whose dependents the host may not list", || {
         Ok(c.list("/api/v1/namespaces/default/events?fieldSelector=reason=ChildRetained")?.pop())
     })?;
+    wait_for_children(c, "data empty")?;
+
+    c.kubectl(&["create", "clusterrole", "prune", "--verb=list", "--resource=*.*"])?;
+    c.kubectl(&[
+        "create",
+        "rolebinding",
+        "prune",
+        "--clusterrole=prune",
+        "--serviceaccount=orlop-system:orlop",
+    ])?;
+    c.kubectl(&["label", "widget", "a", "changed=true"])?;
+    wait_for_children(c, "data")?;
 
     c.plugin("rollback parent", 0, "revision 1 is active")?;
     wait_for_children(c, "data empty")

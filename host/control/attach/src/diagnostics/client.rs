@@ -2,7 +2,7 @@
 
 use super::tokens::{self, CA_KEY, SECRET_RESOURCE};
 use super::{PREFIX, Purpose, TOKEN_HEADER};
-use crate::installation::{DiscoverError, Installation, NAME};
+use crate::installation::{DEFAULT_NAMESPACE, DiscoverError, Installation, NAME};
 use crate::replicas::{self, Replica};
 use bytes::Bytes;
 use futures::stream::{BoxStream, FuturesUnordered};
@@ -17,8 +17,6 @@ use std::error::Error;
 use std::io;
 use std::time::Duration;
 
-/// Assumed for a user who may not read the CRD of Plugins.
-const DEFAULT_NAMESPACE: &str = "orlop-system";
 /// The time limit for the start of a response. It is longer than a replica waits for its scheduler.
 pub(super) const TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a replica may take to learn a new token.

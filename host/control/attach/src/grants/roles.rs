@@ -2,7 +2,7 @@
 
 use super::GrantsError;
 use super::rules::{MAX_ACTIONS, Rules};
-use crate::identity::grants_group;
+use crate::identity::{finalizers_group, grants_group};
 use crate::installation::CRDS;
 use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::json::text;
@@ -25,6 +25,8 @@ pub struct PluginRoles {
     pub(super) namespaces: Option<BTreeSet<String>>,
     /// For the plugin's group.
     pub(super) plugin: Rules,
+    /// For the [`finalizers_group`] of a confined plugin, in all namespaces.
+    pub(super) finalizing: Rules,
     /// For the host, which cannot run the plugin without them.
     pub(super) host: Rules,
     /// For the host's work on CRDs, audits and endpoints, whose failures have their own place in the status.
@@ -75,6 +77,12 @@ impl PluginRoles {
             self.host.add(&["impersonate"], "", "users", Some(&UserInfo::plugin(&self.name).name));
             self.host.add(&["impersonate"], "", "groups", Some(GROUP_PLUGINS));
             self.host.add(&["impersonate"], "", "groups", Some(&grants_group(&self.name)));
+        }
+
+        if self.namespaces.is_some() && !requests.finalizing.is_empty() {
+            self.finalizing.add_rules(&json!(requests.finalizing));
+            self.optional.add(&["impersonate"], "", "groups", Some(&finalizers_group(&self.name)));
+            self.optional.add(&["get"], "", "namespaces", None);
         }
 
         for crd in &manifest.custom_resource_definitions {
@@ -129,12 +137,20 @@ impl PluginRoles {
     /// Returns the objects, each role before its bindings. Those that let the host start a new plugin are last.
     #[must_use]
     pub fn objects(&self, host_user: &str) -> Vec<Value> {
-        let group = json!({ "apiGroup": GROUP, "kind": "Group", "name": grants_group(&self.name) });
+        let group = |name: &str| json!({ "apiGroup": GROUP, "kind": "Group", "name": name });
+        let finalizers = finalizers_group(&self.name);
         let user = json!({ "apiGroup": GROUP, "kind": "User", "name": host_user });
         let host = Rules(&self.host.0 | &self.optional.0);
 
         [
-            bound_role(&self.plugin_role(), "", &self.plugin, &group, &self.scopes()),
+            bound_role(
+                &self.plugin_role(),
+                "",
+                &self.plugin,
+                &group(&grants_group(&self.name)),
+                &self.scopes(),
+            ),
+            bound_role(&finalizers, "", &self.finalizing, &group(&finalizers), &[""]),
             bound_role(&self.host_role(), SECRETS_NAMESPACE, &self.secrets, &user, &[SECRETS_NAMESPACE]),
             bound_role(&self.host_role(), "", &host, &user, &[""]),
         ]

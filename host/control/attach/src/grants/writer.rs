@@ -5,6 +5,7 @@
 use super::GrantsError;
 use super::roles::{GROUP, PluginRoles, SECRETS_NAMESPACE};
 use super::rules::{MAX_ACTIONS, Rules};
+use crate::identity::finalizers_group;
 use crate::installation::NAME;
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Object, Reason};
@@ -92,8 +93,9 @@ impl std::fmt::Display for ObjectId {
 
 /// Returns the UID of the Plugin for which an RBAC object was written.
 pub(crate) fn owner(object: &Object) -> Option<&str> {
-    let plugin =
-        ["orlop:plugin:", "orlop:host:"].iter().find_map(|prefix| object.name().strip_prefix(prefix))?;
+    let plugin = ["orlop:plugin:", "orlop:host:", "orlop:finalizers:"]
+        .iter()
+        .find_map(|prefix| object.name().strip_prefix(prefix))?;
     let mut owners = object.meta().owner_references.iter();
     let owner = owners.find(|it| {
         *it.api_version == PLUGINS.api_version() && &*it.kind == "Plugin" && &*it.name == plugin
@@ -122,6 +124,7 @@ impl Writer<'_> {
         if self.other_rules == OtherRules::Keep {
             self.keep_rules(&existing, &roles.plugin_role(), &mut roles.plugin)?;
             self.keep_rules(&existing, &roles.host_role(), &mut roles.host)?;
+            self.keep_rules(&existing, &finalizers_group(&roles.name), &mut roles.finalizing)?;
         }
 
         for wanted in roles.objects(self.host_user) {
@@ -146,7 +149,11 @@ impl Writer<'_> {
 
     async fn read(&self, roles: &PluginRoles) -> Result<BTreeMap<ObjectId, Arc<Object>>, GrantsError> {
         let mut found = BTreeMap::new();
-        for (name, namespace) in [(roles.plugin_role(), ""), (roles.host_role(), SECRETS_NAMESPACE)] {
+        for (name, namespace) in [
+            (roles.plugin_role(), ""),
+            (finalizers_group(&roles.name), ""),
+            (roles.host_role(), SECRETS_NAMESPACE),
+        ] {
             for gvr in &RESOURCES {
                 let namespace = if gvr.resource.starts_with("cluster") { "" } else { namespace };
                 let options = ListOptions {

@@ -3,25 +3,20 @@
 //! A child that must not be pruned gets no owner reference either, so that the garbage collector leaves it alone.
 
 use super::applied;
+use super::dependents::Dependents;
 use super::kinds::Child;
 use super::writer::{Edit, ObjectId, Writer};
-use crate::apply::VISIBILITY_TIMEOUT;
-use crate::cache::{Caches, IndexKind, Shared};
 use crate::plan::Failure;
+use orlop_apimachinery::Object;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
-use orlop_apimachinery::{Gvr, Object};
 use orlop_retention::{PRUNE, has_foreign_data, is_disposable, managed_fields};
 use serde_json::{Value, json};
-use std::collections::HashSet;
-use std::sync::Arc;
-
-pub(crate) static PVCS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
 
 /// Why a child is kept.
-#[derive(Debug, thiserror::Error)]
-enum Retention {
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum Retention {
     #[error("contains other objects")]
     Container,
     #[error("has the annotation {PRUNE} with a value other than \"true\"")]
@@ -32,6 +27,13 @@ enum Retention {
     ForeignData,
     #[error("owns {0} that may hold data or enforce a policy")]
     Dependent(String),
+    #[error(
+        "may own objects with data, and the plugin host may not list {0}; delete it yourself, or let the host list all resources in its namespace"
+    )]
+    Unlisted(String),
+    /// The key is retried.
+    #[error("may own objects with data: {0}")]
+    Unknown(String),
 }
 
 pub(super) fn annotation(object: &Value) -> Option<&str> {
@@ -52,7 +54,7 @@ fn check(object: &Value, annotation: Option<&str>, has_foreign_data: bool) -> Re
     }
 }
 
-fn check_live(object: &Object, manager: &str) -> Result<(), Retention> {
+pub(super) fn check_live(object: &Object, manager: &str) -> Result<(), Retention> {
     let object = object.to_value();
     check(&object, annotation(&object), has_foreign_data(&object, manager))
 }
@@ -95,48 +97,6 @@ pub(super) fn would_empty_secret(desired: &Value, live: &Value, manager: &str) -
         && annotation(desired).or(annotation(live)) != Some("true")
 }
 
-/// Returns the caches in which to look for dependents. If the garbage collector runs in this process, they are its
-/// own. Otherwise they have the PVCs, and whatever controllers watch.
-async fn dependent_caches(caches: &Caches) -> Result<Vec<Arc<Shared>>, Failure> {
-    let served = caches.served();
-    let pvcs = served.collects(&PVCS).then(|| caches.resource(&PVCS));
-    if let Some(pvcs) = &pvcs
-        && tokio::time::timeout(VISIBILITY_TIMEOUT, pvcs.cache.synced()).await != Ok(true)
-    {
-        return Err(Failure {
-            op: "list",
-            resource: PVCS.resource.to_string(),
-            reason: "Timeout".to_owned(),
-            message: "no child is pruned until it is known whether it owns a PVC".to_owned(),
-        });
-    }
-
-    let watched: Vec<_> = served.collectable().filter_map(|it| caches.existing(&it.gvr)).collect();
-    for shared in &watched {
-        shared.ensure_index(&IndexKind::Owners);
-    }
-    Ok(watched)
-}
-
-/// Checks what the garbage collector would delete after the child.
-fn check_dependents(watched: &[Arc<Shared>], child: &Object, manager: &str) -> Result<(), Retention> {
-    let mut seen = HashSet::new();
-    let mut owners = vec![child.meta().uid.clone()];
-
-    while let Some(owner) = owners.pop() {
-        for shared in watched {
-            for dependent in shared.by_index_in(&IndexKind::Owners, &owner, child.namespace()) {
-                if seen.insert(dependent.meta().uid.clone()) {
-                    check_live(&dependent, manager)
-                        .map_err(|_| Retention::Dependent(shared.gvr.group_resource()))?;
-                    owners.push(dependent.meta().uid.clone());
-                }
-            }
-        }
-    }
-    Ok(())
-}
-
 fn refers_to(child: &Object, primary: &Object) -> bool {
     child.meta().owner_references.iter().any(|owner| *owner.uid == *primary.uid())
 }
@@ -170,28 +130,27 @@ pub(crate) async fn release_protected(
 pub(super) async fn prune(
     writer: &mut Writer<'_>,
     primary: &Object,
-    children: Vec<&Child>,
+    mut children: Vec<&Child>,
 ) -> Result<(), Failure> {
-    if children.is_empty() {
-        return Ok(());
-    }
-
     let controller = writer.controller;
-    let watched = dependent_caches(&controller.cluster_caches).await?;
     let manager = writer.child_manager();
+    let mut dependents = Dependents::new(&controller.cluster_caches, &manager);
     let mut result = Ok(());
 
-    for Child { gvr, object } in children {
+    children.sort_by_key(|&child| child.object.namespace());
+    for child @ Child { gvr, object } in children {
         tokio::task::coop::consume_budget().await;
         if object.is_being_deleted() {
             continue;
         }
 
         let id = ObjectId::of(gvr, object);
-        let checked =
-            check_live(object, &manager).and_then(|()| check_dependents(&watched, object, &manager));
+        let checked = match check_live(object, &manager) {
+            Ok(()) => dependents.check(child).await,
+            Err(reason) => Err(reason),
+        };
         if let Err(reason) = &checked
-            && !matches!(reason, Retention::OptedOut)
+            && !matches!(reason, Retention::OptedOut | Retention::Unknown(_))
         {
             controller.applier.warn(
                 Some(primary),
@@ -200,15 +159,17 @@ pub(super) async fn prune(
             );
         }
 
-        let edit = |latest: &Object| match checked {
+        let failure = |reason: &str, problem: &str| Failure {
+            op: "delete",
+            resource: gvr.resource.to_string(),
+            reason: reason.to_owned(),
+            message: format!("the child {id} {problem}"),
+        };
+        let edit = |latest: &Object| match &checked {
+            Err(reason @ Retention::Unknown(_)) => Err(failure("ServiceUnavailable", &reason.to_string())),
             Err(_) => Ok(remove_reference(latest, primary)),
-            Ok(()) if applied::is_same(latest, object) => Ok(Some(Edit::Delete)),
-            Ok(()) => Err(Failure {
-                op: "delete",
-                resource: gvr.resource.to_string(),
-                reason: "Conflict".to_owned(),
-                message: format!("the child {id} changed during the decision"),
-            }),
+            Ok(propagation) if applied::is_same(latest, object) => Ok(Some(Edit::Delete(*propagation))),
+            Ok(_) => Err(failure("Conflict", "changed during the decision")),
         };
         result = result.and(writer.edit(gvr, object.clone(), edit).await.map(drop));
     }

@@ -80,7 +80,7 @@ pub(super) enum Edit {
     Merge(Value),
     MergeStatus(Value),
     Apply(Value),
-    Delete,
+    Delete(Propagation),
 }
 
 pub(crate) struct Writer<'w> {
@@ -175,7 +175,7 @@ impl<'w> Writer<'w> {
             Edit::Merge(body) => (PatchType::Merge, "", body),
             Edit::MergeStatus(body) => (PatchType::Merge, "status", body),
             Edit::Apply(body) => (PatchType::Apply, "", body),
-            Edit::Delete => return self.delete(id, old).await.map(|()| None),
+            Edit::Delete(propagation) => return self.delete(id, old, propagation).await.map(|()| None),
         };
         body["metadata"]["uid"] = old.uid().into();
         body["metadata"]["resourceVersion"] = old.meta().resource_version.to_string().into();
@@ -190,11 +190,11 @@ impl<'w> Writer<'w> {
         Ok(Some(new))
     }
 
-    async fn delete(&mut self, id: &ObjectId, old: &Object) -> Result<(), Failure> {
+    async fn delete(&mut self, id: &ObjectId, old: &Object, propagation: Propagation) -> Result<(), Failure> {
         let options = DeleteOptions {
             uid: old.uid().to_owned(),
             resource_version: Some(old.meta().resource_version),
-            propagation: Some(Propagation::Background),
+            propagation: Some(propagation),
             grace_period_seconds: None,
         };
         self.send(Op::Delete, id, "", self.controller.applier.client.delete(id.at(), &options)).await?;

@@ -15,6 +15,8 @@ pub struct Requests {
     pub granted: Vec<Permission>,
     /// The resources that the host reads for it.
     pub reads: BTreeSet<Gvr>,
+    /// The part of `granted` that releases the objects with its finalizers.
+    pub finalizing: Vec<Permission>,
     /// What else the host reads for its audit, if it has one.
     pub audit: Option<Vec<Permission>>,
 }
@@ -24,11 +26,7 @@ impl Requests {
     #[must_use]
     pub fn new(manifest: &Manifest, spec: &PluginSpec) -> Self {
         let grants = expand(spec.grants.as_deref().unwrap_or_default());
-        let granted = both(&expand(&manifest.permissions), &grants).into_iter().map(|it| Permission {
-            api_groups: it.api_groups,
-            resources: it.resources,
-            verbs: it.verbs,
-        });
+        let granted = intersect(&expand(&manifest.permissions), &grants);
 
         // A scheduler plugin watches as its own user.
         let mut reads: BTreeSet<_> =
@@ -37,14 +35,28 @@ impl Requests {
             manifest.controller.as_ref().and_then(|section| Declaration::parse(&section.0).ok());
         reads.extend(declaration.iter().flat_map(Declaration::auxiliary_resources));
 
+        let patches = declaration.iter().flat_map(Declaration::finalizers).map(|primary| Permission {
+            api_groups: vec![primary.gvr().group.to_string()],
+            resources: vec![primary.resource.clone(), format!("{}/status", primary.resource)],
+            verbs: vec!["patch".to_owned()],
+        });
+        let finalizing = intersect(&patches.collect::<Vec<_>>(), &granted);
+
         let audit = spec.audit.as_ref().map(|_| {
             // A requested permission would hide an equal one that the audit needs.
             let manifest = Manifest { permissions: Vec::new(), ..manifest.clone() };
             let ordinary = needs(&manifest);
             crate::audit::needs(&manifest, true).into_iter().filter(|rule| !ordinary.contains(rule)).collect()
         });
-        Self { granted: granted.collect(), reads, audit }
+        Self { granted, reads, finalizing, audit }
     }
+}
+
+fn intersect(requested: &[Permission], granted: &[Permission]) -> Vec<Permission> {
+    let rules = both(requested, granted).into_iter();
+    rules
+        .map(|it| Permission { api_groups: it.api_groups, resources: it.resources, verbs: it.verbs })
+        .collect()
 }
 
 /// The host deletes a collection by listing it and deleting each object.

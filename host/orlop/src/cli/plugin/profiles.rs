@@ -4,12 +4,16 @@ use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, api, field, items, number, plugins
 use super::cluster::TIMEOUT;
 use super::{Connection, Verdict, attached, spec};
 use anyhow::{Context, Result, bail, ensure};
+use clap::builder::{StringValueParser, TypedValueParser};
+use clap::parser::ValueSource;
+use clap::{Arg, Command};
 use kube::api::{Api, ListParams, PostParams, ResourceExt};
 use kube::core::DynamicObject;
 use orlop_attach::installation::SCHEDULER_NAME;
 use orlop_scheduler::config::DEFAULT_PLUGINS;
 use orlop_scheduler::profile_spec;
 use serde_json::{Value, json};
+use std::ffi::OsStr;
 use std::time::Duration;
 
 pub(super) const DEFAULT_PROFILE: &str = "default-scheduler";
@@ -22,10 +26,41 @@ pub(crate) struct Target {
     name: String,
     /// Scheduler profile, which is the `schedulerName` of its pods; a new profile starts with the default plugins. With
     /// `orlop attach`, the default is `orlop`
-    #[arg(long, default_value = DEFAULT_PROFILE)]
-    profile: String,
+    #[arg(long, default_value = DEFAULT_PROFILE, value_parser = ProfileParser)]
+    profile: Profile,
     #[command(flatten)]
     connection: Connection,
+}
+
+/// The value of `--profile`, whose default depends on the cluster.
+#[derive(Clone, Debug)]
+enum Profile {
+    Default,
+    Named(String),
+}
+
+#[derive(Clone)]
+struct ProfileParser;
+
+impl TypedValueParser for ProfileParser {
+    type Value = Profile;
+
+    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<Profile, clap::Error> {
+        StringValueParser::new().parse_ref(command, arg, value).map(Profile::Named)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<Profile, clap::Error> {
+        match source {
+            ValueSource::DefaultValue => Ok(Profile::Default),
+            _ => self.parse_ref(command, arg, value),
+        }
+    }
 }
 
 #[derive(clap::Args, Debug)]
@@ -100,17 +135,15 @@ async fn change(
     }
 
     let is_attached = attached::is_attached(&plugins.clone().into_client()).await?;
-    let profile = if is_attached && profile == DEFAULT_PROFILE {
-        // The parsed arguments do not tell a default from an explicit value.
-        let is_explicit = std::env::args_os().any(|arg| arg.as_encoded_bytes().starts_with(b"--profile"));
-        ensure!(
-            !is_explicit,
-            "the profile {DEFAULT_PROFILE} belongs to kube-scheduler; Orlop's is {SCHEDULER_NAME}"
-        );
-        SCHEDULER_NAME
-    } else {
-        profile
+    let profile = match profile {
+        Profile::Default if is_attached => SCHEDULER_NAME,
+        Profile::Default => DEFAULT_PROFILE,
+        Profile::Named(name) => name,
     };
+    ensure!(
+        !is_attached || profile != DEFAULT_PROFILE,
+        "the profile {DEFAULT_PROFILE} belongs to kube-scheduler; Orlop's is {SCHEDULER_NAME}"
+    );
 
     let verdict = edit_and_wait(&plugins, plugin, profile, enables, edit).await?;
     if matches!(verdict, Verdict::Success) {

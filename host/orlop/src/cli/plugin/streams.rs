@@ -17,8 +17,9 @@ use orlop_attach::diagnostics::{self, DiagnosticsError, Purpose};
 use orlop_plugin_manager::monitor::peers::Lines;
 use orlop_plugin_manager::object::PLUGINS;
 use orlop_plugin_manager::record::{Entry, Header};
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{BufWriter, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::pin::pin;
 
@@ -116,6 +117,18 @@ async fn events(args: &LogsArgs) -> Result<()> {
     Ok(())
 }
 
+/// Creates or truncates a file that only its owner can read, because a recording can contain Secrets.
+fn create_private(path: &Path) -> std::io::Result<File> {
+    const MODE: u32 = 0o600;
+    let file = File::options().write(true).create(true).truncate(true).mode(MODE).open(path)?;
+
+    // A device such as /dev/null keeps its mode.
+    if file.metadata()?.is_file() {
+        file.set_permissions(Permissions::from_mode(MODE))?;
+    }
+    Ok(file)
+}
+
 /// An output file, compressed if its name ends in `.gz`.
 enum Sink {
     Plain(BufWriter<File>),
@@ -124,7 +137,7 @@ enum Sink {
 
 impl Sink {
     fn create(path: &Path) -> Result<Self> {
-        let file = File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
+        let file = create_private(path).with_context(|| format!("cannot write {}", path.display()))?;
         let file = BufWriter::new(file);
         if path.extension().is_some_and(|e| e == "gz") {
             return Ok(Self::Gzip(Box::new(GzEncoder::new(file, Compression::default()))));
@@ -187,4 +200,18 @@ pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
         );
     }
     Ok(Verdict::Success)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recording_that_replaces_a_public_file_is_private() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_permissions(Permissions::from_mode(0o644)).unwrap();
+
+        Sink::create(file.path()).unwrap();
+        assert_eq!(file.path().metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
 }
