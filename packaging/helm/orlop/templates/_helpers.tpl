@@ -32,5 +32,5 @@ labels: {{- include "orlop.labels" . | nindent 2 }}
 {{- with .Values.policies.plugins }}{{ $_ := set $files "plugins.yaml" . }}{{ end }}
 {{- with .Values.policies.scheduler }}{{ $_ := set $files "scheduler.yaml" . }}{{ end }}
 {{- with .Values.webhook.clientCA }}{{ $_ := set $files "client-ca.crt" . }}{{ end }}
-{{- toYaml $files }}
+{{- toJson $files }}
 {{- end }}

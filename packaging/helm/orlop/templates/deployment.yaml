@@ -1,3 +1,4 @@
+{{- $files := include "orlop.files" . | fromJson -}}
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -15,10 +16,13 @@ spec:
       labels:
         {{- include "orlop.labels" . | nindent 8 }}
         {{- with .Values.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
+      {{- if or $files .Values.podAnnotations }}
       annotations:
-        # A running replica keeps a policy whose file is removed, and reads the client CA only once.
-        checksum/files: {{ include "orlop.files" . | sha256sum | quote }}
         {{- with .Values.podAnnotations }}{{ toYaml . | nindent 8 }}{{ end }}
+        {{- range $name, $text := $files }}
+        files.orlop.dev/{{ $name }}: {{ toJson $text }}
+        {{- end }}
+      {{- end }}
     spec:
       # Orlop's scheduler cannot place the pods in which it runs.
       schedulerName: default-scheduler
@@ -44,7 +48,9 @@ spec:
             - --webhook-service=orlop
             - --listen=[::]:{{ .Values.webhook.port }}
             - --health-listen=[::]:8081
+            {{- if $files }}
             - --policies=/etc/orlop
+            {{- end }}
             - --cache-dir=/tmp/orlop
             - {{ print "--log=" .Values.log | quote }}
             {{- if .Values.webhook.clientCA }}
@@ -76,10 +82,21 @@ spec:
             capabilities: {drop: [ALL]}
           terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
+            {{- if $files }}
             - {name: files, mountPath: /etc/orlop, readOnly: true}
+            {{- end }}
             - {name: tmp, mountPath: /tmp}
       volumes:
-        - {name: files, configMap: {name: orlop}}
+        {{- if $files }}
+        # With a shared ConfigMap, an upgrade to an invalid file would also keep the old ReplicaSet's pods from starting.
+        - name: files
+          downwardAPI:
+            items:
+              {{- range $name, $_ := $files }}
+              - path: {{ $name }}
+                fieldRef: {apiVersion: v1, fieldPath: "metadata.annotations['files.orlop.dev/{{ $name }}']"}
+              {{- end }}
+        {{- end }}
         - {name: tmp, emptyDir: {}}
       {{- range $field := list "imagePullSecrets" "priorityClassName" "nodeSelector" "tolerations" "affinity" }}
       {{- with get $.Values $field }}{{ dict $field . | toYaml | nindent 6 }}{{ end }}
