@@ -19,8 +19,7 @@ const PODS: &str = "/api/v1/namespaces/default/pods";
 type Step = fn(&mut Release) -> Result<()>;
 
 /// Each step uses the plugins and pods of those before it.
-const STEPS: [(&str, Step); 14] = [
-    ("install", install),
+const STEPS: [(&str, Step); 13] = [
     ("example plugins", examples::decide_as_on_orlop),
     ("policy file", policy_file),
     ("diagnostics", diagnostics),
@@ -39,11 +38,18 @@ const STEPS: [(&str, Step); 14] = [
 #[test]
 fn the_chart_runs_the_examples_and_loses_no_pod() -> Result<()> {
     let mut release = Release::prepare(Cluster::start(Parts::Scheduler)?)?;
+    install(&mut release).with_context(|| release.describe())?;
+
+    let mut failed = Vec::new();
     for (name, step) in STEPS {
         let start = Instant::now();
-        step(&mut release).with_context(|| format!("the step `{name}` failed\n{}", release.describe()))?;
+        if let Err(error) = step(&mut release) {
+            println!("the step `{name}` failed: {error:#}\n{}", release.describe());
+            failed.push(name);
+        }
         println!("{name}: {} s", start.elapsed().as_secs());
     }
+    ensure!(failed.is_empty(), "these steps failed: {}", failed.join(", "));
     Ok(())
 }
 
@@ -133,8 +139,8 @@ fn reinstall(r: &mut Release) -> Result<()> {
         Ok(load::is_mutated(&answer.body).then_some(()))
     })?;
 
+    ensure!(r.try_orlop(&["attach", "uninstall"])?.stderr.contains("is running"));
     r.helm(Helm::V3, &["uninstall", "orlop", "--wait"])?;
-    eventually("the replicas to stop", || Ok(r.replicas()?.is_empty().then_some(())))?;
     ensure!(webhook_configurations(r)?.is_empty());
 
     r.orlop(&["attach", "uninstall", "--purge"])?;

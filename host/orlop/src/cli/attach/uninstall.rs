@@ -14,6 +14,11 @@ use orlop_attach::{Installation, replicas};
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// `helm uninstall` returns before the garbage collector has deleted the pods.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
+const TERMINATION_TIMEOUT: Duration = Duration::from_secs(45);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Args {
@@ -60,8 +65,7 @@ async fn uninstall(args: Args) -> Result<Verdict> {
         "Orlop is installed in the namespace {namespace}"
     );
 
-    let live = replicas::list(&client, namespace).await.context("cannot list the replicas")?;
-    if let Some(replica) = live.first() {
+    if let Some(replica) = running_replica(&kube, namespace).await.context("cannot list the replicas")? {
         eprintln!(
             "{}: the replica {} is running; first run `helm uninstall` or stop `orlop attach run`. A replica that was \
              killed counts until its Lease expires",
@@ -94,6 +98,26 @@ async fn uninstall(args: Args) -> Result<Verdict> {
 
     println!("Orlop is uninstalled{}. Workloads and the plugins' own CRDs are kept.", args.suffix());
     Ok(Verdict::Success)
+}
+
+/// Waits for terminating pods. Their Leases outlive them, because Helm has already removed their permissions.
+async fn running_replica(client: &kube::Client, namespace: &str) -> Result<Option<replicas::Replica>> {
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Pod"));
+    let pods = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource);
+    let start = Instant::now();
+
+    for replica in replicas::list(&api_client(client), namespace).await? {
+        let Some(name) = &replica.pod else { return Ok(Some(replica)) };
+        while let Some(pod) = pods.get_opt(name).await? {
+            let is_terminating = pod.metadata.deletion_timestamp.is_some();
+            let timeout = if is_terminating { TERMINATION_TIMEOUT } else { DELETION_TIMEOUT };
+            if start.elapsed() > timeout {
+                return Ok(Some(replica));
+            }
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+    Ok(None)
 }
 
 /// Returns whether objects keep a finalizer.

@@ -78,7 +78,11 @@ fn scheduling(user: &User) -> Result<Value> {
         user.create(PODS, &pod)
     };
     let node = |name: &str| field(user, &format!("{PODS}/{name}"), "/spec/nodeName");
-    let reason = |name: &str| field(user, &format!("{PODS}/{name}"), "/status/conditions/0/message");
+    let reason = |name: &str| {
+        let message = field(user, &format!("{PODS}/{name}"), "/status/conditions/0/message")?;
+        // This part is from DynamicResources, which runs only on Orlop.
+        anyhow::Ok(message.to_string().replace("no new claims to deallocate, ", ""))
+    };
     let member = json!({"labels": {"gang": "train"}, "annotations": {"gang-size": "2"}});
     let licensed = json!({"annotations": {"licence": "cad"}});
 

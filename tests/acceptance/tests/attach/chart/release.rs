@@ -99,8 +99,7 @@ impl Release {
         let commands = [
             "get pods,leases",
             "get events --field-selector=type=Warning",
-            "get plugins",
-            "logs --selector=app.kubernetes.io/name=orlop --tail=40",
+            "logs --selector=app.kubernetes.io/name=orlop --tail=25",
         ];
         let outputs = commands.map(|line| {
             let args: Vec<_> = line.split(' ').chain(["--namespace", NAMESPACE]).collect();
