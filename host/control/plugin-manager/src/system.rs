@@ -15,6 +15,7 @@ use crate::environment::Environment;
 use crate::manager::{Builtins, PluginManager};
 use crate::modules::ModuleStore;
 use crate::monitor::{Monitor, MonitorStreams};
+use crate::object::PLUGINS;
 use crate::policy::PolicyError;
 use crate::policy::sources::PolicySources;
 use orlop_client::admission::Admission;
@@ -31,9 +32,13 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
-
+use std::time::Duration;
+use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The plugin system's dependencies and settings.
 pub struct Options {
@@ -117,6 +122,7 @@ pub struct PluginSystem {
     admission: Arc<PluginAdmission>,
     sources: PolicySources,
     decisions: Decisions,
+    scheduler_configured: Arc<SetOnce<()>>,
 }
 
 impl PluginSystem {
@@ -164,7 +170,16 @@ impl PluginSystem {
             options.cancel.clone(),
         );
         let admission = Arc::new(admission.map_err(StartError::Admission)?);
-        Ok(Self { options, runtime, monitor, manager, admission, sources, decisions: Decisions::default() })
+        Ok(Self {
+            options,
+            runtime,
+            monitor,
+            manager,
+            admission,
+            sources,
+            decisions: Decisions::default(),
+            scheduler_configured: Arc::default(),
+        })
     }
 
     /// Returns the admission chain.
@@ -235,9 +250,27 @@ impl PluginSystem {
         self.manager.complete()
     }
 
+    /// Waits until the plugins are loaded, the scheduler has a valid configuration, and the Plugins have a status.
+    pub fn ready(&self) -> impl Future<Output = ()> + use<> {
+        let manager = self.manager.clone();
+        let client = (self.options.clients)(PLUGIN_MANAGER);
+        let configured = self.options.schedules.then(|| self.scheduler_configured.clone());
+
+        async move {
+            let _ = manager.complete().wait_for(|is_complete| *is_complete).await;
+            if let Some(configured) = configured {
+                configured.wait().await;
+            }
+
+            // A dead leader or a rejected write must not keep this process from serving admission requests.
+            let _ = tokio::time::timeout(STATUS_TIMEOUT, wait_for_statuses(&manager, &*client)).await;
+        }
+    }
+
     /// Loads all plugins and starts the components that call them.
     pub fn run(self) {
-        let Self { options, runtime, monitor, manager, admission, sources, decisions } = self;
+        let Self { options, runtime, monitor, manager, admission, sources, decisions, scheduler_configured } =
+            self;
         let Options {
             clients,
             tasks,
@@ -274,6 +307,7 @@ impl PluginSystem {
             Arc::new(move |user: &str| acting(user)),
             ManagerOptions {
                 lease: lease(environment.leases.controllers),
+                has_external_garbage_collector: environment.has_external_garbage_collector,
                 ..ManagerOptions::new(&election.identity)
             },
         );
@@ -320,6 +354,7 @@ impl PluginSystem {
             secondary: environment.secondary_scheduler.clone(),
             tasks: tasks.clone(),
             decisions,
+            configured: scheduler_configured,
         };
         if schedules {
             tasks.spawn(scheduling.run(cancel));
@@ -340,6 +375,17 @@ async fn manage(
     sources.apply(&objects);
     tasks.spawn(manager.clone().run(client, cancel));
     sources.follow(objects, || manager.leads_for(Kind::Controller)).await;
+}
+
+/// Waits until the object of each running plugin has a status, in which the command line looks up its name.
+async fn wait_for_statuses(manager: &PluginManager, client: &dyn ApiClient) {
+    let set = manager.sets().borrow().clone();
+    for name in set.plugins.keys() {
+        let at = ResourceRef::new(&PLUGINS, "", name);
+        while !client.get(at).await.is_ok_and(|object| object.value_at("status")["plugin"].is_string()) {
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
+        }
+    }
 }
 
 /// Returns if this Lease was never held. Otherwise it never returns.

@@ -5,14 +5,15 @@
 //! that sends its requests through that same client.
 
 mod long_running;
+mod renewal;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use http::HeaderValue;
 use http_body_util::BodyDataStream;
-use kube::client::Body;
+use kube::client::{AuthError, Body};
 use kube::config::{KubeConfigOptions, Kubeconfig};
 use orlop_client::https::{HttpsClient, ResponseBody, Transport, TransportError};
 use std::path::{Path, PathBuf};
@@ -92,8 +93,34 @@ impl Kubeconfigs {
 }
 
 /// Creates a client. This runs the kubeconfig's `exec` plugin, if it has one.
-pub(super) fn connect(config: kube::Config) -> Result<kube::Client> {
-    kube::Client::try_from(config).context("cannot use the kubeconfig")
+pub(super) fn connect(mut config: kube::Config) -> Result<kube::Client> {
+    // kube-rs would put the final newline of a token file into the header.
+    let user = &mut config.auth_info;
+    if let Some(Ok(token)) = user.token_file.as_ref().map(std::fs::read_to_string)
+        && token != token.trim()
+    {
+        user.token = Some(token.trim().into());
+    }
+
+    let context = match user.exec.as_ref().and_then(|exec| exec.command.as_ref()) {
+        Some(command) => format!("cannot use the kubeconfig with the exec plugin {command}"),
+        None => "cannot use the kubeconfig".to_owned(),
+    };
+    kube::Client::try_from(config).map_err(|error| match error {
+        kube::Error::Auth(error) => anyhow!("{context}: {}", redact(&error)),
+        error => anyhow!("{context}: {error}"),
+    })
+}
+
+/// Omits the arguments, environment and standard output of a failed `exec` plugin, which can contain secrets.
+fn redact(error: &(dyn std::error::Error + 'static)) -> String {
+    match error.downcast_ref() {
+        Some(AuthError::AuthExecRun { out, .. }) => {
+            let stderr = String::from_utf8_lossy(&out.stderr);
+            format!("the credential plugin failed ({}) {stderr}", out.status).trim().to_owned()
+        }
+        _ => error.to_string(),
+    }
 }
 
 /// Creates a client for the host's libraries on an existing connection.
@@ -121,6 +148,12 @@ async fn load(files: &[&Path]) -> Result<kube::Config> {
     // kube-rs is built without proxy support, and would fail just because HTTPS_PROXY is set. Connect directly instead.
     // A `proxy-url` in the kubeconfig is meant for this cluster, so that remains an error.
     config.proxy_url = config.proxy_url.filter(|_| has_proxy);
+
+    // kubectl accepts HOST:PORT, on which kube-rs panics.
+    if config.cluster_url.scheme().is_none() {
+        let url = format!("https://{}", config.cluster_url);
+        config.cluster_url = url.parse().with_context(|| format!("invalid server address {url}"))?;
+    }
     Ok(config)
 }
 
@@ -166,7 +199,7 @@ impl KubeTransport {
         let first: &(dyn std::error::Error + 'static) = error;
         let chain = || std::iter::successors(Some(first), |error| error.source());
         // The outer errors only name the layers of the client.
-        let message = format!("{}: {}", self.server, chain().last().unwrap_or(first));
+        let message = format!("{}: {}", self.server, redact(chain().last().unwrap_or(first)));
         let is_unsent = chain()
             .any(|error| error.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect));
         if is_unsent { TransportError::NotSent(message) } else { TransportError::Interrupted(message) }

@@ -4,7 +4,7 @@
 
 mod cluster;
 mod command;
-mod directory;
+pub(super) mod directory;
 mod kubeconfig;
 mod paths;
 mod signals;
@@ -71,10 +71,7 @@ fn try_run(args: &DevArgs) -> Result<u8> {
     let directory = match &args.data_dir {
         Some(path) => Directory::kept(path)?,
         None => {
-            let parent =
-                std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).unwrap_or_else(|| "/tmp".into());
-            directory::remove_abandoned(parent.as_ref());
-            Directory::temporary(parent.as_ref())?
+            Directory::in_tmpdir().context("cannot create a temporary directory; set TMPDIR or --data-dir")?
         }
     };
     directory.check_free_space()?;

@@ -30,6 +30,8 @@ pub(super) struct Scheduling {
     pub(super) lease: LeaderConfig,
     pub(super) tasks: TaskTracker,
     pub(super) decisions: orlop_scheduler::Decisions,
+    /// Set once the configuration file has been accepted.
+    pub(super) configured: Arc<tokio::sync::SetOnce<()>>,
 }
 
 /// How often a rejected configuration is retried.
@@ -84,6 +86,7 @@ impl Scheduling {
             secondary: self.secondary.clone(),
         };
         let Some(scheduler) = start(options, &cancel).await else { return };
+        let _ = self.configured.set(());
         let scheduler = scheduler.explaining_to(self.decisions.clone());
         self.tasks.spawn(scheduler.clone().watch_file(cancel.clone()));
         self.tasks.spawn(scheduler::follow(sets, scheduler.clone(), self.monitor.clone(), cancel.clone()));

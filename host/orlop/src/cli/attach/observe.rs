@@ -41,7 +41,7 @@ pub(crate) fn run(args: Args) -> ExitCode {
 }
 
 async fn observe(args: &Args) -> Result<()> {
-    log::init("warn,orlop_history=info")?;
+    log::init("warn,orlop_history=info,kube_client::client::builder=off")?;
     let client = Kubeconfigs::new(args.kubeconfig.as_deref()).long_running_client().await?;
 
     let has_volcano =

@@ -1,6 +1,7 @@
 //! The API client of `orlop attach`, which watches a cluster for months.
 
-use super::{KubeTransport, Kubeconfigs, READ_TIMEOUT};
+use super::renewal::{CertificateFiles, RenewingTransport};
+use super::{Kubeconfigs, READ_TIMEOUT};
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use http::{HeaderValue, Method};
@@ -27,7 +28,7 @@ impl Kubeconfigs {
 
         config.read_timeout = Some(WATCH_READ_TIMEOUT);
         config.reset_reader_on_write = true;
-        let transport = Arc::new(KubeTransport::new(config.clone())?);
+        let transport = Arc::new(RenewingTransport::new(config.clone())?);
         let user_agent = HeaderValue::from_static(USER_AGENT);
         let fallback = HttpsClient::with_transport(transport, user_agent, RETRY_TIMEOUT, READ_TIMEOUT);
         probe(&fallback).await?;
@@ -61,8 +62,14 @@ fn multiplexed(config: &kube::Config) -> Option<HttpsClient> {
         return None;
     }
 
+    let mut tls = config.rustls_client_config().ok()?;
+    if config.auth_info.client_certificate.is_some() {
+        let last = tls.client_auth_cert_resolver.clone().into();
+        tls.client_auth_cert_resolver = Arc::new(CertificateFiles { config: config.clone(), last });
+    }
+
     let server = config.cluster_url.to_string().parse().ok()?;
-    let mut https = HttpsConfig::new(vec![server], Arc::new(config.rustls_client_config().ok()?), USER_AGENT);
+    let mut https = HttpsConfig::new(vec![server], Arc::new(tls), USER_AGENT);
     https.server_name = config.tls_server_name.clone().map(TryInto::try_into).transpose().ok()?;
 
     let token_file = config.auth_info.token_file.as_ref().map(|file| TokenSource::file(file.into()));

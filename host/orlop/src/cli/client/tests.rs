@@ -6,7 +6,7 @@ use std::io::{BufRead, BufReader, Write};
 use std::net::TcpListener;
 
 /// Starts a mock API server that responds to `count` requests with their `Authorization` header, and returns its URL.
-/// The path `/missing` gets a 404 status.
+/// The path `/missing` gets a 404 status, and the token `expired` gets 401.
 fn mock_server(count: usize) -> String {
     let _ = rustls::crypto::ring::default_provider().install_default();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -18,6 +18,8 @@ fn mock_server(count: usize) -> String {
             let authorization = head.iter().find_map(|line| line.strip_prefix("authorization: "));
             let (code, body) = if head[0].contains(" /missing ") {
                 (404, json!({"kind": "Status", "status": "Failure", "reason": "NotFound", "code": 404}))
+            } else if authorization == Some("Bearer expired") {
+                (401, Value::Null)
             } else {
                 (200, json!(authorization))
             };
@@ -71,15 +73,36 @@ async fn an_exec_plugin_provides_the_token() {
 #[tokio::test]
 async fn a_failing_exec_plugin_is_an_error() {
     let directory = tempfile::tempdir().unwrap();
-    let config = write(directory.path(), "config", &kubeconfig(&mock_server(0), Some(exec("exit 3"))));
+    let config =
+        write(directory.path(), "config", &kubeconfig(&mock_server(0), Some(exec("echo secret; exit 3"))));
     let error = Kubeconfigs::new(Some(&config)).https_client().await.unwrap_err();
     assert!(format!("{error:#}").contains("exec"), "{error:#}");
+    assert!(!format!("{error:#}").contains("secret"), "{error:#}");
+}
+
+#[tokio::test]
+async fn a_rejected_token_is_renewed() {
+    let directory = tempfile::tempdir().unwrap();
+    let issue = |token: &str| write(directory.path(), "credential", &json!({"status": {"token": token}}));
+    let user = exec(&format!("cat {}", issue("expired").display()));
+    let file = write(directory.path(), "config", &kubeconfig(&mock_server(2), Some(user)));
+    let transport = renewal::RenewingTransport::new(load(&[&file]).await.unwrap()).unwrap();
+
+    issue("new");
+    assert_eq!(transport.send(http::Request::default()).await.unwrap().status(), 200);
+}
+
+#[tokio::test]
+async fn a_server_without_a_scheme_uses_https() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = write(directory.path(), "config", &kubeconfig("localhost:6443", Some(json!({}))));
+    assert_eq!(load(&[&file]).await.unwrap().cluster_url, "https://localhost:6443/");
 }
 
 #[tokio::test]
 async fn a_list_of_files_is_merged_and_token_files_are_read() {
     let directory = tempfile::tempdir().unwrap();
-    std::fs::write(directory.path().join("token"), "from-file").unwrap();
+    std::fs::write(directory.path().join("token"), "from-file\n").unwrap();
     let users = json!({"users": [{"name": "test", "user": {"tokenFile": "token"}}]});
     let files = vec![
         directory.path().join("missing"),

@@ -1,6 +1,7 @@
 //! Validates the flags of a replica, and derives the options of its parts.
 
 use crate::cli::attach::run::Args;
+use crate::roles::dev::directory::Directory;
 use crate::roles::plugin_host;
 use crate::roles::policy_files::PolicyFiles;
 use anyhow::{Context, Result, ensure};
@@ -13,10 +14,9 @@ use orlop_plugin::Kind;
 use orlop_plugin_manager::{Environment, Leases};
 use std::fs;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use tempfile::TempDir;
 use tokio::net::TcpListener;
 
 const DEFAULT_PORT: u16 = 9443;
@@ -26,7 +26,7 @@ pub(super) struct Settings<'a> {
     pub(super) policies: PolicyFiles,
     pub(super) client_ca: Option<String>,
     cache: PathBuf,
-    _temporary: Option<TempDir>,
+    _temporary: Option<Directory>,
 }
 
 impl<'a> Settings<'a> {
@@ -49,11 +49,9 @@ impl<'a> Settings<'a> {
                 .with_context(|| format!("cannot use --cache-dir {}", directory.display()))?;
             (directory.clone(), None)
         } else {
-            let private = fs::Permissions::from_mode(0o700);
-            let directory = tempfile::Builder::new().prefix("orlop-attach-").permissions(private).tempdir();
-            let directory =
-                directory.context("cannot create a temporary directory; set --cache-dir or TMPDIR")?;
-            (directory.path().to_owned(), Some(directory))
+            let directory = Directory::in_tmpdir()
+                .context("cannot create a temporary directory; set --cache-dir or TMPDIR")?;
+            (directory.layout.data().to_owned(), Some(directory))
         };
 
         let policies = PolicyFiles::with_copies(args.policies.as_deref(), &cache.join("policies"));
@@ -112,6 +110,7 @@ impl<'a> Settings<'a> {
             prerequisites: Some(Arc::new(Grants::new(client, installation))),
             secondary_scheduler: Some(SCHEDULER_NAME.to_owned()),
             prunes_reports: true,
+            has_external_garbage_collector: true,
         };
 
         plugin_host::Options {

@@ -1,4 +1,4 @@
-//! The data directory of a development cluster.
+//! The data directory of a development cluster. `orlop attach run` also uses a temporary one, as its cache.
 //!
 //! A process holds a `flock` on the directory while it uses or removes it. Only a directory whose own record calls it
 //! temporary is ever removed.
@@ -33,20 +33,27 @@ impl Record for DevRecord {
 }
 
 /// A locked data directory. Dropping it removes a temporary one.
-pub(super) struct Directory {
-    pub(super) layout: Layout,
+pub(in crate::roles) struct Directory {
+    pub(in crate::roles) layout: Layout,
     record: DevRecord,
     lock: File,
 }
 
 impl Directory {
+    /// Creates a temporary directory, and removes those that killed processes have left.
+    pub(in crate::roles) fn in_tmpdir() -> Result<Self> {
+        let parent =
+            std::env::var_os("TMPDIR").filter(|path| !path.is_empty()).unwrap_or_else(|| "/tmp".into());
+        remove_abandoned(parent.as_ref());
+        Self::temporary(parent.as_ref())
+    }
+
     /// Creates a temporary directory in `parent`.
     pub(super) fn temporary(parent: &Path) -> Result<Self> {
         let created = tempfile::Builder::new()
             .prefix(TEMPORARY_PREFIX)
             .permissions(Permissions::from_mode(PRIVATE))
-            .tempdir_in(parent)
-            .context("cannot create a temporary directory; set TMPDIR or --data-dir")?;
+            .tempdir_in(parent)?;
         let layout = Layout::resolve(created.path())?;
         let lock = lock(layout.data())?;
 
@@ -198,7 +205,7 @@ fn remove(path: &Path) -> io::Result<()> {
 }
 
 /// Removes the temporary directories that this user's killed runs have left in `parent`.
-pub(super) fn remove_abandoned(parent: &Path) {
+fn remove_abandoned(parent: &Path) {
     for entry in fs::read_dir(parent).into_iter().flatten().flatten() {
         let is_candidate = entry.file_name().to_string_lossy().starts_with(TEMPORARY_PREFIX)
             && entry.metadata().is_ok_and(|metadata| is_own(&metadata));
