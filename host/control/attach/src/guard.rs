@@ -16,21 +16,21 @@ pub(crate) use policy::is_in;
 pub use policy::{BINDINGS, InstallError, POLICIES, install, maintain, restrict_to_administrators, webhook};
 
 use crate::Installation;
-use async_trait::async_trait;
 use author::ReviewedAuthor;
+use orlop_apimachinery::Status;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::user::GROUP_PLUGINS;
-use orlop_apimachinery::{Gvr, Status};
-use orlop_client::admission::{Admission, AdmissionRequest, Operation, Verdict};
+use orlop_client::admission::AdmissionRequest;
 use orlop_client::authorization::Attributes;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_plugin_manager::chunks::CHUNKS;
 use orlop_registry::Context;
 use orlop_rest::builtin::plugin_chunks::ChunkQuota;
 use orlop_rest::builtin::plugin_grants::Author;
+use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::HashMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
 
 const GROUP: &str = "orlop.dev";
@@ -45,6 +45,7 @@ pub struct Guard {
     host_user: String,
     chunks: ChunkQuota,
     checks: Semaphore,
+    users: Mutex<HashMap<String, Weak<Semaphore>>>,
 }
 
 impl Guard {
@@ -55,10 +56,21 @@ impl Guard {
             host_user: installation.user.clone(),
             chunks: ChunkQuota::default(),
             checks: Semaphore::new(MAX_CONCURRENT_CHECKS),
+            users: Mutex::default(),
         }
     }
 
-    async fn check(&self, request: &AdmissionRequest) -> Result<(), Status> {
+    /// Each user has one check at a time, so that nobody waits behind another user's backlog.
+    fn queue(&self, user: &str) -> Arc<Semaphore> {
+        let mut users = self.users.lock();
+        users.retain(|_, queue| queue.strong_count() > 0);
+
+        let queue = users.get(user).and_then(Weak::upgrade).unwrap_or_else(|| Arc::new(Semaphore::new(1)));
+        users.insert(user.to_owned(), Arc::downgrade(&queue));
+        queue
+    }
+
+    pub(crate) async fn check(&self, request: &AdmissionRequest) -> Result<(), Status> {
         // The webhook's conditions may still name the user of an earlier installation.
         if request.user.name == self.host_user {
             return Ok(());
@@ -73,7 +85,10 @@ impl Guard {
             return Err(author.needs_administrator("write its status"));
         }
 
+        let queue = self.queue(&request.user.name);
+        let _turn = queue.acquire().await;
         let _permit = self.checks.acquire().await;
+
         let new = request.object.as_ref().ok_or_else(|| Status::bad_request("request.object is missing"))?;
         let old = request.old_object.as_ref().map(|old| old.to_value());
         let old = old.as_ref();
@@ -133,25 +148,6 @@ impl Guard {
         // The last page has no count.
         let remaining = page["metadata"]["remainingItemCount"].as_u64().unwrap_or(0);
         Ok(list(&page["items"]).len() + usize::try_from(remaining).map_err(unchecked)?)
-    }
-}
-
-#[async_trait]
-impl Admission for Guard {
-    fn handles(&self, operation: Operation, gvr: &Gvr, _subresource: &str) -> bool {
-        gvr.group == GROUP && matches!(operation, Operation::Create | Operation::Update)
-    }
-
-    async fn mutate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
-        vec![Verdict::allow(); requests.len()]
-    }
-
-    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
-        let mut verdicts = Vec::new();
-        for request in requests {
-            verdicts.push(self.check(request).await.map_or_else(Verdict::deny, |()| Verdict::allow()));
-        }
-        verdicts
     }
 }
 

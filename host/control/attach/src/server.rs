@@ -1,7 +1,10 @@
 //! The HTTPS listener of a replica. It reads requests within a memory budget, and routes them by path.
 
+mod budget;
+
 use crate::certificate::Certificate;
 use async_trait::async_trait;
+use budget::{Budget, Owner};
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderValue, Request, Response, StatusCode};
@@ -13,7 +16,6 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
-use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -21,13 +23,6 @@ use tokio_util::task::TaskTracker;
 const MAX_BODY_BYTES: usize = 8 << 20;
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CONNECTIONS: usize = 1024;
-
-/// The memory of a request without its body.
-const BASE_COST: usize = 16 << 10;
-/// What a request takes beyond this comes from a separate budget, so that large ones do not displace ordinary ones.
-const ORDINARY_COST: usize = 256 << 10;
-/// The size of each of the two budgets.
-const BUDGET: usize = 128 << 20;
 
 /// The body of a response, which may be a stream.
 pub type Body = UnsyncBoxBody<Bytes, Infallible>;
@@ -41,10 +36,24 @@ pub trait Handler: Send + Sync + 'static {
     /// The future is dropped if the client disconnects.
     async fn handle(&self, request: Request<Bytes>) -> Response<Body>;
 
-    /// Whether its clients must present a certificate if a client CA is configured.
-    fn needs_client_certificate(&self) -> bool {
-        false
+    /// Decides before the body is read.
+    async fn access(&self, _path: &str) -> Access {
+        Access::WithoutBody
     }
+
+    /// Returns the tenant whose share of the memory a body uses.
+    fn tenant(&self, _body: &[u8]) -> String {
+        String::new()
+    }
+}
+
+/// How a request reaches its handler.
+pub enum Access {
+    Denied,
+    /// The handler authenticates the client.
+    WithoutBody,
+    /// The client must present a certificate if a client CA is configured.
+    WithBody,
 }
 
 /// Builds a complete response.
@@ -67,16 +76,12 @@ pub async fn serve(
     routes: Routes,
     cancel: CancellationToken,
 ) {
-    let router = Arc::new(Router { routes, has_client_ca: certificate.has_client_ca, budget: Budget::new() });
+    let router =
+        Arc::new(Router { routes, has_client_ca: certificate.has_client_ca, budget: Budget::default() });
     let service = move |peer: &Arc<Peer>| {
-        // The handshake has verified the chain.
-        let has_certificate = !peer.certificates.is_empty();
-        if has_certificate {
-            peer.mark_authenticated();
-        }
-
+        let peer = peer.clone();
         let router = router.clone();
-        hyper::service::service_fn(move |request| router.clone().respond(request, has_certificate))
+        hyper::service::service_fn(move |request| router.clone().respond(request, peer.clone()))
     };
 
     let tasks = TaskTracker::new();
@@ -97,24 +102,37 @@ impl Router {
     async fn respond(
         self: Arc<Self>,
         request: Request<Incoming>,
-        has_certificate: bool,
+        peer: Arc<Peer>,
     ) -> Result<Response<Body>, Infallible> {
         let (head, body) = request.into_parts();
         let Some((_, handler)) = self.routes.iter().find(|route| head.uri.path().starts_with(route.0)) else {
             return Ok(text(StatusCode::NOT_FOUND, "not found"));
         };
-        if self.has_client_ca && handler.needs_client_certificate() && !has_certificate {
+        match handler.access(head.uri.path()).await {
+            Access::Denied => {
+                return Ok(text(StatusCode::FORBIDDEN, "the path is not in the webhook configuration"));
+            }
+            Access::WithoutBody => return Ok(handler.handle(Request::from_parts(head, Bytes::new())).await),
+            Access::WithBody => {}
+        }
+
+        // The handshake has verified the chain.
+        if self.has_client_ca && peer.certificates.is_empty() {
             return Ok(text(
                 StatusCode::FORBIDDEN,
                 "a client certificate of --webhook-client-ca is required",
             ));
         }
+        peer.mark_authenticated();
 
-        let mut reservation = self.budget.reservation();
-        let body = tokio::time::timeout(BODY_TIMEOUT, read(body, &mut reservation)).await;
+        let body = tokio::time::timeout(BODY_TIMEOUT, read(body, &self.budget, &peer)).await;
+        let reserved = body.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT)).and_then(|body| {
+            let tenant = Owner::Tenant(handler.tenant(&body));
+            Ok((self.budget.reserve(tenant, budget::parsed_size(&body))?, body))
+        });
 
-        Ok(match body.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT)) {
-            Ok(body) => handler.handle(Request::from_parts(head, body)).await,
+        Ok(match reserved {
+            Ok((_reservation, body)) => handler.handle(Request::from_parts(head, body)).await,
             Err(code) => {
                 let mut response = text(code, code.to_string());
                 if code == StatusCode::TOO_MANY_REQUESTS {
@@ -127,8 +145,8 @@ impl Router {
 }
 
 /// Charges bytes as they arrive, so that a client cannot reserve memory by announcing a length.
-async fn read(mut body: Incoming, reservation: &mut Reservation<'_>) -> Result<Bytes, StatusCode> {
-    reservation.grow(BASE_COST)?;
+async fn read(mut body: Incoming, budget: &Budget, peer: &Peer) -> Result<Bytes, StatusCode> {
+    let mut reservation = budget.reserve(Owner::Client(peer.address), 0)?;
 
     let mut bytes = Vec::new();
     while let Some(frame) = body.frame().await {
@@ -137,80 +155,8 @@ async fn read(mut body: Incoming, reservation: &mut Reservation<'_>) -> Result<B
             return Err(StatusCode::PAYLOAD_TOO_LARGE);
         }
 
-        reservation.grow(cost(&data))?;
+        reservation.grow(data.len())?;
         bytes.extend_from_slice(&data);
     }
     Ok(bytes.into())
-}
-
-/// Estimates the memory that JSON takes once it is parsed.
-fn cost(json: &[u8]) -> usize {
-    let costs = json.iter().map(|byte| match byte {
-        b'{' => 512,
-        b'[' | b',' => 64,
-        _ => 4,
-    });
-    costs.sum()
-}
-
-/// The memory of all requests in progress.
-struct Budget {
-    ordinary: Semaphore,
-    large: Semaphore,
-}
-
-impl Budget {
-    fn new() -> Self {
-        Self { ordinary: Semaphore::new(BUDGET), large: Semaphore::new(BUDGET) }
-    }
-
-    fn reservation(&self) -> Reservation<'_> {
-        Reservation { budget: self, total: 0, ordinary: None, large: None }
-    }
-}
-
-/// One request's part of the budget.
-struct Reservation<'a> {
-    budget: &'a Budget,
-    total: usize,
-    ordinary: Option<SemaphorePermit<'a>>,
-    large: Option<SemaphorePermit<'a>>,
-}
-
-impl Reservation<'_> {
-    fn grow(&mut self, cost: usize) -> Result<(), StatusCode> {
-        self.total += cost;
-        let (pool, held) = match self.total {
-            ..=ORDINARY_COST => (&self.budget.ordinary, &mut self.ordinary),
-            total if total <= BUDGET => (&self.budget.large, &mut self.large),
-            _ => return Err(StatusCode::PAYLOAD_TOO_LARGE),
-        };
-
-        let permit = u32::try_from(cost).ok().and_then(|cost| pool.try_acquire_many(cost).ok());
-        let permit = permit.ok_or(StatusCode::TOO_MANY_REQUESTS)?;
-        match held {
-            Some(held) => held.merge(permit),
-            None => *held = Some(permit),
-        }
-        Ok(())
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn large_requests_do_not_displace_ordinary_ones() {
-        let budget = Budget::new();
-        let mut large = budget.reservation();
-        large.grow(BUDGET).unwrap();
-
-        assert_eq!(large.grow(1), Err(StatusCode::PAYLOAD_TOO_LARGE));
-        assert_eq!(budget.reservation().grow(ORDINARY_COST + 1), Err(StatusCode::TOO_MANY_REQUESTS));
-        assert_eq!(budget.reservation().grow(ORDINARY_COST), Ok(()));
-
-        drop(large);
-        assert_eq!(budget.reservation().grow(BUDGET), Ok(()));
-    }
 }

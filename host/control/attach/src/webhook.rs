@@ -3,47 +3,72 @@
 //! - [`review`]: converts AdmissionReviews
 //! - `entries`, `exemptions`: compute the webhooks
 //! - `configurations`: writes them
+//! - `signature`: keeps other clients from guessing their paths
 
 mod configurations;
 mod entries;
 mod exemptions;
 pub mod review;
+mod signature;
 
 pub(crate) use configurations::notify_changes;
-pub use configurations::{InstallError, MUTATING, VALIDATING, install, maintain};
+pub use configurations::{InstallError, MUTATING, VALIDATING, install};
 
-use crate::server::{self, Body, Handler};
+use crate::certificate::Certificate;
+use crate::guard::Guard;
+use crate::installation::{Installation, NAME};
+use crate::server::{self, Access, Body, Handler};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
 use orlop_apimachinery::ErrorChain;
-use orlop_client::admission::Admission;
+use orlop_client::admission::Verdict;
+use orlop_client::{ApiClient, Cache};
 use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin_manager::hooks::AdmissionHooks;
 use std::sync::Arc;
 
 const GUARD_PATH: &str = "/guard";
 
-/// Returns the handler of all webhooks.
-#[must_use]
-pub fn handler(plugins: AdmissionHooks, guard: Arc<dyn Admission>) -> Arc<dyn Handler> {
-    Arc::new(Webhooks { plugins, guard })
+/// Returns the handler of all webhooks, and a future that maintains their configurations until it is dropped.
+pub fn start(
+    client: Arc<dyn ApiClient>,
+    installation: Installation,
+    certificate: Certificate,
+    plugins: AdmissionHooks,
+) -> (Arc<dyn Handler>, impl Future<Output = ()> + Send) {
+    let guard = Guard::new(client.clone(), &installation);
+    let (configurations, maintaining) =
+        configurations::maintain(client, installation, certificate, plugins.clone());
+    (Arc::new(Webhooks { plugins, guard, configurations }), maintaining)
 }
 
 struct Webhooks {
     plugins: AdmissionHooks,
-    guard: Arc<dyn Admission>,
+    guard: Guard,
+    configurations: [Cache; 2],
 }
 
 #[async_trait]
 impl Handler for Webhooks {
-    fn needs_client_certificate(&self) -> bool {
-        true
+    async fn access(&self, path: &str) -> Access {
+        for cache in &self.configurations {
+            cache.synced().await;
+            if cache.get("", NAME).is_some_and(|it| signature::is_valid(path, it.uid())) {
+                return Access::WithBody;
+            }
+        }
+        Access::Denied
+    }
+
+    fn tenant(&self, body: &[u8]) -> String {
+        review::tenant(body).unwrap_or_default()
     }
 
     async fn handle(&self, http: Request<Bytes>) -> Response<Body> {
-        let call = entries::parse_path(http.uri().path());
-        if call.is_none() && http.uri().path() != GUARD_PATH {
+        let path = signature::strip(http.uri().path());
+        let call = entries::parse_path(path);
+        if call.is_none() && path != GUARD_PATH {
             return server::text(StatusCode::NOT_FOUND, "not found");
         }
         if http.method() != Method::POST {
@@ -60,7 +85,7 @@ impl Handler for Webhooks {
 
         let verdict = match &call {
             Some(call) => self.plugins.admit(call, &mut request).await,
-            None => self.guard.validate(std::slice::from_mut(&mut request)).await.pop(),
+            None => Some(self.guard.check(&request).await.map_or_else(Verdict::deny, |()| Verdict::allow())),
         };
 
         // Unlike a denial, an HTTP error makes kube-apiserver apply the failure policy.

@@ -105,9 +105,9 @@ async fn start(settings: &Settings<'_>, parts: &Parts) -> Result<()> {
     let routes = start_handlers(&client, &installation, &certificate, &plugins, &parts.listener);
     parts.listener.tracker.spawn(server::serve(listener, certificate, routes, parts.listener.cancel.clone()));
 
-    let mut loaded = plugins.loaded();
+    let ready = plugins.ready();
     plugins.run();
-    loaded.wait_for(|is_loaded| *is_loaded).await.context("the plugin host has stopped")?;
+    ready.await;
 
     parts.health.set_ready(true);
     tracing::info!(name = replica.name, namespace = args.namespace, user = installation.user, %address, "attached to the cluster");
@@ -144,16 +144,15 @@ fn start_handlers(
     let mut routes = vec![(diagnostics::PREFIX, diagnostics)];
 
     if installation.endpoint.is_some() {
-        let hooks = plugins.admission_hooks();
-        tasks.spawn(webhook::maintain(
+        let (webhooks, configurations) = webhook::start(
             client.clone(),
             installation.clone(),
             certificate.clone(),
-            hooks.clone(),
-        ));
+            plugins.admission_hooks(),
+        );
+        tasks.spawn(configurations);
         tasks.spawn(guard::maintain(client.clone(), installation.clone()));
-        routes
-            .push(("/", webhook::handler(hooks, Arc::new(guard::Guard::new(client.clone(), installation)))));
+        routes.push(("/", webhooks));
     }
     routes
 }

@@ -20,7 +20,8 @@ fn webhooks_cover_exactly_the_requests_of_their_plugins() -> Result<()> {
     }
     wait_until("only the guard is registered", || Ok(webhooks(&c)? == ["guard.orlop.dev"]))?;
 
-    // Each plugin appends its name. The shadow has no effect, and kube-apiserver rejects an empty resource name.
+    // Each plugin appends its name, and again when it is reinvoked. The shadow has no effect, and
+    // kube-apiserver rejects an empty resource name.
     let denial = json!({"code": 422, "message": "not today"});
     let append = |name| json!([{"op": "add", "path": "/metadata/finalizers/-", "value": format!("example.org/{name}")}]);
     install(&c, "invalid", "mutate", "configmaps,", &append("d"), json!({"namespaces": ["shop"]}))?;
@@ -35,10 +36,8 @@ fn webhooks_cover_exactly_the_requests_of_their_plugins() -> Result<()> {
         wait_for(&c, name, state)?;
     }
     let finalizers = &write(&c, "shop", 201)?["metadata"]["finalizers"];
-    ensure!(
-        *finalizers == json!(["orphan", "example.org/a", "example.org/b", "example.org/c", "example.org/d"]),
-        "{finalizers}"
-    );
+    let round = ["example.org/a", "example.org/b", "example.org/c", "example.org/d"];
+    ensure!(*finalizers == json!([&["orphan"][..], &round, &round].concat()), "{finalizers}");
 
     rotate_ca(&c)?;
 
@@ -66,6 +65,16 @@ fn webhooks_cover_exactly_the_requests_of_their_plugins() -> Result<()> {
         "--as=system:node:n1",
         "--as-group=system:nodes",
     ])?;
+
+    // A network plugin in any namespace can still prepare the node.
+    c.kubectl(&[
+        "create",
+        "clusterrolebinding",
+        "orlop-cni",
+        "--clusterrole=system:node",
+        "--serviceaccount=lab:cni",
+    ])?;
+    c.kubectl(&["annotate", "node", "n1", "network=ready", "--as=system:serviceaccount:lab:cni"])?;
 
     replica.restart()?;
     write(&c, "lab", 422)?;

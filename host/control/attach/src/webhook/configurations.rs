@@ -8,6 +8,7 @@ use super::exemptions;
 use crate::certificate::Certificate;
 use crate::guard;
 use crate::installation::{Installation, NAME};
+use futures::future::{FutureExt, join3};
 use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason, Status};
 use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
 use orlop_plugin::manifest::admission::{Phase, Rule};
@@ -130,22 +131,30 @@ pub(crate) fn notify_changes(
         .start(CancellationToken::new())
 }
 
-/// Keeps the webhooks equal to the plugins' hooks until it is dropped. Replicas that do not lead only compare them.
-pub async fn maintain(
+/// Returns the caches of both configurations, and a future that keeps their webhooks equal to the plugins' hooks.
+/// Replicas that do not lead only compare them.
+pub(super) fn maintain(
     client: Arc<dyn ApiClient>,
     installation: Installation,
     certificate: Certificate,
     mut plugins: AdmissionHooks,
-) {
-    let Some(endpoint) = installation.endpoint.clone() else { return std::future::pending().await };
-    let mut target = Target { installation, endpoint, ca_bundle: String::new(), has_validating_guard: false };
-
+) -> ([Cache; 2], impl Future<Output = ()> + Send) {
     let changed = Arc::new(Notify::new());
     let (mutating, watching_mutating) = notify_changes(client.clone(), &MUTATING, "", NAME, changed.clone());
     let (validating, watching_validating) =
         notify_changes(client.clone(), &VALIDATING, "", NAME, changed.clone());
+    let caches = [validating.clone(), mutating.clone()];
 
-    let maintaining = async {
+    let maintaining = async move {
+        let Some(endpoint) = installation.endpoint.clone() else { return };
+        let mut target = Target {
+            installation,
+            endpoint,
+            ca_bundle: String::new(),
+            key: String::new(),
+            has_validating_guard: false,
+        };
+
         tokio::join!(mutating.synced(), validating.synced());
         let mut configurations =
             [(Phase::Mutate, mutating), (Phase::Validate, validating.clone())].map(|(phase, cache)| {
@@ -170,11 +179,7 @@ pub async fn maintain(
             }
         }
     };
-    tokio::select! {
-        () = watching_mutating => {}
-        () = watching_validating => {}
-        () = maintaining => {}
-    }
+    (caches, join3(watching_mutating, watching_validating, maintaining).map(drop))
 }
 
 async fn reconcile(configurations: &mut [Configuration], target: &Target, plugins: &AdmissionHooks) {
@@ -238,6 +243,7 @@ impl Configuration {
         let phase = self.phase;
         let failed = |error| InstallError::new(phase, error);
         let stored = self.cache.get("", NAME).ok_or(InstallError::Missing { kind: kind(phase) })?;
+        let target = &Target { key: stored.uid().to_owned(), ..target.clone() };
 
         let plan = match self.plan.take() {
             Some(plan)

@@ -3,7 +3,7 @@
 //! Plugins with the same selectors and failure policy share an entry, whose path names them. It matches exactly the
 //! requests that one of them matches.
 
-use super::{GUARD_PATH, exemptions};
+use super::{GUARD_PATH, exemptions, signature};
 use crate::{Endpoint, Installation, guard};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_plugin::manifest::admission::Phase;
@@ -12,6 +12,8 @@ use serde_json::{Value, json};
 
 /// Longer than the queries of plugins may take, and short enough for two phases within kube-apiserver's 34 s.
 const TIMEOUT_SECONDS: usize = 12;
+/// For all mutating entries that fail open. It leaves time for their reinvocation.
+const OPTIONAL_TIMEOUT_SECONDS: usize = 10;
 /// For calls that wait for no plugin.
 const SHORT_TIMEOUT_SECONDS: usize = 1;
 /// Keeps a webhook's name, and a group's path, short.
@@ -24,6 +26,8 @@ pub(super) struct Target {
     pub(super) installation: Installation,
     pub(super) endpoint: Endpoint,
     pub(super) ca_bundle: String,
+    /// Signs the paths.
+    pub(super) key: String,
     /// Whether the guard's validating entry is stored. It must be in effect before the mutating one.
     pub(super) has_validating_guard: bool,
 }
@@ -34,7 +38,6 @@ impl Target {
         let groups = group(phase, hooks);
         let optional =
             groups.iter().filter(|group| !group.first.fails_closed && !group.first.is_shadow).count();
-        let last = groups.iter().rposition(|group| !group.first.is_shadow);
 
         let mut entries = Vec::new();
         for (index, group) in groups.iter().enumerate() {
@@ -42,12 +45,13 @@ impl Target {
             entry["timeoutSeconds"] = json!(match group.first {
                 hook if hook.is_shadow || hook.purpose == Purpose::Shares => SHORT_TIMEOUT_SECONDS,
                 // These are called in turn. If Orlop hangs, they must not use up the request's time.
-                hook if phase == Phase::Mutate && !hook.fails_closed => (TIMEOUT_SECONDS / optional).max(1),
+                hook if phase == Phase::Mutate && !hook.fails_closed =>
+                    (OPTIONAL_TIMEOUT_SECONDS / optional).max(1),
                 _ => TIMEOUT_SECONDS,
             });
 
-            // An earlier entry would also be called again whenever a later plugin changes the object.
-            if phase == Phase::Mutate && Some(index) == last {
+            // Every plugin must see what other webhooks add, such as sidecars.
+            if phase == Phase::Mutate && !group.first.is_shadow {
                 entry["reinvocationPolicy"] = "IfNeeded".into();
             }
             entries.push(entry);
@@ -80,11 +84,12 @@ impl Target {
             "rules": group.rules,
             "namespaceSelector": namespace_selector(hook),
             "objectSelector": hook.object_selector,
-            "matchConditions": exemptions::conditions(&self.installation, hook.nodes_only),
+            "matchConditions": exemptions::conditions(&self.installation, hook),
         })
     }
 
     fn client_config(&self, path: &str) -> Value {
+        let path = signature::sign(path, &self.key);
         let bundle = BASE64_STANDARD.encode(&self.ca_bundle);
         match &self.endpoint {
             Endpoint::Service(name) => json!({
@@ -113,7 +118,9 @@ impl Group<'_> {
             rules: Vec::new(),
             ..hook.clone()
         };
-        self.plugins.len() < MAX_GROUP && settings(self.first) == settings(hook)
+        self.plugins.len() < MAX_GROUP
+            && settings(self.first) == settings(hook)
+            && exemptions::matches_all_groups(self.first) == exemptions::matches_all_groups(hook)
     }
 }
 

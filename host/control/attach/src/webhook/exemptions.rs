@@ -22,7 +22,7 @@ fn namespaces(installation: &Installation) -> [&str; 3] {
 }
 
 /// Returns the `matchConditions` of a webhook.
-pub(super) fn conditions(installation: &Installation, nodes_only: bool) -> Vec<Value> {
+pub(super) fn conditions(installation: &Installation, hook: &Hook) -> Vec<Value> {
     let namespaces =
         format!("has(request.namespace) && request.namespace in {}", json!(namespaces(installation)));
 
@@ -49,10 +49,29 @@ pub(super) fn conditions(installation: &Installation, nodes_only: bool) -> Vec<V
         ("orlop-objects", own_objects),
         ("orlop-user", own_requests(installation)),
     ];
+    let network = matches_all_groups(hook).then(|| ("network-plugins", network_plugins()));
     let conditions = exemptions
+        .into_iter()
+        .chain(network)
         .map(|(name, cel)| json!({ "name": format!("exclude-{name}"), "expression": format!("!({cel})") }));
-    let nodes = nodes_only.then(|| json!({ "name": "nodes-only", "expression": IS_NODE }));
-    conditions.into_iter().chain(nodes).collect()
+    let nodes = hook.nodes_only.then(|| json!({ "name": "nodes-only", "expression": IS_NODE }));
+    conditions.chain(nodes).collect()
+}
+
+pub(super) fn matches_all_groups(hook: &Hook) -> bool {
+    hook.rules.iter().flat_map(|rule| &rule.api_groups).any(|group| group == "*")
+}
+
+/// Network plugins write Nodes and cluster-scoped custom resources, such as IP address blocks, before Orlop's pods can
+/// start. No namespace selector excludes those. A policy that names their API group still receives them.
+fn network_plugins() -> String {
+    format!(
+        "!has(request.namespace) && request.operation in ['CREATE', 'UPDATE'] \
+         && ({RESOURCE} == '/nodes' || request.resource.group.contains('.') && !request.resource.group.endsWith('.k8s.io')) \
+         && request.userInfo.username.startsWith('system:serviceaccount:') \
+         && ({IS_CONTROL_PLANE} || authorizer.group('').resource('nodes').subresource('status').check('patch').allowed()) \
+         && !{IS_ADMINISTRATOR}"
+    )
 }
 
 fn own_requests(installation: &Installation) -> String {

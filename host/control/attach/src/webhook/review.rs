@@ -18,9 +18,9 @@ pub struct InvalidReview(#[source] serde_json::Error);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Review {
+struct Review<R> {
     api_version: String,
-    request: Request,
+    request: R,
 }
 
 #[derive(Deserialize)]
@@ -58,13 +58,31 @@ struct User {
     extra: BTreeMap<String, Option<Vec<String>>>,
 }
 
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct Origin {
+    namespace: Option<String>,
+    user_info: Username,
+}
+
+#[derive(Deserialize)]
+struct Username {
+    username: String,
+}
+
+/// Returns the request's namespace, or else its user, without allocating memory for its objects.
+pub(super) fn tenant(body: &[u8]) -> Option<String> {
+    let origin = serde_json::from_slice::<Review<Origin>>(body).ok()?.request;
+    Some(origin.namespace.unwrap_or_else(|| format!("user/{}", origin.user_info.username)))
+}
+
 /// Returns the request as Orlop's API server would pass it to plugins.
 ///
 /// # Errors
 /// See [`InvalidReview`].
 pub fn parse(body: &[u8]) -> Result<AdmissionRequest, InvalidReview> {
     let invalid = |message: String| InvalidReview(serde_json::Error::custom(message));
-    let Review { api_version, request } = serde_json::from_slice(body).map_err(InvalidReview)?;
+    let Review::<Request> { api_version, request } = serde_json::from_slice(body).map_err(InvalidReview)?;
     if api_version != API_VERSION {
         return Err(invalid(format!("apiVersion must be {API_VERSION}")));
     }
