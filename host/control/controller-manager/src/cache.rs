@@ -4,16 +4,18 @@
 //! it, because the informer advances only after its handlers ran.
 
 use crate::counts::{Group, OwnedCounts};
+use crate::declaration::Declaration;
 use crate::desired::ownership;
 use crate::names::{self, Name};
 use crate::paths;
 use crate::read_view::index_values;
 use crate::served::Served;
+use crate::watch_health::WatchHealth;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
 use orlop_client::informer::Key as ObjectKey;
-use orlop_client::{ApiClient, ApiResource, Cache, Delta, Informer, ListOptions};
+use orlop_client::{ApiClient, ApiError, ApiResource, Cache, Delta, Informer, ListOptions};
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 use std::borrow::{Borrow, Cow};
@@ -172,6 +174,7 @@ pub(crate) struct Shared {
     pub(crate) gvr: Gvr,
     pub(crate) cache: Cache,
     hub: Arc<Hub>,
+    health: WatchHealth,
     /// Stops the informer.
     cancel: CancellationToken,
 }
@@ -414,6 +417,8 @@ pub(crate) struct Caches {
     pub(crate) client: Arc<dyn ApiClient>,
     /// See [`crate::ManagerOptions::has_external_garbage_collector`].
     pub(crate) has_external_garbage_collector: bool,
+    /// Whether watches go over the network, and need a [`WatchHealth`].
+    is_remote: bool,
     /// By UID, when a child was found to own a protected object, and that object's resource.
     pub(crate) retained: Mutex<Recent<String, (Instant, String)>>,
     served: watch::Sender<Arc<Served>>,
@@ -436,6 +441,7 @@ impl Caches {
         let (served, _) = watch::channel(Arc::new(Served::new(resources)));
         let (former, shared, gone) = (Mutex::default(), Mutex::default(), Mutex::default());
         Self {
+            is_remote: client.prefers_watch_list(),
             client,
             has_external_garbage_collector: false,
             retained: Mutex::default(),
@@ -450,7 +456,11 @@ impl Caches {
 
     /// Returns separate caches that read through another client until `cancel` fires. They share the served resources.
     pub(crate) fn with_client(&self, client: Arc<dyn ApiClient>, cancel: CancellationToken) -> Self {
-        Self { served: self.served.clone(), ..Self::new(client, Vec::new(), self.tasks.clone(), cancel) }
+        Self {
+            served: self.served.clone(),
+            is_remote: self.is_remote,
+            ..Self::new(client, Vec::new(), self.tasks.clone(), cancel)
+        }
     }
 
     /// Returns the cache of a resource, starting its informer if necessary.
@@ -461,14 +471,34 @@ impl Caches {
         }
         let hub = Arc::new(Hub::default());
         let handler = hub.clone();
-        let informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
+        let health = WatchHealth::default();
+        let client = if self.is_remote { health.monitor(self.client.clone()) } else { self.client.clone() };
+        let informer = Informer::new(client, gvr.clone(), ListOptions::default())
             .with_handler(Box::new(move |delta| handler.change(delta)));
         let cancel = self.cancel.child_token();
         let (cache, run) = informer.start(cancel.clone());
         self.tasks.spawn(run);
-        let shared = Arc::new(Shared { gvr: gvr.clone(), cache, hub, cancel });
+        let shared = Arc::new(Shared { gvr: gvr.clone(), cache, hub, health, cancel });
         all.insert(gvr.clone(), shared.clone());
         shared
+    }
+
+    /// Fails if a controller would read a cache whose watch is interrupted.
+    pub(crate) async fn check_watches(&self, declaration: &Declaration) -> Result<(), ApiError> {
+        if !self.is_remote {
+            return Ok(());
+        }
+
+        for gvr in declaration.read_resources() {
+            if let Some(shared) = self.existing(&gvr)
+                && shared.cache.resource_version() > 0
+                && self.served().is_watchable(&gvr)
+                && !shared.health.is_current().await
+            {
+                return Err(ApiError::Transport { message: format!("the watch of {gvr} is interrupted") });
+            }
+        }
+        Ok(())
     }
 
     /// Returns the cache of a resource if it exists.

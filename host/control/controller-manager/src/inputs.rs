@@ -110,6 +110,8 @@ pub(crate) async fn gather(
     asked: &PendingKey,
     limit: usize,
 ) -> Result<Item, GatherError> {
+    caches.check_watches(declaration).await?;
+
     let key = &asked.key;
     let gvr = key.resource.as_deref().cloned().or_else(|| declaration.primary.as_ref().map(|p| p.gvr()));
     let object = match &gvr {

@@ -41,6 +41,7 @@ mod resync;
 mod rounds;
 mod served;
 mod thread;
+mod watch_health;
 mod watches;
 
 pub use declaration::{Declaration, DeclarationError, Grant};

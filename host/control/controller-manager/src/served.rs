@@ -52,6 +52,12 @@ impl Served {
         self.scopes.contains_key(gvr)
     }
 
+    /// Whether the resource is served with the verb `watch`, which metrics lack.
+    pub(crate) fn is_watchable(&self, gvr: &Gvr) -> bool {
+        self.collects(gvr)
+            || self.list.iter().any(|r| r.gvr == *gvr && r.verbs.iter().any(|verb| verb == "watch"))
+    }
+
     /// Whether the resource is served in this or another version.
     pub(crate) fn serves_any_version(&self, gvr: &Gvr) -> bool {
         self.list.iter().any(|r| r.gvr.group == gvr.group && r.gvr.resource == gvr.resource)
