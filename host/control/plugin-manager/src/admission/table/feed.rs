@@ -6,8 +6,8 @@
 
 use super::{Contents, Key, MAX_WAITERS, ReadError};
 use futures::{FutureExt, StreamExt};
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WatchEvent, WatchOptions};
+use orlop_apimachinery::{Gvr, Reason};
+use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WatchEvent, WatchOptions, WatchStream};
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::fmt::Display;
@@ -18,6 +18,8 @@ use tokio::task::coop::{consume_budget, unconstrained};
 
 const RETRY_AFTER_ERROR: Duration = Duration::from_secs(1);
 const RETRY_AFTER_END: Duration = Duration::from_millis(100);
+/// A watch that ends sooner is treated as broken.
+const MIN_WATCH_DURATION: Duration = Duration::from_secs(1);
 /// The name that a refresh reads. No such object has to exist.
 const BARRIER: &str = "orlop-read-barrier";
 
@@ -116,29 +118,50 @@ impl Feed {
         }
     }
 
-    /// Lists the objects, and follows one watch to its end. `waiters` keeps the requests that it did not serve.
+    /// Lists the objects, and watches them until they must be listed again. `waiters` keeps the requests that it did
+    /// not serve.
     async fn watch(
         &self,
         inbox: &mut mpsc::Receiver<Waiter>,
         waiters: &mut Vec<Waiter>,
     ) -> Result<(), ReadError> {
         let namespace = if self.rediscover().await? { "default" } else { "" };
-        let options = WatchOptions {
+        let mut options = WatchOptions {
             resource_version: Some(self.list("").await?),
             field_selector: self.field_selector.clone(),
             ..WatchOptions::default()
         };
-        let mut events =
-            self.client.watch(&self.gvr, &options).await.map_err(|error| self.unavailable(&error))?;
 
+        // kube-apiserver ends every watch after some minutes.
+        while options.resource_version.is_some() {
+            let began = Instant::now();
+            let reached = match self.client.watch(&self.gvr, &options).await {
+                Ok(events) => self.follow(events, options.resource_version, namespace, inbox, waiters).await,
+                Err(error) if error.is(Reason::Expired) => None,
+                Err(error) => return Err(self.unavailable(&error)),
+            };
+            options.resource_version = reached.filter(|_| began.elapsed() >= MIN_WATCH_DURATION);
+        }
+        Ok(())
+    }
+
+    /// Follows one watch to its end. Returns the revision at which to resume, unless it failed.
+    async fn follow(
+        &self,
+        mut events: WatchStream,
+        mut revision: Option<u64>,
+        namespace: &str,
+        inbox: &mut mpsc::Receiver<Waiter>,
+        waiters: &mut Vec<Waiter>,
+    ) -> Option<u64> {
         loop {
             while waiters.is_empty() {
                 let is_open = tokio::select! {
-                    event = events.next() => self.apply(event),
+                    event = events.next() => self.apply(event, &mut revision),
                     received = inbox.recv_many(waiters, MAX_WAITERS) => received > 0,
                 };
                 if !is_open {
-                    return Ok(());
+                    return revision;
                 }
                 consume_budget().await;
             }
@@ -153,8 +176,8 @@ impl Feed {
 
             // A task that has used its budget would otherwise find the stream empty.
             while let Some(event) = unconstrained(events.next()).now_or_never() {
-                if !self.apply(event) {
-                    return Ok(());
+                if !self.apply(event, &mut revision) {
+                    return revision;
                 }
                 consume_budget().await;
             }
@@ -165,16 +188,21 @@ impl Feed {
     }
 
     /// Returns `false` at the end of the watch.
-    fn apply(&self, event: Option<Result<WatchEvent, ApiError>>) -> bool {
-        let Some(Ok(event)) = event else { return false };
-        match event {
-            WatchEvent::Added(object) | WatchEvent::Modified(object) => {
-                self.contents.lock().set(Key::from_object(&object), Some(object));
+    fn apply(&self, event: Option<Result<WatchEvent, ApiError>>, revision: &mut Option<u64>) -> bool {
+        let Some(event) = event else { return false };
+        *revision = match event {
+            Ok(WatchEvent::Added(object) | WatchEvent::Modified(object)) => {
+                self.contents.lock().set(Key::from_object(&object), Some(object.clone()));
+                Some(object.meta().resource_version)
             }
-            WatchEvent::Deleted(object) => self.contents.lock().set(Key::from_object(&object), None),
-            WatchEvent::Bookmark { .. } => {}
-        }
-        true
+            Ok(WatchEvent::Deleted(object)) => {
+                self.contents.lock().set(Key::from_object(&object), None);
+                Some(object.meta().resource_version).max(*revision)
+            }
+            Ok(WatchEvent::Bookmark { resource_version, .. }) => Some(resource_version),
+            Err(_) => None,
+        };
+        revision.is_some()
     }
 }
 
