@@ -27,8 +27,12 @@ use orlop_client::{ApiClient, Cache};
 use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin_manager::hooks::AdmissionHooks;
 use std::sync::Arc;
+use std::time::Duration;
 
 const GUARD_PATH: &str = "/guard";
+/// Longer than the queries of plugins may take, and shorter than the timeout of every fail-closed webhook.
+/// kube-apiserver shows the user the signed path after its own timeout, but not after an HTTP error.
+const DEADLINE: Duration = Duration::from_secs(12);
 
 /// Returns the handler of all webhooks, and a future that maintains their configurations until it is dropped.
 pub fn start(
@@ -37,6 +41,13 @@ pub fn start(
     certificate: Certificate,
     plugins: AdmissionHooks,
 ) -> (Arc<dyn Handler>, impl Future<Output = ()> + Send) {
+    if !certificate.has_client_ca {
+        tracing::warn!(
+            "the webhooks accept any client that knows their paths, which kube-apiserver shows to users during an \
+             outage; set --webhook-client-ca, or allow only the API servers with a NetworkPolicy or a firewall"
+        );
+    }
+
     let guard = Guard::new(client.clone(), &installation);
     let (configurations, maintaining) =
         configurations::maintain(client, installation, certificate, plugins.clone());
@@ -54,7 +65,7 @@ impl Handler for Webhooks {
     async fn access(&self, path: &str) -> Access {
         for cache in &self.configurations {
             cache.synced().await;
-            if cache.get("", NAME).is_some_and(|it| signature::is_valid(path, it.uid())) {
+            if cache.get("", NAME).is_some_and(|it| signature::is_valid(path, &signature::key(&it))) {
                 return Access::WithBody;
             }
         }
@@ -83,12 +94,19 @@ impl Handler for Webhooks {
         let is_mutating = call.as_ref().is_some_and(|call| call.phase == Phase::Mutate);
         let original = request.object.as_ref().filter(|_| is_mutating).cloned();
 
-        let verdict = match &call {
-            Some(call) => self.plugins.admit(call, &mut request).await,
-            None => Some(self.guard.check(&request).await.map_or_else(Verdict::deny, |()| Verdict::allow())),
+        let deciding = async {
+            match &call {
+                Some(call) => self.plugins.admit(call, &mut request).await,
+                None => {
+                    Some(self.guard.check(&request).await.map_or_else(Verdict::deny, |()| Verdict::allow()))
+                }
+            }
         };
 
         // Unlike a denial, an HTTP error makes kube-apiserver apply the failure policy.
+        let Ok(verdict) = tokio::time::timeout(DEADLINE, deciding).await else {
+            return server::text(StatusCode::GATEWAY_TIMEOUT, "Orlop did not decide in time");
+        };
         let Some(verdict) = verdict else {
             return server::text(
                 StatusCode::SERVICE_UNAVAILABLE,

@@ -81,8 +81,14 @@ fn webhooks_cover_exactly_the_requests_of_their_plugins() -> Result<()> {
     wait_for(&c, "all", "Active")?;
     ensure!(c.get(VALIDATING)?["metadata"]["generation"] == before, "the restart changed the webhooks");
 
+    // A configuration that is restored from a backup has a new UID, and keeps its paths.
+    let mut backup = c.get(VALIDATING)?;
+    backup["metadata"]["resourceVersion"].take();
+    c.send("DELETE", VALIDATING, JSON, &json!({}))?;
+    c.create(VALIDATING.trim_end_matches("/orlop-attach"), &backup)?;
+
     c.send("PATCH", VALIDATING, MERGE, &json!({"webhooks": null}))?;
-    wait_until("the webhooks are restored", || Ok(webhooks(&c)?.len() == 3))?;
+    wait_until("the webhooks are restored", || Ok(c.get(VALIDATING)?["webhooks"] == backup["webhooks"]))?;
     c.kubectl(&["delete", "plugins", "--all"])?;
     wait_until("only the guard remains", || Ok(webhooks(&c)? == ["guard.orlop.dev"]))
 }

@@ -4,7 +4,7 @@
 //! creates a configuration, so deleting one is final.
 
 use super::entries::{self, Target};
-use super::exemptions;
+use super::{exemptions, signature};
 use crate::certificate::Certificate;
 use crate::guard;
 use crate::installation::{Installation, NAME};
@@ -243,7 +243,7 @@ impl Configuration {
         let phase = self.phase;
         let failed = |error| InstallError::new(phase, error);
         let stored = self.cache.get("", NAME).ok_or(InstallError::Missing { kind: kind(phase) })?;
-        let target = &Target { key: stored.uid().to_owned(), ..target.clone() };
+        let target = &Target { key: signature::key(&stored), ..target.clone() };
 
         let plan = match self.plan.take() {
             Some(plan)
@@ -262,7 +262,10 @@ impl Configuration {
             }
 
             // The precondition stops a former leader whose watches lag.
-            let metadata = json!({ "resourceVersion": stored.meta().resource_version.to_string() });
+            let metadata = json!({
+                "resourceVersion": stored.meta().resource_version.to_string(),
+                "annotations": { signature::KEY_ANNOTATION: target.key },
+            });
             let body = json!({ "metadata": metadata, "webhooks": plan.webhooks });
             patch(&*self.client, phase, body, false).await.map_err(failed)?;
             tracing::info!(gvk = kind(phase), "updated the webhook configuration");

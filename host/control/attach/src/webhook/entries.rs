@@ -10,8 +10,8 @@ use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin_manager::hooks::{Call, Hook, Purpose};
 use serde_json::{Value, json};
 
-/// Longer than the queries of plugins may take, and short enough for two phases within kube-apiserver's 34 s.
-const TIMEOUT_SECONDS: usize = 12;
+/// Longer than the handler's deadline, and short enough for two phases within kube-apiserver's 34 s.
+const TIMEOUT_SECONDS: usize = 14;
 /// For all mutating entries that fail open. It leaves time for their reinvocation.
 const OPTIONAL_TIMEOUT_SECONDS: usize = 10;
 /// For calls that wait for no plugin.

@@ -1,12 +1,20 @@
 //! Signs the paths of webhooks, because kube-apiserver presents no credentials by default.
 //!
-//! The key is the UID of the webhook configuration: it is random, all replicas know it, and whoever can read it can
-//! also read the paths. kube-apiserver shows a path to a user when a fail-closed call fails, so each path has its own
-//! signature.
+//! The key is in the webhook configuration: all replicas know it, and whoever can read it can also read the paths.
+//! kube-apiserver shows a path to a user when a fail-closed call gets no response, so each path has its own signature.
 
+use orlop_apimachinery::Object;
 use sha2::{Digest, Sha256};
 
 const SIGNATURE_BYTES: usize = 16;
+/// Written with the paths, so that they stay valid in a configuration that is restored with a new UID.
+pub(super) const KEY_ANNOTATION: &str = "orlop.dev/path-key";
+
+/// The first key is the UID, which is random.
+pub(super) fn key(configuration: &Object) -> String {
+    let stored = configuration.annotation(KEY_ANNOTATION).filter(|key| !key.is_empty());
+    stored.unwrap_or_else(|| configuration.uid().to_owned())
+}
 
 /// Appends the signature as a segment.
 pub(super) fn sign(path: &str, key: &str) -> String {
