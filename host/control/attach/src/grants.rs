@@ -11,7 +11,7 @@ pub use roles::PluginRoles;
 pub use writer::{Changes, OtherRules, Writer};
 
 use crate::Installation;
-use crate::identity::grants_group;
+use crate::identity::{grants_group, is_terminating};
 use crate::permissions::{self, Rule};
 use async_trait::async_trait;
 use futures::{StreamExt, TryStreamExt};
@@ -192,6 +192,11 @@ impl Grants {
             let Some(action) = self.first_denied(Some(&user), &roles.plugin, namespace).await? else {
                 return Ok(None);
             };
+            // Kubernetes has deleted the RoleBinding, and waits for the plugin's finalizers.
+            if !roles.finalizing.0.is_empty() && is_terminating(self.client.as_ref(), namespace).await {
+                return Ok(None);
+            }
+
             let place = if namespace.is_empty() { "all namespaces" } else { namespace };
             denial = Some(format!("no RBAC role lets the plugin {action} in {place}"));
         }

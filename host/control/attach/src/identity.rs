@@ -30,6 +30,11 @@ pub(crate) fn finalizers_group(plugin: &str) -> String {
     format!("orlop:finalizers:{plugin}")
 }
 
+/// Whether a namespace is known to be terminating.
+pub(crate) async fn is_terminating(client: &dyn ApiClient, namespace: &str) -> bool {
+    client.get(ResourceRef::new(&NAMESPACES, "", namespace)).await.is_ok_and(|it| it.is_being_deleted())
+}
+
 /// Creates clients that share the host's connection.
 #[derive(Clone)]
 pub struct Identities {
@@ -94,12 +99,11 @@ impl PluginClient {
 
     /// Whether RBAC has denied a granted request in a terminating namespace.
     async fn has_lost_binding(&self, error: &ApiError, verbs: &[&str], at: ResourceRef<'_>) -> bool {
-        let namespace = ResourceRef::new(&NAMESPACES, "", at.namespace);
         error.is(Reason::Forbidden)
             && error.to_string().contains(" is forbidden: User ")
             && !at.namespace.is_empty()
             && self.is_granted(verbs, at).await
-            && self.identities.host.get(namespace).await.is_ok_and(|it| it.is_being_deleted())
+            && is_terminating(&self.identities.host, at.namespace).await
     }
 
     async fn is_granted(&self, verbs: &[&str], at: ResourceRef<'_>) -> bool {

@@ -483,22 +483,31 @@ impl Caches {
         shared
     }
 
-    /// Fails if a controller would read a cache whose watch is interrupted.
-    pub(crate) async fn check_watches(&self, declaration: &Declaration) -> Result<(), ApiError> {
+    /// Fails if a controller's inputs would come from a cache whose watch is interrupted. `cluster` is not confined.
+    pub(crate) async fn check_watches(
+        &self,
+        declaration: &Declaration,
+        cluster: &Self,
+    ) -> Result<(), ApiError> {
         if !self.is_remote {
             return Ok(());
         }
 
-        for gvr in declaration.read_resources() {
-            if let Some(shared) = self.existing(&gvr)
-                && shared.cache.resource_version() > 0
-                && self.served().is_watchable(&gvr)
-                && !shared.health.is_current().await
-            {
+        for gvr in declaration.input_resources() {
+            if self.is_interrupted(&gvr, cluster).await {
                 return Err(ApiError::Transport { message: format!("the watch of {gvr} is interrupted") });
             }
         }
         Ok(())
+    }
+
+    /// Whether a synced cache is missing changes. Waits for the end of a short interruption.
+    pub(crate) async fn is_interrupted(&self, gvr: &Gvr, cluster: &Self) -> bool {
+        let Some(shared) = self.existing(gvr).filter(|_| self.is_remote) else { return false };
+        let served = self.served();
+        let needs_watch = if served.serves(gvr) { served.is_watchable(gvr) } else { cluster.is_defined(gvr) };
+
+        needs_watch && shared.cache.resource_version() > 0 && !shared.health.is_current().await
     }
 
     /// Returns the cache of a resource if it exists.

@@ -306,7 +306,8 @@ impl Controller {
             if held.load(Ordering::Relaxed) > REQUEST {
                 return None;
             }
-            let item = inputs::gather(self.declaration(), &self.caches, asked, limit).await;
+            let item =
+                inputs::gather(self.declaration(), &self.caches, &self.cluster_caches, asked, limit).await;
             if let Ok(item) = &item {
                 held.fetch_add(item.json.len(), Ordering::Relaxed);
             }

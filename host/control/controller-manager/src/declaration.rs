@@ -184,6 +184,15 @@ impl Declaration {
     /// yields the group, version and resource `*`.
     #[must_use]
     pub fn read_resources(&self) -> BTreeSet<Gvr> {
+        self.resources_with(self.reads())
+    }
+
+    /// Like [`Self::read_resources`], without those that only queries read.
+    pub(crate) fn input_resources(&self) -> BTreeSet<Gvr> {
+        self.resources_with(&[])
+    }
+
+    fn resources_with(&self, reads: &[Read]) -> BTreeSet<Gvr> {
         let gvr = |api_version: &str, resource: &str| match resource {
             "" => Gvr::new("*", "*", "*"),
             _ => Gvr::from_api_version(api_version, resource),
@@ -192,7 +201,7 @@ impl Declaration {
         let mut all: BTreeSet<Gvr> = self.primary.iter().map(Resource::gvr).collect();
         all.extend(self.primaries.iter().map(Primary::gvr));
         all.extend(self.owns.iter().map(Owned::gvr));
-        all.extend(self.reads().iter().map(|it| gvr(&it.api_version, &it.resource)));
+        all.extend(reads.iter().map(|it| gvr(&it.api_version, &it.resource)));
         all.extend(self.watches.iter().map(|it| gvr(&it.api_version, &it.resource)));
         all.extend(self.inputs.iter().map(|it| gvr(&it.api_version, &it.resource)));
         all

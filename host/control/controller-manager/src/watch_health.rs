@@ -75,14 +75,15 @@ impl WatchHealth {
                 health.resume();
             }
 
-            let event = events.next().await?;
+            let event = events.next().await;
             match &event {
-                Err(_) => health.interrupt(),
-                Ok(event) => {
+                // After a regular end, an overloaded server can delay the next watch.
+                None | Some(Err(_)) => health.interrupt(),
+                Some(Ok(event)) => {
                     has_listed |= matches!(event, WatchEvent::Bookmark { initial_events_end: true, .. })
                 }
             }
-            Some((event, (health, events, has_listed)))
+            Some((event?, (health, events, has_listed)))
         }))
     }
 }
@@ -158,12 +159,15 @@ mod tests {
         let error = ApiError::Transport { message: "reset".to_owned() };
         assert!(health.follow(stream::iter([Err(error)]).boxed(), true).next().await.is_some());
 
-        let end = WatchEvent::Bookmark { resource_version: 1, initial_events_end: true };
-        let mut events = health.follow(stream::iter([Ok(end)]).boxed(), false);
+        let end = || WatchEvent::Bookmark { resource_version: 1, initial_events_end: true };
+        let mut events = health.follow(stream::iter([Ok(end()), Ok(end())]).boxed(), false);
         assert!(events.next().await.is_some());
         assert!(matches!(*health.0.lock(), State::Interrupted(_)));
 
-        assert!(events.next().await.is_none());
+        assert!(events.next().await.is_some());
         assert!(matches!(*health.0.lock(), State::Resumed(_)));
+
+        assert!(events.next().await.is_none());
+        assert!(matches!(*health.0.lock(), State::Interrupted(_)));
     }
 }

@@ -4,7 +4,8 @@
 
 use super::kinds::Child;
 use super::retention::{Retention, check_live};
-use crate::cache::{CRDS, Caches, IndexKind};
+use crate::cache::{API_SERVICES, CRDS, Caches, IndexKind};
+use crate::served::Served;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Gvr, Object, Reason};
 use orlop_client::{ApiError, ListOptions, Propagation};
@@ -115,6 +116,12 @@ fn find_protected(child: &Object, manager: &str, owned_by: impl Fn(&str) -> Obje
 /// Reads from the API server, because a watch may lag. An empty namespace stands for the whole cluster.
 async fn list_by_owner(caches: &Caches, namespace: &str) -> Result<ByOwner, Retention> {
     let served = caches.served();
+    if let Some(services) = caches.existing(&API_SERVICES)
+        && let Some(service) = services.cache.list().iter().find(|it| hides_objects(it, &served))
+    {
+        return Err(Retention::Unknown(format!("the APIService {} is unavailable", service.name())));
+    }
+
     let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
     let mut by_owner = ByOwner::new();
 
@@ -142,6 +149,15 @@ async fn list_by_owner(caches: &Caches, namespace: &str) -> Result<ByOwner, Rete
     Ok(by_owner)
 }
 
+/// Whether an aggregated API that may store objects is unavailable and missing from discovery.
+fn hides_objects(service: &Object, served: &Served) -> bool {
+    let spec = service.value_at("spec");
+    spec["service"].is_object()
+        && !service.name().ends_with(".metrics.k8s.io")
+        && !has_condition(service, "Available")
+        && served.all().iter().all(|it| spec["group"] != *it.gvr.group)
+}
+
 fn unlisted(gvr: &Gvr, error: &ApiError) -> Retention {
     if error.is(Reason::Forbidden) {
         Retention::Unlisted(gvr.group_resource())
@@ -152,7 +168,9 @@ fn unlisted(gvr: &Gvr, error: &ApiError) -> Retention {
 
 fn is_served(crd: &Object) -> bool {
     list(&crd.value_at("spec.versions")).iter().any(|version| version["served"] == true)
-        && list(&crd.value_at("status.conditions"))
-            .iter()
-            .any(|it| it["type"] == "Established" && it["status"] == "True")
+        && has_condition(crd, "Established")
+}
+
+fn has_condition(object: &Object, name: &str) -> bool {
+    list(&object.value_at("status.conditions")).iter().any(|it| it["type"] == name && it["status"] == "True")
 }

@@ -204,6 +204,7 @@ impl Decision<'_> {
         if let Ok(source) = source {
             self.revision.stopped.run_until_cancelled(source.wait_for_sync(caches)).await;
         }
+        let is_interrupted = caches.is_interrupted(&gvr, &self.context.controller.cluster_caches).await;
 
         let result = source.and_then(|source| {
             let filter = filter(source)?;
@@ -212,6 +213,9 @@ impl Decision<'_> {
             }
             if matches!(self.role, Role::Deciding { .. }) {
                 self.transcript.dependencies.push(source.dependents.add(&self.input.key, &filter));
+            }
+            if is_interrupted {
+                return Err(ReadError::NotSynced(gvr));
             }
             Ok(Content::Objects(gvr, source.read(&self.context.controller, &filter)?))
         });

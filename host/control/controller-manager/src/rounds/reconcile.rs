@@ -200,12 +200,14 @@ impl<'a> Attempt<'a> {
     }
 
     async fn gather(&self) -> Result<inputs::Item, KeyError> {
-        let Controller { notes, caches, spec, .. } = self.controller;
+        let Controller { notes, caches, cluster_caches, spec, .. } = self.controller;
         let (memo, failure) = notes.lock().of(self.key);
         let pending = PendingKey { key: self.key.clone(), attempt: self.history.attempt, memo, failure };
 
         let limit = spec.plugin.max_input_bytes();
-        inputs::gather(spec.plugin.declaration(), caches, &pending, limit).await.map_err(KeyError::Inputs)
+        inputs::gather(spec.plugin.declaration(), caches, cluster_caches, &pending, limit)
+            .await
+            .map_err(KeyError::Inputs)
     }
 
     async fn decide(&mut self, input: &Input) -> Decided {
