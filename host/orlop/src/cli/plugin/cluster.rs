@@ -19,6 +19,7 @@ use orlop_plugin_manager::activations::{ActiveHistory, Previous};
 use orlop_plugin_manager::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS};
 use serde_json::{Value, json};
 
+use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
@@ -102,7 +103,8 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         finalizers::warn_of_stranded(&plugins, previous, remaining).await;
     }
 
-    settings.grants.iter().for_each(|rule| println!("granted: {}", permissions::format_rule(rule)));
+    let granted: BTreeSet<_> = settings.grants.iter().map(permissions::format_rule).collect();
+    granted.iter().for_each(|rule| println!("granted: {rule}"));
     if !is_change {
         // A master retries an active revision that lacked a chunk less often than a new one.
         wait_for_recheck(&plugins, &name, if uploaded > 0 { TIMEOUT } else { RECHECK_TIMEOUT }).await?;

@@ -4,7 +4,7 @@ use super::api::{field, get, is_built_in, items, plugins};
 use super::finalizers::{FinalizerAction, Holder, holders, summarize};
 use super::{NameArgs, Verdict, cluster, profiles, show};
 use anyhow::{Context, Result, bail};
-use kube::api::{Api, DeleteParams, DynamicObject, Preconditions, ResourceExt};
+use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Preconditions, ResourceExt};
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct DeleteArgs {
@@ -69,6 +69,18 @@ async fn release(plugins: &Api<DynamicObject>, plugin: &DynamicObject) -> Result
     Ok(())
 }
 
+/// Whether profiles mean this plugin by its name. A stopped plugin has no `status.kind`, and another may have its name.
+async fn owns_profile_entries(plugins: &Api<DynamicObject>, plugin: &DynamicObject) -> Result<bool> {
+    let kind = field(plugin, "/status/kind");
+    if !kind.is_empty() || field(plugin, "/spec/kind") != "scheduler" {
+        return Ok(kind == "scheduler");
+    }
+
+    let name = field(plugin, "/status/plugin");
+    let all = plugins.list(&ListParams::default()).await.context("cannot list the cluster's plugins")?;
+    Ok(!name.is_empty() && all.iter().filter(|other| field(other, "/status/plugin") == name).count() == 1)
+}
+
 /// Deletes a plugin and its entries in profiles. Returns a message for each change.
 pub(super) async fn remove(plugins: &Api<DynamicObject>, plugin: DynamicObject) -> Result<Vec<String>> {
     let name = plugin.name_any();
@@ -84,7 +96,7 @@ pub(super) async fn remove(plugins: &Api<DynamicObject>, plugin: DynamicObject) 
         );
     }
     // A profile that names a missing plugin is rejected, so the profiles are changed first.
-    if !is_recreated && field(&plugin, "/status/kind") == "scheduler" {
+    if !is_recreated && owns_profile_entries(plugins, &plugin).await? {
         let client = plugins.clone().into_client();
         for profile in profiles::remove_everywhere(client, &field(&plugin, "/status/plugin")).await? {
             changes.push(format!("removed from the profile {profile}"));

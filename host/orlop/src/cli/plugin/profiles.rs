@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use clap::builder::{StringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, Command};
-use kube::api::{Api, ListParams, PostParams, ResourceExt};
+use kube::api::{Api, DeleteParams, ListParams, PostParams, Preconditions, ResourceExt};
 use kube::core::DynamicObject;
 use orlop_attach::installation::SCHEDULER_NAME;
 use orlop_scheduler::config::DEFAULT_PLUGINS;
@@ -168,7 +168,16 @@ pub(super) async fn edit_and_wait(
     let observed = observed.context("the profile was written, but no scheduler has processed it")?;
     let message = field(&observed, "/status/conditions/0/message");
     if field(&observed, "/status/conditions/0/status") != "True" {
-        write(&profiles, profile, &|spec| spec.clone_from(&before)).await?;
+        if let Some(before) = before {
+            write(&profiles, profile, &|spec| spec.clone_from(&before)).await?;
+        } else {
+            let preconditions = Some(Preconditions { uid: observed.uid(), resource_version: None });
+            let params = DeleteParams { preconditions, ..DeleteParams::default() };
+            let deleted = profiles.delete(profile, &params).await;
+            deleted.with_context(|| {
+                format!("cannot delete the profile {profile}, which was rejected: {message}")
+            })?;
+        }
         eprintln!("error: the profile {profile} was rejected: {message}");
         return Ok(Verdict::Failure);
     }
@@ -188,12 +197,12 @@ pub(super) async fn edit_and_wait(
     Ok(Verdict::Success)
 }
 
-/// Edits or creates a profile, and returns its previous spec and its new generation.
+/// Edits or creates a profile, and returns its previous spec, if it existed, and its new generation.
 async fn write(
     profiles: &Api<DynamicObject>,
     name: &str,
     edit: &(dyn Fn(&mut Value) + Sync),
-) -> Result<(Value, i64)> {
+) -> Result<(Option<Value>, i64)> {
     let params = PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
     let new = json!({ "apiVersion": "orlop.dev/v1", "kind": "SchedulerProfile", "metadata": { "name": name }, "spec": {} });
     for _ in 0..MAX_ATTEMPTS {
@@ -205,6 +214,7 @@ async fn write(
             maps.iter().all(|map| map.is_object() || map.is_null()),
             "spec.plugins is malformed; fix it with `kubectl edit schedulerprofile {name}`"
         );
+        let before = object.metadata.uid.is_some().then_some(before);
         edit(&mut object.data["spec"]);
         let written = match object.metadata.uid {
             Some(_) => profiles.replace(name, &params, &object).await,
