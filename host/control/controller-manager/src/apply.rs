@@ -6,6 +6,7 @@
 
 use crate::cache::Caches;
 use crate::declaration::Grant;
+use crate::lag::LagCheck;
 use crate::paths;
 use crate::plan::{Event, Failure, Op, PlannedWrite, Reference, ignored, times};
 use orlop_apimachinery::patch::merge_patch;
@@ -58,6 +59,7 @@ pub(crate) struct Applier {
     tenure: WriteGuard,
     manager: String,
     permits: Semaphore,
+    lag: LagCheck,
 }
 
 /// The result of applying a plan.
@@ -81,6 +83,7 @@ impl Applier {
         caches: Arc<Caches>,
         tenure: WriteGuard,
         manager: String,
+        lag: LagCheck,
     ) -> Self {
         Self {
             client,
@@ -90,6 +93,7 @@ impl Applier {
             tenure,
             manager,
             permits: Semaphore::new(MAX_CONCURRENT_WRITES),
+            lag,
         }
     }
 
@@ -238,13 +242,19 @@ impl Applier {
         verbs: impl IntoIterator<Item = &'static str>,
         at: ResourceRef<'_>,
     ) -> Result<Option<SemaphorePermit<'_>>, Status> {
+        let mut deletes = at.subresource == "eviction";
         for verb in verbs {
+            deletes |= matches!(verb, "delete" | "deletecollection");
             if !self.grants.iter().any(|g| g.allows(verb, &at.gvr.group, &at.gvr.resource, at.subresource)) {
                 let part = if at.subresource.is_empty() { "it" } else { "its " };
                 let why =
                     format!("the plugin {} has no grant to {verb} {part}{}", self.manager, at.subresource);
                 return Err(Status::forbidden(at.gvr, at.name, &why));
             }
+        }
+
+        if deletes && self.caches.is_remote {
+            Box::pin(self.lag.check(&self.caches)).await?;
         }
 
         let permit = self.permits.acquire().await.ok();

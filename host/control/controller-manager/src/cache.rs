@@ -418,7 +418,7 @@ pub(crate) struct Caches {
     /// See [`crate::ManagerOptions::has_external_garbage_collector`].
     pub(crate) has_external_garbage_collector: bool,
     /// Whether watches go over the network, and need a [`WatchHealth`].
-    is_remote: bool,
+    pub(crate) is_remote: bool,
     /// By UID, when a child was found to own a protected object, and that object's resource.
     pub(crate) retained: Mutex<Recent<String, (Instant, String)>>,
     served: watch::Sender<Arc<Served>>,

@@ -8,6 +8,7 @@ use crate::framework::{ControllerSpec, Memo, PluginFailure};
 use crate::inputs::{self, GatherError, Item, PendingKey};
 use crate::key_state::KeyStates;
 use crate::keys::Key;
+use crate::lag::LagCheck;
 use crate::manager::{Clock, StatusHandle};
 use crate::plan::{Failure, Plan, Response};
 use crate::progress::Progress;
@@ -127,7 +128,9 @@ impl Controller {
         });
         let writing = if has_rounds { CancellationToken::new() } else { cancel.clone() };
         let tenure = WriteGuard { leader, fence, stopped: writing.clone() };
-        let applier = Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone());
+        let lag = LagCheck::new(declaration.read_resources());
+        let applier =
+            Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone(), lag);
         let queue = WorkQueue::named(name.trim_end_matches("-controller"));
         let controller = Arc::new(Self {
             name,

@@ -32,6 +32,7 @@ mod desired;
 mod inputs;
 mod key_state;
 mod keys;
+mod lag;
 mod live;
 mod manager;
 mod names;

@@ -1,0 +1,130 @@
+//! Holds back deletions while a remote watch is open but lags.
+//!
+//! A cache's resourceVersion does not show that, because it advances only with events. A new watch from that version does:
+//! it delivers an event that the cache lacks.
+
+use crate::cache::{Caches, Shared};
+use futures::StreamExt;
+use futures::future::try_join_all;
+use orlop_apimachinery::{Gvr, Reason, Status};
+use orlop_client::{ApiClient, ApiError, ListOptions, WatchEvent, WatchOptions};
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::sync::Mutex;
+use tokio::time::{Instant, timeout};
+
+/// How long a watch gets to deliver an event that the server already has.
+const DELIVERY_TIME: Duration = Duration::from_millis(250);
+/// How long the result of a check applies to further deletions.
+const RESULT_TTL: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Checks the resources that one controller reads.
+pub(crate) struct LagCheck {
+    resources: BTreeSet<Gvr>,
+    last: Mutex<Option<(Instant, Result<(), Status>)>>,
+}
+
+impl LagCheck {
+    pub(crate) fn new(resources: BTreeSet<Gvr>) -> Self {
+        Self { resources, last: Mutex::default() }
+    }
+
+    /// Fails unless all caches are known to be current.
+    pub(crate) async fn check(&self, caches: &Caches) -> Result<(), Status> {
+        let mut last = self.last.lock().await;
+        if let Some((at, result)) = &*last
+            && at.elapsed() < RESULT_TTL
+        {
+            return result.clone();
+        }
+
+        let mut probes = Vec::new();
+        for gvr in &self.resources {
+            if let Some(shared) = caches.existing(gvr)
+                && shared.cache.resource_version() > 0
+                && caches.served().is_watchable(gvr)
+            {
+                probes.push(async move { require_current(&*caches.client, &shared).await });
+            }
+        }
+
+        let result = try_join_all(probes).await.map(drop);
+        *last = Some((Instant::now(), result.clone()));
+        result
+    }
+}
+
+async fn require_current(client: &dyn ApiClient, shared: &Shared) -> Result<(), Status> {
+    let problem = match timeout(TIMEOUT, is_current(client, shared)).await {
+        Ok(Ok(true)) => return Ok(()),
+        Ok(Err(error)) => format!("cannot be checked: {error}"),
+        Ok(Ok(false)) | Err(_) => "lags".to_owned(),
+    };
+
+    let message = format!("the deletion is postponed, because the watch of {} {problem}", shared.gvr);
+    Err(Status::failure(Reason::ServiceUnavailable, message))
+}
+
+async fn is_current(client: &dyn ApiClient, shared: &Shared) -> Result<bool, ApiError> {
+    let started = Instant::now();
+    let options =
+        WatchOptions { resource_version: Some(shared.cache.resource_version()), ..WatchOptions::default() };
+
+    // A consistent list waits for kube-apiserver's watch cache. Its items do not matter.
+    let nothing = ListOptions { label_selector: "orlop.dev/lag-check".to_owned(), ..ListOptions::default() };
+    client.list(&shared.gvr, &nothing).await?;
+
+    let mut events = client.watch(&shared.gvr, &options).await?;
+    let missed = loop {
+        match timeout(DELIVERY_TIME, events.next()).await.map(Option::transpose) {
+            Err(_) => return Ok(true),
+            Ok(event) => match event? {
+                Some(WatchEvent::Added(it) | WatchEvent::Modified(it) | WatchEvent::Deleted(it)) => break it,
+                Some(WatchEvent::Bookmark { .. }) => {}
+                None => return Ok(false),
+            },
+        }
+    };
+
+    // A busy resource is always slightly behind. After a slow check, the event may be much older than that.
+    let is_recent = started.elapsed() < RESULT_TTL;
+    tokio::time::sleep(DELIVERY_TIME).await;
+    Ok(is_recent && shared.cache.resource_version() >= missed.meta().resource_version)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cache::NAMESPACES;
+    use orlop_client::{ResourceRef, WriteOptions};
+    use tokio_util::sync::CancellationToken;
+    use tokio_util::task::TaskTracker;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_cache_that_misses_an_event_is_not_current() {
+        let api = orlop_testkit::MemoryApi::new();
+        let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
+        let caches = Caches::new(api.client(), Vec::new(), tasks.clone(), cancel.clone());
+        let create = async |name: &str| {
+            let body =
+                serde_json::json!({ "apiVersion": "v1", "kind": "Namespace", "metadata": { "name": name } });
+            let at = ResourceRef::new(&NAMESPACES, "", name);
+            caches.client.create(at, body.to_string().into(), &WriteOptions::default()).await.unwrap();
+        };
+
+        create("listed").await;
+        let shared = caches.resource(&NAMESPACES);
+        shared.cache.synced().await;
+        create("watched").await;
+        assert!(is_current(&*caches.client, &shared).await.unwrap());
+
+        cancel.cancel();
+        tasks.close();
+        tasks.wait().await;
+        assert!(is_current(&*caches.client, &shared).await.unwrap());
+
+        create("missed").await;
+        assert!(!is_current(&*caches.client, &shared).await.unwrap());
+    }
+}
