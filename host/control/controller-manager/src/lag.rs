@@ -68,29 +68,30 @@ async fn require_current(client: &dyn ApiClient, shared: &Shared) -> Result<(), 
 
 async fn is_current(client: &dyn ApiClient, shared: &Shared) -> Result<bool, ApiError> {
     let started = Instant::now();
-    let options =
-        WatchOptions { resource_version: Some(shared.cache.resource_version()), ..WatchOptions::default() };
+    let before = shared.cache.resource_version();
 
     // A consistent list waits for kube-apiserver's watch cache. Its items do not matter.
     let nothing = ListOptions { label_selector: "orlop.dev/lag-check".to_owned(), ..ListOptions::default() };
-    client.list(&shared.gvr, &nothing).await?;
+    let listed = client.list(&shared.gvr, &nothing).await?.resource_version;
 
+    // A busy resource always has events in flight. Those that arrive during a slow list may be old, however.
+    let cached = if started.elapsed() < DELIVERY_TIME { shared.cache.resource_version() } else { before };
+    if cached >= listed {
+        return Ok(true);
+    }
+
+    let options = WatchOptions { resource_version: Some(cached), ..WatchOptions::default() };
     let mut events = client.watch(&shared.gvr, &options).await?;
-    let missed = loop {
-        match timeout(DELIVERY_TIME, events.next()).await.map(Option::transpose) {
-            Err(_) => return Ok(true),
-            Ok(event) => match event? {
-                Some(WatchEvent::Added(it) | WatchEvent::Modified(it) | WatchEvent::Deleted(it)) => break it,
-                Some(WatchEvent::Bookmark { .. }) => {}
-                None => return Ok(false),
-            },
+    while let Ok(event) = timeout(DELIVERY_TIME, events.next()).await {
+        match event.transpose()? {
+            Some(WatchEvent::Added(next) | WatchEvent::Modified(next) | WatchEvent::Deleted(next)) => {
+                return Ok(next.meta().resource_version > listed);
+            }
+            Some(WatchEvent::Bookmark { .. }) => {}
+            None => return Ok(false),
         }
-    };
-
-    // A busy resource is always slightly behind. After a slow check, the event may be much older than that.
-    let is_recent = started.elapsed() < RESULT_TTL;
-    tokio::time::sleep(DELIVERY_TIME).await;
-    Ok(is_recent && shared.cache.resource_version() >= missed.meta().resource_version)
+    }
+    Ok(true)
 }
 
 #[cfg(test)]
@@ -117,6 +118,7 @@ mod tests {
         let shared = caches.resource(&NAMESPACES);
         shared.cache.synced().await;
         create("watched").await;
+        tokio::time::sleep(DELIVERY_TIME).await;
         assert!(is_current(&*caches.client, &shared).await.unwrap());
 
         cancel.cancel();
