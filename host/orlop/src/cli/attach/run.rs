@@ -22,7 +22,7 @@ pub(crate) struct Args {
     /// Service in that namespace whose port 443 forwards to --listen
     #[arg(long, value_name = "NAME", group = "webhook", value_parser = super::dns_label)]
     webhook_service: Option<String>,
-    /// Address at which the API server reaches --listen, as https://HOST:PORT
+    /// Address at which the API server reaches --listen, as `https://HOST:PORT`
     #[arg(long, value_name = "URL", group = "webhook", value_parser = webhook_url)]
     webhook_url: Option<String>,
     /// CA file (PEM) for verifying the API server's client certificate [default: any client may call the webhooks]
