@@ -4,11 +4,12 @@ use crate::cluster::{Cluster, NAMESPACE};
 use anyhow::{Context, Result};
 use orlop_acceptance::conda;
 use orlop_acceptance::kubernetes::Kubelet;
-use orlop_tests::{artifact, binary, eventually, repository, succeed};
+use orlop_tests::{artifact, binary, eventually, repository, succeed, within};
 use serde_json::Value;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::process::Command;
+use std::time::Duration;
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -69,7 +70,8 @@ impl Release {
     }
 
     pub(super) fn wait_until_ready(&self) -> Result<()> {
-        eventually("exactly two replicas, both ready", || {
+        // Each new pod compiles all example plugins.
+        within(Duration::from_secs(300), "exactly two replicas, both ready", || {
             let pods = self.replicas()?;
             let is_ready = |pod: &Value| pod["status"]["containerStatuses"][0]["ready"] == true;
             Ok((pods.len() == 2 && pods.iter().all(is_ready)).then_some(()))
