@@ -4,15 +4,18 @@
 //! it, because the informer advances only after its handlers ran.
 
 use crate::counts::{Group, OwnedCounts};
+use crate::declaration::Declaration;
 use crate::desired::ownership;
 use crate::names::{self, Name};
 use crate::paths;
 use crate::read_view::index_values;
 use crate::served::Served;
+use crate::watch_health::WatchHealth;
 use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
 use orlop_client::informer::Key as ObjectKey;
-use orlop_client::{ApiClient, ApiResource, Cache, Delta, Informer, ListOptions};
+use orlop_client::{ApiClient, ApiError, ApiResource, Cache, Delta, Informer, ListOptions};
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 use std::borrow::{Borrow, Cow};
@@ -21,10 +24,13 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 pub(crate) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+pub(crate) static CRDS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
+pub(crate) static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
 
 /// The maximum number of label indexes per resource. They speed up selectors.
 const MAX_LABELS: usize = 8;
@@ -168,6 +174,7 @@ pub(crate) struct Shared {
     pub(crate) gvr: Gvr,
     pub(crate) cache: Cache,
     hub: Arc<Hub>,
+    health: WatchHealth,
     /// Stops the informer.
     cancel: CancellationToken,
 }
@@ -371,7 +378,7 @@ fn owner_key(group: &str, kind: &str, uid: &str) -> String {
 }
 
 /// A bounded map of the most recently added entries.
-struct Recent<K, V> {
+pub(crate) struct Recent<K, V> {
     all: HashMap<K, V>,
     order: VecDeque<K>,
 }
@@ -385,7 +392,7 @@ impl<K, V> Default for Recent<K, V> {
 impl<K: Clone + Eq + Hash, V> Recent<K, V> {
     const MAX_ENTRIES: usize = 4096;
 
-    fn add(&mut self, key: K, value: V) {
+    pub(crate) fn add(&mut self, key: K, value: V) {
         if self.all.insert(key.clone(), value).is_some() {
             return;
         }
@@ -397,7 +404,7 @@ impl<K: Clone + Eq + Hash, V> Recent<K, V> {
         }
     }
 
-    fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub(crate) fn get<Q: Eq + Hash + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -408,6 +415,12 @@ impl<K: Clone + Eq + Hash, V> Recent<K, V> {
 /// All resources that any controller watches or reads, for one term of leadership.
 pub(crate) struct Caches {
     pub(crate) client: Arc<dyn ApiClient>,
+    /// See [`crate::ManagerOptions::has_external_garbage_collector`].
+    pub(crate) has_external_garbage_collector: bool,
+    /// Whether watches go over the network, and need a [`WatchHealth`].
+    pub(crate) is_remote: bool,
+    /// By UID, when a child was found to own a protected object, and that object's resource.
+    pub(crate) retained: Mutex<Recent<String, (Instant, String)>>,
     served: watch::Sender<Arc<Served>>,
     /// The kinds of resources that are no longer served. Deletions of their last objects may still arrive.
     former: Mutex<HashMap<Gvr, String>>,
@@ -427,12 +440,27 @@ impl Caches {
     ) -> Self {
         let (served, _) = watch::channel(Arc::new(Served::new(resources)));
         let (former, shared, gone) = (Mutex::default(), Mutex::default(), Mutex::default());
-        Self { client, served, former, shared, gone, tasks, cancel }
+        Self {
+            is_remote: client.prefers_watch_list(),
+            client,
+            has_external_garbage_collector: false,
+            retained: Mutex::default(),
+            served,
+            former,
+            shared,
+            gone,
+            tasks,
+            cancel,
+        }
     }
 
     /// Returns separate caches that read through another client until `cancel` fires. They share the served resources.
     pub(crate) fn with_client(&self, client: Arc<dyn ApiClient>, cancel: CancellationToken) -> Self {
-        Self { served: self.served.clone(), ..Self::new(client, Vec::new(), self.tasks.clone(), cancel) }
+        Self {
+            served: self.served.clone(),
+            is_remote: self.is_remote,
+            ..Self::new(client, Vec::new(), self.tasks.clone(), cancel)
+        }
     }
 
     /// Returns the cache of a resource, starting its informer if necessary.
@@ -443,14 +471,43 @@ impl Caches {
         }
         let hub = Arc::new(Hub::default());
         let handler = hub.clone();
-        let informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
+        let health = WatchHealth::default();
+        let client = if self.is_remote { health.monitor(self.client.clone()) } else { self.client.clone() };
+        let informer = Informer::new(client, gvr.clone(), ListOptions::default())
             .with_handler(Box::new(move |delta| handler.change(delta)));
         let cancel = self.cancel.child_token();
         let (cache, run) = informer.start(cancel.clone());
         self.tasks.spawn(run);
-        let shared = Arc::new(Shared { gvr: gvr.clone(), cache, hub, cancel });
+        let shared = Arc::new(Shared { gvr: gvr.clone(), cache, hub, health, cancel });
         all.insert(gvr.clone(), shared.clone());
         shared
+    }
+
+    /// Fails if a controller's inputs would come from a cache whose watch is interrupted. `cluster` is not confined.
+    pub(crate) async fn check_watches(
+        &self,
+        declaration: &Declaration,
+        cluster: &Self,
+    ) -> Result<(), ApiError> {
+        if !self.is_remote {
+            return Ok(());
+        }
+
+        for gvr in declaration.input_resources() {
+            if self.is_interrupted(&gvr, cluster).await {
+                return Err(ApiError::Transport { message: format!("the watch of {gvr} is interrupted") });
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether a synced cache is missing changes. Waits for the end of a short interruption.
+    pub(crate) async fn is_interrupted(&self, gvr: &Gvr, cluster: &Self) -> bool {
+        let Some(shared) = self.existing(gvr).filter(|_| self.is_remote) else { return false };
+        let served = self.served();
+        let needs_watch = if served.serves(gvr) { served.is_watchable(gvr) } else { cluster.is_defined(gvr) };
+
+        needs_watch && shared.cache.resource_version() > 0 && !shared.health.is_current().await
     }
 
     /// Returns the cache of a resource if it exists.
@@ -484,11 +541,47 @@ impl Caches {
         });
     }
 
+    /// Whether a resource that discovery lacks may have objects. Discovery is incomplete while kube-apiserver starts,
+    /// and while an aggregated API server is unavailable.
+    pub(crate) fn is_defined(&self, gvr: &Gvr) -> bool {
+        let has = |definitions: &Gvr, name: String, defines: &dyn Fn(&Object) -> bool| {
+            self.existing(definitions).is_some_and(|shared| {
+                shared.cache.resource_version() == 0
+                    || shared.cache.get("", &name).is_some_and(|it| defines(&it))
+            })
+        };
+        let serves_version = |crd: &Object| {
+            let versions = crd.value_at("spec.versions");
+            list(&versions).iter().any(|version| version["name"] == *gvr.version && version["served"] == true)
+        };
+        let is_unavailable = |service: &Object| {
+            service.value_at("spec.service").is_object()
+                && !self
+                    .served()
+                    .all()
+                    .iter()
+                    .any(|it| it.gvr.group == gvr.group && it.gvr.version == gvr.version)
+        };
+
+        has(&CRDS, gvr.group_resource(), &serves_version)
+            || has(&API_SERVICES, format!("{}.{}", gvr.version, gvr.group), &is_unavailable)
+    }
+
     /// Stops the informers of resources that are neither served nor used.
     pub(crate) fn sweep(&self) {
         let served = self.served();
+        self.stop_unused_except(|gvr| served.serves(gvr));
+    }
+
+    /// Stops all unused informers. The permission to watch can end with the last controller that needs it, and a
+    /// later controller must not start from the cache that is left.
+    pub(crate) fn stop_unused(&self) {
+        self.stop_unused_except(|_| false);
+    }
+
+    fn stop_unused_except(&self, keep: impl Fn(&Gvr) -> bool) {
         self.shared.lock().retain(|gvr, shared| {
-            let stays = Arc::strong_count(shared) > 1 || served.serves(gvr);
+            let stays = Arc::strong_count(shared) > 1 || keep(gvr);
             if !stays {
                 shared.cancel.cancel();
             }
@@ -558,6 +651,15 @@ impl Caches {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_resource_may_exist_until_the_crds_are_known() {
+        let client = orlop_testkit::MemoryApi::new().client();
+        let caches = Caches::new(client, Vec::new(), TaskTracker::new(), CancellationToken::new());
+
+        let _unsynced = caches.resource(&CRDS);
+        assert!(caches.is_defined(&Gvr::new("example.com", "v1", "widgets")));
+    }
 
     #[tokio::test]
     async fn resources_neither_served_nor_used_are_not_watched() {

@@ -184,6 +184,15 @@ impl Declaration {
     /// yields the group, version and resource `*`.
     #[must_use]
     pub fn read_resources(&self) -> BTreeSet<Gvr> {
+        self.resources_with(self.reads())
+    }
+
+    /// Like [`Self::read_resources`], without those that only queries read.
+    pub(crate) fn input_resources(&self) -> BTreeSet<Gvr> {
+        self.resources_with(&[])
+    }
+
+    fn resources_with(&self, reads: &[Read]) -> BTreeSet<Gvr> {
         let gvr = |api_version: &str, resource: &str| match resource {
             "" => Gvr::new("*", "*", "*"),
             _ => Gvr::from_api_version(api_version, resource),
@@ -192,10 +201,23 @@ impl Declaration {
         let mut all: BTreeSet<Gvr> = self.primary.iter().map(Resource::gvr).collect();
         all.extend(self.primaries.iter().map(Primary::gvr));
         all.extend(self.owns.iter().map(Owned::gvr));
-        all.extend(self.reads().iter().map(|it| gvr(&it.api_version, &it.resource)));
+        all.extend(reads.iter().map(|it| gvr(&it.api_version, &it.resource)));
         all.extend(self.watches.iter().map(|it| gvr(&it.api_version, &it.resource)));
         all.extend(self.inputs.iter().map(|it| gvr(&it.api_version, &it.resource)));
         all
+    }
+
+    /// The resources that the host watches to find keys, without showing them to the plugin.
+    #[must_use]
+    pub fn auxiliary_resources(&self) -> BTreeSet<Gvr> {
+        let rules = self.watches.iter().flat_map(|watch| &watch.keys);
+        let linked = rules.filter_map(|rule| match rule {
+            KeyRule::Controller { then: Some(then), .. } => {
+                Some(Gvr::from_api_version(&then.api_version, &then.resource))
+            }
+            _ => Some(rule.link()?.gvr()),
+        });
+        linked.collect()
     }
 
     /// The primaries that have a finalizer, which stays on their objects when the plugin is deleted.

@@ -7,6 +7,7 @@
 mod applied;
 mod children;
 mod deletions;
+mod dependents;
 mod kinds;
 pub(crate) mod ownership;
 mod primary;

@@ -32,6 +32,7 @@ mod desired;
 mod inputs;
 mod key_state;
 mod keys;
+mod lag;
 mod live;
 mod manager;
 mod names;
@@ -41,6 +42,7 @@ mod resync;
 mod rounds;
 mod served;
 mod thread;
+mod watch_health;
 mod watches;
 
 pub use declaration::{Declaration, DeclarationError, Grant};

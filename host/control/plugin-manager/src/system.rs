@@ -11,18 +11,20 @@ use crate::acceptance::Watched;
 use crate::access::Reviews;
 use crate::admission::{PluginAdmission, audit};
 use crate::controller;
+use crate::environment::Environment;
 use crate::manager::{Builtins, PluginManager};
 use crate::modules::ModuleStore;
 use crate::monitor::{Monitor, MonitorStreams};
+use crate::object::PLUGINS;
 use crate::policy::PolicyError;
 use crate::policy::sources::PolicySources;
 use orlop_client::admission::Admission;
 use orlop_client::authorization::Authorizer;
-use orlop_client::lease::{LEASES, LeaderConfig};
+use orlop_client::lease::{LEASES, LeaderConfig, LeaderElector};
 use orlop_client::plugin_streams::PluginStreams;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_controller_manager::{ControllerManager, ManagerOptions};
-use orlop_plugin::{Runtime, RuntimeError, RuntimeOptions};
+use orlop_plugin::{Kind, Runtime, RuntimeError, RuntimeOptions};
 use orlop_policy_file::PolicyFile;
 use orlop_scheduler::{Clients, Decisions};
 use scheduling::Scheduling;
@@ -30,9 +32,13 @@ use serde_json::{Value, json};
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
-
+use std::time::Duration;
+use tokio::sync::SetOnce;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+
+const STATUS_TIMEOUT: Duration = Duration::from_secs(10);
+const STATUS_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The plugin system's dependencies and settings.
 pub struct Options {
@@ -50,15 +56,12 @@ pub struct Options {
     pub policy_file: PolicyFile,
     /// `scheduler.yaml`
     pub scheduler_file: PolicyFile,
-    /// The maximum size of the scheduling history.
-    pub history_bytes: u64,
-    /// Published to every namespace.
-    pub ca_certificate: String,
-    /// The cluster's pod CIDR, from which each node gets a subnet.
-    pub cluster_cidr: String,
-    /// Comma-separated CIDRs from which load balancers get no address.
-    pub reserved: String,
-    /// The identity and timing for leader elections. Its Lease name is overridden with upstream's.
+    /// The maximum size of the scheduling history. `None` if the API cannot store one.
+    pub history_bytes: Option<u64>,
+    /// `None` if no built-in controller runs.
+    pub cluster: Option<ClusterConfig>,
+    pub environment: Environment,
+    /// The identity and timing for leader elections. The Leases are those of `environment`.
     pub election: LeaderConfig,
     /// Whether this master may run the scheduler.
     pub schedules: bool,
@@ -72,6 +75,28 @@ pub struct Options {
     pub tasks: TaskTracker,
     /// Stops the plugin system.
     pub cancel: CancellationToken,
+}
+
+/// The settings of the built-in controllers.
+pub struct ClusterConfig {
+    /// Published to every namespace.
+    pub ca_certificate: String,
+    /// The cluster's pod CIDR, from which each node gets a subnet.
+    pub cluster_cidr: String,
+    /// Comma-separated CIDRs from which load balancers get no address.
+    pub reserved: String,
+}
+
+impl ClusterConfig {
+    fn by_plugin(&self) -> Vec<(String, Value)> {
+        let rootca = json!({ "rootCA": self.ca_certificate });
+        vec![
+            ("root-ca-certificate-publisher-controller".to_owned(), rootca.clone()),
+            ("serviceaccount-token-controller".to_owned(), rootca),
+            ("load-balancer-controller".to_owned(), json!({ "reserved": self.reserved })),
+            ("node-ipam-controller".to_owned(), node_ipam(&self.cluster_cidr)),
+        ]
+    }
 }
 
 /// Why the plugin system does not start.
@@ -97,6 +122,7 @@ pub struct PluginSystem {
     admission: Arc<PluginAdmission>,
     sources: PolicySources,
     decisions: Decisions,
+    scheduler_configured: Arc<SetOnce<()>>,
 }
 
 impl PluginSystem {
@@ -123,16 +149,8 @@ impl PluginSystem {
             ..RuntimeOptions::default()
         });
         let runtime = Arc::new(runtime.map_err(StartError::Runtime)?);
-        let rootca = json!({ "rootCA": options.ca_certificate });
-        let sources = PolicySources::new(
-            options.policy_file.clone(),
-            vec![
-                ("root-ca-certificate-publisher-controller".to_owned(), rootca.clone()),
-                ("serviceaccount-token-controller".to_owned(), rootca),
-                ("load-balancer-controller".to_owned(), json!({ "reserved": options.reserved })),
-                ("node-ipam-controller".to_owned(), node_ipam(&options.cluster_cidr)),
-            ],
-        )?;
+        let host_config = options.cluster.as_ref().map(ClusterConfig::by_plugin).unwrap_or_default();
+        let sources = PolicySources::new(options.policy_file.clone(), host_config)?;
         let policy = &sources.policy;
         let manager = Arc::new(PluginManager::with_access(
             runtime.clone(),
@@ -141,6 +159,7 @@ impl PluginSystem {
             Arc::new(Reviews::new((options.clients)(PLUGIN_MANAGER))),
             ModuleStore::open(options.modules.clone()),
             &options.election.identity,
+            options.environment.clone(),
         ));
         let admission = PluginAdmission::start(
             runtime.clone(),
@@ -151,13 +170,28 @@ impl PluginSystem {
             options.cancel.clone(),
         );
         let admission = Arc::new(admission.map_err(StartError::Admission)?);
-        Ok(Self { options, runtime, monitor, manager, admission, sources, decisions: Decisions::default() })
+        Ok(Self {
+            options,
+            runtime,
+            monitor,
+            manager,
+            admission,
+            sources,
+            decisions: Decisions::default(),
+            scheduler_configured: Arc::default(),
+        })
     }
 
     /// Returns the admission chain.
     #[must_use]
     pub fn admission(&self) -> Arc<dyn Admission> {
         self.admission.clone()
+    }
+
+    /// Returns the admission chain for an API server in another process. The caller must register its hooks.
+    #[must_use]
+    pub fn admission_hooks(&self) -> crate::hooks::AdmissionHooks {
+        crate::hooks::AdmissionHooks::new(self.admission.clone(), self.manager.clone())
     }
 
     /// Returns the authorizer for the `spec.grants` of plugins.
@@ -216,9 +250,27 @@ impl PluginSystem {
         self.manager.complete()
     }
 
+    /// Waits until the plugins are loaded, the scheduler has a valid configuration, and the Plugins have a status.
+    pub fn ready(&self) -> impl Future<Output = ()> + use<> {
+        let manager = self.manager.clone();
+        let client = (self.options.clients)(PLUGIN_MANAGER);
+        let configured = self.options.schedules.then(|| self.scheduler_configured.clone());
+
+        async move {
+            let _ = manager.complete().wait_for(|is_complete| *is_complete).await;
+            if let Some(configured) = configured {
+                configured.wait().await;
+            }
+
+            // A dead leader or a rejected write must not keep this process from serving admission requests.
+            let _ = tokio::time::timeout(STATUS_TIMEOUT, wait_for_statuses(&manager, &*client)).await;
+        }
+    }
+
     /// Loads all plugins and starts the components that call them.
     pub fn run(self) {
-        let Self { options, runtime, monitor, manager, admission, sources, decisions } = self;
+        let Self { options, runtime, monitor, manager, admission, sources, decisions, scheduler_configured } =
+            self;
         let Options {
             clients,
             tasks,
@@ -226,12 +278,13 @@ impl PluginSystem {
             scheduler_file,
             history_bytes,
             election,
+            environment,
             schedules,
             controls,
             ..
         } = options;
         let lease = |name: &str| LeaderConfig {
-            namespace: "kube-system".into(),
+            namespace: environment.leases.namespace.clone(),
             name: name.into(),
             ..election.clone()
         };
@@ -252,11 +305,25 @@ impl PluginSystem {
         let acting = clients.clone();
         let controllers = ControllerManager::new(
             Arc::new(move |user: &str| acting(user)),
-            ManagerOptions { lease: lease(CONTROLLERS), ..ManagerOptions::new(&election.identity) },
+            ManagerOptions {
+                lease: lease(environment.leases.controllers),
+                has_external_garbage_collector: environment.has_external_garbage_collector,
+                ..ManagerOptions::new(&election.identity)
+            },
         );
         tasks.spawn(controller::follow(runtime.clone(), manager.sets(), controllers.clone(), cancel.clone()));
         let mut complete = manager.complete();
-        let newcomer = lease_never_held(clients(CONTROLLER_MANAGER), lease(CONTROLLERS));
+        let newcomer = lease_never_held(clients(CONTROLLER_MANAGER), lease(environment.leases.controllers));
+
+        // The holder of this Lease also leads for admission plugins, so it is needed even without controllers.
+        let election_only = (!environment.kinds.contains(&Kind::Controller)).then(|| {
+            LeaderElector::start(
+                clients(CONTROLLER_MANAGER),
+                lease(environment.leases.controllers),
+                cancel.clone(),
+            )
+            .1
+        });
         tasks.spawn({
             let cancel = cancel.clone();
             async move {
@@ -267,7 +334,9 @@ impl PluginSystem {
                     _ = complete.wait_for(|c| *c) => {}
                     () = newcomer => {}
                 }
-                if controls {
+                if let Some(election) = election_only {
+                    election.await;
+                } else if controls {
                     controllers.run(cancel).await;
                 }
             }
@@ -281,9 +350,11 @@ impl PluginSystem {
             manager,
             config_file: scheduler_file,
             history_bytes,
-            lease: lease("kube-scheduler"),
+            lease: lease(environment.leases.scheduler),
+            secondary: environment.secondary_scheduler.clone(),
             tasks: tasks.clone(),
             decisions,
+            configured: scheduler_configured,
         };
         if schedules {
             tasks.spawn(scheduling.run(cancel));
@@ -303,7 +374,18 @@ async fn manage(
     let Some(objects) = objects.await else { return };
     sources.apply(&objects);
     tasks.spawn(manager.clone().run(client, cancel));
-    sources.follow(objects, || manager.leads_for(orlop_plugin::Kind::Controller)).await;
+    sources.follow(objects, || manager.leads_for(Kind::Controller)).await;
+}
+
+/// Waits until the object of each running plugin has a status, in which the command line looks up its name.
+async fn wait_for_statuses(manager: &PluginManager, client: &dyn ApiClient) {
+    let set = manager.sets().borrow().clone();
+    for name in set.plugins.keys() {
+        let at = ResourceRef::new(&PLUGINS, "", name);
+        while !client.get(at).await.is_ok_and(|object| object.value_at("status")["plugin"].is_string()) {
+            tokio::time::sleep(STATUS_POLL_INTERVAL).await;
+        }
+    }
 }
 
 /// Returns if this Lease was never held. Otherwise it never returns.
@@ -329,9 +411,7 @@ fn node_ipam(cluster_cidr: &str) -> Value {
     config
 }
 
-/// The Lease of the controllers.
-const CONTROLLERS: &str = "kube-controller-manager";
-/// The user that runs them.
+/// The user that runs the controllers.
 const CONTROLLER_MANAGER: &str = "system:kube-controller-manager";
 /// The user that manages plugins.
 const PLUGIN_MANAGER: &str = "system:plugin-manager";

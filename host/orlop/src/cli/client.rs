@@ -4,13 +4,18 @@
 //! certificates, tokens, token files and `exec` plugins. Commands that call the host's libraries get an [`HttpsClient`]
 //! that sends its requests through that same client.
 
-use anyhow::{Context, Result, bail};
+mod long_running;
+mod renewal;
+
+use anyhow::{Context, Result, anyhow, bail};
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt};
 use http::HeaderValue;
-use kube::client::Body;
+use http_body_util::BodyDataStream;
+use kube::client::{AuthError, Body};
 use kube::config::{KubeConfigOptions, Kubeconfig};
-use orlop_client::https::{HttpsClient, Transport, TransportError};
+use orlop_client::https::{HttpsClient, ResponseBody, Transport, TransportError};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +29,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kubeconfig files of a command, in order of precedence.
 #[derive(Debug)]
-pub(super) enum Kubeconfigs {
+pub(crate) enum Kubeconfigs {
     /// One file, which must exist.
     Explicit(PathBuf),
     /// The files in `$KUBECONFIG`, or else `~/.kube/config`. As in kubectl, they are merged and missing ones are skipped.
@@ -33,7 +38,7 @@ pub(super) enum Kubeconfigs {
 
 impl Kubeconfigs {
     /// Selects `explicit` if it is set, and otherwise the files that kubectl would use.
-    pub(super) fn new(explicit: Option<&Path>) -> Self {
+    pub(crate) fn new(explicit: Option<&Path>) -> Self {
         if let Some(file) = explicit {
             return Self::Explicit(file.to_owned());
         }
@@ -80,19 +85,48 @@ impl Kubeconfigs {
     /// Creates a client for the host's libraries.
     pub(super) async fn https_client(&self) -> Result<HttpsClient> {
         let mut config = self.config().await?;
-        // HttpsClient retries by itself, and knows which requests are safe to repeat.
-        config.default_retry = false;
         config.read_timeout = Some(READ_TIMEOUT);
         config.reset_reader_on_write = true;
-        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
-        let transport = KubeTransport { server, client: connect(config)? };
-        Ok(HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT))
+        let transport = KubeTransport::new(config)?;
+        Ok(HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT, Duration::MAX))
     }
 }
 
 /// Creates a client. This runs the kubeconfig's `exec` plugin, if it has one.
-pub(super) fn connect(config: kube::Config) -> Result<kube::Client> {
-    kube::Client::try_from(config).context("cannot use the kubeconfig")
+pub(super) fn connect(mut config: kube::Config) -> Result<kube::Client> {
+    // kube-rs would put the final newline of a token file into the header.
+    let user = &mut config.auth_info;
+    if let Some(Ok(token)) = user.token_file.as_ref().map(std::fs::read_to_string)
+        && token != token.trim()
+    {
+        user.token = Some(token.trim().into());
+    }
+
+    let context = match user.exec.as_ref().and_then(|exec| exec.command.as_ref()) {
+        Some(command) => format!("cannot use the kubeconfig with the exec plugin {command}"),
+        None => "cannot use the kubeconfig".to_owned(),
+    };
+    kube::Client::try_from(config).map_err(|error| match error {
+        kube::Error::Auth(error) => anyhow!("{context}: {}", redact(&error)),
+        error => anyhow!("{context}: {error}"),
+    })
+}
+
+/// Omits the arguments, environment and standard output of a failed `exec` plugin, which can contain secrets.
+fn redact(error: &(dyn std::error::Error + 'static)) -> String {
+    match error.downcast_ref() {
+        Some(AuthError::AuthExecRun { out, .. }) => {
+            let stderr = String::from_utf8_lossy(&out.stderr);
+            format!("the credential plugin failed ({}) {stderr}", out.status).trim().to_owned()
+        }
+        _ => error.to_string(),
+    }
+}
+
+/// Creates a client for the host's libraries on an existing connection.
+pub(super) fn api_client(client: &kube::Client) -> HttpsClient {
+    let transport = KubeTransport { server: "request failed".to_owned(), client: client.clone() };
+    HttpsClient::with_transport(Arc::new(transport), USER_AGENT, RETRY_TIMEOUT, READ_TIMEOUT)
 }
 
 /// Reads one file. As in kubectl, an empty `current-context` does not hide that of a later file.
@@ -114,6 +148,12 @@ async fn load(files: &[&Path]) -> Result<kube::Config> {
     // kube-rs is built without proxy support, and would fail just because HTTPS_PROXY is set. Connect directly instead.
     // A `proxy-url` in the kubeconfig is meant for this cluster, so that remains an error.
     config.proxy_url = config.proxy_url.filter(|_| has_proxy);
+
+    // kubectl accepts HOST:PORT, on which kube-rs panics.
+    if config.cluster_url.scheme().is_none() {
+        let url = format!("https://{}", config.cluster_url);
+        config.cluster_url = url.parse().with_context(|| format!("invalid server address {url}"))?;
+    }
     Ok(config)
 }
 
@@ -135,6 +175,7 @@ fn describe(files: &[impl AsRef<Path>]) -> String {
 }
 
 /// Sends the requests of an [`HttpsClient`] through kube-rs.
+#[derive(Clone)]
 struct KubeTransport {
     server: String,
     client: kube::Client,
@@ -147,11 +188,18 @@ impl std::fmt::Debug for KubeTransport {
 }
 
 impl KubeTransport {
+    fn new(mut config: kube::Config) -> Result<Self> {
+        // HttpsClient retries by itself, and knows which requests are safe to repeat.
+        config.default_retry = false;
+        let server = config.cluster_url.to_string().trim_end_matches('/').to_owned();
+        Ok(Self { server, client: connect(config)? })
+    }
+
     fn classify(&self, error: &kube::Error) -> TransportError {
         let first: &(dyn std::error::Error + 'static) = error;
         let chain = || std::iter::successors(Some(first), |error| error.source());
         // The outer errors only name the layers of the client.
-        let message = format!("{}: {}", self.server, chain().last().unwrap_or(first));
+        let message = format!("{}: {}", self.server, redact(chain().last().unwrap_or(first)));
         let is_unsent = chain()
             .any(|error| error.downcast_ref().is_some_and(hyper_util::client::legacy::Error::is_connect));
         if is_unsent { TransportError::NotSent(message) } else { TransportError::Interrupted(message) }
@@ -160,12 +208,14 @@ impl KubeTransport {
 
 #[async_trait]
 impl Transport for KubeTransport {
-    async fn send(&self, request: http::Request<Bytes>) -> Result<http::Response<Bytes>, TransportError> {
+    async fn send(
+        &self,
+        request: http::Request<Bytes>,
+    ) -> Result<http::Response<ResponseBody>, TransportError> {
         let response =
             self.client.send(request.map(Body::from)).await.map_err(|error| self.classify(&error))?;
-        let (head, body) = response.into_parts();
-        let body = body.collect_bytes().await.map_err(|error| self.classify(&error))?;
-        Ok(http::Response::from_parts(head, body))
+        let this = self.clone();
+        Ok(response.map(|body| BodyDataStream::new(body).map_err(move |error| this.classify(&error)).boxed()))
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::api::{discover, get, items, namespaces, number, plugins};
 use super::cluster::{TIMEOUT, patch, wait};
+use super::rbac::{self, Revisions};
 use super::{NameArgs, Verdict};
 use anyhow::{Context, Result, ensure};
 use kube::core::DynamicObject;
@@ -165,7 +166,7 @@ async fn denied_verbs(
     Ok(denied)
 }
 
-async fn may(client: &kube::Client, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
+pub(super) async fn may(client: &kube::Client, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
     let (kind, mut spec) = match user {
         Some(user) => ("SubjectAccessReview", json!({ "user": user.name, "groups": user.groups })),
         None => ("SelfSubjectAccessReview", json!({})),
@@ -193,7 +194,7 @@ fn ensure_unpinned(name: &str, plugin: &DynamicObject) -> Result<()> {
 pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Verdict> {
     let plugins = plugins(&connection).await?;
     let plugin = get(&plugins, &name).await?;
-    let Missing { grantable: missing, cluster_scoped } =
+    let Missing { grantable: mut missing, cluster_scoped } =
         missing(plugins.clone().into_client(), &name, &plugin).await?;
     ensure!(
         cluster_scoped.is_empty(),
@@ -201,7 +202,18 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
          ClusterRoleBinding for: {}",
         cluster_scoped.iter().map(format_rule).collect::<Vec<_>>().join("; ")
     );
+
+    // The CRDs may exist already, and this grant would lock out the team that maintains a confined plugin.
+    if namespaces(&plugin).is_some() && rbac::is_lacking(&plugin) {
+        missing.retain(|rule| *rule != access::crd_permission());
+    }
+
     if missing.is_empty() {
+        if rbac::write(&plugins, &name, Revisions::InUse).await? || rbac::is_lacking(&plugin) {
+            let generation = plugin.metadata.generation.unwrap_or(0);
+            rbac::wait_until_noticed(&plugins, &name, generation, TIMEOUT).await?;
+            return wait(&plugins, &name, generation, TIMEOUT, |_| true).await;
+        }
         println!("plugin.orlop.dev/{name} already has all the permissions that it needs");
         return Ok(Verdict::Success);
     }
@@ -210,6 +222,9 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
     let generation =
         patch(&plugins, &name, json!({ "grants": joined(&plugin.data["spec"]["grants"], &missing) })).await?;
     missing.iter().for_each(|rule| println!("granted: {}", format_rule(rule)));
+    if rbac::write_or_note(&plugins, &name, Revisions::InUse).await {
+        rbac::wait_until_noticed(&plugins, &name, generation, TIMEOUT).await?;
+    }
     wait(&plugins, &name, generation, TIMEOUT, |_| true).await
 }
 

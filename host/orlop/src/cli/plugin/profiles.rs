@@ -2,13 +2,18 @@
 
 use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, api, field, items, number, plugins, until};
 use super::cluster::TIMEOUT;
-use super::{Connection, Verdict, spec};
+use super::{Connection, Verdict, attached, spec};
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{Api, ListParams, PostParams, ResourceExt};
+use clap::builder::{StringValueParser, TypedValueParser};
+use clap::parser::ValueSource;
+use clap::{Arg, Command};
+use kube::api::{Api, DeleteParams, ListParams, PostParams, Preconditions, ResourceExt};
 use kube::core::DynamicObject;
+use orlop_attach::installation::SCHEDULER_NAME;
 use orlop_scheduler::config::DEFAULT_PLUGINS;
 use orlop_scheduler::profile_spec;
 use serde_json::{Value, json};
+use std::ffi::OsStr;
 use std::time::Duration;
 
 pub(super) const DEFAULT_PROFILE: &str = "default-scheduler";
@@ -19,11 +24,43 @@ const LAG: Duration = Duration::from_secs(10);
 pub(crate) struct Target {
     /// Name of the Plugin object, or the name in its manifest
     name: String,
-    /// Scheduler profile, which is the `schedulerName` of its pods; a new profile starts with the default plugins
-    #[arg(long, default_value = DEFAULT_PROFILE)]
-    profile: String,
+    /// Scheduler profile, which is the `schedulerName` of its pods; a new profile starts with the default plugins. With
+    /// `orlop attach`, the default is `orlop`
+    #[arg(long, default_value = DEFAULT_PROFILE, value_parser = ProfileParser)]
+    profile: Profile,
     #[command(flatten)]
     connection: Connection,
+}
+
+/// The value of `--profile`, whose default depends on the cluster.
+#[derive(Clone, Debug)]
+enum Profile {
+    Default,
+    Named(String),
+}
+
+#[derive(Clone)]
+struct ProfileParser;
+
+impl TypedValueParser for ProfileParser {
+    type Value = Profile;
+
+    fn parse_ref(&self, command: &Command, arg: Option<&Arg>, value: &OsStr) -> Result<Profile, clap::Error> {
+        StringValueParser::new().parse_ref(command, arg, value).map(Profile::Named)
+    }
+
+    fn parse_ref_(
+        &self,
+        command: &Command,
+        arg: Option<&Arg>,
+        value: &OsStr,
+        source: ValueSource,
+    ) -> Result<Profile, clap::Error> {
+        match source {
+            ValueSource::DefaultValue => Ok(Profile::Default),
+            _ => self.parse_ref(command, arg, value),
+        }
+    }
 }
 
 #[derive(clap::Args, Debug)]
@@ -97,6 +134,17 @@ async fn change(
         ),
     }
 
+    let is_attached = attached::is_attached(&plugins.clone().into_client()).await?;
+    let profile = match profile {
+        Profile::Default if is_attached => SCHEDULER_NAME,
+        Profile::Default => DEFAULT_PROFILE,
+        Profile::Named(name) => name,
+    };
+    ensure!(
+        !is_attached || profile != DEFAULT_PROFILE,
+        "the profile {DEFAULT_PROFILE} belongs to kube-scheduler; Orlop's is {SCHEDULER_NAME}"
+    );
+
     let verdict = edit_and_wait(&plugins, plugin, profile, enables, edit).await?;
     if matches!(verdict, Verdict::Success) {
         println!("{plugin_name} is {} in {profile}", if enables { "enabled" } else { "disabled" });
@@ -120,7 +168,16 @@ pub(super) async fn edit_and_wait(
     let observed = observed.context("the profile was written, but no scheduler has processed it")?;
     let message = field(&observed, "/status/conditions/0/message");
     if field(&observed, "/status/conditions/0/status") != "True" {
-        write(&profiles, profile, &|spec| spec.clone_from(&before)).await?;
+        if let Some(before) = before {
+            write(&profiles, profile, &|spec| spec.clone_from(&before)).await?;
+        } else {
+            let preconditions = Some(Preconditions { uid: observed.uid(), resource_version: None });
+            let params = DeleteParams { preconditions, ..DeleteParams::default() };
+            let deleted = profiles.delete(profile, &params).await;
+            deleted.with_context(|| {
+                format!("cannot delete the profile {profile}, which was rejected: {message}")
+            })?;
+        }
         eprintln!("error: the profile {profile} was rejected: {message}");
         return Ok(Verdict::Failure);
     }
@@ -140,12 +197,12 @@ pub(super) async fn edit_and_wait(
     Ok(Verdict::Success)
 }
 
-/// Edits or creates a profile, and returns its previous spec and its new generation.
+/// Edits or creates a profile, and returns its previous spec, if it existed, and its new generation.
 async fn write(
     profiles: &Api<DynamicObject>,
     name: &str,
     edit: &(dyn Fn(&mut Value) + Sync),
-) -> Result<(Value, i64)> {
+) -> Result<(Option<Value>, i64)> {
     let params = PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
     let new = json!({ "apiVersion": "orlop.dev/v1", "kind": "SchedulerProfile", "metadata": { "name": name }, "spec": {} });
     for _ in 0..MAX_ATTEMPTS {
@@ -157,6 +214,7 @@ async fn write(
             maps.iter().all(|map| map.is_object() || map.is_null()),
             "spec.plugins is malformed; fix it with `kubectl edit schedulerprofile {name}`"
         );
+        let before = object.metadata.uid.is_some().then_some(before);
         edit(&mut object.data["spec"]);
         let written = match object.metadata.uid {
             Some(_) => profiles.replace(name, &params, &object).await,

@@ -1,18 +1,25 @@
 //! `orlop plugin logs` and `record`: stream data from a running plugin.
 
 use super::api::{client, skip_if_forbidden};
+use super::attached::is_attached;
 use super::{LogsArgs, RecordArgs, Verdict};
+use crate::cli::client::api_client;
 use crate::cli::terminal::printable;
+use crate::cli::why::check_name;
 use anyhow::{Context, Result, bail};
 use flate2::Compression;
 use flate2::write::GzEncoder;
-use futures::{AsyncBufRead, AsyncBufReadExt, Stream, StreamExt};
+use futures::{AsyncBufReadExt, Stream, StreamExt, stream};
 use k8s_openapi::api::core::v1::Event;
 use kube::api::{Api, ListParams};
+use orlop_apimachinery::ErrorChain;
+use orlop_attach::diagnostics::{self, DiagnosticsError, Purpose};
+use orlop_plugin_manager::monitor::peers::Lines;
 use orlop_plugin_manager::object::PLUGINS;
 use orlop_plugin_manager::record::{Entry, Header};
-use std::fs::File;
+use std::fs::{File, Permissions};
 use std::io::{BufWriter, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 use std::pin::pin;
 
@@ -23,11 +30,46 @@ async fn open(
     method: http::Method,
     subresource: &str,
     query: &str,
-) -> Result<impl AsyncBufRead + use<>> {
+) -> Result<Lines> {
     let path = format!("/apis/{}/{}/{name}/{subresource}?{query}", PLUGINS.api_version(), PLUGINS.resource);
     let request = http::Request::builder().method(method).uri(path).body(Vec::new())?;
-    let opened = client.request_stream(request).await;
-    opened.with_context(|| format!("cannot get the {subresource} of plugin.orlop.dev/{name}"))
+    Ok(client.request_stream(request).await?.lines().boxed())
+}
+
+/// Finds the replicas of an attached cluster. Returns `None` on an Orlop cluster.
+async fn replicas(
+    client: &kube::Client,
+    name: &str,
+    purpose: Purpose,
+) -> Result<Option<diagnostics::Client>> {
+    if !is_attached(client).await? {
+        return Ok(None);
+    }
+
+    check_name("plugin", name)?;
+    Ok(Some(diagnostics::Client::new(&api_client(client), purpose).await?))
+}
+
+async fn open_log(client: kube::Client, name: &str, tail: usize, follow: bool) -> Result<Lines> {
+    match replicas(&client, name, Purpose::Logs).await? {
+        Some(replicas) => Ok(replicas.log(name, tail, follow).await?),
+        None => {
+            open(client, name, http::Method::GET, "log", &format!("tailLines={tail}&follow={follow}")).await
+        }
+    }
+}
+
+async fn open_recording(client: kube::Client, args: &RecordArgs) -> Result<Lines> {
+    let Some(replicas) = replicas(&client, &args.name, Purpose::Recordings).await? else {
+        let query = format!("seconds={}&calls={}", args.seconds, args.calls);
+        return open(client, &args.name, http::Method::POST, "recording", &query).await;
+    };
+
+    let warn = |error: &DiagnosticsError| {
+        eprintln!("warning: calls may be missing: {}", printable(&ErrorChain(error).to_string()));
+    };
+    let lines = replicas.record(&args.name, args.seconds, args.calls).await?;
+    Ok(lines.flat_map(move |line| stream::iter(line.inspect_err(warn))).map(Ok).boxed())
 }
 
 /// Streams the lines of a plugin's log, without control characters.
@@ -37,8 +79,8 @@ pub(super) async fn log_lines(
     tail: usize,
     follow: bool,
 ) -> Result<impl Stream<Item = Result<String>> + use<>> {
-    let query = format!("tailLines={tail}&follow={follow}");
-    let lines = open(client, name, http::Method::GET, "log", &query).await?.lines();
+    let lines = open_log(client, name, tail, follow).await;
+    let lines = lines.with_context(|| format!("cannot get the log of plugin.orlop.dev/{name}"))?;
     Ok(lines.map(|line| Ok(printable(&line.context("the log stream was interrupted")?))))
 }
 
@@ -75,6 +117,18 @@ async fn events(args: &LogsArgs) -> Result<()> {
     Ok(())
 }
 
+/// Creates or truncates a file that only its owner can read, because a recording can contain Secrets.
+fn create_private(path: &Path) -> std::io::Result<File> {
+    const MODE: u32 = 0o600;
+    let file = File::options().write(true).create(true).truncate(true).mode(MODE).open(path)?;
+
+    // A device such as /dev/null keeps its mode.
+    if file.metadata()?.is_file() {
+        file.set_permissions(Permissions::from_mode(MODE))?;
+    }
+    Ok(file)
+}
+
 /// An output file, compressed if its name ends in `.gz`.
 enum Sink {
     Plain(BufWriter<File>),
@@ -83,7 +137,7 @@ enum Sink {
 
 impl Sink {
     fn create(path: &Path) -> Result<Self> {
-        let file = File::create(path).with_context(|| format!("cannot write {}", path.display()))?;
+        let file = create_private(path).with_context(|| format!("cannot write {}", path.display()))?;
         let file = BufWriter::new(file);
         if path.extension().is_some_and(|e| e == "gz") {
             return Ok(Self::Gzip(Box::new(GzEncoder::new(file, Compression::default()))));
@@ -107,16 +161,19 @@ impl Sink {
 }
 
 pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
-    let query = format!("seconds={}&calls={}", args.seconds, args.calls);
-    let lines =
-        open(client(&args.connection).await?, &args.name, http::Method::POST, "recording", &query).await?;
+    let lines = open_recording(client(&args.connection).await?, &args).await;
+    let mut lines =
+        lines.with_context(|| format!("cannot get the recording of plugin.orlop.dev/{}", args.name))?;
     eprintln!("recording {} for {} s or {} calls …", args.name, args.seconds, args.calls);
     let mut file = Sink::create(&args.output)?;
     let (mut calls, mut instances, mut dropped) = (0_u64, 0_u64, 0_u64);
-    let mut lines = pin!(lines);
-    let mut line = Vec::new();
     let mut first = true;
-    while lines.read_until(b'\n', &mut line).await.context("the recording stream was interrupted")? > 0 {
+
+    // Several replicas together can exceed the limit.
+    while calls < args.calls
+        && let Some(line) = lines.next().await
+    {
+        let line = (line.context("the recording stream was interrupted")? + "\n").into_bytes();
         if first {
             serde_json::from_slice::<Header>(&line).context("the server sent an invalid recording header")?;
         } else {
@@ -130,8 +187,8 @@ pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
         }
         first = false;
         file.write(&line).with_context(|| format!("cannot write {}", args.output.display()))?;
-        line.clear();
     }
+
     file.finish().with_context(|| format!("cannot write {}", args.output.display()))?;
     println!("{}: {calls} calls of {instances} instances", args.output.display());
     if dropped > 0 {
@@ -143,4 +200,18 @@ pub(super) async fn record(args: RecordArgs) -> Result<Verdict> {
         );
     }
     Ok(Verdict::Success)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recording_that_replaces_a_public_file_is_private() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        file.as_file().set_permissions(Permissions::from_mode(0o644)).unwrap();
+
+        Sink::create(file.path()).unwrap();
+        assert_eq!(file.path().metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    }
 }

@@ -1,0 +1,126 @@
+//! Admission plugins and the guard as webhooks of kube-apiserver.
+//!
+//! - [`review`]: converts AdmissionReviews
+//! - `entries`, `exemptions`: compute the webhooks
+//! - `configurations`: writes them
+//! - `signature`: keeps other clients from guessing their paths
+
+mod configurations;
+mod entries;
+mod exemptions;
+pub mod review;
+mod signature;
+
+pub(crate) use configurations::notify_changes;
+pub use configurations::{InstallError, MUTATING, VALIDATING, install};
+
+use crate::certificate::Certificate;
+use crate::guard::Guard;
+use crate::installation::{Installation, NAME};
+use crate::server::{self, Access, Body, Handler};
+use async_trait::async_trait;
+use bytes::Bytes;
+use http::{Method, Request, Response, StatusCode};
+use orlop_apimachinery::ErrorChain;
+use orlop_client::admission::Verdict;
+use orlop_client::{ApiClient, Cache};
+use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin_manager::hooks::AdmissionHooks;
+use std::sync::Arc;
+use std::time::Duration;
+
+const GUARD_PATH: &str = "/guard";
+/// Longer than the queries of plugins may take, and shorter than the timeout of every fail-closed webhook.
+/// kube-apiserver shows the user the signed path after its own timeout, but not after an HTTP error.
+const DEADLINE: Duration = Duration::from_secs(12);
+
+/// Returns the handler of all webhooks, and a future that maintains their configurations until it is dropped.
+pub fn start(
+    client: Arc<dyn ApiClient>,
+    installation: Installation,
+    certificate: Certificate,
+    plugins: AdmissionHooks,
+) -> (Arc<dyn Handler>, impl Future<Output = ()> + Send) {
+    if !certificate.has_client_ca {
+        tracing::warn!(
+            "the webhooks accept any client that knows their paths, which kube-apiserver shows to users during an \
+             outage; set --webhook-client-ca, or allow only the API servers with a NetworkPolicy or a firewall"
+        );
+    }
+
+    let guard = Guard::new(client.clone(), &installation);
+    let (configurations, maintaining) =
+        configurations::maintain(client, installation, certificate, plugins.clone());
+    (Arc::new(Webhooks { plugins, guard, configurations }), maintaining)
+}
+
+struct Webhooks {
+    plugins: AdmissionHooks,
+    guard: Guard,
+    configurations: [Cache; 2],
+}
+
+#[async_trait]
+impl Handler for Webhooks {
+    async fn access(&self, path: &str) -> Access {
+        for cache in &self.configurations {
+            cache.synced().await;
+            if cache.get("", NAME).is_some_and(|it| signature::is_valid(path, &signature::key(&it))) {
+                return Access::WithBody;
+            }
+        }
+        Access::Denied
+    }
+
+    fn tenant(&self, body: &[u8]) -> String {
+        review::tenant(body).unwrap_or_default()
+    }
+
+    async fn handle(&self, http: Request<Bytes>) -> Response<Body> {
+        let path = signature::strip(http.uri().path());
+        let call = entries::parse_path(path);
+        if call.is_none() && path != GUARD_PATH {
+            return server::text(StatusCode::NOT_FOUND, "not found");
+        }
+        if http.method() != Method::POST {
+            return server::text(StatusCode::METHOD_NOT_ALLOWED, "expected a POST of an AdmissionReview");
+        }
+
+        let mut request = match review::parse(&http.into_body()) {
+            Ok(request) => request,
+            Err(error) => return server::text(StatusCode::BAD_REQUEST, ErrorChain(&error).to_string()),
+        };
+        let uid = request.uid.clone();
+        let is_mutating = call.as_ref().is_some_and(|call| call.phase == Phase::Mutate);
+        let original = request.object.as_ref().filter(|_| is_mutating).cloned();
+
+        let deciding = async {
+            match &call {
+                Some(call) => self.plugins.admit(call, &mut request).await,
+                None => {
+                    Some(self.guard.check(&request).await.map_or_else(Verdict::deny, |()| Verdict::allow()))
+                }
+            }
+        };
+
+        // Unlike a denial, an HTTP error makes kube-apiserver apply the failure policy.
+        let Ok(verdict) = tokio::time::timeout(DEADLINE, deciding).await else {
+            return server::text(StatusCode::GATEWAY_TIMEOUT, "Orlop did not decide in time");
+        };
+        let Some(verdict) = verdict else {
+            return server::text(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "this Orlop replica has not loaded its plugins",
+            );
+        };
+        let patch = match (&original, &request.object) {
+            (Some(original), Some(mutated)) if verdict.changed => review::patch(original, mutated),
+            _ => Vec::new(),
+        };
+        server::response(
+            StatusCode::OK,
+            "application/json",
+            review::response(&uid, verdict, patch).to_string(),
+        )
+    }
+}

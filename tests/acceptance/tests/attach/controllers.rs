@@ -1,0 +1,160 @@
+//! The life of a controller under a host with minimal permissions, from `apply` to `uninstall`.
+
+use crate::cluster::{Cluster, Parts};
+use anyhow::Result;
+use orlop_plugin_fixtures::controller::{constant, widgets};
+use orlop_tests::eventually;
+use serde_json::{Value, json};
+
+const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
+const WIDGETS: &str = "/apis/example.org/v1/namespaces/default/widgets";
+const SERVICES: &str = "/api/v1/namespaces/default/services";
+
+#[test]
+fn controllers_run_with_their_grants_until_orlop_is_uninstalled() -> Result<()> {
+    let c = Cluster::start(Parts::ApiServer)?;
+    c.plugin("list", 2, "not attached")?;
+    let mut replica = c.attach("controllers", &[])?;
+
+    install_with_crd(&c)?;
+    finalize_in_terminating_namespace(&c)?;
+    prune_and_roll_back(&c)?;
+    assert!(!replica.log()?.contains("plugin was refused"));
+    keep_foreign_role(&c)?;
+
+    assert!(c.try_orlop(&["attach", "uninstall"])?.stderr.contains("is running"));
+    replica.stop()?;
+    c.plugin("status widgets", 1, "no replica")?;
+    uninstall(&c)
+}
+
+fn install_with_crd(c: &Cluster) -> Result<()> {
+    // It is too large for an annotation.
+    let noise = std::iter::successors(Some(1u32), |n| Some(n.wrapping_mul(1_664_525).wrapping_add(1)));
+    let noise: Vec<u8> = noise.map(|n| n.to_be_bytes()[0]).take(1200 << 10).collect();
+    let mut module = widgets("color");
+    orlop_plugin_fixtures::section(&mut module, "noise", &noise);
+    std::fs::write(c.dir().join("widgets.wasm"), module)?;
+    c.plugin("apply widgets.wasm --grant", 0, "is active")?;
+
+    c.create(
+        WIDGETS,
+        &json!({ "apiVersion": "example.org/v1", "kind": "Widget", "metadata": { "name": "a" } }),
+    )?;
+    c.wait_for(&["widget", "a"], "{.metadata.finalizers[0]}", "example.org/cleanup")
+}
+
+fn finalize_in_terminating_namespace(c: &Cluster) -> Result<()> {
+    c.kubectl(&["create", "namespace", "shop"])?;
+    c.plugin("apply widgets.wasm --namespaces default,shop", 0, "is active")?;
+    let widget = json!({ "apiVersion": "example.org/v1", "kind": "Widget", "metadata": { "name": "a" } });
+    c.create(&WIDGETS.replace("default", "shop"), &widget)?;
+    c.wait_for(&["widget", "a", "--namespace=shop"], "{.metadata.finalizers[0]}", "example.org/cleanup")?;
+
+    // This is what the namespace controller does.
+    c.kubectl(&["delete", "namespace", "shop", "--wait=false"])?;
+    c.kubectl(&["delete", "rolebindings", "--all", "--namespace=shop"])?;
+    c.kubectl(&["delete", "widgets", "--all", "--namespace=shop", "--timeout=60s"]).map(drop)
+}
+
+/// Applies a controller that gives each Widget a ConfigMap and a Service with each of these names.
+fn apply_parent(c: &Cluster, children: &[&str], flags: &str, wanted: &str) -> Result<String> {
+    let manifest = json!({
+        "manifestVersion": 1, "name": "parent", "kind": "controller", "world": "orlop:controller/controller@1.0.0",
+        "permissions": [{ "apiGroups": [""], "resources": ["configmaps", "services"], "verbs": ["create", "patch", "delete"] }],
+        "controller": {
+            "name": "parent",
+            "primaries": [{ "apiVersion": "example.org/v1", "resource": "widgets", "kind": "Widget" }],
+            "owns": [
+                { "apiVersion": "v1", "resource": "configmaps", "kind": "ConfigMap" },
+                { "apiVersion": "v1", "resource": "services", "kind": "Service" },
+            ],
+        },
+    });
+    let pair = |name| {
+        [
+            json!({ "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": name } }),
+            json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": name }, "spec": { "clusterIP": "None" } }),
+        ]
+    };
+    let plans = json!({ "plans": [{ "children": children.iter().flat_map(pair).collect::<Value>() }] });
+
+    std::fs::write(c.dir().join("parent.wasm"), constant(&manifest.to_string(), &plans.to_string()))?;
+    c.plugin(&format!("apply parent.wasm {flags}"), 0, wanted)
+}
+
+fn wait_for_children(c: &Cluster, names: &str) -> Result<()> {
+    c.wait_for(&["services", "--selector=!component"], "{.items[*].metadata.name}", names)
+}
+
+fn prune_and_roll_back(c: &Cluster) -> Result<()> {
+    apply_parent(c, &["data", "empty"], "--grant", "is active")?;
+    wait_for_children(c, "data empty")?;
+
+    let uid = c.get(&format!("{SERVICES}/data"))?["metadata"]["uid"].take();
+    let owner = json!({ "apiVersion": "v1", "kind": "Service", "name": "data", "uid": uid });
+    let secret = json!({ "metadata": { "name": "data", "ownerReferences": [owner] } });
+    c.create("/api/v1/namespaces/default/secrets", &secret)?;
+
+    apply_parent(c, &[], "--shadow --namespaces default", "clusterrolebindings/orlop:plugin:parent deleted")?;
+    c.plugin("promote parent", 0, "is active")?;
+    c.wait_for(&["configmaps"], "{.items[*].metadata.finalizers[0]}", "orphan orphan")?;
+    eventually("an Event about the children whose dependents the host may not list", || {
+        Ok(c.list("/api/v1/namespaces/default/events?fieldSelector=reason=ChildRetained")?.pop())
+    })?;
+    wait_for_children(c, "data empty")?;
+
+    c.kubectl(&["create", "clusterrole", "prune", "--verb=list", "--resource=*.*"])?;
+    c.kubectl(&[
+        "create",
+        "rolebinding",
+        "prune",
+        "--clusterrole=prune",
+        "--serviceaccount=orlop-system:orlop",
+    ])?;
+    c.kubectl(&["label", "widget", "a", "changed=true"])?;
+    wait_for_children(c, "data")?;
+
+    c.plugin("rollback parent", 0, "revision 1 is active")?;
+    wait_for_children(c, "data empty")
+}
+
+fn keep_foreign_role(c: &Cluster) -> Result<()> {
+    let printed = c.orlop(&["plugin", "rbac", "parent"])?;
+    c.apply(&printed)?;
+    c.plugin("grant parent", 0, "already has all")?;
+
+    let disown = json!({ "metadata": { "ownerReferences": null } });
+    c.send(
+        "PATCH",
+        &format!("{RBAC}/clusterroles/orlop:plugin:parent"),
+        "application/merge-patch+json",
+        &disown,
+    )?;
+    c.plugin("grant parent", 2, "does not belong to the Plugin").map(drop)
+}
+
+fn uninstall(c: &Cluster) -> Result<()> {
+    let uninstall = |flags: &[&str]| c.orlop(&[&["attach", "uninstall"], flags].concat());
+    let spec = json!({ "schedulerName": "orlop", "containers": [{ "name": "a", "image": "a" }] });
+    c.create("/api/v1/namespaces/default/pods", &json!({ "metadata": { "name": "waiting" }, "spec": spec }))?;
+
+    let planned = uninstall(&["--dry-run"])?;
+    assert!(planned.contains("Widget default/a") && planned.contains("default/waiting"), "{planned}");
+    assert_eq!(uninstall(&[])?, planned.replace(" (dry run)", ""));
+    assert!(!uninstall(&[])?.contains("deleted"));
+
+    assert!(uninstall(&["--purge"]).is_err());
+    for _ in 0..2 {
+        uninstall(&["--purge", "--finalizers=remove"])?;
+    }
+
+    let kinds = "crds,validatingadmissionpolicies,validatingwebhookconfigurations,mutatingwebhookconfigurations,leases,secrets";
+    assert_eq!(
+        c.jsonpath(&[kinds, "--namespace=orlop-system"], "{.items[*].metadata.name}")?,
+        "widgets.example.org"
+    );
+    assert!(c.get(&format!("{WIDGETS}/a"))?["metadata"]["finalizers"].is_null());
+    assert!(c.get(&format!("{RBAC}/clusterroles/orlop:host:parent")).is_err());
+    c.get(&format!("{RBAC}/clusterroles/orlop:plugin:parent")).map(drop)
+}
