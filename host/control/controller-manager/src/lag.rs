@@ -105,7 +105,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_cache_that_misses_an_event_is_not_current() {
         let api = orlop_testkit::MemoryApi::new();
-        let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
+        let tasks = TaskTracker::new();
+        let cancel = CancellationToken::new();
         let caches = Caches::new(api.client(), Vec::new(), tasks.clone(), cancel.clone());
         let create = async |name: &str| {
             let body =

@@ -106,7 +106,9 @@ impl History {
     /// Merges histories, oldest first. For each event in the life of a pod, the first record of it counts.
     pub fn merge(parts: impl IntoIterator<Item = Self>) -> Self {
         let mut merged = Self::default();
-        parts.into_iter().for_each(|part| merged.append(part));
+        for part in parts {
+            merged.append(part);
+        }
         merged
     }
 

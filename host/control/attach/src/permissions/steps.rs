@@ -98,7 +98,7 @@ fn plugin_manager() -> Vec<Rule> {
 
 fn guard() -> Vec<Rule> {
     table(&[
-        // kube-apiserver requires this of whoever sets the policy's `paramKind`.
+        // kube-apiserver requires this of the user who sets the policy's `paramKind`.
         (ADMISSION, &["mutatingwebhookconfigurations"], &["get"]),
         (RBAC, &["clusterrolebindings", "rolebindings"], &["list"]),
         (RBAC, &["clusterroles", "roles"], &["get"]),

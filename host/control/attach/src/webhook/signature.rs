@@ -1,6 +1,6 @@
 //! Signs the paths of webhooks, because kube-apiserver presents no credentials by default.
 //!
-//! The key is in the webhook configuration: all replicas know it, and whoever can read it can also read the paths.
+//! The key is in the webhook configuration: all replicas know it, and a user who can read it can also read the paths.
 //! kube-apiserver shows a path to a user when a fail-closed call gets no response, so each path has its own signature.
 
 use orlop_apimachinery::Object;

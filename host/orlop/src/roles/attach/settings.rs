@@ -138,7 +138,7 @@ pub(super) fn listen(address: SocketAddr) -> std::io::Result<TcpListener> {
     orlop_serving::bind(address)
 }
 
-/// Whoever can write to the directory can replace native code and policies.
+/// A user who can write to the directory can replace native code and policies.
 fn create_private(directory: &Path) -> Result<()> {
     orlop_durable::create_dir_all(directory, 0o700)?;
 
