@@ -14,7 +14,7 @@ use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use wasmtime::component::Component;
-use wasmtime::{Config, Engine, OptLevel};
+use wasmtime::{Config, Engine, OptLevel, WasmFeatures};
 
 /// An error from creating a [`Runtime`].
 #[derive(Debug, thiserror::Error)]
@@ -172,16 +172,24 @@ fn store(cache: &Cache, engine: &Engine, digest: &Digest, code: &[u8]) -> Option
     })
 }
 
+/// The WebAssembly proposals that plugins may use. Each one is compiler and runtime code that a plugin can reach, so
+/// the list does not follow wasmtime's defaults. Removing one would break released plugins.
+const PROPOSALS: WasmFeatures = WasmFeatures::WASM2
+    .difference(WasmFeatures::GC_TYPES)
+    .union(WasmFeatures::COMPONENT_MODEL)
+    .union(WasmFeatures::EXTENDED_CONST)
+    .union(WasmFeatures::FUNCTION_REFERENCES)
+    .union(WasmFeatures::MULTI_MEMORY)
+    .union(WasmFeatures::TAIL_CALL);
+
 pub(crate) fn config(metered: bool, address_space: AddressSpace) -> Config {
     let mut config = Config::new();
     config
         .epoch_interruption(!metered)
         .consume_fuel(metered)
         .concurrency_support(false)
-        .wasm_component_model(true)
-        .wasm_simd(true)
-        .wasm_relaxed_simd(false)
-        .wasm_memory64(false)
+        .wasm_features(WasmFeatures::all(), false)
+        .wasm_features(PROPOSALS, true)
         .cranelift_nan_canonicalization(metered)
         .generate_address_map(false)
         // Only external unwinders need this, and each plugin would register all its functions with the C library.

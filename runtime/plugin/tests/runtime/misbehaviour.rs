@@ -238,3 +238,38 @@ fn damaged_plugins_are_refused_or_contained() {
     }
     assert!(loaded > 0, "some damage is in places that do not matter");
 }
+
+/// Compiles a valid plugin that also has the module fields in `extra`.
+fn compile_with(extra: &str) -> Result<Compiled, PluginError> {
+    let wasm = admission::build(&admission::manifest("Extra"), extra, "(i32.const 32)", admission::ALLOW);
+    runtime().compile(&wasm)
+}
+
+#[test]
+fn the_proposals_of_released_plugins_are_enabled() {
+    for extra in [
+        "(func (result v128) (v128.const i64x2 0 0))",
+        "(func (result i32 i32) (i32.extend8_s (i32.const 0)) (i32.trunc_sat_f32_s (f32.const 0)))",
+        "(func $again (return_call $again))",
+        "(global i32 (i32.add (i32.const 1) (i32.const 2)))",
+        "(type $f (func)) (func (param (ref $f)) (call_ref $f (local.get 0)))",
+    ] {
+        assert_eq!(compile_with(extra).err().map(|error| error.to_string()), None, "{extra}");
+    }
+}
+
+#[test]
+fn other_proposals_are_rejected() {
+    for extra in [
+        // An indirect call through a subtype aborted hosts without a garbage collector (RUSTSEC-2026-0570).
+        "(type $base (sub (func))) (type $derived (sub $base (func))) (func (type $derived))",
+        "(func (param funcref) (result i32) (ref.test (ref func) (local.get 0)))",
+        "(func (param externref))",
+        "(tag $failure) (func (throw $failure))",
+        "(func (param v128) (result v128) (i8x16.relaxed_swizzle (local.get 0) (local.get 0)))",
+        "(table i64 1 funcref)",
+        "(func (atomic.fence))",
+    ] {
+        assert!(compile_with(extra).is_err(), "{extra}");
+    }
+}
