@@ -3,6 +3,8 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a test fails by panicking")]
 
 pub mod history;
+#[cfg(test)]
+mod tests;
 
 use bytes::Bytes;
 use orlop_store::*;

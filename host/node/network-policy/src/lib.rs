@@ -19,6 +19,8 @@ mod peers;
 mod render;
 mod ruleset;
 mod state;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod watches;
 

@@ -26,6 +26,8 @@ mod router;
 mod routing;
 mod rules;
 mod sysctl;
+#[cfg(test)]
+mod tests;
 mod vxlan;
 mod wireguard;
 mod worker;

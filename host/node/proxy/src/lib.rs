@@ -20,6 +20,8 @@ mod proxy;
 mod render;
 pub mod rule;
 mod ruleset;
+#[cfg(test)]
+mod tests;
 
 pub use applied::Mode;
 pub use iptables::iptables_text;

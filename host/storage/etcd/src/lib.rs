@@ -9,6 +9,8 @@ mod errors;
 mod external;
 mod permissions;
 mod server;
+#[cfg(test)]
+mod tests;
 pub mod wire;
 
 pub use external::{Cluster, EtcdStore};

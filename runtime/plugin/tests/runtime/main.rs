@@ -6,5 +6,6 @@ mod extensions;
 mod frozen;
 mod manifest;
 mod misbehaviour;
+mod reloads;
 mod scheduler;
 mod wasi;

@@ -1,0 +1,5 @@
+//! Tests on a real kernel. Each host and pod has its own network namespace.
+
+mod announce;
+mod nodes;
+mod pods;

@@ -1,0 +1,7 @@
+//! Tests the server and the client against Debian's etcd and etcdctl.
+
+mod differential;
+mod etcdctl;
+mod external;
+mod servers;
+mod streams;

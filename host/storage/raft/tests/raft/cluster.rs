@@ -1,0 +1,12 @@
+//! Several members in one process, over real TLS on the loopback.
+
+mod authority;
+mod failover;
+mod invalid_peers;
+mod links;
+mod members;
+mod membership;
+mod partitions;
+mod slow_links;
+mod space;
+mod suite;
