@@ -4,6 +4,7 @@
 const LAYERS: &[&[&str]] = &[
     &["host/api/machinery", "host/node/netfilter"],
     &[
+        "host/lib/config-schema",
         "host/lib/cron",
         "host/lib/durable",
         "host/lib/polling",

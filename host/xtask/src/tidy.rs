@@ -11,6 +11,7 @@ use std::path::Path;
 /// Libraries that only one crate may depend on.
 const WRAPPED: &[(&str, &str)] = &[
     ("wasmtime", "orlop-plugin"),
+    ("jsonschema", "orlop-config-schema"),
     ("openraft", "orlop-raft"),
     ("fjall", "orlop-raft"),
     ("rtnetlink", "orlop-network"),

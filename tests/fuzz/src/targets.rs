@@ -14,7 +14,6 @@ use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::scheduler::{Delta, SchedulerWorld};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, Slot};
 use orlop_plugin_manager::chunks;
-use orlop_plugin_manager::object::config;
 use orlop_scheduler::config::SchedulerConfig;
 use orlop_scheduler::framework::Descriptor;
 use serde_json::Value;
@@ -93,9 +92,9 @@ fn manifest(input: &[u8]) -> Result<()> {
 fn schema(input: &[u8]) -> Result<()> {
     let Ok(pair) = serde_json::from_slice::<Value>(input) else { return Ok(()) };
     let (schema, config) = (pair.get("schema"), pair.get("config").unwrap_or(&Value::Null));
-    match config::check(schema, config) {
+    match orlop_config_schema::check(schema, config) {
         Ok(()) => ensure!(
-            schema.is_none_or(|schema| config::check_schema(schema).is_ok()),
+            schema.is_none_or(|schema| orlop_config_schema::check_schema(schema).is_ok()),
             "an invalid schema accepted a configuration"
         ),
         Err(error) => ensure!(!error.to_string().is_empty(), "the error message is empty"),

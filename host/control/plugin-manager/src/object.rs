@@ -11,7 +11,6 @@
 //! in the same patch. An unknown number is refused with the reason `RevisionNotFound`, and the active revision keeps
 //! running.
 
-pub mod config;
 mod embedded;
 mod source;
 
@@ -25,6 +24,7 @@ use super::selection::Selection;
 use super::set::FailurePolicy;
 pub use embedded::EmbeddedModule;
 use orlop_apimachinery::{ErrorChain, Gvr, Object, names};
+use orlop_config_schema::ConfigError;
 use orlop_gateway::Endpoint;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
@@ -207,11 +207,11 @@ impl StageError {
     }
 }
 
-impl From<config::ConfigError> for StageError {
-    fn from(error: config::ConfigError) -> Self {
+impl From<ConfigError> for StageError {
+    fn from(error: ConfigError) -> Self {
         match error {
-            config::ConfigError::Schema(_) => PluginError::Incompatible { message: error.to_string() }.into(),
-            config::ConfigError::Config { message } => SpecError::Field { path: "config", message }.into(),
+            ConfigError::Schema(_) => PluginError::Incompatible { message: error.to_string() }.into(),
+            ConfigError::Config { message } => SpecError::Field { path: "config", message }.into(),
         }
     }
 }

@@ -4,12 +4,12 @@
 mod wakes;
 
 use crate::workbench::{CallMode, ConfigRejection, Host, PlanRejection};
+use orlop_config_schema::ConfigError;
 use orlop_controller_manager::declaration::Declaration;
 use orlop_controller_manager::plan::{Op, PlannedWrite, Response, Write};
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
 use orlop_plugin_manager::access;
-use orlop_plugin_manager::object::config::{self, ConfigError};
 use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
 use orlop_plugin_manager::vocabulary::{self, Known, NameError};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
@@ -69,7 +69,7 @@ fn check_config(manifest: &Manifest, config: &Value) -> Result<(), ConfigRejecti
     if fields.is_empty() && manifest.kind == Kind::Scheduler {
         return Ok(());
     }
-    config::check(manifest.config_schema.as_ref(), config).map_err(|error| match error {
+    orlop_config_schema::check(manifest.config_schema.as_ref(), config).map_err(|error| match error {
         ConfigError::Config { .. } => ConfigRejection::Invalid(error),
         _ => ConfigRejection::Schema(error),
     })

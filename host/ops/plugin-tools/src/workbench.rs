@@ -1,6 +1,7 @@
 //! Runs a plugin outside a cluster, in the same runtime that a cluster uses.
 
 use crate::golden::InputError;
+use orlop_config_schema::ConfigError;
 use orlop_controller_manager::plan::Response;
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::cloud::CloudWorld;
@@ -13,7 +14,6 @@ use orlop_plugin::{
 use orlop_plugin_manager::ignored;
 use orlop_plugin_manager::monitor::{answers, reconciled};
 use orlop_plugin_manager::object::EmbeddedModule;
-use orlop_plugin_manager::object::config::ConfigError;
 use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
 use orlop_plugin_manager::vocabulary::NameError;
 use orlop_scheduler::framework::{self, PluginFactory, SchedulerPlugin};

@@ -6,7 +6,6 @@ use orlop_apimachinery::ErrorChain;
 use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, manifest_of};
 use orlop_plugin_manager::object::EmbeddedModule;
-use orlop_plugin_manager::object::config;
 use orlop_plugin_manager::planner::WasmPlanner;
 use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
 use orlop_plugin_manager::{access, sections};
@@ -233,7 +232,7 @@ impl Modules {
         merged.extend(args.as_object().cloned().unwrap_or_default());
         let merged = Value::Object(merged);
         if merged.as_object().is_some_and(|fields| !fields.is_empty()) {
-            config::check(module.manifest.config_schema.as_ref(), &merged)
+            orlop_config_schema::check(module.manifest.config_schema.as_ref(), &merged)
                 .map_err(|e| refused(ErrorChain(&e).to_string()))?;
         }
         let compiled = {

@@ -10,7 +10,7 @@ use crate::health::Health;
 use crate::manifest_names;
 use crate::modules::ModuleStore;
 use crate::names::{NameRegistry, Names};
-use crate::object::{FetchError, Fetched, PluginSpec, SpecError, StageError, config, pack};
+use crate::object::{FetchError, Fetched, PluginSpec, SpecError, StageError, pack};
 use crate::policy::PluginPolicy;
 use crate::sections;
 use crate::set::{ActivePlugin, Facts};
@@ -322,7 +322,7 @@ impl Stager {
             let (schema, config) = (manifest.config_schema.clone(), options.config.clone());
             blocking(move || {
                 let config = serde_json::from_slice(&config).unwrap_or_default();
-                Ok(config::check(schema.as_ref(), &config)?)
+                Ok(orlop_config_schema::check(schema.as_ref(), &config)?)
             })
             .await?;
         }
@@ -393,7 +393,7 @@ fn verify(
     let signed_by = policy.signatures().check(object, &spec.source, digest, signature.as_deref())?;
     let manifest = orlop_plugin::manifest_of(module)?;
     sections::check(&manifest)?;
-    manifest.config_schema.as_ref().map_or(Ok(()), config::check_schema)?;
+    manifest.config_schema.as_ref().map_or(Ok(()), orlop_config_schema::check_schema)?;
     for (path, text, is) in [
         ("kind", spec.kind.as_str(), manifest.kind.as_str()),
         ("world", spec.world.as_str(), manifest.world.as_str()),

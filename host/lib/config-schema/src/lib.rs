@@ -4,7 +4,8 @@
 //! as are features that give a small schema unbounded cost: references, each of which can double the work, and the
 //! `unevaluated` keywords, which repeat work at each level. Patterns are matched in linear time.
 //!
-//! This file must not depend on the rest of the crate, because the fuzzer includes it.
+//! This is the only crate that uses `jsonschema`, whose generic code is compiled into the crate that calls it.
+#![forbid(unsafe_code)]
 
 use serde_json::Value;
 
