@@ -2,8 +2,8 @@
 
 use crate::shell::{output, root, run, step, which};
 use crate::tools::Tool;
-use anyhow::Result;
-use std::path::PathBuf;
+use anyhow::{Context, Result};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The release of cargo-deny that is installed if there is none.
@@ -16,15 +16,32 @@ pub(crate) fn check() -> Result<()> {
     let program = cargo_deny()?;
     step("checking the dependencies");
     let mut checks = vec!["licenses", "bans", "sources"];
-    match output(
-        Command::new("timeout").arg(FETCH_TIMEOUT).arg(&program).args(["fetch", "db"]).current_dir(root()),
-    ) {
-        Ok(_) => checks.push("advisories"),
+    match fetch_advisories(&program) {
+        Ok(()) => checks.push("advisories"),
         Err(_) => eprintln!(
             "warning: the RustSec advisory database is not reachable, so advisories were not checked"
         ),
     }
-    run(Command::new(&program).args(["--workspace", "--locked", "check"]).args(&checks).current_dir(root()))?;
+    deny(&program, checks)
+}
+
+/// Checks advisories, and fails if their database cannot be reached.
+pub(crate) fn check_advisories() -> Result<()> {
+    let program = cargo_deny()?;
+    step("checking the dependencies for security advisories");
+    fetch_advisories(&program).context(
+        "cannot download the RustSec advisory database; to release without this check, pass --skip-advisories",
+    )?;
+    deny(&program, vec!["advisories"])
+}
+
+fn fetch_advisories(program: &Path) -> Result<()> {
+    let mut command = Command::new("timeout");
+    output(command.arg(FETCH_TIMEOUT).arg(program).args(["fetch", "db"]).current_dir(root())).map(drop)
+}
+
+fn deny(program: &Path, mut checks: Vec<&str>) -> Result<()> {
+    run(Command::new(program).args(["--workspace", "--locked", "check"]).args(&checks).current_dir(root()))?;
 
     // The Rego interpreter has its own workspace because it needs a banned feature. It uses only some of the licences.
     checks.retain(|check| *check != "bans");

@@ -10,9 +10,9 @@ mod system;
 
 use crate::architecture::Architecture;
 use crate::package::{self, Packing, VERSION, remove_directory, write};
-use crate::prerequisites;
 use crate::shell::{git, output, root, step, target};
 use crate::third_party::{self, Component};
+use crate::{dependencies, prerequisites};
 use anyhow::{Context, Result, ensure};
 use github::Repository;
 use std::collections::BTreeSet;
@@ -44,6 +44,9 @@ const SHIPPED_DIRECTORIES: [&str; 10] = [
     "wit",
 ];
 
+const ADVISORIES_SKIPPED: &str =
+    "warning: --skip-advisories: the dependencies of this release are not checked for security advisories";
+
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// The release's tag. It must match the version, and the working tree must be clean
@@ -61,6 +64,9 @@ pub(crate) struct Args {
     /// Use profile-guided optimization for this host's architecture. Builds twice, and needs root
     #[arg(long, conflicts_with = "binary")]
     pgo: bool,
+    /// Do not check the dependencies against the RustSec advisory database, such as on a host that cannot reach it
+    #[arg(long)]
+    skip_advisories: bool,
     /// Write to this new directory instead of replacing target/release-files
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
@@ -86,6 +92,12 @@ pub(crate) fn make(args: &Args) -> Result<()> {
     let repository = args.publish.then(Repository::origin).transpose()?;
     if let Some(repository) = &repository {
         repository.check(&commit)?;
+    }
+
+    if args.skip_advisories {
+        eprintln!("{ADVISORIES_SKIPPED}");
+    } else {
+        dependencies::check_advisories()?;
     }
 
     let mut platforms = Vec::new();
@@ -122,6 +134,10 @@ pub(crate) fn make(args: &Args) -> Result<()> {
     let files: Vec<_> = file_names(&out)?.iter().map(|name| out.join(name)).collect();
     for file in &files {
         println!("{}", file.display());
+    }
+    if args.skip_advisories {
+        // The first warning has scrolled away during the build.
+        eprintln!("{ADVISORIES_SKIPPED}");
     }
     repository.map_or(Ok(()), |repository| repository.publish(&notes, &files))
 }

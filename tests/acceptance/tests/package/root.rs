@@ -44,7 +44,7 @@ impl Root {
         let xtask = image.ancestors().nth(2).context("the target folder")?.join("debug/orlop-xtask");
         succeed(
             Command::new(xtask)
-                .args(["release", "--binary"])
+                .args(["release", "--skip-advisories", "--binary"])
                 .arg(binary()?)
                 .arg("--out")
                 .arg(this.0.path().join("release")),
