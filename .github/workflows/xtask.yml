@@ -53,10 +53,6 @@ jobs:
         with:
           fetch-depth: 0 # the upgrade tests build the previous release
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
-        with:
-          init-shell: none
-          post-cleanup: none
       - run: cargo xtask github prepare
       - name: cargo xtask ${{ inputs.arguments }}
         run: |

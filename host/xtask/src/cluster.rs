@@ -8,7 +8,7 @@ mod several;
 
 use crate::artifacts::Profile;
 use crate::shell::{output, root, run, step, target};
-use crate::{artifacts, image, prerequisites};
+use crate::{artifacts, image, prerequisites, tools};
 use anyhow::{Context, Result, bail, ensure};
 use process::Process;
 pub(crate) use several::Size;
@@ -22,15 +22,20 @@ const EXAMPLE: &str = "docs/examples/web.yaml";
 
 /// Installs prerequisites, builds and starts the cluster, and prints a summary.
 pub(crate) fn up(size: Size) -> Result<()> {
+    if !prerequisites::is_root()? {
+        // Report missing packages too, so that the next attempt succeeds.
+        if let Err(error) = prerequisites::packages_to_run() {
+            eprintln!("{error:#}");
+        }
+        bail!(
+            "running a node requires root. Run:\n\n    sudo -E env PATH=\"$PATH\" cargo xtask up\n\n\
+             For a cluster without root, see docs/getting-started/dev.md"
+        );
+    }
+
     prerequisites::packages_to_run()?;
     prerequisites::wasm_target()?;
     artifacts::quick_release()?;
-    if !prerequisites::is_root()? {
-        bail!(
-            "the build is complete, but running a node requires root. Run:\n\n    sudo -E env PATH=\"$PATH\" {} xtask up\n",
-            std::env::var("CARGO").unwrap_or_else(|_| "cargo".into())
-        );
-    }
 
     let server = Process::new(target().join("up"));
     let other = if size.is_one() { several::exists() } else { server.data().exists() };
@@ -156,7 +161,7 @@ fn summary(server: &Process, url: SocketAddr) -> Result<()> {
     println!();
     println!("Try next:");
     println!("  export KUBECONFIG={} ORLOP_DATA_DIR={}", kubeconfig.display(), server.data().display());
-    println!("  export PATH={}:$PATH", target().join("release").display());
+    println!("  export PATH={}:{}:$PATH", target().join("release").display(), tools::bin()?.display());
     println!("  kubectl scale deployment web --replicas=5 && kubectl get pods --watch");
     println!(
         "  kubectl get plugins                  # the scheduler plugins, controllers and admission checks"

@@ -3,33 +3,19 @@
 use crate::shell::{self, root, step};
 use crate::tools::Tool;
 use crate::{acceptance, prerequisites};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use std::env;
-use std::os::unix::fs::symlink;
-use std::path::Path;
 use std::process::Command;
 
 const ACTIONLINT: Tool = Tool::new("actionlint", "1.7.12");
 const SHELLCHECK: Tool = Tool::new("shellcheck", "0.11.0");
-const NODE: Tool = Tool { program: "node", package: "nodejs", version: "22" };
-
-/// Debian 12 has no nextest, its kubectl is version 1.20, and its Node.js is too old for Playwright.
-const TOOLS: [Tool; 4] = [
-    Tool::new("cargo-nextest", "0.9.132"),
-    Tool { program: "kubectl", package: "kubernetes-client", version: "1.34" },
-    NODE,
-    Tool { program: "npm", ..NODE },
-];
-
-/// Programs that the container image lacks, with their packages. Each command installs its other prerequisites.
-const PROGRAMS: [(&str, &str); 2] = [("modprobe", "kmod"), ("pgrep", "procps")];
 
 /// Where `xtask.yml` mounts the runner's SDKs for other languages.
 const UNUSED_SDKS: &str = "/unused-sdks";
 
 #[derive(clap::Subcommand)]
 pub(crate) enum Step {
-    /// Free disk space and install tools in a job's container, on a GitHub-hosted runner
+    /// Free disk space and set up a job's container, on a GitHub-hosted runner
     Prepare,
     /// Print the parts of the acceptance tier as a step output, for a job matrix
     Parts,
@@ -58,13 +44,8 @@ fn prepare() -> Result<()> {
     // The checkout's directory belongs to the runner's user, and the job runs as root.
     shell::run(shell::git().args(["config", "--system", "--add", "safe.directory"]).arg(root()))?;
 
-    prerequisites::programs(&PROGRAMS.map(|(program, package)| (program.to_owned(), package.to_owned())))?;
-    for tool in TOOLS {
-        let link = Path::new("/usr/local/bin").join(tool.program);
-        symlink(tool.install()?, &link).with_context(|| format!("cannot create {}", link.display()))?;
-    }
-
     // The kernel does not load this module on demand.
+    prerequisites::programs(&[("modprobe".to_owned(), "kmod".to_owned())])?;
     shell::run(Command::new("modprobe").arg("br_netfilter"))
 }
 

@@ -61,7 +61,7 @@ enum Command {
     Down,
     /// Install prerequisites, then run all checks and the main test tier
     Test {
-        /// Run everything in the fastest way for a one-off build, such as in CI
+        /// Turn off incremental compilation, which only costs time in a one-off build such as in CI
         #[arg(long, conflicts_with = "filter")]
         once: bool,
         /// Passed on to the test runner, such as the name of a test
@@ -119,7 +119,7 @@ enum Command {
 }
 
 fn main() -> ExitCode {
-    match run(Args::parse().command) {
+    match tools::extend_path().and_then(|()| run(Args::parse().command)) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("\nerror: {error:#}");
@@ -132,7 +132,7 @@ fn run(command: Command) -> Result<()> {
     match command {
         Command::Up { size } => cluster::up(size),
         Command::Down => cluster::down(),
-        Command::Test { once: true, .. } => timings::reported(suite::test_once),
+        Command::Test { once: true, .. } => suite::test_once(),
         Command::Test { filter, .. } => timings::reported(|| suite::test(&filter)),
         Command::Acceptance { list: true, .. } => acceptance::list(),
         Command::Acceptance { part, filter, .. } => timings::reported(|| acceptance::run(part, &filter)),

@@ -1,8 +1,12 @@
-//! Installs what a fresh Debian host lacks: the WebAssembly target and some packages.
+//! Installs what a fresh Debian host lacks: packages, [tools](crate::tools) and parts of the Rust toolchain.
+//!
+//! Without root or apt, one error names all missing programs.
 
-use crate::shell::{output, run, step, which};
-use anyhow::{Result, bail};
+use crate::shell::{output, root, run, step, which};
+use crate::tools;
+use anyhow::{Result, bail, ensure};
 use orlop_preflight::{WASM, has_wasm_target};
+use std::fs;
 use std::process::Command;
 
 /// A program and the Debian package that provides it.
@@ -11,6 +15,15 @@ struct Need<'a> {
     package: &'a str,
 }
 
+/// The example image has no libraries.
+const STATIC_BUSYBOX: &str = "busybox (statically linked)";
+const PIP: Need = Need { program: "python3 -m pip", package: "python3-pip" };
+const KUBECTL: Need = Need { program: "kubectl", package: "kubernetes-client" };
+
+/// The packages that [`orlop_preflight::install`] names correctly for every package manager.
+const PORTABLE: [&str; 10] =
+    ["clang", "curl", "gcc", "git", "iptables", "kmod", "kubernetes-client", "lld", "make", "runc"];
+
 /// Programs that the node and `up` need.
 const TO_RUN: &[Need] = &[
     Need { program: "cc", package: "gcc" },
@@ -18,8 +31,9 @@ const TO_RUN: &[Need] = &[
     Need { program: "iptables-restore", package: "iptables" },
     Need { program: "make", package: "make" },
     Need { program: "ip", package: "iproute2" },
-    Need { program: "busybox", package: "busybox-static" },
-    Need { program: "kubectl", package: "kubernetes-client" },
+    Need { program: "kill", package: "procps" },
+    Need { program: "modprobe", package: "kmod" },
+    Need { program: STATIC_BUSYBOX, package: "busybox-static" },
 ];
 
 /// Additional programs for the main test tier.
@@ -31,7 +45,7 @@ const TO_TEST: &[Need] = &[
     Need { program: "etcdctl", package: "etcd-client" },
     Need { program: "nft", package: "nftables" },
     Need { program: "conntrack", package: "conntrack" },
-    Need { program: "python3", package: "python3" },
+    Need { program: "git", package: "git" },
     Need { program: "curl", package: "curl" },
     Need { program: "nsenter", package: "util-linux" },
     Need { program: "ssh", package: "openssh-client" },
@@ -46,9 +60,11 @@ const TO_TEST: &[Need] = &[
     Need { program: "sqlite3", package: "sqlite3" },
     Need { program: "wg", package: "wireguard-tools" },
     Need { program: "wireguard-go", package: "wireguard-go" },
-    Need { program: "pip3", package: "python3-pip" },
-    Need { program: "node", package: "nodejs" },
-    Need { program: "npm", package: "npm" },
+    // Compilers of plugins in other languages.
+    Need { program: "clang", package: "clang" },
+    Need { program: "wasm-ld", package: "lld" },
+    Need { program: "python3 -m ensurepip", package: "python3-venv" },
+    PIP,
 ];
 
 /// Additional programs for the acceptance tier. Its parts install their large programs themselves.
@@ -57,9 +73,6 @@ const TO_ACCEPT: &[Need] = &[
     Need { program: "/usr/sbin/sshd", package: "openssh-server" },
     Need { program: "age", package: "age" },
     Need { program: "zstd", package: "zstd" },
-    // Compilers of plugins in other languages.
-    Need { program: "clang", package: "clang" },
-    Need { program: "wasm-ld", package: "lld" },
 ];
 
 /// Additional programs for the benchmarks.
@@ -68,12 +81,25 @@ const TO_BENCH: &[Need] =
 
 /// Installs the packages that `up` needs, or prints the command if the user lacks permission.
 pub(crate) fn packages_to_run() -> Result<()> {
-    install(&[TO_RUN])
+    let os_release = fs::read_to_string("/etc/os-release").unwrap_or_default();
+    if is_present(KUBECTL.program) || has_kubectl_package(has_apt(), &os_release) {
+        return install(&[TO_RUN, &[KUBECTL]]);
+    }
+
+    install(&[TO_RUN, &[PIP]])?;
+    tools::KUBECTL.provide()
 }
 
-/// Installs the packages that `test` needs, or prints the command if the user lacks permission.
+/// Installs the packages and tools that `test` needs, or prints the command if the user lacks permission.
 pub(crate) fn packages_to_test() -> Result<()> {
-    install(&[TO_RUN, TO_TEST])
+    install(&[TO_RUN, TO_TEST])?;
+    tools::provide_for_tests()?;
+
+    if ["rustfmt", "cargo-clippy"].iter().all(|program| starts(program)) {
+        return Ok(());
+    }
+    step("adding rustfmt and clippy");
+    run(Command::new("rustup").args(["component", "add", "rustfmt", "clippy"]).current_dir(root()))
 }
 
 /// Installs the packages that `acceptance` needs, or prints the command if the user lacks permission.
@@ -83,7 +109,13 @@ pub(crate) fn packages_to_accept() -> Result<()> {
 
 /// Installs the packages that `bench` needs, or prints the command if the user lacks permission.
 pub(crate) fn packages_to_bench() -> Result<()> {
-    install(&[TO_RUN, TO_TEST, TO_BENCH])
+    install(&[TO_RUN, TO_TEST, TO_BENCH])?;
+    tools::provide_for_tests()
+}
+
+/// Installs Python and pip, or prints the command if the user lacks permission.
+pub(crate) fn pip() -> Result<()> {
+    install(&[&[PIP]])
 }
 
 /// Installs the packages of those programs that are missing.
@@ -92,38 +124,95 @@ pub(crate) fn programs(all: &[(String, String)]) -> Result<()> {
 }
 
 fn install(lists: &[&[Need]]) -> Result<()> {
-    let missing: Vec<&str> =
-        lists.iter().copied().flatten().filter(|n| which(n.program).is_none()).map(|n| n.package).collect();
+    let missing: Vec<&Need> =
+        lists.iter().copied().flatten().filter(|need| !is_present(need.program)).collect();
     if missing.is_empty() {
         return Ok(());
     }
-    let packages = missing.join(" ");
-    if which("apt-get").is_none() {
-        bail!(
-            "these Debian packages are missing, and apt-get is not available: {packages}. Install their \
-             equivalents with your package manager, then try again"
+    ensure!(has_apt(), "{}", advice_without_apt(&missing, orlop_preflight::install));
+
+    let packages: Vec<&str> = missing.iter().map(|need| need.package).collect();
+    let names = packages.join(" ");
+    let by_hand = format!("sudo apt-get update && sudo apt-get install -y --no-install-recommends {names}");
+    ensure!(is_root()?, "some packages are missing. Install them, then try again:\n\n    {by_hand}\n");
+
+    step(&format!("installing Debian packages: {names}"));
+    if let Err(error) = apt_install(&packages) {
+        bail!("{error}\n\ncannot install the packages; try this command yourself:\n\n    {by_hand}\n");
+    }
+
+    for Need { program, package } in missing {
+        ensure!(
+            is_present(program),
+            "{program} is still missing after installing {package}; check whether another one is earlier on the PATH"
         );
     }
-    let by_hand =
-        format!("sudo apt-get update && sudo apt-get install -y --no-install-recommends {packages}");
-    if !is_root()? {
-        bail!("some packages are missing. Install them, then try again:\n\n    {by_hand}\n");
-    }
-    step(&format!("installing Debian packages: {packages}"));
+    Ok(())
+}
+
+fn apt_install(packages: &[&str]) -> Result<()> {
     let apt = || {
         let mut command = Command::new("apt-get");
         command.env("DEBIAN_FRONTEND", "noninteractive");
         // Packages such as docker-registry must not start a service of their own.
         command.env("RUNLEVEL", "1");
+        // A new host often runs its automatic upgrades first.
+        command.args(["-q", "-o", "DPkg::Lock::Timeout=300"]);
         command
     };
-    let args = ["install", "-y", "-q", "--no-install-recommends"];
-    let installed = run(apt().args(args).args(&missing))
-        .or_else(|_| run(apt().args(["update", "-q"])).and_then(|()| run(apt().args(args).args(&missing))));
-    if let Err(error) = installed {
-        bail!("{error}\n\ncannot install the packages; try this command yourself:\n\n    {by_hand}\n");
+    let install = || run(apt().args(["install", "-y", "--no-install-recommends"]).args(packages));
+
+    install().or_else(|_| run(apt().arg("update")).and_then(|()| install()))
+}
+
+/// Names every missing program, but only those packages whose names are known to be right on this distribution.
+fn advice_without_apt(missing: &[&Need], command: impl Fn(&[&str]) -> String) -> String {
+    let programs: Vec<&str> = missing.iter().map(|need| need.program).collect();
+    let advice = format!(
+        "these programs are missing: {}. Install them with your package manager, then try again",
+        programs.join(", ")
+    );
+
+    let known: Vec<&str> =
+        missing.iter().map(|need| need.package).filter(|name| PORTABLE.contains(name)).collect();
+    if known.is_empty() { advice } else { format!("{advice}. Start with:\n\n    {}\n", command(&known)) }
+}
+
+fn has_apt() -> bool {
+    which("apt-get").is_some()
+}
+
+/// Debian has a package of kubectl, but a derivative such as Ubuntu may not.
+fn has_kubectl_package(has_apt: bool, os_release: &str) -> bool {
+    !has_apt || os_release.lines().any(|line| line == "ID=debian")
+}
+
+fn is_present(program: &str) -> bool {
+    match program {
+        STATIC_BUSYBOX => which("busybox").and_then(|path| is_static(&fs::read(path).ok()?)) == Some(true),
+        _ if program.starts_with("python3 -m ") => starts(program),
+        _ => which(program).is_some(),
     }
-    Ok(())
+}
+
+/// Whether the command prints its version.
+fn starts(command: &str) -> bool {
+    output(Command::new("env").args(command.split(' ')).arg("--version").current_dir(root())).is_ok()
+}
+
+/// Whether an executable runs without a dynamic linker. `None` if it is not a little-endian ELF64 file.
+fn is_static(elf: &[u8]) -> Option<bool> {
+    const E_PHOFF: usize = 32;
+    const E_PHNUM: usize = 56;
+    const PHENTSIZE: usize = 56;
+    const PT_INTERP: [u8; 4] = 3_u32.to_le_bytes();
+
+    elf.strip_prefix(b"\x7fELF\x02\x01")?;
+    let offset = usize::try_from(u64::from_le_bytes(*elf.get(E_PHOFF..)?.first_chunk()?)).ok()?;
+    let count = u16::from_le_bytes(*elf.get(E_PHNUM..)?.first_chunk()?);
+
+    let mut headers = elf.get(offset..)?.chunks(PHENTSIZE).take(count.into());
+    Some(!headers.any(|header| header.starts_with(&PT_INTERP)))
 }
 
 /// Makes sure that Rust can build for WebAssembly.
@@ -132,10 +221,48 @@ pub(crate) fn wasm_target() -> Result<()> {
         return Ok(());
     }
     step(&format!("adding the Rust target {WASM}"));
-    run(Command::new("rustup").args(["target", "add", WASM]).current_dir(crate::shell::root()))
+    run(Command::new("rustup").args(["target", "add", WASM]).current_dir(root()))
 }
 
 /// Whether the process runs as root, which creating containers, networks and cgroups requires.
 pub(crate) fn is_root() -> Result<bool> {
     Ok(output(Command::new("id").arg("-u"))?.trim() == "0")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn apt_is_asked_for_kubectl_only_on_debian() {
+        assert!(has_kubectl_package(true, "VERSION_ID=\"12\"\nID=debian\n"));
+        assert!(!has_kubectl_package(true, "ID=ubuntu\nID_LIKE=debian\n"));
+        assert!(has_kubectl_package(false, "ID=fedora\n"));
+    }
+
+    #[test]
+    fn other_distributions_get_every_program_and_no_debian_package() {
+        let missing: Vec<&Need> = TO_RUN.iter().chain(TO_TEST).collect();
+        let advice = advice_without_apt(&missing, |packages| format!("dnf install {}", packages.join(" ")));
+
+        assert!(missing.iter().all(|need| advice.contains(need.program)), "{advice}");
+        assert!(advice.contains("dnf install gcc runc iptables make "), "{advice}");
+        for package in ["busybox-static", "iproute2", "procps", "etcd-server", "python3-venv"] {
+            assert!(!advice.contains(package), "{advice}");
+        }
+    }
+
+    #[test]
+    fn an_executable_with_an_interpreter_is_not_static() {
+        let mut elf = b"\x7fELF\x02\x01".to_vec();
+        elf.resize(64 + 2 * 56, 0);
+        elf[32] = 64;
+        elf[56] = 2;
+        assert_eq!(is_static(&elf), Some(true));
+
+        elf[64 + 56] = 3;
+        assert_eq!(is_static(&elf), Some(false));
+        assert_eq!(is_static(&elf[..40]), None);
+        assert_eq!(is_static(b"#!/bin/sh\n"), None);
+    }
 }

@@ -2,8 +2,9 @@
 //!
 //! The tools' versions and settings are in `sdk/`.
 
-use crate::shell::{git, output, root, run, step, target, which};
-use anyhow::{Result, ensure};
+use crate::shell::{git, output, root, run, step, target};
+use crate::{prerequisites, tools};
+use anyhow::Result;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -46,13 +47,10 @@ fn python_tools() -> PathBuf {
 }
 
 fn install() -> Result<()> {
-    ensure!(
-        which("pip3").and(which("npm")).is_some(),
-        "checking the SDKs requires pip and npm (Debian: apt-get install python3-pip nodejs npm)"
-    );
+    prerequisites::pip()?;
+    tools::NODE.provide()?;
 
-    let mut pip = Command::new("python3");
-    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--upgrade"]);
+    let mut pip = tools::pip_install();
     pip.args(["--requirement", "requirements.txt", "--target"]).arg(python_tools());
     install_if_changed("requirements.txt", &python_tools(), &mut pip)?;
 

@@ -210,6 +210,7 @@ fn summary(begin: Instant) -> Result<()> {
     let kubeconfig = process(FIRST).kubeconfig();
     println!("\nTry next:");
     println!("  export KUBECONFIG={}", kubeconfig.display());
+    println!("  export PATH={}:$PATH", crate::tools::bin()?.display());
     println!("  kubectl scale deployment web --replicas=9 && kubectl get pods -o wide --watch");
     println!("  cargo xtask down                     # removes the cluster");
     Ok(())
