@@ -244,7 +244,7 @@ impl Machines {
         let netns = File::open(self.lan.netns(at))?;
         let run = || {
             nix::sched::setns(netns, nix::sched::CloneFlags::CLONE_NEWNET)?;
-            let _ = rustls::crypto::ring::default_provider().install_default();
+            let _ = orlop_pki::crypto_provider().install_default();
             tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(work())
         };
         std::thread::scope(|scope| scope.spawn(run).join()).ok().context("the thread panicked")?

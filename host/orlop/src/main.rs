@@ -31,7 +31,7 @@ fn main() -> ExitCode {
 
 fn run(args: cli::Args) -> Result<ExitCode> {
     // This fails only if the same provider is already installed.
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = orlop_pki::crypto_provider().install_default();
     match args.command {
         cli::Command::Server(args) if args.node.dry_run => roles::master::dry_run(*args),
         cli::Command::Agent(args) if args.node.dry_run => roles::agent::dry_run(&args),

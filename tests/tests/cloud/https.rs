@@ -51,7 +51,7 @@ pub(crate) fn serve(
 ) -> Result<Server> {
     let made = rcgen::generate_simple_self_signed([name.to_owned()])?;
     let key = PrivateKeyDer::try_from(made.signing_key.serialize_der()).map_err(anyhow::Error::msg)?;
-    let tls = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+    let tls = ServerConfig::builder_with_provider(Arc::new(orlop_pki::crypto_provider()));
     let tls = tls.with_safe_default_protocol_versions()?.with_no_client_auth();
     let tls = Arc::new(tls.with_single_cert(vec![made.cert.der().clone()], key)?);
     let (listener, handle) = (listen(machines, at, 0)?, Arc::new(handle));

@@ -227,7 +227,7 @@ fn connector(pki: &Path) -> Result<TlsConnector> {
     let chain = CertificateDer::pem_file_iter(pki.join("admin.crt"))?.collect::<Result<_, _>>()?;
     let key = PrivateKeyDer::from_pem_file(pki.join("admin.key"))?;
 
-    let config = ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+    let config = ClientConfig::builder_with_provider(orlop_pki::crypto_provider().into())
         .with_safe_default_protocol_versions()?
         .with_root_certificates(roots)
         .with_client_auth_cert(chain, key)?;

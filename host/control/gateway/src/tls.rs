@@ -32,7 +32,7 @@ pub(crate) fn config(endpoint: &Endpoint) -> Result<ClientConfig, ClientError> {
         };
         return trust.config().map_err(ClientError::Tls);
     }
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(orlop_pki::crypto_provider());
     let algorithms = provider.signature_verification_algorithms;
     let pinned = Pinned { digest: fingerprint(&endpoint.fingerprint)?, algorithms };
     Ok(ClientConfig::builder_with_provider(provider)

@@ -46,8 +46,7 @@ fn read(secret: &Object) -> Result<CertifiedKey, CertificateError> {
         .filter(|all| !all.is_empty());
     let chain = chain.ok_or(CertificateError::NoCertificate)?;
     let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| CertificateError::NoKey)?;
-    CertifiedKey::from_der(chain, key, &rustls::crypto::ring::default_provider()).map_err(|error| match error
-    {
+    CertifiedKey::from_der(chain, key, &orlop_pki::crypto_provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => CertificateError::KeyMismatch,
         rustls::Error::InvalidCertificate(_) => CertificateError::Version,
         _ => CertificateError::KeyType,

@@ -121,6 +121,7 @@ pub(crate) fn listen(
 ) -> DropGuard {
     let cancel = cancel.child_token();
     let listener = Arc::new(Listener { served, port, tasks: tasks.clone(), cancel: cancel.clone() });
+    #[expect(deprecated, reason = "uses the provider of the process, and unlike its replacement cannot fail")]
     let mut tls = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(listener.clone());
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
     tasks.spawn(cancel.clone().run_until_cancelled_owned(listener.accept(socket, Arc::new(tls).into())));

@@ -127,10 +127,10 @@ async fn service(name: &str, port: u16, endpoints: usize) -> Vec<(&'static Gvr, 
     let spec = json!({"ipFamilies": ["IPv4"], "ports": [{"name": "web", "port": port, "protocol": "TCP"}]});
     let mut objects = vec![(&SERVICES, json!({"metadata": {"namespace": "a", "name": name}, "spec": spec}))];
     let key = Arc::new(rustls::sign::SingleCertAndKey::from(crate::tls::self_signed().unwrap()));
-    _ = rustls::crypto::ring::default_provider().install_default();
-    let tls = TlsAcceptor::from(Arc::new(
-        rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(key),
-    ));
+    _ = orlop_pki::crypto_provider().install_default();
+    let tls = rustls::ServerConfig::builder_with_provider(Arc::new(orlop_pki::crypto_provider()));
+    let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
+    let tls = TlsAcceptor::from(Arc::new(tls.with_cert_resolver(key)));
     for _ in 0..endpoints {
         let (listener, tls) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), tls.clone());
         let own = listener.local_addr().unwrap().port();

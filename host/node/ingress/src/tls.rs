@@ -1,7 +1,6 @@
 //! TLS to backends, and the certificate for hosts that have none.
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
@@ -15,14 +14,14 @@ pub(crate) fn self_signed() -> Option<Arc<CertifiedKey>> {
         parameters.distinguished_name.push(rcgen::DnType::CommonName, "Orlop Ingress Default Certificate");
         let chain = vec![parameters.self_signed(&key).ok()?.der().clone()];
         let key = PrivatePkcs8KeyDer::from(key.serialize_der()).into();
-        CertifiedKey::from_der(chain, key, &default_provider()).ok().map(Arc::new)
+        CertifiedKey::from_der(chain, key, &orlop_pki::crypto_provider()).ok().map(Arc::new)
     });
     KEY.clone()
 }
 
 /// Encrypts, but does not authenticate the server: nginx's default.
 pub(crate) fn client(is_http2: bool) -> Result<Arc<ClientConfig>, Error> {
-    let mut config = ClientConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ClientConfig::builder_with_provider(Arc::new(orlop_pki::crypto_provider()))
         .with_safe_default_protocol_versions()?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(Unverified))
@@ -68,7 +67,7 @@ impl ServerCertVerifier for Unverified {
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        let mut schemes = default_provider().signature_verification_algorithms.supported_schemes();
+        let mut schemes = orlop_pki::crypto_provider().signature_verification_algorithms.supported_schemes();
         schemes.push(SignatureScheme::ECDSA_NISTP521_SHA512);
         schemes
     }

@@ -9,7 +9,7 @@ use super::trust::{Roots, Strict};
 use arc_swap::ArcSwap;
 use orlop_apimachinery::UserInfo;
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature_with_raw_key};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
@@ -105,7 +105,7 @@ impl Clients {
         Ok(Self {
             roots: Arc::new(ArcSwap::from_pointee(Roots::new(ca, BTreeSet::new(), None)?)),
             generation: watch::Sender::new(0),
-            algorithms: ring::default_provider().signature_verification_algorithms,
+            algorithms: crate::crypto_provider().signature_verification_algorithms,
         })
     }
 
@@ -174,7 +174,7 @@ fn is_trusted_v1_certificate(roots: &Roots, certificate: &X509Certificate<'_>, n
     let valid = certificate.validity();
     let now = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
     let (signed, signature) = (certificate.tbs_certificate.as_ref(), &certificate.signature_value.data);
-    let algorithms = ring::default_provider().signature_verification_algorithms;
+    let algorithms = crate::crypto_provider().signature_verification_algorithms;
     (valid.not_before.timestamp()..=valid.not_after.timestamp()).contains(&now)
         && roots.authorities.iter().any(|ca| {
             X509Certificate::from_der(ca).is_ok_and(|(_, ca)| {

@@ -31,7 +31,7 @@ pub use node::{NodeCertificate, NodeKeys, NodeRequest};
 pub use server_trust::{InvalidBundle, ServerTrust};
 pub use sign::{Authority, SignError, Signer, Violation};
 pub use store::{STORE_GROUP, store_client};
-pub use tls::{NodeTls, Serving, mutual, trust_anyone, trusting};
+pub use tls::{NodeTls, Serving, crypto_provider, mutual, trust_anyone, trusting};
 pub use token::TokenIssuer;
 
 use arc_swap::ArcSwap;

@@ -6,7 +6,6 @@ use super::files::{read, write};
 use super::issue::{Leaf, Renewal, leaf};
 use super::{Keyring, Kind, Pair, Pki, PkiError, keyring, tls};
 use rcgen::ExtendedKeyUsagePurpose;
-use rustls::crypto::ring::default_provider;
 use rustls::pki_types::ServerName;
 use rustls::server::NoServerSessionStorage;
 use rustls::{ClientConfig, ServerConfig};
@@ -61,7 +60,7 @@ impl Pki {
     /// # Errors
     /// [`PkiError`]
     pub fn masters_tls(&self) -> Result<MastersTls, PkiError> {
-        let mut server = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        let mut server = ServerConfig::builder_with_provider(Arc::new(crate::crypto_provider()))
             .with_safe_default_protocol_versions()
             .map_err(PkiError::Tls)?
             .with_client_cert_verifier(self.masters.strict())

@@ -5,7 +5,7 @@
 
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{WantsClientCert, verify_server_cert_signed_by_trust_anchor, verify_server_name};
-use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
@@ -65,7 +65,7 @@ impl ServerTrust {
     /// # Errors
     /// The TLS library supports none of its own default protocol versions.
     pub fn builder(&self) -> Result<ConfigBuilder<ClientConfig, WantsClientCert>, Error> {
-        Ok(ClientConfig::builder_with_provider(Arc::new(ring::default_provider()))
+        Ok(ClientConfig::builder_with_provider(Arc::new(crate::crypto_provider()))
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(self.verifier())))
@@ -85,7 +85,7 @@ impl ServerTrust {
     }
 
     fn verifier(&self) -> Verifier {
-        let algorithms = ring::default_provider().signature_verification_algorithms;
+        let algorithms = crate::crypto_provider().signature_verification_algorithms;
         Verifier { trust: self.clone(), anchors: OnceLock::new(), algorithms }
     }
 }

@@ -104,11 +104,10 @@ async fn handshake(
 ) -> Result<(CertificateDer<'static>, Vec<CertificateDer<'static>>), std::io::Error> {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(der(ca)).unwrap();
-    let config =
-        rustls::ClientConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
-            .with_protocol_versions(&[version])
-            .unwrap()
-            .with_root_certificates(roots);
+    let config = rustls::ClientConfig::builder_with_provider(Arc::new(crate::crypto_provider()))
+        .with_protocol_versions(&[version])
+        .unwrap()
+        .with_root_certificates(roots);
     let config = match client {
         None => config.with_no_client_auth(),
         Some((certificate, key)) => {

@@ -4,8 +4,10 @@ use super::{Clients, Pair, PkiError};
 use arc_swap::ArcSwap;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption};
-use rustls::crypto::ring::{default_provider, sign::any_supported_type};
-use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::ring::sign::any_supported_type;
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
@@ -14,6 +16,15 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, DigitallySignedStruct, Error, ServerConfig, SignatureScheme};
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
+
+/// Returns the algorithms of every TLS configuration.
+#[expect(
+    deprecated,
+    reason = "ring has no post-quantum key exchange, but aws-lc would add minutes to each build"
+)]
+pub fn crypto_provider() -> CryptoProvider {
+    rustls::crypto::ring::default_provider()
+}
 
 /// The certificate that new connections present.
 #[derive(Debug)]
@@ -64,7 +75,7 @@ pub(super) fn server(
     current: Arc<Current>,
     clients: Arc<dyn ClientCertVerifier>,
 ) -> Result<Arc<ServerConfig>, PkiError> {
-    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+    let mut config = ServerConfig::builder_with_provider(Arc::new(crypto_provider()))
         .with_safe_default_protocol_versions()
         .map_err(PkiError::Tls)?
         .with_client_cert_verifier(clients)
@@ -79,7 +90,7 @@ pub(super) fn client(
     trusted: Option<&Clients>,
     current: Option<Arc<Current>>,
 ) -> Result<Arc<ClientConfig>, PkiError> {
-    let provider = Arc::new(default_provider());
+    let provider = Arc::new(crypto_provider());
     let verifier: Arc<dyn ServerCertVerifier> = match trusted {
         None => Arc::new(NoServerVerification(provider.signature_verification_algorithms)),
         Some(trusted) => trusted.strict(),

@@ -6,7 +6,6 @@ use super::server_trust::{ServerTrust, Verifier};
 use super::tls::certificates;
 use arc_swap::ArcSwap;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
@@ -33,7 +32,7 @@ pub(super) struct Roots {
 
 impl Roots {
     pub(super) fn new(pem: &str, revoked: BTreeSet<String>, before: Option<&Self>) -> Result<Self, PkiError> {
-        let provider = Arc::new(ring::default_provider());
+        let provider = Arc::new(crate::crypto_provider());
         let authorities = certificates(pem)?;
         let mut roots = rustls::RootCertStore::empty();
         for certificate in &authorities {

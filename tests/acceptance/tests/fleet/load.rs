@@ -91,7 +91,7 @@ pub(crate) fn under_load(
     address: Ipv4Addr,
     work: impl FnOnce() -> Result<()>,
 ) -> Result<Tally> {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = orlop_pki::crypto_provider().install_default();
     let read = |name: &str| fs::read_to_string(hosts.lib(0).join("orlop/pki").join(name));
     let admin = orlop_pki::Pair { certificate: read("admin.crt")?, key: read("admin.key")? };
     let mut tls = (*orlop_pki::mutual(&read("ca.crt")?, &admin)?).clone();

@@ -64,7 +64,7 @@ fn answer(path: &str, is_watch: bool) -> http::Response<StreamBody<Pieces>> {
 
 /// Starts a mock that trusts only the front proxy.
 async fn extension(f: &Fixture) -> Extension {
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(orlop_pki::crypto_provider());
     let mut roots = rustls::RootCertStore::empty();
     let ca = f.pki.front_proxy().ca().ca();
     roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();

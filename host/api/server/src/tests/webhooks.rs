@@ -43,7 +43,7 @@ fn tls(
     clients: Option<Arc<dyn rustls::server::danger::ClientCertVerifier>>,
 ) -> Arc<rustls::ServerConfig> {
     let key = PrivateKeyDer::from_pem_slice(key.serialize_pem().as_bytes()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = Arc::new(orlop_pki::crypto_provider());
     let builder = rustls::ServerConfig::builder_with_provider(provider);
     let builder = builder.with_safe_default_protocol_versions().unwrap();
     let builder = match clients {

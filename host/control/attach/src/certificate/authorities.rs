@@ -117,7 +117,7 @@ fn can_sign(ca: &Pair) -> bool {
     let Ok(certificate) = CertificateDer::from_pem_slice(ca.certificate.as_bytes()) else { return false };
     let Ok(key) = PrivateKeyDer::from_pem_slice(ca.key.as_bytes()) else { return false };
 
-    CertifiedKey::from_der(vec![certificate], key, &rustls::crypto::ring::default_provider()).is_ok()
+    CertifiedKey::from_der(vec![certificate], key, &orlop_pki::crypto_provider()).is_ok()
         && issue(ca, &[]).is_ok()
 }
 

@@ -27,8 +27,7 @@ impl Server {
     pub(super) async fn start(handler: impl Fn(&str, &str) -> Option<String> + Send + 'static) -> Self {
         let identity = rcgen::generate_simple_self_signed(["127.0.0.1".into(), "localhost".into()]).unwrap();
         let key = PrivateKeyDer::try_from(identity.signing_key.serialize_der()).unwrap();
-        let tls =
-            rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()));
+        let tls = rustls::ServerConfig::builder_with_provider(Arc::new(orlop_pki::crypto_provider()));
         let tls = tls.with_safe_default_protocol_versions().unwrap().with_no_client_auth();
         let tls = tls.with_single_cert(vec![identity.cert.der().clone()], key).unwrap();
         let acceptor = tokio_rustls::TlsAcceptor::from(Arc::new(tls));

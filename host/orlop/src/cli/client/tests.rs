@@ -8,7 +8,7 @@ use std::net::TcpListener;
 /// Starts a mock API server that responds to `count` requests with their `Authorization` header, and returns its URL.
 /// The path `/missing` gets a 404 status, and the token `expired` gets 401.
 fn mock_server(count: usize) -> String {
-    let _ = rustls::crypto::ring::default_provider().install_default();
+    let _ = orlop_pki::crypto_provider().install_default();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     std::thread::spawn(move || {

@@ -6,7 +6,7 @@ use super::show::printable;
 use anyhow::{Context, Result, anyhow};
 use orlop_apimachinery::json::text;
 use orlop_plugin::Inspection;
-use orlop_plugin_manager::object::{config, unpack};
+use orlop_plugin_manager::object::unpack;
 use orlop_plugin_manager::{access, manifest_names, sections};
 use std::io::Write;
 use std::path::Path;
@@ -31,7 +31,7 @@ pub(super) fn checked(file: &Path, bytes: Vec<u8>) -> Result<(Vec<u8>, Inspectio
         orlop_plugin::inspect(&wasm).with_context(|| format!("cannot load {}", file.display()))?;
     sections::check(&inspection.manifest).with_context(|| format!("cannot load {}", file.display()))?;
     let schema = inspection.manifest.config_schema.as_ref();
-    schema.map_or(Ok(()), config::check_schema).with_context(|| format!("cannot load {}", file.display()))?;
+    schema.map_or(Ok(()), orlop_config_schema::check_schema).with_context(|| format!("cannot load {}", file.display()))?;
     Ok((wasm, inspection))
 }
 

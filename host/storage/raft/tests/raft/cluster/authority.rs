@@ -7,7 +7,6 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio::net::TcpListener;
 use tokio_rustls::rustls::client::WebPkiServerVerifier;
-use tokio_rustls::rustls::crypto::ring::default_provider;
 use tokio_rustls::rustls::pki_types::pem::PemObject;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
@@ -49,7 +48,7 @@ impl Authority {
 
     pub(crate) fn transport(&self, listener: TcpListener, number: usize) -> PeerTransport {
         let Self([ca, leaf, key]) = self;
-        let provider = Arc::new(default_provider());
+        let provider = Arc::new(orlop_pki::crypto_provider());
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
         let roots = Arc::new(roots);
