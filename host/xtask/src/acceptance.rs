@@ -68,7 +68,7 @@ pub(crate) fn run(part: Option<String>, filter: &[String]) -> Result<()> {
 
 fn run_tests(part: &str, filter: &[String]) -> Result<()> {
     let threads = if PARALLEL.contains(&part) { suite::processors() } else { 1 };
-    let mut runner = suite::runner("acceptance", threads);
+    let mut runner = suite::runner("acceptance", threads)?;
     if part == FLEET {
         runner.env("ORLOP_PREVIOUS_BIN", releases::build(releases::PREVIOUS)?);
     }

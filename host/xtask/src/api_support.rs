@@ -19,7 +19,9 @@ fn registry_tests() -> Command {
 pub(crate) fn write() -> Result<()> {
     step("writing the generated pages in docs/reference");
     run(registry_tests().env(WRITE, "1"))?;
-    run(cargo().args(["test", "--quiet", "-p", "orlop", "--bin", "orlop", "reference::"]).env(WRITE, "1"))
+    run(cargo()
+        .args(["test", "--quiet", "-p", "orlop-commands", "--lib", "help::reference::"])
+        .env(WRITE, "1"))
 }
 
 /// Fails if a page about the API is out of date. The CLI reference needs the whole binary, so only the tests check it.

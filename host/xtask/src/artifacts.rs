@@ -207,15 +207,6 @@ pub(crate) fn shim_file(architecture: Architecture) -> PathBuf {
     directory().join(architecture.cross_target().unwrap_or_default()).join("orlop-shim")
 }
 
-/// Builds the binary for tests; needs [`embedded_files`].
-pub(crate) fn for_tests() -> Result<()> {
-    step("building orlop for the tests (the first build takes several minutes)");
-    // Use the features of the whole workspace, so that the tests do not compile any dependency twice.
-    precompile_with(cargo().args(["build", "--workspace"]))?;
-    step("linking orlop");
-    run(cargo().args(["build", "--workspace", "--bin", "orlop"]))
-}
-
 /// Builds the image for examples and tests.
 pub(crate) fn test_image() -> Result<()> {
     let busybox = which("busybox").context("busybox is missing: install Debian's package busybox-static")?;

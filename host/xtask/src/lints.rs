@@ -1,38 +1,54 @@
-//! Runs clippy, either separately or while cargo compiles the workspace for the tests.
+//! Runs clippy as the compiler of the workspace's crates, so that one build serves the tests and the lints.
 //!
-//! A separate run must compile the metadata of all dependencies again. A one-off build avoids that. For developers it
-//! would cost more than it saves, because cargo does not share output between builds with and without clippy.
+//! `cargo clippy` does not reuse a build, and would compile the metadata of all dependencies again.
 
-use crate::shell::{cargo, output, root, run, step};
+use crate::shell::{cargo, output, root};
 use anyhow::{Result, ensure};
+use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 
-/// Runs clippy separately.
-pub(crate) fn check() -> Result<()> {
-    step("running the lints");
-    run(cargo().args(["clippy", "--workspace", "--all-targets", "--", "-D", "warnings"]))
+/// Returns a cargo command that lints what it compiles. Cargo keeps the warnings, and repeats them in later builds.
+pub(crate) fn cargo_with_clippy(args: &[&str]) -> Result<Command> {
+    let sysroot = output(Command::new("rustc").args(["--print", "sysroot"]).current_dir(root()))?;
+    let driver = Path::new(sysroot.trim()).join("bin/clippy-driver");
+    ensure!(driver.is_file(), "{} is missing: `rustup component add clippy`", driver.display());
+
+    // A variable would also apply to the packages that tests build.
+    let wrapper = format!("--config=build.rustc-workspace-wrapper={:?}", driver.display().to_string());
+    let mut command = cargo();
+    command.args(args).arg(wrapper);
+    Ok(command)
 }
 
-/// Makes cargo lint while it compiles.
-#[derive(Clone)]
-pub(crate) struct Alongside {
-    wrapper: String,
+/// Runs a `cargo build` from [`cargo_with_clippy`], and fails if it has warnings.
+pub(crate) fn deny_warnings(build: &mut Command) -> Result<()> {
+    let warnings = warnings(&output(build.arg("--message-format=json"))?);
+    ensure!(warnings.is_empty(), "fix these warnings:\n\n{}", warnings.concat());
+    Ok(())
 }
 
-impl Alongside {
-    /// Finds clippy-driver.
-    pub(crate) fn new() -> Result<Self> {
-        let sysroot = output(Command::new("rustc").args(["--print", "sysroot"]).current_dir(root()))?;
-        let driver = Path::new(sysroot.trim()).join("bin/clippy-driver");
-        ensure!(driver.is_file(), "{} is missing: `rustup component add clippy`", driver.display());
-        Ok(Self { wrapper: format!("build.rustc-workspace-wrapper={:?}", driver.display().to_string()) })
-    }
+/// Returns the text of each distinct warning in cargo's JSON output.
+fn warnings(messages: &str) -> Vec<String> {
+    let mut warnings: Vec<String> = messages
+        .lines()
+        .filter_map(|line| serde_json::from_str::<Value>(line).ok())
+        .filter(|line| line["message"]["level"] == "warning")
+        .map(|line| line["message"]["rendered"].as_str().unwrap_or_default().to_owned())
+        .collect();
 
-    /// Adds the equivalent of `cargo clippy -- -D warnings` to a cargo command. It uses arguments rather than
-    /// variables, so the packages that tests build are not affected.
-    pub(crate) fn tell<'c>(&self, command: &'c mut Command) -> &'c mut Command {
-        command.args(["--config", &self.wrapper]);
-        command.env("CLIPPY_ARGS", "-D__CLIPPY_HACKERY__warnings__CLIPPY_HACKERY__")
+    // A library and its unit tests report the same ones.
+    warnings.sort();
+    warnings.dedup();
+    warnings
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn each_warning_is_reported_once() {
+        let warning = r#"{"reason":"compiler-message","message":{"level":"warning","rendered":"unused"}}"#;
+        let messages = [r#"{"reason":"compiler-artifact"}"#, warning, warning].join("\n");
+        assert_eq!(super::warnings(&messages), ["unused"]);
     }
 }

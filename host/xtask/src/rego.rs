@@ -1,7 +1,7 @@
 //! Builds and checks the Rego interpreter, which has its own workspace.
 
 use crate::artifacts::{self, write_if_changed};
-use crate::lints::Alongside;
+use crate::lints::cargo_with_clippy;
 use crate::progress;
 use crate::shell::{cargo, run, step, target};
 use anyhow::{Context, Result};
@@ -33,10 +33,9 @@ pub(crate) fn build() -> Result<()> {
 /// Runs clippy in an unoptimized build of the crate. Unlike `cargo clippy`, that reuses the dependencies of [`build`].
 pub(crate) fn lint() -> Result<()> {
     step("running the lints of the Rego interpreter");
-    let mut command = cargo();
-    command.args(["rustc", "--release", "--locked", "--crate-type=rlib"]).args(selection());
-    command.arg("--target-dir").arg(target_directory());
-    run(Alongside::new()?.tell(&mut command).args(["--", "-Copt-level=0"]))
+    let mut command = cargo_with_clippy(&["rustc", "--release", "--locked", "--crate-type=rlib"])?;
+    command.args(selection()).arg("--target-dir").arg(target_directory());
+    run(command.args(["--", "-Copt-level=0", "-Dwarnings"]))
 }
 
 pub(crate) fn formatter() -> Command {

@@ -1,64 +1,72 @@
 //! `test`, `verify` and `fix`.
 
 use crate::artifacts::Profile;
-use crate::lints::Alongside;
-use crate::shell::{cargo, run, step, which};
+use crate::lints::cargo_with_clippy;
+use crate::shell::{cargo, run, step};
 use crate::{
     api_support, artifacts, bindings, book, dependencies, golang, lints, prerequisites, rego, scripts, tidy,
 };
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use std::process::Command;
 use std::thread;
 
+/// Builds every target. `--all-targets` would also link test executables for the libraries that have no unit tests.
+const BUILD_ALL: &[&str] = &["build", "--workspace", "--bins", "--tests", "--examples", "--bench=*"];
+
 /// Installs prerequisites, then runs all checks and the main test tier. With a `filter`, runs only the matching tests.
 pub(crate) fn test(filter: &[String]) -> Result<()> {
-    prepare()?;
-    if filter.is_empty() {
-        verify()?;
+    if !filter.is_empty() {
+        prepare()?;
+        return tests(filter);
     }
-    tests(filter, None)
-}
 
-/// Installs and builds what the tests of both tiers need.
-pub(crate) fn prepare() -> Result<()> {
-    ensure!(prerequisites::is_root()?, "{ROOT}");
-    prerequisites::packages_to_test()?;
-    prerequisites::wasm_target()?;
-    artifacts::embedded()?;
-    artifacts::for_tests()
+    prepare_beside(static_checks)?;
+    step("building the tests");
+    run(&mut cargo_with_clippy(BUILD_ALL)?)?;
+
+    // A warning does not hide the results of the tests.
+    let tested = tests(&[]).and_then(|()| doc_tests());
+    match (tested, check_lints()) {
+        (Err(tests), Err(lints)) => bail!("{tests:#}\n\n{lints:#}"),
+        (tested, linted) => tested.and(linted),
+    }
 }
 
 /// Like [`test`] without a filter, for a host that builds the workspace only once.
 pub(crate) fn test_once() -> Result<()> {
+    run(Command::new(std::env::current_exe()?).arg("test").env("CARGO_INCREMENTAL", "0"))
+}
+
+/// Installs and builds what the tests of both tiers need.
+pub(crate) fn prepare() -> Result<()> {
+    prepare_beside(|| Ok(()))
+}
+
+/// Like [`prepare`], and runs `checks` while the plugins are built, because they use one CPU or wait for downloads.
+fn prepare_beside(checks: fn() -> Result<()>) -> Result<()> {
     ensure!(prerequisites::is_root()?, "{ROOT}");
     prerequisites::packages_to_test()?;
     prerequisites::wasm_target()?;
-    let lints = Alongside::new()?;
-    // The static checks use one CPU or wait for downloads, so the plugins are built meanwhile.
+
+    // With the features of the whole workspace, the tests do not compile any dependency again.
+    let build = || cargo_with_clippy(&["build", "--workspace"]);
     artifacts::embedded_beside(|| {
-        static_checks()?;
-        step("building the libraries, with their lints");
-        run(lints.tell(cargo().args(["build", "--workspace", "--lib"])))
+        checks()?;
+        step("building the libraries");
+        run(build()?.arg("--lib"))
     })?;
-    rego::lint()?;
-    artifacts::precompile_with(lints.tell(cargo().args(["build", "--workspace"])))?;
-    step("building the binary and the tests, with their lints");
-    run(lints.tell(cargo().args(["build", "--workspace", "--all-targets"])))?;
-    tests(&[], Some(&lints))
+    artifacts::precompile_with(&mut build()?)?;
+
+    step("linking orlop");
+    run(build()?.args(["--bin", "orlop"]))
 }
 
 const ROOT: &str = "the tests create containers and networks, which requires root; run them with sudo -E";
 
-/// Returns the test runner, with the paths of the artifacts. Plain `cargo test` ignores `profile`.
-pub(crate) fn runner(profile: &str, threads: usize) -> Command {
-    let mut command = cargo();
-    if which("cargo-nextest").is_some() {
-        command
-            .args(["nextest", "run", "--profile", profile])
-            .env("NEXTEST_TEST_THREADS", threads.to_string());
-    } else {
-        command.arg("test").env("RUST_TEST_THREADS", threads.to_string());
-    }
+/// Returns the test runner, with the paths of the artifacts.
+pub(crate) fn runner(profile: &str, threads: usize) -> Result<Command> {
+    let mut command = cargo_with_clippy(&["nextest", "run", "--profile", profile])?;
+    command.env("NEXTEST_TEST_THREADS", threads.to_string());
     // With the features of the whole workspace, no dependency is compiled twice.
     command.args(["--workspace", "--no-fail-fast"]);
     // CI sets this for the compiler, but the binary under test would read it too.
@@ -67,47 +75,45 @@ pub(crate) fn runner(profile: &str, threads: usize) -> Command {
     command.env("ORLOP_SHIM", artifacts::directory().join("orlop-shim"));
     command.env("ORLOP_PLUGINS", artifacts::directory().join("plugins"));
     command.env("ORLOP_TEST_IMAGE", artifacts::image_file());
-    command
+    Ok(command)
 }
 
 pub(crate) fn processors() -> usize {
     thread::available_parallelism().map_or(1, usize::from)
 }
 
-fn tests(filter: &[String], lints: Option<&Alongside>) -> Result<()> {
+fn tests(filter: &[String]) -> Result<()> {
     step("running the tests");
     // Most tests spend half of their time waiting for a server or a node.
-    let mut command = runner("default", processors() + processors().div_ceil(2).min(4));
+    let mut command = runner("default", processors() + processors().div_ceil(2).min(4))?;
     // This includes the unit tests. `--lib` would also build them for the crates that set `test = false`.
     command.args(["--exclude=orlop-acceptance", "--tests"]);
-    if let Some(lints) = lints {
-        lints.tell(&mut command);
-    }
-    if !filter.is_empty() && which("cargo-nextest").is_some() {
+    if !filter.is_empty() {
         command.arg("--ignore-default-filter");
     }
-    command.args(filter);
-    run(&mut command)?;
-    if !filter.is_empty() {
-        return Ok(());
-    }
+    run(command.args(filter))
+}
+
+fn doc_tests() -> Result<()> {
     step("running the examples in the documentation");
-    let mut command = cargo();
     // Only the SDK has doc tests. Selecting the binary and its tests too keeps the dependencies' features the same.
-    command.args(["test", "--doc", "-p", "orlop-sdk", "-p", "orlop", "-p", "orlop-tests"]);
-    if let Some(lints) = lints {
-        lints.tell(&mut command);
-    }
-    run(&mut command)
+    run(&mut cargo_with_clippy(&["test", "--doc", "-p", "orlop-sdk", "-p", "orlop", "-p", "orlop-tests"])?)
 }
 
 /// Checks formatting, lints and the workspace rules, without changing anything.
 pub(crate) fn verify() -> Result<()> {
     static_checks()?;
-    lints::check()?;
     prerequisites::wasm_target()?;
-    rego::lint()?;
+    step("building the workspace with clippy");
+    run(&mut cargo_with_clippy(BUILD_ALL)?)?;
+    check_lints()?;
     api_support::check()
+}
+
+fn check_lints() -> Result<()> {
+    step("checking the lints");
+    lints::deny_warnings(&mut cargo_with_clippy(BUILD_ALL)?)?;
+    rego::lint()
 }
 
 /// Runs the checks that need no compiler.
