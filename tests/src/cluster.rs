@@ -1,6 +1,9 @@
 //! A cluster of one server that runs the real binary, and is removed completely when it is dropped.
 
+mod cases;
 mod dev;
+
+pub use cases::Case;
 
 use crate::containerd::Containerd;
 use crate::host_dir::HostDir;
@@ -10,6 +13,7 @@ use std::fs::{self, File};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The timeout for the controllers to start.
@@ -63,8 +67,10 @@ pub struct Cluster {
     /// Set unless the runtime is the embedded one.
     pub containerd: Option<Containerd>,
     /// Unset for `orlop dev`.
-    netns: Option<NetNs>,
-    dir: HostDir,
+    netns: Option<Arc<NetNs>>,
+    dir: Arc<HostDir>,
+    /// Set for a [`Case`], which does not own the server.
+    case_namespace: Option<String>,
     /// The flags of the next start.
     pub args: Vec<String>,
     server: Option<Child>,
@@ -119,9 +125,10 @@ impl Cluster {
         let netns = NetNs::new()?;
         let mut cluster = Self {
             server_url: format!("https://{}:6443", netns.address()),
-            netns: Some(netns),
+            netns: Some(Arc::new(netns)),
             containerd: None,
-            dir,
+            dir: Arc::new(dir),
+            case_namespace: None,
             args: options.args,
             server: None,
             time_to_serve: Duration::ZERO,
@@ -164,14 +171,17 @@ impl Cluster {
     /// If the cluster is from [`Cluster::dev`].
     #[must_use]
     #[expect(clippy::expect_used, reason = "it is a mistake in the calling test")]
-    pub const fn netns(&self) -> &NetNs {
-        self.netns.as_ref().expect("`orlop dev` has no network namespace; use `Cluster::start`")
+    pub fn netns(&self) -> &NetNs {
+        self.netns.as_deref().expect("`orlop dev` has no network namespace; use `Cluster::start`")
     }
 
     /// Path of the administrator's kubeconfig.
     #[must_use]
     pub fn kubeconfig(&self) -> PathBuf {
-        self.dir().join("data/admin.kubeconfig")
+        match &self.case_namespace {
+            Some(namespace) => self.dir().join(format!("{namespace}.kubeconfig")),
+            None => self.dir().join("data/admin.kubeconfig"),
+        }
     }
 
     /// `https://address:port` of the API.
@@ -435,7 +445,7 @@ impl Drop for Cluster {
             let _ = server.kill();
             let _ = server.wait();
         }
-        if self.netns.is_none() {
+        if self.netns.is_none() || self.case_namespace.is_some() {
             return;
         }
         match self.try_orlop(&["reset"]) {

@@ -47,17 +47,15 @@ fn ready(c: &Cluster) -> Result<()> {
     c.kubectl(&["wait", "--for=condition=Ready", "pod/sleeper", "--timeout=60s"]).map(drop)
 }
 
-#[test]
-fn a_killed_container_is_restarted_and_a_killed_sandbox_rebuilt() -> Result<()> {
-    let c = Cluster::start()?;
+pub(crate) fn a_killed_container_is_restarted_and_a_killed_sandbox_rebuilt(c: &Cluster) -> Result<()> {
     c.apply(SLEEPER)?;
-    ready(&c)?;
-    let (first, pid) = process(&c, "sleeper")?;
+    ready(c)?;
+    let (first, pid) = process(c, "sleeper")?;
     kill9(pid)?;
     c.wait_for(&["pod", "sleeper"], "{.status.containerStatuses[0].restartCount}", "1")?;
     c.wait_for(&["pod", "sleeper"], "{.status.containerStatuses[0].lastState.terminated.exitCode}", "137")?;
-    ready(&c)?;
-    let (second, pid) = process(&c, "sleeper")?;
+    ready(c)?;
+    let (second, pid) = process(c, "sleeper")?;
     ensure!(first != second, "a restart makes a new container");
 
     // The shim holds the pod's sandbox.
@@ -66,7 +64,7 @@ fn a_killed_container_is_restarted_and_a_killed_sandbox_rebuilt() -> Result<()> 
         let id = c.jsonpath(&["pod", "sleeper"], "{.status.containerStatuses[0].containerID}")?;
         Ok((!id.is_empty() && !id.ends_with(&second)).then_some(()))
     })?;
-    ready(&c)?;
+    ready(c)?;
     ensure!(!std::path::Path::new(&format!("/proc/{pid}/exe")).exists(), "the old container is gone");
     Ok(())
 }

@@ -11,8 +11,28 @@ mod runtimes;
 mod streams;
 mod upkeep;
 
+use crate::workloads;
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Driver, eventually, on_both_drivers};
+use orlop_tests::{Cluster, Driver, cases, eventually, on_both_drivers};
+
+on_both_drivers!(cases_on_one_node);
+
+fn cases_on_one_node(driver: Driver) -> Result<()> {
+    let mut cases = Vec::from(cases![
+        streams::proxies_lead_to_servers_and_input_to_processes,
+        workloads::volumes::pods_get_directories_and_disks_of_their_node_or_are_told_why_not,
+        probes_decide,
+        exec_and_logs_stream,
+        restarts_back_off_and_logs_of_the_last_life_stay,
+        runtimes::a_container_restarts_by_its_own_rules_and_is_resized_and_debugged,
+        a_static_pod_is_mirrored,
+        files_environment_and_init_containers,
+    ]);
+    if driver == Driver::Runc {
+        cases.extend(cases![access::the_node_requires_authentication_and_authorization, a_port_is_forwarded]);
+    }
+    Cluster::on(driver, &[])?.run_cases(&cases)
+}
 
 fn pod(name: &str, spec: &str) -> String {
     let spec: String = spec.lines().map(|l| format!("  {l}\n")).collect();
@@ -64,8 +84,7 @@ fn logs_of(c: &Cluster, args: &[&str], wanted: &str) -> Result<String> {
     .with_context(|| format!("{:?}", c.try_kubectl(&all)))
 }
 
-fn files_environment_and_init_containers(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+fn files_environment_and_init_containers(c: &Cluster) -> Result<()> {
     c.kubectl(&[
         "create",
         "configmap",
@@ -123,12 +142,13 @@ volumes:
     ))?;
     c.wait_for(&["pod", "files"], "{.status.phase}", "Succeeded")?;
     let log = c.kubectl(&["logs", "files"])?;
+    let namespace = c.namespace();
     for wanted in [
         "b=one,two,",
-        "colour=blue token=s3cret name=files ns=default cpu=250 greeting=hi-files",
+        &format!("colour=blue token=s3cret name=files ns={namespace} cpu=250 greeting=hi-files"),
         "file=hello secret=s3cret",
         "ca=-----BEGIN CERTIFICATE-----",
-        "sa=default",
+        &format!("sa={namespace}"),
         "api=10.96.0.1:443",
         "\nfiles\n",
         "\n1234\n",
@@ -140,8 +160,7 @@ volumes:
     Ok(())
 }
 
-fn restarts_back_off_and_logs_of_the_last_life_stay(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+fn restarts_back_off_and_logs_of_the_last_life_stay(c: &Cluster) -> Result<()> {
     c.apply(&pod(
         "crasher",
         "containers: [{name: c, image: busybox, imagePullPolicy: Never, command: [sh, -c, 'echo life; exit 7']}]",
@@ -165,8 +184,7 @@ fn restarts_back_off_and_logs_of_the_last_life_stay(driver: Driver) -> Result<()
     Ok(())
 }
 
-fn probes_decide(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+fn probes_decide(c: &Cluster) -> Result<()> {
     c.apply(&pod(
         "probed",
         "containers:
@@ -174,15 +192,15 @@ fn probes_decide(driver: Driver) -> Result<()> {
   image: busybox
   imagePullPolicy: Never
   command: [sh, -c, 'touch /tmp/alive; sleep 3600']
-  livenessProbe: {exec: {command: [cat, /tmp/alive]}, periodSeconds: 1, failureThreshold: 1}
+  livenessProbe: {exec: {command: [cat, /tmp/alive]}, periodSeconds: 1, timeoutSeconds: 30, failureThreshold: 1}
   readinessProbe: {exec: {command: [cat, /tmp/ready]}, periodSeconds: 1}
   startupProbe: {exec: {command: ['true']}, periodSeconds: 1}",
     ))?;
     c.wait_for(&["pod", "probed"], "{.status.containerStatuses[0].started}", "true")?;
     c.wait_for(&["pod", "probed"], "{.status.conditions[?(@.type=='Ready')].status}", "False")?;
-    orlop_exec(&c, "probed", &["touch", "/tmp/ready"])?;
+    orlop_exec(c, "probed", &["touch", "/tmp/ready"])?;
     c.wait_for(&["pod", "probed"], "{.status.conditions[?(@.type=='Ready')].status}", "True")?;
-    orlop_exec(&c, "probed", &["rm", "/tmp/alive"])?;
+    orlop_exec(c, "probed", &["rm", "/tmp/alive"])?;
     c.wait_for(&["pod", "probed"], "{.status.containerStatuses[0].restartCount}", "1")?;
     eventually("the event", || {
         let events = c.kubectl(&["get", "events", "--field-selector=involvedObject.name=probed"])?;
@@ -214,25 +232,20 @@ async fn exec(c: &Cluster, pod: &str, command: &[&str], stdin: Option<&[u8]>) ->
     Ok((out, status.status.as_deref() == Some("Success")))
 }
 
-fn exec_and_logs_stream(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+fn exec_and_logs_stream(c: &Cluster) -> Result<()> {
     c.apply(&pod(
         "talker",
         "containers: [{name: c, image: busybox, imagePullPolicy: Never, command: [sh, -c, 'i=0; while true; do echo line $i; i=$((i+1)); sleep 0.2; done']}]",
     ))?;
     c.kubectl(&["wait", "--for=condition=Ready", "pod/talker", "--timeout=60s"])?;
-    let (out, ok) = orlop_exec(&c, "talker", &["sh", "-c", "echo out; exit 0"])?;
+    let (out, ok) = orlop_exec(c, "talker", &["sh", "-c", "echo out; exit 0"])?;
     ensure!(out == "out\n" && ok, "{out}");
-    let (_, ok) = orlop_exec(&c, "talker", &["sh", "-c", "exit 42"])?;
+    let (_, ok) = orlop_exec(c, "talker", &["sh", "-c", "exit 42"])?;
     ensure!(!ok, "an exit status other than 0 is a failure");
-    let (out, ok) = tokio::runtime::Runtime::new()?.block_on(exec(
-        &c,
-        "talker",
-        &["head", "-c", "6"],
-        Some(b"piped!"),
-    ))?;
+    let (out, ok) =
+        tokio::runtime::Runtime::new()?.block_on(exec(c, "talker", &["head", "-c", "6"], Some(b"piped!")))?;
     ensure!(out == "piped!" && ok, "{out}");
-    logs_of(&c, &["talker"], "line 3")?;
+    logs_of(c, &["talker"], "line 3")?;
     let tail = c.kubectl(&["logs", "talker", "--tail=1"])?;
     ensure!(tail.lines().count() == 1, "{tail}");
 
@@ -245,10 +258,8 @@ fn exec_and_logs_stream(driver: Driver) -> Result<()> {
 }
 
 /// Forwards a port as kubectl does: over SPDY, which newer versions tunnel through a WebSocket.
-#[test]
-fn a_port_is_forwarded() -> Result<()> {
+fn a_port_is_forwarded(c: &Cluster) -> Result<()> {
     use std::io::{BufRead, BufReader};
-    let c = Cluster::start()?;
     let web = pod(
         "web",
         "containers:
@@ -302,8 +313,7 @@ fn a_port_is_forwarded() -> Result<()> {
     checked
 }
 
-fn a_static_pod_is_mirrored(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+fn a_static_pod_is_mirrored(c: &Cluster) -> Result<()> {
     // An invalid manifest does not affect the others.
     let bad = "apiVersion: v1\nkind: Pod\nmetadata: {name: bad, annotations: see wiki}\n";
     std::fs::write(c.dir().join("manifests/bad.yaml"), bad)?;
@@ -313,23 +323,14 @@ fn a_static_pod_is_mirrored(driver: Driver) -> Result<()> {
         "containers: [{name: c, image: busybox, imagePullPolicy: Never, command: [sleep, '3600']}]",
     );
     std::fs::write(&file, format!("{keeper}\n---\n"))?;
-    c.wait_for(&["pod", "keeper-node-1"], "{.status.phase}", "Running")?;
-    let uid = c.jsonpath(&["pod", "keeper-node-1"], "{.metadata.uid}")?;
-    c.kubectl(&["delete", "pod", "keeper-node-1", "--grace-period=0", "--force"])?;
+    let mirror = ["-n", "default", "pod", "keeper-node-1"];
+    c.wait_for(&mirror, "{.status.phase}", "Running")?;
+    let uid = c.jsonpath(&mirror, "{.metadata.uid}")?;
+    c.kubectl(&["delete", "pod", "keeper-node-1", "-n", "default", "--grace-period=0", "--force"])?;
     eventually("a new mirror", || {
-        let now = c.jsonpath(&["pod", "keeper-node-1"], "{.metadata.uid}")?;
+        let now = c.jsonpath(&mirror, "{.metadata.uid}")?;
         Ok((!now.is_empty() && now != uid).then_some(()))
     })?;
     std::fs::remove_file(&file)?;
-    eventually("the mirror to go", || {
-        Ok(c.jsonpath(&["pod", "keeper-node-1"], "{.metadata.uid}")?.is_empty().then_some(()))
-    })
+    eventually("the mirror to go", || Ok(c.jsonpath(&mirror, "{.metadata.uid}")?.is_empty().then_some(())))
 }
-
-on_both_drivers!(
-    files_environment_and_init_containers,
-    restarts_back_off_and_logs_of_the_last_life_stay,
-    probes_decide,
-    exec_and_logs_stream,
-    a_static_pod_is_mirrored
-);

@@ -3,10 +3,11 @@
 mod jobs;
 mod quotas;
 mod sets;
-mod volumes;
+pub(crate) mod volumes;
 
-use anyhow::{Result, ensure};
-use orlop_tests::{Cluster, eventually, repository};
+use crate::crash;
+use anyhow::{Context, Result, ensure};
+use orlop_tests::{Cluster, cases, eventually, repository};
 
 const EXAMPLE: &str = "docs/examples/web.yaml";
 
@@ -15,8 +16,37 @@ fn example() -> String {
 }
 
 #[test]
-fn deployment_lifecycle() -> Result<()> {
-    let c = Cluster::start()?;
+fn cases_with_containers() -> Result<()> {
+    Cluster::start()?.run_cases(&cases![
+        sets::a_statefulset_keeps_its_order_and_its_names,
+        deployment_lifecycle,
+        jobs::a_flaky_job_completes_and_deleting_it_deletes_its_pods,
+        jobs::each_index_is_retried_separately,
+        crash::a_killed_container_is_restarted_and_a_killed_sandbox_rebuilt,
+        jobs::jobs_are_created_from_a_cron_job_by_schedule_and_manually,
+    ])
+}
+
+#[test]
+fn cases_on_a_simulated_node() -> Result<()> {
+    Cluster::dev(&["--nodes=1"])?.run_cases(&cases![
+        deleting_a_namespace_deletes_its_contents,
+        quotas::a_deployment_cannot_exceed_its_namespace_quota,
+        the_schema_explains_fields_and_rejects_unknown_ones,
+    ])
+}
+
+/// Waits until `kubectl describe` prints all of `wanted`. Events are written after the status.
+fn is_described(c: &Cluster, object: &str, wanted: &[&str]) -> Result<()> {
+    let mut described = String::new();
+    eventually(&format!("{wanted:?} in the description of {object}"), || {
+        described = c.kubectl(&["describe", object])?;
+        Ok(wanted.iter().all(|words| described.contains(words)).then_some(()))
+    })
+    .context(described)
+}
+
+fn deployment_lifecycle(c: &Cluster) -> Result<()> {
     let out = c.kubectl(&["apply", "-f", &example()])?;
     ensure!(out.contains("deployment.apps/web created") && out.contains("service/web created"), "{out}");
     let out = c.kubectl(&["rollout", "status", "deployment/web", "--timeout=60s"])?;
@@ -28,8 +58,7 @@ fn deployment_lifecycle() -> Result<()> {
     ensure!(out.contains("3/3"), "{out}");
     let out = c.kubectl(&["get", "pods", "-o", "wide"])?;
     ensure!(out.matches("Running").count() == 3 && out.contains("node-1"), "{out}");
-    let out = c.kubectl(&["describe", "deployment", "web"])?;
-    ensure!(out.contains("ScalingReplicaSet") && out.contains("3 available"), "{out}");
+    is_described(c, "deployment/web", &["ScalingReplicaSet", "3 available"])?;
 
     c.kubectl(&["scale", "deployment", "web", "--replicas=5"])?;
     c.wait_for(&["deployment", "web"], "{.status.readyReplicas}", "5")?;
@@ -67,9 +96,7 @@ fn deployment_lifecycle() -> Result<()> {
     })
 }
 
-#[test]
-fn deleting_a_namespace_deletes_its_contents() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+fn deleting_a_namespace_deletes_its_contents(c: &Cluster) -> Result<()> {
     c.kubectl(&["create", "namespace", "team"])?;
     eventually("the ServiceAccount", || {
         Ok(c.try_kubectl(&["-n", "team", "get", "sa", "default"])?.success.then_some(()))
@@ -138,9 +165,7 @@ fn an_unschedulable_pod_reports_the_reason() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn the_schema_explains_fields_and_rejects_unknown_ones() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+fn the_schema_explains_fields_and_rejects_unknown_ones(c: &Cluster) -> Result<()> {
     let out = c.kubectl(&["explain", "deployment.spec.strategy.rollingUpdate"])?;
     ensure!(out.contains("maxSurge") && out.contains("maxUnavailable"), "{out}");
     let out = c.kubectl(&["explain", "pod.spec.containers"])?;

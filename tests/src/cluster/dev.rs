@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 use std::fs::{self, File};
 use std::os::unix::fs::symlink;
 use std::process::{Command, Stdio};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 impl Cluster {
@@ -24,7 +25,8 @@ impl Cluster {
         let mut cluster = Self {
             containerd: None,
             netns: None,
-            dir,
+            dir: Arc::new(dir),
+            case_namespace: None,
             args: args.iter().map(|arg| (*arg).to_owned()).collect(),
             server: None,
             server_url: String::new(),

@@ -28,15 +28,15 @@ impl Caller<'_> {
     }
 }
 
-#[test]
-fn the_node_requires_authentication_and_authorization() -> Result<()> {
-    let c = Cluster::start()?;
-    let caller = Caller(&c);
+pub(super) fn the_node_requires_authentication_and_authorization(c: &Cluster) -> Result<()> {
+    let caller = Caller(c);
+    let namespace = c.namespace();
+    let plain_user = format!("system:serviceaccount:{namespace}:plain");
     c.apply(&pod(
         "web",
         "containers: [{name: c, image: busybox, imagePullPolicy: Never, command: [sh, -c, 'echo hello; sleep 3600']}]",
     ))?;
-    logs_of(&c, &["web"], "hello")?;
+    logs_of(c, &["web"], "hello")?;
 
     let of = |directory: &str, name: &str| {
         let directory = if directory.is_empty() {
@@ -54,25 +54,25 @@ fn the_node_requires_authentication_and_authorization() -> Result<()> {
     let role = |name: &str, resource: &str| -> Result<()> {
         let resource = format!("--resource={resource}");
         c.kubectl(&["create", "clusterrole", name, "--verb=get", &resource])?;
-        let (role, account) = (format!("--clusterrole={name}"), format!("--serviceaccount=default:{name}"));
+        let (role, account) =
+            (format!("--clusterrole={name}"), format!("--serviceaccount={namespace}:{name}"));
         c.kubectl(&["create", "clusterrolebinding", name, &role, &account])?;
         Ok(())
     };
     role("reader", "nodes/stats")?;
     role("operator", "nodes/proxy")?;
 
-    let (log, stats) = ("/containerLogs/default/web/c", "/stats/summary");
-    let exec = "/exec/default/web/c?command=id&output=1";
-    for path in [log, stats, exec, "/run/default/web/c?cmd=id", "/pods", "/healthz", "/metrics/resource"] {
+    let stats = "/stats/summary";
+    let log = &*format!("/containerLogs/{namespace}/web/c");
+    let exec = format!("/exec/{namespace}/web/c?command=id&output=1");
+    let run = format!("/run/{namespace}/web/c?cmd=id");
+    for path in [log, stats, &exec, &run, "/pods", "/healthz", "/metrics/resource"] {
         for nobody in [&[] as &[&str], &stranger, &["-H", "Authorization: Bearer x"]] {
             let (code, text) = caller.ask(10250, path, nobody)?;
             ensure!((code, text.as_str()) == (401, "Unauthorized"), "{path} {nobody:?}: {code} {text}");
         }
         let (code, text) = caller.ask(10250, path, &["-H", &plain])?;
-        ensure!(
-            code == 403 && text.contains("user=system:serviceaccount:default:plain"),
-            "{path}: {code} {text}"
-        );
+        ensure!(code == 403 && text.contains(&format!("user={plain_user}")), "{path}: {code} {text}");
     }
     for (path, who, wanted) in [
         (stats, &reader, 200),
@@ -99,7 +99,7 @@ fn the_node_requires_authentication_and_authorization() -> Result<()> {
     ensure!(caller.ask(6443, path, &admin)?.0 == 200);
     let credentials = [&stranger[..], &["-H", &plain]].concat();
     let (code, text) = caller.ask(6443, path, &credentials)?;
-    ensure!(code == 403 && text.contains("system:serviceaccount:default:plain"), "{code} {text}");
+    ensure!(code == 403 && text.contains(&plain_user), "{code} {text}");
 
     // The API server itself is authorized.
     let said = c.kubectl(&["exec", "web", "--", "echo", "hi"])?;

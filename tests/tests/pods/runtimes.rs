@@ -180,35 +180,29 @@ fn root_in_a_user_namespace_is_nobody_on_the_node() -> Result<()> {
     Ok(())
 }
 
-on_both_drivers!(a_container_restarts_by_its_own_rules_and_is_resized_and_debugged);
-
-fn a_container_restarts_by_its_own_rules_and_is_resized_and_debugged(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+pub(super) fn a_container_restarts_by_its_own_rules_and_is_resized_and_debugged(c: &Cluster) -> Result<()> {
     let rules = "restartPolicy: Never, restartPolicyRules: [{action: Restart, exitCodes: {operator: In, values: [42]}}]";
     let pod = sleeper("once", "", rules, "mkdir /dev/shm/ran && exit 42; exit 1");
     ensure!(c.try_apply(&pod.replace("In,", "Is,"))?.stderr.contains("exitCodes.operator"));
     c.apply(&pod)?;
     c.apply(&sleeper("p", "", "resources: {limits: {memory: 64Mi}}", "true"))?;
     c.wait_for(&["pod", "once"], "{.status.phase} {.status.containerStatuses[0].restartCount}", "Failed 1")?;
-    runs(&c, "p")?;
+    runs(c, "p")?;
     let patch = |subresource: &str, spec: serde_json::Value| {
         let (pki, mut curl) = (c.dir().join("data/pki"), c.command("curl"));
         curl.args(["-sSfk", "-XPATCH", "-HContent-Type: application/strategic-merge-patch+json", "--cert"])
             .arg(pki.join("admin.crt"))
             .arg("--key")
             .arg(pki.join("admin.key"));
-        let out = capture(
-            curl.arg("-d")
-                .arg(json!({"spec": spec}).to_string())
-                .arg(format!("{}/api/v1/namespaces/default/pods/p/{subresource}", c.server_url())),
-        )?;
+        let url = format!("{}/api/v1/namespaces/{}/pods/p/{subresource}", c.server_url(), c.namespace());
+        let out = capture(curl.arg("-d").arg(json!({"spec": spec}).to_string()).arg(url))?;
         ensure!(out.success, "{out:?}");
         Ok(())
     };
     patch("resize", json!({"containers": [{"name": "main", "resources": {"limits": {"memory": "128Mi"}}}]}))?;
     let limit = "cd /sys/fs/cgroup; cat memory.max || cat memory/memory.limit_in_bytes";
-    eventually("the new limit", || Ok((sh(&c, "p", limit)? == "134217728").then_some(())))?;
+    eventually("the new limit", || Ok((sh(c, "p", limit)? == "134217728").then_some(())))?;
     let debug = json!({"name": "d", "image": "busybox", "imagePullPolicy": "Never", "command": ["ps"], "targetContainerName": "main"});
     patch("ephemeralcontainers", json!({"ephemeralContainers": [debug]}))?;
-    super::logs_of(&c, &["p", "-c", "d"], "sleep 3600").map(drop)
+    super::logs_of(c, &["p", "-c", "d"], "sleep 3600").map(drop)
 }

@@ -1,7 +1,7 @@
 //! Access to a pod through the API server: proxies and standard input.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Driver, capture, eventually, on_both_drivers};
+use orlop_tests::{Cluster, capture, eventually};
 use std::fmt::Write;
 use std::fs::File;
 
@@ -35,8 +35,8 @@ metadata: {name: nobody}
 spec: {selector: {app: nobody}, ports: [{port: 80}]}
 ";
 
-fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+pub(super) fn proxies_lead_to_servers_and_input_to_processes(c: &Cluster) -> Result<()> {
+    let namespace = format!("/api/v1/namespaces/{}", c.namespace());
     c.apply(WEB)?;
     c.kubectl(&["wait", "--for=condition=Ready", "pod/web", "--timeout=60s"])?;
     eventually("the Service's endpoint", || {
@@ -46,7 +46,7 @@ fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> 
     for place in
         ["pods/web", "pods/web:8080", "pods/http:web:web", "services/web:http", "services/http:web:80"]
     {
-        let base = format!("/api/v1/namespaces/default/{place}/proxy");
+        let base = format!("{namespace}/{place}/proxy");
         let page = c.kubectl(&["get", "--raw", &base])?;
         ensure!(page == format!("<a href=\"{base}/below/\">below</a>\n"), "{place}: {page}");
         // The server redirects to the directory, and the client follows.
@@ -55,7 +55,7 @@ fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> 
     }
     // curl sends a Content-Length, without which this server does not read the body.
     let admin = |kind: &str| c.dir().join(format!("data/pki/admin.{kind}"));
-    let path = "/api/v1/namespaces/default/services/web:http/proxy/cgi-bin/echo?a=b%20c";
+    let path = format!("{namespace}/services/web:http/proxy/cgi-bin/echo?a=b%20c");
     let echo = capture(
         c.command("curl")
             .args(["-sSk", "--max-time", "20", "--data", "sent"])
@@ -66,7 +66,7 @@ fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> 
             .arg(format!("{}{path}", c.server_url())),
     )?;
     ensure!(echo.stdout == "POST a=b%20c\nsent", "{echo:?}");
-    let refused = c.try_kubectl(&["get", "--raw", "/api/v1/namespaces/default/services/nobody/proxy/"])?;
+    let refused = c.try_kubectl(&["get", "--raw", &format!("{namespace}/services/nobody/proxy/")])?;
     let words = "no endpoints available for service \"nobody\"";
     ensure!(!refused.success && refused.stderr.contains(words), "{refused:?}");
 
@@ -81,7 +81,8 @@ fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> 
         let mut command = c.command("timeout");
         command.args(["120", "kubectl", "run", name, "--image=busybox", "--image-pull-policy=Never"]);
         // containerd 1.6 drops the unread output of a container that exits, also from its log.
-        let cat: &[&str] = if driver == Driver::Runc { &["cat"] } else { &["sh", "-c", "cat; sleep 5"] };
+        let is_runc = c.args.iter().any(|arg| arg == "--runtime=runc");
+        let cat: &[&str] = if is_runc { &["cat"] } else { &["sh", "-c", "cat; sleep 5"] };
         command.args(["--restart=Never"]).args(flags).arg("--").args(cat).stdin(File::open(file)?);
         orlop_tests::capture(&mut command)
     };
@@ -95,5 +96,3 @@ fn proxies_lead_to_servers_and_input_to_processes(driver: Driver) -> Result<()> 
     ensure!(phase == "Running", "it goes on with its input open, and is {phase}");
     Ok(())
 }
-
-on_both_drivers!(proxies_lead_to_servers_and_input_to_processes);

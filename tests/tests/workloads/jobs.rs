@@ -1,5 +1,6 @@
 //! Jobs and CronJobs.
 
+use super::is_described;
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, eventually};
 
@@ -14,9 +15,7 @@ fn flaky(directory: &str) -> String {
     )
 }
 
-#[test]
-fn a_flaky_job_completes_and_deleting_it_deletes_its_pods() -> Result<()> {
-    let c = Cluster::start()?;
+pub(super) fn a_flaky_job_completes_and_deleting_it_deletes_its_pods(c: &Cluster) -> Result<()> {
     c.apply(&flaky(&c.dir().to_string_lossy()))?;
     c.apply(&format!(
         "apiVersion: batch/v1\nkind: Job\nmetadata: {{name: short}}\nspec:\n  ttlSecondsAfterFinished: 0\n  template:\n    spec: \
@@ -31,8 +30,7 @@ fn a_flaky_job_completes_and_deleting_it_deletes_its_pods() -> Result<()> {
     ensure!(counted == "3 1 {}", "{counted}");
     let out = c.kubectl(&["get", "job", "flaky", "--no-headers"])?;
     ensure!(out.contains("Complete") && out.contains("3/3"), "{out}");
-    let out = c.kubectl(&["describe", "job", "flaky"])?;
-    ensure!(out.contains("SuccessfulCreate") && out.contains("Job completed"), "{out}");
+    is_described(c, "job/flaky", &["SuccessfulCreate", "Job completed"])?;
     let held = c.jsonpath(&["pods"], "{.items[*].metadata.finalizers}")?;
     ensure!(!held.contains("job-tracking"), "{held}");
     eventually("the short Job to go with its pod", || {
@@ -55,9 +53,7 @@ fn a_flaky_job_completes_and_deleting_it_deletes_its_pods() -> Result<()> {
     eventually("the pods to go", || Ok(c.kubectl(&["get", "pods", "-o", "name"])?.is_empty().then_some(())))
 }
 
-#[test]
-fn each_index_is_retried_separately() -> Result<()> {
-    let c = Cluster::start()?;
+pub(super) fn each_index_is_retried_separately(c: &Cluster) -> Result<()> {
     c.apply(&format!(
         "apiVersion: batch/v1\nkind: Job\nmetadata: {{name: indexed}}\nspec:\n  completions: 3\n  parallelism: 3\n  \
          completionMode: Indexed\n  backoffLimitPerIndex: 1\n  template:\n    spec:\n      restartPolicy: Never\n      \
@@ -89,9 +85,7 @@ fn each_index_is_retried_separately() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn jobs_are_created_from_a_cron_job_by_schedule_and_manually() -> Result<()> {
-    let c = Cluster::start()?;
+pub(super) fn jobs_are_created_from_a_cron_job_by_schedule_and_manually(c: &Cluster) -> Result<()> {
     c.apply(&format!(
         "apiVersion: batch/v1\nkind: CronJob\nmetadata: {{name: tick}}\nspec:\n  schedule: '@every 2s'\n  timeZone: Europe/Berlin\n  \
          jobTemplate:\n    spec:\n      template:\n        spec: {{restartPolicy: OnFailure, containers: [{{{CONTAINER}, \

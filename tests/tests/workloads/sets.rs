@@ -1,5 +1,6 @@
 //! DaemonSets and StatefulSets.
 
+use super::is_described;
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, eventually};
 
@@ -37,10 +38,7 @@ fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
     ensure!(environment(&c, &["daemonset", "log"])?.is_empty(), "the template is the new one");
     let env = c.jsonpath(&pods, "{.items[*].spec.containers[0].env[*].name}")?;
     ensure!(env.is_empty(), "{env}");
-    eventually("the DaemonSet's Events", || {
-        let out = c.kubectl(&["describe", "daemonset", "log"])?;
-        Ok((out.contains("SuccessfulCreate") && out.contains("SuccessfulDelete")).then_some(()))
-    })?;
+    is_described(&c, "daemonset/log", &["SuccessfulCreate", "SuccessfulDelete"])?;
 
     let out = c.try_kubectl(&["drain", "node-0", "--timeout=30s"])?;
     ensure!(!out.success && out.stderr.contains("cannot delete DaemonSet-managed Pods"), "{out:?}");
@@ -59,9 +57,7 @@ fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
     })
 }
 
-#[test]
-fn a_statefulset_keeps_its_order_and_its_names() -> Result<()> {
-    let c = Cluster::start()?;
+pub(super) fn a_statefulset_keeps_its_order_and_its_names(c: &Cluster) -> Result<()> {
     c.apply(&format!(
         "apiVersion: apps/v1\nkind: StatefulSet\nmetadata: {{name: db}}\nspec:\n  replicas: 3\n  serviceName: db\n  \
          minReadySeconds: 1\n  selector: {{matchLabels: {{app: db}}}}\n  template:\n    metadata: {{labels: {{app: db}}}}\n    \

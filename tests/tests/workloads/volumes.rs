@@ -6,6 +6,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
+on_both_drivers!(a_statefulset_keeps_its_data_until_its_claim_is_deleted);
+
 fn a_statefulset_keeps_its_data_until_its_claim_is_deleted(driver: Driver) -> Result<()> {
     let mut c = Cluster::on(driver, &[])?;
     c.apply(&fs::read_to_string(repository().join("docs/examples/notes.yaml"))?)?;
@@ -50,8 +52,8 @@ impl Drop for Disk {
     }
 }
 
-fn pods_get_directories_and_disks_of_their_node_or_are_told_why_not(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+/// This must be the only case in its cluster that has PersistentVolumes.
+pub(crate) fn pods_get_directories_and_disks_of_their_node_or_are_told_why_not(c: &Cluster) -> Result<()> {
     let directory = c.dir().join("disk");
     fs::create_dir(&directory)?;
     fs::write(directory.join("image"), "raw ".repeat(1024))?;
@@ -119,8 +121,3 @@ fn pods_get_directories_and_disks_of_their_node_or_are_told_why_not(driver: Driv
     ensure!(directory.join("image").exists(), "the data of a volume went with its pod");
     Ok(())
 }
-
-on_both_drivers!(
-    a_statefulset_keeps_its_data_until_its_claim_is_deleted,
-    pods_get_directories_and_disks_of_their_node_or_are_told_why_not
-);
