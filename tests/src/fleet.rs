@@ -1,11 +1,12 @@
 //! A cluster with fake nodes: pods are bound to them, but never run.
 
+use crate::api::node_without_agent;
 use crate::fixture::Guard;
 use crate::profile::{until_logged, with_plugins, write};
 use crate::{Cluster, binary, capture};
 use anyhow::{Context, Result, ensure};
 use k8s_openapi::api::core::v1::{Event, Node, Pod, ServiceAccount};
-use kube::api::{ApiResource, DynamicObject, ListParams, Patch, PatchParams, PostParams};
+use kube::api::{ApiResource, DynamicObject, ListParams, PostParams};
 use kube::{Api, Client};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -39,7 +40,7 @@ impl Fleet {
         let fleet = Self { cluster, runtime, client };
         fleet.runtime.block_on(async {
             for i in 0..nodes {
-                fleet.node(&format!("fake-{i}")).await?;
+                fleet.add_node(&format!("fake-{i}")).await?;
             }
             let accounts: Api<ServiceAccount> = Api::default_namespaced(fleet.client.clone());
             let end = Instant::now() + crate::TIMEOUT;
@@ -52,19 +53,15 @@ impl Fleet {
         Ok(fleet)
     }
 
-    async fn node(&self, name: &str) -> Result<()> {
+    async fn add_node(&self, name: &str) -> Result<()> {
+        let labels = json!({ "kubernetes.io/hostname": name, "fleet": "1" });
+        let resources =
+            json!({ "cpu": "32", "memory": "256Gi", "pods": "500", "ephemeral-storage": "500Gi" });
+        let mut node = node_without_agent(name, &labels, &resources);
+        node["status"]["conditions"] = json!([{ "type": "Ready", "status": "True" }]);
+
         let nodes: Api<Node> = Api::all(self.client.clone());
-        let room = json!({ "cpu": "32", "memory": "256Gi", "pods": "500", "ephemeral-storage": "500Gi" });
-        let ready = json!({ "type": "Ready", "status": "True", "reason": "KubeletReady", "message": "",
-            "lastHeartbeatTime": "2030-01-01T00:00:00Z", "lastTransitionTime": "2026-01-01T00:00:00Z" });
-        let status = json!({ "capacity": room, "allocatable": room, "conditions": [ready] });
-        let node: Node = serde_json::from_value(json!({
-            "metadata": { "name": name, "labels": { "kubernetes.io/hostname": name, "fleet": "1" } },
-            "status": status,
-        }))?;
-        nodes.create(&PostParams::default(), &node).await?;
-        let status = Patch::Merge(json!({ "status": status }));
-        nodes.patch_status(name, &PatchParams::default(), &status).await?;
+        nodes.create(&PostParams::default(), &serde_json::from_value(node)?).await?;
         Ok(())
     }
 

@@ -5,6 +5,7 @@ mod objects;
 use anyhow::{Context, Result, bail, ensure};
 use objects::{Samples, Target};
 use orlop_apimachinery::json::{items, text};
+use orlop_tests::api::node_without_agent;
 use orlop_tests::{Cluster, eventually};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -55,8 +56,8 @@ fn no_list_or_map_of_a_tenant_blocks_a_neighbours_pod() -> Result<()> {
         cluster.kubectl(&["create", "namespace", namespace])?;
         cluster.wait_for(&["-n", namespace, "serviceaccount/default"], "{.metadata.name}", "default")?;
     }
-    let node = json!({"metadata": {"name": NODE, "labels": {"kubernetes.io/hostname": NODE}},
-        "status": {"allocatable": {"cpu": "8", "memory": "8Gi", "pods": "110"}}});
+    let resources = json!({"cpu": "8", "memory": "8Gi", "pods": "110"});
+    let node = node_without_agent(NODE, &json!({"kubernetes.io/hostname": NODE}), &resources);
     api.send("POST", "/api/v1/nodes", &node)?;
 
     let seed = env::var("ORLOP_SEED").map_or(Ok(1), |seed| seed.parse())?;

@@ -1,7 +1,9 @@
 //! The built-in plugins NodeLoad and Rebalancer pass their golden tests and work in a cluster.
 
 use anyhow::{Result, ensure};
+use orlop_tests::api::node_without_agent;
 use orlop_tests::{Cluster, Machines, Options, artifact, binary, capture, eventually, repository};
+use serde_json::json;
 use std::process::Command;
 
 #[test]
@@ -19,10 +21,9 @@ fn node_load_and_rebalancer_pass_their_golden_tests() -> Result<()> {
 #[test]
 fn node_load_prefers_a_measured_node_to_an_empty_one_without_metrics() -> Result<()> {
     let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
-    c.apply(
-        "apiVersion: v1\nkind: Node\nmetadata: {name: silent}\n\
-         status: {allocatable: {cpu: '10000', memory: 1000Ti, pods: '1000'}}\n",
-    )?;
+    let resources = json!({"cpu": "10000", "memory": "1000Ti", "pods": "1000"});
+    c.apply(&node_without_agent("silent", &json!({}), &resources).to_string())?;
+
     let mut created = 0;
     // The pod prefers the node without metrics, by a weight that only a measurement outweighs.
     let mut node_of_new_pod = || {

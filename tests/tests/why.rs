@@ -1,6 +1,7 @@
 //! `orlop why`, through every master, as an administrator and as a user with only the `edit` role.
 
 use anyhow::{Context, Result, ensure};
+use orlop_tests::api::node_without_agent;
 use orlop_tests::{Machines, Output, binary, capture, eventually, repository, succeed};
 use serde_json::{Value, json};
 use std::fs;
@@ -48,14 +49,11 @@ impl User<'_> {
 }
 
 /// Creates a node with eight GPUs, on which pods are placed but never run.
-fn gpu_node(m: &Machines, name: &str, taints: &str) -> Result<()> {
-    m.apply(
-        0,
-        &format!("apiVersion: v1\nkind: Node\nmetadata: {{name: {name}}}\nspec: {{taints: [{taints}]}}\n"),
-    )?;
-    let amounts = json!({"cpu": "8", "memory": "8Gi", "pods": "50", "nvidia.com/gpu": "8"});
-    let status = json!({"status": {"allocatable": amounts, "capacity": amounts}}).to_string();
-    m.kubectl(0, &["patch", "node", name, "--subresource=status", "--type=merge", "-p", &status]).map(drop)
+fn gpu_node(m: &Machines, name: &str, taints: Value) -> Result<()> {
+    let resources = json!({"cpu": "8", "memory": "8Gi", "pods": "50", "nvidia.com/gpu": "8"});
+    let mut node = node_without_agent(name, &json!({}), &resources);
+    node["spec"]["taints"] = taints;
+    m.apply(0, &node.to_string())
 }
 
 /// `metadata`, `spec` and `container` are further fields, each followed by a comma.
@@ -109,8 +107,8 @@ fn why_explains_pods_through_any_master_and_keeps_other_tenants_private() -> Res
         m.kubectl(0, &line.split(' ').collect::<Vec<_>>())?;
     }
     install_gang(&User(&m, 0, admin(&m, 0)))?;
-    gpu_node(&m, "gpu-1", "")?;
-    gpu_node(&m, "gpu-2", "{key: dedicated, value: rivals, effect: NoSchedule}")?;
+    gpu_node(&m, "gpu-1", json!([]))?;
+    gpu_node(&m, "gpu-2", json!([{"key": "dedicated", "value": "rivals", "effect": "NoSchedule"}]))?;
     gpu_pod(&m, "rivals/their-job", 2, "nodeName: gpu-1,")?;
     m.wait_for(0, &["pod", "their-job", "-n", "rivals"], "{.spec.nodeName}", "gpu-1")?;
     gpu_pod(&m, "train", 8, "")?;

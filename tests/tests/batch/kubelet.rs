@@ -1,10 +1,14 @@
 //! A fake node, which makes the API requests of a kubelet.
+//!
+//! Unlike the simulated nodes of `orlop dev`, it acts in rounds, can be disconnected or rebooted, and records what each
+//! container did, so that the checks do not depend on the server's own statuses.
 
 use super::container::{Cause, Container, seconds};
 use super::objects::{find, is_terminal, name, node_name, number, text};
 use super::server::Server;
 use anyhow::Result;
 use jiff::Timestamp;
+use orlop_tests::api::node_without_agent;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -27,8 +31,7 @@ pub(super) struct Kubelet<'a> {
 impl<'a> Kubelet<'a> {
     pub(super) fn register(server: &'a Server, name: String, resource: &str, gpus: u64) -> Result<Self> {
         let capacity = json!({"cpu": "8", "memory": "8Gi", "pods": "110", resource: gpus.to_string()});
-        let status = json!({"capacity": capacity, "allocatable": capacity});
-        server.create(NODES, &json!({"metadata": {"name": name}, "status": status}))?;
+        server.create(NODES, &node_without_agent(&name, &json!({}), &capacity))?;
 
         let lease = json!({"holderIdentity": name, "leaseDurationSeconds": 40});
         server.create(LEASES, &json!({"metadata": {"name": name}, "spec": lease}))?;

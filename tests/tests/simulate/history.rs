@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::scheduler as fixture;
+use orlop_tests::api::node_without_agent;
 use orlop_tests::{Cluster, Options, eventually, plugin_cache};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ fn apply(c: &Cluster, items: impl IntoIterator<Item = Value>) -> Result<()> {
 fn node(number: u32) -> Value {
     let labels = json!({ "pool": "lab", "kubernetes.io/hostname": format!("lab-{number}"), "topology.kubernetes.io/zone": format!("z{}", number % 2) });
     let allocatable = json!({ "cpu": (8 + number % 3 * 8).to_string(), "memory": "64Gi", "pods": "50", "nvidia.com/gpu": (number % 2 * 4).to_string() });
-    json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": format!("lab-{number}"), "labels": labels }, "status": { "allocatable": allocatable } })
+    node_without_agent(&format!("lab-{number}"), &labels, &allocatable)
 }
 
 fn spec(limits: &Value) -> Value {
