@@ -7,6 +7,7 @@
 //! The hosts have their own processes and system directories, and their network is connected to nothing. Commands can
 //! therefore use the default paths and the addresses in the pages.
 
+use crate::kubectl::FAST_START;
 use crate::markdown::{self, Block};
 use crate::{ANY_DISK, artifact, binary, capture, plugin_cache, repository};
 use anyhow::{Context, Result, ensure};
@@ -94,6 +95,7 @@ fn isolated_shell(directory: &Path) -> Result<Command> {
         .env_clear()
         .env("PATH", std::env::var_os("PATH").unwrap_or_default())
         .env("ANY_DISK", ANY_DISK)
+        .env("KUBECTL_SETTINGS", FAST_START.map(|(name, value)| format!("{name}={value}")).join(" "))
         .env("BINARY", binary()?.canonicalize()?)
         .env("IMAGE", artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?)
         .env("PLUGIN_CACHE", plugin_cache()?)

@@ -2,11 +2,16 @@
 
 use std::process::Command;
 
+pub(crate) const FAST_START: [(&str, &str); 3] = [
+    // It exits before it needs much memory or a second CPU.
+    ("GOGC", "off"),
+    ("GOMAXPROCS", "1"),
+    // Each start parses the catalog of help texts, and the French one is nearly empty. Results and errors stay English.
+    ("LC_ALL", "fr_FR.UTF-8"),
+];
+
 /// Applies the settings to a command that runs kubectl.
 pub(crate) fn with_fast_start(mut kubectl: Command) -> Command {
-    // It exits before it needs much memory or a second CPU.
-    kubectl.env("GOGC", "off").env("GOMAXPROCS", "1");
-    // Each start parses the catalog of help texts, and the French one is nearly empty. Results and errors stay English.
-    kubectl.env("LC_ALL", "fr_FR.UTF-8");
+    kubectl.envs(FAST_START);
     kubectl
 }

@@ -147,6 +147,8 @@ main() {
     cp -r "$REPOSITORY/docs/examples" work/docs
     cp -r "$REPOSITORY/examples/prometheus" "$REPOSITORY/examples/batch" work
     cp "$IMAGE" work/busybox.tar
+    printf '#!/bin/sh\nexec env %s %s "$@"\n' "$KUBECTL_SETTINGS" "$(command -v kubectl)" >bin/kubectl
+    chmod +x bin/kubectl
     touch bin/orlop
     mount -n --bind -o ro "$BINARY" bin/orlop
     mount -n --bind -o ro /etc base/etc
