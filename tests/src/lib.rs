@@ -4,6 +4,8 @@
 #![forbid(unsafe_code)]
 
 pub mod api;
+pub mod attach;
+pub mod author;
 pub mod cluster;
 pub mod containerd;
 pub mod dra_driver;
@@ -11,7 +13,9 @@ pub mod fixture;
 pub mod fleet;
 pub mod guides;
 mod host_dir;
+pub mod install;
 mod kubectl;
+pub mod kubernetes;
 pub mod lan;
 pub mod machines;
 pub mod markdown;

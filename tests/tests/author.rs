@@ -2,10 +2,11 @@
 //! rollback, logs.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Output, binary, capture, eventually, repository};
+use orlop_tests::author::{configure, edit};
+use orlop_tests::{Cluster, Output, Running, binary, capture, eventually, succeed};
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 
 /// An author's shell environment.
 struct Author<'c> {
@@ -16,21 +17,11 @@ struct Author<'c> {
 impl Author<'_> {
     fn command(&self, arguments: &[&str]) -> Result<Command> {
         let binary = binary()?.canonicalize()?;
-        let root = repository().canonicalize()?;
         let mut command = match self.cluster {
             Some(cluster) => cluster.command(&binary),
             None => Command::new(&binary),
         };
-        command
-            .args(arguments)
-            .current_dir(&self.directory)
-            .env("ORLOP_SDK", root.join("plugins/sdk"))
-            // The real home directory, whose cargo registry already has everything that the SDK needs.
-            .env("HOME", std::env::var_os("HOME").unwrap_or_default())
-            .env("CARGO_TARGET_DIR", root.join("target/author"))
-            .env("CARGO_NET_OFFLINE", "true")
-            .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1") // The SDK is compiled again here, so keep that fast.
-            .env("CARGO_TERM_COLOR", "never");
+        configure(&mut command)?.args(arguments).current_dir(&self.directory);
         Ok(command)
     }
 
@@ -62,11 +53,7 @@ impl Author<'_> {
     }
 
     fn edit(&self, file: &str, from: &str, to: &str) -> Result<()> {
-        let path = self.directory.join(file);
-        let text = fs::read_to_string(&path)?;
-        ensure!(text.contains(from), "{file} lacks `{from}`:\n{text}");
-        fs::write(&path, text.replace(from, to))?;
-        Ok(())
+        edit(&self.directory.join(file), from, to)
     }
 }
 
@@ -99,29 +86,18 @@ fn every_rust_template_builds_and_passes_its_tests_unchanged() -> Result<()> {
         };
         says(&figures, hook)?;
         // The author's own tests, natively.
-        let tests = capture(
-            Command::new("cargo")
-                .args(["test", "--lib", "--quiet", "--offline"])
-                .current_dir(directory.path().join(&name))
-                .env("CARGO_TARGET_DIR", repository().canonicalize()?.join("target/author")),
+        let mut cargo = Command::new("cargo");
+        succeed(
+            configure(&mut cargo)?
+                .args(["test", "--lib", "--quiet"])
+                .current_dir(directory.path().join(&name)),
         )?;
-        ensure!(tests.success, "{kind}: cargo test failed:\n{}{}", tests.stdout, tests.stderr);
     }
     author.works(&["new", "my-cloud", "--kind", "cloud"])?;
     // The missing module is built first.
     says(&author.works(&["test", "my-cloud"])?, "1 passed, 0 failed")?;
     says(&author.fails(&["bench", "my-cloud"])?, "cloud plugins cannot be benchmarked")?;
     Ok(())
-}
-
-/// Records in the background.
-struct Recording(Child);
-
-impl Drop for Recording {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
 }
 
 fn pod(name: &str, level: u32) -> String {
@@ -212,7 +188,7 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
     c.kubectl(&["label", node.trim(), "disk-tier=5"])?;
     let record = ["plugin", "record", "disk-tier", "--seconds", "120", "--calls", "6", "-o", "tape.jsonl.gz"];
     let mut recording = author.command(&record)?;
-    let mut recording = Recording(recording.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?);
+    let mut recording = Running(recording.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?);
     eventually("the plugin to be opened for the recording", || {
         Ok(author.directory.join("tape.jsonl.gz").is_file().then_some(()))
     })?;

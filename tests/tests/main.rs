@@ -1,5 +1,6 @@
 //! The end-to-end tests of the main tier. They are one executable, because linking one takes seconds.
 
+mod attach;
 mod author;
 mod bad_input;
 mod batch;
@@ -12,10 +13,12 @@ mod doctor;
 mod examples;
 mod growth;
 mod guides;
+mod languages;
 mod life;
 mod machines;
 mod plugins;
 mod pods;
+mod readme;
 mod rebalancing;
 mod services;
 mod simulate;

@@ -1,8 +1,9 @@
 //! Runs each tutorial as a reader would: its commands in one shell, with their output compared to the documented one.
 
 use anyhow::{Context, Result, ensure};
+use orlop_tests::author::configure;
 use orlop_tests::markdown::{Block, blocks, fits};
-use orlop_tests::{Cluster, Machines, binary, capture, eventually, plugin_cache, repository, succeed};
+use orlop_tests::{Cluster, Machines, binary, capture, eventually, repository, succeed};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::fs;
@@ -74,27 +75,16 @@ fn compare(blocks: &[Block], seen: &str) -> Result<()> {
 
 /// Runs a tutorial that starts its own clusters with `orlop dev`, and compares.
 fn works(tutorial: &str) -> Result<()> {
-    const SHARE_CACHE: &str = r#"orlop() {
-        if [ "$1" = dev ]; then set -- dev --plugin-cache "$PLUGIN_CACHE" "${@:2}"; fi
-        command orlop "$@"
-    }"#;
     let blocks = read(tutorial)?;
     let place = tempfile::tempdir()?;
 
     // Bash does not read ahead in a pipe, so the shell of `orlop dev` takes over until `exit`, as in a terminal.
-    fs::write(place.path().join("input"), format!("{SHARE_CACHE}\n{}", script(&blocks)))?;
-    let output = capture(
-        as_reader(&mut Command::new("bash"), place.path())?
-            .args(["-c", "cat input | bash"])
-            .env("PLUGIN_CACHE", plugin_cache()?)
-            // Commands outside that shell must not find the developer's cluster.
-            .env("KUBECONFIG", "/dev/null")
-            // The tutorials share their compiled dependencies.
-            .env("CARGO_TARGET_DIR", repository().canonicalize()?.join("target/author"))
-            .env("CARGO_NET_OFFLINE", "true")
-            .env("CARGO_PROFILE_RELEASE_OPT_LEVEL", "1") // The SDK is compiled again here, so keep that fast.
-            .env("CARGO_TERM_COLOR", "never"),
-    )?;
+    fs::write(place.path().join("input"), script(&blocks))?;
+    let mut shell = Command::new("bash");
+    configure(&mut shell)?.args(["-c", "cat input | bash"]).current_dir(&place).env("TMPDIR", place.path());
+    // Commands outside that shell must not find the developer's cluster.
+    shell.env("KUBECONFIG", "/dev/null").env("KUBECACHEDIR", place.path().join(".kube"));
+    let output = capture(&mut shell)?;
 
     println!("{}", output.stdout);
     ensure!(output.success, "the tutorial fails");

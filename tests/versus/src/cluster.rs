@@ -7,7 +7,6 @@ use anyhow::Result;
 use nix::time::ClockId;
 use std::time::{Duration, Instant};
 
-pub(crate) const API_PORT: u16 = 6443;
 /// Simulated nodes send no heartbeats, so both systems get a grace period that outlasts the run.
 pub(crate) const NODE_GRACE_SECONDS: u32 = 7200;
 

@@ -1,8 +1,9 @@
 //! Starts an Orlop master with all of its default components, including the node agent.
 
 use crate::client::{Client, Request};
-use crate::cluster::{API_PORT, Cluster, NODE_GRACE_SECONDS};
+use crate::cluster::{Cluster, NODE_GRACE_SECONDS};
 use crate::host::{ADDRESS, Host};
+use crate::kubernetes::API_PORT;
 use crate::{objects, process, wait};
 use anyhow::{Result, ensure};
 use serde_json::json;

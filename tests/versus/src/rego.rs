@@ -123,7 +123,7 @@ fn build_plugin(args: &Args, host: &Host) -> Result<()> {
 
 async fn start_opa(args: &Args, host: &mut Host) -> Result<()> {
     let directory = host.directory();
-    kubernetes::write_keys(directory)?;
+    kubernetes::write_credentials(directory, &[])?;
     fs::write(directory.join("policy.rego"), POLICY)?;
     fs::write(directory.join("webhook.rego"), include_str!("rego/webhook.rego"))?;
     fs::write(directory.join("data.json"), json!({"parameters": parameters()}).to_string())?;

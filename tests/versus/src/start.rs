@@ -5,8 +5,9 @@
 mod kubelet;
 
 use crate::client::{Client, Request};
-use crate::cluster::{API_PORT, Cluster};
+use crate::cluster::Cluster;
 use crate::host::{self, Host};
+use crate::kubernetes::API_PORT;
 use crate::options::{StartOptions, System};
 use crate::report::{Report, Sample};
 use crate::{kubernetes, objects, orlop, process, wait, workloads};

@@ -1,7 +1,7 @@
 //! An arm64 host under QEMU's software emulation, with Orlop from the Debian package.
 
 use anyhow::{Context, Result};
-use orlop_acceptance::{apt, cached};
+use orlop_tests::install::{apt, cached};
 use orlop_tests::{NetNs, Running, repository, succeed};
 use sha2::{Digest, Sha256};
 use std::path::PathBuf;

@@ -1,11 +1,11 @@
 //! The webhooks: their order, rules and exemptions, the rotation of their CA, and what fails while Orlop is down.
 
-use crate::cluster::{Cluster, NAMESPACE, Parts};
 use anyhow::{Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use orlop_acceptance::kubernetes::{JSON, MERGE};
 use orlop_plugin_fixtures::interpreter;
+use orlop_tests::attach::{Cluster, NAMESPACE, Parts};
 use orlop_tests::eventually;
+use orlop_tests::kubernetes::{JSON, MERGE};
 use serde_json::{Value, json};
 
 const PLUGINS: &str = "/apis/orlop.dev/v1/plugins";

@@ -6,10 +6,10 @@ mod load;
 mod release;
 mod templates;
 
-use crate::cluster::{Cluster, NAMESPACE, Parts};
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::kubernetes::{JSON, NODE};
+use orlop_tests::attach::{Cluster, NAMESPACE, Parts};
 use orlop_tests::eventually;
+use orlop_tests::kubernetes::{JSON, NODE};
 use release::{Helm, Release};
 use serde_json::{Value, json};
 use std::time::Instant;

@@ -1,10 +1,10 @@
 //! `orlop why`, `plugin logs` and `plugin record`, with one replica behind `pods/proxy` and one outside the cluster.
 
-use crate::cluster::{Cluster, NAMESPACE, Parts, User};
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::kubernetes::{JSON, MERGE};
 use orlop_plugin_fixtures::interpreter;
+use orlop_tests::attach::{Cluster, NAMESPACE, Parts, User};
 use orlop_tests::eventually;
+use orlop_tests::kubernetes::{JSON, MERGE};
 use serde_json::{Value, json};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";

@@ -1,9 +1,9 @@
 //! The CRDs, and who may write them while Orlop is up, down, uninstalled and reinstalled.
 
-use crate::cluster::{Cluster, Parts, User};
 use crate::example;
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::kubernetes::{JSON, MERGE};
+use orlop_tests::attach::{Cluster, Parts, User};
+use orlop_tests::kubernetes::{JSON, MERGE};
 use orlop_tests::{eventually, repository};
 use serde_json::{Value, json};
 

@@ -5,8 +5,6 @@
 
 mod admission;
 mod chart;
-mod cluster;
-mod controllers;
 mod diagnostics;
 mod guard;
 mod observe;

@@ -1,7 +1,7 @@
 //! `orlop attach observe` with a read-only ServiceAccount, and `orlop simulate` on its file.
 
-use crate::cluster::{Cluster, NAMESPACE, Parts, Process};
 use anyhow::{Result, ensure};
+use orlop_tests::attach::{Cluster, NAMESPACE, Parts, Process};
 use orlop_tests::eventually;
 use serde_json::{Value, json};
 

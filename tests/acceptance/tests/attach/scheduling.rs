@@ -1,10 +1,10 @@
 //! Orlop as a second scheduler, with only the documented permissions.
 
-use crate::cluster::{Cluster, Parts};
 use crate::example;
 use anyhow::{Result, ensure};
-use orlop_acceptance::kubernetes::MERGE;
+use orlop_tests::attach::{Cluster, Parts};
 use orlop_tests::eventually;
+use orlop_tests::kubernetes::MERGE;
 use serde_json::{Value, json};
 
 const PODS: &str = "/api/v1/namespaces/default/pods";

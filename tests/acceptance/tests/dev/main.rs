@@ -1,7 +1,7 @@
 //! Helm and kopf's own end-to-end tests, run by `orlop dev -- COMMAND` without privileges.
 
 use anyhow::{Result, ensure};
-use orlop_acceptance::{cached, conda};
+use orlop_tests::install::{cached, conda};
 use orlop_tests::{binary, plugin_cache, succeed};
 use std::path::{Path, PathBuf};
 use std::process::Command;

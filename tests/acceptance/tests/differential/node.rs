@@ -11,7 +11,7 @@ use crate::objects::{self, Object};
 use crate::report::Report;
 use crate::servers::{Both, Controllers, FEATURE_GATES, Server, Servers, both};
 use anyhow::{Context, Result, anyhow};
-use orlop_acceptance::kubernetes::{Kubelet, NODE};
+use orlop_tests::kubernetes::{Kubelet, NODE};
 use orlop_tests::{Driver, Options};
 use scenario::Scenario;
 use std::fs;

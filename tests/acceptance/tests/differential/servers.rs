@@ -1,12 +1,12 @@
 //! Orlop and Kubernetes' control plane, each in a network namespace without a route to anywhere else.
 
 use anyhow::{Context, Result, bail};
-use orlop_acceptance::kubernetes::{ControlPlane, isolate};
+use orlop_tests::kubernetes::{ControlPlane, isolate};
 use orlop_tests::{Cluster, Options};
 use serde_json::Value;
 use std::fs;
 
-pub(crate) use orlop_acceptance::kubernetes::{APPLY, Answer, JSON, MERGE, Server};
+pub(crate) use orlop_tests::kubernetes::{APPLY, Answer, JSON, MERGE, Server};
 
 /// Off in 1.34, and on by default in the version that Orlop implements.
 pub(crate) const FEATURE_GATES: &str = "--feature-gates=ContainerRestartRules=true,EnvFiles=true,HostnameOverride=true,\

@@ -1,7 +1,7 @@
 //! A Debian guest under QEMU's software emulation, its network, and the files that it is given.
 
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::{apt, cached};
+use orlop_tests::install::{apt, cached};
 use orlop_tests::{NetNs, Running, artifact, binary, repository, succeed, within};
 use sha2::{Digest, Sha256};
 use std::fs;

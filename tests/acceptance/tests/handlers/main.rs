@@ -2,7 +2,7 @@
 //! shell scripts, because they are the commands that a user would type.
 
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::{apt, conda};
+use orlop_tests::install::{apt, conda};
 use orlop_tests::{Machines, artifact, binary, repository, succeed};
 use std::path::Path;
 use std::process::Command;

@@ -17,8 +17,8 @@ s3.put_object_lock_configuration(Bucket='backups', ObjectLockConfiguration={'Obj
 
 #[test]
 fn backups_are_created_pruned_and_verified() -> Result<()> {
-    orlop_acceptance::apt(&["openssl", "python3-botocore"])?;
-    let programs = orlop_acceptance::conda("s3-servers", &["minio-server", "rclone"])?.join("bin");
+    orlop_tests::install::apt(&["openssl", "python3-botocore"])?;
+    let programs = orlop_tests::install::conda("s3-servers", &["minio-server", "rclone"])?.join("bin");
     let cluster = Cluster::start()?;
     let at = |name: &str| cluster.dir().join(name);
     ["certs", "minio", "rclone/backups"].into_iter().try_for_each(|name| fs::create_dir_all(at(name)))?;

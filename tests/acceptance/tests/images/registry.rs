@@ -12,7 +12,7 @@ const HTPASSWD: &str = "user:$2b$05$zvHrCDmwImW/CAnzAMqARO8M5fnVQlxVD8phJuTQyWS5
 
 #[test]
 fn a_private_registry_serves_an_unchanged_image_without_get_requests() -> Result<()> {
-    orlop_acceptance::apt(&["docker-registry", "skopeo", "openssl"])?;
+    orlop_tests::install::apt(&["docker-registry", "skopeo", "openssl"])?;
     let cluster = Cluster::start()?;
     let at = |name: &str| cluster.dir().join(name);
     fs::create_dir(at("certs"))?;

@@ -25,7 +25,7 @@ fn lower_directories(store: &Path, tag: &str) -> Result<String> {
 
 #[test]
 fn layers_unpack_as_with_containerd() -> Result<()> {
-    orlop_acceptance::apt(&["containerd", "python3"])?;
+    orlop_tests::install::apt(&["containerd", "python3"])?;
     let cluster = Cluster::on(Driver::Containerd, &[])?;
     let socket = cluster.containerd.as_ref().context("no containerd")?.socket();
     let script = repository().join("tests/acceptance/tests/images/layers.py");

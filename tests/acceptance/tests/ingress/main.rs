@@ -2,7 +2,7 @@
 //! dnsmasq and Unbound. The checks are shell scripts, because they are the commands that a user would type.
 
 use anyhow::{Result, ensure};
-use orlop_acceptance::{apt, conda};
+use orlop_tests::install::{apt, conda};
 use orlop_tests::{Cluster, Options, capture};
 
 /// Runs a script in the network namespace of a new cluster.

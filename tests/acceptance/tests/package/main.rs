@@ -3,7 +3,8 @@
 mod root;
 
 use anyhow::{Result, ensure};
-use orlop_acceptance::{DEV_AS_USER, apt};
+use orlop_acceptance::DEV_AS_USER;
+use orlop_tests::install::apt;
 use orlop_tests::{ANY_DISK, NetNs, repository, succeed};
 use root::Root;
 use std::process::Command;

@@ -1,7 +1,7 @@
 //! A researcher's programs on two nodes, submitted with `orlop queue submit` by a user who has only the role `edit`.
 
 use anyhow::Result;
-use orlop_acceptance::{apt, cached};
+use orlop_tests::install::{apt, cached};
 use orlop_tests::{guides, repository, succeed};
 use std::fs;
 use std::process::Command;

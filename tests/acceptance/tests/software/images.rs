@@ -1,7 +1,7 @@
 //! Builds the images: one Debian base layer, and a layer on it for each program from conda-forge or PyPI.
 
 use anyhow::Result;
-use orlop_acceptance::{apt, cached, conda};
+use orlop_tests::install::{apt, cached, conda};
 use orlop_tests::{repository, succeed};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};

@@ -2,7 +2,7 @@
 
 use crate::namespace::{Namespace, expect};
 use anyhow::{Result, ensure};
-use orlop_acceptance::apt;
+use orlop_tests::install::apt;
 use orlop_tests::{artifact, capture, succeed};
 
 /// The Service in `registry.yaml`.

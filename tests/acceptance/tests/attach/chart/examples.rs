@@ -2,10 +2,10 @@
 
 use super::release::Release;
 use super::{PODS, load};
-use crate::cluster::User;
 use crate::example;
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::kubernetes::MERGE;
+use orlop_tests::attach::User;
+use orlop_tests::kubernetes::MERGE;
 use orlop_tests::{eventually, repository};
 use serde_json::{Value, json};
 use std::fs;

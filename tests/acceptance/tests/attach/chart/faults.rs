@@ -3,11 +3,11 @@
 use super::examples::{REGISTRY, create_namespace};
 use super::load;
 use super::release::Release;
-use crate::cluster::NAMESPACE;
 use crate::example;
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::kubernetes::{JSON, MERGE};
+use orlop_tests::attach::NAMESPACE;
 use orlop_tests::fixture::Guard;
+use orlop_tests::kubernetes::{JSON, MERGE};
 use orlop_tests::{eventually, succeed};
 use serde_json::{Value, json};
 use std::fs;

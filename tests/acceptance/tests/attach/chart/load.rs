@@ -3,7 +3,7 @@
 use super::examples::{REGISTRY, create_namespace};
 use super::release::Release;
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::kubernetes::{JSON, Server};
+use orlop_tests::kubernetes::{JSON, Server};
 use orlop_tests::within;
 use serde_json::{Value, json};
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};

@@ -1,9 +1,9 @@
 //! A cluster with a kubelet, and the Helm release `orlop` in it.
 
-use crate::cluster::{Cluster, NAMESPACE};
 use anyhow::{Context, Result};
-use orlop_acceptance::conda;
-use orlop_acceptance::kubernetes::Kubelet;
+use orlop_tests::attach::{Cluster, NAMESPACE};
+use orlop_tests::install::conda;
+use orlop_tests::kubernetes::Kubelet;
 use orlop_tests::{artifact, binary, eventually, repository, succeed, within};
 use serde_json::Value;
 use std::ops::Deref;

@@ -1,48 +1,25 @@
 //! Runs `sdk/conformance` with each SDK, as an author would: `orlop plugin new`, `build` and `test`.
 
-use super::toolchains::{self, Toolchain};
-use super::{KINDS, plugin, works};
+use super::KINDS;
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{capture, repository};
+use orlop_tests::author::Project;
+use orlop_tests::{capture, repository, succeed};
 use serde_json::{Value, json};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
-use tempfile::TempDir;
 
-/// A new project, without its template's tests.
-struct Project {
-    directory: PathBuf,
-    tools: Option<Toolchain>,
-    _parent: TempDir,
+/// Creates a project without its template's tests.
+fn new(language: &str, kind: &str) -> Result<Project> {
+    let project = Project::new("conformance", kind, language)?;
+    fs::remove_dir_all(project.path("tests"))?;
+    Ok(project)
 }
 
-impl Project {
-    fn new(language: &str, kind: &str) -> Result<Self> {
-        let parent = tempfile::tempdir()?;
-        works(parent.path(), None, &["new", "conformance", "--kind", kind, "--lang", language])?;
-        let directory = parent.path().join("conformance");
-        fs::remove_dir_all(directory.join("tests"))?;
-
-        let tools = toolchains::for_template(language, &directory)?;
-        Ok(Self { directory, tools, _parent: parent })
-    }
-
-    /// Copies the contents of a directory of the suite into the project.
-    fn add(&self, part: &str) -> Result<()> {
-        let from = repository().join("sdk/conformance").join(part).join(".");
-        let copied = capture(Command::new("cp").arg("-RL").arg(from).arg(&self.directory))?;
-        ensure!(copied.success, "{copied:?}");
-        Ok(())
-    }
-
-    fn command(&self, arguments: &[&str]) -> Result<Command> {
-        plugin(&self.directory, self.tools.as_ref(), arguments)
-    }
-
-    fn run(&self, arguments: &[&str]) -> Result<String> {
-        works(&self.directory, self.tools.as_ref(), arguments)
-    }
+/// Copies the contents of a directory of the suite into a project.
+fn add(project: &Project, part: &str) -> Result<()> {
+    let from = repository().join("sdk/conformance").join(part).join(".");
+    succeed(Command::new("cp").arg("-RL").arg(from).arg(project.dir())).map(drop)
 }
 
 fn read_json(path: &Path) -> Result<Value> {
@@ -82,17 +59,16 @@ fn check_manifest(mut actual: Value, mut expected: Value) -> Result<()> {
 }
 
 fn check_kind(language: &str, kind: &str, source: &str) -> Result<()> {
-    let project = Project::new(language, kind)?;
-    let path = |name: &str| project.directory.join(name);
-    project.add(&format!("cases/{kind}"))?;
-    project.add(&format!("{language}/{kind}"))?;
-    let expected = read_json(&path("manifest.json"))?;
-    fs::remove_file(path("manifest.json"))?;
+    let project = new(language, kind)?;
+    add(&project, &format!("cases/{kind}"))?;
+    add(&project, &format!("{language}/{kind}"))?;
+    let expected = read_json(&project.path("manifest.json"))?;
+    fs::remove_file(project.path("manifest.json"))?;
 
-    project.run(&["build"])?;
-    check_manifest(read_json(&path("target/orlop/manifest.json"))?, expected)?;
+    project.plugin(&["build"])?;
+    check_manifest(read_json(&project.path("target/orlop/manifest.json"))?, expected)?;
 
-    let tested = capture(&mut project.command(&["test", "--log"])?)?;
+    let tested = capture(project.command("orlop")?.args(["plugin", "test", "--log"]))?;
     ensure!(tested.success, "{}{}", tested.stdout, tested.stderr);
     if kind == "controller" {
         let lines = tested.stderr.matches("publishing www").count();
@@ -100,9 +76,9 @@ fn check_kind(language: &str, kind: &str, source: &str) -> Result<()> {
     }
 
     if kind != "scheduler" {
-        fs::rename(path("crash.yaml"), path("tests/crash.yaml"))?;
-        project.run(&["test", "--update", "--accept-failures"])?;
-        let result = fs::read_to_string(path("tests/crash.expected.json"))?;
+        fs::rename(project.path("crash.yaml"), project.path("tests/crash.yaml"))?;
+        project.plugin(&["test", "--update", "--accept-failures"])?;
+        let result = fs::read_to_string(project.path("tests/crash.expected.json"))?;
         ensure!(result.contains("crash") && result.contains(&format!("{source}:")), "{result}");
     }
     Ok(())
@@ -114,21 +90,21 @@ fn check(language: &str, source: &str) -> Result<()> {
 
 /// Also checks that the build rejects each mistake, which is a line of code and a part of its error.
 fn check_interpreter(language: &str, source: &str, mistakes: &[(&str, &str)]) -> Result<()> {
-    let project = Project::new(language, "controller")?;
-    let file = project.directory.join(source);
+    let project = new(language, "controller")?;
+    let file = project.path(source);
     let template = fs::read_to_string(&file)?;
     let place = format!("{source}:{}", template.lines().count() + 1);
     for (code, message) in mistakes {
         fs::write(&file, format!("{template}{code}\n"))?;
-        let built = capture(&mut project.command(&["build"])?)?;
+        let built = capture(project.command("orlop")?.args(["plugin", "build"]))?;
         ensure!(
             !built.success && built.stderr.contains(message) && built.stderr.contains(&place),
             "{code}: {built:?}"
         );
     }
 
-    project.add(&format!("{language}/library"))?;
-    project.run(&["test"]).map(drop)
+    add(&project, &format!("{language}/library"))?;
+    project.plugin(&["test"]).map(drop)
 }
 
 #[test]
@@ -161,16 +137,14 @@ fn typescript() -> Result<()> {
 fn go() -> Result<()> {
     check("go", "plugin.go")?;
 
-    let project = Project::new("go", "controller")?;
-    project.add("go/library")?;
-    project.run(&["test"])?;
+    let project = new("go", "controller")?;
+    add(&project, "go/library")?;
+    project.plugin(&["test"]).map(drop)
+}
 
-    let tools = toolchains::golang(&project.directory)?;
-    let mut go = Command::new(tools.path.join("go"));
-    go.args(["test", "orlop.dev/sdk/..."]).envs(tools.environment).current_dir(&project.directory);
-    let tested = capture(&mut go)?;
-    ensure!(tested.success, "{}{}", tested.stdout, tested.stderr);
-    Ok(())
+#[test]
+fn go_unit_tests() -> Result<()> {
+    succeed(new("go", "controller")?.command("go")?.args(["test", "orlop.dev/sdk/..."])).map(drop)
 }
 
 #[test]

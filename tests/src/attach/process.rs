@@ -1,8 +1,8 @@
 //! An `orlop` command that runs as `nobody` on the control plane's host.
 
 use super::{Cluster, User};
+use crate::{Running, capture, eventually, succeed, within};
 use anyhow::{Result, bail, ensure};
-use orlop_tests::{Running, capture, eventually, succeed, within};
 use std::fs;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -11,7 +11,7 @@ use tempfile::NamedTempFile;
 const START_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// When it is dropped, the process is killed and the end of its log is printed.
-pub(crate) struct Process {
+pub struct Process {
     child: Running,
     command: Command,
     log: NamedTempFile,
@@ -41,21 +41,21 @@ impl Process {
     }
 
     /// The standard output and error of all its runs.
-    pub(crate) fn log(&self) -> Result<String> {
+    pub fn log(&self) -> Result<String> {
         Ok(fs::read_to_string(&self.log)?)
     }
 
-    pub(crate) fn wait(&mut self) -> Result<ExitStatus> {
+    pub fn wait(&mut self) -> Result<ExitStatus> {
         eventually("orlop to exit", || Ok(self.child.0.try_wait()?))
     }
 
-    pub(crate) fn kill(&mut self) -> Result<()> {
+    pub fn kill(&mut self) -> Result<()> {
         self.child.0.kill()?;
         self.wait().map(drop)
     }
 
     /// Sends SIGTERM, and expects exit code 0.
-    pub(crate) fn stop(&mut self) -> Result<()> {
+    pub fn stop(&mut self) -> Result<()> {
         succeed(Command::new("kill").arg(self.child.0.id().to_string()))?;
         let status = self.wait()?;
         ensure!(status.success(), "orlop stopped with {status}");
@@ -63,7 +63,7 @@ impl Process {
     }
 
     /// Kills the process if it still runs, and starts it again.
-    pub(crate) fn restart(&mut self) -> Result<()> {
+    pub fn restart(&mut self) -> Result<()> {
         self.kill()?;
         self.child = Running(self.command.spawn()?);
         self.wait_until_ready()

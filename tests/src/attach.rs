@@ -3,12 +3,12 @@
 mod process;
 mod user;
 
-pub(crate) use process::Process;
-pub(crate) use user::User;
+pub use process::Process;
+pub use user::User;
 
+use crate::kubernetes::{ControlPlane, JSON, MERGE};
+use crate::{binary, repository};
 use anyhow::{Context, Result, ensure};
-use orlop_acceptance::kubernetes::{ControlPlane, JSON, MERGE};
-use orlop_tests::{binary, repository};
 use serde_json::{Value, json};
 use std::fs::{self, Permissions};
 use std::ops::Deref;
@@ -16,7 +16,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::sync::atomic::{AtomicU16, Ordering};
 use tempfile::TempDir;
 
-pub(crate) const NAMESPACE: &str = "orlop-system";
+pub const NAMESPACE: &str = "orlop-system";
 const WEBHOOK_PORT: u16 = 9443;
 const HEALTH_PORT: u16 = 8081;
 /// Long enough for Kubernetes' components to keep their Leases while the API server restarts.
@@ -25,25 +25,25 @@ const ELECTION: [&str; 3] =
 
 /// The components that run. Each variant includes those before it.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
-pub(crate) enum Parts {
+pub enum Parts {
     ApiServer,
     Controllers,
     Scheduler,
 }
 
 /// Dereferences to the administrator.
-pub(crate) struct Cluster {
+pub struct Cluster {
     admin: User,
-    pub(crate) control_plane: ControlPlane,
+    pub control_plane: ControlPlane,
     /// Additional flags for the next start of kube-apiserver.
-    pub(crate) api_server_args: Vec<String>,
+    pub api_server_args: Vec<String>,
     replicas: AtomicU16,
     _directory: TempDir,
 }
 
 impl Cluster {
-    pub(crate) fn start(parts: Parts) -> Result<Self> {
-        let policy = repository().join("tests/acceptance/tests/attach/audit-policy.yaml");
+    pub fn start(parts: Parts) -> Result<Self> {
+        let policy = repository().join("tests/src/attach/audit-policy.yaml");
         let mut api_server_args = vec![
             format!("--audit-policy-file={}", policy.display()),
             "--audit-log-path=audit.log".to_owned(),
@@ -55,7 +55,7 @@ impl Cluster {
         let mut control_plane = ControlPlane::start(&borrowed(&api_server_args))?;
         if parts >= Parts::Controllers {
             // The nodes of `add_node` send no heartbeats.
-            let args = ["--root-ca-file=certs/apiserver.crt", "--node-monitor-grace-period=2h"];
+            let args = ["--node-monitor-grace-period=2h"];
             control_plane.start_controllers(&[&args[..], &ELECTION].concat())?;
         }
         if parts >= Parts::Scheduler {
@@ -73,12 +73,12 @@ impl Cluster {
     }
 
     /// Kills kube-apiserver, and starts it again.
-    pub(crate) fn restart_api_server(&mut self) -> Result<()> {
+    pub fn restart_api_server(&mut self) -> Result<()> {
         self.control_plane.start_api_server(&borrowed(&self.api_server_args))
     }
 
     /// Creates the namespace and the ServiceAccount, unless they exist.
-    pub(crate) fn service_account(&self, namespace: &str, name: &str) -> Result<User> {
+    pub fn service_account(&self, namespace: &str, name: &str) -> Result<User> {
         let accounts = format!("/api/v1/namespaces/{namespace}/serviceaccounts");
         self.ensure_exists("/api/v1/namespaces", namespace)?;
         self.ensure_exists(&accounts, name)?;
@@ -89,7 +89,7 @@ impl Cluster {
     }
 
     /// Adds a Ready node without a kubelet.
-    pub(crate) fn add_node(&self, name: &str, labels: &Value) -> Result<()> {
+    pub fn add_node(&self, name: &str, labels: &Value) -> Result<()> {
         let capacity = json!({"cpu": "4", "memory": "16Gi", "pods": "1000"});
         let status = json!({"capacity": capacity, "conditions": [{"type": "Ready", "status": "True"}]});
         self.create(
@@ -104,7 +104,7 @@ impl Cluster {
 
     /// Starts a replica with only the documented permissions, and waits until it is ready. The first replica serves the
     /// webhooks.
-    pub(crate) fn attach(&self, features: &str, args: &[&str]) -> Result<Process> {
+    pub fn attach(&self, features: &str, args: &[&str]) -> Result<Process> {
         let host = self.service_account(NAMESPACE, "orlop")?;
         self.apply(&self.orlop(&["attach", "permissions", "--enable", features])?)?;
         for phase in ["mutating", "validating"] {
@@ -127,12 +127,12 @@ impl Cluster {
     }
 
     /// Starts `orlop ARGS` in the background, without root.
-    pub(crate) fn spawn(&self, user: &User, args: &[&str]) -> Result<Process> {
+    pub fn spawn(&self, user: &User, args: &[&str]) -> Result<Process> {
         Process::start(self, user, args, None)
     }
 
     /// The API server's audit events for the requests of `orlop attach run`.
-    pub(crate) fn audit_events(&self) -> Result<Vec<Value>> {
+    pub fn audit_events(&self) -> Result<Vec<Value>> {
         let log = fs::read_to_string(self.control_plane.dir().join("audit.log"))?;
         let complete = log.split_inclusive('\n').filter(|line| line.ends_with('\n'));
         complete.map(|line| Ok(serde_json::from_str(line)?)).collect()

@@ -1,8 +1,9 @@
-//! The life of a controller under a host with minimal permissions, from `apply` to `uninstall`.
+//! `orlop attach` on a real kube-apiserver: the life of a controller under a host with minimal permissions, from
+//! `apply` to `uninstall`. The acceptance tier has the other scenarios.
 
-use crate::cluster::{Cluster, Parts};
 use anyhow::Result;
 use orlop_plugin_fixtures::controller::{constant, widgets};
+use orlop_tests::attach::{Cluster, Parts};
 use orlop_tests::eventually;
 use serde_json::{Value, json};
 

@@ -1,9 +1,9 @@
 //! A kubelet and its containerd. They have their own mount and PID namespaces, so nothing outlives them.
 
 use super::{ControlPlane, Server, without_proxy};
+use crate::containerd::Containerd;
+use crate::{NetNs, Running, artifact, eventually, succeed};
 use anyhow::{Context, Result, bail};
-use orlop_tests::containerd::Containerd;
-use orlop_tests::{NetNs, Running, artifact, eventually, succeed};
 use serde_json::json;
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -59,7 +59,7 @@ impl Kubelet {
             "apiVersion": "kubelet.config.k8s.io/v1beta1",
             "kind": "KubeletConfiguration",
             "containerRuntimeEndpoint": format!("unix://{}", containerd.socket().display()),
-            "authentication": {"x509": {"clientCAFile": directory.join("kubelet-client.crt")}},
+            "authentication": {"x509": {"clientCAFile": directory.join("ca.crt")}},
             "authorization": {"mode": "AlwaysAllow"},
             "clusterDNS": ["10.96.0.10"],
             "clusterDomain": "cluster.local",
