@@ -1,55 +1,32 @@
 //! The built-in plugins, their native code and the shim, which `cargo xtask` builds and `build.rs` embeds.
 
-use anyhow::{Context, Result, bail};
 use orlop_plugin::Precompiled;
 use orlop_plugin_manager::Builtins;
 use orlop_plugin_manager::object::EmbeddedModule;
-use std::fs;
-use std::path::{Path, PathBuf};
+use orlop_roles::embedded::Embedded;
 
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
-/// The interpreter that `orlop plugin build` puts into the module of a Rego project. A server does not use this copy.
-pub(crate) static REGO_INTERPRETER: EmbeddedModule =
-    EmbeddedModule::Compressed { frame: include!(concat!(env!("OUT_DIR"), "/rego.rs")), dictionary: &[] };
+pub(crate) fn contents() -> Embedded {
+    let rego = include!(concat!(env!("OUT_DIR"), "/rego.rs"));
 
-/// Returns the name and compressed core module of each built-in plugin.
-///
-/// # Errors
-/// If the binary was built without them.
-pub(crate) fn plugins() -> Result<Builtins> {
-    if PLUGINS.is_empty() || SHIM.is_empty() {
-        bail!(
-            "this binary was built without its plugins: build it with `cargo build --release`, or run `cargo xtask plugins` first"
-        );
+    Embedded {
+        plugins: PLUGINS,
+        precompiled: precompiled(),
+        rego_interpreter: EmbeddedModule::Compressed { frame: rego, dictionary: &[] },
+        shim: SHIM,
+        git_commit: env!("ORLOP_GIT_COMMIT"),
+        git_tree_state: env!("ORLOP_GIT_TREE_STATE"),
+        build_time: env!("ORLOP_BUILD_TIME"),
+        on_thread_start: crate::allocator::use_shared_arena,
     }
-    Ok(PLUGINS)
 }
 
 /// Returns the native code of the built-in plugins, unless the binary was built without it.
 #[expect(unsafe_code, reason = "native code must come from a trusted source")]
-pub(crate) fn precompiled() -> Option<Precompiled> {
+fn precompiled() -> Option<Precompiled> {
     // SAFETY: `build.rs` embeds the output of `orlop-precompile` with `include_bytes!`.
     (!PRECOMPILED.is_empty()).then(|| unsafe { Precompiled::new(PRECOMPILED) })
-}
-
-/// The file name includes the version, so running shims of another release keep their binary.
-pub(crate) fn shim_path(dir: &Path) -> PathBuf {
-    dir.join(format!("orlop-shim-{}", env!("CARGO_PKG_VERSION")))
-}
-
-/// Writes the pod shim to `dir` unless it is up to date, and returns its path.
-///
-/// # Errors
-/// If the directory cannot be written.
-pub(crate) fn extract_shim(dir: &Path) -> Result<PathBuf> {
-    let path = shim_path(dir);
-    if fs::read(&path).is_ok_and(|present| present == SHIM) {
-        return Ok(path);
-    }
-    fs::create_dir_all(dir).with_context(|| format!("cannot create {}", dir.display()))?;
-    orlop_durable::write(&path, SHIM, 0o755).with_context(|| format!("cannot write {}", path.display()))?;
-    Ok(path)
 }
 
 #[cfg(test)]
@@ -100,7 +77,7 @@ mod tests {
 
     #[test]
     fn the_embedded_modules_are_the_built_ones() {
-        let (embedded, built) = (super::plugins().unwrap(), orlop_plugin_fixtures::built_in());
+        let (embedded, built) = (super::PLUGINS, orlop_plugin_fixtures::built_in());
         assert_eq!(embedded.len(), built.len());
         for (name, module) in embedded {
             assert!(built.contains(&(name, &module.unpack().unwrap())), "{name}");

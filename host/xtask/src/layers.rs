@@ -27,7 +27,7 @@ const LAYERS: &[&[&str]] = &[
     ],
     &["host/api/devices", "host/api/responses", "host/ops/submit", "host/trust/pki"],
     &["host/api/client", "host/api/registry", "host/storage/store", "runtime/container", "runtime/plugin"],
-    &["host/api/cacher"],
+    &["host/api/cacher", "host/app/kubeconfig"],
     &["host/api/auth"],
     &["host/api/admission"],
     &["host/api/rest"],
@@ -61,6 +61,8 @@ const LAYERS: &[&[&str]] = &[
     &["host/control/plugin-manager", "host/ops/supervisor"],
     &["host/control/attach", "host/ops/simulator"],
     &["host/ops/dashboard", "host/ops/plugin-tools"],
+    &["host/app/roles"],
+    &["host/app/commands"],
     &["host/orlop", "host/xtask"],
 ];
 
@@ -73,6 +75,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("control", &["lib", "api", "trust"]),
     ("node", &["lib", "api", "trust"]),
     ("ops", &["lib", "storage", "api", "trust", "control"]),
+    ("app", &["lib", "storage", "api", "trust", "control", "node", "ops"]),
 ];
 
 /// Pure types and rules, which every group and every plugin may use.

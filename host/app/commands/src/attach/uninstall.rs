@@ -1,0 +1,177 @@
+//! `orlop attach uninstall`.
+
+use crate::block_on;
+use crate::plugin::api::api;
+use crate::plugin::attached::{PluginHost, plugin_host};
+use crate::plugin::finalizers::{FinalizerAction, all_holders, summarize};
+use crate::plugin::{Verdict, exit_code};
+use anyhow::{Context, Result, ensure};
+use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ResourceExt};
+use orlop_attach::installation::SCHEDULER_NAME;
+use orlop_attach::uninstall::Uninstaller;
+use orlop_attach::{Installation, replicas};
+use orlop_kubeconfig::{Kubeconfigs, api_client};
+use std::collections::BTreeSet;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::{Duration, Instant};
+
+/// `helm uninstall` returns before the garbage collector has deleted the pods.
+const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
+const TERMINATION_TIMEOUT: Duration = Duration::from_secs(45);
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Args {
+    /// What to do with the finalizers of plugins: `remove` them without the plugins' cleanup, or `keep` them
+    /// [default: list the objects, keep the finalizers, and do not purge]
+    #[arg(long, value_name = "ACTION")]
+    finalizers: Option<FinalizerAction>,
+    /// Also delete the orlop.dev CRDs with all Plugins, and then the admission policy that guards them
+    #[arg(long)]
+    purge: bool,
+    /// Print the changes without making them
+    #[arg(long)]
+    dry_run: bool,
+    /// Namespace of the installation [default: the one that the CRD of Plugins records, or orlop-system]
+    #[arg(long, short)]
+    namespace: Option<String>,
+    /// Kubeconfig to use [default: $KUBECONFIG, then ~/.kube/config]
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+}
+
+impl Args {
+    const fn suffix(&self) -> &'static str {
+        if self.dry_run { " (dry run)" } else { "" }
+    }
+}
+
+pub(crate) fn run(args: Args) -> ExitCode {
+    exit_code(block_on(uninstall(args)))
+}
+
+async fn uninstall(args: Args) -> Result<Verdict> {
+    let kube = Kubeconfigs::new(args.kubeconfig.as_deref()).kube_client().await?;
+    ensure!(
+        plugin_host(&kube).await? != PluginHost::Orlop,
+        "this is an Orlop cluster, to which nothing is attached"
+    );
+
+    let client = api_client(&kube);
+    let recorded = Installation::discover(&client).await?.map(|installation| installation.namespace);
+    let namespace = recorded.as_deref().or(args.namespace.as_deref()).unwrap_or(super::DEFAULT_NAMESPACE);
+    ensure!(
+        args.namespace.as_deref().is_none_or(|given| given == namespace),
+        "Orlop is installed in the namespace {namespace}"
+    );
+
+    if let Some(replica) = running_replica(&kube, namespace).await.context("cannot list the replicas")? {
+        eprintln!(
+            "{}: the replica {} is running; first run `helm uninstall` or stop `orlop attach run`. A replica that was \
+             killed counts until its Lease expires",
+            if args.dry_run { "warning" } else { "error" },
+            replica.name
+        );
+        if !args.dry_run {
+            return Ok(Verdict::Failure);
+        }
+    }
+
+    let report = |object: &str| println!("{object} deleted{}", args.suffix());
+    let uninstaller = Uninstaller { client: &client, dry_run: args.dry_run, report: &report };
+    uninstaller.detach(namespace).await?;
+
+    report_pods(&kube).await.context("cannot check for pods of the scheduler")?;
+    let has_finalizers = recorded.is_some() && handle_finalizers(&kube, &args).await?;
+
+    if args.purge && has_finalizers && args.finalizers.is_none() {
+        eprintln!(
+            "error: the Plugins were not purged, because only they record these finalizers; pass --finalizers=remove or --finalizers=keep"
+        );
+        return Ok(Verdict::Failure);
+    }
+    if args.purge {
+        uninstaller.purge().await?;
+    } else if recorded.is_some() {
+        println!("The Plugins and the admission policy that guards them are kept; --purge deletes them.");
+    }
+
+    println!("Orlop is uninstalled{}. Workloads and the plugins' own CRDs are kept.", args.suffix());
+    Ok(Verdict::Success)
+}
+
+/// Waits for terminating pods. Their Leases outlive them, because Helm has already removed their permissions.
+async fn running_replica(client: &kube::Client, namespace: &str) -> Result<Option<replicas::Replica>> {
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Pod"));
+    let pods = Api::<DynamicObject>::namespaced_with(client.clone(), namespace, &resource);
+    let start = Instant::now();
+
+    for replica in replicas::list(&api_client(client), namespace).await? {
+        let Some(name) = &replica.pod else { return Ok(Some(replica)) };
+        while let Some(pod) = pods.get_opt(name).await? {
+            let is_terminating = pod.metadata.deletion_timestamp.is_some();
+            let timeout = if is_terminating { TERMINATION_TIMEOUT } else { DELETION_TIMEOUT };
+            if start.elapsed() > timeout {
+                return Ok(Some(replica));
+            }
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+    Ok(None)
+}
+
+/// Returns whether objects keep a finalizer.
+async fn handle_finalizers(client: &kube::Client, args: &Args) -> Result<bool> {
+    let holders = match all_holders(&api(client.clone(), "Plugin", "plugins")).await {
+        Err(error) if args.finalizers == Some(FinalizerAction::Keep) => {
+            eprintln!("warning: cannot check for finalizers: {error}");
+            return Ok(true);
+        }
+        holders => holders.context("cannot check for finalizers; --finalizers=keep skips that")?,
+    };
+    if holders.is_empty() {
+        return Ok(false);
+    }
+
+    if args.finalizers != Some(FinalizerAction::Remove) {
+        println!("These objects keep the finalizer of a plugin:\n{}", summarize(&holders));
+        println!(
+            "Their deletion waits until the plugin runs again. --finalizers=remove releases them without its cleanup."
+        );
+        return Ok(true);
+    }
+
+    for holder in holders.iter().filter(|_| !args.dry_run) {
+        holder.release(client).await.with_context(|| format!("cannot release {holder}"))?;
+    }
+    println!("Released without their plugin's cleanup{}:\n{}", args.suffix(), summarize(&holders));
+    Ok(false)
+}
+
+async fn report_pods(client: &kube::Client) -> Result<()> {
+    let mut profiles = BTreeSet::from([SCHEDULER_NAME.to_owned()]);
+    match api(client.clone(), "SchedulerProfile", "schedulerprofiles").list(&ListParams::default()).await {
+        Err(kube::Error::Api(status)) if status.code == 404 => {}
+        list => profiles
+            .extend(list?.iter().map(ResourceExt::name_any).filter(|name| name.starts_with(SCHEDULER_NAME))),
+    }
+
+    let resource = ApiResource::from_gvk(&GroupVersionKind::gvk("", "v1", "Pod"));
+    let pods = Api::<DynamicObject>::all_with(client.clone(), &resource);
+    for profile in profiles {
+        let selector = format!("spec.schedulerName={profile},status.phase!=Succeeded,status.phase!=Failed");
+        let found = pods.list_metadata(&ListParams::default().fields(&selector)).await?;
+        let names: Vec<_> = found
+            .iter()
+            .map(|pod| format!("{}/{}", pod.namespace().unwrap_or_default(), pod.name_any()))
+            .collect();
+
+        if !names.is_empty() {
+            println!("These pods name the scheduler {profile}:\n{}", summarize(&names));
+            println!(
+                "Those on a node keep running. Others stay Pending until you remove schedulerName from their workloads."
+            );
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,203 @@
+//! `orlop backup restore-volumes`.
+
+use super::KeyArgs;
+use crate::ApiAccess;
+use anyhow::{Result, bail, ensure};
+use orlop_apimachinery::ErrorChain;
+use orlop_backup::{BackupError, Location, Unpacked, Volume, Volumes, current_claims};
+use orlop_client::HttpsClient;
+use orlop_node::fstab;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct RestoreArgs {
+    /// A backup, or a directory or bucket from which the newest copy of each volume is used
+    backup: String,
+    /// PVCs to restore [default: all in the backup]
+    #[arg(value_name = "NAMESPACE/NAME")]
+    claims: Vec<String>,
+    /// Also restore volumes that contain files. The node keeps those files in a directory beside the volume's
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    key: KeyArgs,
+    #[command(flatten)]
+    api: ApiAccess,
+}
+
+pub(super) fn print(volumes: &[Volume]) {
+    for volume in volumes {
+        match (&volume.error, &volume.warning) {
+            (Some(error), _) => println!("volume {}: not included: {error}", volume.claim),
+            (None, Some(warning)) => println!("volume {}: unreliable: {warning}", volume.claim),
+            (None, None) => println!("volume {}: {} bytes", volume.claim, volume.bytes()),
+        }
+    }
+}
+
+fn printable(error: &BackupError) -> String {
+    ErrorChain(error).to_string().replace(char::is_control, " ")
+}
+
+/// A volume in one backup.
+struct VolumeCopy {
+    volume: Volume,
+    time: jiff::Timestamp,
+    is_from_newest: bool,
+}
+
+/// Reads backups from the newest to the oldest, as far as it must to find reliable copies. A schedule goes on after a
+/// disk has failed or a PVC was deleted, so the newest backup often has none.
+struct Search<'a> {
+    data: &'a Volumes<'a>,
+    newest: &'a str,
+    /// The names of the backups that have not been read, oldest first.
+    unread: Vec<String>,
+    /// The copies that have not been tried, by PVC, newest first.
+    copies: BTreeMap<String, Vec<VolumeCopy>>,
+}
+
+impl Search<'_> {
+    /// Reads the newest backup that is not damaged, and returns its name and time.
+    async fn start(&mut self) -> Result<(String, jiff::Timestamp)> {
+        while let Some(name) = self.unread.pop() {
+            match self.read(&name).await {
+                Ok(time) => return Ok((name, time)),
+                Err(error) if error.is_damage() && !self.unread.is_empty() => {
+                    eprintln!("warning: {}; trying an older backup", printable(&error));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        bail!("there is no backup in {}", self.data.location)
+    }
+
+    async fn read(&mut self, name: &str) -> Result<jiff::Timestamp, BackupError> {
+        let backup = Unpacked::fetch(self.data.location, name, self.data.secret, self.data.work).await?;
+        let time = backup.manifest.time;
+        for volume in backup.volumes()? {
+            let copies = self.copies.entry(volume.claim.clone()).or_default();
+            copies.push(VolumeCopy { volume, time, is_from_newest: name == self.newest });
+        }
+        Ok(time)
+    }
+
+    /// Reads older backups until one has a reliable copy of this PVC.
+    async fn find(&mut self, claim: &str) {
+        let is_reliable = |copy: &VolumeCopy| copy.volume.problem().is_none();
+        while !self.copies.get(claim).is_some_and(|copies| copies.iter().any(is_reliable))
+            && let Some(name) = self.unread.pop()
+        {
+            if let Err(error) = self.read(&name).await {
+                eprintln!("warning: {}", printable(&error));
+            }
+        }
+    }
+
+    /// Returns the best copy that has not been tried, and prints its time unless it is from the newest backup.
+    async fn take(&mut self, claim: &str) -> Option<Volume> {
+        self.find(claim).await;
+        let copies = self.copies.get_mut(claim)?;
+        let rank = |copy: &VolumeCopy| (copy.volume.error.is_some(), copy.volume.warning.is_some());
+        let (best, _) = copies.iter().enumerate().min_by_key(|(_, copy)| rank(copy))?;
+        let skips_unreliable = copies.iter().take(best).any(|copy| copy.volume.error.is_none());
+
+        let VolumeCopy { volume, time, is_from_newest } = copies.remove(best);
+        if skips_unreliable {
+            println!(
+                "volume {claim}: using its latest reliable copy, from {time:.0}; to use a newer one, name that backup"
+            );
+        } else if !is_from_newest && volume.error.is_none() {
+            println!(
+                "volume {claim}: its latest copy is from {time:.0}, because later backups have no usable one"
+            );
+        }
+        Some(volume)
+    }
+
+    /// Restores a PVC from its best copy that is not damaged, and returns whether that succeeded.
+    async fn restore(&mut self, client: &HttpsClient, claim: &str, replace: bool) -> bool {
+        while let Some(volume) = self.take(claim).await {
+            if let Some(warning) = &volume.warning {
+                eprintln!("warning: the copy of volume {claim} is unreliable: {warning}");
+            }
+            match self.data.restore(client, &volume, replace).await {
+                Ok(None) => println!("volume {claim}: restored"),
+                Ok(Some(aside)) => println!("volume {claim}: restored; its previous files are in {aside}"),
+                Err(error) => {
+                    eprintln!("{}", printable(&error));
+                    // A failed restore has changed nothing.
+                    if error.is_damage() {
+                        continue;
+                    }
+                    return false;
+                }
+            }
+            return true;
+        }
+        false
+    }
+}
+
+/// Restores the selected volumes. One that fails does not stop the others.
+pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
+    args.api.run(async |client| {
+        let secret = args.key.secret()?;
+        let (location, newest) = Location::find(&args.backup, fstab::ensure_mounted).await?;
+        let data = Volumes { location: &location, secret: secret.as_ref(), work: &std::env::temp_dir() };
+
+        let searches = !args.backup.ends_with(&newest);
+        let mut unread = Vec::new();
+        if searches {
+            unread
+                .extend(location.list().await?.into_iter().map(|it| it.name).take_while(|it| *it != newest));
+        }
+        unread.push(newest.clone());
+        let mut search = Search { data: &data, newest: &newest, unread, copies: BTreeMap::new() };
+        let (name, time) = search.start().await?;
+        println!("restoring from {name}, taken {time:.0}");
+
+        let wants_all = args.claims.is_empty();
+        let mut wanted: BTreeSet<String> = args.claims.iter().cloned().collect();
+        if wants_all {
+            if searches {
+                wanted.extend(current_claims(&client).await?);
+            }
+            for VolumeCopy { volume, .. } in search.copies.values().flatten() {
+                if volume.unsupported && !wanted.contains(&volume.claim) {
+                    print(std::slice::from_ref(volume));
+                } else {
+                    wanted.insert(volume.claim.clone());
+                }
+            }
+        }
+
+        let mut claims = Vec::new();
+        for claim in wanted {
+            search.find(&claim).await;
+            if search.copies.contains_key(&claim) {
+                claims.push(claim);
+            } else if wants_all {
+                println!("volume {claim}: no backup contains it");
+            } else {
+                bail!(
+                    "{} has no volume {claim}; `orlop backup verify` lists volumes as NAMESPACE/NAME",
+                    args.backup
+                );
+            }
+        }
+        ensure!(
+            !claims.is_empty(),
+            "{name} contains no volumes; choose a backup that was taken with --volumes"
+        );
+
+        let mut failed = 0;
+        for claim in &claims {
+            if !search.restore(&client, claim, args.replace).await {
+                failed += 1;
+            }
+        }
+        ensure!(failed == 0, "{failed} of {} volumes were not restored", claims.len());
+        Ok(())
+    })
+}

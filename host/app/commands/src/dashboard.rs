@@ -1,0 +1,71 @@
+//! `orlop dashboard`.
+
+use super::server_kind::require_orlop;
+use super::{ApiAccess, block_on};
+use anyhow::{Context, Result, bail, ensure};
+use orlop_responses::sessions::LoginCode;
+use serde_json::json;
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct DashboardArgs {
+    /// How long the login is valid, at most 12h
+    #[arg(long, value_name = "DURATION", default_value = "1h", value_parser = orlop_roles::flags::duration::duration)]
+    duration: Duration,
+    /// Print the login URL without opening a browser
+    #[arg(long)]
+    no_browser: bool,
+    #[command(flatten)]
+    api: ApiAccess,
+}
+
+pub(crate) fn run(args: &DashboardArgs) -> Result<()> {
+    ensure!((1..=12 * 3600).contains(&args.duration.as_secs()), "--duration must be between 1s and 12h");
+    let (server, LoginCode { code, user, until }) = block_on(login(args))?;
+    // The code is in the URL fragment, which browsers do not send to any server.
+    let address = format!("{}/dashboard/#login={code}", server.trim_end_matches('/'));
+    let until = jiff::Timestamp::from_second(until.try_into()?)?.to_zoned(jiff::tz::TimeZone::system());
+    eprintln!(
+        "This URL logs you in as {user} until {}. It can be used once, within five minutes:",
+        until.strftime("%H:%M %Z")
+    );
+    println!("{address}");
+    let has_screen = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
+    let browser = std::env::var_os("BROWSER").or_else(|| has_screen.then(|| "xdg-open".into()));
+    if let Some(browser) = browser.filter(|_| !args.no_browser) {
+        let mut command = Command::new(&browser);
+        command.arg(&address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
+        if let Err(error) = command.spawn() {
+            eprintln!("note: cannot start {} ({error}); open the URL yourself", browser.display());
+        }
+    }
+    Ok(())
+}
+
+/// Requests a one-time login code, and returns it with the server's URL.
+async fn login(args: &DashboardArgs) -> Result<(String, LoginCode)> {
+    let mut config = args.api.kubeconfigs().config().await?;
+    config.read_timeout = Some(Duration::from_secs(70));
+    let server = config.cluster_url.to_string();
+    let body = json!({"seconds": args.duration.as_secs()}).to_string();
+    let request = http::Request::post("/dashboard/api/login").body(body.into_bytes())?;
+
+    let cluster = orlop_kubeconfig::connect(config)?;
+    match cluster.request(request).await {
+        Ok(login) => Ok((server, login)),
+        Err(kube::Error::Api(status))
+            if status.code == 404 || status.message.contains("/dashboard/api/login") =>
+        {
+            require_orlop(&orlop_kubeconfig::api_client(&cluster), "the dashboard").await?;
+            bail!(
+                "{server} has no dashboard: it runs with `--disable dashboard`, or is older than this binary"
+            )
+        }
+        Err(kube::Error::Api(status)) if status.code == 401 => {
+            bail!("{server} rejected the kubeconfig's credentials")
+        }
+        Err(kube::Error::Api(status)) => bail!("{server} rejected the login request: {}", status.message),
+        Err(error) => Err(error).with_context(|| format!("cannot reach {server}")),
+    }
+}

@@ -1,0 +1,183 @@
+//! `orlop doctor`: diagnoses problems and suggests fixes.
+
+mod probe;
+
+use super::cluster::read_only_options;
+use super::config::ConfigError;
+use super::dry_run::{self, DryRunError};
+use super::server_kind::require_orlop;
+use super::{ApiAccess, block_on};
+use anyhow::{Result, bail, ensure};
+use orlop_doctor::notes::{Note, PolicyProblems, Run};
+use orlop_doctor::probe_pods::PROBE_FAILED;
+use orlop_doctor::{Report, Severity, Target};
+use orlop_machines::File;
+use orlop_roles::directories::{Layout, is_dev_cluster};
+use orlop_roles::flags::ConfigArgs;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+#[derive(clap::Args, Debug)]
+#[command(after_help = "Exit code: 0 if healthy, 1 if problems were found, 2 if the checks could not run.")]
+pub(crate) struct DoctorArgs {
+    #[command(flatten)]
+    api: ApiAccess,
+    #[command(flatten)]
+    config: ConfigArgs,
+    /// Check all hosts in this machines file over SSH
+    #[arg(long, value_name = "FILE", conflicts_with = "kubeconfig")]
+    machines: Option<PathBuf>,
+    /// Also run a temporary pod on each node, and test DNS, Services, large packets, a volume, exec and logs
+    #[arg(long, conflicts_with = "machines")]
+    probe: bool,
+    /// Probe only the nodes that match this label selector
+    #[arg(long, short = 'l', requires = "probe")]
+    selector: Option<String>,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+    /// Also exit with code 1 if there are only warnings
+    #[arg(long)]
+    strict: bool,
+}
+
+async fn target(api: &ApiAccess) -> Result<Target> {
+    let data = api.directories.data_dir.clone();
+    let is_node = !is_dev_cluster(&data) && (data.join("pki").is_dir() || data.join(Run::FILE).is_file());
+    let runs = Layout::existing(&data).is_ok_and(|layout| layout.ensure_stopped().is_err());
+    // On a node, any kubeconfig other than its own may belong to another cluster.
+    let (kubeconfigs, uses_own) = (api.kubeconfigs(), is_node && api.kubeconfig.is_none());
+    let kubeconfig = match uses_own {
+        true => Some(data.join("admin.kubeconfig")).filter(|file| file.is_file()),
+        false => kubeconfigs.files().first().map(PathBuf::from),
+    };
+    if !is_node && kubeconfig.is_none() {
+        let is_closed =
+            std::fs::read_dir(&data).is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied);
+        ensure!(!is_closed, "only root can read {}; run it with sudo", data.display());
+        bail!(
+            "no node has run in {}, and there is no kubeconfig; pass --data-dir, --kubeconfig or --machines",
+            data.display()
+        );
+    }
+    let client = if uses_own { None } else { Some(kubeconfigs.https_client().await.map_err(Into::into)) };
+    Ok(Target { data, is_node, runs, kubeconfig, client })
+}
+
+/// Returns why the node's next start would fail.
+fn settings_problem(args: &DoctorArgs, target: Option<&Target>) -> Option<(Severity, String)> {
+    let parsed = match super::config::parse(&args.config) {
+        Ok(parsed) => parsed,
+        Err(ConfigError::Read { problem, .. }) if problem.kind() == std::io::ErrorKind::PermissionDenied => {
+            return None;
+        }
+        Err(error) => return Some((Severity::Error, error.to_string())),
+    };
+
+    // A supervisor also has an environment file, and the flags of a node that was started by hand are unknown.
+    let is_service = target.is_some_and(|it| it.is_node) && dry_run::environment_file(&args.config).exists();
+    if parsed.files.is_empty() && !is_service {
+        return None;
+    }
+    let severity = if target.is_some_and(|it| it.runs) { Severity::Warning } else { Severity::Error };
+    match dry_run::run(&args.config, &parsed, &args.api.directories.data_dir) {
+        Ok(_) | Err(DryRunError::NotRoot) => None,
+        Err(error) => Some((severity, error.to_string())),
+    }
+}
+
+async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
+    let kubeconfig = args.api.kubeconfigs().files().first().map(|file| file.to_path_buf());
+    let dev_directory = kubeconfig.as_deref().and_then(Path::parent).filter(|path| is_dev_cluster(path));
+    let is_dev = dev_directory.is_some();
+    ensure!(
+        !(is_dev && args.probe),
+        "--probe needs real containers, and the nodes of `orlop dev` are simulated"
+    );
+
+    let target = target(&args.api).await;
+    if let Ok(Target { client: Some(Ok(client)), .. }) = &target {
+        require_orlop(client, "`orlop doctor`").await?;
+    }
+
+    let problem = if is_dev { None } else { settings_problem(args, target.as_ref().ok()) };
+    let has_kubeconfig = target.as_ref().is_ok_and(|target| target.kubeconfig.is_some());
+    ensure!(
+        !args.probe || has_kubeconfig,
+        "--probe needs an administrator's kubeconfig; run it as root on a master, or pass --kubeconfig"
+    );
+
+    let mut report = match target {
+        Ok(target) => orlop_doctor::examine(&target).await,
+        // A node that has never started because of its settings has nothing else to examine.
+        Err(_) if problem.is_some() => Report::default(),
+        Err(error) => return Err(error),
+    };
+
+    for problem in dev_directory.and_then(PolicyProblems::read).unwrap_or_default().problems {
+        let remedy = "fix the file; an invalid file has no effect, and fails the next start";
+        report.add(Severity::Warning, "policy-not-in-force", "the policy files", &problem, remedy);
+    }
+
+    // If the node has exited with this error, it is already reported.
+    if let Some((severity, cause)) = problem
+        && !report.findings.iter().any(|finding| finding.cause.contains(&cause))
+    {
+        let remedy =
+            "correct the settings, and test them with `orlop check`; until then the node cannot start";
+        report.add(severity, "config-invalid", "this machine", &cause, remedy);
+        report.findings.rotate_right(1);
+        report.findings.sort_by_key(|finding| finding.severity);
+    }
+
+    if args.probe {
+        probe::run(&args.api.kubeconfigs(), args.selector.as_deref().unwrap_or_default(), &mut report)
+            .await?;
+    }
+    Ok(report)
+}
+
+async fn of_machines(file: &Path) -> Result<Report> {
+    let mut report = Report::default();
+    for (name, output) in
+        orlop_machines::everywhere(&File::read(file)?, &read_only_options(), "doctor --json").await
+    {
+        match output.map_err(anyhow::Error::from).and_then(|output| Ok(serde_json::from_str(&output)?)) {
+            Ok(found) => report.merge(&name, found),
+            Err(error) => {
+                let remedy = "start the host, or fix SSH access to it; if it has no node yet, run `orlop cluster apply`";
+                report.error(
+                    "machine-unreachable",
+                    &format!("machine {name}"),
+                    &format!("{error:#}"),
+                    remedy,
+                );
+            }
+        }
+    }
+    report.findings.sort_by_key(|finding| finding.severity);
+    Ok(report)
+}
+
+pub(crate) fn run(args: &DoctorArgs) -> Result<ExitCode> {
+    let report = block_on(async {
+        match &args.machines {
+            Some(file) => of_machines(file).await,
+            None => of_this_host(args).await,
+        }
+    });
+    let report = match report {
+        Ok(report) => report,
+        Err(error) => {
+            eprintln!("error: {error:#}");
+            return Ok(ExitCode::from(2));
+        }
+    };
+    let text = if args.json { serde_json::to_string_pretty(&report)? } else { report.to_string() };
+    writeln!(std::io::stdout(), "{text}")?;
+    if report.findings.iter().any(|finding| finding.code == PROBE_FAILED) {
+        return Ok(ExitCode::from(2));
+    }
+    Ok(u8::from(report.has_errors() || args.strict && !report.findings.is_empty()).into())
+}

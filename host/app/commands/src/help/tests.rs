@@ -1,0 +1,129 @@
+use super::*;
+use std::collections::BTreeSet;
+
+/// Returns every command with its full name, parents first.
+pub(super) fn all_commands() -> Vec<(String, Command)> {
+    fn visit(name: String, command: &Command, all: &mut Vec<(String, Command)>) {
+        all.push((name.clone(), command.clone()));
+        for subcommand in command.get_subcommands().filter(|it| it.get_name() != "help") {
+            visit(format!("{name} {}", subcommand.get_name()), subcommand, all);
+        }
+    }
+    let (mut root, mut all) = (command(), Vec::new());
+    root.build();
+    visit("orlop".to_owned(), &root, &mut all);
+    all
+}
+
+/// Returns a command's arguments, without those that clap adds.
+pub(super) fn arguments(command: &Command) -> impl Iterator<Item = &clap::Arg> {
+    command.get_arguments().filter(|arg| !matches!(arg.get_long(), Some("help" | "version")))
+}
+
+pub(super) fn default_value(arg: &clap::Arg) -> Option<String> {
+    let values: Vec<_> = arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect();
+    (arg.get_action().takes_values() && !values.is_empty()).then(|| values.join(","))
+}
+
+pub(super) fn examples_of(name: &str) -> Option<&'static str> {
+    examples::of(name.trim_start_matches("orlop").trim_start())
+}
+
+#[test]
+fn nothing_that_was_released_has_disappeared() {
+    let mut current = BTreeSet::new();
+    for (name, command) in all_commands() {
+        current.extend(command.get_all_aliases().map(|alias| format!("{name} alias={alias}")));
+        for arg in arguments(&command) {
+            let key = match arg.get_long() {
+                Some(long) => format!("{name} --{long}"),
+                None => format!("{name} #{}", arg.get_index().unwrap()),
+            };
+            current.extend(arg.get_short().map(|short| format!("{key} short={short}")));
+            current.extend(arg.get_env().map(|variable| format!("{key} env={}", variable.display())));
+            current.extend(default_value(arg).map(|value| format!("{key} default={value}")));
+            current.extend(
+                arg.get_all_aliases().into_iter().flatten().map(|alias| format!("{key} alias={alias}")),
+            );
+            current.extend(
+                arg.get_possible_values().iter().map(|value| format!("{key} value={}", value.get_name())),
+            );
+            current.insert(key);
+        }
+        current.insert(name);
+    }
+    let released =
+        include_str!("../../testdata/released-cli.txt").lines().filter(|line| !line.starts_with('#'));
+    let missing: Vec<_> = released.filter(|line| !current.contains(*line)).collect();
+    assert!(missing.is_empty(), "scripts and service units depend on these: {missing:#?}");
+}
+
+#[test]
+fn every_command_and_argument_has_help() {
+    let mut missing = Vec::new();
+    for (name, command) in all_commands() {
+        missing.extend(command.get_about().is_none().then(|| name.clone()));
+        missing.extend(
+            arguments(&command).filter(|arg| arg.get_help().is_none()).map(|arg| format!("{name} {arg}")),
+        );
+    }
+    assert!(missing.is_empty(), "{missing:#?}");
+}
+
+#[test]
+fn every_flag_of_a_node_is_under_a_heading() {
+    for (name, command) in
+        all_commands().iter().filter(|(name, _)| matches!(&**name, "orlop server" | "orlop agent"))
+    {
+        for arg in arguments(command) {
+            assert!(arg.get_help_heading().is_some(), "add `{name} {arg}` to NODE_HEADINGS");
+        }
+    }
+}
+
+#[test]
+fn every_leaf_command_has_an_example_that_parses() {
+    for (name, definition) in all_commands().iter().filter(|(_, command)| !command.is_hide_set()) {
+        let Some(examples) = examples_of(name) else {
+            assert!(definition.has_subcommands(), "add `{name}` to examples.txt");
+            continue;
+        };
+        assert!(definition.get_after_help().unwrap().to_string().contains("Examples:\n  "), "{name}");
+        let calls = examples.lines().filter(|line| !line.starts_with('#')).filter_map(|line| {
+            // Drop what belongs to the shell: `sudo`, a command substitution or a redirection.
+            line.get(line.find("orlop ")?..)?.split(['>', ')']).next()
+        });
+        let calls: Vec<_> = calls.collect();
+        assert!(!calls.is_empty() && calls.iter().all(|call| call.starts_with(name)), "{name}: {calls:?}");
+        for call in calls {
+            let matches = command().try_get_matches_from(call.split_whitespace());
+            let args = matches.and_then(|matches| Args::from_arg_matches(&matches));
+            assert!(args.is_ok(), "{call}: {}", args.unwrap_err());
+        }
+    }
+}
+
+#[test]
+fn remote_paths_are_not_taken_for_local_ones() {
+    let is_accepted = |line: &str| command().try_get_matches_from(format!("orlop {line}").split(' ')).is_ok();
+
+    for line in [
+        "server --backup-to=nas:/backups",
+        "server --backup-to=s3:/bucket",
+        r"server --backup-to=\\nas\backups",
+        "server --audit-log-path=syslog://logs",
+        "server --data-dir=~/orlop",
+        "agent --local-path-dir=root@nas:volumes",
+        "agent --manifests=https://example.com/pods",
+        "supervisor --backup-to=nas:backups",
+        "backup create nas:/backups",
+    ] {
+        assert!(!is_accepted(line), "{line}");
+    }
+    for line in [
+        "server --backup-to=s3://bucket --audit-log-path=- --resolv-conf= --data-dir=data",
+        "server --backup-to=./nas:/backups --data-dir=/srv/a:b",
+    ] {
+        assert!(is_accepted(line), "{line}");
+    }
+}

@@ -1,0 +1,121 @@
+//! `orlop image`.
+
+mod all_nodes;
+
+use super::{ApiAccess, Directories};
+use anyhow::{Context, Result, bail};
+use clap::Subcommand;
+use orlop_container::{RemoteRuntime, RuncConfig, RuncRuntime, RuntimeError};
+use orlop_roles::directories::Layout;
+use orlop_roles::driver::{self, Driver};
+use orlop_roles::image_service::{self, ListedImage, Request, Response};
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// How long to wait for a node that has locked the image store but is not responding yet.
+const TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum ImageCommand {
+    /// Import images from an OCI layout or `docker save` archive, optionally compressed with gzip or zstd
+    Import {
+        /// Archive to import
+        file: PathBuf,
+        /// Send the archive to every node, through the API server
+        #[arg(long)]
+        all_nodes: bool,
+        /// Send it only to the nodes with these labels, such as kubernetes.io/arch=arm64
+        #[arg(long, short = 'l', value_name = "SELECTOR", requires = "all_nodes")]
+        selector: Option<String>,
+        /// Kubeconfig for --all-nodes [default: DATA_DIR/admin.kubeconfig on a master, otherwise $KUBECONFIG, then ~/.kube/config]
+        #[arg(long, value_name = "FILE", requires = "all_nodes")]
+        kubeconfig: Option<PathBuf>,
+        #[command(flatten)]
+        directories: Directories,
+    },
+    /// Pull an image from its registry
+    Pull {
+        /// Image reference, such as `docker.io/library/busybox:latest`
+        reference: String,
+        #[command(flatten)]
+        directories: Directories,
+    },
+    /// List the images on this node
+    #[command(visible_alias = "ls")]
+    List {
+        #[command(flatten)]
+        directories: Directories,
+    },
+    /// Remove an image and all its tags
+    #[command(visible_alias = "rm")]
+    Remove {
+        /// Image reference or ID
+        reference: String,
+        #[command(flatten)]
+        directories: Directories,
+    },
+}
+
+/// Runs the command through the running node, or directly on the data directory if the node is stopped.
+pub(crate) fn run(command: ImageCommand) -> Result<()> {
+    let (request, directories) = match command {
+        ImageCommand::Import { file, all_nodes: true, selector, kubeconfig, directories } => {
+            let api = ApiAccess { kubeconfig, directories };
+            return api
+                .run(async |client| all_nodes::import(&client, &file, selector.unwrap_or_default()).await);
+        }
+        ImageCommand::Import { file, directories, .. } => {
+            let file =
+                std::fs::canonicalize(&file).with_context(|| format!("cannot read {}", file.display()))?;
+            (Request::Import(file), directories)
+        }
+        ImageCommand::Pull { reference, directories } => (Request::Pull(reference), directories),
+        ImageCommand::List { directories } => (Request::List, directories),
+        ImageCommand::Remove { reference, directories } => (Request::Remove(reference), directories),
+    };
+    let layout = Layout::new(&directories.data_dir)?;
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let answer = runtime.block_on(answer(&layout, request))?;
+    match answer {
+        Response::Done(references) => references.iter().for_each(|r| println!("{r}")),
+        Response::Images(images) => print(&images),
+        Response::Failed(why) => bail!("{why}"),
+    }
+    Ok(())
+}
+
+/// Sends the request to the running node, or executes it here if there is none. Waits for a node that is starting or
+/// stopping, which holds the lock but does not respond.
+async fn answer(layout: &Layout, request: Request) -> Result<Response> {
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        if let Some(answer) = image_service::ask(&layout.image_socket(), &request).await? {
+            return Ok(answer);
+        }
+        if let Driver::Remote(socket) = Driver::choose(None, layout).await? {
+            let images = RemoteRuntime::open(driver::remote(&socket, layout)).await?;
+            return Ok(image_service::perform(images.as_ref(), request).await);
+        }
+        let mut config = RuncConfig::new(layout.containers(), layout.run(), layout.programs());
+        config.registries = orlop_roles::flags::runtime::registries(layout);
+        match RuncRuntime::open(config).await {
+            Ok(images) => return Ok(image_service::perform(&images, request).await),
+            Err(RuntimeError::FailedPrecondition(_)) if Instant::now() < deadline => {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            }
+            Err(error) => return Err(error).context("cannot open the image store"),
+        }
+    }
+}
+
+fn print(images: &[ListedImage]) {
+    println!("{:<60} {:<15} {:>10}", "REFERENCE", "ID", "SIZE");
+    for image in images {
+        let id = image.id.trim_start_matches("sha256:");
+        let id = id.get(..12).unwrap_or(id);
+        let names: &[String] = if image.references.is_empty() { &[String::new()] } else { &image.references };
+        for name in names {
+            println!("{name:<60} {id:<15} {:>6.1} MiB", image.size as f64 / f64::from(1 << 20));
+        }
+    }
+}

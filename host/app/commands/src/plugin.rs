@@ -1,0 +1,461 @@
+//! `orlop plugin`: the whole life of a plugin, from an empty directory to a rollback in a cluster.
+//!
+//! Commands that work on files use [`orlop_plugin_tools`]; the others use the API like any other client. Exit code: 0
+//! on success; 1 for a negative result (a test failed, performance regressed, decisions differ, or the cluster rejected
+//! the plugin); 2 if the command could not run.
+
+pub(super) mod api;
+pub(super) mod attached;
+mod audit;
+mod audit_flags;
+mod author;
+mod cluster;
+mod delete;
+mod endpoints;
+pub(super) mod finalizers;
+mod inspect;
+mod list;
+mod permissions;
+mod profiles;
+mod rbac;
+mod registry;
+mod show;
+mod spec;
+mod status;
+mod streams;
+mod suites;
+mod upload;
+pub(crate) mod watch;
+
+use super::block_on;
+use clap::{Args, Subcommand, ValueEnum};
+use orlop_plugin::Kind;
+pub(super) use spec::config as parse_config;
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum PluginCommand {
+    /// Create a plugin project from a template that builds and passes its tests
+    New(NewArgs),
+    /// Build a plugin project into target/orlop/NAME.wasm, with its manifest embedded
+    Build(BuildArgs),
+    /// Run a project's golden tests in the real plugin runtime and show the differences
+    Test(TestArgs),
+    /// Measure the time, fuel and memory of each hook, and compare them with saved results
+    Bench(BenchArgs),
+    /// Record the calls to a plugin in a cluster, and its responses
+    ///
+    /// The recording contains everything that the plugin receives, including Secrets, so protect it accordingly.
+    /// Recording requires permission to `create` `plugins/recording`, or with `orlop attach` the Role
+    /// `orlop-attach-recordings`.
+    Record(RecordArgs),
+    /// Replay a recording against a module and compare the responses
+    Replay(ReplayArgs),
+    /// Compare the decisions of two versions of a plugin on a recording or on golden tests
+    Diff(DiffArgs),
+    /// Install or update a plugin, and wait until it is active, rejected, or in a shadow or canary rollout
+    Apply(ApplyArgs),
+    /// Enable a scheduler plugin in a scheduler profile
+    Enable(profiles::EnableArgs),
+    /// Disable a scheduler plugin in a scheduler profile
+    Disable(profiles::Target),
+    /// Show a plugin's state, profiles, failures, shadow results, missing permissions and revisions
+    Status(NameArgs),
+    /// Grant a plugin its missing permissions through `spec.grants`; you must hold them yourself
+    ///
+    /// With --endpoint or --registry, this grants only those endpoints. With `orlop attach`, it also updates the
+    /// plugin's RBAC objects.
+    Grant(endpoints::GrantArgs),
+    /// Print the RBAC objects that a plugin needs with `orlop attach`, to manage them with another tool
+    Rbac(rbac::RbacArgs),
+    /// Revoke endpoints or registries from all revisions of a controller or an admission plugin
+    Revoke(endpoints::RevokeArgs),
+    /// Show what an admission plugin would do to the existing objects if they were created now
+    Audit(audit::AuditArgs),
+    /// Push a module to an OCI registry, using the credentials from `docker login`
+    Push(registry::PushArgs),
+    /// List the plugins in an OCI registry
+    Search {
+        /// Registry host, optionally followed by a path
+        #[arg(value_name = "REGISTRY[/PATH]")]
+        place: String,
+    },
+    /// List the plugins in the cluster, custom plugins first
+    List(list::ListArgs),
+    /// Delete a plugin and its revisions, and remove it from the scheduler profiles
+    ///
+    /// If the plugin replaces a built-in one, that is restored.
+    Delete(delete::DeleteArgs),
+    /// List the revisions of a plugin
+    History(NameArgs),
+    /// Activate a shadow or canary revision for all requests immediately
+    ///
+    /// This removes `spec.rollout`, so later updates take effect immediately unless they specify a rollout again.
+    Promote(PromoteArgs),
+    /// Roll a plugin back to an earlier revision immediately, or disable it if it has none
+    Rollback(RollbackArgs),
+    /// Show a plugin's log and Events
+    Logs(LogsArgs),
+    /// Show a module's digest, imports and manifest; no cluster is needed
+    Inspect {
+        /// Core module or component, optionally gzip-compressed, or oci://REFERENCE
+        file: PathBuf,
+    },
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+pub(crate) enum KindArg {
+    Scheduler,
+    Controller,
+    Admission,
+    Cloud,
+    Planner,
+}
+
+impl From<KindArg> for Kind {
+    fn from(kind: KindArg) -> Self {
+        match kind {
+            KindArg::Scheduler => Self::Scheduler,
+            KindArg::Controller => Self::Controller,
+            KindArg::Admission => Self::Admission,
+            KindArg::Cloud => Self::Cloud,
+            KindArg::Planner => Self::Planner,
+        }
+    }
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct NewArgs {
+    /// Name of the plugin and its directory, such as `disk-type`
+    name: String,
+    /// Kind of plugin
+    #[arg(long, required_unless_present_any = ["example", "lang"])]
+    kind: Option<KindArg>,
+    /// Start from a copy of an example instead of a template
+    #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples()))]
+    example: Option<String>,
+    /// Programming language: python, typescript, js, go, rust-handlers, rust, c, or rego for admission; cloud plugins and planners have a template only in rust
+    #[arg(long, value_name = "LANGUAGE", default_value = "rust")]
+    lang: String,
+    /// Directory in which to create the project
+    #[arg(long = "in", value_name = "DIR", default_value = ".")]
+    parent: PathBuf,
+    /// Path of the Rust SDK, which is `plugins/sdk` in a clone of the repository [default: the clone that contains the
+    /// working directory or this binary, or else a copy of the embedded SDK]
+    #[arg(long, value_name = "DIR", env = "ORLOP_SDK")]
+    sdk: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct BuildArgs {
+    /// Project directory
+    #[arg(default_value = ".")]
+    directory: PathBuf,
+    /// Skip the self-test, and stop when standard input is closed (used internally by `orlop dev`)
+    #[arg(long, hide = true)]
+    supervised: bool,
+    /// Cache directory for compiled plugins (used internally by `orlop dev`)
+    #[arg(long, hide = true, requires = "supervised")]
+    plugin_cache: Option<PathBuf>,
+}
+
+/// Selects the module to run.
+#[derive(Args, Debug)]
+pub(crate) struct ModuleArgs {
+    /// Module to use [default: target/orlop/NAME.wasm in the project, which is built if it is missing or out of date]
+    #[arg(long, value_name = "FILE")]
+    module: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct TestArgs {
+    /// Project directory, or a file or directory with gator suites
+    #[arg(default_value = ".")]
+    directory: PathBuf,
+    #[command(flatten)]
+    module: ModuleArgs,
+    /// Save the actual output as the expected output; review the diff before you commit it
+    #[arg(long)]
+    update: bool,
+    /// With --update, also save failures as expected, such as an invalid configuration or a trap
+    #[arg(long, requires = "update")]
+    accept_failures: bool,
+    /// Print the plugin's log
+    #[arg(long)]
+    log: bool,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct BenchArgs {
+    /// Project directory; its golden tests are the inputs
+    #[arg(default_value = ".")]
+    directory: PathBuf,
+    #[command(flatten)]
+    module: ModuleArgs,
+    /// Number of synthetic nodes to generate from those in the golden tests
+    #[arg(long, value_name = "COUNT", default_value_t = 5000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    nodes: u32,
+    /// Number of waiting jobs to generate from those in a planner's golden tests, whose nodes are used as they are
+    #[arg(long, value_name = "COUNT", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..=100_000))]
+    jobs: u32,
+    /// Save the results to this file
+    #[arg(long, value_name = "FILE")]
+    save: Option<PathBuf>,
+    /// Fail if the results are worse than those saved in this file by --save
+    #[arg(long, value_name = "FILE")]
+    against: Option<PathBuf>,
+    /// Allowed growth of fuel and memory, which are exact, in percent
+    #[arg(long, value_name = "PERCENT", default_value_t = 5.0)]
+    tolerance: f64,
+    /// Allowed growth of time, which is noisy, in percent
+    #[arg(long, value_name = "PERCENT", default_value_t = 100.0)]
+    time_tolerance: f64,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RecordArgs {
+    /// Name of the Plugin object
+    name: String,
+    /// File to write; compressed if its name ends in .gz
+    #[arg(long, short, value_name = "FILE")]
+    output: PathBuf,
+    /// Stop after this many seconds
+    #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3600))]
+    seconds: u64,
+    /// Stop after this many calls
+    #[arg(long, value_name = "COUNT", default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..=10_000_000))]
+    calls: u64,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ReplayArgs {
+    /// File written by `orlop plugin record`
+    recording: PathBuf,
+    /// Module to replay the calls against
+    module: PathBuf,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct DiffArgs {
+    /// Old version of the module
+    old: PathBuf,
+    /// New version of the module
+    new: PathBuf,
+    /// Compare on this file written by `orlop plugin record`
+    #[arg(long, value_name = "FILE", conflicts_with = "tests")]
+    recording: Option<PathBuf>,
+    /// Compare on the golden tests in this directory [default: tests]
+    #[arg(long, value_name = "DIR")]
+    tests: Option<PathBuf>,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct ApplyArgs {
+    /// Core module or component, optionally gzip-compressed, or oci://REFERENCE
+    file: PathBuf,
+    /// Name of the Plugin object [default: the existing object of this plugin, or a name derived from the manifest]
+    #[arg(long)]
+    name: Option<String>,
+    /// Plugin configuration: a JSON object, or a JSON or YAML file (`-` for standard input) [default: the current one]
+    #[arg(long, value_name = "JSON|FILE")]
+    config: Option<String>,
+    /// Absolute path from which every master reads the module (`spec.source.file`), instead of uploading it
+    #[arg(long, value_name = "PATH", conflicts_with = "image")]
+    at: Option<String>,
+    /// Registry reference from which the masters pull the same module (`spec.source.image`), such as
+    /// oci://registry.example.org/team/quota:1.2
+    #[arg(long, value_name = "REFERENCE")]
+    image: Option<String>,
+    /// Signature of the module in base64, or a file that contains it [default: none; the previous version's signature
+    /// is removed]
+    #[arg(long, value_name = "TEXT|FILE")]
+    signature: Option<String>,
+    /// Sign the module with this ed25519 private key (PEM)
+    #[arg(long, value_name = "FILE", conflicts_with = "signature")]
+    key: Option<PathBuf>,
+    #[command(flatten)]
+    endpoints: endpoints::EndpointFlags,
+    /// Grant the permissions that the manifest requests; you must hold them yourself
+    #[arg(long)]
+    grant: bool,
+    /// Confine a controller or an admission plugin, and its grants, to these namespaces [default: the current ones]
+    #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
+    namespaces: Option<Vec<String>>,
+    /// Remove the confinement, so that the plugin and its grants apply to the whole cluster
+    #[arg(long, conflicts_with = "namespaces")]
+    all_namespaces: bool,
+    /// Run the plugin in shadow mode until `orlop plugin promote`: its decisions are compared but not used
+    #[arg(long)]
+    shadow: bool,
+    #[command(flatten)]
+    audit: audit_flags::AuditFlags,
+    #[command(flatten)]
+    wait: WaitArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct WaitArgs {
+    /// How long to wait for the cluster to load the plugin; 0 waits without a limit
+    #[arg(long, value_name = "DURATION", default_value = "10m", value_parser = orlop_roles::flags::duration::duration)]
+    timeout: Duration,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct PromoteArgs {
+    /// Name of the Plugin object
+    name: String,
+    #[command(flatten)]
+    wait: WaitArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct NameArgs {
+    /// Name of the Plugin object
+    name: String,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct RollbackArgs {
+    /// Name of the Plugin object
+    name: String,
+    /// Revision number from `orlop plugin history` [default: the active revision during a rollout, otherwise the
+    /// previous one]
+    #[arg(long, value_name = "REVISION", conflicts_with = "undo")]
+    to: Option<i64>,
+    /// Undo a rollback and return to the revision in the object's spec
+    #[arg(long)]
+    undo: bool,
+    #[command(flatten)]
+    wait: WaitArgs,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct LogsArgs {
+    /// Name of the Plugin object
+    name: String,
+    /// Keep streaming new lines
+    #[arg(long, short)]
+    follow: bool,
+    /// Number of recent lines to show; the master keeps the last 1,000 since it started
+    #[arg(long, value_name = "LINES", default_value_t = 200)]
+    tail: usize,
+    #[command(flatten)]
+    connection: Connection,
+}
+
+#[derive(Args, Debug)]
+pub(crate) struct Connection {
+    /// Kubeconfig to use [default: $KUBECONFIG, then ~/.kube/config]
+    #[arg(long, value_name = "FILE")]
+    kubeconfig: Option<PathBuf>,
+}
+
+/// The result of a command that ran to completion.
+pub(super) enum Verdict {
+    Success,
+    Failure,
+}
+
+/// Runs one command.
+pub(crate) fn run(command: PluginCommand) -> ExitCode {
+    let ended = match command {
+        PluginCommand::New(args) => author::new(args),
+        PluginCommand::Build(args) if args.supervised => watch::build::run_in_child(args),
+        PluginCommand::Build(args) => author::build(&args),
+        PluginCommand::Test(args) => author::test(&args),
+        PluginCommand::Bench(args) => author::bench(&args),
+        PluginCommand::Replay(args) => author::replay(&args),
+        PluginCommand::Diff(args) => author::diff(&args),
+        PluginCommand::Inspect { file } => block_on(inspect::inspect(&file)),
+        PluginCommand::Enable(args) => block_on(profiles::enable(args)),
+        PluginCommand::Disable(args) => block_on(profiles::disable(args)),
+        PluginCommand::Status(args) => block_on(status::status(args)),
+        PluginCommand::Grant(args) => block_on(endpoints::grant(args)),
+        PluginCommand::Rbac(args) => block_on(rbac::print(args)),
+        PluginCommand::Revoke(args) => block_on(endpoints::revoke(args)),
+        PluginCommand::Audit(args) => block_on(audit::audit(args)),
+        PluginCommand::Push(args) => block_on(registry::push(args)),
+        PluginCommand::Search { place } => block_on(registry::search(&place)),
+        PluginCommand::Record(args) => block_on(streams::record(args)),
+        PluginCommand::Logs(args) => block_on(streams::logs(args)),
+        PluginCommand::Apply(args) => block_on(cluster::apply(args)),
+        PluginCommand::List(args) => block_on(list::list(args)),
+        PluginCommand::Delete(args) => block_on(delete::delete(args)),
+        PluginCommand::History(args) => block_on(cluster::history(args)),
+        PluginCommand::Promote(args) => block_on(cluster::promote(args)),
+        PluginCommand::Rollback(args) => block_on(cluster::rollback(args)),
+    };
+    exit_code(ended)
+}
+
+/// Prints the error of a command, if it has one.
+pub(super) fn exit_code(ended: anyhow::Result<Verdict>) -> ExitCode {
+    match ended {
+        Ok(Verdict::Success) => ExitCode::SUCCESS,
+        Ok(Verdict::Failure) => ExitCode::from(1),
+        // The reader of the output, such as `head`, has seen enough.
+        Err(error)
+            if error
+                .downcast_ref::<std::io::Error>()
+                .is_some_and(|e| e.kind() == std::io::ErrorKind::BrokenPipe) =>
+        {
+            ExitCode::from(2)
+        }
+        Err(error) => {
+            eprintln!("error: {}", format_error(&error));
+            ExitCode::from(2)
+        }
+    }
+}
+
+/// Formats an error and its causes without repetition. For an API error, uses the server's message.
+fn format_error(error: &anyhow::Error) -> String {
+    let mut text = String::new();
+    for cause in error.chain() {
+        let message = match cause.downcast_ref::<kube::Error>() {
+            Some(error) => api::describe_error(error),
+            _ => cause.to_string(),
+        };
+        if text.contains(&message) {
+            continue;
+        }
+        if !text.is_empty() {
+            text.push_str(": ");
+        }
+        text.push_str(&message);
+        if matches!(cause.downcast_ref(), Some(kube::Error::Api(_) | kube::Error::Service(_))) {
+            break;
+        }
+    }
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use anyhow::{Context, Result};
+
+    #[test]
+    fn causes_are_not_repeated() {
+        let status = serde_json::from_value(serde_json::json!({
+            "status": "Failure", "code": 422, "reason": "Invalid", "message": "metadata.name: Invalid value",
+        }));
+        let refused: Result<()> = Err(kube::Error::Api(status.unwrap())).context("it cannot be written");
+        assert_eq!(format_error(&refused.unwrap_err()), "it cannot be written: metadata.name: Invalid value");
+        let missing = std::io::Error::other("not there");
+        let twice = anyhow::Error::new(missing).context("cannot read a: not there").context("cannot load it");
+        assert_eq!(format_error(&twice), "cannot load it: cannot read a: not there");
+    }
+}

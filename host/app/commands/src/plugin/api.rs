@@ -1,0 +1,126 @@
+//! Helpers for reading Plugin objects and their fields through the API.
+
+use super::Connection;
+use anyhow::{Context, Result};
+use kube::api::Api;
+use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
+use kube::discovery::Scope;
+use kube::error::DiscoveryError;
+use orlop_apimachinery::json::pointer;
+use orlop_kubeconfig::Kubeconfigs;
+use orlop_plugin_manager::object::PLUGINS;
+use serde_json::Value;
+use std::time::{Duration, Instant};
+
+pub(super) const POLL: Duration = Duration::from_millis(150);
+/// How often a write is attempted when it conflicts with concurrent changes.
+pub(super) const MAX_ATTEMPTS: usize = 20;
+pub(super) const FIELD_MANAGER: &str = "orlop-plugin";
+
+pub(super) async fn client(connection: &Connection) -> Result<kube::Client> {
+    Kubeconfigs::new(connection.kubeconfig.as_deref()).kube_client().await
+}
+
+pub(crate) fn api(client: kube::Client, kind: &str, resource: &str) -> Api<DynamicObject> {
+    let kind = GroupVersionKind::gvk(&PLUGINS.group, &PLUGINS.version, kind);
+    Api::all_with(client, &ApiResource::from_gvk_with_plural(&kind, resource))
+}
+
+pub(super) async fn plugins(connection: &Connection) -> Result<Api<DynamicObject>> {
+    let client = client(connection).await?;
+    super::attached::check(&client).await?;
+    Ok(api(client, "Plugin", &PLUGINS.resource))
+}
+
+/// Returns a field as text, or an empty string if it is absent.
+pub(super) fn field(object: &DynamicObject, pointer: &str) -> String {
+    match object.data.pointer(pointer) {
+        Some(Value::String(text)) => text.clone(),
+        Some(Value::Null) | None => String::new(),
+        Some(other) => other.to_string(),
+    }
+}
+
+pub(super) fn number(object: &DynamicObject, pointer: &str) -> i64 {
+    pointer::number(&object.data, pointer)
+}
+
+/// Whether a Plugin runs a module that is embedded in the binary.
+pub(super) fn is_built_in(plugin: &DynamicObject) -> bool {
+    !field(plugin, "/spec/source/builtin").is_empty()
+}
+
+pub(super) async fn get(plugins: &Api<DynamicObject>, name: &str) -> Result<DynamicObject> {
+    let found =
+        plugins.get_opt(name).await.with_context(|| format!("cannot read plugin.orlop.dev/{name}"))?;
+    found.with_context(|| format!("plugin.orlop.dev/{name} does not exist; see `orlop plugin list`"))
+}
+
+/// Continues without a part of the output that the user may not read.
+pub(super) fn skip_if_forbidden<T>(result: Result<T>) -> Result<()> {
+    let Err(error) = result else { return Ok(()) };
+    if !matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 403) {
+        return Err(error);
+    }
+
+    eprintln!("note: {error}: forbidden");
+    Ok(())
+}
+
+/// Returns the items of a list field, or none if it is absent.
+pub(super) fn items<'o>(object: &'o DynamicObject, pointer: &str) -> &'o [Value] {
+    pointer::list(&object.data, pointer)
+}
+
+/// Returns the namespaces to which a Plugin is confined, if it is.
+pub(super) fn namespaces(plugin: &DynamicObject) -> Option<Vec<&str>> {
+    Some(plugin.data["spec"]["namespaces"].as_array()?.iter().filter_map(Value::as_str).collect())
+}
+
+/// Finds a resource by its group and plural name. Returns `None` if it is not served.
+pub(super) async fn discover(
+    client: &kube::Client,
+    group: &str,
+    plural: &str,
+) -> Result<Option<(ApiResource, Scope)>> {
+    let resources = match kube::discovery::group(client, group).await {
+        Err(kube::Error::Discovery(DiscoveryError::MissingApiGroup(_))) => return Ok(None),
+        group => group?.resources_by_stability(),
+    };
+    let found = resources.into_iter().find(|(resource, _)| resource.plural == plural);
+    Ok(found.map(|(resource, capabilities)| (resource, capabilities.scope)))
+}
+
+/// Polls an object until it meets a condition. Returns `None` on timeout.
+pub(super) async fn until(
+    api: &Api<DynamicObject>,
+    name: &str,
+    timeout: Duration,
+    is_expected: impl Fn(&DynamicObject) -> bool,
+) -> Result<Option<DynamicObject>> {
+    let begin = Instant::now();
+    while begin.elapsed() < timeout {
+        let object = api.get(name).await?;
+        if is_expected(&object) {
+            return Ok(Some(object));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(None)
+}
+
+/// Describes a failed request and what to do about it.
+pub(super) fn describe_error(error: &kube::Error) -> String {
+    match error {
+        kube::Error::Api(status) if status.code == 401 => {
+            "the cluster rejected the kubeconfig's credentials; renew them with `orlop kubeconfig` on a master".to_owned()
+        }
+        kube::Error::Api(status) => status.message.clone(),
+        kube::Error::Service(_) => {
+            let first: &dyn std::error::Error = error;
+            let cause = std::iter::successors(Some(first), |error| error.source()).last().unwrap_or(first);
+            format!("the cluster cannot be reached: {cause}; check that it is running and that the kubeconfig has the right address")
+        }
+        other => other.to_string(),
+    }
+}

@@ -1,0 +1,421 @@
+//! The plugin commands that need no cluster: new, build, test, bench, replay and diff.
+
+use super::inspect::load;
+use super::{BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, show};
+use anyhow::{Context, Result, bail};
+use orlop_plugin::Compiled;
+use orlop_plugin_manager::record::{self, Outcome};
+use orlop_plugin_tools::bench::{Bench, Report, Tolerance};
+use orlop_plugin_tools::builder;
+use orlop_plugin_tools::compare::{self, Comparison};
+use orlop_plugin_tools::golden::{self, difference};
+use orlop_plugin_tools::host::HOST;
+use orlop_plugin_tools::project::Project;
+use orlop_plugin_tools::replay;
+use orlop_plugin_tools::template::{New, Origin, find_sdk};
+use orlop_plugin_tools::workbench::{Host, Workbench};
+use orlop_roles::{embedded, user_cache};
+use orlop_simulator::Modules;
+use serde_json::Value;
+use std::io::{Write, stdout};
+use std::path::{Path, PathBuf};
+
+pub(super) fn new(args: NewArgs) -> Result<Verdict> {
+    let sdk = match args.sdk {
+        Some(sdk) => {
+            if !sdk.join("Cargo.toml").is_file() {
+                bail!("--sdk {}: no SDK found; use plugins/sdk in a clone of the repository", sdk.display());
+            }
+            Some(sdk)
+        }
+        None => [std::env::current_dir().ok(), std::env::current_exe().ok()]
+            .into_iter()
+            .flatten()
+            .find_map(|from| find_sdk(&from)),
+    };
+    let sdk = match sdk {
+        Some(sdk) => {
+            Some(std::fs::canonicalize(&sdk).with_context(|| format!("cannot use {}", sdk.display()))?)
+        }
+        None => None,
+    };
+    let origin = match args.example {
+        Some(name) => Origin::Example(name),
+        None => {
+            let kind = args.kind.or((args.lang == "rego").then_some(super::KindArg::Admission));
+            let kind = kind.context("specify the kind of plugin with --kind")?.into();
+            Origin::Template { language: args.lang, kind }
+        }
+    };
+    let new = New { name: args.name, origin, parent: args.parent, sdk };
+    let (directory, files) = new.make()?;
+    for file in files {
+        writeln!(stdout(), "{}", directory.join(file).display())?;
+    }
+    let dir = directory.display();
+    writeln!(stdout(), "\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test")?;
+    if !matches!(new.origin, Origin::Template { kind: orlop_plugin::Kind::Cloud, .. }) {
+        writeln!(stdout(), "  orlop plugin bench")?;
+        writeln!(stdout(), "  orlop dev --plugin .")?;
+    }
+    Ok(Verdict::Success)
+}
+
+/// Checks a project and runs its build commands.
+pub(super) fn build_module(project: &Project, workbench: &Workbench, records_sources: bool) -> Result<()> {
+    if builder::has_fixed_random(project) {
+        eprintln!(
+            "warning: Math.random() repeats the same numbers in every instance of this plugin; add random.js \
+             as described under \"Random numbers\" in the manual's page \"Languages\""
+        );
+    }
+
+    let interpreters = user_cache::interpreters();
+    let options = builder::Options { workbench, interpreters: interpreters.as_deref(), records_sources };
+    let result = builder::build(project, options);
+
+    // The log has the stack trace of a plugin that failed while it generated its manifest.
+    let log = workbench.take_log();
+    if let Err(error) = &result {
+        let message = error.to_string();
+        for line in log.iter().filter(|line| !line.ends_with(&message)) {
+            eprintln!("{}", show::printable(line));
+        }
+    }
+    Ok(result?)
+}
+
+pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
+    let project = Project::load(&args.directory)?;
+    let workbench = workbench()?;
+    build_module(&project, &workbench, true)?;
+
+    // A module that links and passes its self-test here also does so in a cluster.
+    let module = project.module();
+    let (wasm, found) = load(&module)?;
+    let compiled = workbench.load(&wasm).context("the host would reject this module")?;
+    match workbench.self_test(&compiled, &Value::Null) {
+        Ok(()) => {}
+        // The plugin may need a configuration, which is not known here.
+        Err(orlop_plugin::PluginError::Refused { stage: "init", message }) => {
+            eprintln!("note: the plugin does not start without a configuration: {message}");
+        }
+        Err(error) => return Err(error).context("the host would reject this module"),
+    }
+    writeln!(stdout(), "{} ({}, {})", module.display(), show::bytes(found.size as u64), found.digest)?;
+    Ok(Verdict::Success)
+}
+
+/// The host's adapters, with this binary's scheduler plugins.
+fn host() -> Host {
+    let scheduler_plugins = || {
+        Modules::new(
+            embedded::get().plugins.iter().map(|(_, wasm)| *wasm),
+            embedded::get().precompiled,
+            user_cache::plugins(),
+        )
+    };
+    Host { scheduler_plugins, rego_interpreter: embedded::get().rego_interpreter, ..HOST }
+}
+
+/// Creates a workbench with a compilation cache if possible, because a plugin that embeds an interpreter takes many
+/// seconds to compile.
+pub(super) fn workbench() -> Result<Workbench> {
+    workbench_with_cache(user_cache::usable_plugins())
+}
+
+pub(super) fn workbench_with_cache(cache: Option<PathBuf>) -> Result<Workbench> {
+    Workbench::deterministic(host(), cache).context("cannot start the plugin runtime")
+}
+
+/// Returns the path of the module to run. The project's own module is built first if it is missing or stale.
+fn module(project: &Project, args: &ModuleArgs, workbench: &Workbench) -> Result<PathBuf> {
+    if let Some(module) = &args.module {
+        return Ok(module.clone());
+    }
+
+    let module = project.module();
+    if !builder::is_current(project) {
+        let state = if module.is_file() { "out of date" } else { "missing" };
+        eprintln!("{} is {state}; building", module.display());
+        build_module(project, workbench, true)?;
+    }
+    Ok(module)
+}
+
+fn compile(workbench: &Workbench, module: &Path) -> Result<Compiled> {
+    let (wasm, _) = load(module)?;
+    workbench.load(&wasm).with_context(|| format!("the host would reject {}", module.display()))
+}
+
+pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
+    if !args.directory.join("orlop-plugin.json").exists() {
+        return super::suites::test(args);
+    }
+
+    let project = Project::load(&args.directory)?;
+    builder::check_manifest(&project)?;
+    let suites = super::suites::load(&project)?;
+    let tests = match golden::load_except(&project.tests(), &suites) {
+        Err(golden::GoldenError::Nothing { .. }) if !suites.is_empty() => Vec::new(),
+        loaded => loaded?,
+    };
+    let workbench = workbench()?;
+    let plugin = compile(&workbench, &module(&project, &args.module, &workbench)?)?;
+    let super::suites::Counts { mut passed, mut failed } = super::suites::run(args, &workbench, &suites)?;
+    let mut has_failures = false;
+    let mut has_differences = false;
+    for test in &tests {
+        let mut found = test.run(&workbench, &plugin)?;
+        if args.log {
+            workbench
+                .take_log()
+                .iter()
+                .for_each(|line| eprintln!("{}: {}", test.name(), show::printable(line)));
+        }
+
+        let ignored = workbench.take_ignored();
+        if !ignored.is_empty() {
+            failed += 1;
+            writeln!(stdout(), "FAILED   {}", test.name())?;
+            for message in ignored {
+                writeln!(stdout(), "  {}", show::printable(&message))?;
+            }
+            continue;
+        }
+
+        let expected = test.expected()?;
+        if let Some(expected) = expected.as_ref().filter(|_| plugin.manifest().queries.is_some()) {
+            golden::shorten_errors(&mut found, expected);
+        }
+        let differs = expected.as_ref().map_or(Some(String::new()), |e| difference(e, &found));
+        let failures = golden::unexpected_failures(&found, expected.as_ref());
+        match (differs, args.update) {
+            (None, _) => {
+                passed += 1;
+                let note = if found.get("failure").is_some() {
+                    " (expects that the plugin does not start)"
+                } else {
+                    ""
+                };
+                writeln!(stdout(), "ok       {}{note}", test.name())?;
+            }
+            (Some(_), _) if !failures.is_empty() && !args.accept_failures => {
+                (failed, has_failures) = (failed + 1, true);
+                writeln!(stdout(), "FAILED   {}", test.name())?;
+                failures.iter().try_for_each(|failure| {
+                    writeln!(stdout(), "  {}", show::printable(&failure.to_string()))
+                })?;
+            }
+            (Some(_), true) => {
+                test.update(&found)?;
+                passed += 1;
+                writeln!(stdout(), "updated  {}", test.name())?;
+                for error in golden::decision_errors(&found) {
+                    writeln!(stdout(), "  expects an error for {}", show::printable(&error.to_string()))?;
+                }
+            }
+            (Some(shown), false) => {
+                has_differences = true;
+                failed += 1;
+                writeln!(stdout(), "FAILED   {}", test.name())?;
+                if expected.is_none() {
+                    writeln!(
+                        stdout(),
+                        "  {} does not exist; run with --update to create it",
+                        test.expected_path().display()
+                    )?;
+                } else {
+                    write!(stdout(), "{shown}")?;
+                }
+            }
+        }
+    }
+    writeln!(stdout(), "{passed} passed, {failed} failed")?;
+    if failed == 0 {
+        return Ok(Verdict::Success);
+    }
+    if has_failures {
+        writeln!(
+            stdout(),
+            "a failure is not saved as the expected output; if it is what you want to test, run with --update \
+             --accept-failures"
+        )?;
+    } else if has_differences {
+        writeln!(
+            stdout(),
+            "`-` is the expected output and `+` the actual output; if the actual output is correct, run with --update"
+        )?;
+    }
+    Ok(Verdict::Failure)
+}
+
+pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
+    let project = Project::load(&args.directory)?;
+    let tests = golden::load_except(&project.tests(), &super::suites::load(&project)?)?;
+    let before = args.against.as_deref().map(Report::read).transpose()?;
+    let (wasm, _) = load(&module(&project, &args.module, &workbench()?)?)?;
+    let bench = Bench {
+        wasm: &wasm,
+        tests: &tests,
+        nodes: args.nodes,
+        jobs: args.jobs,
+        host: host(),
+        cache: user_cache::usable_plugins(),
+    };
+    let report = bench.run()?;
+    let rows: Vec<[String; 5]> = report
+        .hooks
+        .iter()
+        .map(|(hook, cost)| {
+            [
+                hook.clone(),
+                cost.units.to_string(),
+                format!("{:.1}", cost.nanoseconds),
+                if cost.fuel > 0.0 { format!("{:.1}", cost.fuel) } else { "-".to_owned() },
+                #[expect(clippy::cast_precision_loss, reason = "the result is only displayed")]
+                {
+                    format!("{:.1}", cost.nanoseconds * cost.units as f64 / 1000.0)
+                },
+            ]
+        })
+        .collect();
+    show::table(["HOOK", "UNITS", "NS/UNIT", "FUEL/UNIT", "US/CALL"], &rows)?;
+    writeln!(stdout(), "memory: {}", show::bytes(report.memory_bytes))?;
+    if let Some(file) = &args.save {
+        let text = serde_json::to_string_pretty(&report)? + "\n";
+        std::fs::write(file, text).with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    let Some(before) = before else { return Ok(Verdict::Success) };
+    if before.plugin != report.plugin {
+        bail!(
+            "cannot compare: the saved results are for the plugin {}, not {}",
+            before.plugin,
+            report.plugin
+        );
+    }
+    if before.nodes != report.nodes {
+        bail!(
+            "the saved results are for {} nodes, not {}; use --nodes {}",
+            before.nodes,
+            report.nodes,
+            before.nodes
+        );
+    }
+    if before.jobs != report.jobs {
+        bail!("the saved results are for {0} jobs, not {1}; use --jobs {0}", before.jobs, report.jobs);
+    }
+    for hook in report.vanished(&before) {
+        writeln!(stdout(), "GONE     {hook}: not measured in this run, so it cannot be compared")?;
+    }
+    let tolerance = Tolerance { exact: args.tolerance, time: args.time_tolerance };
+    let regressions = report.regressions(&before, tolerance);
+    for r in &regressions {
+        let percent = if r.before > 0.0 { (r.now / r.before - 1.0) * 100.0 } else { f64::INFINITY };
+        writeln!(stdout(), "WORSE    {}: {:.1} -> {:.1} (+{percent:.0} %)", r.what, r.before, r.now)?;
+    }
+    if regressions.is_empty() {
+        writeln!(stdout(), "no regressions")?;
+        return Ok(Verdict::Success);
+    }
+    Ok(Verdict::Failure)
+}
+
+pub(super) fn replay(args: &ReplayArgs) -> Result<Verdict> {
+    let reader = record::open(&args.recording)?;
+    let workbench = workbench()?;
+    let plugin = compile(&workbench, &args.module)?;
+    let result = replay::replay(&workbench, &plugin, reader)?;
+    let rows: Vec<[String; 3]> = result
+        .hooks
+        .iter()
+        .map(|(hook, (calls, different))| [(*hook).to_owned(), calls.to_string(), different.to_string()])
+        .collect();
+    show::table(["HOOK", "CALLS", "DIFFERENT"], &rows)?;
+    for failure in &result.not_opened {
+        writeln!(stdout(), "cannot create an instance: {failure}")?;
+    }
+    for d in &result.differences {
+        writeln!(stdout(), "call {}, {}:", d.number, d.call.hook())?;
+        write!(stdout(), "{}", difference(&as_json(&d.recorded), &as_json(&d.replayed)).unwrap_or_default())?;
+    }
+    let (calls, different) = (result.calls(), result.different());
+    writeln!(stdout(), "{calls} calls, {different} with a different response")?;
+    if result.dropped > 0 {
+        writeln!(
+            stdout(),
+            "note: {} calls are missing from the recording because they could not be written fast enough",
+            result.dropped
+        )?;
+    }
+    if result.timed_out > 0 {
+        writeln!(
+            stdout(),
+            "note: {} calls missed their deadline when they were recorded, and were not compared",
+            result.timed_out
+        )?;
+    }
+    note_skipped(result.skipped)?;
+    let digest = plugin.digest().to_string();
+    if let Some(other) = result.digests.iter().find(|d| **d != digest) {
+        writeln!(
+            stdout(),
+            "note: the recording is of {other}, but {digest} was replayed; use `orlop plugin diff` for details"
+        )?;
+    } else if different > 0 {
+        writeln!(stdout(), "the same module responded differently: it is not deterministic")?;
+    }
+    Ok(if result.is_same() { Verdict::Success } else { Verdict::Failure })
+}
+
+fn note_skipped(calls: u64) -> Result<()> {
+    if calls > 0 {
+        writeln!(
+            stdout(),
+            "note: {calls} calls were skipped, because the recorded answers do not apply after a planner decides \
+             differently; the next pass began with a new instance and the recorded state"
+        )?;
+    }
+    Ok(())
+}
+
+fn as_json(outcome: &Outcome) -> Value {
+    serde_json::to_value(outcome).unwrap_or_default()
+}
+
+pub(super) fn diff(args: &DiffArgs) -> Result<Verdict> {
+    let workbench = workbench()?;
+    let (old, new) = (compile(&workbench, &args.old)?, compile(&workbench, &args.new)?);
+    let comparison = match &args.recording {
+        Some(file) => compare::over_recording(&workbench, &old, &new, record::open(file)?)?,
+        None => {
+            let directory = args.tests.clone().unwrap_or_else(|| PathBuf::from("tests"));
+            compare::over_golden(&workbench, &old, &new, &golden::load(&directory)?)?
+        }
+    };
+    print_comparison(&comparison)?;
+    Ok(if comparison.different() == 0 { Verdict::Success } else { Verdict::Failure })
+}
+
+fn print_comparison(comparison: &Comparison) -> Result<()> {
+    let rows: Vec<[String; 3]> = comparison
+        .parts
+        .iter()
+        .map(|(name, part)| [name.clone(), part.asked.to_string(), part.different.to_string()])
+        .collect();
+    show::table(["WHAT", "DECISIONS", "DIFFERENT"], &rows)?;
+    for (name, part) in comparison.parts.iter().filter(|(_, p)| p.different > 0) {
+        writeln!(stdout(), "\n{name}:")?;
+        for (what, count) in &part.totals {
+            writeln!(stdout(), "  {what}: {count}")?;
+        }
+        for example in &part.examples {
+            writeln!(stdout(), "  {}", example.trim_end().replace('\n', "\n  "))?;
+        }
+    }
+    writeln!(stdout(), "\n{} decisions, {} differ", comparison.asked(), comparison.different())?;
+    if comparison.dropped > 0 {
+        writeln!(stdout(), "note: {} calls are missing from the recording", comparison.dropped)?;
+    }
+    note_skipped(comparison.skipped)
+}

@@ -1,0 +1,64 @@
+//! `orlop queue explain`
+
+use super::api::is_forbidden;
+use super::reference::{Reference, resolve};
+use super::{Format, Scope};
+use crate::terminal::{self, Block, printable};
+use anyhow::{Context, Result};
+use jiff::Timestamp;
+use orlop_dashboard::queues::{Advice, Job, QueueTree, advise, moment};
+use serde_json::json;
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct ExplainArgs {
+    /// Name of the QueuedJob or of its owner, or KIND/NAME such as `job/train`
+    #[arg(value_name = "JOB")]
+    job: Reference,
+    /// Output format
+    #[arg(long, short, value_name = "FORMAT", default_value = "text")]
+    output: Format,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+pub(super) async fn run(args: &ExplainArgs) -> Result<()> {
+    let (api, namespace) = args.scope.connect().await?;
+    let job =
+        resolve(&api, &namespace, std::slice::from_ref(&args.job)).await?.pop().context("no job found")?;
+    let tree = match api.tree().await {
+        Err(error) if is_forbidden(&error) => QueueTree::default(),
+        tree => tree?,
+    };
+    let now = Timestamp::now();
+    let advice = advise(&job, &tree, now);
+    terminal::print(&match args.output {
+        Format::Text => render(&job, &advice, now),
+        Format::Json => {
+            let Advice { summary, details, hints } = advice;
+            let queues: Vec<_> = tree.ancestry(&job.status.queue).collect();
+            terminal::json(
+                &json!({"job": job, "summary": summary, "details": details, "hints": hints, "queues": queues}),
+            )?
+        }
+    })
+}
+
+fn render(job: &Job, advice: &Advice, now: Timestamp) -> String {
+    let status = &job.status;
+    let lines = |texts: &[String]| texts.iter().map(|text| printable(text)).collect::<Block>();
+    let title = format!("QueuedJob {}/{}: {:?}", job.namespace, job.name, status.phase);
+    let was_placed = status.running_pods > 0 || status.outcome.is_some();
+    let facts = [
+        ("Owner:", job.owner()),
+        ("User:", status.user.clone()),
+        ("Submitted:", status.submit_time.map(|time| moment(time, now)).unwrap_or_default()),
+        ("Nodes:", if was_placed { status.nodes.join(", ") } else { String::new() }),
+    ];
+    let facts = facts.iter().filter(|(_, value)| !value.is_empty());
+    terminal::join(&[
+        lines(&[title, advice.summary.clone()]),
+        facts.map(|(name, value)| printable(&format!("{name:<12}{value}"))).collect(),
+        lines(&advice.details),
+        lines(&advice.hints),
+    ])
+}

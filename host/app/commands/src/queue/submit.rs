@@ -1,0 +1,193 @@
+//! `orlop queue submit`
+
+use super::Scope;
+use super::submitter::{JOBS, PODS, Submitter, condition, is_transient, pods_of, report, warn};
+use crate::terminal;
+use anyhow::{Context, Result, ensure};
+use orlop_apimachinery::json::pointer::{number, text};
+use orlop_apimachinery::{Gvr, Reason};
+use orlop_client::{ApiClient, WriteOptions};
+use orlop_submit::{BatchOptions, ID_LABEL, MAX_SCRIPT_BYTES, Plan, Script};
+use serde_json::Value;
+use std::fs::File;
+use std::io::{IsTerminal, Read, stdin};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+static SERVICES: Gvr = Gvr::new("", "v1", "services");
+
+const MIN_POLL_INTERVAL: Duration = Duration::from_millis(250);
+const MAX_POLL_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(clap::Args, Debug)]
+#[command(args_override_self = true)]
+pub(crate) struct SubmitArgs {
+    /// Script to run; flags override its #SBATCH lines [default: standard input]
+    script: Option<PathBuf>,
+    /// Arguments of the script; write `--` before the first one that starts with a dash
+    #[arg(value_name = "ARGUMENT", allow_negative_numbers = true)]
+    arguments: Vec<String>,
+    /// Run this shell command instead of a script
+    #[arg(long, value_name = "COMMAND", conflicts_with = "script")]
+    wrap: Option<String>,
+    #[command(flatten)]
+    options: BatchOptions,
+    /// Print only the name of the Job, for use in --dependency
+    #[arg(long)]
+    parsable: bool,
+    /// Wait until the job has finished, and exit with its exit code
+    #[arg(long, short = 'W')]
+    wait: bool,
+    /// Print the objects as YAML, without creating them
+    #[arg(long)]
+    dry_run: bool,
+    #[command(flatten)]
+    scope: Scope,
+}
+
+pub(super) async fn run(args: &SubmitArgs) -> Result<()> {
+    let script = read_script(args)?;
+    let submitter = Submitter::connect(&args.scope).await?;
+    let mut plan =
+        Plan::batch(submitter.context().await?, args.options.clone(), script, args.arguments.clone())?;
+    warn(&plan.warnings);
+    for dependency in &mut plan.dependencies {
+        dependency.job = find_job(&submitter, &dependency.job).await?;
+    }
+
+    if args.dry_run {
+        let documents: Vec<_> =
+            plan.service().iter().chain([&plan.job()]).map(orlop_yaml::to_string).collect();
+        return terminal::print(&documents.join("---\n"));
+    }
+
+    if let Some(service) = plan.service() {
+        ensure_service(&submitter, &service).await.context("cannot give the job's nodes DNS names")?;
+    }
+    warn(&submitter.create_job(&plan).await?.warnings);
+    let prefix = if args.parsable { "" } else { "Submitted batch job " };
+    terminal::print(&format!("{prefix}{}\n", plan.name))?;
+
+    if args.wait {
+        std::process::exit(wait(&submitter, &plan.name).await?);
+    }
+    Ok(())
+}
+
+fn read_script(args: &SubmitArgs) -> Result<Script> {
+    if let Some(command) = &args.wrap {
+        return Ok(Script::new("wrap", command.as_bytes())?);
+    }
+
+    let read = |name: &str, source: &mut dyn Read| -> Result<Script> {
+        let mut bytes = Vec::new();
+        source.take(MAX_SCRIPT_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+        Ok(Script::new(name, &bytes)?)
+    };
+    let Some(path) = args.script.as_deref().filter(|path| *path != Path::new("-")) else {
+        ensure!(args.script.is_some() || !stdin().is_terminal(), "name a script, or pass --wrap COMMAND");
+        return read("stdin", &mut stdin()).context("cannot read a script from standard input");
+    };
+
+    let failed = || format!("cannot read the script {}", path.display());
+    let mut file = File::open(path).with_context(failed)?;
+    read(&path.file_name().unwrap_or_default().to_string_lossy(), &mut file).with_context(failed)
+}
+
+/// Returns the name of a Job, given that name, the job's ID or the name of its QueuedJob.
+async fn find_job(submitter: &Submitter, reference: &str) -> Result<String> {
+    if submitter.get(&JOBS, reference).await?.is_some() {
+        return Ok(reference.to_owned());
+    }
+
+    let name = if reference.parse::<u32>().is_ok() {
+        let jobs = submitter.list(&JOBS, &format!("{ID_LABEL}={reference}"), "").await?;
+        jobs.first().map(|job| text(job, "/metadata/name").to_owned())
+    } else {
+        let record = submitter.get(&orlop_batch::QUEUED_JOBS, reference).await?;
+        let record = record.filter(|record| text(record, "/status/owner/kind") == "Job");
+        record.map(|record| text(&record, "/status/owner/name").to_owned())
+    };
+    name.with_context(|| {
+        format!(
+            "--dependency: the namespace {} has no Job {reference}; see `kubectl get jobs`",
+            submitter.namespace
+        )
+    })
+}
+
+async fn ensure_service(submitter: &Submitter, service: &Value) -> Result<()> {
+    let name = text(service, "/metadata/name");
+    if let Some(existing) = submitter.get(&SERVICES, name).await? {
+        let is_same =
+            ["clusterIP", "selector"].iter().all(|field| existing["spec"][field] == service["spec"][field]);
+        ensure!(is_same, "another Service has the name {name}; delete or rename it");
+        return Ok(());
+    }
+
+    let at = submitter.at(&SERVICES, name);
+    match submitter.api.0.create(at, service.to_string().into(), &WriteOptions::default()).await {
+        Err(error) if !error.is(Reason::AlreadyExists) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
+async fn wait(submitter: &Submitter, name: &str) -> Result<i32> {
+    let mut interval = MIN_POLL_INTERVAL;
+    let mut is_connected = true;
+    let mut reported: Option<String> = None;
+    loop {
+        match exit_code(submitter, name).await {
+            Ok(Some(code)) => return Ok(code),
+            Ok(None) => {
+                is_connected = true;
+                let blocked = why_blocked(submitter, name).await;
+                if blocked != reported
+                    && let Some(message) = &blocked
+                {
+                    report(&format!("warning: still waiting, but {name} cannot start: {message}"));
+                }
+                reported = blocked;
+            }
+            Err(error) if !is_transient(&error) => return Err(error),
+            Err(error) if is_connected => {
+                report(&format!("warning: {error:#}; still waiting"));
+                is_connected = false;
+            }
+            Err(_) => {}
+        }
+
+        tokio::time::sleep(interval).await;
+        interval = MAX_POLL_INTERVAL.min(interval + interval / 4);
+    }
+}
+
+/// Returns the scheduler's message if the job cannot start unless something changes.
+async fn why_blocked(submitter: &Submitter, name: &str) -> Option<String> {
+    let job = submitter.get(&JOBS, name).await.ok()??;
+    let record_name = job["metadata"]["labels"][orlop_batch::JOB_LABEL].as_str()?;
+    let record = submitter.get(&orlop_batch::QUEUED_JOBS, record_name).await.ok()??;
+    (text(&record, "/status/phase") == "Blocked").then(|| text(&record, "/status/message").to_owned())
+}
+
+/// Returns the highest exit code of a Job's pods, once it has finished.
+async fn exit_code(submitter: &Submitter, name: &str) -> Result<Option<i32>> {
+    let job = submitter.get(&JOBS, name).await?.with_context(|| format!("the Job {name} was deleted"))?;
+    if condition(&job, "Complete").is_some() {
+        return Ok(Some(0));
+    }
+    if condition(&job, "Failed").is_none() {
+        return Ok(None);
+    }
+
+    // Pods that were stopped from outside do not show why the script failed.
+    let pods = submitter.list(&PODS, &pods_of(name), "status.phase=Failed").await?;
+    let codes = pods
+        .iter()
+        .filter(|pod| {
+            pod["metadata"]["deletionTimestamp"].is_null() && condition(pod, "DisruptionTarget").is_none()
+        })
+        .map(|pod| number(pod, "/status/containerStatuses/0/state/terminated/exitCode"));
+    report(&format!("{name} failed; see `orlop queue explain {name}`"));
+    Ok(Some(codes.fold(1, i64::max).min(255).try_into()?))
+}

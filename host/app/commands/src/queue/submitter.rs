@@ -1,0 +1,151 @@
+//! The API requests that `orlop queue submit` and `orlop queue shell` share.
+
+use super::Scope;
+use super::api::Api;
+use crate::terminal::printable;
+use anyhow::{Context as _, Result, bail};
+use http::header::{CONTENT_TYPE, WARNING};
+use orlop_apimachinery::Gvr;
+use orlop_apimachinery::json::pointer::{items, text};
+use orlop_batch::QUEUE_LABEL;
+use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_submit::{Context, JOB_IDS, Plan};
+use serde_json::Value;
+use std::io::Write;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+pub(super) static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
+pub(super) static PODS: Gvr = Gvr::new("", "v1", "pods");
+static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+
+const HOME_ANNOTATION: &str = "orlop.dev/home";
+const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct Submitter {
+    pub(super) api: Api,
+    /// For streams and the headers of responses.
+    pub(super) kube: kube::Client,
+    pub(super) namespace: String,
+}
+
+/// A Job that the API server has accepted.
+pub(super) struct Created {
+    pub(super) warnings: Vec<String>,
+}
+
+impl Submitter {
+    pub(super) async fn connect(scope: &Scope) -> Result<Self> {
+        let (api, namespace) = scope.connect().await?;
+        Ok(Self { api, kube: scope.api.kubeconfigs().kube_client().await?, namespace })
+    }
+
+    pub(super) async fn context(&self) -> Result<Context> {
+        let name = &self.namespace;
+        let namespace =
+            self.api.0.query(ResourceRef::new(&NAMESPACES, "", name), &[]).await.with_context(|| {
+                let hint = if name.parse::<u32>().is_ok() {
+                    " (for a number of tasks, use --ntasks, not -n)"
+                } else {
+                    ""
+                };
+                format!("cannot read the namespace {name}{hint}")
+            })?;
+        let namespace: Value = serde_json::from_slice(&namespace)?;
+        let metadata = &namespace["metadata"];
+        let home = metadata["annotations"][HOME_ANNOTATION].as_str().map(PathBuf::from);
+
+        let tree = self.api.tree().await?;
+        let variables = std::env::vars_os()
+            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        Ok(Context {
+            id: rand::random_range(JOB_IDS),
+            namespace: name.clone(),
+            mandatory_queue: metadata["labels"][QUEUE_LABEL].as_str().map(str::to_owned),
+            queues: tree.queues().iter().map(|queue| (queue.name.clone(), queue.spec.clone())).collect(),
+            directory: current_directory(home.as_deref())?,
+            variables: variables.collect(),
+            home,
+        })
+    }
+
+    pub(super) fn at<'a>(&'a self, gvr: &'a Gvr, name: &'a str) -> ResourceRef<'a> {
+        ResourceRef::new(gvr, &self.namespace, name)
+    }
+
+    /// Returns `None` if the object does not exist.
+    pub(super) async fn get(&self, gvr: &Gvr, name: &str) -> Result<Option<Value>> {
+        match self.api.0.query(self.at(gvr, name), &[]).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            body => Ok(Some(serde_json::from_slice(&body?)?)),
+        }
+    }
+
+    pub(super) async fn list(&self, gvr: &Gvr, labels: &str, fields: &str) -> Result<Vec<Value>> {
+        let parameters = [("labelSelector", labels), ("fieldSelector", fields)];
+        let mut list: Value =
+            serde_json::from_slice(&self.api.0.query(self.at(gvr, ""), &parameters).await?)?;
+        Ok(serde_json::from_value(list["items"].take())?)
+    }
+
+    pub(super) async fn create_job(&self, plan: &Plan) -> Result<Created> {
+        let request = http::Request::post(format!("/apis/batch/v1/namespaces/{}/jobs", self.namespace))
+            .header(CONTENT_TYPE, "application/json")
+            .body(serde_json::to_vec(&plan.job())?.into())?;
+        let unknown =
+            || format!("the API server did not respond; see whether `orlop queue list` shows {}", plan.name);
+        let response = tokio::time::timeout(CREATE_TIMEOUT, self.kube.send(request)).await;
+        let (head, body) = response.with_context(unknown)?.with_context(unknown)?.into_parts();
+
+        if !head.status.is_success() {
+            let status: Value = serde_json::from_slice(&body.collect_bytes().await?).context(head.status)?;
+            bail!("cannot create the Job: {}", text(&status, "/message"));
+        }
+
+        let warnings = head.headers.get_all(WARNING).into_iter().map(|header| {
+            let header = String::from_utf8_lossy(header.as_bytes());
+            serde_json::from_str(header.trim_start_matches("299 - ")).unwrap_or_else(|_| header.into_owned())
+        });
+        Ok(Created { warnings: warnings.collect() })
+    }
+}
+
+/// On this host, the home directory can be a link to another place, which the job does not have.
+fn current_directory(home: Option<&Path>) -> Result<PathBuf> {
+    let directory = std::env::current_dir().context("cannot read the current directory")?;
+    let in_home = |home: &Path| {
+        let relative = directory.strip_prefix(home.canonicalize().ok()?).ok()?;
+        Some(home.iter().chain(relative).collect())
+    };
+    Ok(home.and_then(in_home).unwrap_or(directory))
+}
+
+/// Returns the label selector for the pods of a Job.
+pub(super) fn pods_of(job: &str) -> String {
+    format!("batch.kubernetes.io/job-name={job}")
+}
+
+/// Returns a condition of a Job or a pod, if it is true.
+pub(super) fn condition<'v>(object: &'v Value, kind: &str) -> Option<&'v Value> {
+    items(object, "/status/conditions")
+        .find(|condition| condition["type"] == kind && condition["status"] == "True")
+}
+
+/// Whether a command that waits should repeat the request, as during a restart of the API server.
+pub(super) fn is_transient(error: &anyhow::Error) -> bool {
+    error.downcast_ref().is_some_and(|error| match error {
+        ApiError::Transport { .. } => true,
+        ApiError::Status(status) => status.code == 429 || status.code >= 500,
+    })
+}
+
+/// Writes a line to standard error. `eprintln!` would panic after the terminal has been closed.
+pub(super) fn report(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{}", printable(line));
+}
+
+pub(super) fn warn(warnings: &[String]) {
+    for warning in warnings {
+        report(&format!("warning: {warning}"));
+    }
+}

@@ -1,0 +1,91 @@
+//! `orlop token`: manages the tokens with which hosts join the cluster.
+
+use super::ApiAccess;
+use anyhow::{Context, Result, bail};
+use bytes::Bytes;
+use clap::Subcommand;
+use orlop_apimachinery::Gvr;
+use orlop_client::{ApiClient, DeleteOptions, ListOptions, ResourceRef, WriteOptions};
+use orlop_join::token::{JoinToken, NAMESPACE, Role, SECRET_PREFIX, from_secret};
+use orlop_join::trust;
+use orlop_roles::flags::duration::duration;
+use std::time::Duration;
+
+static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
+
+#[derive(Subcommand, Debug)]
+pub(crate) enum TokenCommand {
+    /// Create and print a join token for workers, or with --master for masters
+    Create {
+        /// Create a token for joining as a master, which gives access to all keys of the cluster
+        #[arg(long)]
+        master: bool,
+        /// How long the token is valid
+        #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
+        ttl: Duration,
+        /// Note on what the token is for
+        #[arg(long, value_name = "TEXT", default_value = "")]
+        description: String,
+        #[command(flatten)]
+        api: ApiAccess,
+    },
+    /// List the tokens without their secrets
+    #[command(visible_alias = "ls")]
+    List {
+        #[command(flatten)]
+        api: ApiAccess,
+    },
+    /// Delete a token; nodes that have already joined are not affected
+    #[command(visible_alias = "rm")]
+    Delete {
+        /// The token, or its ID: the part before the first dot
+        id: String,
+        #[command(flatten)]
+        api: ApiAccess,
+    },
+}
+
+/// Runs the command.
+pub(crate) fn run(command: TokenCommand) -> Result<()> {
+    match command {
+        TokenCommand::Create { master, ttl, description, api } => api.run(async |client| {
+            let maps = Gvr::new("", "v1", "configmaps");
+            let info = client.get(ResourceRef::new(&maps, trust::NAMESPACE, trust::NAME)).await;
+            let info = info.context("cannot get the cluster's CA")?.to_value();
+            let ca = trust::ca_of(&info).context("the cluster does not publish its CA")?;
+            let token = JoinToken::new(&ca).context("the cluster's CA is invalid")?;
+            let role = if master { Role::Master } else { Role::Worker };
+            let secret = token.secret(role, ttl, &description, jiff::Timestamp::now());
+            let at = ResourceRef::new(&SECRETS, NAMESPACE, "");
+            client.create(at, Bytes::from(secret.to_string()), &WriteOptions::default()).await?;
+            println!("{token}");
+            Ok(())
+        }),
+        TokenCommand::List { api } => api.run(async |client| {
+            let options = ListOptions {
+                namespace: NAMESPACE.to_owned(),
+                field_selector: "type=bootstrap.kubernetes.io/token".to_owned(),
+                ..ListOptions::default()
+            };
+            println!("{:<8} {:<8} {:<21} DESCRIPTION", "ID", "FOR", "UNTIL");
+            for secret in client.list(&SECRETS, &options).await?.items {
+                if let Some(token) = from_secret(&secret.to_value()) {
+                    let role = if token.role == Role::Master { "master" } else { "worker" };
+                    println!("{:<8} {role:<8} {:<21} {}", token.id, token.until, token.description);
+                }
+            }
+            Ok(())
+        }),
+        TokenCommand::Delete { id, api } => api.run(async |client| {
+            let id = id.split('.').next().unwrap_or_default();
+            let name = format!("{SECRET_PREFIX}{id}");
+            match client.delete(ResourceRef::new(&SECRETS, NAMESPACE, &name), &DeleteOptions::default()).await
+            {
+                Err(error) if error.is_not_found() => {
+                    bail!("there is no token `{id}`; see `orlop token list`")
+                }
+                other => Ok(other?),
+            }
+        }),
+    }
+}

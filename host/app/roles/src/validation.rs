@@ -1,0 +1,144 @@
+//! The steps with which a master validates its flags before it starts. They change nothing on the host.
+
+use super::settings::ClusterSettings;
+use crate::directories::Layout;
+use crate::flags::ServerArgs;
+use anyhow::{Context, Result, bail, ensure};
+use orlop_apiserver::{ApiServer, Config};
+use orlop_backup::Plan;
+use orlop_doctor::{Code, Ranges};
+use orlop_network::Mode;
+use orlop_plugin_manager::PluginSystem;
+use orlop_policy_file::PolicyFile;
+use std::io::ErrorKind;
+use std::net::{IpAddr, SocketAddr, TcpListener};
+
+/// Checks the flags that depend on neither the cluster nor the data directory.
+pub(super) fn flags(args: &ServerArgs) -> Result<()> {
+    for (flag, directory) in
+        [("--policies", &args.policies), ("--cluster-manifests", &args.cluster_manifests)]
+    {
+        if let Some(missing) = directory.as_ref().filter(|directory| !directory.is_dir()) {
+            bail!("{flag} {}: no such directory", missing.display());
+        }
+    }
+
+    // Otherwise two masters lead at once, or the leader cannot keep its lease.
+    ensure!(
+        args.leader_elect_lease_duration > args.leader_elect_renew_deadline
+            && args.leader_elect_renew_deadline > args.leader_elect_retry_period
+            && !args.leader_elect_retry_period.is_zero(),
+        "--leader-elect-lease-duration must be longer than --leader-elect-renew-deadline, which must be longer than \
+         --leader-elect-retry-period, which must not be zero"
+    );
+
+    let mut ports = vec![args.listen.port()];
+    if args.store.etcd.is_given() {
+        args.store.etcd.cluster()?;
+    } else {
+        ports.push(args.peer_port);
+    }
+    let kubelet_port = args.node.kubelet_port;
+    ensure!(
+        kubelet_port == 0 || !ports.contains(&kubelet_port),
+        "--kubelet-port {kubelet_port} is also the port of --listen or --peer-port"
+    );
+    Ok(())
+}
+
+/// Checks that the host has the address of `--listen`.
+pub(super) fn listen_address(listen: SocketAddr) -> Result<()> {
+    // During a dry run, the running master may hold the port.
+    let mut any_port = listen;
+    any_port.set_port(0);
+
+    if TcpListener::bind(any_port).is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable) {
+        bail!("--listen {listen}: this host does not have that address; use one of its own, or 0.0.0.0");
+    }
+    Ok(())
+}
+
+pub(super) fn virtual_ip(args: &ServerArgs, cluster: &ClusterSettings, node_ip: IpAddr) -> Result<()> {
+    let Some(ip) = cluster.virtual_ip.map(IpAddr::V4) else { return Ok(()) };
+
+    let is_unusable = ip == node_ip || ip.is_loopback() || ip.is_unspecified() || ip.is_multicast();
+    ensure!(
+        !is_unusable && args.listen.ip().is_unspecified(),
+        "the virtual IP {ip} must be an unused address on the masters' network, and --listen must use all addresses"
+    );
+    Ok(())
+}
+
+/// Rejects overlapping ranges for a new cluster. An existing one cannot change them, so it starts with a warning.
+pub(super) fn ranges(
+    args: &ServerArgs,
+    cluster: &ClusterSettings,
+    node_ip: IpAddr,
+    creates_cluster: bool,
+) -> Result<()> {
+    let ranges = Ranges {
+        pods: &cluster.cluster_cidr.to_string(),
+        services: &cluster.service_cidr.to_string(),
+        has_pod_network: cluster.network != Mode::None,
+    };
+    let mut addresses = vec![("this node's address".to_owned(), node_ip)];
+    addresses.extend(cluster.virtual_ip.map(|ip| ("the virtual IP".to_owned(), IpAddr::V4(ip))));
+
+    for overlap in ranges.overlaps(&addresses) {
+        if creates_cluster {
+            bail!(Code::FlagsConflict.error(format!(
+                "{overlap}; choose another --cluster-cidr or --service-cidr, because they cannot be changed later"
+            )));
+        }
+        tracing::warn!(overlap, "the cluster's address ranges overlap; some addresses may be unreachable");
+    }
+
+    let all = cluster.cluster_cidr.ipv4;
+    if let Some(own) = args.pod_cidr.filter(|own| creates_cluster && !all.contains(own)) {
+        bail!(Code::FlagsConflict.error(format!("--pod-cidr {own} is not within --cluster-cidr {all}")));
+    }
+    Ok(())
+}
+
+/// Returns a file in `--policies` that keeps no copy, so that loading it writes nothing.
+fn policy_file(args: &ServerArgs, name: &str) -> PolicyFile {
+    args.policies.as_ref().map(|directory| PolicyFile::new(directory.join(name))).unwrap_or_default()
+}
+
+pub(super) fn plugin_policy(args: &ServerArgs) -> Result<()> {
+    PluginSystem::validate_policy(policy_file(args, "plugins.yaml")).context("cannot use plugins.yaml")
+}
+
+/// Returns the API server's settings for authentication, authorization and audit logging, whose files are valid.
+pub(super) fn api_server(args: &ServerArgs) -> Result<Config> {
+    let config = Config {
+        policy_file: policy_file(args, "authorization.yaml"),
+        request_header: args.request_header.read()?,
+        audit: args.audit.read()?,
+        token_file: args.authentication.token_auth_file.clone(),
+        authentication: args.authentication.read()?,
+        authorization_webhook: args.authentication.authorization(),
+        ..Config::default()
+    };
+
+    ApiServer::validate(&config)?;
+    Ok(config)
+}
+
+pub(super) fn backups(args: &ServerArgs, layout: &Layout) -> Result<Option<Plan>> {
+    let plan = args.backups.plan(layout.data())?;
+    ensure!(
+        plan.is_none() || !args.store.etcd.is_given(),
+        "--backup-to is not supported with an external etcd; back up etcd and DATA_DIR/pki instead"
+    );
+    Ok(plan)
+}
+
+pub(super) fn kubelet_ca(args: &ServerArgs) -> Result<Option<String>> {
+    let Some(file) = &args.kubelet_certificate_authority else { return Ok(None) };
+    let context = || format!("cannot use --kubelet-certificate-authority {}", file.display());
+
+    let authority = std::fs::read_to_string(file).with_context(context)?;
+    orlop_pki::trusting(&authority).with_context(context)?;
+    Ok(Some(authority))
+}
