@@ -98,17 +98,14 @@ fn links_with_lld() -> bool {
 }
 
 /// Builds the embedded artifacts and returns their target directory. It is separate because the outer cargo has locked
-/// its own.
+/// its own. The plugins are not precompiled, because that would build the WebAssembly compiler a second time.
 fn build(repository: &Path) -> Result<PathBuf, Box<dyn std::error::Error>> {
     for sources in ["Cargo.lock", "host", "plugins", "runtime"] {
         println!("cargo::rerun-if-changed={}", repository.join(sources).display());
     }
     let target = PathBuf::from(env::var("OUT_DIR")?).join("target");
     let mut cargo = Command::new(env::var("CARGO")?);
-    cargo
-        .args(["xtask", "plugins", "--no-image", "--precompile"])
-        .current_dir(repository)
-        .env("CARGO_TARGET_DIR", &target);
+    cargo.args(["xtask", "plugins", "--no-image"]).current_dir(repository).env("CARGO_TARGET_DIR", &target);
     // These variables are meant for the host build, and would override the flags for plugins.
     for name in ["CARGO_ENCODED_RUSTFLAGS", "RUSTC_WORKSPACE_WRAPPER"] {
         cargo.env_remove(name);
