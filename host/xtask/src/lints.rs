@@ -2,6 +2,7 @@
 //!
 //! `cargo clippy` does not reuse a build, and would compile the metadata of all dependencies again.
 
+use crate::progress::HUGE_PAGES;
 use crate::shell::{cargo, output, root};
 use anyhow::{Result, ensure};
 use serde_json::Value;
@@ -17,7 +18,7 @@ pub(crate) fn cargo_with_clippy(args: &[&str]) -> Result<Command> {
     // A variable would also apply to the packages that tests build.
     let wrapper = format!("--config=build.rustc-workspace-wrapper={:?}", driver.display().to_string());
     let mut command = cargo();
-    command.args(args).arg(wrapper);
+    command.args(args).arg(wrapper).envs([HUGE_PAGES]);
     Ok(command)
 }
 

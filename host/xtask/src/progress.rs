@@ -11,6 +11,9 @@ use std::time::{Duration, Instant};
 /// Time between two lines.
 const INTERVAL: Duration = Duration::from_secs(10);
 
+/// Lets the compiler's allocator use huge pages, which saves about 5 % of its CPU time.
+pub(crate) const HUGE_PAGES: (&str, &str) = ("MALLOC_CONF", "thp:always,metadata_thp:always");
+
 /// Runs `cargo build` with `packages` (`-p …`, `--target …`) and `more`, and periodically prints how many crates are
 /// done.
 pub(crate) fn build(what: &str, packages: &[String], more: &[&str]) -> Result<()> {
@@ -26,6 +29,7 @@ pub(crate) fn build(what: &str, packages: &[String], more: &[&str]) -> Result<()
         total,
         cargo()
             .args(["build", "--quiet", "--message-format=json-render-diagnostics"])
+            .envs([HUGE_PAGES])
             .args(packages)
             .args(more),
     )

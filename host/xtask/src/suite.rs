@@ -69,7 +69,7 @@ pub(crate) fn runner(profile: &str, threads: usize) -> Result<Command> {
     command.env("NEXTEST_TEST_THREADS", threads.to_string());
     // With the features of the whole workspace, no dependency is compiled twice.
     command.args(["--workspace", "--no-fail-fast"]);
-    // CI sets this for the compiler, but the binary under test would read it too.
+    // This is for the compiler, but the binary under test would read it too.
     command.env_remove("MALLOC_CONF");
     command.env("ORLOP_BIN", artifacts::binary(Profile::Dev));
     command.env("ORLOP_SHIM", artifacts::directory().join("orlop-shim"));
