@@ -9,6 +9,14 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 pub(crate) const DEFAULT_FILTER: &str = "info,openraft=off,fjall=warn,lsm_tree=warn";
 
+/// The log targets of 0.2.1 that have moved, with their current names.
+const RELEASED_TARGETS: [(&str, &str); 4] = [
+    ("orlop::roles", "orlop_roles"),
+    ("orlop::image_service", "orlop_roles::image_service"),
+    ("orlop::cli::backup", "orlop_roles::flags::backup"),
+    ("orlop::cli::client", "orlop_kubeconfig"),
+];
+
 /// Parses a filter such as `info,orlop_scheduler=debug`.
 pub(super) fn filter(text: &str) -> Result<EnvFilter> {
     // `warning` is syslog's name for the level, and earlier releases start with it.
@@ -25,7 +33,9 @@ pub(super) fn filter(text: &str) -> Result<EnvFilter> {
         );
     }
 
-    EnvFilter::try_new(directives().collect::<Vec<_>>().join(",")).map_err(|e| anyhow!("--log `{text}`: {e}"))
+    let filter = directives().collect::<Vec<_>>().join(",");
+    let filter = RELEASED_TARGETS.iter().fold(filter, |filter, (old, new)| filter.replace(old, new));
+    EnvFilter::try_new(filter).map_err(|e| anyhow!("--log `{text}`: {e}"))
 }
 
 /// Starts logging with a [`filter`].
@@ -65,5 +75,10 @@ mod tests {
             assert!(filter(text).is_ok(), "{text}");
         }
         assert_eq!(filter("Warning").unwrap().to_string(), "warn");
+    }
+
+    #[test]
+    fn released_targets_select_the_same_modules() {
+        assert_eq!(filter("orlop::roles::dns=debug").unwrap().to_string(), "orlop_roles::dns=debug");
     }
 }
