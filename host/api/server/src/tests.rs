@@ -302,6 +302,11 @@ impl Events {
 
 /// Runs a test on one thread, so that client tasks need no `Send`.
 fn run(test: impl Future<Output = ()>) {
+    // Without the box, tokio's scheduler would be compiled again for each of hundreds of tests.
+    run_boxed(Box::pin(test));
+}
+
+fn run_boxed(test: futures::future::LocalBoxFuture<'_, ()>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     tokio::task::LocalSet::new().block_on(&runtime, test);
 }
