@@ -32,7 +32,8 @@ impl Containerd {
     pub fn with_command(mut command: Command, dir: &Path, with_cni: bool) -> Result<Self> {
         fs::create_dir_all(dir.join("net.d"))?;
         let at = dir.display();
-        let programs = if with_cni { "/usr/lib/cni".to_owned() } else { format!("{at}/bin") };
+        let packaged = if Path::new("/usr/lib/cni").exists() { "/usr/lib/cni" } else { "/usr/libexec/cni" };
+        let programs = if with_cni { packaged.to_owned() } else { format!("{at}/bin") };
         let config = format!(
             r#"version = 2
 root = "{at}/root"

@@ -22,17 +22,7 @@ const EXAMPLE: &str = "docs/examples/web.yaml";
 
 /// Installs prerequisites, builds and starts the cluster, and prints a summary.
 pub(crate) fn up(size: Size) -> Result<()> {
-    if !prerequisites::is_root()? {
-        // Report missing packages too, so that the next attempt succeeds.
-        if let Err(error) = prerequisites::packages_to_run() {
-            eprintln!("{error:#}");
-        }
-        bail!(
-            "running a node requires root. Run:\n\n    sudo -E env PATH=\"$PATH\" cargo xtask up\n\n\
-             For a cluster without root, see docs/getting-started/dev.md"
-        );
-    }
-
+    prerequisites::require_root("up", prerequisites::packages_to_run)?;
     prerequisites::packages_to_run()?;
     prerequisites::wasm_target()?;
     artifacts::quick_release()?;

@@ -17,6 +17,7 @@ struct Need<'a> {
 
 /// The example image has no libraries.
 const STATIC_BUSYBOX: &str = "busybox (statically linked)";
+const CNI_BRIDGE: &str = "the CNI plugin bridge";
 const PIP: Need = Need { program: "python3 -m pip", package: "python3-pip" };
 const KUBECTL: Need = Need { program: "kubectl", package: "kubernetes-client" };
 
@@ -40,7 +41,7 @@ const TO_RUN: &[Need] = &[
 const TO_TEST: &[Need] = &[
     Need { program: "docker-registry", package: "docker-registry" },
     Need { program: "containerd", package: "containerd" },
-    Need { program: "/usr/lib/cni/bridge", package: "containernetworking-plugins" },
+    Need { program: CNI_BRIDGE, package: "containernetworking-plugins" },
     Need { program: "etcd", package: "etcd-server" },
     Need { program: "etcdctl", package: "etcd-client" },
     Need { program: "nft", package: "nftables" },
@@ -190,6 +191,9 @@ fn has_kubectl_package(has_apt: bool, os_release: &str) -> bool {
 fn is_present(program: &str) -> bool {
     match program {
         STATIC_BUSYBOX => which("busybox").and_then(|path| is_static(&fs::read(path).ok()?)) == Some(true),
+        CNI_BRIDGE => {
+            ["/usr/lib/cni/bridge", "/usr/libexec/cni/bridge"].into_iter().any(|path| which(path).is_some())
+        }
         _ if program.starts_with("python3 -m ") => starts(program),
         _ => which(program).is_some(),
     }
@@ -222,6 +226,21 @@ pub(crate) fn wasm_target() -> Result<()> {
     }
     step(&format!("adding the Rust target {WASM}"));
     run(Command::new("rustup").args(["target", "add", WASM]).current_dir(root()))
+}
+
+/// Fails without root. It first runs `check`, so that the user also learns about missing packages.
+pub(crate) fn require_root(task: &str, check: fn() -> Result<()>) -> Result<()> {
+    if is_root()? {
+        return Ok(());
+    }
+
+    if let Err(error) = check() {
+        eprintln!("{error:#}");
+    }
+    bail!(
+        "creating containers and networks requires root. Run:\n\n    sudo -E env PATH=\"$PATH\" cargo xtask {task}\n\n\
+         For a cluster without root, see docs/getting-started/dev.md"
+    )
 }
 
 /// Whether the process runs as root, which creating containers, networks and cgroups requires.

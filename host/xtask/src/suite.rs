@@ -6,7 +6,7 @@ use crate::shell::{cargo, run, step};
 use crate::{
     api_support, artifacts, bindings, book, dependencies, golang, lints, prerequisites, rego, scripts, tidy,
 };
-use anyhow::{Result, bail, ensure};
+use anyhow::{Result, bail};
 use std::process::Command;
 use std::thread;
 
@@ -44,7 +44,7 @@ pub(crate) fn prepare() -> Result<()> {
 
 /// Like [`prepare`], and runs `checks` while the plugins are built, because they use one CPU or wait for downloads.
 fn prepare_beside(checks: fn() -> Result<()>) -> Result<()> {
-    ensure!(prerequisites::is_root()?, "{ROOT}");
+    prerequisites::require_root("test", prerequisites::packages_to_test)?;
     prerequisites::packages_to_test()?;
     prerequisites::wasm_target()?;
 
@@ -60,8 +60,6 @@ fn prepare_beside(checks: fn() -> Result<()>) -> Result<()> {
     step("linking orlop");
     run(build()?.args(["--bin", "orlop"]))
 }
-
-const ROOT: &str = "the tests create containers and networks, which requires root; run them with sudo -E";
 
 /// Returns the test runner, with the paths of the artifacts.
 pub(crate) fn runner(profile: &str, threads: usize) -> Result<Command> {
@@ -88,7 +86,9 @@ fn tests(filter: &[String]) -> Result<()> {
     let mut command = runner("default", processors() + processors().div_ceil(2).min(4))?;
     // This includes the unit tests. `--lib` would also build them for the crates that set `test = false`.
     command.args(["--exclude=orlop-acceptance", "--tests"]);
-    if !filter.is_empty() {
+    if filter.is_empty() {
+        command.env_remove("ORLOP_CASE");
+    } else {
         command.arg("--ignore-default-filter");
     }
     run(command.args(filter))

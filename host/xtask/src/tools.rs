@@ -9,7 +9,7 @@ use anyhow::{Context, Result};
 use orlop_preflight::is_on_path;
 use std::os::unix::fs::symlink;
 use std::os::unix::process::CommandExt;
-use std::path::{self, PathBuf};
+use std::path::{self, Path, PathBuf};
 use std::process::Command;
 use std::{env, fs, iter};
 
@@ -63,7 +63,8 @@ pub(crate) fn extend_path() -> Result<()> {
         return Ok(());
     }
 
-    let path = env::join_paths(iter::once(bin).chain(env::split_paths(&path)))?;
+    let path = env::join_paths(iter::once(bin).chain(env::split_paths(&path)))
+        .context("cannot add the target directory to the PATH; choose another with CARGO_TARGET_DIR")?;
     let error = Command::new(env::current_exe()?).args(env::args_os().skip(1)).env("PATH", path).exec();
     Err(error).context("cannot restart xtask")
 }
@@ -84,9 +85,10 @@ fn provide_micromamba() -> Result<()> {
     let library = target().join("tools/py-rattler");
     run(pip_install().args(["--only-binary=:all:", RATTLER, "--target"]).arg(&library))?;
 
-    let mut python = Command::new("python3");
-    python.args(["-c", RATTLER_SCRIPT, &MICROMAMBA.spec()]).arg(MICROMAMBA.prefix()?);
-    run(python.env("PYTHONPATH", &library))?;
+    MICROMAMBA.fill_prefix(|prefix| {
+        let args = ["-c", RATTLER_SCRIPT, &MICROMAMBA.spec()];
+        run(Command::new("python3").args(args).arg(prefix).env("PYTHONPATH", &library))
+    })?;
     fs::remove_dir_all(library)?;
     MICROMAMBA.link(MICROMAMBA.program)
 }
@@ -150,26 +152,34 @@ impl Tool {
 
     /// Returns the path of the program, and first installs it from conda-forge if necessary.
     pub(crate) fn install(&self) -> Result<PathBuf> {
-        let path = self.path()?;
-        if path.is_file() {
-            return Ok(path);
-        }
-
-        provide_micromamba()?;
-        step(&format!("installing {}", self.spec()));
-        run(Command::new(MICROMAMBA.program)
-            .args(["create", "-yq", "--override-channels", "-c", "conda-forge", &self.spec(), "-p"])
-            .arg(self.prefix()?))?;
-        Ok(path)
+        self.fill_prefix(|prefix| {
+            provide_micromamba()?;
+            step(&format!("installing {}", self.spec()));
+            let args = ["create", "--yes", "--override-channels", "--channel=conda-forge", &self.spec()];
+            // `--quiet` would also hide its errors.
+            output(Command::new(MICROMAMBA.program).args(args).arg("--prefix").arg(prefix)).map(drop)
+        })
     }
 
     /// Like [`Self::install`], but falls back to `cargo install`, which takes several minutes.
     pub(crate) fn install_or_compile(&self) -> Result<PathBuf> {
-        if let Err(error) = self.install() {
+        self.install().or_else(|error| {
             eprintln!("warning: {error:#}; compiling it instead");
-            run(cargo()
-                .args(["install", "--locked", self.package, "--version", self.version, "--root"])
-                .arg(self.prefix()?))?;
+            let args = ["install", "--locked", self.package, "--version", self.version, "--root"];
+            self.fill_prefix(|prefix| run(cargo().args(args).arg(prefix)))
+        })
+    }
+
+    /// Returns the path of the program, after `fill` has succeeded once. An interrupted attempt is discarded.
+    fn fill_prefix(&self, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
+        let prefix = self.prefix()?;
+        let stamp = prefix.join(".installed");
+        if !stamp.exists() {
+            if prefix.exists() {
+                fs::remove_dir_all(&prefix).with_context(|| format!("cannot remove {}", prefix.display()))?;
+            }
+            fill(&prefix)?;
+            fs::write(stamp, "")?;
         }
         self.path()
     }
