@@ -187,17 +187,6 @@ pub fn pair(version: u32) -> Result<Vec<u8>> {
     placer("Pair", "permit", "[]", &text, &[("permit", permit), ("unreserve", "(i32.const 32)")])
 }
 
-/// The plugin `Holder`, which makes every pod wait in Permit for ten minutes, with this message.
-///
-/// # Errors
-/// Fails if the WIT cannot be read.
-pub fn holder(message: &str) -> Result<Vec<u8>> {
-    let wait = numbers(&[1, 600_000, 768, message.len(), 0, 0]);
-    let text = format!(r#"(data (i32.const 704) "{wait}") (data (i32.const 768) "{message}")"#);
-    let bodies = [("permit", "(i32.const 704)"), ("unreserve", "(i32.const 32)")];
-    placer("Holder", "permit", "[]", &text, &bodies)
-}
-
 fn numbers(numbers: &[usize]) -> String {
     let bytes = numbers.iter().flat_map(|n| u32::try_from(*n).unwrap_or(0).to_le_bytes());
     bytes.map(|b| format!("\\{b:02x}")).collect()

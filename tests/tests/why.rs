@@ -2,15 +2,14 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::api::node_without_agent;
-use orlop_tests::{Machines, Output, binary, capture, eventually, fixture};
+use orlop_tests::{Machines, Output, binary, capture, eventually, repository, succeed};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 /// What the user must not learn: a node, its taint, and another tenant's pod and namespace.
 const PRIVATE: [&str; 4] = ["gpu-", "dedicated", "their-job", "rivals"];
-/// The message of the Permit plugin.
-const HELD: &str = "1 of 2 pods have a node";
 
 fn admin(m: &Machines, at: u8) -> PathBuf {
     m.data(at).join("admin.kubeconfig")
@@ -57,11 +56,11 @@ fn gpu_node(m: &Machines, name: &str, taints: Value) -> Result<()> {
     m.apply(0, &node.to_string())
 }
 
-/// `spec` and `container` are further fields, each followed by a comma.
-fn pod(m: &Machines, name: &str, [spec, container]: [&str; 2]) -> Result<()> {
+/// `metadata`, `spec` and `container` are further fields, each followed by a comma.
+fn pod(m: &Machines, name: &str, [metadata, spec, container]: [&str; 3]) -> Result<()> {
     let (namespace, name) = name.split_once('/').unwrap_or(("team", name));
     let manifest = format!(
-        "---\n{{apiVersion: v1, kind: Pod, metadata: {{name: {name}, namespace: {namespace}}}, spec: {{{spec} \
+        "---\n{{apiVersion: v1, kind: Pod, metadata: {{{metadata} name: {name}, namespace: {namespace}}}, spec: {{{spec} \
          terminationGracePeriodSeconds: 0, containers: [{{{container} name: c, imagePullPolicy: Never}}]}}}}\n"
     );
     // The namespace's ServiceAccount may not exist yet.
@@ -72,15 +71,22 @@ fn gpu_pod(m: &Machines, name: &str, gpus: u32, spec: &str) -> Result<()> {
     let tolerations = "tolerations: [{key: node.kubernetes.io/not-ready, operator: Exists}, \
                        {key: node.kubernetes.io/unreachable, operator: Exists}],";
     let container = format!("image: none, resources: {{limits: {{nvidia.com/gpu: {gpus}}}}},");
-    pod(m, name, [&format!("{spec} {tolerations}"), &container])
+    pod(m, name, ["", &format!("{spec} {tolerations}"), &container])
 }
 
-/// Installs a plugin that holds the pods of the profile `gangs` in Permit.
-fn install_holder(admin: &User<'_>) -> Result<()> {
-    let module = admin.0.dir().join("holder.wasm");
-    fs::write(&module, fixture::holder(HELD)?)?;
-
-    for line in [&format!("plugin apply {}", module.display()), "plugin enable holder --profile gangs"] {
+/// Installs the gang example in the profile `gangs`.
+fn install_gang(admin: &User<'_>) -> Result<()> {
+    let project = repository().canonicalize()?.join("examples/plugins/gang");
+    let mut build = Command::new(binary()?.canonicalize()?);
+    succeed(
+        build
+            .args(["plugin", "build"])
+            .arg(&project)
+            .current_dir(repository())
+            .env("CARGO_NET_OFFLINE", "true"),
+    )?;
+    let apply = format!("plugin apply {}", project.join("target/orlop/gang.wasm").display());
+    for line in [&apply, r#"plugin enable gang --profile gangs --config {"timeoutSeconds":600}"#] {
         let out = admin.run(binary()?, line)?;
         ensure!(out.success, "{line}: {out:?}");
     }
@@ -100,7 +106,7 @@ fn why_explains_pods_through_any_master_and_keeps_other_tenants_private() -> Res
     ] {
         m.kubectl(0, &line.split(' ').collect::<Vec<_>>())?;
     }
-    install_holder(&User(&m, 0, admin(&m, 0)))?;
+    install_gang(&User(&m, 0, admin(&m, 0)))?;
     gpu_node(&m, "gpu-1", json!([]))?;
     gpu_node(&m, "gpu-2", json!([{"key": "dedicated", "value": "rivals", "effect": "NoSchedule"}]))?;
     gpu_pod(&m, "rivals/their-job", 2, "nodeName: gpu-1,")?;
@@ -109,12 +115,13 @@ fn why_explains_pods_through_any_master_and_keeps_other_tenants_private() -> Res
     gpu_pod(&m, "huge", 9, "")?;
     let on_master = "affinity: {nodeAffinity: {requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: \
                      [{matchExpressions: [{key: kubernetes.io/hostname, operator: Exists}]}]}}},";
-    pod(&m, "member", [&format!("schedulerName: gangs, {on_master}"), &sleeper])?;
-    pod(&m, "gated", ["schedulingGates: [{name: example.com/quota}],", &sleeper])?;
-    pod(&m, "foreign", ["schedulerName: volcano,", &sleeper])?;
-    pod(&m, "web", [on_master, &sleeper])?;
-    pod(&m, "imageless", [on_master, "image: none,"])?;
-    pod(&m, "crash", [on_master, &format!("{BUSYBOX} command: [sh, -c, \"exit 3\"],")])?;
+    let gang = "labels: {gang: train}, annotations: {gang-size: \"2\"},";
+    pod(&m, "member", [gang, &format!("schedulerName: gangs, {on_master}"), &sleeper])?;
+    pod(&m, "gated", ["", "schedulingGates: [{name: example.com/quota}],", &sleeper])?;
+    pod(&m, "foreign", ["", "schedulerName: volcano,", &sleeper])?;
+    pod(&m, "web", ["", on_master, &sleeper])?;
+    pod(&m, "imageless", ["", on_master, "image: none,"])?;
+    pod(&m, "crash", ["", on_master, &format!("{BUSYBOX} command: [sh, -c, \"exit 3\"],")])?;
 
     for at in 0..2 {
         let user = User(&m, at, editor(&m, at)?);
@@ -124,7 +131,10 @@ fn why_explains_pods_through_any_master_and_keeps_other_tenants_private() -> Res
                 &["needs 8 GPUs; the best of 3 nodes has 6 free", "1 node could fit", "TaintToleration"],
             ),
             ("huge", &["No node is large enough"]),
-            ("member", &[": Waiting", "Holder has held the pod in Permit", HELD]),
+            (
+                "member",
+                &[": Waiting", "Gang has held the pod in Permit", "gang train: 1 of 2 pods have a node"],
+            ),
             ("gated", &[": Gated", "example.com/quota"]),
             ("foreign", &[": OtherScheduler", "volcano"]),
             ("web", &[": Running", "The pod fit on 2 of 4 nodes", "NodeResourcesFit"]),
