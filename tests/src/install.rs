@@ -15,7 +15,8 @@ use std::process::Command;
 pub fn cached(name: &str, fill: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
     let cache = cache()?;
     let _lock = lock(&cache, name)?;
-    let (directory, complete) = (cache.join(name), cache.join(format!("{name}.complete")));
+    let directory = cache.join(name);
+    let complete = cache.join(format!("{name}.complete"));
     if !(complete.exists() && directory.exists()) {
         if directory.exists() {
             fs::remove_dir_all(&directory)?;

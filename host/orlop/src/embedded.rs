@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn the_embedded_modules_are_the_built_ones() {
-        let (embedded, built) = (super::PLUGINS, orlop_plugin_fixtures::built_in());
+        let embedded = super::PLUGINS;
+        let built = orlop_plugin_fixtures::built_in();
         assert_eq!(embedded.len(), built.len());
         for (name, module) in embedded {
             assert!(built.contains(&(name, &module.unpack().unwrap())), "{name}");
