@@ -64,17 +64,19 @@ impl Ledger {
     }
 
     /// Records that the pods in a slot changed, and returns how many GPU pods came or left. Both lists are ascending.
+    ///
+    /// A pod that only got its device label is not counted. Otherwise placements would depend on how soon labels appear.
     pub(crate) fn replace(&mut self, slot: usize, old: &[u64], new: &[u64]) -> u32 {
-        let mut changes = 0;
+        let mut changes: BTreeMap<Request, i32> = BTreeMap::new();
         for pod in difference(old, new).filter_map(|entry| gpu_pod(&self.pods, entry)) {
-            changes += 1;
+            *changes.entry(pod.request).or_default() -= 1;
             match self.counts.get_mut(&pod.request) {
                 Some(count) if *count > 1 => *count -= 1,
                 _ => _ = self.counts.remove(&pod.request),
             }
         }
         for pod in difference(new, old).filter_map(|entry| gpu_pod(&self.pods, entry)) {
-            changes += 1;
+            *changes.entry(pod.request).or_default() += 1;
             *self.counts.entry(pod.request).or_default() += 1;
             let is_fulfilled =
                 |r: &Reservation| (r.fraction, Some(r.device)) == (pod.request.fraction, pod.device);
@@ -87,7 +89,7 @@ impl Ledger {
             }
         }
         self.expire(slot, new, None);
-        changes
+        changes.values().map(|change| change.unsigned_abs()).sum()
     }
 
     /// Drops the oldest reservations for which the slot has no pod. `except` is a pod that has no reservation yet.

@@ -132,6 +132,22 @@ fn devices_are_not_overcommitted_while_labels_lag() {
 }
 
 #[test]
+fn the_learned_demand_does_not_depend_on_when_labels_appear() {
+    let mut prompt = Lab::new("LeastFragmentation", vec![(16, vec![])]);
+    let mut lagging = Lab::new("LeastFragmentation", vec![(16, vec![])]);
+
+    for number in 0..20 {
+        let size = ["0.3", "0.6", "0.25"][number % 3];
+        let device = prompt.place(number as u64, fraction(size));
+        prompt.nodes[0].1[number] = on_device(size, &device);
+        prompt.sync(false);
+        lagging.place(number as u64, fraction(size));
+
+        assert_eq!(prompt.plugin.demand, lagging.plugin.demand, "after pod {number}");
+    }
+}
+
+#[test]
 fn a_device_that_the_owner_put_in_the_label_is_replaced() {
     let mut lab = Lab::new("BestFit", vec![(2, vec![on_device("0.8", "0")])]);
     assert_eq!(lab.place(1, on_device("0.8", "0")), "1");
