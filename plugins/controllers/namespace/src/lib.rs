@@ -12,6 +12,10 @@ use std::collections::BTreeMap;
 const MIN_REQUEUE: i64 = 20;
 const MAX_REQUEUE: i64 = 15_000;
 
+/// The milliseconds before the first deletion, as upstream. Meanwhile, every API server learns that the namespace is
+/// terminating, and a client that deletes its objects one by one still finds them.
+const GRACE_PERIOD: i64 = 5_000;
+
 /// The plugin; it has no configuration.
 #[derive(Debug)]
 pub struct Namespace;
@@ -74,9 +78,17 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     if !namespace.metadata.is_being_deleted() || !ours {
         return Ok(Plan::default());
     }
+
+    let mut plan = Plan::default();
+    let since = item.memo["since"].as_i64().unwrap_or(now).min(now);
+    plan.memo = json!({"since": since});
+    if now < since + GRACE_PERIOD {
+        plan.look_again(since + GRACE_PERIOD - now);
+        return Ok(plan);
+    }
+
     let content: Vec<Content> = item.input("content")?;
     let status = status(&namespace, &content, item, now);
-    let mut plan = Plan::default();
     if content.is_empty() {
         plan.writes.extend(status.filter(|_| !namespace.status.conditions.is_empty()));
         let mut body = item.raw_object();
@@ -112,7 +124,7 @@ fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     } else {
         (item.memo["wait"].as_i64().unwrap_or(MIN_REQUEUE) * 2).min(MAX_REQUEUE)
     };
-    plan.memo = json!({"left": left, "wait": wait});
+    plan.memo = json!({"since": since, "left": left, "wait": wait});
     plan.look_again(wait);
     Ok(plan)
 }
