@@ -83,6 +83,25 @@ impl Query {
     }
 }
 
+/// Removes `.`, `..` and empty segments and keeps a trailing slash. The result cannot escape its root.
+#[must_use]
+pub fn clean_path(path: &str) -> String {
+    let mut parts: Vec<&str> = Vec::new();
+    for part in path.split('/') {
+        match part {
+            "" | "." => {}
+            ".." => drop(parts.pop()),
+            part => parts.push(part),
+        }
+    }
+
+    let mut out: String = parts.iter().flat_map(|part| ["/", *part]).collect();
+    if path.ends_with('/') {
+        out.push('/');
+    }
+    out
+}
+
 /// Decodes `%xx` escapes. If `plus` is set, `+` is decoded as a space.
 pub fn percent_decode(text: &str, plus: bool) -> String {
     let text =

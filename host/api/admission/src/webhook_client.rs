@@ -11,7 +11,7 @@ pub use connections::Exchange;
 pub use error::{CallError, ClientConfigError, EndpointsError, ExchangeError};
 pub use service::{endpoints, is_simulated_address};
 
-use crate::query::encode_path;
+use crate::query::{clean_path, encode_path};
 use crate::tasks::Tasks;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -84,7 +84,8 @@ impl HookClient {
             (Destination::Host { name: host.clone(), port }, host, authority.to_owned(), path)
         };
         let server = ServerName::try_from(server).map_err(|_| ClientConfigError::InvalidServerName)?;
-        let path = if path.starts_with('/') { encode_path(path) } else { format!("/{}", encode_path(path)) };
+        let path = clean_path(path);
+        let path = if path.is_empty() { "/".to_owned() } else { encode_path(&path) };
         Ok(Self { place, authority, path, connections: Arc::new(Connections::new(server, trust)) })
     }
 

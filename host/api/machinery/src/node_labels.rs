@@ -1,4 +1,7 @@
-//! Which labels a node may set on its own Node, as NodeRestriction enforces it.
+//! The labels and annotations that a node sets on its own Node. NodeRestriction enforces which labels it may set.
+
+/// Annotation: the problems of a node's settings that did not stop its start, one on each line.
+pub const WARNINGS: &str = "orlop.dev/warnings";
 
 /// The Kubernetes labels that a node may set, because they describe the host.
 const LABELS: [&str; 11] = [

@@ -33,6 +33,7 @@ mod pipeline;
 mod plugin_streams;
 mod proxy;
 mod render;
+mod repair;
 mod request;
 mod response;
 mod routes;

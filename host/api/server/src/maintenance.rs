@@ -24,7 +24,7 @@ pub(crate) async fn run(
     compaction.tick().await;
     let mut expiry = interval(Duration::from_secs(60));
     expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut last = cache.revision();
+    let (mut last, mut is_repaired) = (cache.revision(), false);
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
@@ -42,6 +42,7 @@ pub(crate) async fn run(
                 let cachers = cache.cachers();
                 let _ = tokio::task::spawn_blocking(move || cachers.iter().for_each(|s| s.sweep())).await;
                 expire(&cache, &*store, &config).await;
+                is_repaired = is_repaired || crate::repair::base64(&cache, &*store).await;
             }
         }
     }

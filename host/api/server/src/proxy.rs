@@ -22,6 +22,7 @@ use crate::tunnels::Tunnels;
 use http::Response;
 use orlop_admission::chain::AdmissionChain;
 use orlop_admission::context::RequestCx;
+use orlop_admission::query::clean_path;
 use orlop_admission::query::encode_path;
 use orlop_admission::target::Target;
 use orlop_admission::tasks::Tasks;
@@ -60,24 +61,7 @@ pub(crate) async fn answer(
         .await?;
     let backend = location::find(proxy, target).await?;
     let base = request.path.strip_suffix(rest).unwrap_or(&request.path).to_owned();
-    forward::answer(&proxy.tasks, request, &Destination { backend, base, path: clean(rest) }).await
-}
-
-/// Removes `.`, `..` and empty segments and keeps a trailing slash. The result cannot escape its root.
-fn clean(path: &str) -> String {
-    let mut parts: Vec<&str> = Vec::new();
-    for part in path.split('/') {
-        match part {
-            "" | "." => {}
-            ".." => drop(parts.pop()),
-            part => parts.push(part),
-        }
-    }
-    let mut out: String = parts.iter().flat_map(|part| ["/", *part]).collect();
-    if path.ends_with('/') {
-        out.push('/');
-    }
-    out
+    forward::answer(&proxy.tasks, request, &Destination { backend, base, path: clean_path(rest) }).await
 }
 
 #[cfg(test)]
@@ -94,7 +78,7 @@ mod tests {
             ("/../../api/./v1", "/api/v1"),
             ("/a/../", "/"),
         ] {
-            assert_eq!(clean(path), wanted, "{path}");
+            assert_eq!(clean_path(path), wanted, "{path}");
         }
         assert_eq!(encode_path("/a b/ü?#%/x:y@z"), "/a%20b/%C3%BC%3F%23%25/x:y@z");
     }

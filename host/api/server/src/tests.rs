@@ -15,6 +15,7 @@ mod creation_retries;
 mod defaults;
 mod deletion;
 mod devices;
+mod encodings;
 mod eviction;
 mod fairness;
 mod holding_store;

@@ -2,9 +2,9 @@
 //!
 //! Unknown and duplicate fields are collected and removed; `fieldValidation` decides whether they are errors. Wrong
 //! types always fail. Values that a round trip through Go would drop are dropped: nulls, and empty lists and maps in
-//! optional fields. Times and quantities are canonicalized.
+//! optional fields. Times, quantities and base64 are canonicalized.
 
-use super::{Resolved, SchemaSet, Shape, StructType, TypeId};
+use super::{Resolved, SchemaSet, Shape, StructType, TypeId, protobuf};
 use crate::extent::{MAX_PATH_BYTES, paths_too_long};
 use crate::quantity::Quantity;
 use serde::de::{Deserialize, DeserializeSeed, Deserializer, Error, MapAccess, SeqAccess, Visitor};
@@ -15,6 +15,8 @@ use std::fmt::{self, Write};
 
 /// Maximum number of errors collected for one body, as upstream.
 const MAX_ERRORS: usize = 100;
+/// 0000-01-01T00:00:00Z in Unix seconds.
+const YEAR_ZERO: i64 = -62_167_219_200;
 
 /// The reason a body cannot be decoded. All variants are returned as 400 and are not retryable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -424,10 +426,7 @@ impl Walk<'_> {
             Shape::Int64 if value.is_i64() => {}
             Shape::IntOrString => int_or_string(value)?,
             Shape::Quantity => quantity(value)?,
-            Shape::Bytes if value.is_string() => {
-                base64(value.as_str().unwrap_or_default())
-                    .map_err(|at| TypeError::Custom(format!("illegal base64 data at input byte {at}")))?;
-            }
+            Shape::Bytes if value.is_string() => bytes(value)?,
             Shape::Time => time(value, "2006-01-02T15:04:05Z07:00", "%Y-%m-%dT%H:%M:%SZ")?,
             Shape::MicroTime => time(value, "2006-01-02T15:04:05.000000Z07:00", "%Y-%m-%dT%H:%M:%S.%6fZ")?,
             Shape::List(item) => {
@@ -502,10 +501,30 @@ fn time(value: &mut Value, layout: &str, format: &str) -> Result<(), TypeError> 
             "json: cannot unmarshal {found} into Go value of type string"
         )));
     };
-    let parsed: jiff::Timestamp = text.parse().map_err(|_| {
+    // RFC 3339 has no negative years, so no client could read the result.
+    let parsed = text.parse::<jiff::Timestamp>().ok().filter(|time| time.as_second() >= YEAR_ZERO);
+    let parsed = parsed.ok_or_else(|| {
         TypeError::Custom(format!("parsing time {text:?} as {layout:?}: cannot parse {text:?} as \"2006\""))
     })?;
     *value = Value::String(parsed.strftime(format).to_string());
+    Ok(())
+}
+
+/// Removes line breaks and clears the unused bits of the last digit. Go ignores both, and other decoders reject them.
+fn bytes(value: &mut Value) -> Result<(), TypeError> {
+    let Value::String(text) = value else { return Ok(()) };
+    base64(text).map_err(|at| TypeError::Custom(format!("illegal base64 data at input byte {at}")))?;
+
+    if text.contains(['\n', '\r']) {
+        text.retain(|c| !matches!(c, '\n' | '\r'));
+    }
+
+    if text.ends_with('=') {
+        let mut last = Vec::new();
+        let group = text.split_off(text.len() - 4);
+        protobuf::decode_base64(group.as_bytes(), &mut last);
+        text.push_str(&protobuf::base64(&last));
+    }
     Ok(())
 }
 

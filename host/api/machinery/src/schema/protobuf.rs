@@ -9,6 +9,8 @@
 mod either;
 mod encode;
 
+pub(super) use encode::decode_base64;
+
 pub use encode::{EncodeError, around, put_bytes};
 
 use super::{Field, Resolved, SchemaSet, Shape, StructType, TypeId};
@@ -351,7 +353,7 @@ fn int_or_string(raw: &[u8], name: &str) -> Result<Value, ProtobufError> {
     Ok(if is_string { text.into() } else { number.into() })
 }
 
-fn base64(bytes: &[u8]) -> String {
+pub(super) fn base64(bytes: &[u8]) -> String {
     const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
     let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
     for chunk in bytes.chunks(3) {

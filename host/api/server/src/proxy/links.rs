@@ -1,6 +1,6 @@
 //! Rewrites a backend's links to go through the proxy.
 
-use super::{clean, encode_path};
+use super::{clean_path, encode_path};
 
 /// The context for rewriting a backend's links.
 #[derive(Clone, Debug)]
@@ -32,7 +32,7 @@ impl Links {
         match (below, host.is_empty()) {
             (true, true) => None,
             (true, false) => Some(format!("{path}{tail}")),
-            (false, _) => Some(format!("{}{}{tail}", self.base, clean(path))),
+            (false, _) => Some(format!("{}{}{tail}", self.base, clean_path(path))),
         }
     }
 }

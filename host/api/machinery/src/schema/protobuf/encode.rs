@@ -282,12 +282,7 @@ impl<'a> Writer<'a> {
             }
             Shape::Bytes => {
                 let text = if self.is_null() { Cow::default() } else { self.string()? };
-                let start = self.out.len();
-                put_tag(&mut self.out, number, BYTES);
-                put_varint(&mut self.out, decoded_length(&text) as u64);
-                let begin = self.out.len();
-                decode_base64(&text, &mut self.out)?;
-                debug_assert!(begin > start);
+                return self.nested(number, |writer| decode_base64(&text, &mut writer.out));
             }
             Shape::Time | Shape::MicroTime => return self.nested(number, Self::time),
             Shape::Duration => return self.nested(number, Self::duration),
@@ -340,7 +335,11 @@ impl<'a> Writer<'a> {
             return Some(());
         }
         let text = self.string()?;
-        let time: jiff::Timestamp = std::str::from_utf8(&text).ok()?.parse().ok()?;
+        let text = std::str::from_utf8(&text).ok()?;
+
+        // Releases up to 0.2.1 stored negative years.
+        let negative = || jiff::Timestamp::strptime("%Y-%m-%dT%H:%M:%S%.f%z", text.replace('Z', "+0000"));
+        let time: jiff::Timestamp = text.parse().or_else(|_| negative()).ok()?;
         put_tag(&mut self.out, 1, VARINT);
         put_varint(&mut self.out, time.as_second().cast_unsigned());
         put_tag(&mut self.out, 2, VARINT);
@@ -418,12 +417,8 @@ fn find<'a>(one: &'a StructType, next: &mut usize, key: &[u8]) -> Option<&'a Fie
     one.field(std::str::from_utf8(key).ok()?)
 }
 
-fn decoded_length(text: &[u8]) -> usize {
-    let digits = text.iter().rev().skip_while(|byte| **byte == b'=').count();
-    digits * 3 / 4
-}
-
-fn decode_base64(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
+/// Ignores line breaks, which releases up to 0.2.1 stored.
+pub(in crate::schema) fn decode_base64(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
     let (mut bits, mut count) = (0_u32, 0);
     for byte in text.iter().take_while(|byte| **byte != b'=') {
         let digit = match byte {
@@ -432,6 +427,7 @@ fn decode_base64(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
             b'0'..=b'9' => byte - b'0' + 52,
             b'+' => 62,
             b'/' => 63,
+            b'\n' | b'\r' => continue,
             _ => return None,
         };
         bits = bits << 6 | u32::from(digit);
