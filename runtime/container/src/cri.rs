@@ -139,6 +139,11 @@ pub trait Runtime: ImageService {
     /// Usage of all matching pods.
     async fn list_pod_sandbox_stats(&self, filter: PodSandboxFilter) -> Result<Vec<PodSandboxStats>>;
 
+    /// Removes the files that exited containers have written, and keeps their statuses and logs. CRI has no such call.
+    async fn remove_exited_layers(&self) -> Result<()> {
+        Ok(())
+    }
+
     /// Sets the limits of a parent cgroup of pods, creating it if necessary. This is not a CRI call, but its
     /// implementation depends on the runtime.
     async fn limit_cgroup(&self, _path: &str, _resources: LinuxContainerResources) -> Result<()> {

@@ -252,7 +252,7 @@ fn value_of<'a>(entry: &'a Value, name: &str) -> Option<&'a str> {
 /// The capabilities of a container.
 ///
 /// # Errors
-/// `InvalidArgument` for a name that does not exist.
+/// `InvalidArgument` if an added capability does not exist.
 pub fn capabilities(config: &ContainerConfig, host: &HostFacts) -> Result<Vec<&'static str>, RuntimeError> {
     let context = &config.security_context;
     let all = || CAPABILITIES.iter().copied().filter(|c| host.may(c));
@@ -280,8 +280,9 @@ pub fn capabilities(config: &ContainerConfig, host: &HostFacts) -> Result<Vec<&'
     for name in add.iter().filter(|n| !n.eq_ignore_ascii_case("all")) {
         set.insert(known(name)?);
     }
-    for name in drop.iter().filter(|n| !n.eq_ignore_ascii_case("all")) {
-        set.remove(known(name)?);
+    // As in containerd, dropping a capability that does not exist has no effect.
+    for capability in drop.iter().filter_map(|name| known(name).ok()) {
+        set.remove(capability);
     }
     Ok(CAPABILITIES.iter().copied().filter(|c| set.contains(c) && host.may(c)).collect())
 }

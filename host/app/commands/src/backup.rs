@@ -104,9 +104,8 @@ pub(crate) fn run(command: BackupCommand) -> Result<()> {
             if location.is_remote() && secret.is_none() {
                 eprintln!("warning: {UNENCRYPTED_WARNING} --key");
             }
-            let (entry, contents) =
-                orlop_backup::take(&client, &location, secret.as_ref(), &std::env::temp_dir(), volumes)
-                    .await?;
+            let data = Volumes { location: &location, secret: secret.as_ref(), work: &std::env::temp_dir() };
+            let (entry, contents) = orlop_backup::take(&client, &data, volumes).await?;
             let verdict = if contents.ensure_complete().is_err() {
                 "incomplete"
             } else if contents.volumes.iter().any(|volume| volume.unsupported) {
@@ -121,8 +120,6 @@ pub(crate) fn run(command: BackupCommand) -> Result<()> {
             volumes::print(&contents.volumes);
 
             if let Some(keep) = keep {
-                let data =
-                    Volumes { location: &location, secret: secret.as_ref(), work: &std::env::temp_dir() };
                 println!(
                     "removed {} older backups",
                     data.prune(&entry, &contents.volumes, keep.into()).await?

@@ -147,7 +147,7 @@ fn run(args: Args) -> Result<ExitCode> {
         Command::Server(args) if args.node.dry_run => orlop_roles::master::dry_run(*args),
         Command::Agent(args) if args.node.dry_run => orlop_roles::agent::dry_run(&args),
         Command::Server(args) => orlop_roles::notes::server(args),
-        Command::Agent(args) => orlop_roles::notes::agent(&args),
+        Command::Agent(args) => orlop_roles::notes::agent(args),
         Command::Dev(args) => return Ok(orlop_roles::dev::run(&args, plugin::watch::start)),
         Command::Attach(command) => return Ok(attach::run(command)),
         Command::Check(args) => return Ok(check::run(&args)),

@@ -12,6 +12,8 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+const DEFAULT_LOG_FILTER: &str = "info,openraft=off,orlop_raft=warn,fjall=warn,lsm_tree=warn";
+
 #[derive(clap::Args, Debug)]
 pub(crate) struct SupervisorArgs {
     #[command(subcommand)]
@@ -54,12 +56,7 @@ pub(crate) struct SupervisorArgs {
     #[command(flatten)]
     issuer: IssuerArgs,
     /// Log filter, such as `info` or `debug`
-    #[arg(
-        long,
-        value_name = "FILTER",
-        env = "ORLOP_LOG",
-        default_value = "info,openraft=off,orlop_raft=warn,fjall=warn,lsm_tree=warn"
-    )]
+    #[arg(long, value_name = "FILTER", env = "ORLOP_LOG", default_value = DEFAULT_LOG_FILTER)]
     log: String,
 }
 
@@ -128,6 +125,17 @@ enum UserCommand {
         /// Username
         name: String,
     },
+}
+
+impl SupervisorArgs {
+    /// Warns of an invalid setting and returns `true`, if this supervisor has run before.
+    pub(crate) fn tolerate(&self, problem: &str) -> bool {
+        let has_run = self.data_dir.join("cluster.json").exists();
+        if has_run {
+            eprintln!("warning: {problem}");
+        }
+        has_run
+    }
 }
 
 impl IssuerArgs {
@@ -201,7 +209,10 @@ fn logins(data: &Path, json: bool) -> Result<()> {
 }
 
 fn serve(args: SupervisorArgs) -> Result<()> {
-    orlop_roles::log::init(&args.log)?;
+    match orlop_roles::log::init(&args.log) {
+        Err(error) if args.tolerate(&error.to_string()) => orlop_roles::log::init(DEFAULT_LOG_FILTER)?,
+        started => started?,
+    }
     ensure!(args.server.is_some() || args.token.is_none(), "--token requires --server https://MASTER:6443");
     ensure!(
         (600..=86_400).contains(&args.credential_ttl.as_secs()),

@@ -95,6 +95,16 @@ impl Layout {
         self.data.join("cluster-cidrs.json")
     }
 
+    /// The node's name, and where its data was at the last start.
+    pub(crate) fn identity(&self) -> PathBuf {
+        self.data.join("identity.json")
+    }
+
+    /// The layout of a data directory that may no longer exist. `data` is free of symlinks.
+    pub(crate) fn former(data: &Path) -> Self {
+        Self { data: data.to_owned() }
+    }
+
     /// Exists from `orlop rejoin` until the node has joined.
     pub fn rejoin(&self) -> PathBuf {
         self.data.join("rejoin.json")

@@ -81,7 +81,7 @@ pub struct NodeArgs {
     /// Validate the settings and exit, without changing anything
     #[arg(long)]
     pub dry_run: bool,
-    /// Name of this node [default: the hostname]
+    /// Name of this node [default: its name at the last start, or else the hostname]
     #[arg(long, value_name = "NAME")]
     pub node_name: Option<String>,
     /// IP address of this node [default: the source address of the default route]
@@ -141,6 +141,9 @@ pub struct NodeArgs {
     /// Log filter, such as `info` or `info,orlop_scheduler=debug`
     #[arg(long, value_name = "FILTER", env = "ORLOP_LOG", default_value = crate::log::DEFAULT_FILTER)]
     pub(crate) log: String,
+    /// The invalid settings with which this node starts anyway; see [`crate::released_settings`].
+    #[arg(skip)]
+    pub warnings: Vec<String>,
 }
 
 #[derive(clap::Args, Clone, Debug)]

@@ -18,7 +18,7 @@ const RELEASED_TARGETS: [(&str, &str); 4] = [
 ];
 
 /// Parses a filter such as `info,orlop_scheduler=debug`.
-pub(super) fn filter(text: &str) -> Result<EnvFilter> {
+pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     // `warning` is syslog's name for the level, and earlier releases start with it.
     let directives = || {
         let all = text.split(',').map(str::trim).filter(|directive| !directive.is_empty());

@@ -169,6 +169,7 @@ async fn open_storage(
         layout: &settings.node.layout,
         etcd: Some(&settings.args.store.etcd).filter(|etcd| etcd.is_given()),
         quota_bytes: settings.args.store.store_quota,
+        reserves_space: true,
         names: settings.certificate_names(),
         is_new: membership.is_new,
         joins: settings.args.join.is_some(),

@@ -133,6 +133,9 @@ impl Machine {
         access: Access,
         tasks: &Tasks,
     ) -> Result<()> {
+        settings.identity.store_or_warn(&settings.layout);
+        crate::notes::follow_node(settings, tasks);
+
         let mut config = settings.config.clone();
         let spellings = AddressMapping::all(self.cluster.cluster_cidr.embedding());
         config.pod_cidr = self.pod_cidr.map(|cidr| {
@@ -168,6 +171,7 @@ impl Machine {
                 &settings.name,
                 self.cluster_cidrs.subscribe(),
             );
+            config.routed_pod_cidr = routes.routed_pod_cidr();
             tasks.track(routes.run(tasks.cancel.clone()));
             for isolation in &self.isolation {
                 tasks.track(

@@ -1,7 +1,8 @@
 //! The notes that a node writes to its data directory for `orlop doctor`.
 
-use super::AddressChanged;
 use super::master::Master;
+use super::settings::NodeSettings;
+use super::{AddressChanged, Tasks};
 use crate::directories::Layout;
 use crate::flags::{AgentArgs, NodeArgs, ServerArgs};
 use anyhow::{Context, Result};
@@ -15,7 +16,9 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs a master.
-pub fn server(args: Box<ServerArgs>) -> Result<()> {
+pub fn server(mut args: Box<ServerArgs>) -> Result<()> {
+    crate::released_settings::repair_master(&mut args);
+
     let mut ports = vec![("--listen".to_owned(), args.listen.port())];
     ports.extend((!args.store.etcd.is_given()).then(|| ("--peer-port".to_owned(), args.peer_port)));
     let run =
@@ -24,8 +27,9 @@ pub fn server(args: Box<ServerArgs>) -> Result<()> {
 }
 
 /// Runs a worker.
-pub fn agent(args: &AgentArgs) -> Result<()> {
-    restart_if_moved(noted(&args.node, Run::default(), || super::agent::run(args)))
+pub fn agent(mut args: Box<AgentArgs>) -> Result<()> {
+    crate::released_settings::repair_node(&mut args.node);
+    restart_if_moved(noted(&args.node, Run::default(), || super::agent::run(&args)))
 }
 
 /// Replaces the process by a new one with the same ID if the host's address has changed, so no service manager is needed.
@@ -47,6 +51,8 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
     let is_root = nix::unistd::geteuid().is_root();
     let layout = is_root.then(|| Layout::new(&node.directories.data_dir).ok()).flatten();
     let Some(layout) = layout.filter(|layout| layout.ensure_stopped().is_ok()) else { return role() };
+    orlop_raft::make_room_to_start(&layout.store());
+
     run.ports.push(("--kubelet-port".to_owned(), node.kubelet_port));
     let programs = crate::requirements::programs(node.runtime.runtime.as_ref());
     run.programs =
@@ -59,6 +65,23 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
         run.write(layout.data());
     }
     ended
+}
+
+/// Logs the node's warnings, and keeps them and the state of its Node in the note of this run.
+pub(super) fn follow_node(node: &NodeSettings, tasks: &Tasks) {
+    let (data, warnings) = (node.layout.data().to_owned(), node.config.warnings.clone());
+    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+
+    let mut is_deleted = node.config.is_node_deleted.subscribe();
+    is_deleted.mark_changed();
+    tasks.spawn(async move {
+        while is_deleted.changed().await.is_ok() {
+            let (warnings, is_node_deleted) = (warnings.clone(), *is_deleted.borrow());
+            if let Some(run) = Run::read(&data) {
+                Run { warnings, is_node_deleted, ..run }.write(&data);
+            }
+        }
+    });
 }
 
 /// Keeps the note of the store's members up to date.

@@ -7,6 +7,7 @@ use crate::directories::Layout;
 use crate::driver::Driver;
 use crate::flags::NodeArgs;
 use crate::flags::dns::NameServers;
+use crate::identity::Identity;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_client::https::{ServerAddress, former_masters};
 use orlop_network::Mode;
@@ -174,6 +175,7 @@ pub(super) struct NodeSettings {
     /// How `ip` was found; `None` if `--node-ip` sets it.
     detected: Option<Detected>,
     pub(super) layout: Layout,
+    pub(super) identity: Identity,
     pub(super) config: NodeConfig,
 }
 
@@ -181,36 +183,30 @@ impl NodeSettings {
     /// Validates the flags that masters and workers share. Changes nothing on the host.
     pub(super) fn new(args: &NodeArgs) -> Result<Self> {
         super::log::filter(&args.log)?;
-        if let Some(ip) = args.node_ip.filter(|ip| ip.is_unspecified() || ip.is_multicast()) {
-            bail!("--node-ip {ip} is not the address of a host; remove the flag to detect the address");
-        }
+        crate::validation::node_ip(args)?;
 
         warn_if_resolv_conf_is_unreadable(args);
 
-        let name = match &args.node_name {
-            Some(name) => name.clone(),
-            None => nix::unistd::gethostname()?.to_string_lossy().to_lowercase(),
-        };
+        let layout = Layout::planned(&args.directories.data_dir)?;
+        let mut identity = Identity::resume(&layout, args.node_name.as_deref())?;
+        let name = identity.name.clone();
         let faults = orlop_apimachinery::names::dns1123_subdomain(&name);
         if let Some(fault) = faults.first() {
             bail!("invalid node name `{name}`: {fault}; set another with --node-name");
         }
 
-        let layout = Layout::planned(&args.directories.data_dir)?;
         if let Some(driver) = args.runtime.runtime.clone().or_else(|| Driver::remembered(&layout)) {
             args.runtime.ensure_supported_by(&driver)?;
         }
 
         let best = detect(&layout);
         let (ip, detected) = args.node_ip.map_or((best.ip, Some(best)), |ip| (ip, None));
-        Ok(Self {
-            args: args.clone(),
-            config: node_config(args, &name, ip, &layout)?,
-            name,
-            ip,
-            detected,
-            layout,
-        })
+
+        let mut config = node_config(args, &name, ip, &layout)?;
+        config.warnings.clone_from(&args.warnings);
+        identity.locate_volumes(&mut config);
+
+        Ok(Self { args: args.clone(), config, name, ip, detected, layout, identity })
     }
 
     pub(super) fn validate_pod_mtu(&self, cluster: &ClusterSettings) -> Result<()> {

@@ -18,6 +18,8 @@ pub(super) struct Options<'a> {
     pub(super) etcd: Option<&'a EtcdArgs>,
     /// The size limit of the built-in store; 0 for none.
     pub(super) quota_bytes: u64,
+    /// Whether the built-in store preallocates the disk space that it needs.
+    pub(super) reserves_space: bool,
     pub(super) names: Names,
     /// Whether the data directory had no cluster keys when the process started.
     pub(super) is_new: bool,

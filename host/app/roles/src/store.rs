@@ -123,6 +123,7 @@ impl StoreBackend {
             name: storage.names.node_name.clone(),
             join: candidate.and_then(|candidate| candidate.invitation),
             quota_bytes,
+            reserves_space: storage.reserves_space,
             client_url: ports
                 .clients
                 .as_ref()

@@ -2,7 +2,7 @@
 
 use super::settings::ClusterSettings;
 use crate::directories::Layout;
-use crate::flags::ServerArgs;
+use crate::flags::{NodeArgs, ServerArgs};
 use anyhow::{Context, Result, bail, ensure};
 use orlop_apiserver::{ApiServer, Config};
 use orlop_backup::Plan;
@@ -23,14 +23,7 @@ pub(super) fn flags(args: &ServerArgs) -> Result<()> {
         }
     }
 
-    // Otherwise two masters lead at once, or the leader cannot keep its lease.
-    ensure!(
-        args.leader_elect_lease_duration > args.leader_elect_renew_deadline
-            && args.leader_elect_renew_deadline > args.leader_elect_retry_period
-            && !args.leader_elect_retry_period.is_zero(),
-        "--leader-elect-lease-duration must be longer than --leader-elect-renew-deadline, which must be longer than \
-         --leader-elect-retry-period, which must not be zero"
-    );
+    leader_election(args)?;
 
     let mut ports = vec![args.listen.port()];
     if args.store.etcd.is_given() {
@@ -43,6 +36,25 @@ pub(super) fn flags(args: &ServerArgs) -> Result<()> {
         kubelet_port == 0 || !ports.contains(&kubelet_port),
         "--kubelet-port {kubelet_port} is also the port of --listen or --peer-port"
     );
+    Ok(())
+}
+
+pub(super) fn leader_election(args: &ServerArgs) -> Result<()> {
+    // Otherwise two masters lead at once, or the leader cannot keep its lease.
+    ensure!(
+        args.leader_elect_lease_duration > args.leader_elect_renew_deadline
+            && args.leader_elect_renew_deadline > args.leader_elect_retry_period
+            && !args.leader_elect_retry_period.is_zero(),
+        "--leader-elect-lease-duration must be longer than --leader-elect-renew-deadline, which must be longer than \
+         --leader-elect-retry-period, which must not be zero"
+    );
+    Ok(())
+}
+
+pub(super) fn node_ip(args: &NodeArgs) -> Result<()> {
+    if let Some(ip) = args.node_ip.filter(|ip| ip.is_unspecified() || ip.is_multicast()) {
+        bail!("--node-ip {ip} is not the address of a host; remove the flag to detect the address");
+    }
     Ok(())
 }
 

@@ -5,12 +5,16 @@ use super::master::Master;
 use super::settings::NodeSettings;
 use anyhow::{Result, bail};
 use bytes::Bytes;
-use orlop_apimachinery::UserInfo;
+use jiff::Timestamp;
+use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_client::https::HttpsClient;
+use orlop_client::{ApiClient, ResourceRef};
 use orlop_doctor::Code;
 use orlop_machines::api::nodes;
 use orlop_machines::version::{Version, mark_directory};
 use std::time::Duration;
+
+static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 
 /// The interval between attempts to reach the masters.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
@@ -22,7 +26,19 @@ fn mark(data: &std::path::Path) {
     }
 }
 
-/// Checks a master's version against all ready nodes before it serves.
+/// Returns whether a node has renewed its Lease recently. After a shutdown of the whole cluster, every Node is still Ready.
+async fn has_heartbeat(client: &dyn ApiClient, node: &str) -> Result<bool> {
+    let lease = match client.get(ResourceRef::new(&LEASES, "kube-node-lease", node)).await {
+        Err(error) if error.is_not_found() => return Ok(false),
+        lease => lease?.to_value(),
+    };
+
+    let renewed = lease["spec"]["renewTime"].as_str().and_then(|time| time.parse::<Timestamp>().ok());
+    let seconds = lease["spec"]["leaseDurationSeconds"].as_i64().unwrap_or_default();
+    Ok(renewed.is_none_or(|renewed| Timestamp::now().duration_since(renewed).as_secs() < seconds))
+}
+
+/// Checks a master's version against all running nodes before it serves.
 pub(super) async fn start(master: &Master<'_>) -> Result<()> {
     let own = Version::own();
     let client = master.api.loopback(UserInfo::master("system:apiserver"));
@@ -30,10 +46,11 @@ pub(super) async fn start(master: &Master<'_>) -> Result<()> {
         if let Some(other) = node.version.filter(|other| !own.goes_with(*other))
             && node.is_ready
             && node.name != master.node.name
+            && has_heartbeat(&*client, &node.name).await?
         {
             bail!(Code::VersionSkew.error(format!(
                 "this master has version {own} and the node {} has {other}; they must be at most one \
-                 release apart: start the version that ran here before, and upgrade all nodes to it first",
+                 release apart: upgrade one release at a time, or stop all nodes for a minute and upgrade them together",
                 node.name
             )));
         }

@@ -16,14 +16,28 @@ pub const PRIVATE: u32 = 0o600;
 /// Mode of a file that everybody may read.
 pub const PUBLIC: u32 = 0o644;
 
-/// Replaces or creates the file `path`. The contents are on disk when this returns.
+/// Replaces or creates the file `path`. The contents are on disk when this returns. A file that already has them needs no
+/// free space.
 ///
 /// # Errors
 /// If the file cannot be written; `path` then has its old contents.
 pub fn write(path: impl AsRef<Path>, contents: impl AsRef<[u8]>, mode: u32) -> io::Result<()> {
-    let mut file = StagedFile::create(path, mode)?;
-    file.write_all(contents.as_ref())?;
-    file.commit()
+    let (path, contents) = (path.as_ref(), contents.as_ref());
+    let replace = || {
+        let mut file = StagedFile::create(path, mode)?;
+        file.write_all(contents)?;
+        file.commit()
+    };
+
+    match replace() {
+        Err(error)
+            if error.kind() == io::ErrorKind::StorageFull
+                && fs::read(path).is_ok_and(|old| old == contents) =>
+        {
+            File::open(path)?.sync_all().and_then(|()| sync_parent(path))
+        }
+        replaced => replaced,
+    }
 }
 
 /// Replaces the file `path` atomically for running readers, without waiting for the disk.

@@ -1,6 +1,6 @@
 //! The configuration of the node agent.
 //!
-//! It is fixed for the life of the process. Anything that changes at run time comes from the API or the runtime.
+//! Its settings are fixed for the life of the process.
 
 pub(crate) mod cpu_set;
 pub(crate) mod manifest_url;
@@ -13,6 +13,7 @@ use crate::huge_pages::HugePages;
 use crate::images::collect::ImageCollection;
 use crate::logs::rotate::LogRotation;
 use cpu_set::CpuSet;
+use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::Taint;
 use manifest_url::ManifestUrl;
 use numa::Numa;
@@ -23,6 +24,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::watch;
 
 /// Configuration of one node agent.
 #[derive(Clone)]
@@ -43,6 +45,8 @@ pub struct NodeConfig {
     pub log_root: PathBuf,
     /// The absolute path of the directory for `local-path` volumes.
     pub local_path_dir: PathBuf,
+    /// Where `local_path_dir` was before the data directory was moved. PersistentVolumes still name these paths.
+    pub moved_volume_dirs: Vec<PathBuf>,
     /// The file that remembers the mount points of their disks, one on each line. It must last as long as the volumes.
     pub disk_record: PathBuf,
     /// The absolute path that CSI drivers, device plugins and backup agents know as `/var/lib/kubelet`.
@@ -57,6 +61,12 @@ pub struct NodeConfig {
     pub static_pod_rescan: Duration,
     /// The node's pod CIDR, for `spec.podCIDR`; `None` leaves the field to a controller.
     pub pod_cidr: Option<String>,
+    /// The addresses that other nodes route to this one, while that is known. A pod with another gets a new sandbox.
+    pub routed_pod_cidr: watch::Receiver<Option<Ipv4Net>>,
+    /// Set by the agent while its Node is deleted. It does not create the Node again until its next start.
+    pub is_node_deleted: watch::Sender<bool>,
+    /// Problems of the node's settings, for the annotation that `orlop doctor` reads.
+    pub warnings: Vec<String>,
     /// The addresses of the cluster DNS. If empty, pods use the host's resolvers.
     pub cluster_dns: Vec<IpAddr>,
     /// `cluster.local`
@@ -156,6 +166,7 @@ impl NodeConfig {
             external_ip: None,
             is_behind_nat: false,
             local_path_dir: root_dir.join("volumes"),
+            moved_volume_dirs: Vec::new(),
             disk_record: root_dir.join("local-path-disk"),
             log_dir: root_dir.join("logs"),
             log_root: root_dir.join("var-log"),
@@ -166,6 +177,9 @@ impl NodeConfig {
             manifest_url: None,
             static_pod_rescan: Duration::from_secs(20),
             pod_cidr: None,
+            routed_pod_cidr: watch::channel(None).1,
+            is_node_deleted: watch::Sender::new(false),
+            warnings: Vec::new(),
             cluster_dns: Vec::new(),
             cluster_domain: "cluster.local".to_owned(),
             resolv_conf: PathBuf::from("/etc/resolv.conf"),

@@ -2,8 +2,10 @@
 //! limits.
 //!
 //! Pods are evicted one at a time, each after the resources of the previous one are freed. Static and critical pods are
-//! never evicted.
+//! never evicted. Under disk pressure, what finished pods have left and unused images are removed first.
 
+mod finished;
+mod local_volumes;
 pub(crate) mod storage;
 pub(crate) mod thresholds;
 
@@ -16,6 +18,7 @@ use crate::quantity::from_bytes;
 use crate::registry::Registry;
 use crate::{host_facts, qos};
 use orlop_apimachinery::ErrorChain;
+use orlop_client::ApiClient;
 use orlop_container::Runtime;
 use orlop_container::cri::{LinuxContainerResources, PodSandboxStats};
 use parking_lot::Mutex;
@@ -35,6 +38,10 @@ const SLOW_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to wait for an evicted pod to stop, in addition to its grace period.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// A pod that cannot move to another node is not evicted for disk space if that would free less than this.
+const NEGLIGIBLE_BYTES: u64 = 16 << 20;
+const NEGLIGIBLE_INODES: u64 = 1000;
+
 /// The number of evictions by signal, for `kubelet_evictions`.
 pub(crate) type EvictionCounts = Mutex<BTreeMap<&'static str, u64>>;
 
@@ -44,6 +51,7 @@ pub(crate) struct Evictor {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) recorder: Recorder,
+    pub(crate) client: Arc<dyn ApiClient>,
     /// In bytes.
     pub(crate) memory_capacity: i64,
     /// Publishes the node's pressure conditions.
@@ -140,7 +148,17 @@ impl Evictor {
         self.runtime.pod_sandbox_stats(&pod.published().sandbox_id?).await.ok()
     }
 
-    /// Reclaims a resource by removing images or evicting a pod. Returns `false` if there was no pod to evict.
+    /// Returns a pod's bytes and inodes, and whether a `local-path` volume ties it to this node.
+    async fn disk_usage(&self, pod: &Handle, stats: &PodSandboxStats) -> ((u64, u64), bool) {
+        let published = pod.published();
+        let (bytes, inodes) = Storage::measure(&self.config, &published.pod, stats).await.total();
+
+        let excess = local_volumes::excess(&self.config, &*self.client, &published).await;
+        let (more_bytes, more_inodes) = excess.unwrap_or_default();
+        ((bytes + more_bytes, inodes + more_inodes), excess.is_some())
+    }
+
+    /// Reclaims a resource by removing unused files or evicting a pod. Returns `false` if there was no pod to evict.
     async fn reclaim(&self, threshold: Threshold) -> bool {
         let (signal, resource) = (threshold.signal, threshold.signal.resource());
         self.recorder.record(
@@ -149,26 +167,32 @@ impl Evictor {
             "EvictionThresholdMet",
             format!("Attempting to reclaim {resource}"),
         );
+
+        let shortage = || self.readings().remove(&signal).filter(|&(left, all)| left < threshold.of(all));
         if signal.condition() == "DiskPressure" {
+            finished::remove_containers(&self.registry, &*self.runtime).await;
             self.images.remove_unused().await;
+            if shortage().is_some() {
+                finished::remove_large_logs(&self.registry, &self.config).await;
+            }
         }
-        let Some((left, all)) =
-            self.readings().remove(&signal).filter(|&(left, all)| left < threshold.of(all))
-        else {
-            return true;
-        };
+        let Some((left, all)) = shortage() else { return true };
+
         let mut ranked = Vec::new();
         for handle in self.candidates() {
             let (pod, Some(stats)) = (handle.published().pod, self.stats(&handle).await) else { continue };
             let (used, requested) = match signal {
                 Signal::Memory => (stats.memory.working_set_bytes, qos::requests_of(spec_of(&pod)).memory),
                 Signal::Pids => (stats.pids, 0),
-                Signal::NodeFs | Signal::ImageFs => (
-                    Storage::measure(&self.config, &pod, &stats).await.total().0,
-                    qos::request_of(spec_of(&pod), resource),
-                ),
+                Signal::NodeFs | Signal::ImageFs => match self.disk_usage(&handle, &stats).await {
+                    ((bytes, _), true) if bytes < NEGLIGIBLE_BYTES => continue,
+                    ((bytes, _), _) => (bytes, qos::request_of(spec_of(&pod), resource)),
+                },
                 Signal::NodeFsInodes | Signal::ImageFsInodes => {
-                    (Storage::measure(&self.config, &pod, &stats).await.total().1, 0)
+                    match self.disk_usage(&handle, &stats).await {
+                        ((_, inodes), true) if inodes < NEGLIGIBLE_INODES => continue,
+                        ((_, inodes), _) => (inodes, 0),
+                    }
                 }
             };
             ranked.push((spec_of(&pod).priority.unwrap_or(0), used.cast_signed(), requested, handle));

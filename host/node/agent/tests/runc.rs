@@ -256,14 +256,14 @@ async fn pods_on_real_containers() {
         let id = pod["status"]["containerStatuses"][at]["containerID"].as_str().unwrap();
         id.rsplit('/').next().unwrap().to_owned()
     };
-    let pid = m.runtime().container_status(&id(&pod, 0)).await.unwrap().pid;
+    let pid = m.runtime().container_status(&id(&pod, 1)).await.unwrap().pid;
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).unwrap();
     let pod = m
         .until("both", "it was restarted", |p| {
-            p["status"]["containerStatuses"][0]["restartCount"] == 1 && ready(p)
+            p["status"]["containerStatuses"][1]["restartCount"] == 1 && ready(p)
         })
         .await;
-    let last = &pod["status"]["containerStatuses"][0]["lastState"]["terminated"];
+    let last = &pod["status"]["containerStatuses"][1]["lastState"]["terminated"];
     assert_eq!((&last["exitCode"], last["message"].as_str().map(str::trim)), (&json!(137), Some("last")));
 
     // The agent and the driver restart. No container restarts, and Ready does not flap.
@@ -292,7 +292,7 @@ async fn pods_on_real_containers() {
     let pid = text.split_whitespace().next().unwrap().parse().unwrap();
     nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid), nix::sys::signal::Signal::SIGKILL).unwrap();
     m.until("both", "it was rebuilt", |p| {
-        p["status"]["containerStatuses"][1]["restartCount"].as_u64() >= Some(1) && ready(p)
+        p["status"]["containerStatuses"][0]["restartCount"].as_u64() >= Some(1) && ready(p)
     })
     .await;
 

@@ -42,6 +42,7 @@ pub struct RouteController {
     cluster_cidrs: watch::Receiver<Vec<Ipv4Net>>,
     changes: Arc<Mutex<Changes>>,
     changed: Arc<Notify>,
+    routed: watch::Sender<Option<Ipv4Net>>,
 }
 
 /// Parses a Node, and logs a warning if its pods cannot be routed to.
@@ -72,7 +73,14 @@ impl RouteController {
             cluster_cidrs,
             changes: Arc::default(),
             changed: Arc::default(),
+            routed: watch::Sender::new(None),
         }
+    }
+
+    /// Watches the podCIDR of this node's Node, once new pods get their addresses from it.
+    #[must_use]
+    pub fn routed_pod_cidr(&self) -> watch::Receiver<Option<Ipv4Net>> {
+        self.routed.subscribe()
     }
 
     /// Reports every change to the network until `cancel`. The routes stay in place afterwards.
@@ -154,6 +162,7 @@ impl RouteController {
         if let Some(cidr) = own
             && self.network.pod_cidr() != Some(cidr)
         {
+            self.routed.send_replace(None);
             if let Err(error) = self.network.set_pod_cidr(cidr).await {
                 self.changes.lock().own.get_or_insert(cidr);
                 return Err(error);
@@ -161,6 +170,10 @@ impl RouteController {
             // With a new podCIDR, the set of nodes that overlap with this one may have changed.
             complete = true;
         }
+        if own.is_some() {
+            self.routed.send_if_modified(|routed| std::mem::replace(routed, own) != own);
+        }
+
         let peers: Vec<(String, Option<Peer>)> = if complete {
             let cidrs = self.cluster_cidrs.borrow().clone();
             self.network.set_cluster_cidrs(cidrs).await?;

@@ -145,7 +145,6 @@ impl Worker {
             released: Vec::new(),
         };
         worker.retire_ranges().await?;
-        worker.warn_of_moved_pods();
         match worker.write_rules().await {
             // Another process holds the xtables lock, which is common during boot. The write is retried.
             Err(error @ NetfilterError::Busy { .. }) => {

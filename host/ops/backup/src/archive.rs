@@ -64,7 +64,9 @@ pub(crate) fn pack(
     compressed.include_checksum(true)?;
     let mut archive = tar::Builder::new(compressed);
     archive.sparse(false);
-    serde_json::to_writer_pretty(create(files, MANIFEST)?, manifest).map_err(ArchiveError::Manifest)?;
+    if !files.join(MANIFEST).exists() {
+        serde_json::to_writer_pretty(create(files, MANIFEST)?, manifest).map_err(ArchiveError::Manifest)?;
+    }
     archive.append_path_with_name(files.join(MANIFEST), MANIFEST)?;
     for entry in fs::read_dir(files)? {
         let entry = entry?;

@@ -2,8 +2,9 @@
 //! is repeated when another master takes over.
 
 use crate::error::BackupError;
+use crate::take::Backup;
 use crate::verify::MAX_LISTED;
-use crate::{Entry, Location, Secret, Source, Volumes, take};
+use crate::{Entry, Location, Secret, Source, Volumes};
 use jiff::Timestamp;
 use orlop_apimachinery::{ErrorChain, Gvr, Reason};
 use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
@@ -89,8 +90,17 @@ impl Plan {
         // Remove anything that a killed process left behind.
         let _ = std::fs::remove_dir_all(&self.work);
         std::fs::create_dir_all(&self.work).map_err(BackupError::write(&self.work))?;
-        let (entry, contents) =
-            take(source, &self.location, self.secret.as_ref(), &self.work, self.volumes).await?;
+
+        let volumes = Volumes { location: &self.location, secret: self.secret.as_ref(), work: &self.work };
+        let backup = Backup::fetch(source, &volumes).await?;
+        let (entry, contents) = if self.volumes {
+            // If this process ends now, the next one must not take the stored objects for a whole backup.
+            update_status(api, json!({"unfinished": "true"})).await;
+            backup.store_with_volumes(source, self.save_objects_on_schedule(source, &volumes)).await?
+        } else {
+            backup.store().await?
+        };
+
         let problem = contents.ensure_complete().err().map(|error| error.to_string());
         match &problem {
             Some(error) => tracing::error!(%error, "the scheduled backup is incomplete"),
@@ -102,7 +112,6 @@ impl Plan {
         }
 
         // The bucket may not allow deletions.
-        let volumes = Volumes { location: &self.location, secret: self.secret.as_ref(), work: &self.work };
         if let Err(error) = volumes.prune(&entry, &contents.volumes, self.keep).await {
             tracing::warn!(error = ErrorChain(&error).to_string(), "could not remove old backups");
         }
@@ -112,8 +121,20 @@ impl Plan {
         let mut status = self.status_after(&entry);
         status["unsupportedVolumes"] = claims.join(", ").into();
         status["error"] = problem.unwrap_or_default().into();
+        status["unfinished"] = "".into();
         update_status(api, status).await;
         Ok(next(&entry))
+    }
+
+    /// Takes the backups that become due while volumes are still being copied, without volumes.
+    async fn save_objects_on_schedule(&self, source: &dyn Source, target: &Volumes<'_>) {
+        while let Some(due) = self.schedule.next(Timestamp::now()) {
+            tokio::time::sleep(due.duration_since(Timestamp::now()).unsigned_abs()).await;
+
+            if let Err(error) = async { Backup::fetch(source, target).await?.store().await }.await {
+                tracing::error!(error = %ErrorChain(&error), "the scheduled backup of the objects failed");
+            }
+        }
     }
 
     /// Returns the status entries about the latest backup. `intervalSeconds` is the time from it to the next one.
@@ -139,10 +160,10 @@ impl Plan {
     }
 }
 
-/// Whether the [`STATUS`] ConfigMap reports an attempt that failed after `time`.
+/// Whether the [`STATUS`] ConfigMap reports an attempt that was interrupted, or that failed after `time`.
 fn has_failed_since(map: &Value, time: Timestamp) -> bool {
     let failure = map["data"]["lastFailure"].as_str().and_then(|text| text.parse::<Timestamp>().ok());
-    failure.is_some_and(|failure| failure > time)
+    map["data"]["unfinished"] == "true" || failure.is_some_and(|failure| failure > time)
 }
 
 fn status_map(data: Value) -> String {

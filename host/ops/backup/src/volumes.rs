@@ -7,6 +7,8 @@ mod export;
 mod retention;
 mod segments;
 
+pub(crate) use export::Progress;
+
 use crate::archive;
 use crate::{BackupError, CipherError, Location, LocationError, Secret};
 use orlop_apimachinery::json::text;
@@ -56,6 +58,9 @@ pub enum VolumeError {
     /// The node's report is unreadable, so the copy cannot be trusted.
     #[error("invalid report from the node")]
     Report(#[source] serde_json::Error),
+    /// The volume's disk may hang.
+    #[error("its node has sent no data for {} minutes", export::STALL_TIMEOUT.as_secs() / 60)]
+    Stalled,
     /// The volume could not be copied when the backup was taken, for this reason.
     #[error("the backup does not contain it: {0}")]
     NotIncluded(String),
@@ -74,7 +79,7 @@ pub enum VolumeError {
 }
 
 /// A volume in a backup.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Volume {
     /// Its PVC, as `NAMESPACE/NAME`.
@@ -203,12 +208,13 @@ async fn locate(client: &HttpsClient, claim: &Object) -> Result<(String, String)
 }
 
 /// Moves the data of volumes between nodes and a backup location.
+#[derive(Clone, Copy)]
 pub struct Volumes<'a> {
     /// Where the backup is.
     pub location: &'a Location,
     /// The backup's key.
     pub secret: Option<&'a Secret>,
-    /// A directory with room for one segment.
+    /// A directory with room for a few segments.
     pub work: &'a Path,
 }
 

@@ -96,9 +96,7 @@ impl Code {
             }
             Self::ProgramMissing => "install it, and start the node",
             Self::DataInUse => "stop that process, or give this node its own --data-dir",
-            Self::DataVersion => {
-                "start the version that wrote the data directory, and upgrade one release at a time"
-            }
+            Self::DataVersion => "start the version that wrote the data directory, or a later one",
             Self::DataForeign => "move those files away, or choose another --data-dir",
             Self::DiskFull => "free some space on the disk of the data directory, and start the node",
             Self::DiskFailing => "see `dmesg`; repair or replace the disk, and start the node",

@@ -23,6 +23,12 @@ pub(crate) fn examine(target: &Target, run: &Run, report: &mut Report) {
             &orlop_preflight::install(&[package]),
         );
     }
+    run.warnings.iter().for_each(|warning| crate::nodes::warn_of_setting(HERE, warning, report));
+
+    if target.runs && run.is_node_deleted {
+        let remedy = "restart it to register the Node again, or stop it and run `orlop reset`";
+        report.error("node-deleted", HERE, "its Node was deleted, so it runs no pods", remedy);
+    }
     if target.runs {
         kernel(report);
         crate::gpus::examine(report);

@@ -7,6 +7,7 @@ use crate::network::is_behind_nat;
 use crate::probe::{ProbeResult, clock, loses_large_packets, probe};
 use futures::StreamExt;
 use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::node_labels::WARNINGS;
 use orlop_apimachinery::node_network::WIREGUARD_PORT;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -24,10 +25,21 @@ pub(crate) struct VantagePoint {
     pub(crate) network: Option<&'static str>,
 }
 
+pub(crate) fn warn_of_setting(subject: &str, warning: &str, report: &mut Report) {
+    let remedy = "correct that on the node, and restart it; `orlop check` tests its settings";
+    report.warning("node-settings", subject, warning, remedy);
+}
+
 pub(crate) fn check(nodes: &[Value], report: &mut Report) {
     for node in nodes {
         let name = text(node, "/metadata/name");
         let subject = format!("node {name}");
+        for warning in node["metadata"]["annotations"][WARNINGS].as_str().unwrap_or_default().lines() {
+            if !report.findings.iter().any(|it| it.subject == crate::HERE && it.cause == warning) {
+                warn_of_setting(&subject, warning, report);
+            }
+        }
+
         let ready = condition(node, "Ready");
         if ready["status"] == "False" {
             report.error("node-not-ready", &subject, text(ready, "/message"), "run `orlop doctor` there");

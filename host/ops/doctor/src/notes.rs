@@ -44,6 +44,10 @@ pub struct Run {
     pub code: Option<Code>,
     /// The port of the store's etcd API; `None` on a worker.
     pub store_port: Option<u16>,
+    /// The problems of its settings that did not stop its start.
+    pub warnings: Vec<String>,
+    /// Whether its Node was deleted while it ran.
+    pub is_node_deleted: bool,
 }
 
 impl Run {

@@ -42,8 +42,8 @@ pub struct Unreadable {
 pub(crate) fn full(master: &str, report: &mut Report) {
     let subject = format!("master {master}");
     if !report.findings.iter().any(|it| it.code == "store-full" && it.subject == subject) {
-        let cause =
-            "its disk is nearly full or its quota is reached, so all masters reject writes with status 507";
+        let cause = "its disk is nearly full or its quota is reached; writes fail with status 507 unless a majority of \
+                     the masters has space";
         let remedy =
             "delete objects, free its disk, or raise its --store-quota; the alarm then clears by itself";
         report.error("store-full", &subject, cause, remedy);

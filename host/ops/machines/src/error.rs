@@ -181,11 +181,9 @@ pub enum UpgradeError {
     TooOld,
     #[error("that binary is not Orlop")]
     NotOrlop,
-    #[error("it has version {from}, and {to} is more than one release from it; go one release at a time")]
-    TooFar { from: Version, to: Version },
     #[error(
         "{oldest} would run {from} while {newest} runs {to}; nodes may be at most one release apart, so bring \
-         all to one version first"
+         all to one version first, and go one release at a time"
     )]
     Skew { oldest: String, from: Version, newest: String, to: Version },
     #[error("no machine has kept an earlier version than it runs; pass one with --to")]

@@ -110,9 +110,6 @@ async fn stage<'a>(
     })?;
     let (to, digest) = output.split_once('\n').ok_or(UpgradeError::NotOrlop)?;
     let (from, to) = facts.version.zip(Version::parse(to)).ok_or(UpgradeError::NotOrlop)?;
-    if !from.goes_with(to) {
-        return Err(UpgradeError::TooFar { from, to }.into());
-    }
     Ok((digest != running).then_some(Staged { machine, from, to }))
 }
 
@@ -120,7 +117,10 @@ async fn stage<'a>(
 fn check_skew(view: &View, moves: &[(&str, Version)]) -> Result<()> {
     let living =
         view.nodes.iter().filter(|node| node.is_ready).filter_map(|node| Some((&*node.name, node.version?)));
-    let all = || living.clone().chain(moves.iter().copied());
+
+    // The only node of a cluster never runs beside its own previous version.
+    let is_alone = view.nodes.len() == 1 && moves.len() == 1;
+    let all = || living.clone().filter(|_| !is_alone).chain(moves.iter().copied());
     if let (Some((oldest, from)), Some((newest, to))) =
         (all().min_by_key(|(_, v)| *v), all().max_by_key(|(_, v)| *v))
         && !from.goes_with(to)

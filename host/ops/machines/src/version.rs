@@ -78,7 +78,9 @@ pub enum IncompatibleData {
          {DATA_FORMAT}; stay with {last}, or restore a backup from before the upgrade"
     )]
     Format { last: Version, format: u32, own: Version },
-    #[error("another version wrote it: {last} ran on it last, and this is {own}; go one release at a time")]
+    #[error(
+        "another version wrote it: {last} ran on it last, and this is {own}; go back one release at a time"
+    )]
     Skew { last: Version, own: Version },
 }
 
@@ -119,7 +121,7 @@ pub fn check_directory(data: &Path, own: Version) -> Result<(), DirectoryError> 
     if data_format > DATA_FORMAT {
         return Err(incompatible(IncompatibleData::Format { last: version, format: data_format, own }));
     }
-    if !own.goes_with(version) {
+    if own < version && !own.goes_with(version) {
         return Err(incompatible(IncompatibleData::Skew { last: version, own }));
     }
     Ok(())
@@ -194,7 +196,7 @@ mod tests {
         std::fs::write(data.path().join(FILE), "").unwrap();
         assert_eq!(refusal("0.2.0"), None);
         mark_directory(data.path(), v("0.2.0")).unwrap();
-        assert!(refusal("0.7.0").is_some());
+        assert_eq!((refusal("0.7.0"), refusal("3.1.0")), (None, None));
     }
 
     #[test]

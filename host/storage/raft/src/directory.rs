@@ -6,6 +6,7 @@
 //! lock     held (flock) by the process that uses the directory
 //! log/     fjall: Raft log and vote, synced before an entry is acknowledged
 //! log.mark how much of the log was synced
+//! reserve  disk space that is held for the store; see `reserve`
 //! damaged/ unreadable journal tails, kept for inspection
 //! state/   fjall: the state machine; may lag behind the log, from which it is brought up to date
 //! ```

@@ -1,4 +1,4 @@
-//! Member health reports, and the cluster-wide alarm raised when any member runs out of disk space.
+//! Member health reports, and how the cluster continues without the members that are out of disk space.
 
 use crate::members::Health;
 use crate::replica::{Leader, Replica};
@@ -21,6 +21,35 @@ impl Replica {
         Health {
             lacks_room: self.published.space.headroom() != Headroom::Enough,
             client_url: self.client_url.clone(),
+        }
+    }
+
+    /// Returns whether this member has no space for log entries, and records the answer.
+    pub(crate) fn check_full(&self) -> bool {
+        let is_full = self.published.space.headroom() == Headroom::None;
+        self.is_full.send_if_modified(|was_full| std::mem::replace(was_full, is_full) != is_full);
+        is_full
+    }
+
+    /// Stops ordinary writes unless a quorum has space for them, and leaves leadership to a member that has space.
+    async fn work_around(&self, all: &BTreeMap<MemberId, Health>) {
+        let voters: Vec<MemberId> = self.metrics.borrow().membership_config.voter_ids().collect();
+        let (lacking, mut healthy): (Vec<MemberId>, Vec<MemberId>) = voters
+            .iter()
+            .filter(|id| all.contains_key(id))
+            .partition(|id| all.get(id).is_some_and(|health| health.lacks_room));
+
+        let is_other_lacking = lacking.iter().any(|id| *id != self.me.member);
+        let is_blocked = is_other_lacking && healthy.len() <= voters.len() / 2;
+        self.published.space.quorum_out_of_space.store(is_blocked, Ordering::Relaxed);
+
+        if lacking.contains(&self.me.member) {
+            healthy.sort_by_key(|id| self.lag(*id).unwrap_or(u64::MAX));
+            if let (Some(next), Ok(_change)) = (healthy.first(), self.change.try_lock())
+                && let Err(error) = self.hand_over(*next).await
+            {
+                tracing::warn!(%error, "cannot transfer leadership to a member that has disk space");
+            }
         }
     }
 
@@ -48,22 +77,30 @@ pub(crate) async fn watch(replica: Arc<Replica>) {
             () = tokio::time::sleep(if is_alone { ROUND_ALONE } else { ROUND }) => {}
             Ok(()) = members.changed(), if is_alone => {}
         }
-        let all = match replica.leader() {
-            Leader::Me => replica.health_of_all().await,
-            _ => BTreeMap::from([(replica.me.member, replica.health())]),
+        // The leader may have nothing to send that would end this state.
+        if *replica.is_full.borrow() {
+            replica.check_full();
+        }
+
+        let all = if matches!(replica.leader(), Leader::Me) {
+            let all = replica.health_of_all().await;
+            replica.work_around(&all).await;
+            all
+        } else {
+            replica.published.space.quorum_out_of_space.store(false, Ordering::Relaxed);
+            BTreeMap::from([(replica.me.member, replica.health())])
         };
+
         let lacking: Vec<MemberId> =
             all.into_iter().filter(|(_, health)| health.lacks_room).map(|(id, _)| id).collect();
-        let peer_out_of_space = lacking.iter().any(|id| *id != replica.me.member);
-        replica.published.space.peer_out_of_space.store(peer_out_of_space, Ordering::Relaxed);
         if lacking != before {
             if lacking.is_empty() {
                 tracing::info!("the store has enough free space again");
             } else {
                 tracing::error!(
                     members = ?lacking,
-                    "alarm NOSPACE: a disk is nearly full or a quota is reached, and the store refuses writes; delete \
-                     objects or free some space"
+                    "alarm NOSPACE: a disk is nearly full or a quota is reached; delete objects or free some space. \
+                     The store refuses writes unless a majority of its members has space"
                 );
             }
             before = lacking;

@@ -62,6 +62,7 @@ mod readers;
 mod reclaimer;
 mod record;
 mod replica;
+mod reserve;
 #[cfg(test)]
 mod simulation;
 mod snapshot;
@@ -80,6 +81,7 @@ pub use backup::{Backup, Summary, inspect, read_offline, restore, save_directory
 pub use directory::{OpenError, has_data};
 pub use identity::{ClusterId, InvalidClusterId, Invitation};
 pub use members::{Health, Member, MembershipError};
+pub use reserve::make_room_to_start;
 pub use snapshot::SnapshotError;
 pub use start::Options;
 pub use status::{Progress, Role, Status};

@@ -146,7 +146,7 @@ impl Replica {
     }
 
     /// Returns how many entries a member is behind, according to the leader.
-    fn lag(&self, id: MemberId) -> Option<u64> {
+    pub(crate) fn lag(&self, id: MemberId) -> Option<u64> {
         let data = self.raft.data_metrics();
         let data = data.borrow();
         let last = data.last_log.map_or(0, |id| id.index);

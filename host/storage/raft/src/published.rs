@@ -151,7 +151,7 @@ impl Published {
         if !self.full.load(Ordering::Acquire) {
             return StoreError::Unavailable;
         }
-        if self.space.is_tight() {
+        if self.space.is_exhausted() {
             return StoreError::NoSpace;
         }
         let message =

@@ -63,6 +63,7 @@ pub(crate) struct Reclaimer {
     pub(crate) space: Arc<Space>,
     pub(crate) keyspaces: [Keyspace; 4],
     pub(crate) state: mpsc::UnboundedSender<Job>,
+    pub(crate) reserves_space: bool,
 }
 
 impl Reclaimer {
@@ -71,6 +72,10 @@ impl Reclaimer {
         let (mut last, mut is_whole) = (Instant::now(), true);
         let mut pace = WriteRate::default();
         loop {
+            if self.reserves_space {
+                space.refill_reserve();
+            }
+
             let asked = match orders.recv_timeout(POLL_INTERVAL) {
                 Ok(ReclaimCommand::Merge(reply)) => Some(reply),
                 Err(RecvTimeoutError::Timeout) => None,
@@ -101,10 +106,11 @@ impl Reclaimer {
         }
     }
 
-    /// Waits until no view refers to deleted or replaced data. Returns `false` if the state machine has stopped.
+    /// Waits until no view refers to deleted or replaced data. Returns `false` if the state machine has stopped,
+    /// or if there is no space for the flush that this takes.
     fn release(&self) -> bool {
         let (done, released) = oneshot::channel();
-        self.state.send(Job::Release(done)).is_ok() && released.blocking_recv().is_ok()
+        self.space.fits(0) && self.state.send(Job::Release(done)).is_ok() && released.blocking_recv().is_ok()
     }
 
     fn merge_all(&self) -> bool {
@@ -122,6 +128,11 @@ impl Reclaimer {
 
     /// Rewrites a table without superseded data, if there is space for both copies. Returns whether there was.
     fn merge(&self, keyspace: &Keyspace) -> fjall::Result<bool> {
+        // A flush that hits a full disk stops the engine.
+        if !self.space.fits(keyspace.tree.active_memtable().size()) {
+            return Ok(false);
+        }
+
         // Flush the deletions that are still in memory.
         keyspace.rotate_memtable()?;
         let started_at = Instant::now();

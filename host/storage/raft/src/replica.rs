@@ -8,7 +8,6 @@ use crate::identity::Identity;
 use crate::peers::{Peer, Peers};
 use crate::proposer::{Proposal, WriteError};
 use crate::published::Published;
-use crate::space::Headroom;
 use crate::transport::CallError;
 use crate::types::{LogId, MemberId, Node, StoredMembership, TypeConfig};
 use crate::wire::{Hello, Lease, PeerRequest, PeerResponse, Refusal, StoreFailure};
@@ -74,6 +73,8 @@ pub(crate) struct Replica {
     pub(crate) change: tokio::sync::Mutex<()>,
     /// Whether the last request timed out, and no quorum has confirmed the leader since.
     pub(crate) timed_out_last: AtomicBool,
+    /// Whether this follower has no space for the leader's entries. It then acts as if it were cut off from the others.
+    pub(crate) is_full: watch::Sender<bool>,
     pub(crate) tracker: TaskTracker,
     /// The caller's shutdown signal. No new work starts once it fires.
     pub(crate) cancel: CancellationToken,
@@ -87,7 +88,8 @@ impl Replica {
         if metrics.state == ServerState::Leader {
             return Leader::Me;
         }
-        let Some(id) = metrics.current_leader.filter(|id| *id != self.me.member) else {
+        let is_full = *self.is_full.borrow();
+        let Some(id) = metrics.current_leader.filter(|id| *id != self.me.member && !is_full) else {
             return Leader::Nobody;
         };
         match metrics.membership_config.membership().get_node(&id) {
@@ -301,11 +303,7 @@ impl Replica {
         let unavailable = || PeerResponse::Refused(StoreFailure::new(&StoreError::Unavailable));
         match ask {
             // The engine cannot recover from a full disk, and the leader will retry.
-            PeerRequest::Append(request)
-                if !request.entries.is_empty() && self.published.space.headroom() == Headroom::None =>
-            {
-                unavailable()
-            }
+            PeerRequest::Append(request) if !request.entries.is_empty() && self.check_full() => unavailable(),
             PeerRequest::Health => PeerResponse::Health(self.health()),
             PeerRequest::Lease { id, renew } => {
                 self.lease_as_leader(id, renew).await.map_or(PeerResponse::NotLeader, PeerResponse::Lease)

@@ -61,7 +61,8 @@ pub(crate) async fn watch(replica: Arc<Replica>) {
             }
         }
         let waits = turned.elapsed();
-        let may_elect = waits > STUCK || (waits < BLOCKED_AFTER && Instant::now() >= settled);
+        let is_settled = waits > STUCK || (waits < BLOCKED_AFTER && Instant::now() >= settled);
+        let may_elect = is_settled && !*replica.is_full.borrow();
         if may_elect != elects {
             elects = may_elect;
             replica.raft.runtime_config().elect(may_elect);

@@ -56,6 +56,8 @@ pub struct Options {
     pub min_free_bytes: u64,
     /// Writes are refused in the same way when the tables exceed this many bytes. 0 disables the limit.
     pub quota_bytes: u64,
+    /// Whether to preallocate the space that writes need, so that they continue when something else fills the disk.
+    pub reserves_space: bool,
     /// The URL at which etcd clients reach this member, or empty if there is none. It is only reported to others.
     pub client_url: String,
 }
@@ -71,6 +73,7 @@ impl Default for Options {
             readers: 2,
             min_free_bytes: 64 << 20,
             quota_bytes: 0,
+            reserves_space: false,
             client_url: String::new(),
         }
     }
@@ -136,13 +139,14 @@ fn open_directory(path: &Path, options: &Options, tracker: &TaskTracker) -> Resu
     let (log, log_jobs) = LogStore::new(bounds, published.clone());
     let (reclaimer, orders) = std::sync::mpsc::channel();
     let (state, lock) = (machine.jobs.clone(), directory.hold()?);
+    let reserves_space = options.reserves_space;
     let threads: [(&str, Work); 3] = [
         ("raft-log", Box::new(|| log_disk.run(log_jobs))),
         ("raft-state", Box::new(|| worker.run())),
         (
             "raft-space",
             Box::new(move || {
-                Reclaimer { space, keyspaces, state }.run(&orders);
+                Reclaimer { space, keyspaces, state, reserves_space }.run(&orders);
                 drop(lock);
             }),
         ),
@@ -227,6 +231,7 @@ impl RaftStore {
             callers: parking_lot::Mutex::default(),
             change: tokio::sync::Mutex::new(()),
             timed_out_last: AtomicBool::new(false),
+            is_full: watch::Sender::new(false),
             tracker: tracker.clone(),
             cancel: cancel.clone(),
             removed: CancellationToken::new(),

@@ -62,7 +62,8 @@ pub(crate) fn of(replica: &Replica) -> Status {
         ServerState::Leader => Role::Leader,
         ServerState::Shutdown => Role::Stopped,
     };
-    Status { role, term: metrics.vote.leader_id.term, leader: metrics.current_leader }
+    let leader = metrics.current_leader.filter(|_| !*replica.is_full.borrow());
+    Status { role, term: metrics.vote.leader_id.term, leader }
 }
 
 pub(crate) fn progress(replica: &Replica) -> Progress {
@@ -82,7 +83,7 @@ pub(crate) fn progress(replica: &Replica) -> Progress {
 
 /// Keeps `status` up to date.
 pub(crate) async fn publish(replica: Arc<Replica>, status: watch::Sender<Status>) {
-    let mut metrics = replica.metrics.clone();
+    let (mut metrics, mut is_full) = (replica.metrics.clone(), replica.is_full.subscribe());
     loop {
         let now = of(&replica);
         status.send_if_modified(|last| {
@@ -98,6 +99,7 @@ pub(crate) async fn publish(replica: Arc<Replica>, status: watch::Sender<Status>
         }
         tokio::select! {
             () = replica.removed.cancelled() => {}
+            _ = is_full.changed(), if metrics.has_changed().is_ok() => {}
             changed = metrics.changed() => {
                 // Raft has stopped, perhaps because the member was removed.
                 if changed.is_err() {

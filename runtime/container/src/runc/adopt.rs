@@ -71,6 +71,8 @@ pub(crate) async fn adopt(inner: &Arc<Inner>) -> Result<(), RuntimeError> {
         if is_running && !alive {
             // Its shim died while the host process was down.
             sandbox::lost(inner, &adopted).await;
+        } else if matches!(*adopted.phase.borrow(), Phase::Exited { .. }) {
+            container::release_later(inner, &adopted);
         }
     }
     for (adopted, connection) in watched {

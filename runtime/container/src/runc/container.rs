@@ -339,8 +339,7 @@ async fn fail_start(
         let exit = Exit { code: START_ERROR, at: finished_at, oom: false };
         orlop_durable::write(directory.join(EXIT_FILE), exit.encode(), orlop_durable::PUBLIC)
             .map_err(|e| RuntimeError::io("record a failed start", e))?;
-        mounts::remove_directory(&on_thread.directories.runc_root().join(&saved.id))?;
-        on_thread.cgroups.remove(&saved.cgroup)
+        release(&on_thread, &saved.id, &saved.cgroup)
     })
     .await?;
     container.phase.send_replace(start_error_phase(finished_at, message));
@@ -447,15 +446,56 @@ pub(crate) async fn remove(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeEr
 
 /// Removes all resources of a container that is not running. Idempotent.
 pub(crate) fn clear(inner: &Inner, id: &str, cgroup: &str) -> Result<(), RuntimeError> {
-    let directory = inner.directories.container(id);
+    release(inner, id, cgroup)?;
+    mounts::remove_directory(&inner.directories.container(id))
+}
+
+/// Removes the processes and mounts of a container that has exited. Idempotent.
+fn release(inner: &Inner, id: &str, cgroup: &str) -> Result<(), RuntimeError> {
+    // In a shared PID namespace, the other processes do not die with the main process.
     if !cgroup.is_empty() {
         inner.cgroups.remove(cgroup)?;
     }
+
+    let directory = inner.directories.container(id);
     users::unmount(&inner.directories.mapped().join(id))?;
     volumes::unmount(&directory)?;
     mounts::unmount(&directory.join("rootfs"))?;
-    mounts::remove_directory(&inner.directories.runc_root().join(id))?;
-    mounts::remove_directory(&directory)
+    mounts::remove_directory(&inner.directories.runc_root().join(id))
+}
+
+/// Removes the writable layers of all exited containers. Returns the last failure. Blocks.
+pub(crate) fn remove_exited_layers(inner: &Inner) -> Result<(), RuntimeError> {
+    let remove = |container: &Container| {
+        let _turn = container.operation_lock.blocking_lock();
+        let record = container.record.lock().clone();
+        release(inner, &record.id, &record.cgroup)?;
+
+        let directory = inner.directories.container(&record.id);
+        ["upper", "work", declared_volumes::DIRECTORY]
+            .into_iter()
+            .try_for_each(|part| mounts::remove_directory(&directory.join(part)))
+    };
+
+    let containers: Vec<_> = inner.containers.lock().values().cloned().collect();
+    let mut result = Ok(());
+    for container in containers.iter().filter(|it| matches!(*it.phase.borrow(), Phase::Exited { .. })) {
+        result = remove(container).and(result);
+    }
+    result
+}
+
+/// Runs [`release`] in the background.
+pub(crate) fn release_later(inner: &Arc<Inner>, container: &Arc<Container>) {
+    let (on_thread, container) = (inner.clone(), container.clone());
+    inner.config.tracker.spawn_blocking(move || {
+        let _turn = container.operation_lock.blocking_lock();
+        let record = container.record.lock().clone();
+
+        if let Err(error) = release(&on_thread, &record.id, &record.cgroup) {
+            tracing::warn!(container = %record.id, %error, "cannot clean up after an exited container");
+        }
+    });
 }
 
 /// CRI's UpdateContainerResources.

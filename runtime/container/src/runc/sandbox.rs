@@ -284,20 +284,7 @@ pub(crate) fn exited(inner: &Arc<Inner>, id: &str, exit: &Exit) {
 /// Publishes an exit and releases the resources that the container no longer needs.
 fn after_exit(inner: &Arc<Inner>, container: &Arc<Container>) {
     let record = container.record.lock().clone();
-    let on_thread = inner.clone();
-    let (id, cgroup) = (record.id.clone(), record.cgroup);
-    inner.config.tracker.spawn_blocking(move || {
-        // In a shared PID namespace, the other processes do not die with the main process.
-        if let Err(error) = on_thread.cgroups.remove(&cgroup) {
-            tracing::warn!(container = %id, %error, "cannot remove the cgroup of an exited container");
-        }
-        if let Err(error) = super::users::unmount(&on_thread.directories.mapped().join(&id)) {
-            tracing::warn!(container = %id, %error, "cannot unmount the volumes of an exited container");
-        }
-        if let Err(error) = mounts::remove_directory(&on_thread.directories.runc_root().join(&id)) {
-            tracing::warn!(container = %id, %error, "cannot remove the runc state of an exited container");
-        }
-    });
+    container::release_later(inner, container);
     inner.publish(&record.sandbox_id, &record.id, ContainerEventType::Stopped);
 }
 
@@ -388,7 +375,11 @@ pub(crate) async fn stop(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeErro
     futures::future::try_join_all(containers.iter().map(|c| container::kill(inner, c))).await?;
     detach(inner, &record).await?;
     sandbox.record.lock().stopped = true;
-    save_record(inner, SandboxRecord { stopped: true, ..record }).await?;
+
+    // A full disk must not keep the pod that filled it. Without its shim, the sandbox is not ready after a restart either.
+    if let Err(error) = save_record(inner, SandboxRecord { stopped: true, ..record }).await {
+        tracing::warn!(sandbox = %id, %error, "cannot record that the sandbox has stopped");
+    }
     let directory = inner.directories.sandbox_run(id);
     if *sandbox.alive.borrow() {
         // The shim replies by exiting, which our watch detects.

@@ -288,6 +288,11 @@ impl Runtime for RuncRuntime {
         .await
     }
 
+    async fn remove_exited_layers(&self) -> Result<()> {
+        let inner = self.inner.clone();
+        blocking(move || container::remove_exited_layers(&inner)).await
+    }
+
     async fn limit_cgroup(&self, path: &str, resources: LinuxContainerResources) -> Result<()> {
         let (inner, path) = (self.inner.clone(), path.to_owned());
         blocking(move || inner.cgroups.create(&path).and_then(|()| inner.cgroups.apply(&path, &resources)))

@@ -135,6 +135,7 @@ fn capabilities_are_added_and_dropped() {
     let all = caps(&["ALL"], &["NET_RAW"]).unwrap();
     assert_eq!(all.len(), 39, "all but the one dropped and the one that the host lacks");
     assert!(caps(&["NOPE"], &[]).is_err());
+    assert_eq!(caps(&[], &["NET_RAW", "SYS_MOUNT"]).unwrap().len(), 13);
 }
 
 #[test]

@@ -179,6 +179,11 @@ fn source_errors(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
 }
 
 impl Strategy for Volumes {
+    /// Releasing a volume frees the disk that it has filled.
+    fn is_vital(&self) -> bool {
+        true
+    }
+
     fn return_deleted_object(&self) -> bool {
         true
     }

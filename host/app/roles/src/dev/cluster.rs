@@ -132,6 +132,7 @@ async fn open_storage(session: &Session<'_>, cluster: &ClusterSettings) -> Resul
         layout,
         etcd: None,
         quota_bytes: NO_QUOTA,
+        reserves_space: false,
         names: Names {
             cluster_domain: DOMAIN.to_owned(),
             node_name: NAME.to_owned(),

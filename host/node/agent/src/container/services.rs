@@ -1,6 +1,21 @@
 //! Environment variables of the Services that a container sees.
 
-use k8s_openapi::api::core::v1::Service;
+use k8s_openapi::api::core::v1::{Service, ServiceSpec};
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+use orlop_apimachinery::Object;
+use serde::Deserialize;
+
+/// Decodes a Service without its status, whose conditions are not validated and may lack required fields.
+pub(crate) fn without_status(object: &Object) -> serde_json::Result<Service> {
+    #[derive(Deserialize)]
+    struct Declared {
+        metadata: ObjectMeta,
+        spec: Option<ServiceSpec>,
+    }
+
+    let Declared { metadata, spec } = object.parse()?;
+    Ok(Service { metadata, spec, status: None })
+}
 
 /// Variables of `services` (those of the pod's namespace, sorted by name).
 pub(crate) fn variables<'a>(services: impl IntoIterator<Item = &'a Service>) -> Vec<(String, String)> {

@@ -191,6 +191,7 @@ pub(super) async fn start(
             has_static_memory_policy: config.numa.static_memory.is_some(),
         },
         volume_sync_period: config.sync_period,
+        routed_pod_cidr: config.routed_pod_cidr.clone(),
     });
     let admitter = Admitter {
         config: config.clone(),
@@ -261,6 +262,7 @@ pub(super) async fn start(
         registry: registry.clone(),
         recorder: recorder.clone(),
         memory_capacity: capacity.memory,
+        client: client.clone(),
         pressures: pressures_tx,
         evictions,
         images: collector.clone(),

@@ -14,16 +14,12 @@ static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 const NAMESPACE: &str = "kube-node-lease";
 
 impl Reporter {
-    /// Renews the Lease periodically once the node is registered.
+    /// Renews the Lease periodically while the node is registered.
     pub(super) async fn run_lease_loop(&self) {
         let mut uid = self.uid.subscribe();
-        if uid.wait_for(|uid| !uid.is_empty()).await.is_err() {
-            return;
-        }
-        drop(uid);
         let period = self.config.lease_duration / 4;
         let mut failures: u32 = 0;
-        loop {
+        while uid.wait_for(|uid| !uid.is_empty()).await.is_ok() {
             let pause = match tokio::time::timeout(period, self.renew_lease()).await {
                 Ok(Ok(())) => {
                     failures = 0;

@@ -16,6 +16,7 @@ use k8s_openapi::api::core::v1 as core;
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{FOLDER, PROVISIONER};
+use orlop_apimachinery::node_labels::WARNINGS;
 use orlop_apimachinery::node_network::BEHIND_NAT;
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_container::Runtime;
@@ -142,7 +143,12 @@ impl Reporter {
         loop {
             let shutdown = &self.config.shutdown.begun;
             let reports_shutdown = shutdown.is_cancelled();
-            let pause = match self.report(&info, &mut last).await {
+            let pause = match self.report(&info, &mut last, began).await {
+                Err(error) if began && error.is_not_found() => {
+                    self.set_deleted(true);
+                    last = None;
+                    period
+                }
                 Ok(()) => {
                     if !began {
                         began = true;
@@ -150,6 +156,7 @@ impl Reporter {
                         self.recorder.record(about, Severity::Normal, "Starting", "Starting kubelet.");
                         tracing::info!(node = self.config.node_name, "node registered");
                     }
+                    self.set_deleted(false);
                     failures = 0;
                     period
                 }
@@ -188,6 +195,19 @@ impl Reporter {
         }
     }
 
+    fn set_deleted(&self, is_deleted: bool) {
+        let has_changed = self
+            .config
+            .is_node_deleted
+            .send_if_modified(|was| std::mem::replace(was, is_deleted) != is_deleted);
+
+        if has_changed && is_deleted {
+            let node = &self.config.node_name;
+            tracing::error!(node, "the Node was deleted; restart this process to register it again");
+            self.uid.send_replace(String::new());
+        }
+    }
+
     async fn system_info(&self) -> core::NodeSystemInfo {
         let runtime = match self.runtime.version().await {
             Ok(v) => format!("{}://{}", v.runtime_name, v.runtime_version),
@@ -211,10 +231,15 @@ impl Reporter {
         }
     }
 
-    async fn report(&self, info: &core::NodeSystemInfo, last: &mut Option<Sent>) -> Result<(), ApiError> {
+    async fn report(
+        &self,
+        info: &core::NodeSystemInfo,
+        last: &mut Option<Sent>,
+        was_registered: bool,
+    ) -> Result<(), ApiError> {
         let inputs = self.inputs(info).await;
         let node = match last {
-            None => self.register(&inputs).await?,
+            None => self.register(&inputs, was_registered).await?,
             Some(_) => self.client.get(ResourceRef::new(&NODES, "", &self.config.node_name)).await?,
         };
         self.uid.send_if_modified(|uid| {
@@ -244,8 +269,8 @@ impl Reporter {
         Ok(())
     }
 
-    /// Creates the Node object, or adopts an existing one.
-    async fn register(&self, inputs: &Inputs<'_>) -> Result<Arc<Object>, ApiError> {
+    /// Adopts the Node object. Creates it only once, as the kubelet does, so that a deletion holds.
+    async fn register(&self, inputs: &Inputs<'_>, was_registered: bool) -> Result<Arc<Object>, ApiError> {
         let name = &self.config.node_name;
         let at = ResourceRef::new(&NODES, "", name);
         let mut spec = serde_json::Map::new();
@@ -254,6 +279,7 @@ impl Reporter {
             spec.insert("podCIDRs".into(), cidr.split(',').collect());
         }
         let directory = json!(self.config.local_path_dir.to_string_lossy());
+        let warnings = json!(Some(self.config.warnings.join("\n")).filter(|lines| !lines.is_empty()));
         match self.client.get(at).await {
             Ok(node) => {
                 let value = node.to_value();
@@ -278,8 +304,10 @@ impl Reporter {
                         .patch(status, PatchType::StrategicMerge, removal.to_string().into(), &options)
                         .await?;
                 }
-                if value["metadata"]["annotations"][FOLDER] != directory {
-                    patch["metadata"]["annotations"][FOLDER] = directory;
+                for (key, wanted) in [(FOLDER, directory), (WARNINGS, warnings)] {
+                    if value["metadata"]["annotations"][key] != wanted {
+                        patch["metadata"]["annotations"][key] = wanted;
+                    }
                 }
                 if !spec.is_empty() && value["spec"]["podCIDR"].as_str().is_none_or(str::is_empty) {
                     patch["spec"] = Value::Object(spec);
@@ -290,13 +318,16 @@ impl Reporter {
                 let body = Bytes::from(patch.to_string());
                 self.client.patch(at, PatchType::StrategicMerge, body, &WriteOptions::default()).await
             }
-            Err(e) if e.is_not_found() => {
+            Err(e) if e.is_not_found() && !was_registered => {
                 if !self.config.taints.is_empty() {
                     spec.insert("taints".into(), json!(self.config.taints));
                 }
                 let (labels, mut annotations) = (own_labels(&self.config), json!({FOLDER: directory}));
                 if let Some(ip) = self.config.external_ip {
                     annotations[EXTERNAL_IP] = json!(ip);
+                }
+                if !warnings.is_null() {
+                    annotations[WARNINGS] = warnings;
                 }
                 let body = json!({
                     "apiVersion": "v1", "kind": "Node",

@@ -365,6 +365,9 @@ pub(crate) fn restarts(m: &PodModel, spec: &Container, c: &ContainerModel) -> bo
         Role::Sidecar => return true,
         Role::Ephemeral => return false,
         Role::Init | Role::Main if m.is_superseded(c) => return true,
+        Role::Init | Role::Main if c.current.as_ref().is_some_and(|i| Some(&i.id) == c.outdated.as_ref()) => {
+            return true;
+        }
         Role::Init | Role::Main => {}
     }
     let code = c.current.as_ref().map_or(0, |i| i.exit_code);

@@ -23,8 +23,7 @@ pub(crate) struct Update {
 impl Update {
     /// Returns whether the API object has a terminal phase.
     pub(crate) fn has_ended(&self) -> bool {
-        let phase = self.api.as_ref().and_then(|api| api.status.phase.as_deref());
-        matches!(phase, Some("Succeeded" | "Failed"))
+        self.api.as_ref().is_some_and(ApiObject::has_ended)
     }
 }
 
@@ -34,6 +33,12 @@ pub(crate) struct ApiObject {
     pub(crate) uid: String,
     pub(crate) resource_version: u64,
     pub(crate) status: PodStatus,
+}
+
+impl ApiObject {
+    pub(crate) fn has_ended(&self) -> bool {
+        matches!(self.status.phase.as_deref(), Some("Succeeded" | "Failed"))
+    }
 }
 
 /// The node rejects or terminates a pod.
@@ -70,6 +75,8 @@ pub(crate) struct PodSnapshot {
     pub(crate) mounted: Arc<Mounted>,
     /// All containers have stopped and will not restart.
     pub(crate) is_finished: bool,
+    /// The API object has a terminal phase, so the pod's containers are no longer needed to tell how it ended.
+    pub(crate) has_final_status: bool,
 }
 
 impl PodSnapshot {

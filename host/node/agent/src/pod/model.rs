@@ -140,6 +140,8 @@ pub(crate) struct ContainerModel {
     pub(crate) previous: Option<Instance>,
     /// The IDs of older instances, and whether each is being removed.
     pub(crate) dead: Vec<(Box<str>, bool)>,
+    /// The instance that was stopped for a new image. It is replaced whatever the restart policy is.
+    pub(crate) outdated: Option<Box<str>>,
     pub(crate) op: Option<Op>,
     /// The epoch of the instance that [`Op::Starting`] creates.
     pub(crate) starting_epoch: u32,
@@ -160,6 +162,7 @@ impl ContainerModel {
             current: None,
             previous: None,
             dead: Vec::new(),
+            outdated: None,
             op: None,
             starting_epoch: 0,
             image: Image::Unknown,

@@ -451,7 +451,12 @@ pub(crate) fn pod_status(
             .collect()
     };
     let (mut init, mut main) = (group(Role::is_init), group(|role| role == Role::Main));
-    let ephemeral = group(|role| role == Role::Ephemeral);
+    let mut ephemeral = group(|role| role == Role::Ephemeral);
+
+    // Only init containers keep the order of the spec.
+    for statuses in [&mut main, &mut ephemeral] {
+        statuses.sort_by(|a, b| a.name.cmp(&b.name));
+    }
     if m.stop.is_some() && !m.has_live_containers() && matches!(phase, Phase::Succeeded | Phase::Failed) {
         terminate(m.containers.iter().any(|c| c.role.is_init()), &mut init, &mut main);
     }

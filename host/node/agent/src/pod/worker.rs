@@ -28,12 +28,13 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use ipnet::Ipv4Net;
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Pod, PodStatus};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::ApiClient;
 use std::sync::Arc;
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 mod apply;
@@ -71,6 +72,8 @@ pub(crate) struct WorkerDeps {
     pub(crate) resize_admitter: ResizeAdmitter,
     /// How often volumes are refreshed when no watch reports a change.
     pub(crate) volume_sync_period: std::time::Duration,
+    /// See [`crate::NodeConfig::routed_pod_cidr`].
+    pub(crate) routed_pod_cidr: watch::Receiver<Option<Ipv4Net>>,
 }
 
 /// Runs one pod.
@@ -140,12 +143,14 @@ impl Worker {
     /// Runs until the pod is removed, or until `cancel`.
     pub(crate) async fn run(mut self, cancel: CancellationToken) {
         let _suspended = self.handle.suspended.clone().drop_guard();
+        let mut pod_cidr = self.deps.routed_pod_cidr.clone();
         loop {
             if self.handle.suspend_within.get().is_some() {
                 return self.suspend(cancel).await;
             }
             let now = Timestamp::now();
             self.take_inbox(now);
+            self.check_address(*pod_cidr.borrow_and_update());
             let wake = self.step(now);
             if self.model.removal == Removal::Done {
                 return;
@@ -162,6 +167,7 @@ impl Worker {
             let outcome = tokio::select! {
                 () = cancel.cancelled() => return,
                 () = self.handle.wake.notified() => None,
+                Ok(()) = pod_cidr.changed() => None,
                 outcome = self.ops.next(), if !self.ops.is_empty() => outcome,
                 () = wait => None,
             };
@@ -259,6 +265,17 @@ impl Worker {
         }
         if inbox.sources {
             self.sources_changed(now);
+        }
+    }
+
+    /// Treats the sandbox as lost if other nodes no longer route to its address, so that it is replaced.
+    fn check_address(&mut self, pod_cidr: Option<Ipv4Net>) {
+        let has_own_network = self.model.spec().host_network != Some(true);
+        let Some((sandbox, cidr)) = self.model.sandbox.as_mut().zip(pod_cidr) else { return };
+
+        let is_outside = |ip: &std::net::IpAddr| matches!(ip, std::net::IpAddr::V4(ip) if !cidr.contains(ip));
+        if has_own_network && sandbox.ips.iter().any(is_outside) {
+            sandbox.ready = false;
         }
     }
 
@@ -503,6 +520,7 @@ impl Worker {
             containers,
             mounted: self.mounted.clone(),
             is_finished: m.stop.is_some() && m.containers.iter().all(|c| !c.is_live() && c.op.is_none()),
+            has_final_status: self.api.as_ref().is_some_and(ApiObject::has_ended),
         });
     }
 }

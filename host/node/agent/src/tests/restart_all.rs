@@ -47,7 +47,7 @@ async fn the_pod_starts_over_once_in_its_sandbox_also_across_a_restart_of_the_ag
     let pod = c.until("web", "it restarts", |pod| condition(pod, "AllContainersRestarting") == "True").await;
     assert_eq!(pod["status"]["phase"], "Running");
     assert_eq!((condition(&pod, "Initialized"), condition(&pod, "Ready")), (json!("True"), json!("False")));
-    let source = &pod["status"]["containerStatuses"][0];
+    let source = &pod["status"]["containerStatuses"][1];
     assert_eq!(source["state"]["waiting"]["reason"], "RestartingAllContainers");
     assert_eq!(source["lastState"]["terminated"]["exitCode"], 42);
     assert!(c.runtime.running("init").is_empty(), "nothing starts before everything has stopped");

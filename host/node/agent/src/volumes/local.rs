@@ -14,10 +14,11 @@ use std::{fs, io};
 #[async_trait]
 impl Kind for LocalVolumeSource {
     async fn prepare(&self, cx: &Context<'_>) -> Prepared {
-        let (path, as_device) = (PathBuf::from(&self.path), is_device(cx));
         let volume = cx.bound.and_then(|bound| bound.object.as_deref());
-        let is_provisioned = path.parent() == Some(&cx.set.config.local_path_dir)
-            || volume.is_some_and(|volume| super::local_path::own_path(&cx.set.config, volume).is_some());
+        let own = volume.and_then(|volume| super::local_path::own_path(&cx.set.config, volume));
+        let (path, as_device) = (own.clone().unwrap_or_else(|| PathBuf::from(&self.path)), is_device(cx));
+
+        let is_provisioned = own.is_some() || path.parent() == Some(&cx.set.config.local_path_dir);
         if is_provisioned && !as_device {
             super::local_path::provide(cx, &path).await?;
         }

@@ -5,7 +5,7 @@
 //! record on the node could be lost together with the data.
 
 pub(crate) mod archive;
-mod directory;
+pub(crate) mod directory;
 pub(super) mod disk;
 mod export;
 pub(crate) mod freezer;
@@ -95,7 +95,7 @@ fn is_first_use(pod: &Value, volume: &Object) -> bool {
 }
 
 /// Returns the directory of a volume, if it is a `local-path` volume of this node.
-pub(super) fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> {
+pub(crate) fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> {
     let value = volume.to_value();
     let path = PathBuf::from(value["spec"]["local"]["path"].as_str()?);
     if path == config.local_path_dir.join(volume.name()) {
@@ -108,7 +108,14 @@ pub(super) fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> 
         && annotations["volume.kubernetes.io/selected-node"].as_str() == Some(&config.node_name)
         && path.ends_with(volume.name())
         && has_provisioned_name(&path);
-    is_own.then_some(path)
+    is_own.then(|| after_move(config, path))
+}
+
+/// Returns where a volume is since the data directory was moved. One that was left behind stays in use where it is.
+fn after_move(config: &NodeConfig, path: PathBuf) -> PathBuf {
+    let was_moved = config.moved_volume_dirs.iter().any(|directory| path.parent() == Some(directory));
+    let moved = config.local_path_dir.join(path.file_name().unwrap_or_default());
+    if was_moved && (moved.exists() || !path.exists()) { moved } else { path }
 }
 
 /// Whether a directory is named as the provisioner names volumes.

@@ -11,7 +11,7 @@ use nix::sys::stat::{Mode, SFlag, fchmod, fstat, mkdirat};
 use std::fs;
 use std::io;
 use std::os::fd::{AsFd, AsRawFd, OwnedFd};
-use std::path::{Component, Path};
+use std::path::{Component, Path, PathBuf};
 
 fn beneath(dir: impl AsFd, path: &Path, flags: OFlag) -> nix::Result<OwnedFd> {
     let how = OpenHow::new()
@@ -39,6 +39,18 @@ fn open_within(volume: &Path, sub: &Path) -> io::Result<OwnedFd> {
     }
     let mode = Mode::from_bits_truncate(fstat(&root)?.st_mode);
     make_within(root, sub, mode)
+}
+
+/// Replaces the absolute symlinks in `sub` that stay inside the volume, which `RESOLVE_BENEATH` would reject. The result
+/// is only a name: it is opened like any other.
+fn without_absolute_links(volume: &Path, sub: &Path) -> io::Result<PathBuf> {
+    if beneath(open_volume(volume)?, sub, OFlag::O_PATH).err() != Some(Errno::EXDEV) {
+        return Ok(sub.to_owned());
+    }
+
+    let resolved = crate::fstab::resolve(&volume.join(sub));
+    let inside = resolved.strip_prefix(volume.canonicalize()?).map_err(|_| Errno::EXDEV)?;
+    Ok(Path::new(".").join(inside))
 }
 
 /// Opens the directory `sub`, creating its missing components.
@@ -75,7 +87,7 @@ pub(crate) fn bind(volume: &Path, sub: &Path, target: &Path) -> io::Result<()> {
     if super::teardown::is_mount(target)? {
         return Ok(());
     }
-    let source = open_within(volume, sub)?;
+    let source = open_within(volume, &without_absolute_links(volume, sub)?)?;
     let kind = SFlag::from_bits_truncate(fstat(&source)?.st_mode) & SFlag::S_IFMT;
     if let Some(parent) = target.parent() {
         fs::create_dir_all(parent)?;
@@ -152,6 +164,21 @@ mod tests {
             let meta = fs::metadata(volume.join(path)).unwrap();
             assert_eq!((meta.gid(), meta.mode() & 0o7777), (1234, 0o2777), "{path}");
         }
+    }
+
+    #[test]
+    fn an_absolute_symlink_is_followed_only_inside_the_volume() {
+        let dir = tempfile::tempdir().unwrap();
+        let volume = dir.path().join("volume");
+        fs::create_dir_all(volume.join("v2")).unwrap();
+        std::os::unix::fs::symlink(volume.join("v2"), volume.join("current")).unwrap();
+        std::os::unix::fs::symlink(dir.path(), volume.join("outside")).unwrap();
+
+        let resolve = |sub| without_absolute_links(&volume, Path::new(sub)).ok();
+        assert_eq!(resolve("current"), Some("./v2".into()));
+        assert_eq!(resolve("current/new"), Some("./v2/new".into()));
+        assert_eq!(resolve("outside"), None);
+        assert_eq!(resolve("outside/new"), None);
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Handles changes of the podCIDR and the cluster CIDRs while pods are running. New pods get addresses from the new
-//! CIDR, and running pods keep theirs.
+//! CIDR, and running pods keep theirs until the node agent has replaced their sandboxes.
 
 use super::{Worker, local, set_up_bridge};
 use crate::cidr::PodAddresses;
@@ -19,7 +19,6 @@ impl Worker {
         checkpoint::save(&self.config.state, cidr).map_err(io(&self.config.state))?;
         self.addresses.move_to(cidr);
         self.retire_ranges().await?;
-        self.warn_of_moved_pods();
         self.apply_cidrs().await
     }
 
@@ -51,16 +50,5 @@ impl Worker {
         }
         self.ranges = used;
         Ok(!unused.is_empty())
-    }
-
-    pub(super) fn warn_of_moved_pods(&self) {
-        let pods: Vec<String> = self.addresses.moved().map(|(ip, pod)| format!("{pod} ({ip})")).collect();
-        if !pods.is_empty() {
-            tracing::warn!(
-                pods = pods.join(", "), pod_cidr = %self.addresses.cidr(),
-                "some pods still have addresses in this node's previous podCIDR, which other nodes no \
-                 longer route; delete these pods to recreate them"
-            );
-        }
     }
 }

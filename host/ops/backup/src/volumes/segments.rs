@@ -10,7 +10,7 @@ use std::fs::File;
 use std::io::{self, Read, Write};
 use tempfile::NamedTempFile;
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Segment {
     pub(super) file: String,
     /// The size and the checksum before encryption.

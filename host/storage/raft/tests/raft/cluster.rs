@@ -4,7 +4,7 @@ mod authority;
 mod failover;
 mod invalid_peers;
 mod links;
-mod members;
+pub(crate) mod members;
 mod membership;
 mod partitions;
 mod slow_links;

@@ -2,7 +2,7 @@
 
 mod crash;
 mod damage;
-mod directory;
+pub(crate) mod directory;
 mod formats;
 mod running;
 mod store;

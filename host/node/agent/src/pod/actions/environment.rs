@@ -92,12 +92,12 @@ impl EnvironmentResolver {
         let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
         let mut found: Vec<Service> = Vec::new();
         if let Some(api_service) = self.services.get("default", "kubernetes") {
-            found.extend(api_service.parse::<Service>());
+            found.extend(services::without_status(&api_service));
         }
         if spec_of(pod).enable_service_links != Some(false) {
             for object in self.services.by_index("namespace", namespace) {
                 if !(object.namespace() == "default" && object.name() == "kubernetes") {
-                    found.extend(object.parse::<Service>());
+                    found.extend(services::without_status(&object));
                 }
             }
         }

@@ -195,6 +195,17 @@ fn failed_probes_and_spec_changes_kill_containers() {
 }
 
 #[test]
+fn a_container_that_was_stopped_for_a_new_image_starts_under_any_restart_policy() {
+    let mut m = prepared(json!({"restartPolicy": "Never", "containers": [{"name": "a", "image": "i"}]}));
+    put(&mut m, 0, State::Exited, 137);
+    m.containers[0].outdated = Some("c0-0".into());
+    assert_eq!(decide(&m, at(2)).actions, [Action::Start { at: 0, attempt: 1 }]);
+
+    m.containers[0].current = Some(instance(&m, 0, 1, State::Exited, 0));
+    assert_eq!(decide(&m, at(2)).actions, [Action::Finish]);
+}
+
+#[test]
 fn termination_happens_in_order() {
     let spec = two(json!({"initContainers": [{"name": "s", "image": "i", "restartPolicy": "Always"}]}));
     let mut m = prepared(spec);

@@ -196,6 +196,9 @@ impl Worker {
         let inputs =
             KillInputs { role: c.role, index: c.index, id: instance.id.clone(), deadline, ip, hook: first };
         c.op = Some(Op::Killing { deadline });
+        if why == KillReason::SpecChanged {
+            c.outdated = Some(inputs.id.clone());
+        }
         let freeze = self.handle.freeze.clone();
         self.measure("Stop container", Some(at), async move {
             // A frozen container can run no hook and handle no signal.

@@ -5,6 +5,20 @@ use crate::api::is_permanent;
 use crate::pod::lifecycle::HookError;
 use crate::volumes::Setup;
 
+/// The time for a hook to start, which it cannot do in a frozen container. After that, it is frozen with the container.
+const HOOK_START_TIME: std::time::Duration = std::time::Duration::from_secs(5);
+
+/// Runs a hook, and drops `guard` when it has had time to start.
+async fn hold_at_first<T>(guard: impl Send, hook: impl Future<Output = T>) -> T {
+    let mut hook = std::pin::pin!(hook);
+    if let Ok(result) = tokio::time::timeout(HOOK_START_TIME, &mut hook).await {
+        return result;
+    }
+
+    drop(guard);
+    hook.await
+}
+
 impl Worker {
     pub(super) fn take_outcome(&mut self, outcome: Outcome, now: Timestamp) {
         match outcome {
@@ -254,8 +268,9 @@ impl Worker {
                     let (deps, pod, ip) = (self.deps.clone(), self.model.pod.clone(), self.ip());
                     let freeze = self.handle.freeze.clone();
                     self.ops.push(Box::pin(async move {
-                        let _thawed = freeze.read().await;
-                        let result = deps.containers.post_start(&pod, role, index, &id, ip).await;
+                        let thawed = freeze.read_owned().await;
+                        let hook = deps.containers.post_start(&pod, role, index, &id, ip);
+                        let result = hold_at_first(thawed, hook).await;
                         Outcome::Hook { at, id, result }
                     }));
                 }

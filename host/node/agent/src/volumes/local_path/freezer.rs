@@ -21,6 +21,9 @@ const RECORD: &str = "frozen";
 /// Waits for `$0` seconds or the end of its input. The other arguments are pairs of a value and a file to write it to.
 const WATCHDOG: &str = r#"trap '' HUP INT TERM; timeout -s KILL "$0" cat; while [ $# -gt 0 ]; do echo "$1" >"$2"; shift 2; done"#;
 
+/// How long a freeze waits for running probes. Meanwhile, the pods cannot be stopped and other volumes wait.
+const PROBE_WAIT: Duration = Duration::from_secs(10);
+
 /// The interface of one cgroup version.
 struct Control {
     file: &'static str,
@@ -114,19 +117,21 @@ impl Writers {
         }
 
         let mut guards = Vec::new();
-        let deadline = Instant::now() + limit;
+        let deadline = Instant::now() + limit.min(PROBE_WAIT);
         for (pod, _) in &self.pods {
             let lock =
                 async { tokio::time::timeout_at(deadline.into(), pod.freeze.clone().write_owned()).await };
             let guard = tokio::runtime::Handle::current().block_on(lock);
-            guards.push(guard.map_err(|_| io::Error::other("a probe or hook of a pod is still running"))?);
+            guards.push(guard.map_err(|_| io::Error::other("a probe of a pod is still running"))?);
         }
 
         let mut cgroups = Vec::new();
         for (pod, path) in &self.pods {
             cgroups.extend(container_cgroups(pod, path)?);
         }
-        Frozen::start(&self.root_dir, &cgroups, limit, guards)
+        let mut frozen = Frozen::start(&self.root_dir, &cgroups, limit, guards)?;
+        frozen.pods = self.pods.iter().map(|(pod, _)| pod.clone()).collect();
+        Ok(frozen)
     }
 }
 
@@ -158,6 +163,7 @@ pub(super) struct Frozen {
     watchdog: Option<Child>,
     began: Instant,
     limit: Duration,
+    pods: Vec<Arc<Handle>>,
     _probes: Vec<OwnedRwLockWriteGuard<()>>,
 }
 
@@ -173,6 +179,7 @@ impl Frozen {
             watchdog: None,
             began: Instant::now(),
             limit,
+            pods: Vec::new(),
             _probes: probes,
         };
         if cgroups.is_empty() {
@@ -208,12 +215,15 @@ impl Frozen {
         io::Error::new(io::ErrorKind::TimedOut, message)
     }
 
-    /// Fails if the containers may be running again.
+    /// Fails if the containers may be running again, or must be stopped.
     pub(super) fn check(&mut self) -> io::Result<()> {
         let Some(watchdog) = &mut self.watchdog else { return Ok(()) };
         let has_exited = watchdog.try_wait()?.is_some();
         if self.began.elapsed() >= self.limit {
             return Err(Self::timeout(self.limit));
+        }
+        if self.pods.iter().any(|pod| pod.is_terminating()) {
+            return Err(io::Error::other("a pod was evicted or deleted by force"));
         }
         if has_exited {
             return Err(io::Error::other(

@@ -1,6 +1,7 @@
 //! The data directory: ownership, full disks and restarts.
 
 use super::running::{open, try_open};
+use crate::cluster::members::until;
 use bytes::Bytes;
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
 use orlop_raft::{OpenError, Options};
@@ -113,10 +114,18 @@ async fn corrupt_directories_are_refused() {
     }
 }
 
-struct Tmpfs(PathBuf);
+pub(crate) struct Tmpfs(PathBuf);
 
 impl Tmpfs {
-    fn new(path: &Path, size: &str) -> Self {
+    /// Leaves only `left` bytes free, and returns the file that uses the rest.
+    pub(crate) fn fill_to(&self, left: u64) -> PathBuf {
+        let (path, space) = (self.0.join("filler"), nix::sys::statvfs::statvfs(&self.0).unwrap());
+        let bytes = (space.blocks_available() * space.fragment_size() - left).cast_signed();
+        nix::fcntl::posix_fallocate(std::fs::File::create(&path).unwrap(), 0, bytes).unwrap();
+        path
+    }
+
+    pub(crate) fn new(path: &Path, size: &str) -> Self {
         std::fs::create_dir_all(path).unwrap();
         mount(Some("tmpfs"), path, Some("tmpfs"), MsFlags::empty(), Some(format!("size={size}").as_str()))
             .expect("this test mounts a tmpfs and must run as root");
@@ -166,6 +175,33 @@ async fn a_full_disk_refuses_writes_until_there_is_space() {
     let all =
         running.store.range(Range { start: "".into(), end: "\0".into(), ..Range::default() }).await.unwrap();
     assert_eq!(all.count, written + 1, "all but one of the big ones, the small one and the lease");
+    running.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_store_works_and_starts_on_a_disk_that_something_else_has_filled() {
+    let temp = tempfile::tempdir().unwrap();
+    let disk = Tmpfs::new(&temp.path().join("disk"), "320m");
+    let (directory, options) = (disk.0.join("data"), Options { reserves_space: true, ..Options::default() });
+    let has_reserve = async || directory.join("reserve").metadata().is_ok_and(|it| it.len() >= 128 << 20);
+
+    let running = try_open(&directory, options.clone()).await.unwrap();
+    until("the reserve", has_reserve).await;
+    let filler = disk.fill_to(0);
+    running.store.txn(put("first", noise(1, 1 << 20))).await.unwrap();
+    running.close().await;
+
+    std::fs::rename(filler, disk.0.join("earlier")).unwrap();
+    let filler = disk.fill_to(0);
+    orlop_raft::make_room_to_start(&directory);
+    let running = try_open(&directory, options).await.unwrap();
+    running.store.txn(put("second", noise(2, 1 << 20))).await.unwrap();
+    assert_eq!(running.store.revision(), 2);
+
+    for file in [filler, disk.0.join("earlier")] {
+        std::fs::remove_file(file).unwrap();
+    }
+    until("the reserve is refilled", has_reserve).await;
     running.close().await;
 }
 
