@@ -31,7 +31,8 @@ pub use lan::Lan;
 pub use machines::Machines;
 pub use netns::NetNs;
 
-use anyhow::{Result, bail};
+use anyhow::{Context, Result, bail};
+use std::ops::Range;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -48,6 +49,18 @@ pub const ANY_DISK: &str = "--eviction-hard=nodefs.available<64Mi";
 pub fn is_wanted(bench: &str) -> bool {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     wanted.is_empty() || wanted.iter().any(|name| name == bench)
+}
+
+/// Returns the seeds that an environment variable selects as `FROM..TO`.
+///
+/// # Errors
+/// Fails if it is set to something else.
+pub fn seeds(variable: &str, default: Range<u64>) -> Result<Range<u64>> {
+    let Ok(range) = std::env::var(variable) else { return Ok(default) };
+    let parsed = range.split_once("..").and_then(|(from, to)| Some(from.parse().ok()?..to.parse().ok()?));
+    parsed
+        .filter(|range| !range.is_empty())
+        .with_context(|| format!("{variable} must be a range, such as 0..40"))
 }
 
 /// A process that is killed when this value is dropped.

@@ -32,6 +32,8 @@ pub struct Machines {
     pub bootstrap_args: Vec<String>,
     /// Additional arguments for every master, at every start.
     pub serving: Vec<String>,
+    /// Additional arguments for every node, at every start.
+    pub node_args: Vec<String>,
 }
 
 impl Machines {
@@ -59,6 +61,7 @@ impl Machines {
             machines,
             bootstrap_args: Vec::new(),
             serving: Vec::new(),
+            node_args: Vec::new(),
         })
     }
 
@@ -68,20 +71,27 @@ impl Machines {
     /// Fails, with the end of its log, if a node does not start.
     pub fn start(masters: u8, workers: u8) -> Result<Self> {
         let mut machines = Self::new(masters, workers)?;
-        machines.bootstrap()?;
-        for master in 1..masters {
-            machines.join_master(master)?;
+        machines.start_all()?;
+        Ok(machines)
+    }
+
+    /// Like [`Self::start`], for hosts that have been created.
+    ///
+    /// # Errors
+    /// As [`Self::start`].
+    pub fn start_all(&mut self) -> Result<()> {
+        self.bootstrap()?;
+        for master in 1..self.masters {
+            self.join_master(master)?;
         }
-        if workers > 0 {
-            let token = machines.token(&[])?;
-            for worker in masters..masters + workers {
-                machines.join_worker(worker, &token)?;
+
+        if self.lan_size() > self.masters {
+            let token = self.token(&[])?;
+            for worker in self.masters..self.lan_size() {
+                self.join_worker(worker, &token)?;
             }
         }
-        for at in 0..masters + workers {
-            machines.wait_ready(at)?;
-        }
-        Ok(machines)
+        (0..self.lan_size()).try_for_each(|at| self.wait_ready(at))
     }
 
     /// Puts the data folder of an archive in `tests/fixtures/data` on a machine.
@@ -383,6 +393,7 @@ impl Machines {
         let mut command = self.lan.command(at, binary()?);
         let bootstrap = if at == 0 { self.bootstrap_args.clone() } else { Vec::new() };
         let serving = if role == "server" { self.serving.clone() } else { Vec::new() };
+        let node_args = self.node_args.clone();
         let machine = self.machine_mut(at)?;
         let log = File::options().create(true).append(true).open(machine.directory.join("log"))?;
         command.arg(role).arg("--data-dir").arg(data).args([
@@ -394,7 +405,7 @@ impl Machines {
         if !args.contains(&"--node-ip") {
             command.arg(format!("--node-ip={address}"));
         }
-        command.args(args).args(bootstrap).args(serving);
+        command.args(args).args(bootstrap).args(serving).args(node_args);
         command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
         machine.process = Some(command.spawn().context("cannot start orlop")?);
         Ok(())

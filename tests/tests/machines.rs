@@ -1,11 +1,14 @@
 //! Clusters of several machines: network namespaces on one link, with real containers on each.
 
 mod configuration;
+mod disk;
 mod joining;
 mod losses;
 mod manifests;
 mod nat;
 mod policies;
+mod seeded;
+mod space;
 mod store;
 mod volumes;
 

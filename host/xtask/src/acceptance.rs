@@ -6,6 +6,7 @@ use crate::{fuzz, prerequisites, publishing, releases, suite};
 use anyhow::{Result, ensure};
 use std::fs;
 
+const CLUSTER: &str = "cluster";
 const DIFFERENTIAL: &str = "differential";
 const FLEET: &str = "fleet";
 const FUZZ: &str = "fuzz";
@@ -19,7 +20,8 @@ const SLOW: &str = "slow";
 const PARALLEL: [&str; 3] = [FLEET, "languages", SLOW];
 
 pub(crate) fn parts() -> Result<Vec<String>> {
-    let mut parts = [FUZZ, GROWTH, NODE, PUBLISHING, QUEUE, SIMULATION, SLOW].map(String::from).to_vec();
+    let mut parts =
+        [CLUSTER, FUZZ, GROWTH, NODE, PUBLISHING, QUEUE, SIMULATION, SLOW].map(String::from).to_vec();
     for entry in fs::read_dir(root().join("tests/acceptance/tests"))? {
         let entry = entry?;
         if entry.path().join("main.rs").is_file() {
@@ -79,6 +81,8 @@ fn run_tests(part: &str, filter: &[String]) -> Result<()> {
         runner.args(["--test", "e2e", "growth::"]).env("ORLOP_GROW", "");
     } else if part == QUEUE {
         runner.args(["--test", "e2e", "batch::seeded::"]).env("ORLOP_QUEUE_SEEDS", "0..64");
+    } else if part == CLUSTER {
+        runner.args(["--test", "e2e", "machines::seeded::"]).env("ORLOP_CLUSTER_SEEDS", "0..50");
     } else if part == SLOW {
         runner.args(["--test", "e2e", "--ignore-default-filter", "--filterset", "not default()"]);
     } else if part == NODE || part == DIFFERENTIAL {

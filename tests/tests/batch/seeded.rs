@@ -29,7 +29,7 @@ const LONG_DELAY_ROUNDS: u64 = 320 * ROUNDS_PER_SECOND;
 
 #[test]
 fn every_job_ends_or_has_a_true_reason() -> Result<()> {
-    let seeds: Vec<u64> = seeds().context("ORLOP_QUEUE_SEEDS must be a range, such as 0..40")?.collect();
+    let seeds: Vec<u64> = orlop_tests::seeds("ORLOP_QUEUE_SEEDS", MAIN_TIER_SEEDS)?.collect();
     for seeds in seeds.chunks(SEEDS_PER_SERVER) {
         let server = Server::start()?;
         server.run_all(seeds, |&seed| {
@@ -40,12 +40,6 @@ fn every_job_ends_or_has_a_true_reason() -> Result<()> {
         })?;
     }
     Ok(())
-}
-
-fn seeds() -> Option<Range<u64>> {
-    let Some(range) = std::env::var_os("ORLOP_QUEUE_SEEDS") else { return Some(MAIN_TIER_SEEDS) };
-    let (from, to) = range.to_str()?.split_once("..")?;
-    Some(from.parse().ok()?..to.parse().ok()?).filter(|range| !range.is_empty())
 }
 
 struct Run<'a, 'server> {

@@ -2,6 +2,9 @@
 
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, Options, binary, plugin_cache, succeed};
+use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 const READER: &str = "
 apiVersion: v1
@@ -89,6 +92,53 @@ fn the_data_directory_of_d28ebe55_opens_without_loss() -> Result<()> {
     volume_backup_is_restored(&c)?;
     queue_is_intact(&c)?;
     pods_can_be_deleted(&c)
+}
+
+#[test]
+fn the_data_directory_of_c972697d_opens_without_loss() -> Result<()> {
+    let c = open("c972697d.tar.gz", &[])?;
+    objects_and_pods_are_intact(&c)?;
+    controller_keeps_its_children(&c)?;
+    finished_jobs_are_intact(&c)?;
+
+    let report =
+        orlop(&c, &format!("simulate cluster.history --plugin-cache {}", plugin_cache()?.display()))?;
+    ensure!(report.contains("cluster.history: 6 jobs on 1 node"), "{report}");
+
+    development_cluster_opens(&c.dir().join("dev"))?;
+    pods_can_be_deleted(&c)
+}
+
+fn controller_keeps_its_children(c: &Cluster) -> Result<()> {
+    let patch = r#"--patch={"spec": {"length": 21}}"#;
+    c.kubectl(&["-n", "kept", "patch", "password/database", "--type=merge", patch])?;
+
+    let ready = "{.status.conditions[0].observedGeneration} {.status.conditions[0].status}";
+    c.wait_for(&["-n", "kept", "password/database"], ready, "2 True")?;
+
+    let password = |object| c.jsonpath(&["-n", "kept", object], "{.data.password}");
+    ensure!(password("secret/database")? == password("configmap/expected")?);
+    Ok(())
+}
+
+fn finished_jobs_are_intact(c: &Cluster) -> Result<()> {
+    for (job, outcome) in [("succeeded", "The job succeeded"), ("failed", "exit code 3")] {
+        let explanation = orlop(c, &format!("queue explain -n kept job/{job}"))?;
+        ensure!(explanation.contains(outcome), "{explanation}");
+    }
+    Ok(())
+}
+
+fn development_cluster_opens(directory: &Path) -> Result<()> {
+    let mut c = Cluster::dev(&[])?;
+    c.stop()?;
+    fs::remove_dir_all(c.dir().join("data"))?;
+    succeed(Command::new("cp").arg("-a").arg(directory).arg(c.dir().join("data")))?;
+    c.restart()?;
+
+    controller_keeps_its_children(&c)?;
+    c.kubectl(&["-n", "kept", "scale", "deployment/web", "--replicas=3"])?;
+    c.wait_for(&["-n", "kept", "deployment/web"], "{.status.readyReplicas}", "3")
 }
 
 /// Runs a command that has no `--data-dir`.

@@ -141,6 +141,30 @@ fn check_rejects_what_the_start_rejects_and_changes_nothing() -> Result<()> {
 }
 
 #[test]
+fn a_node_that_has_run_starts_with_what_0_2_0_accepted() -> Result<()> {
+    let mut m = Machines::start(1, 0)?;
+    m.kill(0)?;
+
+    let file = m.dir().join("config.yaml");
+    fs::write(&file, "insecure-registry: http://nas:5000\nleader-elect-lease-duration: 5s")?;
+    let config = format!("--config={}", file.display());
+    m.spawn(0, "server", &["--node-ip", "0.0.0.0", "--log=verbose", &config, "--plugin-cache", &cache()?])?;
+
+    for problem in ["without a scheme", "must be longer", "not the address of a host", "is not a level"] {
+        doctor::reports(|args| m.orlop(0, args), "node-settings", problem)?;
+    }
+    m.wait_for(0, &["node", "master-1"], "{.status.addresses[0].address}", &m.address(0).to_string())?;
+
+    let check = m.orlop(0, &["check", &config])?;
+    ensure!(!check.success && check.stdout.contains("without a scheme"), "{check:?}");
+    Ok(())
+}
+
+fn cache() -> Result<String> {
+    Ok(orlop_tests::plugin_cache()?.to_string_lossy().into_owned())
+}
+
+#[test]
 fn a_cluster_with_harmful_settings_starts_and_is_reported() -> Result<()> {
     let mut m = Machines::new(1, 0)?;
     m.serving = vec!["--cluster-dns=10.96.0.10".to_owned()];

@@ -4,6 +4,7 @@
 mod changes;
 mod combinations;
 mod observe;
+mod phases;
 mod scenario;
 mod templates;
 
@@ -102,6 +103,11 @@ fn combinations_of_volumes_and_security_contexts_run_alike() -> Result<()> {
     let first = crate::number("ORLOP_SEED", 0)?;
     let seeds = first..first + crate::number("ORLOP_PODS", 60)?;
     compare(seeds.map(combinations::scenario).collect())
+}
+
+#[test]
+fn subresources_respond_alike_in_every_phase() -> Result<()> {
+    compare(phases::scenarios())
 }
 
 #[test]

@@ -14,7 +14,7 @@ const PATHS: [&str; 7] = ["/settings", "/keys", "/optional", "/pinned", "/labels
 const UNTIL_TOLD: &str = "trap 'exit 0' TERM; until [ -e /tmp/exit ]; do sleep 0.2; done; printf bye > /dev/termination-log; exit 3";
 
 pub(super) fn scenarios() -> Vec<Scenario> {
-    vec![
+    let mut scenarios = vec![
         scenario("sources-are-updated", sources_are_updated),
         scenario("a-source-is-deleted", a_source_is_deleted),
         scenario("a-key-is-removed", a_key_is_removed),
@@ -29,7 +29,15 @@ pub(super) fn scenarios() -> Vec<Scenario> {
         scenario("exec-fails", exec_fails),
         scenario("the-name-is-reused", the_name_is_reused),
         scenario("the-node-is-queried", the_node_is_queried),
-    ]
+    ];
+
+    for policy in ["Always", "OnFailure", "Never"] {
+        let mut replaced =
+            scenario(&format!("a-new-image-with-{}", policy.to_lowercase()), the_image_is_replaced);
+        replaced.pod["spec"]["restartPolicy"] = policy.into();
+        scenarios.push(replaced);
+    }
+    scenarios
 }
 
 fn scenario(name: &str, change: fn(&Session<'_>) -> Result<Value>) -> Scenario {
@@ -147,6 +155,17 @@ fn the_image_is_updated(session: &Session<'_>) -> Result<Value> {
     )?;
     let is_waiting = |pod: &Value| pod["status"]["containerStatuses"][0]["state"]["waiting"].is_object();
     Ok(observe::status(&until(|| session.pod(), is_waiting)?))
+}
+
+fn the_image_is_replaced(session: &Session<'_>) -> Result<Value> {
+    session
+        .patch("pods/p", &json!({"spec": {"containers": [{"name": "main", "image": "busybox:latest"}]}}))?;
+
+    let is_settled = |pod: &Value| {
+        let container = &pod["status"]["containerStatuses"][0];
+        pod["status"]["phase"] != "Running" || container["restartCount"] == 1 && container["ready"] == true
+    };
+    Ok(observe::status(&until(|| session.pod(), is_settled)?))
 }
 
 fn a_deadline_is_set(session: &Session<'_>) -> Result<Value> {

@@ -6,7 +6,7 @@ use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
 
 const PREPARE_HOST: &str = "mkdir -p dir/sub owned; echo text > dir/a; echo text > file; \
-    ln -s dir link; ln -s sub dir/inside; chown 7:8 owned; chmod 2750 owned";
+    ln -s dir link; ln -s sub dir/inside; ln -s $PWD/dir/sub dir/absolute; chown 7:8 owned; chmod 2750 owned";
 
 struct Random(StdRng);
 
@@ -35,6 +35,11 @@ pub(super) fn scenario(seed: u64) -> Scenario {
         json!({"restartPolicy": "Never", "containers": [container(random, "main", &volumes, WAIT)]});
     if random.0.random_bool(0.3) {
         spec["initContainers"] = json!([container(random, "init", &volumes, "")]);
+    }
+    if random.0.random_bool(0.2) {
+        // Its name sorts before that of the first container.
+        let second = container(random, "helper", &volumes, WAIT);
+        spec["containers"] = json!([spec["containers"][0], second]);
     }
     spec["volumes"] = volumes.into();
     random.fill(&mut spec, 0.12, &pod_settings());
@@ -146,7 +151,18 @@ fn mount(random: &mut Random, index: usize, volume: &Value) -> Value {
     }
 
     if random.0.random_bool(0.35) {
-        mount["subPath"] = random.pick(&json!(["a", "sub", "sub/", "./sub", "new/deep", ".", "inside"]));
+        mount["subPath"] = random.pick(&json!([
+            "a",
+            "sub",
+            "sub/",
+            "./sub",
+            "new/deep",
+            ".",
+            "inside",
+            "./new",
+            "absolute",
+            "absolute/new"
+        ]));
     } else if random.0.random_bool(0.1) {
         mount["subPathExpr"] = random.pick(&json!(["$(POD)", "sub/$(POD)"]));
     }
@@ -192,7 +208,8 @@ fn container_settings() -> Value {
 fn container_security() -> Value {
     json!({
         "allowPrivilegeEscalation": [false, true],
-        "capabilities": [{"drop": ["ALL"]}, {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]}, {"add": ["NET_ADMIN"], "drop": ["chown"]}],
+        "capabilities": [{"drop": ["ALL"]}, {"drop": ["ALL"], "add": ["NET_BIND_SERVICE"]}, {"add": ["NET_ADMIN"], "drop": ["chown"]},
+            {"drop": ["NET_RAW", "SYS_MOUNT"]}, {"drop": ["CAP_NET_RAW"]}],
         "privileged": [true, false],
         "readOnlyRootFilesystem": [true],
         "runAsGroup": [3001],

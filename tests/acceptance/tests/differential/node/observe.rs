@@ -124,6 +124,7 @@ pub(super) fn status(pod: &Value) -> Value {
         "hasStartTime": pod["status"]["startTime"].is_string(),
         "conditions": conditions.collect::<Value>(),
         "containers": containers.collect::<Value>(),
+        "order": statuses(pod).map(|container| container["name"].clone()).collect::<Value>(),
     })
 }
 

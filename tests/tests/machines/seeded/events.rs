@@ -1,0 +1,138 @@
+//! Carries out the steps of a schedule.
+
+use super::schedule::{Fault, Operation, Step};
+use super::{Cluster, MASTERS, workload};
+use anyhow::{Result, ensure};
+use orlop_tests::{Running, eventually};
+use std::time::{Duration, Instant};
+
+/// How long a fault lasts at least, so that the other nodes notice it.
+const NOTICE_TIME: Duration = Duration::from_secs(3);
+/// Longer than the interval at which a node reads its Node.
+const STATUS_PERIOD: Duration = Duration::from_secs(11);
+
+impl Cluster {
+    pub(super) fn perform(&mut self, step: Step) -> Result<()> {
+        let healthy: Vec<u8> = (0..MASTERS).filter(|master| *master != step.node).collect();
+        let via = healthy[step.number % healthy.len()];
+
+        let began = Instant::now();
+        let stall = self.inject(step, via)?;
+        std::thread::sleep(NOTICE_TIME);
+        self.accepts_writes(&healthy)?;
+
+        self.operate(step, via)?;
+        drop(stall);
+        self.heal(step, via, began)?;
+
+        // The next fault may take another master, so this one must be back.
+        self.accepts_writes(&Vec::from_iter(0..MASTERS))
+    }
+
+    fn accepts_writes(&self, masters: &[u8]) -> Result<()> {
+        let now = Instant::now();
+        eventually(&format!("the masters {masters:?} to accept writes"), || {
+            Ok(masters.iter().all(|master| self.clients.has_written_since(*master, now)).then_some(()))
+        })
+    }
+
+    fn inject(&mut self, Step { node, fault, .. }: Step, via: u8) -> Result<Option<Running>> {
+        let (disk, name) = (&self.disks[usize::from(node)], self.machines.name(node).to_owned());
+        match fault {
+            Fault::Kill => self.machines.kill(node)?,
+            Fault::PowerLoss => {
+                self.machines.kill(node)?;
+                self.succeed(node, &["reset", "--keep-images"])?;
+            }
+            Fault::Partition => self.machines.lan().plug(node, false)?,
+            Fault::FullDisk => disk.fill()?,
+            Fault::SlowDisk => return disk.slow_down().map(Some),
+            Fault::Drain => {
+                self.kubectl(via, &["drain", &name, "--delete-emptydir-data", "--timeout=60s"])?
+            }
+            Fault::DeleteNode => self.kubectl(via, &["delete", "node", &name, "--ignore-not-found"])?,
+            Fault::Rejoin => {
+                self.machines.kill(node)?;
+                if node < MASTERS {
+                    self.succeed(via, &["master", "remove", &name])?;
+                }
+                self.kubectl(via, &["delete", "node", &name, "--ignore-not-found"])?;
+            }
+        }
+        Ok(None)
+    }
+
+    fn heal(&mut self, Step { node, fault, .. }: Step, via: u8, began: Instant) -> Result<()> {
+        let name = self.machines.name(node).to_owned();
+        match fault {
+            Fault::Kill | Fault::PowerLoss => self.machines.restart(&[node])?,
+            Fault::Partition => self.machines.lan().plug(node, true)?,
+            Fault::FullDisk => self.disks[usize::from(node)].free()?,
+            Fault::SlowDisk => {}
+            Fault::Drain => self.kubectl(via, &["uncordon", &name])?,
+            Fault::DeleteNode => {
+                std::thread::sleep(STATUS_PERIOD.saturating_sub(began.elapsed()));
+                let found = self.machines.try_kubectl(via, &["get", "node", &name])?;
+                ensure!(!found.success, "the deleted Node has come back: {}", found.stdout);
+
+                self.machines.kill(node)?;
+                self.machines.restart(&[node])?;
+            }
+            Fault::Rejoin => {
+                let role = if node < MASTERS { &["--master"][..] } else { &[] };
+                let token = self.succeed(via, &[&["token", "create"], role].concat())?;
+                self.succeed(
+                    node,
+                    &["rejoin", "--server", &self.machines.url(via), "--token", token.trim()],
+                )?;
+                self.machines.restart(&[node])?;
+            }
+        }
+        self.machines.wait_for(via, &["node", &name], "{.metadata.name}", &name)
+    }
+
+    /// An operation is repeated, as by its user, if it meets a change of the leader.
+    fn operate(&self, Step { operation, number, .. }: Step, via: u8) -> Result<()> {
+        match operation {
+            Operation::ReloadPlugin => retry(|| workload::apply_policy(&self.machines, via, number)),
+            Operation::EditPolicy => {
+                let policy = format!(
+                    "{{apiVersion: orlop.dev/v1, kind: PluginPolicy, metadata: {{name: default}}, \
+                     spec: {{limits: {{deadlineMilliseconds: {}}}}}}}",
+                    9000 + number
+                );
+                retry(|| self.machines.apply(via, &format!("---\n{policy}")))
+            }
+            Operation::Backup => retry(|| {
+                // The database's node may be the one with the fault, which must not affect the objects.
+                let location = self.machines.dir().join("backups").to_string_lossy().into_owned();
+                let out =
+                    self.machines.orlop(via, &["backup", "create", &location, "--volumes", "--keep=2"])?;
+                ensure!(
+                    out.stdout.contains(" objects, ") && out.stdout.contains("volume default/data-db-0"),
+                    "{out:?}"
+                );
+                Ok(())
+            }),
+        }
+    }
+
+    fn kubectl(&self, via: u8, args: &[&str]) -> Result<()> {
+        retry(|| self.machines.kubectl(via, args).map(drop))
+    }
+
+    fn succeed(&self, node: u8, args: &[&str]) -> Result<String> {
+        retry(|| {
+            let out = self.machines.orlop(node, args)?;
+            ensure!(out.success, "orlop {}: {out:?}", args[0]);
+            Ok(out.stdout)
+        })
+    }
+}
+
+fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let mut last = None;
+    let result =
+        eventually("a command to succeed", || Ok(attempt().map_err(|error| last = Some(error)).ok()));
+    result.map_err(|error| last.unwrap_or(error))
+}
