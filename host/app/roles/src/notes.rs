@@ -2,7 +2,7 @@
 
 use super::master::Master;
 use super::settings::NodeSettings;
-use super::{AddressChanged, Tasks};
+use super::{AddressChanged, DiskWasFull, Tasks};
 use crate::directories::Layout;
 use crate::flags::{AgentArgs, NodeArgs, ServerArgs};
 use anyhow::{Context, Result};
@@ -23,27 +23,28 @@ pub fn server(mut args: Box<ServerArgs>) -> Result<()> {
     ports.extend((!args.store.etcd.is_given()).then(|| ("--peer-port".to_owned(), args.peer_port)));
     let run =
         Run { api: Some(args.listen), store_port: Some(args.store.store_port), ports, ..Run::default() };
-    restart_if_moved(noted(&args.node.clone(), run, || super::master::run(args)))
+    restart_if_needed(noted(&args.node.clone(), run, || super::master::run(args)))
 }
 
 /// Runs a worker.
 pub fn agent(mut args: Box<AgentArgs>) -> Result<()> {
     crate::released_settings::repair_node(&mut args.node);
-    restart_if_moved(noted(&args.node, Run::default(), || super::agent::run(&args)))
+    restart_if_needed(noted(&args.node, Run::default(), || super::agent::run(&args)))
 }
 
-/// Replaces the process by a new one with the same ID if the host's address has changed, so no service manager is needed.
-fn restart_if_moved(ended: Result<()>) -> Result<()> {
-    let Some(moved) = ended.as_ref().err().and_then(|error| error.downcast_ref::<AddressChanged>()) else {
+/// Replaces the process by a new one with the same ID if that is the remedy, so no service manager is needed.
+fn restart_if_needed(ended: Result<()>) -> Result<()> {
+    let Some(reason) = ended.as_ref().err().filter(|it| it.is::<AddressChanged>() || it.is::<DiskWasFull>())
+    else {
         return ended;
     };
-    tracing::warn!("{moved}; restarting, containers keep running");
+    tracing::warn!("{reason}; restarting, containers keep running");
     // After an upgrade of the package, only the link still leads to this binary.
     let binary =
         std::env::current_exe().ok().filter(|path| path.exists()).unwrap_or_else(|| "/proc/self/exe".into());
     let mut args = std::env::args_os();
     let error = Command::new(binary).arg0(args.next().unwrap_or_default()).args(args).exec();
-    Err(error).with_context(|| format!("{moved}, and the node cannot restart itself"))
+    Err(error).with_context(|| format!("{reason}, and the node cannot restart itself"))
 }
 
 fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Result<()> {

@@ -228,7 +228,8 @@ async fn stop_on_failure(store: Arc<RaftStore>, tasks: Tasks) {
             );
             tasks.cancel.cancel();
         } else if let Some(why) = failure {
-            tasks.fail(Code::StoreFailed.error(format!("the store has stopped: {why}")));
+            let error = anyhow::Error::from(Code::StoreFailed.error(format!("the store has stopped: {why}")));
+            tasks.fail(if store.has_hit_full_disk() { error.context(crate::DiskWasFull) } else { error });
         }
     }
 }

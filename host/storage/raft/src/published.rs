@@ -122,6 +122,10 @@ impl Published {
         self.poison.read().clone()
     }
 
+    pub(crate) fn has_hit_full_disk(&self) -> bool {
+        self.full.load(Ordering::Acquire) && self.poison.read().is_none()
+    }
+
     /// Records that a write failed, either because the disk is full or permanently.
     pub(crate) fn write_failed(&self, message: &str) {
         if self.poison.read().is_none() && (self.full.load(Ordering::Acquire) || self.space.is_tight()) {

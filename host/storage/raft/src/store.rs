@@ -135,6 +135,12 @@ impl RaftStore {
         self.replica.health().lacks_room
     }
 
+    /// Returns whether a write has failed for lack of space, and nothing else has.
+    #[must_use]
+    pub fn has_hit_full_disk(&self) -> bool {
+        self.published().has_hit_full_disk()
+    }
+
     /// Returns the reason if this member has stopped serving until it is reopened.
     #[must_use]
     pub fn failure(&self) -> Option<String> {
