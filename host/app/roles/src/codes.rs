@@ -3,6 +3,7 @@
 
 use orlop_apimachinery::status::{Cause, Details};
 use orlop_apimachinery::{Reason, Status};
+use orlop_apiserver::StartError;
 use orlop_client::ApiError;
 use orlop_container::RuntimeError;
 use orlop_doctor::{Code, Failure};
@@ -21,6 +22,14 @@ use std::io::{self, ErrorKind};
 pub(crate) fn of(error: &anyhow::Error) -> Code {
     let explicit = error.downcast_ref::<Failure>().map(|failure| failure.code);
     explicit.or_else(|| error.chain().find_map(of_one)).unwrap_or(Code::NodeFailed)
+}
+
+/// Returns whether a start has failed because the store had no leader.
+pub(crate) fn is_store_unavailable(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| match cause.downcast_ref() {
+        Some(StartError::Bootstrap(status)) => status.code == Reason::ServiceUnavailable.code(),
+        _ => matches!(cause.downcast_ref(), Some(StoreError::Unavailable)),
+    })
 }
 
 /// Rejects a master's request to join, with a code that reaches the joining host.

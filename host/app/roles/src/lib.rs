@@ -70,10 +70,14 @@ const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(15);
 #[error("the address of this host has changed to {0}")]
 struct AddressChanged(std::net::IpAddr);
 
-/// The store must be reopened, and has the space for that. The process shuts down and executes itself again.
+/// A failure of the store that a new start repairs. The process shuts down and executes itself again.
 #[derive(Debug, thiserror::Error)]
-#[error("the disk was full")]
-struct DiskWasFull;
+enum Transient {
+    #[error("the disk was full")]
+    FullDisk,
+    #[error("the store lost its leader during the start")]
+    LostLeader,
+}
 
 /// A group of tasks that are stopped together.
 #[derive(Clone, Default)]

@@ -94,7 +94,14 @@ async fn serve(mut settings: Settings) -> Result<()> {
 
     tasks.end("the server").await;
     store_tasks.end("the store").await;
-    ended
+
+    // A start waits for the built-in store's leader, so this is not a busy loop.
+    match ended {
+        Err(error) if !settings.args.store.etcd.is_given() && crate::codes::is_store_unavailable(&error) => {
+            Err(error.context(crate::Transient::LostLeader))
+        }
+        ended => ended,
+    }
 }
 
 async fn start(

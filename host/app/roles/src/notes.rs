@@ -2,7 +2,7 @@
 
 use super::master::Master;
 use super::settings::NodeSettings;
-use super::{AddressChanged, DiskWasFull, Tasks};
+use super::{AddressChanged, Tasks, Transient};
 use crate::directories::Layout;
 use crate::flags::{AgentArgs, NodeArgs, ServerArgs};
 use anyhow::{Context, Result};
@@ -34,7 +34,7 @@ pub fn agent(mut args: Box<AgentArgs>) -> Result<()> {
 
 /// Replaces the process by a new one with the same ID if that is the remedy, so no service manager is needed.
 fn restart_if_needed(ended: Result<()>) -> Result<()> {
-    let Some(reason) = ended.as_ref().err().filter(|it| it.is::<AddressChanged>() || it.is::<DiskWasFull>())
+    let Some(reason) = ended.as_ref().err().filter(|it| it.is::<AddressChanged>() || it.is::<Transient>())
     else {
         return ended;
     };

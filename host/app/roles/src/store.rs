@@ -229,7 +229,11 @@ async fn stop_on_failure(store: Arc<RaftStore>, tasks: Tasks) {
             tasks.cancel.cancel();
         } else if let Some(why) = failure {
             let error = anyhow::Error::from(Code::StoreFailed.error(format!("the store has stopped: {why}")));
-            tasks.fail(if store.has_hit_full_disk() { error.context(crate::DiskWasFull) } else { error });
+            tasks.fail(if store.has_hit_full_disk() {
+                error.context(crate::Transient::FullDisk)
+            } else {
+                error
+            });
         }
     }
 }
