@@ -23,7 +23,7 @@ impl Disk {
 
     /// Takes all free space. The allocation fails, and keeps what it got.
     pub(super) fn fill(&self) -> Result<()> {
-        let file = std::fs::File::create(self.0.join("filler"))?;
+        let file = std::fs::File::options().create(true).append(true).open(self.0.join("filler"))?;
         let _ = nix::fcntl::fallocate(&file, nix::fcntl::FallocateFlags::empty(), 0, 8 << 30);
         Ok(())
     }

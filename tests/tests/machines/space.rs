@@ -5,6 +5,7 @@ use crate::doctor::sh;
 use anyhow::{Result, ensure};
 use orlop_tests::{Machines, binary, capture, eventually};
 use serde_json::{Value, json};
+use std::fs;
 use std::process::Command;
 
 /// A pod in the namespace `name`, with a PVC of 10 MiB at `/data`. All three have that name.
@@ -42,7 +43,7 @@ fn start_tenants(m: &Machines, manifests: &[String]) -> Result<()> {
 #[test]
 fn a_tenant_that_fills_the_disk_stops_nobody_else() -> Result<()> {
     let mut m = Machines::new(1, 0)?;
-    let disk = Disk::mount(&m.data(0), 600)?;
+    let disk = Disk::mount(&m.data(0), 700)?;
     m.bootstrap()?;
     start_tenants(
         &m,
@@ -59,15 +60,27 @@ fn a_tenant_that_fills_the_disk_stops_nobody_else() -> Result<()> {
     // The job's files are reclaimed, and no pod is evicted.
     disk.fill()?;
     eventually("the job's space", || Ok((disk.free_mib()? > 150).then_some(())))?;
-    disk.free()?;
-    m.kubectl(0, &["logs", "-n", "db", "job"])?;
-
-    m.try_kubectl(0, &["exec", "-n", "big", "big", "--", "fallocate", "-l", "2G", "/data/file"])?;
-    m.wait_for(0, &["-n", "big", "pod", "big"], "{.status.reason}", "Evicted")?;
-    eventually("a write", || Ok(m.kubectl(0, &["create", "configmap", "while-full"]).ok()))?;
+    eventually("the job's log", || Ok(m.kubectl(0, &["logs", "-n", "db", "job"]).ok()))?;
 
     m.kill(0)?;
     disk.fill()?;
+    m.restart(&[0])?;
+    eventually("a write", || Ok(m.kubectl(0, &["create", "configmap", "while-full"]).ok()))?;
+
+    disk.free()?;
+    eventually("the reserve", || {
+        Ok((fs::metadata(m.data(0).join("store/reserve"))?.len() >= 192 << 20).then_some(()))
+    })?;
+
+    // It also takes whatever the store releases.
+    let writer = format!(
+        "fallocate -l {}M /data/first; (while :; do head -c 2000000 /dev/zero >>/data/more; sleep 0.2; done) >/dev/null 2>&1 &",
+        disk.free_mib()? - 70
+    );
+    m.kubectl(0, &["exec", "-n", "big", "big", "--", "sh", "-c", &writer])?;
+    m.wait_for(0, &["-n", "big", "pod", "big"], "{.status.reason}", "Evicted")?;
+
+    m.kill(0)?;
     m.restart(&[0])?;
     m.kubectl(0, &["delete", "-n", "big", "pod/big", "pvc/big"])?;
     eventually("the volume's space", || Ok((disk.free_mib()? > 150).then_some(())))?;
@@ -119,6 +132,11 @@ fn volumes_follow_a_copied_data_directory() -> Result<()> {
     let early =
         capture(early.args(["server", "--dry-run", "--data-dir"]).arg(m.data(0).with_file_name("larger")))?;
     ensure!(!early.success && early.stderr.contains("may still be writing there"), "{early:?}");
+
+    sh(&m, 0, "cd ..; mv data old; cp -ax old data")?;
+    let replaced = m.orlop(0, &["server", "--dry-run"])?;
+    ensure!(!replaced.success && replaced.stderr.contains("was replaced by a copy"), "{replaced:?}");
+    sh(&m, 0, "cd ..; rm -r data; mv old data")?;
 
     eventually("the reset", || Ok(m.orlop(0, &["reset", "--keep-images"])?.success.then_some(())))?;
 

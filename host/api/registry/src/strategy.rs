@@ -237,6 +237,11 @@ pub trait Strategy: Send + Sync + 'static {
         false
     }
 
+    /// The same for their subresource `status` alone.
+    fn has_vital_status(&self) -> bool {
+        false
+    }
+
     /// The number of seconds after which an object expires.
     fn ttl(&self) -> Option<u64> {
         None

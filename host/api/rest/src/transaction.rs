@@ -92,7 +92,10 @@ impl Transactions {
         };
         txn.compares.extend(claims.compares);
         txn.success.extend(claims.ops);
-        let is_urgent = row.strategy.is_vital() || announced.draft().is_being_deleted();
+
+        let is_status = target.subresource.is_some_and(|subresource| subresource.name == "status");
+        let is_vital = row.strategy.is_vital() || is_status && row.strategy.has_vital_status();
+        let is_urgent = is_vital || announced.draft().is_being_deleted();
         let result = self.transact(target, claims.consumption.as_ref(), txn, is_urgent).await?;
         if result.succeeded {
             if let Some(on_created) = on_created {

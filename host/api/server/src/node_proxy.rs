@@ -59,6 +59,9 @@ pub(crate) async fn stream(
     }
     let pod = proxy.reader.get(&Target { subresource: None, ..*target }, None).await?.to_value();
     let node_name = at(&pod, &["spec", "nodeName"]).and_then(Value::as_str).unwrap_or_default();
+    if node_name.is_empty() && !enters {
+        return Ok(respond(204, "text/plain", body::full(Bytes::new())));
+    }
     if node_name.is_empty() {
         return Err(Status::bad_request(format!("pod {} does not have a host assigned", target.name)));
     }

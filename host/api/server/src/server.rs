@@ -347,7 +347,11 @@ impl ApiServer {
             .await
             .map_err(StartError::Bootstrap)?;
         let mut masters = Masters::new(client, config);
-        masters.reconcile().await.map_err(|e| StartError::Bootstrap(endpoints::status(e)))?;
+        match masters.reconcile().await.map_err(endpoints::status) {
+            // A master with a full disk must start, so that the cause can be deleted. It tries again later.
+            Err(status) if status.code != 507 => return Err(StartError::Bootstrap(status)),
+            _ => {}
+        }
         self.admission.enable_webhooks();
 
         let controllers: Vec<futures::future::BoxFuture<'static, ()>> = vec![

@@ -29,6 +29,8 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
     }
     let layout = Layout::existing(&args.directories.data_dir)?;
     layout.ensure_stopped()?;
+
+    orlop_roles::identity::record_if_missing(&layout);
     clean(&layout, args.keep_images)
 }
 

@@ -22,7 +22,7 @@ pub mod embedded;
 mod encryption;
 pub mod flags;
 mod handover;
-mod identity;
+pub mod identity;
 pub mod image_service;
 pub mod joining;
 pub mod log;

@@ -18,7 +18,6 @@ use crate::quantity::from_bytes;
 use crate::registry::Registry;
 use crate::{host_facts, qos};
 use orlop_apimachinery::ErrorChain;
-use orlop_client::ApiClient;
 use orlop_container::Runtime;
 use orlop_container::cri::{LinuxContainerResources, PodSandboxStats};
 use parking_lot::Mutex;
@@ -33,14 +32,13 @@ use tokio::sync::watch;
 /// The interval between checks of the node, which take a few system calls.
 const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between checks of storage limits, which walk the pods' files. It also applies after an eviction found
-/// no candidate.
+/// no candidate, unless the disk is about to run out.
 const SLOW_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to wait for an evicted pod to stop, in addition to its grace period.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A pod that cannot move to another node is not evicted for disk space if that would free less than this.
+/// A pod that cannot move to another node is not evicted for disk space if it has written less than this.
 const NEGLIGIBLE_BYTES: u64 = 16 << 20;
-const NEGLIGIBLE_INODES: u64 = 1000;
 
 /// The number of evictions by signal, for `kubelet_evictions`.
 pub(crate) type EvictionCounts = Mutex<BTreeMap<&'static str, u64>>;
@@ -51,7 +49,7 @@ pub(crate) struct Evictor {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) recorder: Recorder,
-    pub(crate) client: Arc<dyn ApiClient>,
+    pub(crate) volume_sizes: local_volumes::VolumeSizes,
     /// In bytes.
     pub(crate) memory_capacity: i64,
     /// Publishes the node's pressure conditions.
@@ -128,6 +126,10 @@ impl Evictor {
             let due = history.observe(&self.config.eviction, &self.readings(), Instant::now());
             let now: Vec<_> = history.conditions.keys().copied().collect();
             self.pressures.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
+            if !now.contains(&"DiskPressure") {
+                self.volume_sizes.clear();
+            }
+
             let is_stuck = match due {
                 Some(threshold) => !self.reclaim(threshold).await,
                 None => false,
@@ -148,17 +150,32 @@ impl Evictor {
         self.runtime.pod_sandbox_stats(&pod.published().sandbox_id?).await.ok()
     }
 
-    /// Returns a pod's bytes and inodes, and whether a `local-path` volume ties it to this node.
-    async fn disk_usage(&self, pod: &Handle, stats: &PodSandboxStats) -> ((u64, u64), bool) {
+    /// Returns how much of a disk's resource a pod uses, and how much it has requested. Returns `None` if a `local-path`
+    /// volume ties the pod to this node, and it is not the cause of the pressure.
+    async fn disk_usage(
+        &self,
+        signal: Signal,
+        wanted: i64,
+        pod: &Handle,
+        stats: &PodSandboxStats,
+    ) -> Option<(u64, i64)> {
         let published = pod.published();
         let (bytes, inodes) = Storage::measure(&self.config, &published.pod, stats).await.total();
+        let growth = self.volume_sizes.growth(&published).await;
+        let (more_bytes, more_inodes) = growth.unwrap_or_default();
 
-        let excess = local_volumes::excess(&self.config, &*self.client, &published).await;
-        let (more_bytes, more_inodes) = excess.unwrap_or_default();
-        ((bytes + more_bytes, inodes + more_inodes), excess.is_some())
+        let (used, requested, negligible) = if matches!(signal, Signal::NodeFs | Signal::ImageFs) {
+            // A request does not cover the growth of a volume.
+            let requested = qos::request_of(spec_of(&published.pod), signal.resource());
+            let covered = if more_bytes > 0 { requested.min(bytes.cast_signed()) } else { requested };
+            (bytes + more_bytes, covered, NEGLIGIBLE_BYTES)
+        } else {
+            (inodes + more_inodes, 0, wanted.cast_unsigned())
+        };
+        (growth.is_none() || used >= negligible).then_some((used, requested))
     }
 
-    /// Reclaims a resource by removing unused files or evicting a pod. Returns `false` if there was no pod to evict.
+    /// Reclaims a resource by removing unused files or evicting a pod. Returns `false` if the next attempt can wait.
     async fn reclaim(&self, threshold: Threshold) -> bool {
         let (signal, resource) = (threshold.signal, threshold.signal.resource());
         self.recorder.record(
@@ -184,16 +201,10 @@ impl Evictor {
             let (used, requested) = match signal {
                 Signal::Memory => (stats.memory.working_set_bytes, qos::requests_of(spec_of(&pod)).memory),
                 Signal::Pids => (stats.pids, 0),
-                Signal::NodeFs | Signal::ImageFs => match self.disk_usage(&handle, &stats).await {
-                    ((bytes, _), true) if bytes < NEGLIGIBLE_BYTES => continue,
-                    ((bytes, _), _) => (bytes, qos::request_of(spec_of(&pod), resource)),
+                _ => match self.disk_usage(signal, threshold.of(all), &handle, &stats).await {
+                    Some(usage) => usage,
+                    None => continue,
                 },
-                Signal::NodeFsInodes | Signal::ImageFsInodes => {
-                    match self.disk_usage(&handle, &stats).await {
-                        ((_, inodes), true) if inodes < NEGLIGIBLE_INODES => continue,
-                        ((_, inodes), _) => (inodes, 0),
-                    }
-                }
             };
             ranked.push((spec_of(&pod).priority.unwrap_or(0), used.cast_signed(), requested, handle));
         }
@@ -201,7 +212,8 @@ impl Evictor {
             .into_iter()
             .min_by_key(|&(priority, used, requested, _)| rank(signal, priority, used, requested))
         else {
-            return false;
+            // A growing volume must be found before it has taken the store's reserve.
+            return signal.condition() == "DiskPressure" && left < NEGLIGIBLE_BYTES.cast_signed() * 2;
         };
         let [least, left, used, requested] =
             [threshold.of(all), left, used, requested].map(|amount| from_bytes(amount).0);

@@ -10,8 +10,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 /// The minimum time between two releases. Whatever filled the disk may take the released space too, until the node has
-/// evicted it.
+/// evicted it. The time doubles with each release, until the reserve grows again.
 const RELEASE_INTERVAL: Duration = Duration::from_secs(3);
+const MAX_RELEASE_INTERVAL: Duration = Duration::from_secs(60);
 /// The free space that a master needs to start: for its own files, and to replay the store's journals.
 const START_BYTES: u64 = 32 << 20;
 
@@ -32,8 +33,8 @@ pub(crate) fn free_bytes(directory: &Path) -> Option<u64> {
 /// See the module.
 pub(crate) struct Reserve {
     path: PathBuf,
-    /// The time of the last release. The lock is held while the file changes.
-    released_at: Mutex<Option<Instant>>,
+    /// The time of the last release, and the wait after it. The lock is held while the file changes.
+    released_at: Mutex<Option<(Instant, Duration)>>,
 }
 
 impl Reserve {
@@ -50,11 +51,13 @@ impl Reserve {
     pub(crate) fn release(&self, bytes: u64) {
         let mut released_at = self.released_at.lock();
         let held = self.bytes();
-        if bytes == 0 || held == 0 || released_at.is_some_and(|at| at.elapsed() < RELEASE_INTERVAL) {
+        if bytes == 0 || held == 0 || released_at.is_some_and(|(at, wait)| at.elapsed() < wait) {
             return;
         }
 
-        *released_at = Some(Instant::now());
+        let wait = released_at.map_or(RELEASE_INTERVAL, |(_, wait)| (wait * 2).min(MAX_RELEASE_INTERVAL));
+        *released_at = Some((Instant::now(), wait));
+
         let left = held.saturating_sub(bytes);
         match self.shrink_to(left) {
             Ok(()) => tracing::warn!(left, "the disk is full; the store is using its reserve"),
@@ -72,7 +75,9 @@ impl Reserve {
 
     /// Allocates the first `bytes` of the file.
     pub(crate) fn grow_to(&self, bytes: u64) -> io::Result<()> {
-        let _resizing = self.released_at.lock();
+        let mut released_at = self.released_at.lock();
+        *released_at = None;
+
         let file = OpenOptions::new().write(true).create(true).truncate(false).open(&self.path)?;
         Ok(fallocate(&file, FallocateFlags::empty(), 0, bytes.cast_signed())?)
     }

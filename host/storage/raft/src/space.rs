@@ -85,9 +85,9 @@ impl Space {
         missing() == 0
     }
 
-    /// Grows the reserve towards what ordinary writes need, but leaves as much free beside it.
+    /// Grows the reserve to well above what ordinary writes need, but leaves as much free beside it.
     pub(crate) fn refill_reserve(&self) {
-        let (held, target) = (self.reserve.bytes(), self.wanted() + self.min_free);
+        let (held, target) = (self.reserve.bytes(), self.wanted() + 2 * self.min_free);
         let spare = self.free().map_or(0, |free| free.saturating_sub(target));
 
         if held < target

@@ -57,6 +57,11 @@ const FIELDS: &[SelectableField] = &[
 ];
 
 impl Strategy for Pods {
+    /// It shows which pod was evicted for filling the disk.
+    fn has_vital_status(&self) -> bool {
+        true
+    }
+
     fn return_deleted_object(&self) -> bool {
         true
     }

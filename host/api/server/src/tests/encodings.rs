@@ -116,8 +116,12 @@ fn every_object_that_decodes_can_be_encoded() {
             if schemas().has_protobuf(id) {
                 let mut message = Vec::new();
                 schemas().encode_protobuf(id, object.to_string().as_bytes(), &mut message).expect(&context);
-                let mut decoded = schemas().decode_protobuf(id, &message).expect(&context);
-                schemas().normalize(id, &mut decoded).expect(&context);
+
+                // Metrics are never written.
+                if row.gvk().group != "metrics.k8s.io" {
+                    let mut decoded = schemas().decode_protobuf(id, &message).expect(&context);
+                    schemas().normalize(id, &mut decoded).expect(&context);
+                }
             }
         }
     }

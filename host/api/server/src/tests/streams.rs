@@ -97,7 +97,7 @@ fn logs_come_from_the_node() {
             "container not found"
         );
         f.post(PODS, &pod("q")).await.ok();
-        assert_eq!(f.get(&format!("{PODS}/q/log")).await.refused(400), "pod q does not have a host assigned");
+        assert_eq!(f.get(&format!("{PODS}/q/log")).await.code, 204);
         let proxied = f.get("/api/v1/nodes/n1/proxy/stats/summary?only_cpu=true").await;
         assert_eq!(proxied.text, "log of /stats/summary?only_cpu=true");
     });

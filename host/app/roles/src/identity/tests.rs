@@ -28,6 +28,11 @@ fn a_node_keeps_its_name_until_it_is_reset() {
     assert!(name(Some("second")).unwrap_err().contains("this is the node first"));
 
     fs::remove_dir(data.path().join("node")).unwrap();
+    let volume = data.path().join("volumes").join(VOLUME);
+    fs::create_dir_all(&volume).unwrap();
+    assert!(name(Some("second")).unwrap_err().contains("its volumes are bound"));
+
+    fs::remove_dir(volume).unwrap();
     assert_eq!(name(Some("second")).unwrap(), "second");
 }
 
@@ -49,6 +54,23 @@ fn volumes_follow_a_data_directory_that_was_reset() {
 
     fs::create_dir_all(new.join("volumes").join(VOLUME)).unwrap();
     assert_eq!(start(&new, None, None).unwrap().warnings, [""; 0]);
+
+    fs::remove_dir(new.join("volumes").join(VOLUME)).unwrap();
+    assert_eq!(start(&new, None, None).unwrap().warnings, [""; 0], "its PVC was deleted");
+}
+
+#[test]
+fn the_original_does_not_start_after_its_copy() {
+    let dir = tempfile::tempdir().unwrap();
+    let (old, new) = (dir.path().join("old"), dir.path().join("new"));
+    start(&old, Some("a"), None).unwrap();
+
+    fs::create_dir(&new).unwrap();
+    fs::copy(old.join("identity.json"), new.join("identity.json")).unwrap();
+    start(&new, None, None).unwrap();
+
+    let error = start(&old, None, None).err().unwrap().to_string();
+    assert!(error.contains("which has newer data"), "{error}");
 }
 
 #[test]

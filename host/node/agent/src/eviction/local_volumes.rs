@@ -1,36 +1,43 @@
-//! Measures how far a pod's `local-path` volumes have outgrown their size, which not every file system enforces.
+//! Measures what a pod's `local-path` volumes contribute to disk pressure. Not every file system enforces their sizes.
+//!
+//! An eviction frees nothing in a volume. It only stops the volume's growth, so that is what counts.
 
-use crate::api::VOLUMES;
-use crate::config::NodeConfig;
 use crate::pod::handle::PodSnapshot;
-use crate::volumes::local_path::{directory, own_path};
-use orlop_client::{ApiClient, ResourceRef};
+use crate::pod::model::spec_of;
 use orlop_container::usage::measure;
-use std::path::Path;
-use std::time::Duration;
+use parking_lot::Mutex;
+use std::collections::HashMap;
+use std::path::{Path, PathBuf};
 
-/// Eviction must also work without an API server.
-const API_TIMEOUT: Duration = Duration::from_secs(2);
+/// The smallest size that each volume has had under the current pressure.
+#[derive(Default)]
+pub(crate) struct VolumeSizes(Mutex<HashMap<PathBuf, u64>>);
 
-/// Returns the bytes beyond the sizes of the volumes, and all their inodes. Returns `None` if the pod has none, or their
-/// sizes are unknown.
-pub(super) async fn excess(
-    config: &NodeConfig,
-    client: &dyn ApiClient,
-    pod: &PodSnapshot,
-) -> Option<(u64, u64)> {
-    let paths: Vec<&Path> = pod.mounted.local_paths().collect();
+impl VolumeSizes {
+    /// Returns the bytes by which a pod's volumes have grown, and all their inodes. Returns `None` if it has none.
+    pub(super) async fn growth(&self, pod: &PodSnapshot) -> Option<(u64, u64)> {
+        let paths: Vec<PathBuf> = pod.mounted.local_paths().map(Path::to_owned).collect();
 
-    let mut total = None;
-    for path in paths {
-        let at = ResourceRef::new(&VOLUMES, "", path.file_name()?.to_str()?);
-        let volume = tokio::time::timeout(API_TIMEOUT, client.get(at)).await.ok()?.ok()?;
-        let (path, size) = (own_path(config, &volume)?, directory::size(&volume)?);
+        // After a restart, the node has yet to find the volumes of running pods.
+        let has_claim =
+            spec_of(&pod.pod).volumes.iter().flatten().any(|it| it.persistent_volume_claim.is_some());
+        let mut total = (has_claim && !pod.mounted.is_complete(&pod.pod)).then_some((0, 0));
 
-        let used = tokio::task::spawn_blocking(move || measure(&path)).await.ok()?;
-        let (bytes, inodes) = total.get_or_insert((0, 0));
-        *bytes += used.used_bytes.saturating_sub(size.get());
-        *inodes += used.inodes_used;
+        for path in paths {
+            let (used, path) = tokio::task::spawn_blocking(move || (measure(&path), path)).await.ok()?;
+
+            let mut sizes = self.0.lock();
+            let smallest = sizes.entry(path).or_insert(u64::MAX);
+            *smallest = used.used_bytes.min(*smallest);
+
+            let (bytes, inodes) = total.get_or_insert((0, 0));
+            *bytes += used.used_bytes - *smallest;
+            *inodes += used.inodes_used;
+        }
+        total
     }
-    total
+
+    pub(super) fn clear(&self) {
+        self.0.lock().clear();
+    }
 }

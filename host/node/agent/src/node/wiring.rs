@@ -262,7 +262,7 @@ pub(super) async fn start(
         registry: registry.clone(),
         recorder: recorder.clone(),
         memory_capacity: capacity.memory,
-        client: client.clone(),
+        volume_sizes: Default::default(),
         pressures: pressures_tx,
         evictions,
         images: collector.clone(),

@@ -5,7 +5,7 @@
 //! record on the node could be lost together with the data.
 
 pub(crate) mod archive;
-pub(crate) mod directory;
+mod directory;
 pub(super) mod disk;
 mod export;
 pub(crate) mod freezer;
@@ -95,7 +95,7 @@ fn is_first_use(pod: &Value, volume: &Object) -> bool {
 }
 
 /// Returns the directory of a volume, if it is a `local-path` volume of this node.
-pub(crate) fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> {
+pub(super) fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> {
     let value = volume.to_value();
     let path = PathBuf::from(value["spec"]["local"]["path"].as_str()?);
     if path == config.local_path_dir.join(volume.name()) {

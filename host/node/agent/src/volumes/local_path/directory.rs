@@ -13,11 +13,6 @@ use std::path::Path;
 /// Returns the size that a volume is limited to, in bytes.
 pub(super) fn limit(volume: &Object) -> Option<NonZeroU64> {
     volume.label(LIMIT_ON)?;
-    size(volume)
-}
-
-/// Returns the size that a volume was requested with, in bytes.
-pub(crate) fn size(volume: &Object) -> Option<NonZeroU64> {
     let size = Quantity::parse(volume.to_value()["spec"]["capacity"]["storage"].as_str()?).ok()?;
     NonZeroU64::new(size.value().try_into().ok()?)
 }
