@@ -85,10 +85,10 @@ impl Space {
         missing() == 0
     }
 
-    /// Grows the reserve to well above what ordinary writes need, but leaves as much free beside it.
+    /// Grows the reserve to well above what ordinary writes need, but not if the disk would then be short of space.
     pub(crate) fn refill_reserve(&self) {
         let (held, target) = (self.reserve.bytes(), self.wanted() + 2 * self.min_free);
-        let spare = self.free().map_or(0, |free| free.saturating_sub(target));
+        let spare = self.free().map_or(0, |free| free.saturating_sub(target - self.min_free));
 
         if held < target
             && spare > 0

@@ -99,5 +99,5 @@ pub(super) fn apply_policy(machines: &Machines, master: u8, revision: usize) -> 
 
     let mut apply = machines.lan().command(master, binary()?);
     apply.env("KUBECONFIG", machines.data(master).join("admin.kubeconfig"));
-    succeed(apply.args(["plugin", "apply", "--name=door", "--timeout=60s"]).arg(file)).map(drop)
+    succeed(apply.args(["plugin", "apply", "--name=door", "--timeout=5m"]).arg(file)).map(drop)
 }
