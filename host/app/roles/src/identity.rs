@@ -46,8 +46,9 @@ impl Identity {
             (Some(flag), Some(known)) if flag != known && !may_rename(layout) => {
                 bail!(Code::FlagsConflict.error(format!(
                     "--node-name {flag}: this is the node {known}, and its volumes are bound to that name; remove \
-                     the flag. To rename it, delete its PVCs and the Node, and run `orlop reset` on a master or \
-                     `orlop rejoin` on a worker"
+                     the flag. To rename it, delete its PVCs and the Node, move retained volumes out of {}/volumes, \
+                     and run `orlop reset` on a master or `orlop rejoin` on a worker",
+                    layout.data().display()
                 )))
             }
             (Some(flag), _) => flag.to_owned(),
@@ -106,10 +107,7 @@ impl Identity {
             let count = volumes(&former).filter(|name| !(has_moved && current.join(name).exists())).count();
 
             if count > 0 {
-                config.warnings.push(format!(
-                    "{} still holds {count} of this node's volumes, which pods use there; do not delete it",
-                    former.display()
-                ));
+                config.warn_of_volumes_in(&former);
             }
 
             // Once all are copied, a volume that is missing here has been deleted.

@@ -68,16 +68,16 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
     ended
 }
 
-/// Logs the node's warnings, and keeps them and the state of its Node in the note of this run.
+/// Keeps the node's warnings and the state of its Node in the note of this run.
 pub(super) fn follow_node(node: &NodeSettings, tasks: &Tasks) {
-    let (data, warnings) = (node.layout.data().to_owned(), node.config.warnings.clone());
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    let data = node.layout.data().to_owned();
+    let (mut all, mut is_deleted) =
+        (node.config.warnings.subscribe(), node.config.is_node_deleted.subscribe());
+    all.mark_changed();
 
-    let mut is_deleted = node.config.is_node_deleted.subscribe();
-    is_deleted.mark_changed();
     tasks.spawn(async move {
-        while is_deleted.changed().await.is_ok() {
-            let (warnings, is_node_deleted) = (warnings.clone(), *is_deleted.borrow());
+        while tokio::select! { it = all.changed() => it, it = is_deleted.changed() => it }.is_ok() {
+            let (warnings, is_node_deleted) = (all.borrow().iter().cloned().collect(), *is_deleted.borrow());
             if let Some(run) = Run::read(&data) {
                 Run { warnings, is_node_deleted, ..run }.write(&data);
             }

@@ -203,7 +203,10 @@ impl NodeSettings {
         let (ip, detected) = args.node_ip.map_or((best.ip, Some(best)), |ip| (ip, None));
 
         let mut config = node_config(args, &name, ip, &layout)?;
-        config.warnings.clone_from(&args.warnings);
+        args.warnings.iter().for_each(|warning| config.warn(warning));
+        if let Err(error) = orlop_node::fstab::ensure_mounted(layout.data()) {
+            config.warn(&format!("the data directory may be an older copy: {error}"));
+        }
         identity.locate_volumes(&mut config);
 
         Ok(Self { args: args.clone(), config, name, ip, detected, layout, identity })

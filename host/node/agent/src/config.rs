@@ -66,7 +66,7 @@ pub struct NodeConfig {
     /// Set by the agent while its Node is deleted. It does not create the Node again until its next start.
     pub is_node_deleted: watch::Sender<bool>,
     /// Problems of the node's settings, for the annotation that `orlop doctor` reads.
-    pub warnings: Vec<String>,
+    pub warnings: watch::Sender<std::collections::BTreeSet<String>>,
     /// The addresses of the cluster DNS. If empty, pods use the host's resolvers.
     pub cluster_dns: Vec<IpAddr>,
     /// `cluster.local`
@@ -156,6 +156,21 @@ pub struct User {
 }
 
 impl NodeConfig {
+    /// Adds one of [`Self::warnings`], and logs it once.
+    pub fn warn(&self, warning: &str) {
+        if self.warnings.send_if_modified(|all| all.insert(warning.to_owned())) {
+            tracing::warn!("{warning}");
+        }
+    }
+
+    /// Warns that `directory`, which is not [`Self::local_path_dir`], has volumes that are in use.
+    pub fn warn_of_volumes_in(&self, directory: &std::path::Path) {
+        self.warn(&format!(
+            "{} still holds volumes that pods use there; do not delete it",
+            directory.display()
+        ));
+    }
+
     /// Returns the default configuration of a node named `node_name` that stores its files in `root_dir`.
     #[must_use]
     pub fn new(node_name: impl Into<String>, node_ip: IpAddr, root_dir: impl Into<PathBuf>) -> Self {
@@ -179,7 +194,7 @@ impl NodeConfig {
             pod_cidr: None,
             routed_pod_cidr: watch::channel(None).1,
             is_node_deleted: watch::Sender::new(false),
-            warnings: Vec::new(),
+            warnings: watch::Sender::default(),
             cluster_dns: Vec::new(),
             cluster_domain: "cluster.local".to_owned(),
             resolv_conf: PathBuf::from("/etc/resolv.conf"),

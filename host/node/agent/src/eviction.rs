@@ -151,11 +151,11 @@ impl Evictor {
     }
 
     /// Returns how much of a disk's resource a pod uses, and how much it has requested. Returns `None` if a `local-path`
-    /// volume ties the pod to this node, and it is not the cause of the pressure.
+    /// volume ties the pod to this node, unless it is about to use up the disk.
     async fn disk_usage(
         &self,
         signal: Signal,
-        wanted: i64,
+        (left, wanted): (i64, i64),
         pod: &Handle,
         stats: &PodSandboxStats,
     ) -> Option<(u64, i64)> {
@@ -164,11 +164,15 @@ impl Evictor {
         let growth = self.volume_sizes.growth(&published).await;
         let (more_bytes, more_inodes) = growth.unwrap_or_default();
 
+        if growth.is_some() && left > wanted / 2 {
+            return None;
+        }
+
         let (used, requested, negligible) = if matches!(signal, Signal::NodeFs | Signal::ImageFs) {
-            // A request does not cover the growth of a volume.
+            // A request does not cover a volume.
+            let in_volumes = more_bytes + local_volumes::deleted_bytes(&published).await;
             let requested = qos::request_of(spec_of(&published.pod), signal.resource());
-            let covered = if more_bytes > 0 { requested.min(bytes.cast_signed()) } else { requested };
-            (bytes + more_bytes, covered, NEGLIGIBLE_BYTES)
+            (bytes + in_volumes, if in_volumes > 0 { 0 } else { requested }, NEGLIGIBLE_BYTES)
         } else {
             (inodes + more_inodes, 0, wanted.cast_unsigned())
         };
@@ -201,7 +205,7 @@ impl Evictor {
             let (used, requested) = match signal {
                 Signal::Memory => (stats.memory.working_set_bytes, qos::requests_of(spec_of(&pod)).memory),
                 Signal::Pids => (stats.pids, 0),
-                _ => match self.disk_usage(signal, threshold.of(all), &handle, &stats).await {
+                _ => match self.disk_usage(signal, (left, threshold.of(all)), &handle, &stats).await {
                     Some(usage) => usage,
                     None => continue,
                 },
@@ -213,7 +217,7 @@ impl Evictor {
             .min_by_key(|&(priority, used, requested, _)| rank(signal, priority, used, requested))
         else {
             // A growing volume must be found before it has taken the store's reserve.
-            return signal.condition() == "DiskPressure" && left < NEGLIGIBLE_BYTES.cast_signed() * 2;
+            return signal.condition() == "DiskPressure" && left < NEGLIGIBLE_BYTES.cast_signed() * 4;
         };
         let [least, left, used, requested] =
             [threshold.of(all), left, used, requested].map(|amount| from_bytes(amount).0);

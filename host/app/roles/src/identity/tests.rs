@@ -17,6 +17,10 @@ fn start(data: &Path, name: Option<&str>, volumes: Option<&Path>) -> Result<Node
     Ok(config)
 }
 
+fn warnings(config: &NodeConfig) -> String {
+    config.warnings.borrow().iter().cloned().collect()
+}
+
 #[test]
 fn a_node_keeps_its_name_until_it_is_reset() {
     let data = tempfile::tempdir().unwrap();
@@ -50,13 +54,13 @@ fn volumes_follow_a_data_directory_that_was_reset() {
     fs::remove_dir(new.join("node")).unwrap();
     let config = start(&new, None, None).unwrap();
     assert_eq!(config.moved_volume_dirs, [old.join("volumes")]);
-    assert!(config.warnings[0].contains("old/volumes still holds 1"), "{:?}", config.warnings);
+    assert!(warnings(&config).contains("old/volumes still holds"));
 
     fs::create_dir_all(new.join("volumes").join(VOLUME)).unwrap();
-    assert_eq!(start(&new, None, None).unwrap().warnings, [""; 0]);
+    assert_eq!(warnings(&start(&new, None, None).unwrap()), "");
 
     fs::remove_dir(new.join("volumes").join(VOLUME)).unwrap();
-    assert_eq!(start(&new, None, None).unwrap().warnings, [""; 0], "its PVC was deleted");
+    assert_eq!(warnings(&start(&new, None, None).unwrap()), "", "its PVC was deleted");
 }
 
 #[test]
@@ -84,5 +88,5 @@ fn volumes_in_an_earlier_directory_are_reported_even_if_they_were_copied() {
 
     let config = start(&data, None, Some(&disk)).unwrap();
     assert!(config.moved_volume_dirs.is_empty());
-    assert!(config.warnings[0].contains("data/volumes still holds 1"), "{:?}", config.warnings);
+    assert!(warnings(&config).contains("data/volumes still holds"));
 }

@@ -137,7 +137,7 @@ impl Reporter {
         let mut failures: u32 = 0;
         let mut last = None;
         let mut began = false;
-        let mut pressures = self.pressures.clone();
+        let (mut pressures, mut warnings) = (self.pressures.clone(), self.config.warnings.subscribe());
         let info = self.system_info().await;
         let period = self.config.status_update_frequency;
         loop {
@@ -189,6 +189,7 @@ impl Reporter {
             tokio::select! {
                 _ = tokio::time::timeout(pause, change) => {}
                 Ok(()) = pressures.changed() => {}
+                Ok(()) = warnings.changed() => last = None,
                 () = shutdown.cancelled(), if !reports_shutdown => {}
                 () = self.devices.changed.notified() => {}
             }
@@ -279,7 +280,8 @@ impl Reporter {
             spec.insert("podCIDRs".into(), cidr.split(',').collect());
         }
         let directory = json!(self.config.local_path_dir.to_string_lossy());
-        let warnings = json!(Some(self.config.warnings.join("\n")).filter(|lines| !lines.is_empty()));
+        let warnings = Vec::from_iter(self.config.warnings.borrow().iter().cloned()).join("\n");
+        let warnings = json!(Some(warnings).filter(|lines| !lines.is_empty()));
         match self.client.get(at).await {
             Ok(node) => {
                 let value = node.to_value();

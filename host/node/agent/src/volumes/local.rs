@@ -18,6 +18,15 @@ impl Kind for LocalVolumeSource {
         let own = volume.and_then(|volume| super::local_path::own_path(&cx.set.config, volume));
         let (path, as_device) = (own.clone().unwrap_or_else(|| PathBuf::from(&self.path)), is_device(cx));
 
+        let config = &cx.set.config;
+        if let Some(directory) = own.as_deref().and_then(std::path::Path::parent)
+            && directory
+                .canonicalize()
+                .is_ok_and(|real| config.local_path_dir.canonicalize().ok() != Some(real))
+        {
+            config.warn_of_volumes_in(directory);
+        }
+
         let is_provisioned = own.is_some() || path.parent() == Some(&cx.set.config.local_path_dir);
         if is_provisioned && !as_device {
             super::local_path::provide(cx, &path).await?;

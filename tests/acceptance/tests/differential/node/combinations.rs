@@ -37,8 +37,10 @@ pub(super) fn scenario(seed: u64) -> Scenario {
         spec["initContainers"] = json!([container(random, "init", &volumes, "")]);
     }
     if random.0.random_bool(0.2) {
-        // Its name sorts before that of the first container.
-        let second = container(random, "helper", &volumes, WAIT);
+        // Its name sorts before that of the first container. Its subPaths would race with that container's listing.
+        let mut second = container(random, "helper", &volumes, WAIT);
+        second["volumeMounts"] = json!([]);
+        second["terminationMessagePath"] = Value::Null;
         spec["containers"] = json!([spec["containers"][0], second]);
     }
     spec["volumes"] = volumes.into();

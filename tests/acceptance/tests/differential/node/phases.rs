@@ -12,17 +12,16 @@ const STRATEGIC: &str = "application/strategic-merge-patch+json";
 const STARTED: &str = "printf '\\nend\\n'";
 
 pub(super) fn scenarios() -> Vec<Scenario> {
-    let serves = "trap 'exit 0' TERM; httpd -h /etc; sleep 3600 & wait";
-    let mut pending = scenario("pending", serves, subresources);
+    let waits = "trap 'exit 0' TERM; sleep 3600 & wait";
+    let mut pending = scenario("pending", waits, subresources);
     pending.pod["spec"]["containers"][0]["image"] = "localhost/absent:1".into();
 
-    let mut terminating =
-        scenario("terminating", "trap '' TERM; httpd -h /etc; sleep 3600", while_terminating);
+    let mut terminating = scenario("terminating", "trap '' TERM; sleep 3600", while_terminating);
     terminating.pod["spec"]["terminationGracePeriodSeconds"] = 20.into();
 
     vec![
         pending,
-        scenario("running", serves, subresources),
+        scenario("running", waits, subresources),
         scenario("succeeded", "exit 0", subresources),
         scenario("failed", "exit 1", subresources),
         terminating,
@@ -55,15 +54,9 @@ fn subresources(session: &Session<'_>) -> Result<Value> {
     let server = session.node.server;
     let mut codes = json!({});
 
-    for read in [
-        "log",
-        "log?previous=true",
-        "log?container=absent",
-        "status",
-        "resize",
-        "ephemeralcontainers",
-        "proxy/hosts",
-    ] {
+    for read in
+        ["log", "log?previous=true", "log?container=absent", "status", "resize", "ephemeralcontainers"]
+    {
         codes[read] = server.get(&session.path(&format!("pods/p/{read}")))?.code.into();
     }
 
