@@ -42,8 +42,11 @@ impl Identity {
         let known = certified_name(layout)
             .filter(|_| !layout.has_master_keys() || last.is_none() && layout.node().exists());
         let known = known.or_else(|| last.as_ref().map(|last| last.name.clone()));
+
+        // Earlier releases let the flag rename a master.
+        let is_bound = (last.is_some() || !layout.has_master_keys()) && !may_rename(layout);
         identity.name = match (flag, known) {
-            (Some(flag), Some(known)) if flag != known && !may_rename(layout) => {
+            (Some(flag), Some(known)) if flag != known && is_bound => {
                 bail!(Code::FlagsConflict.error(format!(
                     "--node-name {flag}: this is the node {known}, and its volumes are bound to that name; remove \
                      the flag. To rename it, delete its PVCs and the Node, move retained volumes out of {}/volumes, \
