@@ -22,10 +22,17 @@ pub(super) fn scenarios() -> Vec<Scenario> {
     vec![
         pending,
         scenario("running", waits, subresources),
-        scenario("succeeded", "exit 0", subresources),
-        scenario("failed", "exit 1", subresources),
+        finished("succeeded", "exit 0"),
+        finished("failed", "exit 1"),
         terminating,
     ]
+}
+
+/// Its container is never ready, so the pod is not observed while it still runs.
+fn finished(phase: &str, script: &str) -> Scenario {
+    let mut finished = scenario(phase, script, subresources);
+    finished.pod["spec"]["containers"][0]["readinessProbe"] = json!({"tcpSocket": {"port": 1}});
+    finished
 }
 
 fn scenario(phase: &str, script: &str, change: fn(&Session<'_>) -> Result<Value>) -> Scenario {
