@@ -24,7 +24,8 @@ pub(crate) async fn run(
     compaction.tick().await;
     let mut expiry = interval(Duration::from_secs(60));
     expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let (mut last, mut is_repaired) = (cache.revision(), false);
+    let mut last = cache.revision();
+    let mut is_repaired = false;
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,

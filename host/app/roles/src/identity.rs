@@ -143,7 +143,8 @@ pub fn record_if_missing(layout: &Layout) {
         && layout.node().exists()
         && let Some(name) = certified_name(layout)
     {
-        let (data_dir, volume_dirs) = (layout.data().to_owned(), [layout.data().join("volumes")].into());
+        let data_dir = layout.data().to_owned();
+        let volume_dirs = BTreeSet::from([data_dir.join("volumes")]);
         Identity { name, data_dir, volume_dirs, ..Identity::default() }.store_or_warn(layout);
     }
 }
@@ -165,7 +166,7 @@ fn certified_name(layout: &Layout) -> Option<String> {
     Some(orlop_pki::describe(&certificate)?.subject.strip_prefix("system:node:")?.to_owned())
 }
 
-/// Whether the node is joining anew, or has no pods, volumes or certificate that are tied to its name.
+/// Whether the node is rejoining, or has no pods, volumes or certificate that are tied to its name.
 fn may_rename(layout: &Layout) -> bool {
     let is_certified = !layout.has_master_keys() && certified_name(layout).is_some();
     let has_volumes = volumes(&layout.data().join("volumes")).next().is_some();
@@ -174,7 +175,8 @@ fn may_rename(layout: &Layout) -> bool {
 
 /// Fails if containers may still use the files in `former`, or if the copy has records that lead there.
 fn ensure_was_reset(former: &Path, layout: &Layout) -> Result<()> {
-    let (from, to) = (former.display(), layout.data().display());
+    let from = former.display();
+    let to = layout.data().display();
 
     if Layout::former(former).run().exists() {
         bail!(Code::FlagsConflict.error(format!(

@@ -71,13 +71,15 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
 /// Keeps the node's warnings and the state of its Node in the note of this run.
 pub(super) fn follow_node(node: &NodeSettings, tasks: &Tasks) {
     let data = node.layout.data().to_owned();
-    let (mut all, mut is_deleted) =
-        (node.config.warnings.subscribe(), node.config.is_node_deleted.subscribe());
+    let mut all = node.config.warnings.subscribe();
+    let mut is_deleted = node.config.is_node_deleted.subscribe();
     all.mark_changed();
 
     tasks.spawn(async move {
         while tokio::select! { it = all.changed() => it, it = is_deleted.changed() => it }.is_ok() {
-            let (warnings, is_node_deleted) = (all.borrow().iter().cloned().collect(), *is_deleted.borrow());
+            let warnings = all.borrow().iter().cloned().collect();
+            let is_node_deleted = *is_deleted.borrow();
+
             if let Some(run) = Run::read(&data) {
                 Run { warnings, is_node_deleted, ..run }.write(&data);
             }

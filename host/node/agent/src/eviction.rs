@@ -193,8 +193,13 @@ impl Evictor {
         if signal.condition() == "DiskPressure" {
             finished::remove_containers(&self.registry, &*self.runtime).await;
             self.images.remove_unused().await;
+
+            let disk = match signal {
+                Signal::NodeFs | Signal::NodeFsInodes => self.config.nodefs(),
+                _ => &self.images.path,
+            };
             if shortage().is_some() {
-                finished::remove_large_logs(&self.registry, &self.config).await;
+                finished::remove_large_logs(&self.registry, &self.config, disk).await;
             }
         }
         let Some((left, all)) = shortage() else { return true };

@@ -8,22 +8,19 @@ use std::time::{Duration, Instant};
 
 /// How long a fault lasts at least, so that the other nodes notice it.
 const NOTICE_TIME: Duration = Duration::from_secs(3);
-/// Longer than the interval at which a node reads its Node.
-const STATUS_PERIOD: Duration = Duration::from_secs(11);
 
 impl Cluster {
     pub(super) fn perform(&mut self, step: Step) -> Result<()> {
         let healthy: Vec<u8> = (0..MASTERS).filter(|master| *master != step.node).collect();
         let via = healthy[step.number % healthy.len()];
 
-        let began = Instant::now();
         let stall = self.inject(step, via)?;
         std::thread::sleep(NOTICE_TIME);
         self.accepts_writes(&healthy)?;
 
         self.operate(step, via)?;
         drop(stall);
-        self.heal(step, via, began)?;
+        self.heal(step, via)?;
 
         // The next fault may take another master, so this one must be back.
         self.accepts_writes(&Vec::from_iter(0..MASTERS))
@@ -62,7 +59,7 @@ impl Cluster {
         Ok(None)
     }
 
-    fn heal(&mut self, Step { node, fault, .. }: Step, via: u8, began: Instant) -> Result<()> {
+    fn heal(&mut self, Step { node, fault, .. }: Step, via: u8) -> Result<()> {
         let name = self.machines.name(node).to_owned();
         match fault {
             Fault::Kill | Fault::PowerLoss => self.machines.restart(&[node])?,
@@ -71,9 +68,12 @@ impl Cluster {
             Fault::SlowDisk => {}
             Fault::Drain => self.kubectl(via, &["uncordon", &name])?,
             Fault::DeleteNode => {
-                std::thread::sleep(STATUS_PERIOD.saturating_sub(began.elapsed()));
-                let found = self.machines.try_kubectl(via, &["get", "node", &name])?;
-                ensure!(!found.success, "the deleted Node has come back: {}", found.stdout);
+                eventually("the doctor to report the deleted Node", || {
+                    let is_reported = self.machines.orlop(node, &["doctor"])?.stdout.contains("node-deleted");
+                    let found = self.machines.try_kubectl(via, &["get", "node", &name])?;
+                    ensure!(!found.success, "the deleted Node has come back: {}", found.stdout);
+                    Ok(is_reported.then_some(()))
+                })?;
 
                 self.machines.kill(node)?;
                 self.machines.restart(&[node])?;

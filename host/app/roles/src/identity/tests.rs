@@ -43,7 +43,8 @@ fn a_node_keeps_its_name_until_it_is_reset() {
 #[test]
 fn volumes_follow_a_data_directory_that_was_reset() {
     let dir = tempfile::tempdir().unwrap();
-    let (old, new) = (dir.path().join("old"), dir.path().join("new"));
+    let old = dir.path().join("old");
+    let new = dir.path().join("new");
     start(&old, Some("a"), None).unwrap();
     fs::rename(&old, &new).unwrap();
     fs::create_dir_all(old.join("volumes").join(VOLUME)).unwrap();
@@ -66,7 +67,8 @@ fn volumes_follow_a_data_directory_that_was_reset() {
 #[test]
 fn the_original_does_not_start_after_its_copy() {
     let dir = tempfile::tempdir().unwrap();
-    let (old, new) = (dir.path().join("old"), dir.path().join("new"));
+    let old = dir.path().join("old");
+    let new = dir.path().join("new");
     start(&old, Some("a"), None).unwrap();
 
     fs::create_dir(&new).unwrap();
@@ -80,7 +82,8 @@ fn the_original_does_not_start_after_its_copy() {
 #[test]
 fn volumes_in_an_earlier_directory_are_reported_even_if_they_were_copied() {
     let dir = tempfile::tempdir().unwrap();
-    let (data, disk) = (dir.path().join("data"), dir.path().join("disk"));
+    let data = dir.path().join("data");
+    let disk = dir.path().join("disk");
     start(&data, Some("a"), None).unwrap();
     for directory in [&data.join("volumes"), &disk] {
         fs::create_dir_all(directory.join(VOLUME)).unwrap();

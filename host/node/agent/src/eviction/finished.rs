@@ -7,6 +7,8 @@ use orlop_apimachinery::ErrorChain;
 use orlop_container::Runtime;
 use orlop_container::cri::{PodSandboxFilter, PodSandboxState};
 use orlop_container::usage::measure;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
 use std::sync::Arc;
 
 /// Smaller logs are worth more to their user than their space is to the node.
@@ -35,16 +37,23 @@ pub(super) async fn remove_containers(registry: &Registry, runtime: &dyn Runtime
     }
 }
 
-pub(super) async fn remove_large_logs(registry: &Registry, config: &NodeConfig) {
+/// Removes the large logs of finished pods, if they are on the file system of `disk`.
+pub(super) async fn remove_large_logs(registry: &Registry, config: &NodeConfig, disk: &Path) {
     let directory = |handle: Arc<Handle>| {
         let meta = &handle.published().pod.metadata;
         Some(config.pod_log_dir(meta.namespace.as_ref()?, meta.name.as_ref()?, &handle.uid))
     };
     let directories: Vec<_> = registry.all().into_iter().filter(has_finished).filter_map(directory).collect();
 
-    let remove = move || {
+    let Ok(device) = disk.metadata().map(|disk| disk.dev()) else { return };
+    let is_large_on_disk = move |directory: &Path| {
         // The directory is usually a symlink.
-        for directory in directories.iter().filter(|it| measure(&it.join(".")).used_bytes > LARGE_LOG_BYTES) {
+        directory.metadata().is_ok_and(|it| it.dev() == device)
+            && measure(&directory.join(".")).used_bytes > LARGE_LOG_BYTES
+    };
+
+    let remove = move || {
+        for directory in directories.iter().filter(|directory| is_large_on_disk(directory)) {
             let result = crate::logs::layout::remove(directory);
             tracing::warn!(path = %directory.display(), ?result, "removing the logs of a finished pod to free space");
         }

@@ -137,7 +137,8 @@ impl Reporter {
         let mut failures: u32 = 0;
         let mut last = None;
         let mut began = false;
-        let (mut pressures, mut warnings) = (self.pressures.clone(), self.config.warnings.subscribe());
+        let mut pressures = self.pressures.clone();
+        let mut warnings = self.config.warnings.subscribe();
         let info = self.system_info().await;
         let period = self.config.status_update_frequency;
         loop {
@@ -306,9 +307,9 @@ impl Reporter {
                         .patch(status, PatchType::StrategicMerge, removal.to_string().into(), &options)
                         .await?;
                 }
-                for (key, wanted) in [(FOLDER, directory), (WARNINGS, warnings)] {
-                    if value["metadata"]["annotations"][key] != wanted {
-                        patch["metadata"]["annotations"][key] = wanted;
+                for (key, desired) in [(FOLDER, directory), (WARNINGS, warnings)] {
+                    if value["metadata"]["annotations"][key] != desired {
+                        patch["metadata"]["annotations"][key] = desired;
                     }
                 }
                 if !spec.is_empty() && value["spec"]["podCIDR"].as_str().is_none_or(str::is_empty) {
