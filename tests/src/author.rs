@@ -46,9 +46,18 @@ pub struct Project {
 impl Project {
     /// Runs `orlop plugin new`, and installs the project's npm packages if it has any.
     pub fn new(name: &str, kind: &str, language: &str) -> Result<Self> {
+        Self::create(name, &["--kind", kind, "--lang", language])
+    }
+
+    /// Like [`Self::new`], for a copy of an example.
+    pub fn example(name: &str) -> Result<Self> {
+        Self::create(name, &["--example", name])
+    }
+
+    fn create(name: &str, flags: &[&str]) -> Result<Self> {
         let parent = tempfile::tempdir()?;
         let mut new = Command::new("orlop");
-        new.args(["plugin", "new", name, "--kind", kind, "--lang", language]).current_dir(&parent);
+        new.args(["plugin", "new", name]).args(flags).current_dir(&parent);
         succeed(configure(&mut new)?)?;
 
         let project = Self { directory: parent.path().join(name), _parent: parent };

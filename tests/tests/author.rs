@@ -71,7 +71,7 @@ fn every_rust_template_builds_and_passes_its_tests_unchanged() -> Result<()> {
     says(&refused, "rust (admission, cloud, controller, planner, scheduler)")?;
     for kind in ["scheduler", "controller", "admission"] {
         let name = format!("my-{kind}");
-        let made = author.works(&["new", &name, "--kind", kind])?;
+        let made = author.works(&["new", &name, "--kind", kind, "--raw"])?;
         says(&made, "manifest.json")?;
         says(&author.works(&["build", &name])?, &format!("{name}.wasm"))?;
         says(&author.works(&["test", &name])?, "1 passed, 0 failed")?;
@@ -130,7 +130,7 @@ fn an_author_goes_from_an_empty_directory_to_a_rollback_in_a_cluster() -> Result
     let home = c.dir().join("author");
     fs::create_dir(&home)?;
     let start = Author { cluster: Some(&c), directory: home.clone() };
-    start.works(&["new", "disk-tier", "--kind", "scheduler"])?;
+    start.works(&["new", "disk-tier", "--kind", "scheduler", "--raw"])?;
     let author = Author { cluster: Some(&c), directory: home.join("disk-tier") };
     author.works(&["build"])?;
     author.works(&["test"])?;

@@ -13,6 +13,7 @@ mod doctor;
 mod examples;
 mod growth;
 mod guides;
+mod handlers;
 mod languages;
 mod life;
 mod machines;

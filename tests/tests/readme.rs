@@ -74,6 +74,7 @@ fn save_and_interrupt(args: &[&str], project: &Path) -> Result<()> {
 fn the_controller_gives_a_labelled_deployment_a_lasting_password() -> Result<()> {
     let project = Project::new("passwords", "controller", "python")?;
     fs::write(project.path("plugin.py"), block("write-a-controller", "python")?.join("\n"))?;
+    survives_faults(&project)?;
     let mut dev = DevLoop::start(&project)?;
 
     dev.kubectl("create deployment plain --image=none")?;
@@ -89,6 +90,18 @@ fn the_controller_gives_a_labelled_deployment_a_lasting_password() -> Result<()>
 
     let secrets = dev.kubectl("get secrets --output=name")?;
     ensure!(secrets == "secret/shop\n", "a Deployment without the label has a Secret:\n{secrets}");
+    Ok(())
+}
+
+fn survives_faults(project: &Project) -> Result<()> {
+    const TEST: &str = "requests: [{object: {apiVersion: apps/v1, kind: Deployment, \
+                        metadata: {name: shop, namespace: a, labels: {password: 'true'}}}}]";
+    fs::remove_dir_all(project.path("tests"))?;
+    fs::create_dir(project.path("tests"))?;
+    fs::write(project.path("tests/new.yaml"), TEST)?;
+
+    let report = project.plugin(&["test", "--faults"])?;
+    ensure!(report.contains("1 passed, 0 failed, 4 faults"), "{report}");
     Ok(())
 }
 

@@ -13,9 +13,8 @@ use std::process::Command;
 const DIRECTORY: &str = "docs/extending/tutorials";
 
 /// Every tutorial has a test of its own below.
-const TUTORIALS: [&str; 9] = [
+const TUTORIALS: [&str; 8] = [
     "follow-a-request",
-    "control-across-namespaces",
     "schedule-several-pods",
     "ship-a-plugin",
     "write-a-controller",
@@ -146,11 +145,6 @@ fn a_planner() -> Result<()> {
 #[test]
 fn an_admission_check() -> Result<()> {
     works("write-an-admission-check")
-}
-
-#[test]
-fn across_namespaces() -> Result<()> {
-    works("control-across-namespaces")
 }
 
 #[test]

@@ -15,7 +15,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-changed={}", wit.display());
     let mut out = String::new();
     table(&mut out, "TEMPLATES", &[(templates, String::new())])?;
-    let kinds = ["scheduler", "controller", "admission", "cloud", "planner", "extensions"]
+    let kinds = ["scheduler", "controller", "admission", "cloud", "planner", "extensions", "handler"]
         .map(|kind| (wit.join(kind), format!("{kind}/")));
     table(&mut out, "WIT", &kinds)?;
     table(&mut out, "EXAMPLES", &examples(&here.join("../../../examples"))?)?;

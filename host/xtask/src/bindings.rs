@@ -27,6 +27,7 @@ pub(crate) fn write() -> Result<()> {
         .arg(root().join("wit"))
         .arg(root().join("plugins")))?;
     run(cargo().args(["fmt", "-p", "orlop-sdk", "-p", "orlop-handlers"]))?;
+    crate::golang::fix()?;
     fs::write(noted(), format!("{}\n", digest()?)).context("cannot note what the bindings were made of")
 }
 

@@ -133,14 +133,14 @@ impl<C: DeserializeOwned + 'static> Kind for Controller<C> {
             "start": Vec::from_iter(self.timers.keys()),
         });
 
-        let mut manifest = self.describe::<C>("controller", "orlop:controller/controller@1.0.0", section)?;
+        let mut manifest = self.describe::<C>("controller", "orlop:handler/controller@1.0.0", section)?;
         manifest["queries"] = self.access.queries()?;
         Ok(manifest)
     }
 
     fn start(self, config: &[u8]) -> Result<ServeController> {
         let config = config::parse(config)?;
-        Ok(Box::new(move |request| self.serve(&config, request)))
+        Ok(Box::new(move |input| self.serve(&config, input)))
     }
 }
 

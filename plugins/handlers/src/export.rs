@@ -9,11 +9,12 @@ pub use glue::Glue;
 
 use crate::Result;
 use crate::scheduler::serve::Rules;
+use crate::steps::{Input, Outcome};
 use orlop_sdk::admission::Request;
 use serde::Serialize;
 use serde_json::Value;
 
-pub type ServeController = Box<dyn Fn(&[u8]) -> Result<Vec<u8>>>;
+pub type ServeController = Box<dyn Fn(Input) -> Result<Outcome>>;
 pub type ServeAdmission = Box<dyn Fn(Phase, Request) -> Result<Verdict>>;
 pub type ServeScheduler = Box<dyn Rules>;
 
@@ -59,13 +60,7 @@ impl Verdict {
 #[macro_export]
 macro_rules! export_controller {
     ($declare:ident) => {
-        $crate::export_kind!(
-            $declare,
-            Controller,
-            ServeController,
-            controller,
-            $crate::export::Glue<Declared>
-        );
+        $crate::export_kind!($declare, Controller, ServeController, steps, $crate::export::Glue<Declared>);
     };
 }
 
@@ -73,7 +68,13 @@ macro_rules! export_controller {
 #[macro_export]
 macro_rules! export_admission {
     ($declare:ident) => {
-        $crate::export_kind!($declare, Admission, ServeAdmission, admission, $crate::export::Glue<Declared>);
+        $crate::export_kind!(
+            $declare,
+            Admission,
+            ServeAdmission,
+            sdk::admission,
+            $crate::export::Glue<Declared>
+        );
     };
 }
 
@@ -85,7 +86,7 @@ macro_rules! export_scheduler {
             $declare,
             Scheduler,
             ServeScheduler,
-            scheduler,
+            sdk::scheduler,
             $crate::sdk::scheduler::glue::Glue<$crate::export::Batch<Declared>>
         );
     };
@@ -94,7 +95,7 @@ macro_rules! export_scheduler {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! export_kind {
-    ($declare:ident, $kind:ident, $instance:ident, $world:ident, $glue:ty) => {
+    ($declare:ident, $kind:ident, $instance:ident, $($world:ident)::+, $glue:ty) => {
         // Native builds have no exports, but still check and use the function.
         const _: fn() = || $declare(&mut <$crate::$kind<_> as $crate::export::Kind>::empty());
 
@@ -117,7 +118,7 @@ macro_rules! export_kind {
 
             type Exported = $glue;
             type Described = $crate::export::Glue<Declared>;
-            $crate::sdk::$world::bindings::export!(Exported with_types_in $crate::sdk::$world::bindings);
+            $crate::$($world)::+::bindings::export!(Exported with_types_in $crate::$($world)::+::bindings);
             $crate::sdk::lifecycle::bindings::export!(Exported with_types_in $crate::sdk::lifecycle::bindings);
             $crate::extensions::bindings::export!(Described with_types_in $crate::extensions::bindings);
         }

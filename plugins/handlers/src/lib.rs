@@ -2,11 +2,11 @@
 //!
 //! A plugin is a `cdylib` with a function that declares its handlers on a [`Controller`], an [`Admission`] or a
 //! [`Scheduler`]. It passes that function to [`export_controller!`], [`export_admission!`] or [`export_scheduler!`].
-//! `orlop plugin new NAME --kind KIND --lang rust-handlers` creates one.
+//! `orlop plugin new NAME --kind KIND` creates one.
 //!
 //! # Rounds
 //!
-//! A plugin never waits. A read or a request that has no answer yet returns an [`Error`], as do all later ones. Pass it
+//! A controller's reads, writes and requests take effect at once. An admission plugin never waits: a read or a request that has no answer yet returns an [`Error`], as do all later ones. Pass it
 //! on with `?`: the host then runs the handler again from its start. A handler must therefore make the same requests in
 //! every round, and must not retry in an unbounded loop. Only the final round has any other effect.
 
@@ -29,11 +29,13 @@ mod reader;
 mod resource;
 mod round;
 mod scheduler;
+#[doc(hidden)]
+pub mod steps;
 mod values;
 
 pub use admission::{Admission, AdmissionContext, AdmissionRule};
 pub use controller::{Children, Context, Controller, Declaration, Reconciler};
-pub use error::{Error, Result};
+pub use error::{Error, Rejection, Result};
 pub use https::{Endpoint, Request, Response};
 pub use jiff;
 pub use metrics::{Counter, Gauge};

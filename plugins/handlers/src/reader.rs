@@ -1,6 +1,6 @@
 //! What controllers and admission handlers can read.
 
-use crate::round::{Answer, Output, Round};
+use crate::round::{Output, Round};
 use crate::{Error, Level, Object, Resource, Result};
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -24,8 +24,8 @@ pub struct Image {
 }
 
 impl Reader {
-    pub(crate) fn new(namespace: &str, now: Timestamp, answers: Vec<Answer>) -> Self {
-        Self { namespace: namespace.to_owned(), now, round: Round::new(answers) }
+    pub(crate) fn new(namespace: &str, now: Timestamp, round: Round) -> Self {
+        Self { namespace: namespace.to_owned(), now, round }
     }
 
     /// The namespace of the object, which is the default for reads and writes.

@@ -1,6 +1,8 @@
-//! Hides the rounds of a decision: a query returns its answer, or an error that ends the round.
+//! One run of a handler. The host answers a controller's queries at once. In admission, a query without an answer returns an
+//! error that ends the round.
 
-use crate::{Error, Result, extensions};
+use crate::steps::{self, StepError};
+use crate::{Error, Rejection, Result, extensions};
 use orlop_sdk::log::{self, Level};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -46,7 +48,8 @@ pub(crate) enum Interruption {
 
 /// One run of a handler.
 pub(crate) struct Round {
-    answers: RefCell<Vec<Answer>>,
+    /// `None` for a controller.
+    answers: Option<RefCell<Vec<Answer>>>,
     output: RefCell<Vec<Output>>,
     /// Overrides the handler's result, because the handler may have ignored the error of a query.
     interruption: OnceCell<Interruption>,
@@ -54,7 +57,26 @@ pub(crate) struct Round {
 
 impl Round {
     pub(crate) fn new(answers: Vec<Answer>) -> Self {
-        Self { answers: answers.into(), output: RefCell::default(), interruption: OnceCell::new() }
+        Self { answers: Some(answers.into()), ..Self::with_steps() }
+    }
+
+    pub(crate) fn with_steps() -> Self {
+        Self { answers: None, output: RefCell::default(), interruption: OnceCell::new() }
+    }
+
+    /// Converts the error of a step.
+    pub(crate) fn check<T>(&self, result: Result<T, StepError>) -> Result<T> {
+        result.map_err(|error| match error {
+            StepError::Rejected(steps::Rejection { code, reason, message }) => {
+                Error::rejected(Rejection { code, reason, message })
+            }
+            StepError::Failed(message) => Error::new(message),
+            StepError::Interrupted => {
+                let error = Error::new("the host has ended this run");
+                self.interruption.get_or_init(|| Interruption::Error(error.clone()));
+                error
+            }
+        })
     }
 
     pub(crate) fn emit(&self, output: Output) {
@@ -66,8 +88,12 @@ impl Round {
             return Err(Error::new(ENDED));
         }
 
+        let Some(answers) = &self.answers else {
+            return Ok(serde_json::from_value(self.check(steps::answer(&query))?)?);
+        };
+
         let is_request = query.get("https").is_some();
-        let mut answers = self.answers.borrow_mut();
+        let mut answers = answers.borrow_mut();
         let interruption = match answers.iter().position(|answer| answer.query == query) {
             Some(position) if is_request => return answers.remove(position).parse(),
             Some(position) => return answers[position].parse(),

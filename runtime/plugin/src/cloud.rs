@@ -1,4 +1,4 @@
-//! Bindings of `orlop:cloud@1`, the only world that imports more than the log.
+//! Bindings of `orlop:cloud@1`.
 
 use crate::error::PluginError;
 use crate::instance::{HostState, Instance, Store, World};

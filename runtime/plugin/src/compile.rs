@@ -19,7 +19,7 @@ pub(crate) const MAX_WASM_BYTES: usize = 64 << 20;
 const MAX_GLOBALS: u32 = 10_000;
 
 /// The imports available in every world, matched by interface and major version.
-const OFFERED: &[&str] = &["orlop:types/log@1", "orlop:extensions/metrics@1"];
+const OFFERED: &[&str] = &["orlop:types/log@1", "orlop:extensions/metrics@1", "orlop:handler/steps@1"];
 
 /// The additional import available to cloud plugins.
 const HTTPS: &str = "orlop:cloud/https@1.";

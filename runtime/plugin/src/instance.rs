@@ -105,6 +105,8 @@ pub struct HostState {
     next_seed: Option<Seed>,
     /// Set for a cloud plugin during an operation.
     pub(crate) https: Option<Box<dyn crate::cloud::Https>>,
+    /// Set for a handler during a call.
+    pub(crate) run: Option<crate::controller::steps::Run>,
     /// The deadline of the current call, or `None` if fuel is metered instead.
     deadline: Option<Deadline>,
 }
@@ -242,6 +244,7 @@ fn linker(engine: &wasmtime::Engine) -> wasmtime::Result<Linker<HostState>> {
         },
     )?;
     metrics::define(&mut linker)?;
+    crate::controller::steps::define(&mut linker)?;
     Ok(linker)
 }
 
@@ -314,6 +317,7 @@ impl<W: World> Plugin<W> {
             wasi: self.wasi.map(|time| Box::new(Wasi::new(random, time))),
             next_seed: None,
             https: None,
+            run: None,
             deadline: None,
         };
         let mut store = Store::new(self.pre.engine(), state);
@@ -534,13 +538,22 @@ pub struct Slot<W> {
     next_seed: Option<Seed>,
     last_seed: Option<Seed>,
     next_round: Round,
+    /// How long the latest call of a handler waited for its steps.
+    pub(crate) suspended: Duration,
 }
 
 impl<W: World> Slot<W> {
     /// An empty slot.
     #[must_use]
     pub fn new(plugin: Arc<Plugin<W>>) -> Self {
-        Self { plugin, instance: None, next_seed: None, last_seed: None, next_round: Round::default() }
+        Self {
+            plugin,
+            instance: None,
+            next_seed: None,
+            last_seed: None,
+            next_round: Round::default(),
+            suspended: Duration::ZERO,
+        }
     }
 
     /// Takes the time and the random numbers of the next call from its input, if the plugin has `queries`.
@@ -619,6 +632,10 @@ impl<W: World> Slot<W> {
             self.instance = None;
         }
         result
+    }
+
+    pub(crate) fn is_observed(&self) -> bool {
+        self.plugin.observer.as_ref().is_some_and(|observer| observer.listens(&self.plugin.name))
     }
 
     /// Reports a call and its result to the observer, if it is listening.

@@ -104,7 +104,7 @@ impl Kind {
                 "orlop:scheduler/scheduler@2.0.0",
                 "orlop:scheduler/scheduler-full@2.0.0",
             ],
-            Self::Controller => &["orlop:controller/controller@1.0.0"],
+            Self::Controller => &["orlop:controller/controller@1.0.0", "orlop:handler/controller@1.0.0"],
             Self::Admission => &["orlop:admission/admission@1.0.0"],
             Self::Cloud => &["orlop:cloud/cloud@1.0.0"],
             Self::Planner => &["orlop:planner/planner@1.0.0"],
@@ -302,6 +302,12 @@ impl Manifest {
         json.end().map_err(|error| ManifestError::Syntax { message: error.to_string() })?;
         manifest.check()?;
         Ok(manifest)
+    }
+
+    /// Whether it is a controller with the world of `orlop:handler`.
+    #[must_use]
+    pub fn is_handler(&self) -> bool {
+        self.world.starts_with("orlop:handler/")
     }
 
     fn check(&self) -> Result<(), ManifestError> {

@@ -17,7 +17,33 @@ type result struct {
 	payload list
 }
 
+type option[T any] struct {
+	some  bool
+	value T
+}
+
+func some[T any](value T) option[T] { return option[T]{true, value} }
+
 var held, heldBefore []unsafe.Pointer
+
+// hold allocates memory that the host writes to. It is on the heap, because a stack can move during an import.
+func hold[T any]() unsafe.Pointer {
+	held = append(held, unsafe.Pointer(new(T)))
+	return held[len(held)-1]
+}
+
+// release frees what was held after the first count items, apart from what Go's own values refer to.
+func release(count int) {
+	clear(held[count:])
+	held = held[:count]
+}
+
+func lowerBool(value bool) uint32 {
+	if value {
+		return 1
+	}
+	return 0
+}
 
 // respond ends a call: it emits the buffered output, and returns the address of the call's result.
 func respond[T any](value T) unsafe.Pointer {

@@ -6,14 +6,15 @@ import (
 	"time"
 )
 
-// Context is one reconciliation. Writes take effect after the handler has returned without an error.
+// Context is one run of a handler.
 //
-// The methods that write take an [Object], or a struct that embeds [Header]. They panic if the write is not declared.
+// The methods that write take an [Object], or a struct that embeds [Header]. A write takes effect at once, and returns
+// the stored object. If it fails, the handler ends with that error, unless the write is inside [Context.Try].
 type Context struct {
 	Reader
 	// Children are the children that exist.
 	Children []Object
-	// Status has fields to merge into the object's status. It requires [Reconciler.Status].
+	// Status is the object's status. Changes are saved even if the handler then fails, and require [Reconciler.Status].
 	Status Object
 	// Memo is kept until the next reconciliation of this object, but lost when the leader changes.
 	Memo Object
@@ -22,8 +23,12 @@ type Context struct {
 	// Failure is a write that failed in the last reconciliation, or nil.
 	Failure *Failure
 
-	hasObject bool
-	plan      plan
+	hasObject  bool
+	round      *round
+	children   [][]byte
+	conditions []condition
+	// In milliseconds.
+	requeueAfter int64
 }
 
 // Failure describes a write that the API server rejected.
@@ -34,29 +39,37 @@ type Failure struct {
 	Message  string `json:"message"`
 }
 
-type plan struct {
-	Queries           []Object `json:"queries,omitempty"`
-	Children          []Object `json:"children,omitzero"`
-	Writes            []*write `json:"writes,omitempty"`
-	Status            Object   `json:"status,omitempty"`
-	Conditions        []Object `json:"conditions,omitempty"`
-	AfterMilliseconds int64    `json:"afterMilliseconds,omitempty"`
-	Memo              Object   `json:"memo,omitzero"`
-	Error             string   `json:"error,omitempty"`
+// APIError is a write that the API server has rejected.
+type APIError struct {
+	// Code is the HTTP status. It is 0 if no response arrived, and the write may then have been stored.
+	Code int
+	// Reason is a word such as AlreadyExists, Conflict, Forbidden or Invalid.
+	Reason  string
+	Message string
 }
 
+func (e *APIError) Error() string { return e.Message }
+
+// failedWrite is the panic with which a write ends the handler.
+type failedWrite struct{ error }
+
+type condition struct{ kind, status, reason, message string }
+
+type verb int
+
+const (
+	create verb = iota
+	apply
+	mergePatch
+	strategicMergePatch
+	remove
+)
+
 type write struct {
-	resourceID
-	Op             string   `json:"op"`
-	Namespace      string   `json:"namespace,omitempty"`
-	Name           string   `json:"name,omitempty"`
-	Subresource    string   `json:"subresource,omitempty"`
-	UID            string   `json:"uid,omitempty"`
-	Body           Object   `json:"body,omitempty"`
-	StrategicMerge bool     `json:"strategicMerge,omitempty"`
-	Propagation    string   `json:"propagation,omitempty"`
-	Ignore         []string `json:"ignore,omitempty"`
-	Event          Object   `json:"event,omitempty"`
+	verb                              verb
+	resource                          resourceID
+	namespace, name, subresource, uid string
+	body                              Object
 }
 
 // Child returns an existing child, or nil.
@@ -89,78 +102,99 @@ func (c *Context) UnknownCondition(conditionType, reason, message string) {
 }
 
 func (c *Context) setCondition(conditionType, status, reason, message string) {
-	others := slices.DeleteFunc(c.plan.Conditions, func(other Object) bool { return other["type"] == conditionType })
-	c.plan.Conditions = append(others, Object{"type": conditionType, "status": status, "reason": reason, "message": message})
+	others := slices.DeleteFunc(c.conditions, func(other condition) bool { return other.kind == conditionType })
+	c.conditions = append(others, condition{conditionType, status, reason, message})
 }
 
 // Requeue reconciles again after a delay. The earliest of several calls applies.
 func (c *Context) Requeue(after time.Duration) {
 	// Rounds up, so that the handler does not run too early.
 	delay := (max(after, 1) - 1).Milliseconds() + 1
-	c.plan.AfterMilliseconds = min(delay, cmp.Or(c.plan.AfterMilliseconds, delay))
+	c.requeueAfter = min(delay, cmp.Or(c.requeueAfter, delay))
 }
 
 // RequeueAt is like [Context.Requeue], at a time.
 func (c *Context) RequeueAt(at time.Time) { c.Requeue(at.Sub(c.Now)) }
 
 // Event records a Normal Event about the object.
-func (c *Context) Event(reason, message string) { c.record("Normal", reason, message) }
+func (c *Context) Event(reason, message string) { c.record(false, reason, message) }
 
 // WarningEvent records a Warning Event about the object.
-func (c *Context) WarningEvent(reason, message string) { c.record("Warning", reason, message) }
+func (c *Context) WarningEvent(reason, message string) { c.record(true, reason, message) }
 
-func (c *Context) record(eventType, reason, message string) {
+func (c *Context) record(warning bool, reason, message string) {
 	if !c.hasObject {
 		panic("a timer has no object to record an Event about")
 	}
-	event := Object{"type": eventType, "reason": reason, "message": message}
-	c.plan.Writes = append(c.plan.Writes, &write{Op: "event", Event: event})
+	if err := c.round.check(c.round.host.event(warning, reason, message)); err != nil {
+		panic(failedWrite{err})
+	}
+}
+
+// Try runs writes, and returns the [APIError] of the first one that fails instead of ending the handler.
+func (c *Context) Try(writes func()) (err error) {
+	defer func() {
+		switch value := recover().(type) {
+		case nil:
+		case failedWrite:
+			err = value.error
+		default:
+			panic(value)
+		}
+	}()
+	writes()
+	return nil
 }
 
 // Apply applies an object server-side without owning it. It requires Applies.
-func (c *Context) Apply(obj any) {
+func (c *Context) Apply(obj any) Object {
 	body := ToObject(obj)
-	c.write(applies, body, write{Op: "apply", Name: body.Name(), Body: body})
+	return c.write(applies, body, write{verb: apply, body: body})
 }
 
 // Create creates an object without owning it, and never overwrites one. It requires Creates.
-func (c *Context) Create(obj any) {
+func (c *Context) Create(obj any) Object {
 	body := ToObject(obj)
-	c.write(creates, body, write{Op: "create", Body: body})
+	return c.write(creates, body, write{verb: create, body: body})
 }
 
 // Patch sends a merge patch, in which nil removes a field. It requires Patches.
-func (c *Context) Patch(obj, patch any, options ...PatchOption) {
+func (c *Context) Patch(obj, patch any, options ...PatchOption) Object {
 	target := ToObject(obj)
-	w := write{Op: "patch", Name: target.Name(), UID: target.UID(), Body: ToObject(patch)}
+	w := write{verb: mergePatch, uid: target.UID(), body: ToObject(patch)}
 	for _, option := range options {
 		option(&w)
 	}
-	if len(w.Body) > 0 {
-		c.write(patches, target, w)
+	if len(w.body) == 0 {
+		return target
 	}
+	return c.write(patches, target, w)
 }
 
 // Delete deletes an object and its dependents, if it exists. It requires Deletes.
 func (c *Context) Delete(obj any) {
 	target := ToObject(obj)
-	c.write(deletes, target, write{
-		Op: "delete", Name: target.Name(), UID: target.UID(), Propagation: "Background", Ignore: []string{"NotFound"},
-	})
+	c.write(deletes, target, write{verb: remove, uid: target.UID()})
 }
 
-func (c *Context) write(how use, target Object, w write) {
-	resource := plugin.mustFind(how, target, w.Subresource)
-	w.resourceID = resource.id
-	w.Namespace = c.namespaceOf(resource, target.Namespace())
-	c.plan.Writes = append(c.plan.Writes, &w)
+func (c *Context) write(how use, target Object, w write) Object {
+	resource := plugin.mustFind(how, target, w.subresource)
+	w.resource = resource.id
+	w.namespace = c.namespaceOf(resource, target.Namespace())
+	w.name = target.Name()
+
+	stored, err := c.round.host.write(w)
+	if err := c.round.check(err); err != nil {
+		panic(failedWrite{err})
+	}
+	return mustDecode[Object](stored)
 }
 
 // PatchOption changes how a patch is sent.
 type PatchOption func(*write)
 
 // Strategic sends a strategic merge patch, which merges lists such as containers.
-func Strategic() PatchOption { return func(w *write) { w.StrategicMerge = true } }
+func Strategic() PatchOption { return func(w *write) { w.verb = strategicMergePatch } }
 
 // Subresource patches a subresource, which Patches must declare with [Resource.Sub].
-func Subresource(name string) PatchOption { return func(w *write) { w.Subresource = name } }
+func Subresource(name string) PatchOption { return func(w *write) { w.subresource = name } }

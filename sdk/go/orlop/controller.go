@@ -1,7 +1,8 @@
 package orlop
 
 import (
-	"encoding/json"
+	"cmp"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -32,12 +33,16 @@ func Reconcile[T any](handler func(*Context, T) ([]Object, error), resources ...
 	if len(resources) == 0 {
 		invalid("Reconcile needs at least one resource")
 	}
-	reconcile := func(ctx *Context, obj T) (err error) {
-		if ctx.plan.Children, err = handler(ctx, obj); err != nil {
+	reconcile := func(ctx *Context, obj T) error {
+		children, err := handler(ctx, obj)
+		if err != nil || children == nil {
 			return err
 		}
-		for _, child := range ctx.plan.Children {
+
+		ctx.children = [][]byte{}
+		for _, child := range children {
 			plugin.mustFind(owns, child, "")
+			ctx.children = append(ctx.children, mustEncode(child))
 		}
 		return nil
 	}
@@ -169,7 +174,7 @@ func (c *controllerHandlers) describe(m *manifest) {
 	}
 
 	m.Kind = "controller"
-	m.World = "orlop:controller/controller@1.0.0"
+	m.World = "orlop:handler/controller@1.0.0"
 	m.Queries = plugin.queries()
 	m.Controller = struct {
 		Primaries []*primary `json:"primaries,omitempty"`
@@ -178,88 +183,82 @@ func (c *controllerHandlers) describe(m *manifest) {
 	}{c.primaries, owned, slices.Sorted(maps.Keys(c.timers))}
 }
 
+// item is the record `input`.
 type item struct {
-	Key struct {
-		resourceID
-		Namespace, Name string
-	}
-	Object     *json.RawMessage
-	Children   []Object
-	Finalizing bool
-	Answers    []answer
-	Attempt    int
-	Failure    *Failure
-	Memo       any
+	resource        resourceID
+	namespace, name string
+	now             time.Time
+	// object is nil for a timer.
+	object     []byte
+	children   []Object
+	finalizing bool
+	attempt    int
+	failure    *Failure
+	memo       any
 }
 
-func (c *controllerHandlers) serve(data []byte) ([]byte, error) {
-	var request struct {
-		Now   int64
-		Items []item
-	}
-	if err := decode(data, &request); err != nil {
-		return nil, fmt.Errorf("invalid request: %w", err)
-	}
-
-	plans := each(request.Items, func(it item) json.RawMessage {
-		encoded, err := json.Marshal(c.plan(it, time.UnixMilli(request.Now).UTC()))
-		if err != nil {
-			return mustEncode(plan{Error: "invalid children, status or memo: " + err.Error()})
-		}
-		return encoded
-	})
-	return mustEncode(Object{"plans": plans}), nil
+// outcome is the record of that name. Its objects are JSON.
+type outcome struct {
+	err          error
+	children     [][]byte
+	status       []byte
+	conditions   []condition
+	requeueAfter int64
+	memo         []byte
 }
 
-func (c *controllerHandlers) plan(it item, now time.Time) plan {
+func (c *controllerHandlers) run(it item, host steps) (result outcome) {
+	status := trackStatus(it.object)
 	ctx := &Context{
-		Reader:    Reader{it.Key.Namespace, now},
-		Children:  it.Children,
-		Status:    Object{},
+		Reader:    Reader{it.namespace, it.now},
+		Children:  it.children,
+		Status:    status.copy,
 		Memo:      Object{},
-		Attempt:   it.Attempt,
-		Failure:   it.Failure,
-		hasObject: it.Object != nil,
+		Attempt:   it.attempt,
+		Failure:   it.failure,
+		hasObject: it.object != nil,
+		round:     &round{host: host},
 	}
 	// An earlier revision of the plugin may have left any JSON.
-	if memo, ok := it.Memo.(map[string]any); ok {
+	if memo, ok := it.memo.(map[string]any); ok {
 		ctx.Memo = memo
 	}
 
-	p := c.find(it.Key.resourceID)
-	r := runRound(it.Answers, func() error { return c.dispatch(ctx, p, it) })
-	if r.query != nil {
-		return plan{Queries: []Object{r.query}}
-	}
-	if len(ctx.Status)+len(ctx.plan.Conditions) > 0 && (p == nil || !p.hasStatus) {
-		return plan{Error: "status and conditions require Reconcile(...).Status()"}
-	}
+	p := c.find(it.resource)
+	ctx.round.run(func() error { return c.dispatch(ctx, p, it) })
+	result = outcome{err: ctx.round.err, children: ctx.children, requeueAfter: ctx.requeueAfter}
 
-	result := ctx.plan
-	if r.err != nil {
-		result = plan{Error: errorText(r.err), Conditions: result.Conditions}
-	}
-	result.Status = ctx.Status
+	invalid := protect(func() error {
+		changed := status.patch(ctx.Status)
+		if len(changed)+len(ctx.conditions) > 0 && (p == nil || !p.hasStatus) {
+			return errors.New("status and conditions require Reconcile(...).Status()")
+		}
+		if result.conditions = ctx.conditions; len(changed) > 0 {
+			result.status = mustEncode(changed)
+		}
 
-	// After an error, the host keeps the previous memo unless the plan has one.
-	if len(ctx.Memo) > 0 {
-		result.Memo = ctx.Memo
-	} else if r.err != nil && it.Memo != nil {
-		result.Memo = Object{}
-	}
+		// After an error, the host keeps the previous memo unless the outcome has one.
+		if len(ctx.Memo) > 0 {
+			result.memo = mustEncode(ctx.Memo)
+		} else if result.err != nil && it.memo != nil {
+			result.memo = []byte("{}")
+		}
+		return nil
+	})
+	result.err = cmp.Or(invalid, result.err)
 	return result
 }
 
 func (c *controllerHandlers) dispatch(ctx *Context, p *primary, it item) error {
 	switch {
-	case p == nil && c.timers[it.Key.Name] != nil:
-		return c.timers[it.Key.Name](ctx, nil)
-	case p == nil || it.Object == nil:
+	case p == nil && c.timers[it.name] != nil:
+		return c.timers[it.name](ctx, nil)
+	case p == nil || it.object == nil:
 		return nil
-	case it.Finalizing && p.finalize != nil:
-		return p.finalize(ctx, *it.Object)
-	case !it.Finalizing && p.reconcile != nil:
-		return p.reconcile(ctx, *it.Object)
+	case it.finalizing && p.finalize != nil:
+		return p.finalize(ctx, it.object)
+	case !it.finalizing && p.reconcile != nil:
+		return p.reconcile(ctx, it.object)
 	}
 	return nil
 }

@@ -17,11 +17,6 @@ func exportInit(at, length uint32) unsafe.Pointer {
 //go:wasmexport orlop:types/lifecycle@1.0.0#self-test
 func exportSelfTest() unsafe.Pointer { return respondResult(nil, nil) }
 
-//go:wasmexport orlop:controller/reconciler@1.0.0#reconcile
-func exportReconcile(at, length uint32) unsafe.Pointer {
-	return respondResult(controller.serve(lift[byte](list{at, length})))
-}
-
 //go:wasmexport orlop:admission/plugin@1.0.0#mutate
 func exportMutate(at, length uint32) unsafe.Pointer { return admit("mutate", list{at, length}) }
 

@@ -15,6 +15,15 @@ import (
 var errNotDeterministic = errors.New("the handler is not deterministic: it made a different request when it ran again" +
 	" (the order of a map and math/rand differ between runs)")
 
+var errInterrupted = errors.New("the host has ended this run")
+
+// steps are what the host does at once for a controller's handler. Their results are JSON.
+type steps interface {
+	answer(kind string, query Object) ([]byte, error)
+	write(w write) ([]byte, error)
+	event(warning bool, reason, message string) error
+}
+
 type answer struct {
 	Query  Object          `json:"query"`
 	Result json.RawMessage `json:"result"`
@@ -33,6 +42,8 @@ func (unwind) Error() string { return "reads and requests must be made on the ha
 
 // round is one run of a handler. Afterwards, query or err tells why it did not finish.
 type round struct {
+	// host is nil in admission, where a query without an answer ends the round.
+	host    steps
 	answers []answer
 	query   Object
 	err     error
@@ -42,16 +53,29 @@ var current *round
 
 func runRound(answers []answer, handler func() error) *round {
 	r := &round{answers: answers}
+	r.run(handler)
+	return r
+}
+
+func (r *round) run(handler func() error) {
 	current = r
 	err := protect(handler)
 	current = nil
 
-	if r.query != nil {
+	if r.query != nil || r.err == errInterrupted {
 		output = outputBuffer{}
 	} else if r.err == nil {
 		r.err = err
 	}
-	return r
+}
+
+// check returns the error of a step, or ends the handler if the host has ended the run.
+func (r *round) check(err error) error {
+	if err == errInterrupted {
+		r.err = err
+		panic(unwind{})
+	}
+	return err
 }
 
 // ask decodes the result of a query, or ends the round if there is no answer yet.
@@ -63,6 +87,14 @@ func ask(kind string, fields Object, result any) error {
 	// The handler has recovered from an earlier unwind, or is running a deferred call.
 	if r.query != nil || r.err != nil {
 		panic(unwind{})
+	}
+
+	if r.host != nil {
+		found, err := r.host.answer(kind, ToObject(fields))
+		if err := r.check(err); err != nil {
+			return err
+		}
+		return decode(found, result)
 	}
 
 	query := ToObject(Object{kind: fields})
@@ -92,6 +124,8 @@ func protect(handler func() error) (err error) {
 	defer func() {
 		switch value := recover().(type) {
 		case nil, unwind:
+		case failedWrite:
+			err = value.error
 		default:
 			err = fmt.Errorf("panic: %.1000s%s", fmt.Sprint(value), authorsLine())
 		}

@@ -3,7 +3,7 @@
 from . import kinds
 from ._admission import AdmissionContext, User
 from ._controller import Context
-from ._errors import Error, QueryError
+from ._errors import APIError, Error, QueryError
 from ._https import Endpoint, HTTPError, Response
 from ._metrics import Counter, Gauge
 from ._nodes import Node, Taint
@@ -14,6 +14,7 @@ from ._scheduler import Pod, SchedulerContext
 from ._values import format_time, parse_duration, parse_quantity, parse_time
 
 __all__ = [
+    "APIError",
     "AdmissionContext",
     "Context",
     "Counter",

@@ -1,4 +1,4 @@
-"""Turns the calls of a controller's handler into a plan."""
+"""Runs a controller's handlers."""
 
 import json
 import math
@@ -7,33 +7,39 @@ from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
 from ._access import Access
-from ._errors import describe
+from ._errors import Error, describe
 from ._objects import Json, Object, Resource, compact, locate
+from ._output import printable
 from ._queries import Reader
-from ._rounds import Round
+from ._status import StatusTracker
+from ._steps import Run
 from ._values import to_json
 
 
 class Context(Reader):
-    """One reconciliation. Writes take effect after the handler has returned without an exception."""
+    """One run of a handler. A write takes effect at once, and returns the stored object or raises `APIError`."""
 
-    def __init__(self, access: Access, item: Json, now: int) -> None:
-        super().__init__(item["key"].get("namespace", ""), now)
-        self.children = [Object(child) for child in item.get("children") or []]
+    def __init__(self, access: Access, run: Run, item: Any, status: Json) -> None:
+        super().__init__(item.key.namespace, item.now)
+        self.children = [Object(json.loads(child)) for child in item.children]
         """The children that exist."""
-        self.status: Json = {}
-        """Fields to merge into the object's status. Requires `status=True`."""
-        self.memo: Json = item.get("memo") or {}
+        self.status = status
+        """The object's status. Changes are saved even if the handler then fails, and require `status=True`."""
+        self.memo: Json = json.loads(item.memo) if item.memo else {}
         """Kept until the next reconciliation of this object, but lost when the leader changes."""
-        self.attempt: int = item.get("attempt", 0)
+        self.attempt: int = item.attempt
         """The number of consecutive failures."""
-        self.failure: dict[str, str] | None = item.get("failure")
+        self.failure: dict[str, str] | None = None
         """The `op`, `resource`, `reason` and `message` of a write that failed in the last reconciliation."""
+        if last := item.failure:
+            self.failure = {"op": last.op, "resource": last.plural, "reason": last.reason, "message": last.message}
 
         self._access = access
-        self._has_object = bool(item.get("object"))
+        self._run = run
+        self._has_object = bool(item.object)
         self._conditions: dict[str, Json] = {}
-        self._plan: Json = {}
+        self._requeue_after: int | None = None
+        self._written: Object | None = None
 
     def child(self, resource: Resource, name: str, *, namespace: str = "") -> Object | None:
         """Returns an existing child."""
@@ -45,8 +51,12 @@ class Context(Reader):
         """Sets a status condition. None means `Unknown`. Requires `status=True`."""
         if isinstance(status, str):
             raise TypeError("a condition's status must be True, False or None")
-        text = "Unknown" if status is None else str(bool(status))
-        self._conditions[type] = {"type": type, "status": text, "reason": reason, "message": str(message)}
+        self._conditions[type] = {
+            "kind": printable(type),
+            "status": None if status is None else bool(status),
+            "reason": printable(reason),
+            "message": printable(message),
+        }
 
     def requeue(self, after: float | timedelta | datetime) -> None:
         """Reconciles again after some seconds, or at a time. The earliest of several calls applies."""
@@ -54,43 +64,46 @@ class Context(Reader):
             after = after - self.now
         seconds = after.total_seconds() if isinstance(after, timedelta) else after
         delay = max(1, math.ceil(seconds * 1000))
-        self._plan["afterMilliseconds"] = min(delay, self._plan.get("afterMilliseconds", delay))
+        self._requeue_after = min(delay, self._requeue_after or 1 << 53)
 
     def event(self, reason: str, message: str, *, warning: bool = False) -> None:
         """Records an Event about the object."""
         if not self._has_object:
             raise ValueError("a timer has no object to record an Event about")
-        event = {"type": "Warning" if warning else "Normal", "reason": reason, "message": str(message)}
-        self._plan.setdefault("writes", []).append({"op": "event", "event": event})
+        self._run.event(bool(warning), printable(reason), printable(message))
 
-    def apply(self, obj: Mapping[str, Any]) -> None:
+    def apply(self, obj: Mapping[str, Any]) -> Object:
         """Applies an object server-side without owning it. Requires `applies`."""
-        self._write("apply", self._access.find("applies", obj), obj, body=obj)
+        return self._write("APPLY", self._access.find("applies", obj), obj, obj)
 
-    def create(self, obj: Mapping[str, Any]) -> None:
+    def create(self, obj: Mapping[str, Any]) -> Object:
         """Creates an object without owning it, and never overwrites one. Requires `creates`."""
-        self._write("create", self._access.find("creates", obj), obj, name="", body=obj)
+        return self._write("CREATE", self._access.find("creates", obj), obj, obj)
 
-    def patch(self, obj: Mapping[str, Any], patch: Json, *, strategic: bool = False, subresource: str = "") -> None:
+    def patch(self, obj: Mapping[str, Any], patch: Json, *, strategic: bool = False, subresource: str = "") -> Object:
         """Sends a merge patch, in which None removes a field. Requires `patches`."""
         resource = self._access.find("patches", obj, subresource)
-        if patch:
-            self._write("patch", resource, obj, uid=Object(obj).uid, body=patch, strategicMerge=strategic)
+        if not patch:
+            self._written = Object(obj)
+            return self._written
+        verb = "STRATEGIC_MERGE_PATCH" if strategic else "MERGE_PATCH"
+        return self._write(verb, resource, obj, patch, Object(obj).uid)
 
     def delete(self, obj: Mapping[str, Any]) -> None:
         """Deletes an object and its dependents, if it exists. Requires `deletes`."""
         resource = self._access.find("deletes", obj)
-        self._write("delete", resource, obj, uid=Object(obj).uid, propagation="Background", ignore=["NotFound"])
+        self._run.delete(resource, self._target(resource, obj))
 
-    def _write(self, op: str, resource: Resource, obj: Mapping[str, Any], **fields: object) -> None:
-        target = Object(obj)
-        namespace = self._require_namespace(resource, target.namespace)
-        write = locate(resource, op=op, namespace=namespace, name=target.name, subresource=resource.subresource)
-        # The handler may change the body afterwards, for example in a loop over namespaces.
-        self._plan.setdefault("writes", []).append(json.loads(to_json(compact(write | fields))))
+    def _write(self, verb: str, resource: Resource, obj: Mapping[str, Any], body: object, uid: str = "") -> Object:
+        self._written = self._run.write(verb, resource, self._target(resource, obj), body, uid)
+        return self._written
+
+    def _target(self, resource: Resource, obj: Mapping[str, Any]) -> Object:
+        namespace = self._require_namespace(resource, Object(obj).namespace)
+        return Object(metadata={**obj.get("metadata", {}), "namespace": namespace})
 
 
-Reconcile = Callable[[Object, Context], Iterable[Mapping[str, Any]] | None]
+Reconcile = Callable[[Object, Context], Iterable[Mapping[str, Any]] | Object | None]
 Finalize = Callable[[Object, Context], None]
 Tick = Callable[[Context], None]
 
@@ -127,49 +140,58 @@ class Controller:
         owns = {owned.key: locate(owned, kind=owned.kind) for owned in self._access.resources["owns"]}
         return {
             "kind": "controller",
-            "world": "orlop:controller/controller@1.0.0",
+            "world": "orlop:handler/controller@1.0.0",
             "queries": self._access.queries(),
             "controller": compact({"primaries": primaries, "owns": [*owns.values()], "start": [*self.timers]}),
         }
 
-    def plan(self, item: Json, now: int) -> bytes:
-        key = item["key"]
-        primary = self._primaries.get((key.get("apiVersion"), key.get("resource")))
-        ctx = Context(self._access, item, now)
-        round = Round(item.get("answers") or [])
-        round.run(lambda: self._handle(primary, item, ctx))
-        if round.query:
-            return to_json({"queries": [round.query]})
+    def run(self, item: Any, steps: Any) -> Json:
+        """Takes the record `input`, and returns the fields of `outcome`."""
+        primary = self._primaries.get((item.key.api_version, item.key.plural))
+        obj = Object(json.loads(item.object)) if item.object else None
+        status = StatusTracker(obj and obj.get("status"))
+        run = Run(steps)
+        ctx = Context(self._access, run, item, status.copy)
 
-        status = compact({"status": ctx.status, "conditions": [*ctx._conditions.values()]})
-        plan = ({"error": round.error} if round.error else ctx._plan) | status
-        if status and not (primary and primary.status):
-            plan = {"error": "status and conditions require `status=True` in `reconcile`"}
+        outcome: Json = {"children": None, "status": None, "conditions": [], "memo": None}
+        run.run(lambda: outcome.update(children=self._handle(primary, item, obj, ctx)))
+        error = run.error
 
-        # After an error, the host keeps the previous memo unless the plan has one.
-        if ctx.memo or (round.error and item.get("memo") is not None):
-            plan["memo"] = ctx.memo
         try:
-            return to_json(plan)
-        except (TypeError, ValueError) as error:
-            return to_json({"error": f"invalid children, status or memo: {describe(error)}"})
+            changed = status.patch(ctx.status)
+            if (changed or ctx._conditions) and not (primary and primary.status):
+                raise Error("status and conditions require `status=True` in `reconcile`")
+            outcome["status"] = to_json(changed) if changed else None
+            outcome["conditions"] = [*ctx._conditions.values()]
 
-    def _handle(self, primary: Primary | None, item: Json, ctx: Context) -> None:
+            # After an error, the host keeps the previous memo unless the outcome has one.
+            if ctx.memo or (error and item.memo):
+                outcome["memo"] = to_json(ctx.memo)
+        except Error as invalid:
+            error = describe(invalid)
+        except (AttributeError, TypeError, ValueError) as invalid:
+            error = f"invalid status or memo: {describe(invalid)}"
+        return outcome | {"error": error or None, "requeue_after": ctx._requeue_after}
+
+    def _handle(self, primary: Primary | None, item: Any, obj: Object | None, ctx: Context) -> list[bytes] | None:
         if primary is None:
-            if timer := self.timers.get(item["key"]["name"]):
+            if timer := self.timers.get(item.key.name):
                 ctx.requeue(timer.interval)
                 timer.handler(ctx)
-            return
+            return None
 
-        handler = primary.finalize if item.get("finalizing") else primary.reconcile
-        if handler is None or not item.get("object"):
-            return
-        children = handler(Object(item["object"]), ctx)
-        if children is None or item.get("finalizing"):
-            return
+        handler = primary.finalize if item.finalizing else primary.reconcile
+        if handler is None or obj is None:
+            return None
 
-        if isinstance(children, Mapping | str) or not isinstance(children, Iterable):
+        # A handler may end with `return ctx.patch(...)`.
+        result = handler(obj, ctx)
+        if result is None or result is ctx._written or item.finalizing:
+            return None
+        if isinstance(result, Mapping | str) or not isinstance(result, Iterable):
             raise TypeError(f"{handler.__name__} must return a list of children or None")
-        ctx._plan["children"] = list(children)
-        for child in ctx._plan["children"]:
+
+        children: list[Any] = list(result)
+        for child in children:
             self._access.find("owns", child)
+        return [to_json(child) for child in children]

@@ -19,6 +19,17 @@ class QueryError(Error):
     """The host could not answer a query, or an endpoint's response is unusable."""
 
 
+class APIError(Error):
+    """The API server has rejected a write. `code` is 0 if no response arrived, and the write may then be stored."""
+
+    def __init__(self, code: int, reason: str, message: str) -> None:
+        super().__init__(message)
+        self.code = code
+        self.reason = reason
+        """Such as `AlreadyExists`, `Conflict`, `Forbidden` or `Invalid`."""
+        self.message = message
+
+
 def describe(error: BaseException) -> str:
     """Returns the message, with the innermost line of the author's code if the error is unexpected."""
     name = type(error).__name__

@@ -53,10 +53,8 @@ class Exports:
     def init(self, config: bytes) -> None:
         self._plugin._configure(json.loads(config))
 
-    def reconcile(self, request: bytes) -> bytes:
-        batch = json.loads(request)
-        plans = [self._plugin._as(Controller).plan(item, batch["now"]) for item in batch["items"]]
-        return b'{"plans":[' + b",".join(plans) + b"]}"
+    def reconcile(self, item: Any, steps: Any) -> Json:
+        return self._plugin._as(Controller).run(item, steps)
 
     def admit(self, phase: str, requests: list[Any]) -> list[Json]:
         return [self._plugin._as(Admission).verdict(phase, request) for request in requests]

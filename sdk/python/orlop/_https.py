@@ -23,7 +23,8 @@ class Response:
 
     @property
     def text(self) -> str:
-        return self.body.decode(errors="replace")
+        """Bytes that are not UTF-8 survive a round trip through `encode_data`."""
+        return self.body.decode(errors="surrogateescape")
 
     def json(self) -> Any:
         try:

@@ -14,9 +14,9 @@ _lines: list[tuple[int, str]] = []
 samples: list[tuple[str, list[str], float]] = []
 
 
-def printable(text: str) -> str:
+def printable(text: object) -> str:
     """Replaces lone surrogates, which cannot be passed to the host."""
-    return text.encode(errors="replace").decode()
+    return str(text).encode(errors="replace").decode()
 
 
 def log(level: int, message: str) -> None:

@@ -1,4 +1,4 @@
-"""Hides the rounds of a decision: a query returns its answer, or unwinds the handler to run it again later."""
+"""Hides the rounds of admission: a query returns its answer, or unwinds the handler to run it again later."""
 
 import os
 import random
@@ -10,7 +10,7 @@ from ._errors import QueryError, report
 from ._objects import Json
 
 
-class _Unwind(BaseException):
+class Unwind(BaseException):
     """Ends the round. `except Exception` does not catch it."""
 
 
@@ -23,6 +23,7 @@ class Round:
         self._answers = answers
         self.query: Json | None = None
         self.error = ""
+        self.is_interrupted = False
 
     def run(self, handler: Callable[[], None]) -> None:
         # The host derives these bytes from the decision's seed.
@@ -32,17 +33,17 @@ class Round:
         try:
             handler()
         except BaseException as error:
-            if not self.query and not self.error:
+            if not self.query and not self.error and not self.is_interrupted:
                 self.error = report(error)
         finally:
             Round.current = None
 
-        if self.query:
+        if self.query or self.is_interrupted:
             _output.discard()
 
     def ask(self, query: Json) -> Any:
         if self.query or self.error:
-            raise _Unwind
+            raise Unwind
 
         for position, answer in enumerate(self._answers):
             if answer["query"] != query:
@@ -58,7 +59,7 @@ class Round:
             self.error = "the handler is not deterministic: it made a different request when it ran again"
         else:
             self.query = query
-        raise _Unwind
+        raise Unwind
 
 
 def ask(kind: str, query: Json, *texts: object) -> Any:

@@ -1,11 +1,13 @@
-// Turns the calls of a controller's handler into a plan.
+// Runs a controller's handlers.
 
 import type { Access } from "./access";
-import { describe, synchronous } from "./errors";
+import { describe, PluginError, synchronous } from "./errors";
 import { type AnyResource, type ApiObject, locate, type Manifest, type Resource } from "./objects";
 import { Reader } from "./queries";
 import { run } from "./rounds";
-import { checkOptions, compact, type Json, parseDuration, snapshot, stringify } from "./values";
+import { StatusTracker } from "./status";
+import { encodeObject, type Steps, type Verb } from "./steps";
+import { checkOptions, compact, fromJson, type Json, parseDuration, toJson } from "./values";
 
 /** Milliseconds, or a duration such as `5m`. */
 export type Duration = number | string;
@@ -15,17 +17,18 @@ export const toMilliseconds = (duration: Duration) =>
 
 interface Draft {
   conditions: Map<string, Json>;
-  writes: Json[];
-  afterMilliseconds?: number;
-  children?: Manifest[];
+  requeueAfter?: number;
+  written?: ApiObject;
 }
 
-/** One reconciliation. Writes take effect after the handler has returned without an exception. */
+const text = (value: unknown) => String(value).toWellFormed();
+
+/** One run of a handler. A write takes effect at once, and returns the stored object or throws an `ApiError`. */
 export class Context extends Reader {
   /** The children that exist. */
   readonly children: ApiObject[];
-  /** Fields to merge into the object's status. Requires `status: true`. */
-  status: Json = {};
+  /** The object's status. Changes are saved even if the handler then fails, and require `status: true`. */
+  status: Json;
   /** Kept until the next reconciliation of this object, but lost when the leader changes. */
   memo: Json;
   /** The number of consecutive failures. */
@@ -35,15 +38,20 @@ export class Context extends Reader {
 
   constructor(
     private readonly access: Access,
+    private readonly steps: Steps,
     private readonly draft: Draft,
-    private readonly item: Json,
-    now: number,
+    private readonly input: Json,
+    status: Json,
   ) {
-    super(item.key.namespace ?? "", now);
-    this.children = item.children ?? [];
-    this.memo = item.memo ?? {};
-    this.attempt = item.attempt ?? 0;
-    this.failure = item.failure ?? undefined;
+    super(input.key.namespace, Number(input.now));
+    this.children = input.children.map(fromJson);
+    this.status = status;
+    this.memo = input.memo ? fromJson(input.memo) : {};
+    this.attempt = input.attempt;
+    if (input.failure) {
+      const { op, plural, reason, message } = input.failure;
+      this.failure = { op, resource: plural, reason, message };
+    }
   }
 
   /** Returns an existing child. */
@@ -58,12 +66,11 @@ export class Context extends Reader {
   /** Sets a status condition. `null` means `Unknown`. Requires `status: true`. */
   condition(type: string, status: boolean | null, reason: string, message = ""): void {
     if (typeof status === "string") throw new TypeError("a condition's status must be true, false or null");
-    const text = status ? "True" : "False";
     this.draft.conditions.set(type, {
-      type,
-      status: status === null ? "Unknown" : text,
-      reason,
-      message: String(message),
+      kind: text(type),
+      status: status === null ? null : Boolean(status),
+      reason: text(reason ?? ""),
+      message: text(message),
     });
   }
 
@@ -71,51 +78,52 @@ export class Context extends Reader {
   requeue(after: Duration | Date): void {
     const delay = after instanceof Date ? after.getTime() - this.now.getTime() : toMilliseconds(after);
     if (!Number.isFinite(delay)) throw new RangeError(`cannot requeue after ${after}`);
-    const earliest = this.draft.afterMilliseconds ?? Number.MAX_SAFE_INTEGER;
-    this.draft.afterMilliseconds = Math.min(Math.max(1, Math.ceil(delay)), earliest);
+    const earliest = this.draft.requeueAfter ?? Number.MAX_SAFE_INTEGER;
+    this.draft.requeueAfter = Math.min(Math.max(1, Math.ceil(delay)), earliest);
   }
 
   /** Records an Event about the object. */
   event(reason: string, message: string, options: { warning?: boolean } = {}): void {
     checkOptions(options, "warning");
-    if (!this.item.object) throw new Error("a timer has no object to record an Event about");
-    const event = { type: options.warning ? "Warning" : "Normal", reason, message: String(message) };
-    this.draft.writes.push({ op: "event", event });
+    if (!this.input.object) throw new Error("a timer has no object to record an Event about");
+    this.steps.event(Boolean(options.warning), text(reason), text(message));
   }
 
   /** Applies an object server-side without owning it. Requires `applies`. */
-  apply(obj: Manifest): void {
-    this.write(this.access.find("applies", obj), obj, { op: "apply", body: obj });
+  apply(obj: Manifest): ApiObject {
+    return this.write("apply", this.access.find("applies", obj), obj, obj);
   }
 
   /** Creates an object without owning it, and never overwrites one. Requires `creates`. */
-  create(obj: Manifest): void {
-    this.write(this.access.find("creates", obj), obj, { op: "create", name: "", body: obj });
+  create(obj: Manifest): ApiObject {
+    return this.write("create", this.access.find("creates", obj), obj, obj);
   }
 
   /** Sends a merge patch, in which `null` removes a field. Requires `patches`. */
-  patch(obj: Manifest, patch: Json, options: { strategic?: boolean; subresource?: string } = {}): void {
+  patch(obj: Manifest, patch: Json, options: { strategic?: boolean; subresource?: string } = {}): ApiObject {
     checkOptions(options, "strategic", "subresource");
     const resource = this.access.find("patches", obj, options.subresource);
-    if (Object.keys(patch).length === 0) return;
-    this.write(resource, obj, { op: "patch", uid: obj.metadata.uid, body: patch, strategicMerge: options.strategic });
+    if (Object.keys(patch).length === 0) return (this.draft.written = obj as ApiObject);
+    const verb = options.strategic ? "strategic-merge-patch" : "merge-patch";
+    return this.write(verb, resource, obj, patch, obj.metadata.uid);
   }
 
   /** Deletes an object and its dependents, if it exists. Requires `deletes`. */
   delete(obj: Manifest): void {
-    const fields = { op: "delete", uid: obj.metadata.uid, propagation: "Background", ignore: ["NotFound"] };
-    this.write(this.access.find("deletes", obj), obj, fields);
+    const resource = this.access.find("deletes", obj);
+    this.steps.delete(resource, this.locate(resource, obj));
   }
 
-  private write(resource: AnyResource, { metadata }: Manifest, fields: Json): void {
-    const namespace = this.requireNamespace(resource, metadata.namespace);
-    const write = locate(resource, { namespace, name: metadata.name, subresource: resource.subresource, ...fields });
-    // The handler may change the body afterwards, for example in a loop over namespaces.
-    this.draft.writes.push(snapshot(compact(write)));
+  private write(verb: Verb, resource: AnyResource, obj: Manifest, body: Json, uid?: string): ApiObject {
+    return (this.draft.written = this.steps.write(verb, resource, this.locate(resource, obj), body, uid));
+  }
+
+  private locate(resource: AnyResource, { metadata }: Manifest): Manifest["metadata"] {
+    return { ...metadata, namespace: this.requireNamespace(resource, metadata.namespace) };
   }
 }
 
-export type Reconcile<T> = (obj: ApiObject<T>, ctx: Context) => Iterable<Manifest> | void;
+export type Reconcile<T> = (obj: ApiObject<T>, ctx: Context) => Iterable<Manifest> | ApiObject | void;
 export type Finalize<T> = (obj: ApiObject<T>, ctx: Context) => void;
 export type Tick = (ctx: Context) => void;
 
@@ -147,54 +155,59 @@ export class Controller {
     const owns = new Map(this.access.resources.owns.map((owned) => [owned.key, locate(owned, { kind: owned.kind })]));
     return {
       kind: "controller",
-      world: "orlop:controller/controller@1.0.0",
+      world: "orlop:handler/controller@1.0.0",
       queries: this.access.queries(),
       controller: compact({ primaries, owns: [...owns.values()], start: [...this.timers.keys()] }),
     };
   }
 
-  /** Returns the plan as JSON. */
-  plan(item: Json, now: number): string {
-    const primary = this.primaries.get(`${item.key.apiVersion}/${item.key.resource}`);
-    const draft: Draft = { conditions: new Map(), writes: [] };
-    const ctx = new Context(this.access, draft, item, now);
-    const { query, error } = run(item.answers, () => {
-      draft.children = this.handle(primary, item, ctx);
+  /** Takes the record `input`, and returns `outcome`. */
+  run(input: Json, steps: Steps): Json {
+    const primary = this.primaries.get(`${input.key.apiVersion}/${input.key.plural}`);
+    const obj = input.object ? fromJson(input.object) : undefined;
+    const status = new StatusTracker(obj?.status);
+    const draft: Draft = { conditions: new Map() };
+    const ctx = new Context(this.access, steps, draft, input, status.copy);
+
+    const outcome: Json = { children: null, status: null, conditions: [], memo: null };
+    let { error } = run(steps, () => {
+      outcome.children = this.handle(primary, input, obj, ctx, draft)?.map(encodeObject) ?? null;
     });
-    if (query) return stringify({ queries: [query] });
 
-    const { conditions, ...effects } = draft;
-    const status = compact({ status: ctx.status, conditions: [...conditions.values()] });
-    let plan = { ...(error ? { error } : effects), ...status };
-    if (Object.keys(status).length && !primary?.status) {
-      plan = { error: "status and conditions require `status: true` in `reconcile`" };
-    }
-
-    // After an error, the host keeps the previous memo unless the plan has one.
-    const memo = error && item.memo ? { memo: ctx.memo } : compact({ memo: ctx.memo });
     try {
-      return stringify({ ...plan, ...memo });
-    } catch (error) {
-      return stringify({ error: `invalid children, status or memo: ${describe(error)}` });
+      const changed = status.patch(ctx.status);
+      const isChanged = Object.keys(changed).length > 0;
+      if ((isChanged || draft.conditions.size) && !primary?.status) {
+        throw new PluginError("status and conditions require `status: true` in `reconcile`");
+      }
+      outcome.status = isChanged ? toJson(changed) : null;
+      outcome.conditions = [...draft.conditions.values()];
+
+      // After an error, the host keeps the previous memo unless the outcome has one.
+      if (compact({ memo: ctx.memo }).memo || (error && input.memo)) outcome.memo = toJson(ctx.memo ?? {});
+    } catch (invalid) {
+      error = invalid instanceof PluginError ? invalid.message : `invalid status or memo: ${describe(invalid)}`;
     }
+    return { ...outcome, error: error ?? null, requeueAfter: draft.requeueAfter ?? null };
   }
 
-  private handle(primary: Primary | undefined, item: Json, ctx: Context): Manifest[] | undefined {
-    const timer = !primary && this.timers.get(item.key.name);
+  private handle(primary: Primary | undefined, input: Json, obj: any, ctx: Context, draft: Draft) {
+    const timer = !primary && this.timers.get(input.key.name);
     if (timer) {
       ctx.requeue(timer.interval);
       synchronous(timer.handler(ctx));
     }
-    if (!primary || !item.object) return;
+    if (!primary || !obj) return;
 
-    const handler = item.finalizing ? primary.finalize : primary.reconcile;
-    const result = synchronous(handler?.(item.object, ctx));
-    if (result === undefined || result === null || item.finalizing) return;
+    // A handler may end with `return ctx.patch(...)`.
+    const handler = input.finalizing ? primary.finalize : primary.reconcile;
+    const result: unknown = synchronous(handler?.(obj, ctx));
+    if (result === undefined || result === null || result === draft.written || input.finalizing) return;
     if (typeof result !== "object" || !(Symbol.iterator in result)) {
       throw new TypeError("a reconcile handler must return an array of children or nothing");
     }
 
-    const children = [...result];
+    const children = [...(result as Iterable<Manifest>)];
     for (const child of children) this.access.find("owns", child);
     return children;
   }

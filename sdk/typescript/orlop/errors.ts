@@ -6,6 +6,18 @@ export class PluginError extends Error {}
 /** The host could not answer a query, or an endpoint's response is unusable. */
 export class QueryError extends PluginError {}
 
+/** The API server has rejected a write. `code` is 0 if no response arrived, and the write may then be stored. */
+export class ApiError extends PluginError {
+  constructor(
+    readonly code: number,
+    /** Such as `AlreadyExists`, `Conflict`, `Forbidden` or `Invalid`. */
+    readonly reason: string,
+    message: string,
+  ) {
+    super(message);
+  }
+}
+
 export const NOT_ASYNC =
   "a handler cannot be async: remove `async` and `await`, because reads and requests return their results directly";
 

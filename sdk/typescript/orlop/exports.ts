@@ -7,10 +7,11 @@ import type { Delta } from "./nodes";
 import { emit, type Host, installConsole } from "./output";
 import { Plugin } from "./plugin";
 import { type Change, Scheduler } from "./scheduler";
-import { fromJson, type Json, mapValues, stringify, toBytes } from "./values";
+import { type HostSteps, Steps } from "./steps";
+import { fromJson, type Json, mapValues, stringify } from "./values";
 
 /** `evaluate` runs the author's module. It is deferred, so that its errors are reported with their place. */
-export function start(evaluate: () => Json, host: Host, places: string[]) {
+export function start(evaluate: () => Json, host: Host & { steps: HostSteps }, places: string[]) {
   setPlaces(places);
   installConsole();
 
@@ -24,10 +25,7 @@ export function start(evaluate: () => Json, host: Host, places: string[]) {
     describe: () => stringify(plugin.manifest()),
     init: (config: Uint8Array) => plugin.configure(fromJson(config)),
 
-    reconcile(request: Uint8Array) {
-      const { items, now } = fromJson(request);
-      return toBytes(`{"plans":[${items.map((item: Json) => plugin.as(Controller).plan(item, now)).join(",")}]}`);
-    },
+    reconcile: (input: Json) => plugin.as(Controller).run(input, new Steps(host.steps)),
 
     mutate: (requests: Request[]) => requests.map((request) => plugin.as(Admission).verdict("mutate", request)),
     validate: (requests: Request[]) => requests.map((request) => plugin.as(Admission).verdict("validate", request)),

@@ -36,7 +36,7 @@ export class Response {
 
   json<T = any>(): T {
     try {
-      return JSON.parse(this.text());
+      return JSON.parse(new TextDecoder("utf-8", { fatal: true }).decode(this.body));
     } catch {
       throw new QueryError(`${this.request}: the response is not valid JSON`);
     }

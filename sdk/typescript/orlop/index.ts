@@ -2,7 +2,7 @@
 
 export type { AdmissionContext, Operation, User } from "./admission";
 export type { Context } from "./controller";
-export { PluginError, QueryError } from "./errors";
+export { ApiError, PluginError, QueryError } from "./errors";
 export { type Endpoint, HttpError, type RequestOptions, type Response } from "./https";
 export * as kinds from "./kinds";
 export type { Node, Taint } from "./nodes";

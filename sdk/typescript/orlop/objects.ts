@@ -110,7 +110,7 @@ export function formatSelector(labels: Selector = ""): string {
     .join(",");
 }
 
-/** Decodes a Secret's `data` as UTF-8. For binary data, use `Uint8Array.fromBase64`. */
+/** Decodes a Secret's `data`. Bytes that are not UTF-8 survive a round trip through `encodeData`. */
 export function decodeData(secret: Json): Record<string, string> {
   return mapValues(secret.data ?? {}, (value: string) => toText(Uint8Array.fromBase64(value)));
 }

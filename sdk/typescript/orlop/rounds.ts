@@ -1,8 +1,10 @@
-// Hides the rounds of a decision: a query returns its answer, or unwinds the handler to run it again later.
+// Runs a handler. The host answers a controller's queries at once. In admission, a query without an answer unwinds the
+// handler, which runs again in the next round.
 
 import { QueryError, report } from "./errors";
 import { discard } from "./output";
 import { isEqual } from "./patch";
+import type { Steps } from "./steps";
 import { type Json, snapshot } from "./values";
 
 export interface Answer {
@@ -13,7 +15,8 @@ export interface Answer {
 
 /** One run of a handler. `query` or `error` tells why it did not finish. */
 interface Round {
-  answers: Answer[];
+  answers: Answer[] | Steps;
+  isInterrupted?: boolean;
   query?: Json;
   error?: string;
 }
@@ -22,19 +25,25 @@ const UNWIND = new Error("the handler will run again when the host has answered"
 
 let current: Round | undefined;
 
-export function run(answers: Answer[] | undefined, handler: () => void): Round {
+export function run(answers: Answer[] | Steps | undefined, handler: () => void): Round {
   const round: Round = { answers: answers ?? [] };
   current = round;
   try {
     handler();
   } catch (error) {
-    if (!round.query) round.error ??= report(error);
+    if (!round.query && !round.isInterrupted) round.error ??= report(error);
   } finally {
     current = undefined;
   }
 
-  if (round.query) discard();
+  if (round.query || round.isInterrupted) discard();
   return round;
+}
+
+/** Notes that the host has ended the run, and returns the error that unwinds the handler. */
+export function interrupt(): Error {
+  if (current) current.isInterrupted = true;
+  return UNWIND;
 }
 
 /** Returns the result of a query. `texts` are the author's arguments that the host accepts only as strings. */
@@ -47,6 +56,8 @@ export function ask(query: Json, ...texts: unknown[]): any {
 
   const { answers } = current;
   const wanted = snapshot(query);
+  if (!Array.isArray(answers)) return answers.answer(wanted);
+
   const answer = answers.find((answer) => isEqual(answer.query, wanted));
   if (answer) {
     if (query.https) answers.splice(answers.indexOf(answer), 1);

@@ -51,9 +51,26 @@ export function sha256(data: string | Uint8Array): string {
   return sha2.sha256(toBytes(data)).toHex();
 }
 
-export const toBytes = (data: string | Uint8Array) =>
-  typeof data === "string" ? new TextEncoder().encode(data) : data;
-export const toText = (bytes: Uint8Array) => new TextDecoder().decode(bytes);
+/** As in Python's `surrogateescape`, the lone surrogates U+DC80 to U+DCFF stand for bytes that are not UTF-8. */
+const ESCAPED_BYTE = /([\udc80-\udcff])/u;
+
+export function toBytes(data: string | Uint8Array): Uint8Array {
+  if (typeof data !== "string") return data;
+  if (data.isWellFormed()) return new TextEncoder().encode(data);
+
+  const encode = (part: string, i: number) => (i % 2 ? [part.charCodeAt(0) & 0xff] : [...new TextEncoder().encode(part)]);
+  return Uint8Array.from(data.split(ESCAPED_BYTE).flatMap(encode));
+}
+
+/** `toBytes` restores the exact bytes. */
+export function toText(bytes: Uint8Array): string {
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(bytes);
+  } catch {
+    return Array.from(bytes, (byte) => String.fromCharCode(byte < 0x80 ? byte : 0xdc00 + byte)).join("");
+  }
+}
+
 export const fromJson = (bytes: Uint8Array) => JSON.parse(toText(bytes));
 
 /** Replaces lone surrogates, which `slice` can produce, because the host would reject the whole response. */

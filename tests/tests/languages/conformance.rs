@@ -72,7 +72,7 @@ fn check_kind(language: &str, kind: &str, source: &str) -> Result<()> {
     ensure!(tested.success, "{}{}", tested.stdout, tested.stderr);
     if kind == "controller" {
         let lines = tested.stderr.matches("publishing www").count();
-        ensure!(lines == 6, "six decisions log once each, whatever their rounds:\n{}", tested.stderr);
+        ensure!(lines == 6, "six runs log once each:\n{}", tested.stderr);
     }
 
     if kind != "scheduler" {

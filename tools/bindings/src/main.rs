@@ -4,6 +4,7 @@
 //! WebAssembly and WIT, which every plugin author and every plugin build would have to compile.
 //! `cargo xtask bindings` runs this tool and records a digest of the interfaces; `cargo xtask verify` detects changes.
 
+mod golang;
 mod rego;
 
 use anyhow::{Context, Result, bail};
@@ -52,11 +53,18 @@ const SDK: &[Part] = &[
     },
 ];
 
-const HANDLERS: &[Part] = &[Part {
-    module: "extensions",
-    package: "extensions",
-    items: &["import orlop:extensions/metrics@1.0.0", "export orlop:extensions/description@1.0.0"],
-}];
+const HANDLERS: &[Part] = &[
+    Part {
+        module: "extensions",
+        package: "extensions",
+        items: &["import orlop:extensions/metrics@1.0.0", "export orlop:extensions/description@1.0.0"],
+    },
+    Part {
+        module: "steps",
+        package: "handler",
+        items: &["import orlop:handler/steps@1.0.0", "export orlop:handler/handler@1.0.0"],
+    },
+];
 
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -70,6 +78,7 @@ fn main() -> Result<()> {
             fs::write(&file, text).with_context(|| format!("cannot write {}", file.display()))?;
         }
     }
+    golang::write(Path::new(wit))?;
     rego::write(Path::new(wit))
 }
 

@@ -4,7 +4,7 @@ now: 1798848000000
 https:
   - {url: /directory, json: {newNonce: /nonce, newAccount: /accounts, newOrder: /orders}}
   - {method: HEAD, url: /nonce, headers: {replay-nonce: first}}
-  - {method: POST, url: /accounts, headers: {replay-nonce: second, location: /accounts/1}}
+  - {method: POST, url: /accounts, repeatable: true, headers: {replay-nonce: second, location: /accounts/1}}
 requests:
   - title: a pending challenge becomes a Record
     object: &certificate
@@ -22,14 +22,15 @@ requests:
           account.key: LS0tLS1CRUdJTiBFQyBQUklWQVRFIEtFWS0tLS0tCk1IY0NBUUVFSU5nci92cVZCQWNkY0JQUVMwMVJRdUlsbFk5eW9wNHFnRHF1M3JhV3ozQnFvQW9HQ0NxR1NNNDkKQXdFSG9VUURRZ0FFckxvMXY3L2xVZWpHb2R5NVA1T2dMcjZMQk5Kb0VyNGJobFhFYXpHRXFrS1dZWTlyb3NjMwpyYkZSTEtxRlVrQlUyRjVld0hIWGZYaVBHY2NUcHdkN1hRPT0KLS0tLS1FTkQgRUMgUFJJVkFURSBLRVktLS0tLQo=
           next.key: LS0tLS1CRUdJTiBFQyBQUklWQVRFIEtFWS0tLS0tCk1IY0NBUUVFSU42eXNvbVJBUnY3QUdPRVJYVHB5Yk8ybzc4WVA0QUZ3dzl0QytFSlI5RHZvQW9HQ0NxR1NNNDkKQXdFSG9VUURRZ0FFeE5zNWRNMEJXaVVqK0dtMnk5MllkYUM0emFFaS9xY1dSRzBjaVViK0ZYS2xCcUlBZDlhdQpIZm5ZVjlRZ3dlL3RHallkL0ZtOFpRUHZPZkllR2FLU3NRPT0KLS0tLS1FTkQgRUMgUFJJVkFURSBLRVktLS0tLQo=
     https:
-      - {method: POST, url: /orders/1, json: {status: pending, authorizations: [/authz/1]}}
+      - {method: POST, url: /orders/1, repeatable: true, json: {status: pending, authorizations: [/authz/1]}}
       - method: POST
         url: /authz/1
+        repeatable: true
         json: {identifier: {value: www.shop.apps.example.org}, challenges: [{type: dns-01, status: pending, token: abc}]}
   - title: an invalid order is retried later
     object: *certificate
     children: *keys
-    https: [{method: POST, url: /orders/1, json: {status: invalid}}]
+    https: [{method: POST, url: /orders/1, repeatable: true, json: {status: invalid}}]
   - title: an invalid response changes no children
     object: *certificate
     children: *keys

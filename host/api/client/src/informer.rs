@@ -58,12 +58,23 @@ struct State {
     changes: u64,
 }
 
+/// Whether an informer follows the changes of its resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// See [`Cache::relist`].
+    Outdated,
+    Listing,
+    Current,
+    Interrupted,
+}
+
 /// Read side of an informer; cheap to clone.
 #[derive(Clone)]
 pub struct Cache {
     state: Arc<RwLock<State>>,
     index_fns: Arc<Vec<(&'static str, IndexFn)>>,
     revision: watch::Receiver<u64>,
+    phase: watch::Sender<Phase>,
 }
 
 /// Keeps a [`Cache`] current. Build it, add indexes and handlers, then [`Informer::run`] it.
@@ -126,8 +137,12 @@ impl Informer {
             resource_version: 0,
             changes: 0,
         };
-        let cache =
-            Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::new(self.index_fns), revision };
+        let cache = Cache {
+            state: Arc::new(RwLock::new(state)),
+            index_fns: Arc::new(self.index_fns),
+            revision,
+            phase: watch::Sender::new(Phase::Listing),
+        };
         let writer = Writer { cache: cache.clone(), handlers: self.handlers, revision: revision_tx };
         let reflector = Reflector::new(self.client, self.gvr, self.options, self.hints, writer);
         // Boxed, so that it is compiled once, in this crate.
@@ -181,7 +196,15 @@ impl Writer {
         self.revision.send_replace(revision);
     }
 
-    async fn replace(&self, items: Vec<Arc<Object>>, revision: u64) {
+    /// A request to list again stays until the reflector takes it.
+    fn enter(&self, phase: Phase) {
+        self.cache.phase.send_if_modified(|current| {
+            *current != Phase::Outdated && std::mem::replace(current, phase) != phase
+        });
+    }
+
+    /// With `compares_content`, an object can change without a new resourceVersion.
+    async fn replace(&self, items: Vec<Arc<Object>>, revision: u64, compares_content: bool) {
         let fresh: HashSet<Key> = items.iter().map(|o| key_of(o)).collect();
         let gone: Vec<Key> =
             self.cache.state.read().objects.keys().filter(|k| !fresh.contains(*k)).cloned().collect();
@@ -192,8 +215,12 @@ impl Writer {
             // This takes seconds in a large cluster, and the same threads must keep renewing Leases.
             tokio::task::coop::consume_budget().await;
             let key = key_of(&object);
-            let known = self.cache.state.read().objects.get(&key).map(|o| o.meta().resource_version);
-            if known != Some(object.meta().resource_version) {
+            let known = self.cache.state.read().objects.get(&key).cloned();
+            let is_known = known.is_some_and(|known| {
+                known.meta().resource_version == object.meta().resource_version
+                    && (!compares_content || has_same_content(&known, &object))
+            });
+            if !is_known {
                 self.change(key, Some(object));
             }
         }
@@ -201,7 +228,26 @@ impl Writer {
     }
 }
 
+/// Whether two objects are equal, however their JSON is formatted.
+#[must_use]
+pub fn has_same_content(a: &Object, b: &Object) -> bool {
+    a.bytes() == b.bytes() || a.to_value() == b.to_value()
+}
+
 impl Cache {
+    /// Makes the informer list its objects again, because they may have changed without events. A new default in a CRD
+    /// does that.
+    pub fn relist(&self) {
+        self.phase.send_replace(Phase::Outdated);
+    }
+
+    /// Waits until the informer has listed its objects and has an open watch. Its events may still be in flight.
+    /// Cancel-safe.
+    pub async fn watching(&self) {
+        // This cannot fail, because `self` has a sender.
+        let _ = self.phase.subscribe().wait_for(|phase| *phase == Phase::Current).await;
+    }
+
     /// One object, as last seen.
     #[must_use]
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<Object>> {
@@ -277,11 +323,12 @@ mod tests {
     async fn a_long_list_yields_to_other_tasks() {
         let (on_change, revision) = watch::channel(0);
         let state = State { objects: HashMap::new(), indexes: Vec::new(), resource_version: 0, changes: 0 };
-        let cache = Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::default(), revision };
+        let phase = watch::Sender::new(Phase::Listing);
+        let cache = Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::default(), revision, phase };
         let writer = Writer { cache: cache.clone(), handlers: Vec::new(), revision: on_change };
         let meta = |at: u32| ObjectMeta { name: at.to_string().into(), ..ObjectMeta::default() };
         let objects = (0..5_000).map(|at| Arc::new(Object::from_parts("{}".into(), meta(at)))).collect();
-        let taking = tokio::spawn(async move { writer.replace(objects, 7).await });
+        let taking = tokio::spawn(async move { writer.replace(objects, 7, false).await });
         while cache.is_empty() {
             tokio::task::yield_now().await;
         }

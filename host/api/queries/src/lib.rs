@@ -1,9 +1,11 @@
 //! The queries that controllers and admission plugins return to the host, and their answers.
 //!
-//! A plugin never waits. It returns queries instead of a decision, and is called again with the same input and all answers
-//! so far. Each such call is a *round*. `docs/reference/queries.md` specifies the JSON.
+//! A handler makes them as [`steps`]. Other plugins return queries instead of a decision, and are called again with the same
+//! input and all answers so far. Each such call is a *round*. `docs/reference/queries.md` specifies the JSON.
 
 #![forbid(unsafe_code)]
+
+pub mod steps;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -87,7 +87,9 @@ impl Writer {
         metadata::resolve_namespace(row, &mut object, target.namespace)?;
         let generated = target.name.is_empty() && metadata::text(&object, "name").is_empty();
         metadata::resolve_name(&mut object, target.name)?;
-        let has_version = !matches!(metadata::text(&object, "resourceVersion"), "" | "0");
+        // As upstream, an apply that creates its object ignores the resourceVersion.
+        let has_version = matches!(kind, WriteKind::Update)
+            && !matches!(metadata::text(&object, "resourceVersion"), "" | "0");
         metadata::fill_for_create(cx, &mut object, row.strategy.generation_rule() == GenerationRule::Spec)?;
         let name = metadata::text(&object, "name").to_owned();
         let named = Target { name: &name, ..*target };

@@ -36,6 +36,34 @@ const DISPOSABLE: &[(&str, &[&str])] = &[
     ("scheduling.k8s.io", &["PodGroup", "Workload"]),
 ];
 
+/// The API groups in which no kind stores data.
+const GROUPS_WITHOUT_DATA: [&str; 13] = [
+    "admissionregistration.k8s.io",
+    "apps",
+    "autoscaling",
+    "batch",
+    "certificates.k8s.io",
+    "flowcontrol.apiserver.k8s.io",
+    "gateway.networking.k8s.io",
+    "networking.k8s.io",
+    "node.k8s.io",
+    "policy",
+    "resource.k8s.io",
+    "scheduling.k8s.io",
+    "storage.k8s.io",
+];
+
+/// Whether objects of this kind store data. `None` if that is unknown, as for most custom resources.
+#[must_use]
+pub fn stores_data(group: &str, kind: &str) -> Option<bool> {
+    match (group, kind) {
+        ("", "Secret" | "PersistentVolumeClaim" | "PersistentVolume" | "Namespace")
+        | ("apiextensions.k8s.io" | "snapshot.storage.k8s.io", _) => Some(true),
+        ("", "LimitRange" | "ResourceQuota") => Some(false),
+        _ => (is_disposable(group, kind) || GROUPS_WITHOUT_DATA.contains(&group)).then_some(false),
+    }
+}
+
 /// Whether objects of this kind can be pruned without an opt-in.
 #[must_use]
 pub fn is_disposable(group: &str, kind: &str) -> bool {

@@ -12,6 +12,7 @@ mod author;
 mod cluster;
 mod delete;
 mod endpoints;
+mod faults;
 pub(super) mod finalizers;
 mod inspect;
 mod list;
@@ -136,9 +137,12 @@ pub(crate) struct NewArgs {
     /// Start from a copy of an example instead of a template
     #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples()))]
     example: Option<String>,
-    /// Programming language: python, typescript, js, go, rust-handlers, rust, c, or rego for admission; cloud plugins and planners have a template only in rust
+    /// Programming language: rust, python, typescript, js, go, c, or rego for admission; cloud plugins and planners have a template only in rust
     #[arg(long, value_name = "LANGUAGE", default_value = "rust")]
     lang: String,
+    /// In Rust, write the manifest and the plugin interface yourself instead of handlers; C has no other way
+    #[arg(long, conflicts_with = "example")]
+    raw: bool,
     /// Directory in which to create the project
     #[arg(long = "in", value_name = "DIR", default_value = ".")]
     parent: PathBuf,
@@ -185,6 +189,9 @@ pub(crate) struct TestArgs {
     /// Print the plugin's log
     #[arg(long)]
     log: bool,
+    /// Run a controller against a real API server instead, with a crash, a lost response, an error, a conflict or a stale read at each of its steps in turn
+    #[arg(long, conflicts_with = "update")]
+    faults: bool,
 }
 
 #[derive(Args, Debug)]

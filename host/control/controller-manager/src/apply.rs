@@ -6,7 +6,6 @@
 
 use crate::cache::Caches;
 use crate::declaration::Grant;
-use crate::lag::LagCheck;
 use crate::paths;
 use crate::plan::{Event, Failure, Op, PlannedWrite, Reference, ignored, times};
 use orlop_apimachinery::patch::merge_patch;
@@ -15,6 +14,7 @@ use orlop_client::{
     ApiClient, ApiError, DeleteOptions, EventRecorder, Fence, Leader, ListOptions, Occurrence, PatchType,
     ResourceRef, WriteOptions,
 };
+use orlop_queries::steps;
 use serde_json::json;
 use std::borrow::Cow;
 use std::sync::Arc;
@@ -59,7 +59,6 @@ pub(crate) struct Applier {
     tenure: WriteGuard,
     manager: String,
     permits: Semaphore,
-    lag: LagCheck,
 }
 
 /// The result of applying a plan.
@@ -83,7 +82,6 @@ impl Applier {
         caches: Arc<Caches>,
         tenure: WriteGuard,
         manager: String,
-        lag: LagCheck,
     ) -> Self {
         Self {
             client,
@@ -93,7 +91,6 @@ impl Applier {
             tenure,
             manager,
             permits: Semaphore::new(MAX_CONCURRENT_WRITES),
-            lag,
         }
     }
 
@@ -242,19 +239,13 @@ impl Applier {
         verbs: impl IntoIterator<Item = &'static str>,
         at: ResourceRef<'_>,
     ) -> Result<Option<SemaphorePermit<'_>>, Status> {
-        let mut deletes = at.subresource == "eviction";
         for verb in verbs {
-            deletes |= matches!(verb, "delete" | "deletecollection");
             if !self.grants.iter().any(|g| g.allows(verb, &at.gvr.group, &at.gvr.resource, at.subresource)) {
                 let part = if at.subresource.is_empty() { "it" } else { "its " };
                 let why =
                     format!("the plugin {} has no grant to {verb} {part}{}", self.manager, at.subresource);
                 return Err(Status::forbidden(at.gvr, at.name, &why));
             }
-        }
-
-        if deletes && self.caches.is_remote {
-            Box::pin(self.lag.check(&self.caches)).await?;
         }
 
         let permit = self.permits.acquire().await.ok();
@@ -325,11 +316,15 @@ impl Applier {
 
     /// Records a Warning Event.
     pub(crate) fn warn(&self, about: Option<&Object>, reason: &str, message: String) {
+        self.event(about, steps::Event { kind: "Warning".to_owned(), reason: reason.to_owned(), message });
+    }
+
+    pub(crate) fn event(&self, about: Option<&Object>, steps::Event { kind, reason, message }: steps::Event) {
         let Some(about) = about else { return };
         self.events.record(Occurrence {
             about: reference_to(about),
-            kind: "Warning".to_owned(),
-            reason: reason.to_owned(),
+            kind,
+            reason,
             message,
             at: jiff::Timestamp::now(),
             ..Occurrence::default()

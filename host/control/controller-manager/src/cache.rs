@@ -4,18 +4,16 @@
 //! it, because the informer advances only after its handlers ran.
 
 use crate::counts::{Group, OwnedCounts};
-use crate::declaration::Declaration;
 use crate::desired::ownership;
 use crate::names::{self, Name};
 use crate::paths;
 use crate::read_view::index_values;
 use crate::served::Served;
-use crate::watch_health::WatchHealth;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
 use orlop_client::informer::Key as ObjectKey;
-use orlop_client::{ApiClient, ApiError, ApiResource, Cache, Delta, Informer, ListOptions};
+use orlop_client::{ApiClient, ApiResource, Cache, Delta, Informer, ListOptions};
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 use std::borrow::{Borrow, Cow};
@@ -174,7 +172,6 @@ pub(crate) struct Shared {
     pub(crate) gvr: Gvr,
     pub(crate) cache: Cache,
     hub: Arc<Hub>,
-    health: WatchHealth,
     /// Stops the informer.
     cancel: CancellationToken,
 }
@@ -417,7 +414,7 @@ pub(crate) struct Caches {
     pub(crate) client: Arc<dyn ApiClient>,
     /// See [`crate::ManagerOptions::has_external_garbage_collector`].
     pub(crate) has_external_garbage_collector: bool,
-    /// Whether watches go over the network, and need a [`WatchHealth`].
+    /// Whether watches go over the network.
     pub(crate) is_remote: bool,
     /// By UID, when a child was found to own a protected object, and that object's resource.
     pub(crate) retained: Mutex<Recent<String, (Instant, String)>>,
@@ -471,43 +468,14 @@ impl Caches {
         }
         let hub = Arc::new(Hub::default());
         let handler = hub.clone();
-        let health = WatchHealth::default();
-        let client = if self.is_remote { health.monitor(self.client.clone()) } else { self.client.clone() };
-        let informer = Informer::new(client, gvr.clone(), ListOptions::default())
+        let informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
             .with_handler(Box::new(move |delta| handler.change(delta)));
         let cancel = self.cancel.child_token();
         let (cache, run) = informer.start(cancel.clone());
         self.tasks.spawn(run);
-        let shared = Arc::new(Shared { gvr: gvr.clone(), cache, hub, health, cancel });
+        let shared = Arc::new(Shared { gvr: gvr.clone(), cache, hub, cancel });
         all.insert(gvr.clone(), shared.clone());
         shared
-    }
-
-    /// Fails if a controller's inputs would come from a cache whose watch is interrupted. `cluster` is not confined.
-    pub(crate) async fn check_watches(
-        &self,
-        declaration: &Declaration,
-        cluster: &Self,
-    ) -> Result<(), ApiError> {
-        if !self.is_remote {
-            return Ok(());
-        }
-
-        for gvr in declaration.input_resources() {
-            if self.is_interrupted(&gvr, cluster).await {
-                return Err(ApiError::Transport { message: format!("the watch of {gvr} is interrupted") });
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether a synced cache is missing changes. Waits for the end of a short interruption.
-    pub(crate) async fn is_interrupted(&self, gvr: &Gvr, cluster: &Self) -> bool {
-        let Some(shared) = self.existing(gvr).filter(|_| self.is_remote) else { return false };
-        let served = self.served();
-        let needs_watch = if served.serves(gvr) { served.is_watchable(gvr) } else { cluster.is_defined(gvr) };
-
-        needs_watch && shared.cache.resource_version() > 0 && !shared.health.is_current().await
     }
 
     /// Returns the cache of a resource if it exists.

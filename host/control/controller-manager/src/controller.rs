@@ -1,6 +1,6 @@
 //! The loop of one controller: take keys, gather their inputs, call the plugin, and apply its plans.
 
-use crate::apply::{Applier, Outcome, WriteGuard};
+use crate::apply::{self, Applier, Outcome, WriteGuard};
 use crate::cache::Caches;
 use crate::confinement::ConfinedClient;
 use crate::declaration::Declaration;
@@ -8,19 +8,20 @@ use crate::framework::{ControllerSpec, Memo, PluginFailure};
 use crate::inputs::{self, GatherError, Item, PendingKey};
 use crate::key_state::KeyStates;
 use crate::keys::Key;
-use crate::lag::LagCheck;
 use crate::manager::{Clock, StatusHandle};
-use crate::plan::{Failure, Plan, Response};
+use crate::plan::{Failure, Op, Plan, Response};
 use crate::progress::Progress;
 use crate::thread::PluginThread;
 use crate::watches::Watches;
 use crate::{resync, rounds};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
+use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, EventRecorder, EventSource, Fence, Leader, WorkQueue};
 use orlop_polling::TokenBucket;
 use parking_lot::Mutex;
 use serde_json::Value;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -74,6 +75,9 @@ pub(crate) struct Controller {
     pub(crate) caches: Arc<Caches>,
     /// Not confined, so nothing from them may be sent to the plugin.
     pub(crate) cluster_caches: Arc<Caches>,
+    pub(crate) input_resources: BTreeSet<Gvr>,
+    /// The keys whose inputs were behind the API server. See [`crate::consistency`].
+    pub(crate) stale_keys: Mutex<HashSet<Key>>,
     pub(crate) queue: WorkQueue<Key>,
     pub(crate) notes: Mutex<KeyStates>,
     pub(crate) progress: Mutex<Progress>,
@@ -128,15 +132,16 @@ impl Controller {
         });
         let writing = if has_rounds { CancellationToken::new() } else { cancel.clone() };
         let tenure = WriteGuard { leader, fence, stopped: writing.clone() };
-        let lag = LagCheck::new(declaration.read_resources());
-        let applier =
-            Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone(), lag);
+        let input_resources = declaration.input_resources();
+        let applier = Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone());
         let queue = WorkQueue::named(name.trim_end_matches("-controller"));
         let controller = Arc::new(Self {
             name,
             spec,
             caches,
             cluster_caches,
+            input_resources,
+            stale_keys: Mutex::default(),
             queue,
             notes: Mutex::default(),
             progress: Mutex::default(),
@@ -145,6 +150,7 @@ impl Controller {
             clock,
         });
         let plugin = controller.spec.plugin.clone();
+        let _definitions = controller.follow_definitions();
         tokio::select! {
             () = cancel.cancelled() => {}
             () = resync::serve(&plugin, &controller.caches, &controller.queue) => {}
@@ -295,7 +301,7 @@ impl Controller {
                 })
                 .collect()
         };
-        let (limit, held) = (self.spec.plugin.max_input_bytes(), AtomicUsize::new(0));
+        let held = AtomicUsize::new(0);
         let (held, turn) = (&held, &tokio::sync::Mutex::new(0));
         let gathering = asked.iter().map(|asked| async move {
             {
@@ -309,8 +315,7 @@ impl Controller {
             if held.load(Ordering::Relaxed) > REQUEST {
                 return None;
             }
-            let item =
-                inputs::gather(self.declaration(), &self.caches, &self.cluster_caches, asked, limit).await;
+            let item = self.gather_item(asked).await;
             if let Ok(item) = &item {
                 held.fetch_add(item.json.len(), Ordering::Relaxed);
             }
@@ -427,7 +432,9 @@ impl Controller {
         let requests_inputs = plan.writes.is_empty()
             && inputs::wanted(&plan.memo).any(|name| !inputs::wanted(&asked.memo).any(|had| had == name));
         let rested = cooldown(&item).filter(|_| !requests_inputs).map(|cooldown| Instant::now() + cooldown);
-        let Item { object, .. } = item;
+        if plan.writes.is_empty() {
+            this.stale_keys.lock().remove(&asked.key);
+        }
         if plan.writes.is_empty() && rested.is_none() {
             this.settle(&asked, gone, plan.memo, plan.after_milliseconds, &plan.error, None);
             this.queue.done(&asked.key);
@@ -440,15 +447,24 @@ impl Controller {
         }
         tasks.spawn(async move {
             let outcome = match permit {
-                Some(_permit) => Some(this.applier.apply(object.as_deref(), &plan.writes).await),
+                Some(_permit) => Some(this.write(&asked, &item, &plan).await),
                 None => None,
             };
+            drop(item);
             this.settle(&asked, gone, plan.memo, plan.after_milliseconds, &plan.error, outcome);
             if let Some(rested) = rested {
                 tokio::time::sleep_until(rested).await;
             }
             this.queue.done(&asked.key);
         });
+    }
+
+    async fn write(&self, asked: &PendingKey, item: &Item, plan: &Plan) -> Outcome {
+        if let Err(error) = Box::pin(self.confirm_inputs(asked, &item.json, &plan.writes)).await {
+            let failure = Some(apply::failure(Op::Delete, "objects", &error));
+            return Outcome { failure, conflict: true, ..Outcome::default() };
+        }
+        self.applier.apply(item.object.as_deref(), &plan.writes).await
     }
 
     /// Whether the key's lifetime is tied to an object. Fixed keys from the declaration are few and are never dropped.

@@ -91,6 +91,9 @@ pub struct Declaration {
     /// The manifest's top-level field `queries`. See [`Self::with_queries`].
     #[serde(skip)]
     pub queries: Option<DeclaredQueries>,
+    /// Whether the plugin has the world of `orlop:handler`. See [`Self::for_handler`].
+    #[serde(skip)]
+    pub is_handler: bool,
     /// The watches that produce keys.
     #[serde(default)]
     pub watches: Vec<Watch>,
@@ -168,7 +171,16 @@ impl Declaration {
         Self { queries, ..self }
     }
 
-    /// Whether each key is decided alone, in rounds, and not as part of a batch.
+    /// Marks the plugin as a handler.
+    ///
+    /// # Errors
+    /// If the section has a field for batches, which a handler would not receive.
+    pub fn for_handler(self) -> Result<Self, DeclarationError> {
+        desired::check_no_inputs(&self, "cannot be used by a handler; use `primaries` and `queries.reads`")?;
+        Ok(Self { is_handler: true, ..self })
+    }
+
+    /// Whether each key is decided alone, and not as part of a batch.
     #[must_use]
     pub const fn has_rounds(&self) -> bool {
         self.queries.is_some() || !self.primaries.is_empty()

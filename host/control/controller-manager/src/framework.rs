@@ -3,6 +3,7 @@
 use crate::declaration::{Declaration, Grant};
 use orlop_client::ApiClient;
 use orlop_queries::Outbound;
+use orlop_queries::steps::Perform;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -131,6 +132,15 @@ pub trait ControllerInstance {
     /// # Errors
     /// See [`PluginFailure`].
     fn reconcile(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginFailure>;
+
+    /// Like [`Self::reconcile`], for one item of a [handler](Declaration::is_handler), whose steps go to `perform`. The
+    /// `writes` of its plan only describe those steps.
+    ///
+    /// # Errors
+    /// See [`PluginFailure`].
+    fn run_handler(&mut self, _request: &[u8], _perform: Perform) -> Result<Vec<u8>, PluginFailure> {
+        Err(PluginFailure::Invalid("the plugin is not a handler".to_owned()))
+    }
 }
 
 /// A plugin with its user and grants.

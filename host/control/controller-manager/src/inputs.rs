@@ -107,12 +107,9 @@ pub(crate) enum GatherError {
 pub(crate) async fn gather(
     declaration: &Declaration,
     caches: &Caches,
-    cluster_caches: &Caches,
     asked: &PendingKey,
     limit: usize,
 ) -> Result<Item, GatherError> {
-    caches.check_watches(declaration, cluster_caches).await?;
-
     let key = &asked.key;
     let gvr = key.resource.as_deref().cloned().or_else(|| declaration.primary.as_ref().map(|p| p.gvr()));
     let object = match &gvr {

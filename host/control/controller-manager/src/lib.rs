@@ -4,7 +4,8 @@
 //! writes. This crate does everything else: shared informers, indexes, deduplicating queues with per-key serialization
 //! and backoff, the leader Lease, permission checks, and the writes themselves.
 //!
-//! A plugin with `queries` or `primaries` decides one key at a time, in `rounds`, and can return `desired` state.
+//! A handler decides one key at a time (`rounds`). The host performs its steps, and then commits its `desired` state. Modules
+//! that return queries and plans instead run through the adapter `released`.
 //!
 //! Invariants:
 //! - A key is reconciled by one call at a time, and not again until its own writes are visible in the cache. Plugins
@@ -26,23 +27,24 @@ mod adapters;
 mod apply;
 mod cache;
 mod confinement;
+mod consistency;
 mod controller;
 mod counts;
 mod desired;
+mod filter;
 mod inputs;
 mod key_state;
 mod keys;
-mod lag;
 mod live;
 mod manager;
 mod names;
 mod paths;
 mod progress;
+mod released;
 mod resync;
 mod rounds;
 mod served;
 mod thread;
-mod watch_health;
 mod watches;
 
 pub use declaration::{Declaration, DeclarationError, Grant};

@@ -174,12 +174,29 @@ pub struct Failure {
     pub message: String,
 }
 
+impl Failure {
+    pub(crate) fn is_conflict(&self) -> bool {
+        self.reason == "Conflict"
+    }
+
+    /// Whether the same write may succeed later.
+    pub(crate) fn is_transient(&self) -> bool {
+        !matches!(
+            self.reason.as_str(),
+            "Forbidden" | "Invalid" | "BadRequest" | "NotFound" | "RequestEntityTooLarge"
+        )
+    }
+
+    /// Returns the message for users who may read a plugin's status or an Event, but no Secrets.
+    pub(crate) fn public_message(&self) -> &str {
+        let may_quote_body = matches!(self.reason.as_str(), "Invalid" | "BadRequest" | "InternalError");
+        if self.resource == "secrets" && may_quote_body { &self.reason } else { &self.message }
+    }
+}
+
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // These errors can quote the body, and those who read a plugin's status may not read Secrets.
-        let may_quote = matches!(self.reason.as_str(), "Invalid" | "BadRequest" | "InternalError");
-        let cause = if self.resource == "secrets" && may_quote { &self.reason } else { &self.message };
-        write!(f, "cannot {} {}: {cause}", self.op, self.resource)
+        write!(f, "cannot {} {}: {}", self.op, self.resource, self.public_message())
     }
 }
 

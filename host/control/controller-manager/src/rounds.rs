@@ -1,4 +1,4 @@
-//! The loop of a controller that decides one key at a time, in rounds of queries and answers.
+//! The loop of a controller that decides one key at a time: a handler, or a plugin with rounds of queries and answers.
 //!
 //! Each key that needs a decision gets a task, which waits for a slot in [`lanes`] before it reads anything.
 //!
@@ -9,22 +9,23 @@
 mod decision;
 mod dependencies;
 mod difference;
+mod handler;
+mod instances;
 mod lanes;
 mod protection;
 mod reads;
 mod reconcile;
-mod replay;
-mod revision;
+pub(crate) mod revision;
 mod tracker;
 mod trial;
 
 use crate::controller::Controller;
 use crate::desired::Kinds;
+use crate::released::replay::ReplayBudget;
 use crate::watches::Watches;
 use lanes::Lanes;
 use orlop_client::{Delta, WorkQueue};
 use parking_lot::Mutex;
-use replay::ReplayBudget;
 use revision::Revision;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;

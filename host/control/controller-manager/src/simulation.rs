@@ -5,6 +5,7 @@
 use crate::cache::Caches;
 use crate::declaration::{Declaration, KeyRule};
 use crate::desired::Kinds;
+use crate::desired::ownership::{OWNER, Owner, child_manager};
 use crate::framework::{ControllerInstance, ControllerPlugin, PluginFailure};
 use crate::keys::Key;
 use crate::watches::Watches;
@@ -12,12 +13,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::channel::mpsc::{UnboundedReceiver, UnboundedSender, unbounded};
+use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, Delta, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchEvent, WatchOptions, WatchStream, WorkQueue, WriteOptions,
 };
 use parking_lot::Mutex;
+use serde_json::json;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
@@ -276,6 +279,29 @@ pub fn count_input(group_by: &[String], objects: &[Object]) -> Vec<serde_json::V
         serde_json::from_slice(&crate::inputs::count_entry(&fields, count)).unwrap_or_default()
     };
     groups.into_iter().map(entry).collect()
+}
+
+/// Adds what makes an object a child of a primary, as if the plugin with this user had written it.
+pub fn mark_as_child(
+    user: &str,
+    (gvr, primary): (&Gvr, &Object),
+    (child_gvr, child): (&Gvr, &mut serde_json::Value),
+) {
+    let metadata = &child["metadata"];
+    let at = orlop_client::ResourceRef::new(child_gvr, text(&metadata["namespace"]), text(&metadata["name"]));
+    let annotation = Owner { user, gvr, primary }.annotation(at);
+
+    let mut fields = json!({});
+    for field in ["data", "binaryData"] {
+        for key in child[field].as_object().into_iter().flat_map(|data| data.keys()) {
+            fields[format!("f:{field}")][format!("f:{key}")] = json!({});
+        }
+    }
+    child["metadata"]["managedFields"] = json!([{
+        "manager": child_manager(user), "operation": "Apply", "apiVersion": child["apiVersion"],
+        "fieldsType": "FieldsV1", "fieldsV1": fields,
+    }]);
+    child["metadata"]["annotations"][OWNER] = annotation.into();
 }
 
 #[cfg(test)]

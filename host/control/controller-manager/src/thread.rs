@@ -4,6 +4,7 @@
 //! also dropped after a failure.
 
 use crate::framework::{ControllerPlugin, PluginFailure};
+use orlop_queries::steps::Perform;
 use parking_lot::Mutex;
 use std::sync::mpsc::{Receiver, SyncSender, sync_channel};
 use std::sync::{Arc, Weak};
@@ -17,8 +18,13 @@ type Answer = Result<Vec<u8>, PluginFailure>;
 
 struct Call {
     request: Vec<u8>,
-    items: usize,
+    kind: CallKind,
     answer: oneshot::Sender<Answer>,
+}
+
+enum CallKind {
+    Batch { items: usize },
+    Handler(Perform),
 }
 
 /// The way to the thread, while it runs. The lock is held to send a call and to end the thread, so no call is lost.
@@ -37,8 +43,17 @@ impl PluginThread {
 
     /// Sends a request with `items` items and waits for the response. Calls run one at a time.
     pub(crate) async fn ask(&self, request: Vec<u8>, items: usize) -> Answer {
+        self.call(request, CallKind::Batch { items }).await
+    }
+
+    /// Like [`Self::ask`], for a handler.
+    pub(crate) async fn run_handler(&self, request: Vec<u8>, perform: Perform) -> Answer {
+        self.call(request, CallKind::Handler(perform)).await
+    }
+
+    async fn call(&self, request: Vec<u8>, kind: CallKind) -> Answer {
         let (answer, answered) = oneshot::channel();
-        self.send(Call { request, items, answer })?;
+        self.send(Call { request, kind, answer })?;
         answered.await.unwrap_or_else(|_| Err(lost()))
     }
 
@@ -87,7 +102,10 @@ fn serve(plugin: &dyn ControllerPlugin, inbox: &Receiver<Call>, running: &Weak<R
                 }
             },
         };
-        let answer = current.reconcile(&question.request, question.items);
+        let answer = match question.kind {
+            CallKind::Batch { items } => current.reconcile(&question.request, items),
+            CallKind::Handler(perform) => current.run_handler(&question.request, perform),
+        };
         if answer.is_ok() {
             instance = Some(current);
         }

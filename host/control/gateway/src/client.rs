@@ -9,7 +9,8 @@ use crate::limiter::{Limiter, Permit};
 use crate::redaction::Redactor;
 use crate::retry_after::Pauses;
 use crate::tls;
-use http::{HeaderMap, StatusCode};
+use http::header::ACCEPT_ENCODING;
+use http::{HeaderMap, HeaderValue, StatusCode};
 use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_telemetry::metrics::Exposition;
@@ -206,9 +207,12 @@ impl EndpointClient {
 
     async fn transfer(
         &self,
-        request: reqwest::Request,
+        mut request: reqwest::Request,
         redactor: Redactor,
     ) -> Result<Incoming, GatewayError> {
+        // Without this header, a server may use any encoding.
+        request.headers_mut().insert(ACCEPT_ENCODING, HeaderValue::from_static("identity"));
+
         let origin = request.url().origin();
         let failed = |error: reqwest::Error| {
             let redacted = redactor.text(ErrorChain(&error.without_url()).to_string().as_bytes());
@@ -238,7 +242,7 @@ impl EndpointClient {
         let build = || {
             let mut builder = Client::builder()
                 .tls_backend_preconfigured(tls::config(&self.endpoint)?)
-                .https_only(true)
+                .https_only(self.base.scheme() == "https")
                 .no_proxy()
                 .redirect(reqwest::redirect::Policy::none())
                 .connect_timeout(CONNECT_TIMEOUT)

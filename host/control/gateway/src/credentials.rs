@@ -67,7 +67,10 @@ impl Credentials {
         match key(secret, "url").filter(|_| endpoint.is_named() && !endpoint.is_registry()) {
             Some(secret_url) => credentials.set_url(&secret_url, endpoint).ok_or(CredentialsError::Url)?,
             None if lists(secret, "hosts", |pattern| endpoint::host_matches(pattern, url)) => {}
-            None => return Err(CredentialsError::HostNotListed(url.authority().to_owned())),
+            None => {
+                let scheme = if url.scheme() == "http" { "http://" } else { "" };
+                return Err(CredentialsError::HostNotListed(format!("{scheme}{}", url.authority())));
+            }
         }
 
         match ["token", "header", "username", "password"].map(|name| key(secret, name)) {

@@ -144,8 +144,8 @@ pub enum UrlError {
     /// The URL cannot be parsed.
     #[error("url must look like https://api.example.com/v1")]
     Syntax(#[source] <Url as std::str::FromStr>::Err),
-    /// The scheme is not `https`.
-    #[error("url must begin with https://")]
+    /// The scheme is neither `https` nor `http`.
+    #[error("url must begin with https:// or http://")]
     Scheme,
     /// The URL contains credentials.
     #[error("url must have no user or password; put them in a Secret")]
@@ -252,6 +252,16 @@ impl Endpoint {
             false => Ok(()),
         };
 
+        if url.scheme() == "http" {
+            check(
+                !self.is_named() || self.is_registry(),
+                "a url with http://",
+                "with a name, and without images",
+            )?;
+            check(!self.certificate_authority.is_empty(), "certificateAuthority", "with https://")?;
+            check(!self.fingerprint.is_empty(), "fingerprint", "with https://")?;
+        }
+
         if self.is_registry() {
             check(!self.is_named(), "images", "with a name")?;
             check(url.path() != "/", "a path in url", "without images")?;
@@ -295,7 +305,7 @@ pub(crate) fn parse(text: &str) -> Result<Url, UrlError> {
         return Err(UrlError::TooLong);
     }
     let url = Url::parse(text).map_err(UrlError::Syntax)?;
-    if url.scheme() != "https" {
+    if !matches!(url.scheme(), "https" | "http") {
         return Err(UrlError::Scheme);
     }
     if !url.username().is_empty() || url.password().is_some() {
@@ -338,9 +348,14 @@ pub(crate) fn path_below<'a>(base: &Url, url: &'a Url) -> Option<&'a str> {
     (base.origin() == url.origin() && (rest.is_empty() || rest.starts_with('/'))).then_some(rest)
 }
 
-/// Whether a URL matches `HOST`, `HOST:PORT` or `*.DOMAIN`. The asterisk stands for one label.
+/// Whether a URL matches `HOST`, `HOST:PORT` or `*.DOMAIN`. The asterisk stands for one label. A URL without TLS matches only
+/// a pattern that begins with `http://`.
 pub(crate) fn host_matches(pattern: &str, url: &Url) -> bool {
-    let pattern = pattern.trim_end_matches(":443");
+    let pattern = match (pattern.strip_prefix("http://"), url.scheme()) {
+        (Some(plain), "http") => plain.trim_end_matches(":80"),
+        (None, "https") => pattern.trim_end_matches(":443"),
+        _ => return false,
+    };
     match pattern.strip_prefix("*.") {
         Some(domain) => {
             url.authority().split_once('.').is_some_and(|(_, rest)| rest.eq_ignore_ascii_case(domain))

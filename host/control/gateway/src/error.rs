@@ -60,6 +60,11 @@ pub enum GatewayError {
     Timeout(Duration),
     #[error("the response is compressed, although the request did not accept compression")]
     Compressed,
+    #[error(
+        "the response with status {0} is withheld, because it contains the endpoint's credentials; if that is by \
+         chance, use a longer token"
+    )]
+    ContainsCredentials(u16),
     #[error("the response has more than {0} bytes; see limits.responseBytes of the endpoint")]
     ResponseTooLarge(usize),
 }

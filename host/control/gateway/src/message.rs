@@ -3,14 +3,14 @@
 use crate::client::{EndpointClient, Incoming};
 use crate::endpoint::{self, Endpoint};
 use crate::error::GatewayError;
-use http::header::{AUTHORIZATION, CONTENT_LENGTH, TE};
+use http::header::{AUTHORIZATION, CONTENT_LENGTH, SET_COOKIE, TE};
 use http::{HeaderMap, HeaderName, HeaderValue, Method};
 
 pub(crate) const MAX_HEADERS: usize = 32;
 pub(crate) const MAX_HEADER: usize = 8 << 10;
 
 /// Prefixes of headers that plugins may not set. They identify the client, change a request's destination or framing,
-/// or request a partial or compressed response in which secrets could not be redacted.
+/// or request a partial or compressed response in which secrets could not be found.
 const RESERVED_HEADERS: [&str; 20] = [
     "accept-charset",
     "accept-encoding",
@@ -34,7 +34,7 @@ const RESERVED_HEADERS: [&str; 20] = [
     "x-rewrite-url",
 ];
 
-/// Response headers whose names contain one of these words are removed, because they can carry a session.
+/// A cloud plugin does not see the response headers whose names contain one of these words. They can carry a session.
 const SESSION_WORDS: [&str; 3] = ["cookie", "auth", "token"];
 
 /// A plugin's request.
@@ -108,6 +108,29 @@ fn headers(given: &[(String, String)], endpoint: &Endpoint) -> Result<HeaderMap,
 }
 
 impl Response {
+    /// Returns the response as the server sent it. Only the session cookies for the operator's credentials are left out.
+    pub(crate) fn unchanged(incoming: Incoming, endpoint: &Endpoint) -> Result<Self, GatewayError> {
+        let Incoming { status, mut headers, body, redactor } = incoming;
+        if !endpoint.secret_name.is_empty() {
+            headers.remove(SET_COOKIE);
+        }
+
+        let mut parts = headers.iter().flat_map(|(name, value)| [name.as_ref(), value.as_bytes()]);
+        if redactor.is_in(&body) || parts.any(|part| redactor.is_in(part)) {
+            return Err(GatewayError::ContainsCredentials(status.as_u16()));
+        }
+
+        // RFC 9110 leaves other bytes opaque. As ISO-8859-1, they keep their values.
+        let text = |bytes: &[u8]| {
+            str::from_utf8(bytes)
+                .map_or_else(|_| bytes.iter().copied().map(char::from).collect(), str::to_owned)
+        };
+        let headers =
+            headers.iter().map(|(name, value)| (name.to_string(), text(value.as_bytes()))).collect();
+        Ok(Self { status: status.as_u16(), headers, body })
+    }
+
+    /// For a cloud plugin, whose provider returns the join token in the user data of a machine.
     pub(crate) fn redacted(Incoming { status, headers, body, redactor }: Incoming) -> Self {
         let headers = headers
             .iter()

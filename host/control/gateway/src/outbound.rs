@@ -69,7 +69,8 @@ impl Revision {
             return Err(GatewayError::SideEffects(request.method().clone()));
         }
 
-        client.send(Outgoing::new(request, origin.namespace)).await.map(Response::redacted)
+        let incoming = client.send(Outgoing::new(request, origin.namespace)).await?;
+        Response::unchanged(incoming, &client.endpoint)
     }
 
     async fn look_up(&self, query: &Image, origin: Origin<'_>) -> Result<Value, ImageError> {

@@ -1,4 +1,4 @@
-//! Removes credentials from what a server sends back.
+//! Finds and removes credentials in what a server sends back.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD, URL_SAFE_NO_PAD};
@@ -44,6 +44,10 @@ impl Redactor {
 
         self.0.sort_by(|a, b| b.len().cmp(&a.len()).then_with(|| a.cmp(b)));
         self.0.dedup();
+    }
+
+    pub(crate) fn is_in(&self, bytes: &[u8]) -> bool {
+        self.0.iter().any(|form| !form.is_empty() && memchr::memmem::find(bytes, form.as_bytes()).is_some())
     }
 
     pub(crate) fn bytes(&self, bytes: Vec<u8>) -> Vec<u8> {

@@ -26,6 +26,7 @@ use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime, Slot};
 use orlop_queries::Outbound;
+use orlop_queries::steps::Perform;
 use parking_lot::RwLock;
 use probe::Probe;
 use std::collections::{BTreeMap, BTreeSet};
@@ -88,7 +89,8 @@ struct WasmInstance {
 }
 
 /// Converts a failure to the controller manager's type.
-fn convert_error(error: &PluginError) -> PluginFailure {
+#[must_use]
+pub fn convert_error(error: &PluginError) -> PluginFailure {
     match error {
         PluginError::Deadline { .. } => PluginFailure::Deadline,
         PluginError::MemoryLimit { .. } => PluginFailure::MemoryLimit,
@@ -130,11 +132,21 @@ impl LoadedController {
     /// Returns the plans for a request with `items` items. A failure is blamed on the plugin only if it fails the probe
     /// too.
     fn reconcile(&mut self, request: &[u8], items: usize) -> Result<Vec<u8>, PluginError> {
+        self.reconcile_with(request, items, None)
+    }
+
+    /// `perform` is for a handler.
+    fn reconcile_with(
+        &mut self,
+        request: &[u8],
+        items: usize,
+        perform: Option<Perform>,
+    ) -> Result<Vec<u8>, PluginError> {
         let narrowed = self.linked.narrowing.apply(request);
         let request = narrowed.as_deref().unwrap_or(request);
         let began = Instant::now();
-        let answer = self.call(request, items);
-        self.linked.health.latency.add(began.elapsed());
+        let answer = self.call(request, items, perform);
+        self.linked.health.latency.add(began.elapsed().saturating_sub(self.slot.suspended()));
         match &answer {
             Ok((text, response)) => {
                 if !self.linked.source.builtin {
@@ -153,7 +165,7 @@ impl LoadedController {
                     self.linked.health.count(error, keys.as_deref());
                 }
                 let probe = self.linked.probe.clone();
-                if !probe.requests().any(|(request, items)| self.call(request, items).is_ok()) {
+                if !probe.requests().any(|(request, items)| self.call(request, items, None).is_ok()) {
                     self.linked.health.blame(Instant::now());
                 }
                 self.slot.clear();
@@ -178,8 +190,16 @@ impl LoadedController {
     }
 
     /// Calls the instance. A response that is not a list of plans is a failure, like a trap.
-    fn call(&mut self, request: &[u8], items: usize) -> Result<(Vec<u8>, Response), PluginError> {
-        let answer = self.slot.reconcile(request)?;
+    fn call(
+        &mut self,
+        request: &[u8],
+        items: usize,
+        perform: Option<Perform>,
+    ) -> Result<(Vec<u8>, Response), PluginError> {
+        let answer = match perform {
+            Some(perform) => self.slot.reconcile_with(request, perform)?,
+            None => self.slot.reconcile(request)?,
+        };
         match Response::parse(&answer, items) {
             Ok(response) => Ok((answer, response)),
             Err(reason) => {
@@ -329,6 +349,14 @@ impl ControllerInstance for WasmInstance {
         };
         answer.map_err(|e| convert_error(&e))
     }
+
+    fn run_handler(&mut self, request: &[u8], perform: Perform) -> Result<Vec<u8>, PluginFailure> {
+        let answer = match &mut self.active {
+            Some(loaded) => loaded.reconcile_with(request, 1, Some(perform)),
+            None => trial::idle(request),
+        };
+        answer.map_err(|e| convert_error(&e))
+    }
 }
 
 /// Returns the intersection of two lists of permissions.
@@ -362,8 +390,7 @@ pub(crate) fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
 
 /// Reads the declaration of a revision.
 pub(crate) fn declaration(plugin: &ActivePlugin) -> Result<Declaration, LinkError> {
-    let section = plugin.manifest().controller.as_ref().ok_or(LinkError::NotAController)?;
-    Ok(Declaration::parse(&section.0)?.with_queries(plugin.manifest().queries.clone()))
+    Ok(crate::sections::declaration(plugin.manifest())?)
 }
 
 /// Returns the declaration by which the requests for a revision and its candidate are built.
@@ -406,8 +433,6 @@ fn spec(
 /// A revision could not be prepared for the controller manager.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
-    #[error("the manifest has no controller section")]
-    NotAController,
     #[error(transparent)]
     Declaration(#[from] orlop_controller_manager::DeclarationError),
     #[error(transparent)]

@@ -69,6 +69,7 @@ mod views;
 pub mod vocabulary;
 
 pub use admission::{audit, hooks};
+pub use controller::convert_error as controller_failure;
 pub use environment::{Environment, Leases, PrerequisiteError, Prerequisites, Revision};
 pub use manager::Builtins;
 pub use policy::PolicyError;

@@ -1,7 +1,7 @@
 //! Validates the manifest sections that only the scheduler or the controller manager can interpret.
 
 use orlop_apimachinery::ErrorChain;
-use orlop_controller_manager::Declaration;
+use orlop_controller_manager::{Declaration, DeclarationError};
 use orlop_plugin::{Kind, Manifest, PluginError, did_you_mean, hinted};
 use orlop_scheduler::columns;
 use orlop_scheduler::framework::{Descriptor, DescriptorError};
@@ -48,11 +48,19 @@ pub(crate) fn descriptor(manifest: &Manifest) -> Result<Descriptor, PluginError>
 pub fn check(manifest: &Manifest) -> Result<(), PluginError> {
     match (manifest.kind, &manifest.controller) {
         (Kind::Scheduler, _) => descriptor(manifest).map(drop),
-        (Kind::Controller, Some(section)) => {
-            Declaration::parse(&section.0).map(drop).map_err(|e| incompatible(&e))
-        }
+        (Kind::Controller, Some(_)) => declaration(manifest).map(drop).map_err(|e| incompatible(&e)),
         _ => Ok(()),
     }
+}
+
+/// Reads the declaration of a controller.
+///
+/// # Errors
+/// If its section is missing or invalid.
+pub fn declaration(manifest: &Manifest) -> Result<Declaration, DeclarationError> {
+    let section = manifest.controller.as_ref().map_or(&serde_json::Value::Null, |section| &section.0);
+    let declaration = Declaration::parse(section)?.with_queries(manifest.queries.clone());
+    if manifest.is_handler() { declaration.for_handler() } else { Ok(declaration) }
 }
 
 fn incompatible(error: &dyn std::error::Error) -> PluginError {

@@ -49,6 +49,7 @@ mod planner;
 mod primaries;
 mod rounds;
 mod scheduler;
+mod steps;
 mod writes;
 
 pub(crate) use admission::{matches_rules, request as admission_request};
@@ -56,8 +57,10 @@ pub(crate) use controller::request as reconcile_request;
 pub use diff::difference;
 pub use error::InputError;
 pub use failures::{TestFailure, unexpected as unexpected_failures};
+pub(crate) use fixtures::Fixtures;
 pub use normal_form::{decision_errors, shorten_errors};
 pub(crate) use planner::Scene;
+pub(crate) use rounds::DEFAULT_NOW;
 pub(crate) use scheduler::{Evaluation, SimulatedCluster};
 
 use crate::json_file;

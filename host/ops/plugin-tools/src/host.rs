@@ -5,13 +5,12 @@ mod wakes;
 
 use crate::workbench::{CallMode, ConfigRejection, Host, PlanRejection};
 use orlop_config_schema::ConfigError;
-use orlop_controller_manager::declaration::Declaration;
 use orlop_controller_manager::plan::{Op, PlannedWrite, Response, Write};
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
-use orlop_plugin_manager::access;
 use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
 use orlop_plugin_manager::vocabulary::{self, Known, NameError};
+use orlop_plugin_manager::{access, sections};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
 use serde_json::{Map, Value};
 
@@ -91,9 +90,8 @@ pub(crate) fn check_plan(manifest: &Manifest, answer: &Value) -> Result<(), Plan
     })?;
 
     let invalid = |error: &dyn std::error::Error| PlanRejection::Invalid(error.to_string());
-    if let Some(section) = &manifest.controller {
-        let declaration = Declaration::parse(&section.0).map_err(|error| invalid(&error))?;
-        let declaration = declaration.with_queries(manifest.queries.clone());
+    if manifest.controller.is_some() {
+        let declaration = sections::declaration(manifest).map_err(|error| invalid(&error))?;
         response
             .plans
             .iter()

@@ -1,13 +1,14 @@
 //! Tools for plugin authors: templates, builds, golden tests, benchmarks, replay of recordings from a live cluster, and
 //! comparison of two versions.
 //!
-//! This crate only uses files and the plugin runtime; the command line talks to clusters. Scheduler plugins are called
+//! This crate never connects to a cluster; the command line does. Scheduler plugins are called
 //! through the host's own trait, so a test runs the same code as a cluster.
 #![forbid(unsafe_code)]
 
 pub mod bench;
 pub mod builder;
 pub mod compare;
+pub mod faults;
 pub mod golang;
 pub mod golden;
 pub mod host;

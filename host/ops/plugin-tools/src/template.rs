@@ -256,8 +256,17 @@ fn below<'a>(table: &'a [(&str, &[u8])], directory: &'a str) -> impl Iterator<It
 
 /// Adds the interfaces of a kind of plugin. If the template has them as a dependency, its own package is the root.
 fn add_wit(files: &mut Files, kind: Kind) {
+    let is_handler = kind == Kind::Controller && !files.contains_key("manifest.json");
+    let kind = if is_handler { "handler" } else { kind.as_str() };
+
+    // The Go SDK imports the steps whatever the kind of plugin.
+    if !is_handler && files.contains_key("go.mod") {
+        let steps = below(WIT, "handler").filter(|(path, _)| *path == "handler.wit");
+        files.extend(steps.map(|(path, bytes)| (format!("wit/deps/handler/{path}"), bytes.to_vec())));
+    }
+
     let has_root = files.contains_key(&format!("wit/deps/{kind}/{kind}.wit"));
-    for (package, to) in [(kind.as_str(), "wit"), ("extensions", "wit/deps/extensions")] {
+    for (package, to) in [(kind, "wit"), ("extensions", "wit/deps/extensions")] {
         for (path, bytes) in
             below(WIT, package).filter(|(path, _)| !has_root || *path != format!("{kind}.wit"))
         {
@@ -330,7 +339,8 @@ mod tests {
                     assert!(files.iter().any(|f| f == wanted), "{language}/{kind}: {wanted}");
                 }
                 assert!(files.iter().any(|f| f.starts_with("tests/")), "{language}/{kind}: a golden test");
-                assert_eq!(directory.join(format!("wit/{kind}.wit")).is_file(), language != "rego");
+                let interfaces = [format!("wit/{kind}.wit"), "wit/handler.wit".to_owned()];
+                assert_eq!(interfaces.iter().any(|it| directory.join(it).is_file()), language != "rego");
                 assert_eq!(directory.join("wit/deps/types/types.wit").is_file(), language != "rego");
                 for file in files.iter().filter(|f| !f.starts_with("wit/")) {
                     let text = fs::read_to_string(directory.join(file)).unwrap();

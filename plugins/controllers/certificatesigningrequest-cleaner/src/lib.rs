@@ -13,18 +13,16 @@
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use orlop_sdk::controller::{Condition, Controller, Item, Meta, Plan, Write, parse_time};
+use orlop_handlers::sdk::controller::{Condition, parse_time};
+use orlop_handlers::{Children, Context, Controller, Meta, Result, kinds};
 use serde::Deserialize;
+use std::time::Duration;
 use x509_cert::Certificate;
 
 /// How long finished requests are kept, in milliseconds.
 const FINISHED_TTL: i64 = 3_600_000;
 /// How long pending and unissued requests are kept, in milliseconds.
 const PENDING_TTL: i64 = 24 * FINISHED_TTL;
-
-/// The plugin; it has no configuration.
-#[derive(Debug)]
-pub struct Cleaner;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -41,29 +39,18 @@ struct Status {
     conditions: Option<Vec<Condition>>,
 }
 
-impl Controller for Cleaner {
-    fn new(_config: &[u8]) -> Result<Self, String> {
-        Ok(Self)
-    }
+fn declare(plugin: &mut Controller) {
+    let requests = [kinds::CERTIFICATE_SIGNING_REQUEST];
+    plugin.reconcile(&requests, reconcile).deletes(&requests);
+}
 
-    fn reconcile(&self, item: &Item<'_>, now: i64) -> Plan {
-        let csr = match item.object::<SigningRequest>() {
-            Ok(Some(csr)) if !csr.metadata.is_being_deleted() => csr,
-            Ok(_) => return Plan::default(),
-            Err(message) => return Plan::error(message),
-        };
-        let Some(end) = end(&csr) else { return Plan::default() };
-        if end <= now {
-            return Plan::write(Write::delete(
-                "certificates.k8s.io/v1",
-                "certificatesigningrequests",
-                &csr.metadata,
-            ));
-        }
-        let mut plan = Plan::default();
-        plan.look_again(end - now);
-        plan
+fn reconcile(csr: SigningRequest, ctx: &mut Context) -> Result<Children> {
+    match end(&csr).map(|end| end - ctx.now().as_millisecond()) {
+        Some(..=0) => ctx.delete(ctx.object)?,
+        Some(left) => ctx.requeue(Duration::from_millis(left.unsigned_abs())),
+        None => {}
     }
+    Ok(None)
 }
 
 /// Returns when a request is deleted, in milliseconds since the Unix epoch.
@@ -96,7 +83,8 @@ fn expiry(chain: &str) -> Option<i64> {
     i64::try_from(expires.as_millis()).ok()
 }
 
-orlop_sdk::export_controller!(Cleaner);
+orlop_handlers::export_controller!(declare);
+orlop_handlers::sdk::embed_manifest!();
 
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Tests when requests in each state are deleted.
 
 use super::*;
-use orlop_sdk::controller::{now_text, serve};
+use orlop_handlers::sdk::controller::now_text;
 use serde_json::{Value, json};
 
 const HOUR: i64 = 3_600_000;
@@ -11,19 +11,7 @@ fn deleted_after(status: Value) -> Option<i64> {
     let made = parse_time("2026-01-01T00:00:00Z").unwrap();
     let csr =
         json!({"metadata": {"name": "c", "uid": "u", "creationTimestamp": now_text(made)}, "status": status});
-    let ask = |now: i64| {
-        let request = json!({"now": now, "items": [{"key": {"name": "c"}, "object": csr}]});
-        let answer = serve(&Cleaner, request.to_string().as_bytes()).unwrap();
-        serde_json::from_slice::<Value>(&answer).unwrap()["plans"][0].clone()
-    };
-    let after = ask(made)["afterMilliseconds"].as_i64()?;
-    assert!(ask(made + after - 1)["writes"].is_null());
-    let end = ask(made + after);
-    assert_eq!(
-        (end["writes"][0]["op"].as_str(), end["writes"][0]["uid"].as_str()),
-        (Some("delete"), Some("u"))
-    );
-    Some(after / HOUR)
+    Some((end(&serde_json::from_value(csr).unwrap())? - made) / HOUR)
 }
 
 /// Returns the status field for a certificate that expires on this day of 2026.

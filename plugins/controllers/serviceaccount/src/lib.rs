@@ -1,34 +1,26 @@
 //! The `serviceaccount-controller`, which creates the default ServiceAccount in every namespace.
 
-use orlop_sdk::controller::{Controller, Item, Object, Plan, Write};
-use orlop_sdk::serde_json::{Value, json};
+use orlop_handlers::{Children, Context, Controller, Object, Resource, Result, kinds};
 
-/// The plugin; it has no configuration.
-#[derive(Debug)]
-pub struct ServiceAccount;
+const ACCOUNTS: Resource = kinds::SERVICE_ACCOUNT.only(&["metadata.name"]);
+const NAME: &str = "default";
 
-impl Controller for ServiceAccount {
-    fn new(_config: &[u8]) -> Result<Self, String> {
-        Ok(Self)
-    }
+orlop_handlers::export_controller!(declare);
+orlop_handlers::sdk::embed_manifest!();
 
-    fn reconcile(&self, item: &Item<'_>, _now: i64) -> Plan {
-        let namespace = match item.object::<Object<Value>>() {
-            Ok(Some(namespace)) => namespace,
-            Ok(None) => return Plan::default(),
-            Err(message) => return Plan::error(message),
-        };
-        let ending = namespace.metadata.is_being_deleted() || namespace.status["phase"] == "Terminating";
-        if ending || !item.metas("account").is_empty() {
-            return Plan::default();
-        }
-        let body = json!({"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}});
-        Plan::write(
-            Write::create("v1", "serviceaccounts", &item.key.name, body)
-                .ignoring("AlreadyExists")
-                .ignoring("NamespaceTerminating"),
-        )
-    }
+fn declare(plugin: &mut Controller) {
+    plugin.reconcile(&[kinds::NAMESPACE], reconcile).reads(&[ACCOUNTS]).creates(&[ACCOUNTS]);
 }
 
-orlop_sdk::export_controller!(ServiceAccount);
+fn reconcile(namespace: Object, ctx: &mut Context) -> Result<Children> {
+    if ctx.get_in(ACCOUNTS, namespace.name(), NAME)?.is_some() {
+        return Ok(None);
+    }
+
+    let mut account = ACCOUNTS.object(NAME);
+    account["metadata"]["namespace"] = namespace.name().into();
+    match ctx.create(account) {
+        Err(error) if error.rejection().is_none_or(|it| it.reason != "AlreadyExists") => Err(error),
+        _ => Ok(None),
+    }
+}

@@ -3,7 +3,7 @@
 use super::diff::diff;
 use super::{Admission, Rule};
 use crate::export::{Phase, Verdict};
-use crate::round::{Answer, Interruption};
+use crate::round::{Answer, Interruption, Round};
 use crate::{Object, Operation, Reader, Resource, Result};
 use jiff::Timestamp;
 use orlop_sdk::admission::{Request, UserInfo};
@@ -94,7 +94,7 @@ impl<C> Admission<C> {
             dry_run: request.dry_run,
             user: &user,
             old: old.as_ref(),
-            reader: Reader::new(&request.namespace, Timestamp::from_millisecond(now)?, answers),
+            reader: Reader::new(&request.namespace, Timestamp::from_millisecond(now)?, Round::new(answers)),
             denials: Vec::new(),
             warnings: Vec::new(),
         };

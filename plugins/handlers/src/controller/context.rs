@@ -1,14 +1,15 @@
 //! What a controller's handler can do.
 
 use crate::access::{Access, Use};
+use crate::steps::{self, Condition, Propagation, Target, Verb};
 use crate::{Error, Object, Reader, Resource, Result};
 use jiff::Timestamp;
-use orlop_sdk::controller::{Event, Failure, Plan, Write};
+use orlop_sdk::controller::Failure;
 use serde_json::{Value, json};
 use std::ops::Deref;
 use std::time::Duration;
 
-/// One reconciliation. Writes take effect after the handler has returned without an error.
+/// One run of a handler. A write takes effect at once, or fails with an [`Error::rejection`].
 pub struct Context<'a, C = ()> {
     /// The operator's configuration.
     pub config: &'a C,
@@ -16,7 +17,8 @@ pub struct Context<'a, C = ()> {
     pub object: &'a Object,
     /// The children that exist.
     pub children: &'a [Object],
-    /// Fields to merge into the object's status, even if the handler then fails. Requires `status`.
+    /// The object's status. Changes are merged into it even if the handler then fails, so null removes a field. They require
+    /// `status`.
     pub status: Value,
     /// Kept until the next reconciliation of this object, but lost when the leader changes.
     pub memo: Value,
@@ -26,8 +28,10 @@ pub struct Context<'a, C = ()> {
     pub failure: Option<Failure>,
     pub(super) reader: Reader,
     pub(super) access: &'a Access,
-    pub(super) conditions: Vec<Value>,
-    pub(super) plan: Plan,
+    pub(super) conditions: Vec<Condition>,
+    /// In milliseconds.
+    pub(super) requeue_after: Option<u64>,
+    pub(super) written: Object,
 }
 
 impl<'a, C> Context<'a, C> {
@@ -54,19 +58,19 @@ impl<'a, C> Context<'a, C> {
         reason: &str,
         message: impl Into<String>,
     ) {
-        let status = match status.into() {
-            Some(true) => "True",
-            Some(false) => "False",
-            None => "Unknown",
-        };
-        self.conditions.retain(|other| other["type"] != kind);
-        self.conditions
-            .push(json!({ "type": kind, "status": status, "reason": reason, "message": message.into() }));
+        self.conditions.retain(|other| other.kind != kind);
+        self.conditions.push(Condition {
+            kind: kind.to_owned(),
+            status: status.into(),
+            reason: reason.to_owned(),
+            message: message.into(),
+        });
     }
 
     /// Reconciles again after a delay. The earliest of several calls applies.
     pub fn requeue(&mut self, after: Duration) {
-        self.plan.look_again(i64::try_from(after.as_nanos().div_ceil(1_000_000)).unwrap_or(i64::MAX));
+        let delay = u64::try_from(after.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX).max(1);
+        self.requeue_after = Some(self.requeue_after.map_or(delay, |earlier| earlier.min(delay)));
     }
 
     /// Like [`Self::requeue`], at a time.
@@ -77,29 +81,25 @@ impl<'a, C> Context<'a, C> {
     /// Records a `Normal` Event about the object. Fails in a timer.
     #[track_caller]
     pub fn event(&mut self, reason: &str, message: impl Into<String>) -> Result {
-        self.record(Event::normal(reason, message))
+        self.record(false, reason, &message.into())
     }
 
     /// Records a `Warning` Event about the object. Fails in a timer.
     #[track_caller]
     pub fn warning_event(&mut self, reason: &str, message: impl Into<String>) -> Result {
-        self.record(Event::warning(reason, message))
+        self.record(true, reason, &message.into())
     }
 
     /// Applies an object server-side without owning it. Requires `applies`.
     #[track_caller]
     pub fn apply(&mut self, object: Object) -> Result {
-        let target = self.target(Use::APPLIES, &object, "")?;
-        self.plan.writes.push(Write { op: "apply", body: object.into(), ..target });
-        Ok(())
+        self.write(Verb::Apply, &self.target(Use::APPLIES, &object, "")?, "", "", &object)
     }
 
     /// Creates an object without owning it, and never overwrites one. Requires `creates`.
     #[track_caller]
     pub fn create(&mut self, object: Object) -> Result {
-        let target = self.target(Use::CREATES, &object, "")?;
-        self.plan.writes.push(Write { op: "create", name: String::new(), body: object.into(), ..target });
-        Ok(())
+        self.write(Verb::Create, &self.target(Use::CREATES, &object, "")?, "", "", &object)
     }
 
     /// Sends a merge patch, in which null removes a field. Requires `patches`.
@@ -111,56 +111,58 @@ impl<'a, C> Context<'a, C> {
     /// Like [`Self::patch`], for a subresource that `patches` declares with [`Resource::sub`].
     #[track_caller]
     pub fn patch_subresource(&mut self, object: &Object, subresource: &str, patch: Value) -> Result {
-        self.push_patch(self.target(Use::PATCHES, object, subresource)?, object, patch);
-        Ok(())
+        self.send_patch(Verb::MergePatch, object, subresource, &patch)
     }
 
     /// Sends a strategic merge patch, which merges lists such as `containers`. Requires `patches`.
     #[track_caller]
     pub fn patch_strategic(&mut self, object: &Object, patch: Value) -> Result {
-        self.push_patch(self.target(Use::PATCHES, object, "")?.strategic(), object, patch);
-        Ok(())
+        self.send_patch(Verb::StrategicMergePatch, object, "", &patch)
     }
 
     /// Deletes an object and its dependents, if it exists. Requires `deletes`.
     #[track_caller]
     pub fn delete(&mut self, object: &Object) -> Result {
-        let target = self.target(Use::DELETES, object, "")?.ignoring("NotFound");
-        self.plan.writes.push(Write {
-            op: "delete",
-            uid: object.uid().to_owned(),
-            propagation: "Background",
-            ..target
-        });
-        Ok(())
+        let target = self.target(Use::DELETES, object, "")?;
+        self.round.check(steps::delete_object(&target, object.uid(), Propagation::Background))
     }
 
-    fn push_patch(&mut self, target: Write, object: &Object, body: Value) {
-        if !body.is_null() && body != json!({}) {
-            self.plan.writes.push(Write { op: "patch", uid: object.uid().to_owned(), body, ..target });
-        }
+    /// The object that the latest successful apply, create or patch has stored, or null.
+    pub const fn written(&self) -> &Object {
+        &self.written
     }
 
     #[track_caller]
-    fn record(&mut self, event: Event) -> Result {
+    fn send_patch(&mut self, verb: Verb, object: &Object, subresource: &str, patch: &Value) -> Result {
+        let target = self.target(Use::PATCHES, object, subresource)?;
+        if patch.is_null() || *patch == json!({}) {
+            return Ok(());
+        }
+        self.write(verb, &target, subresource, object.uid(), patch)
+    }
+
+    fn write(&mut self, verb: Verb, target: &Target, subresource: &str, uid: &str, body: &Value) -> Result {
+        let stored = steps::write_object(verb, target, subresource, uid, &body.to_string().into_bytes());
+        self.written = serde_json::from_slice(&self.round.check(stored)?)?;
+        Ok(())
+    }
+
+    #[track_caller]
+    fn record(&self, is_warning: bool, reason: &str, message: &str) -> Result {
         if self.object.is_null() {
             return Err(Error::located("a timer has no object to record an Event about"));
         }
-        self.plan.writes.push(Write::event(event));
-        Ok(())
+        self.round.check(steps::record_event(is_warning, reason, message))
     }
 
-    /// Returns a write that only names the object.
     #[track_caller]
-    fn target(&self, how: Use, object: &Object, subresource: &str) -> Result<Write> {
+    fn target(&self, how: Use, object: &Object, subresource: &str) -> Result<Target> {
         let resource = self.access.find(how, object, subresource)?;
-        Ok(Write {
+        Ok(Target {
             api_version: resource.api_version.to_owned(),
-            resource: resource.plural.to_owned(),
-            subresource: subresource.to_owned(),
+            plural: resource.plural.to_owned(),
             namespace: self.namespace_of(resource, object.namespace())?.to_owned(),
             name: object.name().to_owned(),
-            ..Write::default()
         })
     }
 }

@@ -1,103 +1,103 @@
-//! Runs a controller's handlers for a request, and builds the plans.
+//! Runs a controller's handler for an input, and builds the outcome.
 
 use super::{Children, Context, Controller, Primary};
 use crate::access::Use;
-use crate::round::{Answer, Interruption};
-use crate::{Object, Reader, Result};
+use crate::round::{Interruption, Round};
+use crate::steps::{Input, Outcome};
+use crate::{Error, Object, Reader, Result};
 use jiff::Timestamp;
-use orlop_sdk::controller::{Failure, Key, Plan};
-use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use orlop_sdk::controller::Failure;
+use serde::de::DeserializeOwned;
+use serde_json::Value;
 
-#[derive(Deserialize)]
-struct Request {
-    now: i64,
-    items: Vec<Item>,
+impl Outcome {
+    pub(crate) fn new(error: Option<Error>) -> Self {
+        let error = error.map(String::from);
+        Self { error, children: None, status: None, conditions: Vec::new(), requeue_after: None, memo: None }
+    }
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Item {
-    key: Key,
-    object: Object,
-    children: Vec<Object>,
-    finalizing: bool,
-    answers: Vec<Answer>,
-    attempt: u32,
-    failure: Option<Failure>,
-    memo: Value,
-}
-
-#[derive(Serialize)]
-struct FinalPlan {
-    #[serde(flatten)]
-    plan: Plan,
-    children: Children,
-    status: Value,
-    conditions: Vec<Value>,
+fn parse<T: DeserializeOwned + Default>(json: Option<&[u8]>) -> Result<T> {
+    Ok(json.map(serde_json::from_slice).transpose()?.unwrap_or_default())
 }
 
 impl<C> Controller<C> {
-    pub(super) fn serve(&self, config: &C, request: &[u8]) -> Result<Vec<u8>> {
-        let request: Request = serde_json::from_slice(request)?;
-        let now = Timestamp::from_millisecond(request.now)?;
-        let plans = request.items.into_iter().map(|item| self.plan(config, item, now)).collect();
-        Ok(serde_json::to_vec(&Value::from_iter([("plans", Value::Array(plans))]))?)
-    }
-
-    fn plan(&self, config: &C, item: Item, now: Timestamp) -> Value {
+    pub(super) fn serve(&self, config: &C, input: Input) -> Result<Outcome> {
+        let key = &input.key;
         let primary = self.primaries.iter().find(|Primary { resource, .. }| {
-            resource.api_version == item.key.api_version && resource.plural == item.key.resource
+            resource.api_version == key.api_version && resource.plural == key.plural
         });
         let handler = match primary {
-            None => self.timers.get(item.key.name.as_str()),
-            Some(_) if item.object.is_null() => None,
-            Some(primary) if item.finalizing => primary.finalize.as_ref(),
+            None => self.timers.get(key.name.as_str()),
+            Some(_) if input.object.is_none() => None,
+            Some(primary) if input.finalizing => primary.finalize.as_ref(),
             Some(primary) => primary.reconcile.as_ref(),
         };
-        let Some(handler) = handler else { return json!({}) };
+        let Some(handler) = handler else { return Ok(Outcome::new(None)) };
 
-        let had_memo = !item.memo.is_null();
+        let object: Object = parse(input.object.as_deref())?;
+        let children: Vec<Object> =
+            input.children.iter().map(|json| parse(Some(json))).collect::<Result<_>>()?;
+        let now = Timestamp::from_millisecond(input.now.try_into()?)?;
         let mut ctx = Context {
             config,
-            object: &item.object,
-            children: &item.children,
-            status: Value::Null,
-            memo: item.memo,
-            attempt: item.attempt,
-            failure: item.failure,
-            reader: Reader::new(&item.key.namespace, now, item.answers),
+            object: &object,
+            children: &children,
+            status: object["status"].clone(),
+            memo: parse(input.memo.as_deref())?,
+            attempt: input.attempt,
+            failure: input.failure.map(|it| Failure {
+                op: it.op,
+                resource: it.plural,
+                reason: it.reason,
+                message: it.message,
+            }),
+            reader: Reader::new(&key.namespace, now, Round::with_steps()),
             access: &self.access,
             conditions: Vec::new(),
-            plan: Plan::default(),
+            requeue_after: None,
+            written: Object::default(),
         };
         let result = handler(&mut ctx).and_then(|children| self.check_children(children));
 
-        let Context { reader, mut plan, status, conditions, mut memo, .. } = ctx;
-        let children = match reader.round.finish(result) {
-            Ok(children) => children,
-            Err(Interruption::Query(query)) => return json!({ "queries": [query] }),
-            Err(Interruption::Error(error)) => {
-                // After an error, the host keeps the previous memo unless the plan has one.
-                if had_memo && memo.is_null() {
-                    memo = json!({});
-                }
-                plan = Plan::error(error);
-                None
-            }
-        };
-
-        let sets_status = !status.is_null() || !conditions.is_empty();
-        if sets_status && !primary.is_some_and(|primary| primary.has_status) {
-            return json!(Plan::error("status and conditions require `reconcile(..).status()`"));
+        let Context { reader, status, conditions, memo, requeue_after, .. } = ctx;
+        let status = changed_fields(&object["status"], status);
+        if (status.is_some() || !conditions.is_empty()) && !primary.is_some_and(|primary| primary.has_status)
+        {
+            return Err(Error::new("status and conditions require `reconcile(..).status()`"));
         }
-        json!(FinalPlan { plan: Plan { memo, ..plan }, children, status, conditions })
+
+        let mut outcome = match reader.round.finish(result) {
+            Ok(children) => Outcome { children, requeue_after, ..Outcome::new(None) },
+            Err(Interruption::Error(error)) => Outcome::new(Some(error)),
+            Err(Interruption::Query(_)) => Outcome::new(None),
+        };
+        outcome.status = status.map(|status| status.to_string().into_bytes());
+        outcome.conditions = conditions;
+
+        // After an error, the host keeps the previous memo unless the outcome has one.
+        if !memo.is_null() {
+            outcome.memo = Some(memo.to_string().into_bytes());
+        } else if outcome.error.is_some() && input.memo.is_some() {
+            outcome.memo = Some(b"{}".to_vec());
+        }
+        Ok(outcome)
     }
 
-    fn check_children(&self, children: Children) -> Result<Children> {
-        for child in children.iter().flatten() {
+    fn check_children(&self, children: Children) -> Result<Option<Vec<Vec<u8>>>> {
+        let Some(children) = children else { return Ok(None) };
+        for child in &children {
             self.access.find(Use::OWNS, child, "")?;
         }
-        Ok(children)
+        Ok(Some(children.iter().map(serde_json::to_vec).collect::<Result<_, _>>()?))
     }
+}
+
+/// Returns a merge patch, or `None` if nothing has changed.
+fn changed_fields(old: &Value, mut status: Value) -> Option<Value> {
+    if let Some(fields) = status.as_object_mut() {
+        fields.retain(|name, value| old[name] != *value);
+    }
+    Some(status)
+        .filter(|status| !status.is_null() && status.as_object().is_none_or(|fields| !fields.is_empty()))
 }

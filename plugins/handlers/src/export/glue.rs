@@ -2,10 +2,10 @@
 
 use super::{Export, Kind, Phase, ServeAdmission, ServeController, Verdict};
 use crate::extensions::bindings::exports::orlop::extensions::description;
+use crate::steps::bindings::exports::orlop::handler::handler::{self, Input, Outcome};
 use crate::{Error, Operation, Result};
 use orlop_sdk::admission::Request;
 use orlop_sdk::admission::bindings::exports::orlop::admission::plugin as admission;
-use orlop_sdk::controller::bindings::exports::orlop::controller::reconciler;
 use orlop_sdk::lifecycle::bindings::exports::orlop::types::lifecycle;
 use orlop_sdk::log::install_panic_hook;
 use serde_json::{Value, json};
@@ -38,9 +38,10 @@ impl<E: Export> lifecycle::Guest for Glue<E> {
     }
 }
 
-impl<E: Export<Instance = ServeController>> reconciler::Guest for Glue<E> {
-    fn reconcile(request: Vec<u8>) -> Result<Vec<u8>, String> {
-        Ok(with_instance(|serve: &ServeController| serve(&request))?)
+impl<E: Export<Instance = ServeController>> handler::Guest for Glue<E> {
+    fn reconcile(input: Input) -> Outcome {
+        with_instance(|serve: &ServeController| serve(input))
+            .unwrap_or_else(|error| Outcome::new(Some(error)))
     }
 }
 

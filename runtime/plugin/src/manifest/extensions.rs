@@ -39,6 +39,9 @@ pub(super) fn check(manifest: &Manifest) -> Result<(), ManifestError> {
     let kind = manifest.kind;
     let unsupported = |path| field(path, format!("is not supported in a {kind} plugin"));
 
+    if manifest.is_handler() && manifest.queries.is_none() {
+        return Err(field("queries", "is required for a handler, and may be `{}`"));
+    }
     if let Some(queries) = &manifest.queries {
         if !matches!(kind, Kind::Controller | Kind::Admission) {
             return Err(unsupported("queries"));

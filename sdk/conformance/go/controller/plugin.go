@@ -2,7 +2,7 @@
 package main
 
 import (
-	"crypto/rand"
+	"errors"
 	"fmt"
 	"log"
 	"net/url"
@@ -39,13 +39,12 @@ var (
 	dns      = orlop.NewEndpoint("dns")
 	updates  = orlop.NewCounter("updates_total", "Records published.", "zone")
 	services = orlop.NewGauge("services", "Public Services.")
-
-	unstablePath = "/first"
 )
 
 func init() {
 	records := orlop.NewResource("dns.example.org/v1", "Record")
-	orlop.Reconcile(publish, records).Reads(kinds.Service).Owns(kinds.ConfigMap, kinds.Secret).Status()
+	orlop.Reconcile(publish, records).Reads(kinds.Service).Owns(kinds.ConfigMap, kinds.Secret).
+		Creates(kinds.ConfigMap).Status()
 	orlop.Finalize(remove, records, "dns.example.org/record")
 
 	workloads := []orlop.Resource{kinds.Deployment, kinds.StatefulSet}
@@ -124,16 +123,14 @@ func special(ctx *orlop.Context, mode string) error {
 	case "swallow":
 		swallow("/first")
 		swallow("/second")
-	case "unstable":
-		path := unstablePath
-		unstablePath = "/second"
-		_, err := dns.Post(path, nil)
-		return err
-	case "random":
-		// The rounds end only if each draws the same name.
-		service, err := ctx.Get(kinds.Service, "s"+strings.ToLower(rand.Text()))
-		ctx.Status["found"] = service != nil
-		return err
+	case "reject":
+		ctx.Status["runs"] = ctx.Status.Int("runs") + 1
+		create := func() { ctx.Create(kinds.ConfigMap.New("lock", nil)) }
+		create()
+		var rejected *orlop.APIError
+		if errors.As(ctx.Try(create), &rejected) {
+			ctx.Condition("Ready", false, rejected.Reason, fmt.Sprintf("%d %s", rejected.Code, rejected.Message))
+		}
 	case "memo":
 		ctx.Memo["count"] = ctx.Memo.Int("count") + int64(ctx.Attempt)
 		ctx.Requeue(5 * time.Second)

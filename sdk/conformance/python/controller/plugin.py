@@ -1,11 +1,10 @@
 """The controller of the conformance suite."""
 
 import contextlib
-import itertools
-import secrets
 from dataclasses import dataclass, field
 
 from orlop import (
+    APIError,
     Context,
     Error,
     Object,
@@ -33,10 +32,11 @@ updates = plugin.counter("updates_total", "Records published.", labels=["zone"])
 services = plugin.gauge("services", "Public Services.")
 
 Record = Resource("dns.example.org/v1", "Record")
-runs = itertools.count()
 
 
-@plugin.reconcile(Record, reads=[kinds.Service], owns=[kinds.ConfigMap, kinds.Secret], status=True)
+@plugin.reconcile(
+    Record, reads=[kinds.Service], owns=[kinds.ConfigMap, kinds.Secret], creates=[kinds.ConfigMap], status=True
+)
 def record(obj: Object, ctx: Context) -> list[Object] | None:
     if mode := obj["spec"].get("mode"):
         return special(mode, ctx)
@@ -80,11 +80,13 @@ def special(mode: str, ctx: Context) -> list[Object] | None:
             for path in ("/first", "/second"):
                 with contextlib.suppress(BaseException):
                     dns.post(path)
-        case "unstable":
-            dns.post("/first" if next(runs) == 0 else "/second")
-        case "random":
-            # The rounds end only if each draws the same name.
-            ctx.status["found"] = ctx.get(kinds.Service, "s" + secrets.token_hex(8)) is not None
+        case "reject":
+            ctx.status["runs"] += 1
+            ctx.create(kinds.ConfigMap("lock"))
+            try:
+                ctx.create(kinds.ConfigMap("lock"))
+            except APIError as error:
+                ctx.condition("Ready", False, error.reason, f"{error.code} {error.message}")
         case "memo":
             ctx.memo["count"] = ctx.memo.get("count", 0) + ctx.attempt
             ctx.requeue(5)

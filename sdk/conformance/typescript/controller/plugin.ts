@@ -1,6 +1,7 @@
 // The controller of the conformance suite.
 
 import {
+  ApiError,
   type Context,
   decodeData,
   encodeData,
@@ -30,11 +31,10 @@ const Record = new Resource<{ spec: { service: string; note?: string; mode?: str
   "dns.example.org/v1",
   "Record",
 );
-let runs = 0;
 
 plugin.reconcile(
   Record,
-  { reads: [kinds.Service], owns: [kinds.ConfigMap, kinds.Secret], status: true },
+  { reads: [kinds.Service], owns: [kinds.ConfigMap, kinds.Secret], creates: [kinds.ConfigMap], status: true },
   (obj, ctx) => {
     if (obj.spec.mode) return special(obj.spec.mode, ctx);
     const { name } = obj.metadata;
@@ -86,12 +86,15 @@ function special(mode: string, ctx: Context) {
         } catch {}
       }
       break;
-    case "unstable":
-      dns.post(runs++ === 0 ? "/first" : "/second");
-      break;
-    case "random":
-      // The rounds end only if each draws the same name.
-      ctx.status.found = ctx.get(kinds.Service, `s${crypto.randomUUID()}`) !== undefined;
+    case "reject":
+      ctx.status.runs += 1;
+      ctx.create(kinds.ConfigMap.build("lock"));
+      try {
+        ctx.create(kinds.ConfigMap.build("lock"));
+      } catch (error) {
+        if (!(error instanceof ApiError)) throw error;
+        ctx.condition("Ready", false, error.reason, `${error.code} ${error.message}`);
+      }
       break;
     case "memo":
       ctx.memo.count = (ctx.memo.count ?? 0) + ctx.attempt;

@@ -2,7 +2,7 @@
 
 import { hmac } from "@noble/hashes/hmac.js";
 import { sha1 } from "@noble/hashes/legacy.js";
-import { sha256 } from "orlop";
+import { decodeData, encodeData, kinds, sha256 } from "orlop";
 
 const summer = new Date("2045-07-01T12:00:00Z");
 const timeZone = "Europe/Berlin";
@@ -16,6 +16,7 @@ export const checks: Record<string, () => unknown> = {
     new Date().toLocaleString("en-US", { timeZone: "America/Argentina/Buenos_Aires", timeZoneName: "longOffset" }),
     new Date(),
   ],
+  binary: () => encodeData(decodeData(kinds.Secret.build("keys", { data: { der: "MIL/AO+7v8Mo", bom: "77u/QQ==" } }))),
   locale: () => summer.toLocaleDateString("de-DE"),
   text: () => [
     new URL("../ü?a=1 2", "https://bücher.example/x/y/").href,

@@ -13,9 +13,10 @@ from zipfile import Path, ZipFile
 import orlop_library
 from componentize_py_types import Err
 from orlop_importer import Finder, Root
+from wit_world.exports.handler import Condition, Outcome
 from wit_world.exports.orlop_admission_plugin import Verdict
 from wit_world.exports.orlop_scheduler_plugin import Explanation, Prepared, Reason, Synced
-from wit_world.imports import log, metrics
+from wit_world.imports import log, metrics, steps
 
 from orlop._exports import Exports
 
@@ -57,9 +58,10 @@ class Lifecycle:
         pass
 
 
-class Reconciler:
-    def reconcile(self, request: bytes) -> Any:
-        return _sdk.call("reconcile", request)
+class Handler:
+    def reconcile(self, item: Any) -> Any:
+        outcome = _sdk.call("reconcile", item, steps)
+        return Outcome(**outcome | {"conditions": [Condition(**fields) for fields in outcome["conditions"]]})
 
 
 class OrlopAdmissionPlugin:

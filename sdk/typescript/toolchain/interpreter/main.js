@@ -3,6 +3,7 @@
 // componentize-qjs runs the top level during the build, and saves the resulting memory.
 
 import metrics from "orlop:extensions/metrics@1.0.0";
+import steps from "orlop:handler/steps@1.0.0";
 import logging from "orlop:types/log@1.0.0";
 import "./encoding.js";
 import "./intl.js";
@@ -18,7 +19,8 @@ export const interpreter = {
       const text = new TextDecoder().decode(source);
       const end = text.indexOf("\n");
       globalThis.eval(text.slice(end + 1));
-      sdk = globalThis.startProgram({ log: logging.log, observe: metrics.observe }, JSON.parse(text.slice(0, end)));
+      const host = { log: logging.log, observe: metrics.observe, steps };
+      sdk = globalThis.startProgram(host, JSON.parse(text.slice(0, end)));
     } catch (error) {
       throw `cannot load target/program.js: ${error}\n${error.stack}`;
     }
@@ -28,7 +30,7 @@ export const interpreter = {
 
 export const description = forward("describe");
 export const lifecycle = { ...forward("init"), selfTest() {} };
-export const reconciler = forward("reconcile");
+export const handler = forward("reconcile");
 export const objects = forward("update");
 export const overlay = { filter: (number, delta) => sdk.overlay(number, delta) };
 

@@ -8,7 +8,7 @@ use std::process::Command;
 const JOB: &str = r#"
 install bin/orlop "$home/bin/"
 deploy_with orlop
-as_user orlop plugin new first --kind scheduler
+as_user orlop plugin new first --kind scheduler --raw
 test -s "$home/first/src/lib.rs"
 test -s "$home/first/sdk/src/lib.rs"
 "#;

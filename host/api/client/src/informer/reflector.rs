@@ -1,9 +1,9 @@
 //! Keeps a cache current: lists the objects, then watches for changes.
 //!
 //! A watch that ends for any reason resumes at its last revision, on another server if necessary. The objects are
-//! listed again only if that revision has expired, or if watches from it keep failing.
+//! listed again only if that revision has expired, if watches from it keep failing, or on request.
 
-use super::{Key, Writer, key_of};
+use super::{Key, Phase, Writer, key_of};
 use crate::api::{ApiClient, ApiError, ListOptions, WatchEvent, WatchOptions, WatchStream};
 use futures::StreamExt;
 use orlop_apimachinery::{Gvr, Object, Reason};
@@ -37,6 +37,8 @@ pub(super) struct Reflector {
     writer: Writer,
     /// The last revision seen; `None` if the objects must be listed again.
     revision: Option<u64>,
+    /// Whether the next list was requested with [`super::Cache::relist`].
+    is_relisting: bool,
     watch_list: bool,
     empty_watches: u32,
     backoff: Backoff,
@@ -63,6 +65,7 @@ impl Reflector {
             has_failed_delta: false,
             writer,
             revision: None,
+            is_relisting: false,
             watch_list,
             empty_watches: 0,
             backoff,
@@ -71,11 +74,21 @@ impl Reflector {
 
     pub(super) async fn run(mut self, cancel: CancellationToken) {
         let mut absent = false;
+        let mut phases = self.writer.cache.phase.subscribe();
         loop {
+            if *phases.borrow() == Phase::Outdated {
+                self.writer.cache.phase.send_replace(Phase::Listing);
+                self.revision = None;
+                self.is_relisting = true;
+            }
+
             let ended = tokio::select! {
                 () = cancel.cancelled() => return,
+                _ = phases.wait_for(|phase| *phase == Phase::Outdated) => continue,
                 ended = self.follow() => ended,
             };
+            self.writer.enter(Phase::Interrupted);
+
             let was_absent =
                 std::mem::replace(&mut absent, ended.as_ref().is_err_and(ApiError::is_not_found));
             let pause = match ended {
@@ -125,7 +138,7 @@ impl Reflector {
             None => {
                 let options = ListOptions { resource_version: None, ..self.options.clone() };
                 let list = self.client.list(&self.gvr, &options).await?;
-                self.writer.replace(list.items, list.resource_version).await;
+                self.writer.replace(list.items, list.resource_version, self.is_relisting).await;
                 self.revision = Some(list.resource_version);
                 self.revision
             }
@@ -159,6 +172,9 @@ impl Reflector {
         if revision.is_none() {
             self.begin(&mut stream).await?;
         }
+        self.is_relisting = false;
+        self.writer.enter(Phase::Current);
+
         while let Some(event) = stream.next().await {
             let revision = match event? {
                 WatchEvent::Added(object) | WatchEvent::Modified(object) => {
@@ -200,7 +216,8 @@ impl Reflector {
                     initial.remove(&key_of(&object));
                 }
                 WatchEvent::Bookmark { resource_version, initial_events_end: true } => {
-                    self.writer.replace(initial.into_values().collect(), resource_version).await;
+                    let objects = initial.into_values().collect();
+                    self.writer.replace(objects, resource_version, self.is_relisting).await;
                     self.progress(resource_version);
                     return Ok(());
                 }

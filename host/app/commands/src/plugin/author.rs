@@ -3,7 +3,7 @@
 use super::inspect::load;
 use super::{BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, show};
 use anyhow::{Context, Result, bail};
-use orlop_plugin::Compiled;
+use orlop_plugin::{Compiled, Kind};
 use orlop_plugin_manager::record::{self, Outcome};
 use orlop_plugin_tools::bench::{Bench, Report, Tolerance};
 use orlop_plugin_tools::builder;
@@ -44,7 +44,7 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
         None => {
             let kind = args.kind.or((args.lang == "rego").then_some(super::KindArg::Admission));
             let kind = kind.context("specify the kind of plugin with --kind")?.into();
-            Origin::Template { language: args.lang, kind }
+            Origin::Template { language: template_language(args.lang, kind, args.raw)?, kind }
         }
     };
     let new = New { name: args.name, origin, parent: args.parent, sdk };
@@ -54,11 +54,21 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     }
     let dir = directory.display();
     writeln!(stdout(), "\nNext:\n  cd {dir}\n  orlop plugin build\n  orlop plugin test")?;
-    if !matches!(new.origin, Origin::Template { kind: orlop_plugin::Kind::Cloud, .. }) {
+    if !matches!(new.origin, Origin::Template { kind: Kind::Cloud, .. }) {
         writeln!(stdout(), "  orlop plugin bench")?;
         writeln!(stdout(), "  orlop dev --plugin .")?;
     }
     Ok(Verdict::Success)
+}
+
+/// Returns the directory of the template. Rust has handlers for the same kinds as the other languages.
+fn template_language(language: String, kind: Kind, is_raw: bool) -> Result<String> {
+    match language.as_str() {
+        "rust" if !is_raw && !matches!(kind, Kind::Cloud | Kind::Planner) => Ok("rust-handlers".to_owned()),
+        "rust" | "c" => Ok(language),
+        _ if is_raw => bail!("--raw has templates only in rust and c"),
+        _ => Ok(language),
+    }
 }
 
 /// Checks a project and runs its build commands.
@@ -149,7 +159,7 @@ fn compile(workbench: &Workbench, module: &Path) -> Result<Compiled> {
 }
 
 pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
-    if !args.directory.join("orlop-plugin.json").exists() {
+    if !args.faults && !args.directory.join("orlop-plugin.json").exists() {
         return super::suites::test(args);
     }
 
@@ -162,6 +172,10 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
     };
     let workbench = workbench()?;
     let plugin = compile(&workbench, &module(&project, &args.module, &workbench)?)?;
+    if args.faults {
+        return super::faults::test(args, &workbench, &plugin, &tests);
+    }
+
     let super::suites::Counts { mut passed, mut failed } = super::suites::run(args, &workbench, &suites)?;
     let mut has_failures = false;
     let mut has_differences = false;

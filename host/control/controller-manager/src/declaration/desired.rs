@@ -61,16 +61,10 @@ pub(super) fn check(declaration: &Declaration) -> Result<(), DeclarationError> {
         return if owns.is_empty() { Ok(()) } else { invalid("owns", "requires `primaries`") };
     }
 
-    let replaced = [
-        ("primary", declaration.primary.is_some()),
-        ("watches", !declaration.watches.is_empty()),
-        ("inputs", !declaration.inputs.is_empty()),
-        ("live", declaration.live),
-    ];
-    if let Some((field, _)) = replaced.into_iter().find(|(_, is_set)| *is_set) {
-        return invalid(field, "cannot be used with `primaries`; declare other resources in `queries.reads`");
-    }
-
+    check_no_inputs(
+        declaration,
+        "cannot be used with `primaries`; declare other resources in `queries.reads`",
+    )?;
     check_kinds("primaries", primaries.iter().map(|it| (it.gvr(), &it.kind)))?;
     check_kinds("owns", owns.iter().map(|it| (it.gvr(), &it.kind)))?;
     for (i, primary) in primaries.iter().enumerate() {
@@ -85,6 +79,16 @@ pub(super) fn check(declaration: &Declaration) -> Result<(), DeclarationError> {
         }
     }
     Ok(())
+}
+
+pub(super) fn check_no_inputs(declaration: &Declaration, message: &str) -> Result<(), DeclarationError> {
+    let replaced = [
+        ("primary", declaration.primary.is_some()),
+        ("watches", !declaration.watches.is_empty()),
+        ("inputs", !declaration.inputs.is_empty()),
+        ("live", declaration.live),
+    ];
+    replaced.into_iter().find(|(_, is_set)| *is_set).map_or(Ok(()), |(field, _)| invalid(field, message))
 }
 
 fn check_kinds<'d>(

@@ -6,10 +6,10 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 /// The annotation with the [`shape`] of the applied object. It changes when a plan drops a field.
-pub(super) const SHAPE: &str = "orlop.dev/applied-fields";
+pub(crate) const SHAPE: &str = "orlop.dev/applied-fields";
 
 /// Returns a digest of an object's field names. It does not depend on the values, which may be secret.
-pub(super) fn shape(object: &Value) -> String {
+pub(crate) fn shape(object: &Value) -> String {
     fn without_values(value: &Value) -> Value {
         match value {
             Value::Object(map) => {
@@ -33,17 +33,17 @@ fn content(object: &Object) -> Value {
 }
 
 /// Whether two versions of an object differ at most in their status.
-pub(super) fn is_same(a: &Object, b: &Object) -> bool {
+pub(crate) fn is_same(a: &Object, b: &Object) -> bool {
     a.meta().resource_version == b.meta().resource_version || content(a) == content(b)
 }
 
 /// Identifies an apply and its result, for values that the API server normalizes.
-pub(super) fn fingerprint(desired: &Value, live: &Object) -> [u8; 32] {
+pub(crate) fn fingerprint(desired: &Value, live: &Object) -> [u8; 32] {
     Sha256::digest(format!("{desired}{}", content(live))).into()
 }
 
 /// Whether `live` has all desired values, and their field manager, whose `fieldsV1` is `owned`, still owns them.
-pub(super) fn is_applied(desired: &Value, live: &Value, owned: &Value) -> bool {
+pub(crate) fn is_applied(desired: &Value, live: &Value, owned: &Value) -> bool {
     let mut desired = desired.clone();
     let identity =
         json!({ "apiVersion": null, "kind": null, "metadata": { "name": null, "namespace": null } });

@@ -10,6 +10,7 @@ use super::retention;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::controller::Controller;
 use crate::plan::Failure;
+use crate::released::secrets::would_empty_secret;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
@@ -23,9 +24,9 @@ use std::sync::Arc;
 pub(crate) type AppliedChildren = HashSet<[u8; 32]>;
 
 /// A child in a plan.
-pub(super) struct Desired {
-    id: ObjectId,
-    body: Value,
+pub(crate) struct Desired {
+    pub(crate) id: ObjectId,
+    pub(crate) body: Value,
 }
 
 fn refused(id: &ObjectId, reason: Reason, problem: &str) -> Failure {
@@ -38,7 +39,7 @@ fn refused(id: &ObjectId, reason: Reason, problem: &str) -> Failure {
 }
 
 /// Resolves the resources and namespaces of the children of a checked plan.
-pub(super) fn identify(
+pub(crate) fn identify(
     controller: &Controller,
     subject: &Subject,
     bodies: Vec<Value>,
@@ -81,7 +82,7 @@ pub(super) fn identify(
 }
 
 /// Returns the existing children that are not desired.
-pub(super) fn obsolete<'s>(subject: &'s Subject, desired: &[Desired]) -> Vec<&'s Child> {
+pub(crate) fn obsolete<'s>(subject: &'s Subject, desired: &[Desired]) -> Vec<&'s Child> {
     let wanted: HashSet<&ObjectId> = desired.iter().map(|child| &child.id).collect();
     subject
         .children
@@ -90,49 +91,28 @@ pub(super) fn obsolete<'s>(subject: &'s Subject, desired: &[Desired]) -> Vec<&'s
         .collect()
 }
 
-/// Adds the keys that the plan would remove or blank in Secrets and ConfigMaps. Returns whether there are any.
-pub(super) fn keep_data(subject: &Subject, desired: &mut [Desired], manager: &str) -> bool {
-    let existing = by_id(subject);
-    let mut has_kept = false;
-
-    for Desired { id, body } in desired.iter_mut().filter(|child| child.id.gvr.group.is_empty()) {
-        let Some(live) = existing.get(id).map(|live| live.to_value()) else { continue };
-        let owned = managed_fields(&live, manager);
-        for field in ["data", "binaryData"] {
-            for (key, value) in live[field].as_object().into_iter().flatten() {
-                let planned = ["data", "binaryData", "stringData"].map(|it| &body[it][key]);
-                let is_dropped = planned.iter().all(|it| it.is_null());
-                let is_blanked =
-                    retention::has_value(value) && !planned.into_iter().any(retention::has_value);
-                if (is_dropped || is_blanked) && owned[format!("f:{field}")][format!("f:{key}")].is_object() {
-                    if let Some(strings) = body.get_mut("stringData").and_then(Value::as_object_mut) {
-                        strings.remove(key);
-                    }
-                    merge_patch(body, &json!({ field: { key: value } }));
-                    has_kept = true;
-                }
-            }
-        }
-    }
-    has_kept
-}
-
-fn by_id(subject: &Subject) -> HashMap<ObjectId, &Arc<Object>> {
+pub(crate) fn by_id(subject: &Subject) -> HashMap<ObjectId, &Arc<Object>> {
     subject.children.iter().map(|child| (ObjectId::of(&child.gvr, &child.object), &child.object)).collect()
 }
 
-/// Applies the children in order, and returns the failure in each namespace. A failure skips the later children of its
-/// namespace, and one that shows a stale decision skips all.
+/// Applies the children in order, unless their primary is going away. A failure skips the later children of its namespace, and
+/// one that shows a stale decision skips all. The same namespaces are removed from `obsolete`, because a child must stay until
+/// its replacement exists.
 ///
-/// With `has_side_effects`, a Secret may have the only copy of a password that an endpoint has accepted or issued, so only
-/// the failure of another Secret in its namespace skips it.
-pub(super) async fn apply(
+/// After a request with side effects, a Secret may have the only copy of a password that an endpoint has accepted or issued, so
+/// only the failure of another Secret in its namespace skips it.
+pub(crate) async fn apply(
     writer: &mut Writer<'_>,
     subject: &Subject,
     desired: Vec<Desired>,
+    obsolete: &mut Vec<&Child>,
     applied: &mut AppliedChildren,
-    has_side_effects: bool,
-) -> Result<BTreeMap<String, Failure>, Failure> {
+) -> Result<(), Failure> {
+    if !subject.is_alive() {
+        return Ok(());
+    }
+
+    let has_side_effects = writer.has_sent_changes;
     let existing = by_id(subject);
     let before = std::mem::take(applied);
     let mut children = Children { writer, subject, before, applied };
@@ -158,15 +138,18 @@ pub(super) async fn apply(
         if is_secret {
             with_failed_secret.insert(id.namespace.clone());
         }
-        match failure.reason.as_str() {
-            "Conflict" if is_secret => return Err(failure),
-            "Conflict" => conflict = Some(failure),
-            _ => {
-                failures.entry(id.namespace).or_insert(failure);
-            }
+        if !failure.is_conflict() {
+            failures.entry(id.namespace).or_insert(failure);
+            continue;
+        }
+        conflict = Some(failure);
+        if is_secret {
+            break;
         }
     }
-    conflict.map_or(Ok(failures), Err)
+
+    obsolete.retain(|child| conflict.is_none() && !failures.contains_key(child.object.namespace()));
+    conflict.or_else(|| failures.into_values().next()).map_or(Ok(()), Err)
 }
 
 struct Children<'c, 'w> {
@@ -216,7 +199,7 @@ impl Children<'_, '_> {
             return Ok(());
         }
 
-        if retention::would_empty_secret(&body, &live, &manager) {
+        if self.writer.is_released && would_empty_secret(&body, &live, &manager) {
             let problem = format!("would lose all its data; annotate it with {PRUNE}=true to allow that");
             return Err(refused(id, Reason::Forbidden, &problem));
         }
@@ -259,7 +242,7 @@ impl Children<'_, '_> {
 
         let Subject { kind, object: primary, .. } = self.subject;
         let is_in_scope = primary.namespace().is_empty() || primary.namespace() == id.namespace;
-        if retention::will_be_prunable(&mut body, live, &self.writer.child_manager()) && is_in_scope {
+        if retention::will_be_prunable(&mut body, live, self.writer) && is_in_scope {
             body["metadata"]["ownerReferences"] = json!([{
                 "apiVersion": kind.declared.api_version, "kind": crate::paths::text(primary, "kind"),
                 "name": primary.name(), "uid": primary.uid(), "controller": true,

@@ -1,10 +1,11 @@
 //! Finds and watches the primaries of a controller, and their children.
 
 use super::applied;
-use super::ownership::{self, Owner, ReplacedSecret};
+use super::ownership::{self, Owner};
 use crate::cache::{Caches, IndexKind, Shared, Subscription};
 use crate::declaration::{Declaration, Primary};
 use crate::keys::{Key, key_of};
+use crate::released::secrets::ReplacedSecret;
 use orlop_apimachinery::{Gvr, Object, Selector};
 use orlop_client::Delta;
 use parking_lot::Mutex;
@@ -22,20 +23,32 @@ pub(crate) enum Phase {
 
 /// An entry of `primaries`.
 pub(crate) struct PrimaryKind {
-    pub(super) declared: Primary,
+    pub(crate) declared: Primary,
     pub(crate) shared: Arc<Shared>,
     selector: Selector,
 }
 
 impl PrimaryKind {
+    /// An object that is no longer selected keeps its finalizer, which runs when it is deleted.
     pub(crate) fn phase(&self, object: &Object) -> Phase {
-        let is_selected = !object.is_being_deleted() && self.selector.matches(&object.meta().labels);
-        match (is_selected, has_finalizer(object, &self.declared.finalizer)) {
-            (true, false) if !self.declared.finalizer.is_empty() => Phase::NeedsFinalizer,
-            (true, _) => Phase::Reconciling,
-            (false, true) => Phase::Finalizing,
-            (false, false) => Phase::Ignored,
+        let has_finalizer = has_finalizer(object, &self.declared.finalizer);
+        if object.is_being_deleted() {
+            return if has_finalizer { Phase::Finalizing } else { Phase::Ignored };
         }
+
+        if !self.selector.matches(&object.meta().labels) {
+            Phase::Ignored
+        } else if has_finalizer || self.declared.finalizer.is_empty() {
+            Phase::Reconciling
+        } else {
+            Phase::NeedsFinalizer
+        }
+    }
+
+    /// Returns the latest cached version of a primary, unless it was deleted.
+    pub(crate) fn current(&self, primary: &Object) -> Option<Arc<Object>> {
+        let cached = self.shared.cache.get(primary.namespace(), primary.name());
+        cached.filter(|cached| cached.uid() == primary.uid())
     }
 }
 
@@ -51,11 +64,11 @@ pub(crate) struct Child {
 
 /// A primary and its children, as a decision sees them.
 pub(crate) struct Subject {
-    pub(super) kind: Arc<PrimaryKind>,
-    pub(super) object: Arc<Object>,
+    pub(crate) kind: Arc<PrimaryKind>,
+    pub(crate) object: Arc<Object>,
     pub(crate) children: Vec<Child>,
     pub(crate) is_finalizing: bool,
-    pub(super) is_orphaning: bool,
+    pub(crate) is_orphaning: bool,
 }
 
 impl Subject {
@@ -66,14 +79,12 @@ impl Subject {
     }
 
     /// Whether the primary still exists, and at most its status has changed.
-    pub(super) fn is_unchanged(&self) -> bool {
-        self.current().is_some_and(|current| applied::is_same(&current, &self.object))
+    pub(crate) fn is_unchanged(&self) -> bool {
+        self.kind.current(&self.object).is_some_and(|current| applied::is_same(&current, &self.object))
     }
 
-    /// Returns the primary's latest cached version, unless it was deleted.
-    pub(super) fn current(&self) -> Option<Arc<Object>> {
-        let cached = self.kind.shared.cache.get(self.object.namespace(), self.object.name());
-        cached.filter(|cached| cached.uid() == self.object.uid())
+    pub(crate) fn is_alive(&self) -> bool {
+        self.kind.current(&self.object).is_some_and(|current| !current.is_being_deleted())
     }
 }
 

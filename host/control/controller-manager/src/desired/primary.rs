@@ -1,13 +1,17 @@
 //! Writes the status and the finalizer of a primary. A conflict is resolved here, without a new decision.
 
 use super::kinds::{Phase, PrimaryKind, Subject};
+use super::retention;
 use super::writer::{Edit, Writer};
-use crate::plan::{Condition, ConditionStatus, Failure, Plan};
+use crate::apply::failure;
+use crate::plan::{Condition, ConditionStatus, Failure, Op, Plan};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::patch::{merge_diff, merge_patch};
-use serde_json::{Value, json};
+use serde_json::{Map, Value, json};
 use std::sync::Arc;
+
+const READY: &str = "Ready";
 
 fn set_finalizers<'f>(finalizers: impl Iterator<Item = &'f str>) -> Edit {
     Edit::Merge(json!({ "metadata": { "finalizers": finalizers.collect::<Vec<_>>() } }))
@@ -30,9 +34,15 @@ pub(crate) async fn add_finalizer(
     writer.edit(&kind.shared.gvr, object, add).await.map(drop)
 }
 
-pub(super) async fn remove_finalizer(writer: &mut Writer<'_>, subject: &Subject) -> Result<(), Failure> {
-    let Some(current) = subject.current() else { return Ok(()) };
+/// Deletes the children that the garbage collector cannot find, and removes the finalizer.
+pub(crate) async fn finish_finalizing(writer: &mut Writer<'_>, subject: &Subject) -> Result<(), Failure> {
     let kind = &subject.kind;
+    let Some(current) = kind.current(&subject.object) else { return Ok(()) };
+    writer.verify_reads().await.map_err(|error| failure(Op::Patch, &kind.shared.gvr.resource, &error))?;
+    if !subject.is_orphaning {
+        retention::delete_unreferenced(writer, &subject.object, &subject.children).await?;
+    }
+
     let remove = |object: &Object| {
         let others = finalizers(object).filter(|name| *name != kind.declared.finalizer);
         Ok((kind.phase(object) == Phase::Finalizing).then(|| set_finalizers(others)))
@@ -40,74 +50,138 @@ pub(super) async fn remove_finalizer(writer: &mut Writer<'_>, subject: &Subject)
     writer.edit(&kind.shared.gvr, current, remove).await.map(drop)
 }
 
-pub(super) async fn write_status(
-    writer: &mut Writer<'_>,
-    subject: &Subject,
-    plan: &Plan,
-) -> Result<(), Failure> {
-    let has_status = !plan.status.is_empty() || !plan.conditions.is_empty();
-    let Some(current) = subject.current().filter(|_| has_status) else { return Ok(()) };
-    let now =
-        jiff::Timestamp::from_second((writer.controller.clock)() / 1000).unwrap_or_default().to_string();
+/// The status that a decision has set.
+#[derive(Clone)]
+pub(crate) struct StatusUpdate {
+    kind: Arc<PrimaryKind>,
+    /// The primary as the decision saw it.
+    object: Arc<Object>,
+    fields: Map<String, Value>,
+    conditions: Vec<Condition>,
+}
 
-    let update = |object: &Object| {
-        let old = Some(object.value_at("status")).filter(Value::is_object).unwrap_or_else(|| json!({}));
-        let new = merged_status(&old, plan, subject.object.meta().generation, &now);
-        Ok((new != old).then(|| Edit::MergeStatus(json!({ "status": merge_diff(&old, &new) }))))
-    };
-    writer.edit(&subject.kind.shared.gvr, current, update).await.map(drop).map_err(|mut failure| {
-        if failure.reason == "NotFound" {
-            failure.message =
-                "the kind has no status subresource; a CRD needs `subresources.status`".to_owned();
+impl StatusUpdate {
+    pub(crate) fn new(subject: &Subject, plan: &Plan) -> Self {
+        Self {
+            kind: subject.kind.clone(),
+            object: subject.object.clone(),
+            fields: plan.status.clone(),
+            conditions: plan.conditions.clone(),
         }
-        failure
-    })
-}
-
-/// Sets the `Ready` condition of a plan that could not be committed to false. Plans without one write nothing.
-pub(super) async fn write_not_ready(
-    writer: &mut Writer<'_>,
-    subject: &Subject,
-    plan: &Plan,
-) -> Result<(), Failure> {
-    let Some(ready) = plan.conditions.iter().find(|condition| condition.kind == "Ready") else {
-        return Ok(());
-    };
-    let not_ready = Condition {
-        kind: ready.kind.clone(),
-        status: ConditionStatus::False,
-        reason: "ReconcileFailed".to_owned(),
-        message: "A write failed; see the object's Events".to_owned(),
-    };
-    write_status(writer, subject, &Plan { conditions: vec![not_ready], ..Plan::default() }).await
-}
-
-/// `generation` is the one that the decision saw.
-fn merged_status(old: &Value, plan: &Plan, generation: i64, now: &str) -> Value {
-    let mut status = old.clone();
-    merge_patch(&mut status, &plan.status.clone().into());
-    if plan.conditions.is_empty() {
-        return status;
     }
 
-    let mut conditions = list(&status["conditions"]).to_vec();
-    for condition in &plan.conditions {
-        let mut new = json!(condition);
-        if generation > 0 {
-            new["observedGeneration"] = generation.into();
+    /// Overrides the condition `Ready`, if the decision has set it.
+    pub(crate) fn set_not_ready(&mut self, reason: &str, message: String) {
+        if let Some(ready) = self.conditions.iter_mut().find(|condition| condition.kind == READY) {
+            ready.status = ConditionStatus::False;
+            reason.clone_into(&mut ready.reason);
+            ready.message = message;
+        }
+    }
+
+    /// Keeps `Ready` from reporting a write that has failed. After a conflict, the next decision sets it.
+    pub(crate) fn note_failure(&mut self, failure: &Failure) {
+        if failure.is_conflict() {
+            self.omit_ready();
+        } else {
+            self.set_failed();
+        }
+    }
+
+    pub(crate) fn omit_ready(&mut self) {
+        self.conditions.retain(|condition| condition.kind != READY);
+    }
+
+    fn set_failed(&mut self) {
+        self.set_not_ready("ReconcileFailed", "A write failed; see the object's Events".to_owned());
+    }
+
+    /// Writes only that the primary is not ready.
+    pub(crate) async fn write_not_ready(mut self, writer: &mut Writer<'_>) {
+        self.fields.clear();
+        self.conditions.retain(|condition| condition.kind == READY);
+        self.set_failed();
+
+        // The first failure is the one to report, and the key is retried anyway.
+        let _ = self.write(writer).await;
+    }
+
+    pub(crate) async fn write(&self, writer: &mut Writer<'_>) -> Result<(), Failure> {
+        let is_empty = self.fields.is_empty() && self.conditions.is_empty();
+        let Some(current) = self.kind.current(&self.object).filter(|_| !is_empty) else { return Ok(()) };
+        let controller = writer.controller;
+        let now = jiff::Timestamp::from_second((controller.clock)() / 1000).unwrap_or_default().to_string();
+
+        let update = |object: &Object| {
+            let old = Some(object.value_at("status")).filter(Value::is_object).unwrap_or_else(|| json!({}));
+            let new = self.merged(&old, &now);
+            Ok((new != old).then(|| Edit::MergeStatus(json!({ "status": merge_diff(&old, &new) }))))
+        };
+        let stored = writer.edit(&self.kind.shared.gvr, current, update).await.map_err(|mut failure| {
+            if failure.reason == "NotFound" {
+                failure.message =
+                    "the kind has no status subresource; a CRD needs `subresources.status`".to_owned();
+            }
+            failure
+        })?;
+
+        if let Some(path) = stored.and_then(|stored| self.dropped(&stored.value_at("status"))) {
+            writer.dropped_field = Some(format!("status.{path:.300}"));
+        }
+        Ok(())
+    }
+
+    /// Returns the path of a field that the API server has not stored.
+    fn dropped(&self, stored: &Value) -> Option<String> {
+        let lacks_conditions = !self.conditions.is_empty() && stored["conditions"].is_null();
+        let mut fields = self.fields.iter();
+        fields
+            .find_map(|(name, value)| Some(format!("{name}{}", dropped(value, &stored[name])?)))
+            .or_else(|| lacks_conditions.then(|| "conditions".to_owned()))
+    }
+
+    fn merged(&self, old: &Value, now: &str) -> Value {
+        let mut status = old.clone();
+        merge_patch(&mut status, &self.fields.clone().into());
+        if self.conditions.is_empty() {
+            return status;
         }
 
-        let unchanged = list(&old["conditions"])
+        let generation = self.object.meta().generation;
+        let mut conditions = list(&status["conditions"]).to_vec();
+        for condition in &self.conditions {
+            let mut new = json!(condition);
+            if generation > 0 {
+                new["observedGeneration"] = generation.into();
+            }
+
+            let unchanged = list(&old["conditions"])
+                .iter()
+                .find(|it| it["type"] == new["type"] && it["status"] == new["status"]);
+            new["lastTransitionTime"] =
+                unchanged.and_then(|it| it["lastTransitionTime"].as_str()).unwrap_or(now).into();
+
+            match conditions.iter_mut().find(|it| it["type"] == condition.kind) {
+                Some(existing) => merge_patch(existing, &new),
+                None => conditions.push(new),
+            }
+        }
+        status["conditions"] = conditions.into();
+        status
+    }
+}
+
+/// Returns the rest of the path to a value that `stored` lacks. Built-in types omit zero values, so those do not count.
+fn dropped(set: &Value, stored: &Value) -> Option<String> {
+    match set {
+        Value::Object(fields) => {
+            fields.iter().find_map(|(name, value)| Some(format!(".{name}{}", dropped(value, &stored[name])?)))
+        }
+        Value::Array(items) => items
             .iter()
-            .find(|it| it["type"] == new["type"] && it["status"] == new["status"]);
-        new["lastTransitionTime"] =
-            unchanged.and_then(|it| it["lastTransitionTime"].as_str()).unwrap_or(now).into();
-
-        match conditions.iter_mut().find(|it| it["type"] == condition.kind) {
-            Some(existing) => merge_patch(existing, &new),
-            None => conditions.push(new),
-        }
+            .enumerate()
+            .find_map(|(i, item)| Some(format!("[{i}]{}", dropped(item, &stored[i])?))),
+        _ if set.is_null() || *set == false || *set == 0 || *set == "" => None,
+        _ => stored.is_null().then(String::new),
     }
-    status["conditions"] = conditions.into();
-    status
 }

@@ -1,27 +1,30 @@
-//! Prunes children, unless that could lose data or relax a policy.
+//! Prunes children, unless they may store data.
 //!
 //! A child that must not be pruned gets no owner reference either, so that the garbage collector leaves it alone.
 
 use super::applied;
-use super::dependents::Dependents;
 use super::kinds::Child;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::plan::Failure;
+use crate::released::dependents::Dependents;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
-use orlop_retention::{PRUNE, has_foreign_data, is_disposable, managed_fields};
+use orlop_client::Propagation;
+use orlop_retention::{PRUNE, has_foreign_data, is_disposable, managed_fields, stores_data};
 use serde_json::{Value, json};
 
 /// Why a child is kept.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(super) enum Retention {
+pub(crate) enum Retention {
     #[error("contains other objects")]
     Container,
     #[error("has the annotation {PRUNE} with a value other than \"true\"")]
     OptedOut,
-    #[error("may hold data or enforce a policy; annotate it with {PRUNE}=true to have it deleted")]
+    #[error(
+        "may hold data; annotate it with {PRUNE}=true to have it deleted, or with {PRUNE}=false to keep it"
+    )]
     Kind,
     #[error("has data that the plugin did not write; annotate it with {PRUNE}=true to have it deleted")]
     ForeignData,
@@ -36,11 +39,16 @@ pub(super) enum Retention {
     Unknown(String),
 }
 
-pub(super) fn annotation(object: &Value) -> Option<&str> {
+pub(crate) fn annotation(object: &Value) -> Option<&str> {
     object["metadata"]["annotations"][PRUNE].as_str()
 }
 
-fn check(object: &Value, annotation: Option<&str>, has_foreign_data: bool) -> Result<(), Retention> {
+fn check(
+    object: &Value,
+    annotation: Option<&str>,
+    has_foreign_data: bool,
+    is_released: bool,
+) -> Result<(), Retention> {
     let (group, _) = split_api_version(text(&object["apiVersion"]));
     match (group, text(&object["kind"]), annotation) {
         ("", "Namespace", _) | ("apiextensions.k8s.io", "CustomResourceDefinition", _) => {
@@ -50,18 +58,27 @@ fn check(object: &Value, annotation: Option<&str>, has_foreign_data: bool) -> Re
         (_, _, Some(_)) => Err(Retention::OptedOut),
         ("", "ConfigMap", None) if has_foreign_data => Err(Retention::ForeignData),
         (group, kind, None) if is_disposable(group, kind) => Ok(()),
+        (group, kind, None) if !is_released && stores_data(group, kind) == Some(false) => Ok(()),
         _ => Err(Retention::Kind),
     }
 }
 
-pub(super) fn check_live(object: &Object, manager: &str) -> Result<(), Retention> {
+pub(crate) fn check_live(object: &Object, manager: &str, is_released: bool) -> Result<(), Retention> {
     let object = object.to_value();
-    check(&object, annotation(&object), has_foreign_data(&object, manager))
+    check(&object, annotation(&object), has_foreign_data(&object, manager), is_released)
+}
+
+/// Whether only the annotation can tell if a child may be pruned.
+pub(crate) fn needs_annotation(Child { gvr, object }: &Child) -> bool {
+    stores_data(&gvr.group, &crate::paths::text(object, "kind")).is_none()
+        && object.annotation(PRUNE).is_none()
+        && !object.is_being_deleted()
 }
 
 /// Whether a child can be pruned after `desired` is applied to `live`, which may be null. A user's annotation takes
 /// precedence over the plugin's, which is then removed from `desired`.
-pub(super) fn will_be_prunable(desired: &mut Value, live: &Value, manager: &str) -> bool {
+pub(crate) fn will_be_prunable(desired: &mut Value, live: &Value, writer: &Writer<'_>) -> bool {
+    let manager = &writer.child_manager();
     let is_own =
         managed_fields(live, manager)["f:metadata"]["f:annotations"][format!("f:{PRUNE}")].is_object();
     let by_user = annotation(live).filter(|_| !is_own);
@@ -76,25 +93,8 @@ pub(super) fn will_be_prunable(desired: &mut Value, live: &Value, manager: &str)
             data.retain(|key, _| desired[field].get(key).is_none());
         }
     }
-    check(desired, by_user.or(annotation(desired)), has_foreign_data(&remaining, manager)).is_ok()
-}
-
-pub(super) fn has_value(value: &Value) -> bool {
-    !text(value).is_empty()
-}
-
-/// Whether an apply would remove all of the plugin's values from a Secret that may not be pruned. The usual cause is an
-/// endpoint's successful but empty response.
-pub(super) fn would_empty_secret(desired: &Value, live: &Value, manager: &str) -> bool {
-    let owned = &managed_fields(live, manager)["f:data"];
-    let mut planned = desired["data"].as_object().into_iter().flatten();
-    let mut stored = live["data"].as_object().into_iter().flatten();
-
-    desired["apiVersion"] == "v1"
-        && desired["kind"] == "Secret"
-        && !planned.any(|(_, value)| has_value(value))
-        && stored.any(|(key, value)| has_value(value) && owned[format!("f:{key}")].is_object())
-        && annotation(desired).or(annotation(live)) != Some("true")
+    check(desired, by_user.or(annotation(desired)), has_foreign_data(&remaining, manager), writer.is_released)
+        .is_ok()
 }
 
 fn refers_to(child: &Object, primary: &Object) -> bool {
@@ -119,7 +119,10 @@ pub(crate) async fn release_protected(
     let manager = writer.child_manager();
     for Child { gvr, object } in children.iter().filter(|child| refers_to(&child.object, primary)) {
         tokio::task::coop::consume_budget().await;
-        if matches!(check_live(object, &manager), Err(Retention::OptedOut | Retention::ForeignData)) {
+        if matches!(
+            check_live(object, &manager, writer.is_released),
+            Err(Retention::OptedOut | Retention::ForeignData)
+        ) {
             writer.edit(gvr, object.clone(), |latest| Ok(remove_reference(latest, primary))).await?;
         }
     }
@@ -127,7 +130,7 @@ pub(crate) async fn release_protected(
 }
 
 /// Deletes the children that may be deleted, and reports the others. Returns the first failure.
-pub(super) async fn prune(
+pub(crate) async fn prune(
     writer: &mut Writer<'_>,
     primary: &Object,
     mut children: Vec<&Child>,
@@ -145,8 +148,9 @@ pub(super) async fn prune(
         }
 
         let id = ObjectId::of(gvr, object);
-        let checked = match check_live(object, &manager) {
-            Ok(()) => dependents.check(child).await,
+        let checked = match check_live(object, &manager, writer.is_released) {
+            Ok(()) if writer.is_released => dependents.check(child).await,
+            Ok(()) => Ok(Propagation::Background),
             Err(reason) => Err(reason),
         };
         if let Err(reason) = &checked
@@ -172,6 +176,9 @@ pub(super) async fn prune(
             Ok(_) => Err(failure("Conflict", "changed during the decision")),
         };
         result = result.and(writer.edit(gvr, object.clone(), edit).await.map(drop));
+        if writer.reads.is_stale {
+            break;
+        }
     }
     result
 }

@@ -1,7 +1,9 @@
 //! Performs the writes for one key, and remembers them: to wait until they are visible, and to recognize their events.
 
 use crate::apply::{VISIBILITY_TIMEOUT, failure};
+use crate::consistency::ReadSet;
 use crate::controller::Controller;
+use crate::filter::Filter;
 use crate::plan::{Failure, Op, PlannedWrite};
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Object, Status};
@@ -9,23 +11,24 @@ use orlop_client::{ApiError, DeleteOptions, Delta, PatchType, Propagation, Resou
 use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
+use tokio::sync::SemaphorePermit;
 
 /// How often a write is tried on the latest version of an object that keeps changing.
-const MAX_ATTEMPTS: usize = 5;
+pub(super) const MAX_ATTEMPTS: usize = 5;
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct ObjectId {
-    pub(super) gvr: Gvr,
-    pub(super) namespace: String,
-    pub(super) name: String,
+    pub(crate) gvr: Gvr,
+    pub(crate) namespace: String,
+    pub(crate) name: String,
 }
 
 impl ObjectId {
-    pub(super) fn of(gvr: &Gvr, object: &Object) -> Self {
+    pub(crate) fn of(gvr: &Gvr, object: &Object) -> Self {
         Self { gvr: gvr.clone(), namespace: object.namespace().to_owned(), name: object.name().to_owned() }
     }
 
-    pub(super) fn at(&self) -> ResourceRef<'_> {
+    pub(crate) fn at(&self) -> ResourceRef<'_> {
         ResourceRef::new(&self.gvr, &self.namespace, &self.name)
     }
 }
@@ -63,8 +66,8 @@ pub(crate) struct OwnWrites {
     pub(crate) count: usize,
     /// The changes of children, the status and the finalizer.
     transitions: HashSet<Transition>,
-    /// The results of a plan's `writes`. A write that changes nothing returns another client's resourceVersion.
-    revisions: HashSet<u64>,
+    /// The results of the plugin's own writes. A write that changes nothing returns another client's resourceVersion.
+    pub(super) revisions: HashSet<u64>,
 }
 
 impl OwnWrites {
@@ -76,7 +79,7 @@ impl OwnWrites {
 }
 
 /// A write to an existing object.
-pub(super) enum Edit {
+pub(crate) enum Edit {
     Merge(Value),
     MergeStatus(Value),
     Apply(Value),
@@ -84,51 +87,76 @@ pub(super) enum Edit {
 }
 
 pub(crate) struct Writer<'w> {
-    pub(super) controller: &'w Controller,
+    pub(crate) controller: &'w Controller,
     /// The objects whose cached version may lack a write, each with the written resourceVersion if it is known.
-    unseen: &'w mut BTreeMap<ObjectId, Option<u64>>,
+    pub(crate) unseen: BTreeMap<ObjectId, Option<u64>>,
     pub(crate) own: OwnWrites,
+    pub(crate) reads: ReadSet,
+    /// Whether the decision has changed something outside the cluster.
+    pub(crate) has_sent_changes: bool,
+    /// Whether the rules of [`crate::released`] apply to children.
+    pub(crate) is_released: bool,
+    /// The path of a status field that the API server has not stored.
+    pub(crate) dropped_field: Option<String>,
 }
 
 impl<'w> Writer<'w> {
-    pub(crate) fn new(controller: &'w Controller, unseen: &'w mut BTreeMap<ObjectId, Option<u64>>) -> Self {
-        Self { controller, unseen, own: OwnWrites::default() }
+    pub(crate) fn new(controller: &'w Controller) -> Self {
+        Self {
+            controller,
+            unseen: BTreeMap::new(),
+            own: OwnWrites::default(),
+            reads: ReadSet::default(),
+            has_sent_changes: false,
+            is_released: true,
+            dropped_field: None,
+        }
     }
 
-    /// The field manager of children. Nothing else is written under it, so an apply removes no other fields.
-    pub(super) fn child_manager(&self) -> String {
-        format!("{:.100}/children", self.controller.spec.user)
+    /// Whether repeating the decision would repeat something.
+    pub(crate) const fn has_effects(&self) -> bool {
+        self.has_sent_changes || self.own.count > 0
+    }
+
+    /// Must precede every deletion.
+    pub(crate) async fn verify_reads(&mut self) -> Result<(), ApiError> {
+        let has_effects = self.has_effects();
+        self.reads.verify(self.controller, has_effects).await
+    }
+
+    pub(crate) fn child_manager(&self) -> String {
+        super::ownership::child_manager(&self.controller.spec.user)
     }
 
     /// Performs a plan's `writes`.
-    pub(super) async fn apply(
+    pub(crate) async fn apply(
         &mut self,
         about: Option<&Object>,
         writes: &[PlannedWrite],
     ) -> Result<(), Failure> {
+        if let Some(deletion) = writes.iter().find(|write| write.deletes()) {
+            self.verify_reads().await.map_err(|error| failure(deletion.op, &deletion.resource, &error))?;
+        }
+
         let outcome = self.controller.applier.apply(about, writes).await;
         self.own.count += outcome.writes;
         self.own.revisions.extend(outcome.revisions);
 
-        if outcome.is_cache_behind || outcome.failure.as_ref().is_some_and(may_be_stale) {
-            for write in writes {
-                let name =
-                    if write.name.is_empty() { text(&write.body["metadata"]["name"]) } else { &write.name };
-                if !name.is_empty() {
-                    let id = ObjectId {
-                        gvr: write.gvr(),
-                        namespace: write.namespace.clone(),
-                        name: name.to_owned(),
-                    };
-                    self.unseen.insert(id, None);
-                }
+        let is_unseen = outcome.is_cache_behind || outcome.failure.as_ref().is_some_and(may_be_stale);
+        for write in writes {
+            let name =
+                if write.name.is_empty() { text(&write.body["metadata"]["name"]) } else { &write.name };
+            let id = ObjectId { gvr: write.gvr(), namespace: write.namespace.clone(), name: name.to_owned() };
+            self.reads.wrote(&id, None);
+            if is_unseen && !name.is_empty() {
+                self.unseen.insert(id, None);
             }
         }
         outcome.failure.map_or(Ok(()), Err)
     }
 
     /// Creates a child. Unlike an apply, this fails if the cache has missed an object with its name.
-    pub(super) async fn create(&mut self, id: &ObjectId, body: &Value) -> Result<Arc<Object>, Failure> {
+    pub(crate) async fn create(&mut self, id: &ObjectId, body: &Value) -> Result<Arc<Object>, Failure> {
         let options = WriteOptions { field_manager: self.child_manager(), ..WriteOptions::default() };
         let request = self.controller.applier.client.create(id.at(), body.to_string().into(), &options);
 
@@ -139,7 +167,7 @@ impl<'w> Writer<'w> {
 
     /// Writes what `edit` returns for the object, on the condition that it has not changed. After a conflict, `edit` gets
     /// the latest version. Returns the resulting object, or `None` if it is deleted.
-    pub(super) async fn edit(
+    pub(crate) async fn edit(
         &mut self,
         gvr: &Gvr,
         mut object: Arc<Object>,
@@ -149,8 +177,10 @@ impl<'w> Writer<'w> {
         let mut attempts = 0;
         loop {
             let Some(edit) = edit(&object)? else { return Ok(Some(object)) };
+            let is_deletion = matches!(edit, Edit::Delete(_));
             attempts += 1;
             let failure = match self.edit_once(&id, &object, edit).await {
+                Err(failure) if self.reads.is_stale && is_deletion => return Err(failure),
                 Err(failure) if matches!(failure.reason.as_str(), "Conflict" | "NotFound") => failure,
                 result => return result,
             };
@@ -191,6 +221,8 @@ impl<'w> Writer<'w> {
     }
 
     async fn delete(&mut self, id: &ObjectId, old: &Object, propagation: Propagation) -> Result<(), Failure> {
+        self.verify_reads().await.map_err(|error| failure(Op::Delete, &id.gvr.resource, &error))?;
+
         let options = DeleteOptions {
             uid: old.uid().to_owned(),
             resource_version: Some(old.meta().resource_version),
@@ -209,14 +241,8 @@ impl<'w> Writer<'w> {
         subresource: &str,
         request: impl Future<Output = Result<T, ApiError>>,
     ) -> Result<T, Failure> {
-        let applier = &self.controller.applier;
         let failed = |error: ApiError| failure(op, &id.gvr.resource, &error);
-
-        let admitted = applier.admit([op.verb()], id.at().subresource(subresource)).await;
-        let _permit = admitted.map_err(|status| failed(status.into()))?;
-        if applier.is_stopped() {
-            return Err(failed(Status::forbidden(&id.gvr, &id.name, "the controller has stopped").into()));
-        }
+        let _permit = self.admit(&[op.verb()], id.at().subresource(subresource)).await.map_err(failed)?;
 
         let result = request.await.map_err(failed);
         if result.as_ref().is_err_and(may_be_stale) {
@@ -225,13 +251,32 @@ impl<'w> Writer<'w> {
         result
     }
 
-    fn record(&mut self, id: &ObjectId, old: Option<&Object>, new: Option<&Object>) {
+    /// The result must be held while the write is performed.
+    pub(super) async fn admit(
+        &self,
+        verbs: &[&'static str],
+        at: ResourceRef<'_>,
+    ) -> Result<Option<SemaphorePermit<'w>>, ApiError> {
+        let applier = &self.controller.applier;
+        let permit = applier.admit(verbs.to_vec(), at).await?;
+        if applier.is_stopped() {
+            return Err(Status::forbidden(at.gvr, at.name, "the controller has stopped").into());
+        }
+        Ok(permit)
+    }
+
+    fn record(&mut self, id: &ObjectId, old: Option<&Object>, new: Option<&Arc<Object>>) {
+        self.own.transitions.insert(Transition::new(old, new.map(Arc::as_ref)));
+        self.note(id, new.cloned());
+    }
+
+    pub(super) fn note(&mut self, id: &ObjectId, new: Option<Arc<Object>>) {
         self.own.count += 1;
-        self.own.transitions.insert(Transition::new(old, new));
 
         // The removal of the last finalizer deletes the object at a resourceVersion that the response may not have.
-        let stored = new.filter(|new| !new.is_being_deleted());
+        let stored = new.as_ref().filter(|new| !new.is_being_deleted());
         self.unseen.insert(id.clone(), stored.map(|new| new.meta().resource_version));
+        self.reads.wrote(id, new);
     }
 
     /// Waits until the caches have the key's writes, including those with an unknown result.
@@ -252,10 +297,7 @@ impl<'w> Writer<'w> {
 
 /// Whether a failed write may have been stored, or shows that the cache is behind.
 fn may_be_stale(failure: &Failure) -> bool {
-    !matches!(
-        failure.reason.as_str(),
-        "Forbidden" | "Invalid" | "BadRequest" | "NotFound" | "TooManyRequests"
-    )
+    failure.is_transient() && failure.reason != "TooManyRequests"
 }
 
 async fn wait_until_cached(
@@ -264,27 +306,14 @@ async fn wait_until_cached(
     revision: Option<u64>,
 ) -> Result<(), ApiError> {
     let Some(shared) = controller.caches.existing(&id.gvr) else { return Ok(()) };
-    let cache = &shared.cache;
     if let Some(revision) = revision {
-        cache.reached(revision).await;
+        shared.cache.reached(revision).await;
         return Ok(());
     }
 
-    let cached_uid = || cache.get(&id.namespace, &id.name).map(|object| object.meta().uid.clone());
-    let before = cached_uid();
-    match controller.caches.client.get(id.at()).await {
-        Ok(live) => {
-            cache.reached(live.meta().resource_version).await;
-        }
-        Err(error) if error.is_not_found() => loop {
-            let seen = cache.resource_version();
-            if before.is_none() || cached_uid() != before || !cache.reached(seen + 1).await {
-                break;
-            }
-        },
+    match controller.catch_up(&shared, &Filter::named(&id.namespace, &id.name)).await {
         // A plan can name an invalid object, or one outside its namespaces.
-        Err(ApiError::Status(status)) if matches!(status.code, 400 | 403 | 405 | 422) => {}
-        Err(error) => return Err(error),
+        Err(ApiError::Status(status)) if matches!(status.code, 400 | 403 | 404 | 405 | 422) => Ok(()),
+        result => result,
     }
-    Ok(())
 }

@@ -1,6 +1,6 @@
 //! The writes of a plan: those that all plugins can request, and `op: apply`, which only controllers have.
 
-use super::Write;
+use super::{Op, Write};
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, IntoDeserializer, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -17,6 +17,10 @@ pub struct PlannedWrite {
 }
 
 impl PlannedWrite {
+    pub(crate) fn deletes(&self) -> bool {
+        matches!(self.op, Op::Delete | Op::DeleteCollection) || self.subresource == "eviction"
+    }
+
     /// The RBAC verbs that the write needs.
     pub fn verbs(&self) -> impl Iterator<Item = &'static str> + use<> {
         let may_create = self.is_apply && self.subresource.is_empty();

@@ -1,14 +1,20 @@
-//! Plays the rounds of one decision: calls the plugin and answers its queries until it returns a final plan.
+//! One decision: calls the plugin, and answers its queries until it has a final plan.
 
 use super::Context;
-use super::dependencies::{Dependency, Filter};
+use super::dependencies::Dependency;
+use super::handler::Written;
 use super::lanes::{Lane, Slot};
 use super::reads::{ReadError, Source};
 use super::revision::{Answer, Content, Input, Revision, side_effect};
+use crate::consistency::Comparison;
+use crate::desired::Writer;
+use crate::filter::Filter;
 use crate::framework::PluginFailure;
-use crate::plan::{Plan, PlanError, Response};
+use crate::plan::{Failure, Plan, PlanError, PlannedWrite, Response};
 use orlop_apimachinery::Gvr;
+use orlop_queries::steps::{Event, Write};
 use orlop_queries::{Https, MAX_QUERIES, Origin, Outcome, Query, SideEffects};
+use std::collections::VecDeque;
 use std::task::Poll;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -17,13 +23,19 @@ use tokio::time::Instant;
 const MAX_OUTBOUND_TIME: Duration = Duration::from_secs(120);
 /// The total time of a decision's calls, after which it cannot ask again. Other keys wait for the same thread.
 const MAX_CALL_TIME: Duration = Duration::from_secs(30);
+/// What a suspended instance counts as, while its decision waits for a lane.
+const INSTANCE_BYTES: usize = 2 << 20;
 
 /// Why a decision has no final plan.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Undecided {
     #[error("the revision has stopped")]
     Stopped,
-    /// The decision has sent nothing. It starts again when this lane has a slot.
+    #[error("something that the decision has read keeps changing before it can delete")]
+    Stale,
+    #[error("cannot verify the reads before a deletion: {0}")]
+    Unverified(orlop_client::ApiError),
+    /// The decision has done nothing. It starts again when this lane has a slot.
     #[error("the endpoint is busy")]
     Busy(Lane),
     #[error("a shadow cannot send this request")]
@@ -51,21 +63,48 @@ pub(super) enum Undecided {
 
 pub(super) enum Role<'d> {
     /// The decision takes effect. `replay` has the responses that an earlier attempt received.
-    Deciding { slot: &'d mut Slot, replay: &'d [Answer] },
-    /// `known` has the active revision's answers that were not used yet.
-    Shadow { known: Vec<Answer> },
+    Deciding {
+        slot: &'d mut Slot,
+        replay: &'d [Answer],
+    },
+    Shadow(Known),
+}
+
+/// The active revision's results that a shadow has not used yet.
+pub(super) struct Known {
+    answers: VecDeque<Answer>,
+    pub(super) writes: VecDeque<(Write, Written)>,
+    /// The writes of a plan, whose results are unknown.
+    pub(super) planned: Vec<PlannedWrite>,
+}
+
+impl From<&Decided> for Known {
+    fn from(Decided { plan, transcript }: &Decided) -> Self {
+        let planned = plan.iter().filter(|_| transcript.writes.is_empty()).flat_map(|plan| &plan.writes);
+        Self {
+            answers: transcript.answers.clone().into(),
+            writes: transcript.writes.clone(),
+            planned: planned.cloned().collect(),
+        }
+    }
 }
 
 /// What happened during a decision.
 #[derive(Default)]
 pub(super) struct Transcript {
     pub(super) answers: Vec<Answer>,
+    pub(super) writes: VecDeque<(Write, Written)>,
+    /// They are recorded after the run, unless it starts again.
+    pub(super) events: Vec<Event>,
+    /// Set if a handler's last step was a write that failed.
+    pub(super) rejected: Option<Failure>,
+    /// What a handler returned, if the decision failed nevertheless.
+    pub(super) unfinished: Option<Plan>,
     pub(super) dependencies: Vec<Dependency>,
     /// Describes the first query that failed.
     pub(super) failed_query: Option<String>,
     /// Whether a query left the cluster.
     pub(super) has_sent: bool,
-    pub(super) has_side_effects: bool,
     pub(super) call_time: Duration,
     /// Of the last round.
     pub(super) request_bytes: usize,
@@ -78,27 +117,33 @@ pub(super) struct Decided {
     pub(super) transcript: Transcript,
 }
 
-pub(super) async fn decide(context: &Context, revision: &Revision, input: &Input, role: Role<'_>) -> Decided {
-    let mut decision = Decision { context, revision, input, role, transcript: Transcript::default() };
-    Decided { plan: decision.play().await, transcript: decision.transcript }
+pub(super) async fn decide(
+    context: &Context,
+    revision: &Revision,
+    input: &Input,
+    role: Role<'_>,
+    writer: &mut Writer<'_>,
+) -> Decided {
+    let mut decision = Decision { context, revision, input, role, writer, transcript: Transcript::default() };
+    let plan = if revision.is_handler() { decision.run_handler().await } else { decision.play().await };
+    Decided { plan, transcript: decision.transcript }
 }
 
-struct Decision<'d> {
-    context: &'d Context,
-    revision: &'d Revision,
-    input: &'d Input,
-    role: Role<'d>,
-    transcript: Transcript,
+pub(super) struct Decision<'d, 'w> {
+    pub(super) context: &'d Context,
+    pub(super) revision: &'d Revision,
+    pub(super) input: &'d Input,
+    pub(super) role: Role<'d>,
+    pub(super) writer: &'d mut Writer<'w>,
+    pub(super) transcript: Transcript,
 }
 
-impl Decision<'_> {
+impl Decision<'_, '_> {
+    /// Plays the rounds of a plugin that returns its queries.
     async fn play(&mut self) -> Result<Plan, Undecided> {
         loop {
             let plan = self.call().await?;
-            plan.check(self.revision.plugin.declaration())?;
-            if let Some(field) = plan.desired_field().filter(|_| self.input.subject.is_none()) {
-                return Err(Undecided::NoPrimary(field));
-            }
+            self.check(&plan)?;
             if plan.queries.is_empty() {
                 return Ok(plan);
             }
@@ -107,19 +152,45 @@ impl Decision<'_> {
             }
 
             for query in plan.queries {
-                if self.transcript.outbound_time > MAX_OUTBOUND_TIME
-                    || self.transcript.call_time > MAX_CALL_TIME
-                {
-                    return Err(Undecided::Timeout);
-                }
-
-                let answer = Answer { content: self.answer(&query).await?, query };
-                self.transcript.answer_bytes += answer.size();
-                self.transcript.answers.push(answer);
-                if self.transcript.answer_bytes > self.revision.max_request_bytes() {
-                    return Err(self.too_large());
-                }
+                self.answer(query).await?;
             }
+        }
+    }
+
+    async fn call(&mut self) -> Result<Plan, Undecided> {
+        // The request is built during the turn, so that only one exists at a time.
+        let revision = self.revision;
+        let (thread, turn) = revision.instances.acquire().await;
+        let began = std::time::Instant::now();
+        let response = match self.request() {
+            Ok(request) => Ok(thread.ask(request, 1).await),
+            Err(undecided) => Err(undecided),
+        };
+        self.transcript.call_time += began.elapsed();
+        revision.instances.release(thread, turn);
+
+        self.check_running()?;
+        Self::parse(response?)
+    }
+
+    pub(super) fn request(&mut self) -> Result<Vec<u8>, Undecided> {
+        self.check_running()?;
+        let request =
+            self.revision.request(self.input, &self.transcript.answers).ok_or_else(|| self.too_large())?;
+        self.transcript.request_bytes = request.len();
+        Ok(request)
+    }
+
+    pub(super) fn parse(response: Result<Vec<u8>, PluginFailure>) -> Result<Plan, Undecided> {
+        let mut response = response.and_then(|json| Response::parse(&json, 1)).map_err(Undecided::Plugin)?;
+        Ok(response.plans.pop().unwrap_or_default())
+    }
+
+    pub(super) fn check(&self, plan: &Plan) -> Result<(), Undecided> {
+        plan.check(self.revision.plugin.declaration())?;
+        match plan.desired_field() {
+            Some(field) if self.input.subject.is_none() => Err(Undecided::NoPrimary(field)),
+            _ => Ok(()),
         }
     }
 
@@ -127,31 +198,29 @@ impl Decision<'_> {
         Undecided::TooLarge(self.revision.max_request_bytes())
     }
 
-    /// A stopped revision can still record what it has done outside, so that its successor does not do it again.
-    fn check_running(&self) -> Result<(), Undecided> {
-        let may_finish = self.transcript.has_side_effects && !self.context.controller.applier.is_stopped();
+    /// A stopped revision can still record what it has done, so that its successor does not do it again.
+    pub(super) fn check_running(&self) -> Result<(), Undecided> {
+        let may_finish = self.writer.has_effects() && !self.context.controller.applier.is_stopped();
         if self.revision.stopped.is_cancelled() && !may_finish { Err(Undecided::Stopped) } else { Ok(()) }
     }
 
-    async fn call(&mut self) -> Result<Plan, Undecided> {
-        // The request is built under the lock, so that only one exists at a time.
-        let thread = self.revision.thread.lock().await;
-        self.check_running()?;
-        let request =
-            self.revision.request(self.input, &self.transcript.answers).ok_or_else(|| self.too_large())?;
-        self.transcript.request_bytes = request.len();
+    /// Answers a query, and adds it to the transcript.
+    pub(super) async fn answer(&mut self, query: Query) -> Result<Content, Undecided> {
+        if self.transcript.outbound_time > MAX_OUTBOUND_TIME || self.transcript.call_time > MAX_CALL_TIME {
+            return Err(Undecided::Timeout);
+        }
 
-        let began = std::time::Instant::now();
-        let response = thread.ask(request, 1).await;
-        self.transcript.call_time += began.elapsed();
-        drop(thread);
-
-        self.check_running()?;
-        let mut response = response.and_then(|json| Response::parse(&json, 1)).map_err(Undecided::Plugin)?;
-        Ok(response.plans.pop().unwrap_or_default())
+        let content = self.look_up(&query).await?;
+        let answer = Answer { query, content: content.clone() };
+        self.transcript.answer_bytes += answer.size();
+        self.transcript.answers.push(answer);
+        if self.transcript.answer_bytes > self.revision.max_request_bytes() {
+            return Err(self.too_large());
+        }
+        Ok(content)
     }
 
-    async fn answer(&mut self, query: &Query) -> Result<Content, Undecided> {
+    async fn look_up(&mut self, query: &Query) -> Result<Content, Undecided> {
         let controller = &self.context.controller;
         let declared = self.revision.plugin.declaration().queries.as_ref();
 
@@ -193,35 +262,41 @@ impl Decision<'_> {
         Ok(content)
     }
 
-    async fn read<'q>(
+    async fn read(
         &mut self,
         query: &Query,
         gvr: Gvr,
-        filter: impl FnOnce(&Source) -> Result<Filter<'q>, ReadError>,
+        filter: impl FnOnce(&Source) -> Result<Filter, ReadError>,
     ) -> Content {
-        let caches = &self.context.controller.caches;
-        let source = self.revision.source(&gvr);
-        if let Ok(source) = source {
-            self.revision.stopped.run_until_cancelled(source.wait_for_sync(caches)).await;
-        }
-        let is_interrupted = caches.is_interrupted(&gvr, &self.context.controller.cluster_caches).await;
-
-        let result = source.and_then(|source| {
+        let controller = &*self.context.controller;
+        let revision = self.revision;
+        let read = async {
+            let source = revision.source(&gvr)?;
+            revision.stopped.run_until_cancelled(source.wait_for_sync(&controller.caches)).await;
             let filter = filter(source)?;
             if let Some(known @ Content::Objects(..)) = self.reuse(query) {
                 return Ok(known);
             }
+
+            // A handler sees its own writes.
+            self.writer.catch_up().await.map_err(ReadError::Behind)?;
             if matches!(self.role, Role::Deciding { .. }) {
                 self.transcript.dependencies.push(source.dependents.add(&self.input.key, &filter));
             }
-            if is_interrupted {
-                return Err(ReadError::NotSynced(gvr));
-            }
-            Ok(Content::Objects(gvr, source.read(&self.context.controller, &filter)?))
-        });
+            source.check(controller).await?;
 
-        result.unwrap_or_else(|error| {
-            if matches!(error, ReadError::NotSynced(_)) {
+            let mut comparison = source.comparison.clone();
+            if self.writer.reads.is_retry {
+                controller.catch_up(&source.shared, &filter).await.map_err(ReadError::Behind)?;
+                comparison = Comparison::Verified;
+            }
+            let objects = filter.select(&source.shared);
+            self.writer.reads.add(source.shared.clone(), filter, objects.clone(), comparison);
+            Ok(Content::Objects(gvr.clone(), objects))
+        };
+
+        read.await.unwrap_or_else(|error: ReadError| {
+            if matches!(error, ReadError::NotSynced(_) | ReadError::Behind(_)) {
                 self.transcript.failed_query.get_or_insert(error.to_string());
             }
             Content::Error(error.to_string())
@@ -231,9 +306,9 @@ impl Decision<'_> {
     /// Returns the answer that the active revision, or an earlier attempt, received.
     fn reuse(&mut self, query: &Query) -> Option<Content> {
         match &mut self.role {
-            Role::Shadow { known } => {
-                let position = known.iter().position(|answer| answer.query == *query)?;
-                Some(known.remove(position).content)
+            Role::Shadow(Known { answers, .. }) => {
+                let position = answers.iter().position(|answer| answer.query == *query)?;
+                Some(answers.remove(position)?.content)
             }
             Role::Deciding { replay, .. } => {
                 side_effect(query)?;
@@ -251,11 +326,16 @@ impl Decision<'_> {
             return Ok(known);
         }
 
-        let is_shadow = matches!(self.role, Role::Shadow { .. });
+        let is_shadow = matches!(self.role, Role::Shadow(_));
         let side_effects = if is_shadow { SideEffects::Forbidden } else { SideEffects::Allowed };
         let outbound = self.revision.plugin.outbound();
         let origin = Origin { namespace: &self.input.key.namespace, side_effects };
         self.enter(lane).await?;
+
+        let deletes = !is_shadow && side_effect(query).is_some_and(|request| request.method == "DELETE");
+        if deletes && let Err(error) = self.writer.verify_reads().await {
+            return Err(if error.is_conflict() { Undecided::Stale } else { Undecided::Unverified(error) });
+        }
 
         let began = Instant::now();
         let outcome = match (&outbound, query) {
@@ -273,7 +353,7 @@ impl Decision<'_> {
 
         self.transcript.outbound_time += began.elapsed();
         self.transcript.has_sent = true;
-        self.transcript.has_side_effects |= !is_shadow && side_effect(query).is_some();
+        self.writer.has_sent_changes |= !is_shadow && side_effect(query).is_some();
         Ok(outcome.into())
     }
 
@@ -290,11 +370,12 @@ impl Decision<'_> {
             **slot = free;
             return Ok(());
         }
-        if !self.transcript.has_sent {
+        if !self.transcript.has_sent && !self.writer.has_effects() {
             return Err(Undecided::Busy(lane));
         }
 
-        let bytes = self.input.item.json.len() + self.transcript.answer_bytes;
+        let instance = if self.revision.is_handler() { INSTANCE_BYTES } else { 0 };
+        let bytes = self.input.item.json.len() + self.transcript.answer_bytes + instance;
         let switch = lanes.switch(slot, lane, namespace, bytes);
         self.revision.stopped.run_until_cancelled(switch).await.ok_or(Undecided::Stopped)
     }

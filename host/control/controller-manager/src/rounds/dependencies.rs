@@ -3,6 +3,7 @@
 //! A read is filed under a property that all its results have. A change looks up only the properties of its object, so
 //! its cost does not depend on the number of other reads.
 
+use crate::filter::{Filter, Property};
 use crate::keys::Key;
 use crate::read_view::index_values;
 use orlop_apimachinery::{Object, Selector};
@@ -11,23 +12,6 @@ use orlop_queries::IndexKey;
 use parking_lot::Mutex;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
-
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) enum Property {
-    Name(String),
-    Indexed(IndexKey),
-    Label(Box<str>, Box<str>),
-    Any,
-}
-
-/// The objects that a get or a list returns.
-pub(super) struct Filter<'q> {
-    /// Empty for all namespaces.
-    pub(super) namespace: &'q str,
-    pub(super) property: Property,
-    pub(super) selector: Selector,
-    pub(super) selector_text: &'q str,
-}
 
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Bucket {
@@ -62,7 +46,7 @@ pub(super) struct Dependency {
 
 impl Dependents {
     /// Must be called before the read, so that no change is missed in between.
-    pub(super) fn add(&self, key: &Key, filter: &Filter<'_>) -> Dependency {
+    pub(super) fn add(&self, key: &Key, filter: &Filter) -> Dependency {
         let mut state = self.0.lock();
         state.serial += 1;
         let id = state.serial;

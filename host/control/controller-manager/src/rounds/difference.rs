@@ -8,6 +8,7 @@ use crate::declaration::Declaration;
 use crate::framework::Difference;
 use crate::plan::{Event, Op, Plan, PlannedWrite};
 use orlop_apimachinery::json::text;
+use orlop_apimachinery::patch::{merge_diff, merge_patch};
 use orlop_queries::{Https, Query};
 use serde_json::{Map, Value, json};
 
@@ -48,7 +49,18 @@ impl Outline {
         let effects = &mut self.effects;
         effects["error"] = (!plan.error.is_empty()).then_some(true).into();
         effects["afterMilliseconds"] = plan.after_milliseconds.into();
-        effects["status"] = (!plan.status.is_empty()).then(|| plan.status.clone()).into();
+
+        // A handler returns only the fields that it has changed, and other plugins all that they have set.
+        let mut old = json!({});
+        merge_patch(
+            &mut old,
+            &json!({ "status": input.subject.as_ref().map(|it| it.object.value_at("status")) }),
+        );
+        let mut new = old.clone();
+        merge_patch(&mut new, &json!({ "status": plan.status }));
+        let change = merge_diff(&old, &new)["status"].take();
+        effects["status"] = Some(change).filter(|change| *change != json!({})).into();
+
         for condition in &plan.conditions {
             effects[format!("condition {}", condition.kind)] = json!(condition);
         }

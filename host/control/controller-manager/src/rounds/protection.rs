@@ -2,11 +2,10 @@
 //! wait minutes for an endpoint, and the user's next command is often to delete the primary.
 
 use super::Context;
-use crate::desired::{self, Writer};
+use crate::desired::{Writer, retention};
 use crate::keys::Key;
 use orlop_client::{Delta, WorkQueue};
 use orlop_retention::PRUNE;
-use std::collections::BTreeMap;
 
 /// Whether a change makes a child with an owner reference opt out of pruning.
 pub(super) fn is_requested(delta: &Delta) -> bool {
@@ -22,10 +21,9 @@ pub(super) async fn run(context: &Context, queue: &WorkQueue<Key>) {
         let Some(kind) = context.kinds.of(&key).filter(|_| context.active.is_some()) else { continue };
         let Some(primary) = kind.shared.cache.get(&key.namespace, &key.name) else { continue };
 
-        let mut unseen = BTreeMap::new();
-        let mut writer = Writer::new(&context.controller, &mut unseen);
+        let children = context.kinds.children(kind, &primary);
         // The next decision retries and reports a failure.
         let _ =
-            desired::release_protected(&mut writer, &primary, &context.kinds.children(kind, &primary)).await;
+            retention::release_protected(&mut Writer::new(&context.controller), &primary, &children).await;
     }
 }

@@ -1,16 +1,18 @@
 //! Answers gets and lists from the cache.
 
-use super::dependencies::{Dependents, Filter, Property};
+use super::dependencies::Dependents;
 use super::tracker::Tracker;
 use crate::cache::{Caches, IndexKind, Shared, Subscription};
 use crate::confinement;
+use crate::consistency::Comparison;
 use crate::controller::Controller;
+use crate::filter::{Filter, Property};
 use crate::inputs::passed_paths;
 use crate::paths::Paths;
 use bytes::Bytes;
 use orlop_apimachinery::selector::SelectorError;
 use orlop_apimachinery::{Gvr, Object, Selector};
-use orlop_client::{Delta, ResourceRef};
+use orlop_client::{ApiError, Delta, ResourceRef};
 use orlop_queries::{Get, List, Read};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,12 +43,16 @@ pub(super) enum ReadError {
     /// Counts as a failed query.
     #[error("the cache of {0} is not synced yet")]
     NotSynced(Gvr),
+    /// Counts as a failed query.
+    #[error("cannot bring the cache up to date: {0}")]
+    Behind(ApiError),
 }
 
 /// One entry of a revision's `queries.reads`.
 pub(super) struct Source {
     pub(super) shared: Arc<Shared>,
     pub(super) dependents: Dependents,
+    pub(super) comparison: Comparison,
     indexes: Vec<String>,
     /// `None` for whole objects.
     fields: Option<Paths>,
@@ -84,6 +90,9 @@ impl Source {
             _subscription: shared.subscribe_to_changes(Arc::new(subscriber)),
             shared,
             dependents,
+            comparison: fields
+                .as_deref()
+                .map_or(Comparison::Whole, |it| Comparison::Fields(Paths::new(it).into())),
             indexes: read.indexes.clone(),
             fields: fields.as_deref().map(passed_paths),
             sync_deadline: Instant::now() + SYNC_TIMEOUT,
@@ -102,11 +111,7 @@ impl Source {
         }
     }
 
-    pub(super) fn get_filter<'q>(
-        &self,
-        controller: &Controller,
-        get: &'q Get,
-    ) -> Result<Filter<'q>, ReadError> {
+    pub(super) fn get_filter(&self, controller: &Controller, get: &Get) -> Result<Filter, ReadError> {
         if get.namespace.len() + get.name.len() > MAX_FILTER_BYTES {
             return Err(ReadError::TooLong);
         }
@@ -114,19 +119,10 @@ impl Source {
             return Err(ReadError::NoNamespace(self.shared.gvr.clone()));
         }
 
-        Ok(Filter {
-            namespace: self.scope(controller, &get.namespace, &get.name)?,
-            property: Property::Name(get.name.clone()),
-            selector: Selector::everything(),
-            selector_text: "",
-        })
+        Ok(Filter::named(self.scope(controller, &get.namespace, &get.name)?, &get.name))
     }
 
-    pub(super) fn list_filter<'q>(
-        &self,
-        controller: &Controller,
-        list: &'q List,
-    ) -> Result<Filter<'q>, ReadError> {
+    pub(super) fn list_filter(&self, controller: &Controller, list: &List) -> Result<Filter, ReadError> {
         let index_bytes = list.index.as_ref().map_or(0, |index| index.path.len() + index.value.len());
         if list.namespace.len() + list.label_selector.len() + index_bytes > MAX_FILTER_BYTES {
             return Err(ReadError::TooLong);
@@ -136,10 +132,10 @@ impl Source {
         }
 
         Ok(Filter {
-            namespace: self.scope(controller, &list.namespace, "")?,
+            namespace: self.scope(controller, &list.namespace, "")?.to_owned(),
             property: list.index.clone().map_or(Property::Any, Property::Indexed),
             selector: Selector::parse(&list.label_selector).map_err(ReadError::Selector)?,
-            selector_text: &list.label_selector,
+            selector_text: list.label_selector.clone(),
         })
     }
 
@@ -161,49 +157,17 @@ impl Source {
         }
     }
 
-    /// Returns the objects, sorted by namespace and name.
-    pub(super) fn read(
-        &self,
-        controller: &Controller,
-        filter: &Filter<'_>,
-    ) -> Result<Vec<Arc<Object>>, ReadError> {
+    /// Fails unless the cache can answer reads. Waits for the end of a short interruption.
+    pub(super) async fn check(&self, controller: &Controller) -> Result<(), ReadError> {
         let shared = &self.shared;
         let is_served = controller.caches.served().serves(&shared.gvr);
         if !is_served && shared.cache.is_empty() && !controller.cluster_caches.is_defined(&shared.gvr) {
             return Err(ReadError::NotServed(shared.gvr.clone()));
         }
-        if !is_served || shared.cache.resource_version() == 0 {
+        if !is_served || shared.cache.resource_version() == 0 || controller.is_interrupted(&shared.gvr).await
+        {
             return Err(ReadError::NotSynced(shared.gvr.clone()));
         }
-
-        let mut found = match &filter.property {
-            Property::Name(name) => shared.cache.get(filter.namespace, name).into_iter().collect(),
-            Property::Indexed(index) => {
-                shared.by_index_in(&IndexKind::Scalars(index.path.clone()), &index.value, filter.namespace)
-            }
-            Property::Label(..) | Property::Any => self.candidates(filter),
-        };
-        found.retain(|object| filter.selector.matches(&object.meta().labels));
-        found.sort_by(|a, b| (a.namespace(), a.name()).cmp(&(b.namespace(), b.name())));
-        found.shrink_to_fit();
-        Ok(found)
-    }
-
-    fn candidates(&self, filter: &Filter<'_>) -> Vec<Arc<Object>> {
-        let shared = &self.shared;
-        let labels: Vec<String> =
-            filter.selector.required_labels().map(|(key, value)| format!("{key}={value}")).collect();
-        if !labels.is_empty() {
-            shared.ensure_index(&IndexKind::Labels);
-        }
-
-        match labels.iter().min_by_key(|label| shared.count(&IndexKind::Labels, label)) {
-            Some(rarest) => shared.by_index_in(&IndexKind::Labels, rarest, filter.namespace),
-            None if filter.namespace.is_empty() => shared.cache.list(),
-            None => {
-                shared.ensure_index(&IndexKind::Namespace);
-                shared.by_index(&IndexKind::Namespace, filter.namespace)
-            }
-        }
+        Ok(())
     }
 }

@@ -1,14 +1,18 @@
 //! Reconciles one key: prepares its input, has it decided, commits the plan, and schedules the next decision.
 
+mod commit;
+
 use super::Context;
 use super::decision::{self, Decided, Role, Transcript, Undecided};
 use super::lanes::{Lane, Slot};
-use super::revision::{Content, Input, Revision};
+use super::revision::{Input, Revision};
 use super::tracker::{History, Next};
 use super::trial::Trial;
+use crate::consistency::{Comparison, ReadSet};
 use crate::controller::{Controller, MAX_SILENT_CONFLICTS, cooldown_after};
-use crate::desired::{self, Commit, Phase, Writer};
-use crate::inputs::{self, GatherError, PendingKey};
+use crate::desired::{Phase, Subject, Writer, primary, retention};
+use crate::filter::Filter;
+use crate::inputs::{GatherError, PendingKey};
 use crate::keys::Key;
 use crate::plan::{Failure, Plan};
 use orlop_apimachinery::Object;
@@ -42,6 +46,15 @@ enum KeyError {
     Withheld(String),
 }
 
+impl KeyError {
+    fn is_conflict(&self) -> bool {
+        match self {
+            Self::Write(failure) => failure.is_conflict(),
+            other => matches!(other, Self::Undecided(Undecided::Stale)),
+        }
+    }
+}
+
 /// The task of a key that was taken from the queue.
 pub(super) async fn process(context: Arc<Context>, key: Key, mut history: Box<History>) {
     let mut lane = Lane::Local;
@@ -51,7 +64,9 @@ pub(super) async fn process(context: Arc<Context>, key: Key, mut history: Box<Hi
 
         // Boxed, so that the tasks of waiting keys stay small.
         let mut attempt = Box::new(Attempt::new(&context, &key, &mut history, slot));
-        match Box::pin(attempt.run()).await {
+        let result = Box::pin(attempt.run()).await;
+        attempt.history.unseen = std::mem::take(&mut attempt.writer.unseen);
+        match result {
             Err(KeyError::Undecided(Undecided::Busy(needed))) => lane = needed,
             _ if context.stopped.is_cancelled() => return,
             result => {
@@ -72,6 +87,7 @@ struct Attempt<'a> {
     controller: &'a Controller,
     key: &'a Key,
     history: &'a mut History,
+    writer: Writer<'a>,
     slot: Slot,
     trial: Option<Arc<Trial>>,
     /// The revision that decides the key. `None` if a new plugin's candidate does not.
@@ -87,8 +103,11 @@ impl<'a> Attempt<'a> {
     fn new(context: &'a Arc<Context>, key: &'a Key, history: &'a mut History, slot: Slot) -> Self {
         let trial = context.trial.lock().clone();
         let canary = trial.as_ref().and_then(|trial| trial.canary_for(key));
+        let mut writer = Writer::new(&context.controller);
+        writer.unseen = std::mem::take(&mut history.unseen);
         Self {
             context,
+            writer,
             controller: &context.controller,
             key,
             history,
@@ -111,64 +130,78 @@ impl<'a> Attempt<'a> {
         self.prepare().await?;
         let Some(input) = self.input().await?.map(Arc::new) else { return Ok(()) };
 
+        let tracker = &self.context.tracker;
+        tracker.begin_writing(self.key);
         let decided = self.decide(&input).await;
         if let Some(trial) = &self.trial {
             trial.compare(self.context, &input, &decided, reserved);
         }
 
         self.transcript = decided.transcript;
-        if self.transcript.has_side_effects && decided.plan.is_err() {
-            self.history.replay = None;
+        let result = if self.revision.is_some() { self.commit(&input, decided.plan).await } else { Ok(()) };
+        self.history.was_stale = result.is_err() && (self.writer.reads.is_stale || self.history.was_stale);
+
+        // After an error, the next decision waits again before it starts.
+        let _ = self.writer.catch_up().await;
+        tracker.end_writing(self.key, &self.writer.own, result.is_err());
+        self.has_written = self.writer.own.count > 0;
+
+        let is_finalized = input.subject.as_ref().is_some_and(|subject| subject.is_finalizing);
+        if result.is_ok() && self.after.is_none() && is_finalized && self.revision.is_some() {
+            // The key's state is dropped when its object turns out to need nothing more.
+            tracker.wake(self.key.clone());
         }
-        if let Some(message) = &self.transcript.failed_query {
-            self.controller.applier.warn(self.object.as_deref(), "QueryFailed", message.clone());
-        }
-        if self.revision.is_none() {
-            return Ok(());
-        }
-        self.commit(&input, decided.plan?).await
+        result
     }
 
-    /// Prunes the children of deleted primaries, restores replaced ones, releases protected ones, and adds the finalizer.
+    /// Saves the last run's status, prunes the children of deleted primaries, restores replaced ones, releases protected ones,
+    /// and adds the finalizer.
     async fn prepare(&mut self) -> Result<(), KeyError> {
         let Context { kinds, tracker, .. } = &**self.context;
         let deleted = kinds.take_deleted(self.key);
         let replaced = kinds.take_replaced(self.key);
-        if self.revision.is_none() {
-            return Ok(());
-        }
-        self.history.deleted.extend(deleted);
-        self.history.replaced.extend(replaced);
+        let Some(revision) = &self.revision else { return Ok(()) };
+
+        let Self { writer, history, .. } = self;
+        writer.is_released = !revision.is_handler();
+        history.deleted.extend(deleted);
+        history.replaced.extend(replaced.into_iter().filter(|_| writer.is_released));
 
         let behind = |error| KeyError::Inputs(GatherError::Api(error));
-        let mut writer = Writer::new(self.controller, &mut self.history.unseen);
         writer.catch_up().await.map_err(behind)?;
         let Some(kind) = kinds.of(self.key) else { return Ok(()) };
         self.object = kind.shared.cache.get(&self.key.namespace, &self.key.name);
 
         tracker.begin_writing(self.key);
         let writes = async {
-            while let Some(primary) = self.history.deleted.last() {
-                desired::delete_unreferenced(&mut writer, primary, &kinds.children(kind, primary)).await?;
-                self.history.deleted.pop();
+            if let Some(status) = history.unsaved.take()
+                && let Err(failure) = status.write(writer).await
+            {
+                history.unsaved = failure.is_transient().then_some(status);
+                return Err(failure);
             }
-            while let Some(secret) = self.history.replaced.last() {
-                secret.restore(&mut writer).await?;
-                self.history.replaced.pop();
+            while let Some(primary) = history.deleted.last() {
+                retention::delete_unreferenced(writer, primary, &kinds.children(kind, primary)).await?;
+                history.deleted.pop();
+            }
+            while let Some(secret) = history.replaced.last() {
+                secret.restore(writer).await?;
+                history.replaced.pop();
             }
 
             let Some(object) = self.object.clone() else { return Ok(()) };
-            desired::release_protected(&mut writer, &object, &kinds.children(kind, &object)).await?;
-            desired::add_finalizer(&mut writer, kind, object).await
+            retention::release_protected(writer, &object, &kinds.children(kind, &object)).await?;
+            primary::add_finalizer(writer, kind, object).await
         };
         let result = writes.await.map_err(KeyError::Write).and(writer.catch_up().await.map_err(behind));
-        tracker.end_writing(self.key, &writer.own, result.is_err());
+        tracker.end_writing(self.key, &std::mem::take(&mut writer.own), result.is_err());
         result
     }
 
     /// Returns `None` if the key needs no decision.
     async fn input(&mut self) -> Result<Option<Input>, KeyError> {
-        let mut item = self.gather().await?;
+        let mut pending = self.pending();
+        let mut item = self.controller.gather_item(&pending).await.map_err(KeyError::Inputs)?;
 
         // An object that reuses a name inherits nothing.
         let uid = item.object.as_ref().map(|object| object.meta().uid.clone());
@@ -178,7 +211,8 @@ impl<'a> Attempt<'a> {
             self.history.attempt = 0;
             self.history.replay = None;
             self.controller.keep_memo(self.key, Value::Null, None);
-            item = self.gather().await?;
+            pending = self.pending();
+            item = self.controller.gather_item(&pending).await.map_err(KeyError::Inputs)?;
         }
         self.object.clone_from(&item.object);
 
@@ -196,25 +230,37 @@ impl<'a> Attempt<'a> {
 
         let now = self.history.replay.as_ref().map_or_else(|| (self.controller.clock)(), |replay| replay.now);
         let seed = hex::encode(rand::random::<[u8; 32]>());
-        Ok((!item.is_idle).then(|| Input { key: self.key.clone(), now, seed, item, subject }))
+        Ok((!item.is_idle).then(|| Input { key: self.key.clone(), now, seed, pending, item, subject }))
     }
 
-    async fn gather(&self) -> Result<inputs::Item, KeyError> {
-        let Controller { notes, caches, cluster_caches, spec, .. } = self.controller;
-        let (memo, failure) = notes.lock().of(self.key);
-        let pending = PendingKey { key: self.key.clone(), attempt: self.history.attempt, memo, failure };
+    fn pending(&self) -> PendingKey {
+        let (memo, failure) = self.controller.notes.lock().of(self.key);
+        PendingKey { key: self.key.clone(), attempt: self.history.attempt, memo, failure }
+    }
 
-        let limit = spec.plugin.max_input_bytes();
-        inputs::gather(spec.plugin.declaration(), caches, cluster_caches, &pending, limit)
-            .await
-            .map_err(KeyError::Inputs)
+    /// Returns the reads with which a decision starts: its primary and the children.
+    fn first_reads(&self, input: &Input) -> ReadSet {
+        let mut reads = ReadSet::new(self.history.was_stale);
+        for (gvr, object) in input.subject.iter().flat_map(Subject::objects) {
+            let filter = Filter::named(object.namespace(), object.name());
+            reads.add(
+                self.controller.caches.resource(gvr),
+                filter,
+                vec![object.clone()],
+                Comparison::Subject,
+            );
+        }
+        reads
     }
 
     async fn decide(&mut self, input: &Input) -> Decided {
         while let Some(revision) = self.revision.clone() {
-            let replay = self.history.replay.as_ref().map_or(&[][..], |replay| &replay.answers);
-            let role = Role::Deciding { slot: &mut self.slot, replay };
-            let decided = decision::decide(self.context, &revision, input, role).await;
+            self.writer.reads = self.first_reads(input);
+            self.writer.is_released = !revision.is_handler();
+
+            let replay = self.history.replay.as_ref().filter(|_| self.writer.is_released);
+            let role = Role::Deciding { slot: &mut self.slot, replay: replay.map_or(&[], |it| &it.answers) };
+            let decided = decision::decide(self.context, &revision, input, role, &mut self.writer).await;
 
             let Some(trial) = &self.trial else { return decided };
             let is_canary = Arc::ptr_eq(&trial.revision, &revision);
@@ -222,9 +268,9 @@ impl<'a> Attempt<'a> {
                 Ok(_) if !trial.candidate.is_shadow() => {
                     trial.candidate.timed(is_canary, decided.transcript.call_time)
                 }
-                // The active revision starts over, unless that would repeat a request.
+                // The active revision starts over, unless that would repeat a step.
                 Err(Undecided::Plugin(_))
-                    if is_canary && self.context.active.is_some() && !decided.transcript.has_side_effects =>
+                    if is_canary && self.context.active.is_some() && !self.writer.has_effects() =>
                 {
                     self.revision.clone_from(&self.context.active);
                     continue;
@@ -234,80 +280,6 @@ impl<'a> Attempt<'a> {
             return decided;
         }
         Decided { plan: Ok(Plan::default()), transcript: Transcript::default() }
-    }
-
-    /// Adds preconditions to a plan's deletions. Returns the reason if they may be based on missing or outdated data.
-    fn guard_deletions(&self, input: &Input, plan: &mut Plan) -> Option<String> {
-        let lists = self.transcript.answers.iter().filter_map(|answer| match &answer.content {
-            Content::Objects(gvr, objects) => Some(objects.iter().map(move |object| (gvr, object))),
-            _ => None,
-        });
-        let caches = &self.controller.caches;
-
-        self.transcript.failed_query.clone().or_else(|| {
-            let edited =
-                desired::add_preconditions(caches, &mut plan.writes, input.subject.as_ref(), lists.flatten())
-                    .err()?;
-            Some(format!("{edited} changed during the decision"))
-        })
-    }
-
-    async fn commit(&mut self, input: &Input, mut plan: Plan) -> Result<(), KeyError> {
-        let tracker = &self.context.tracker;
-        let reason_to_withhold = self.guard_deletions(input, &mut plan);
-        let may_delete = plan.error.is_empty() && reason_to_withhold.is_none();
-        let mut writer = Writer::new(self.controller, &mut self.history.unseen);
-
-        tracker.begin_writing(self.key);
-        let mut commit = Commit {
-            writer: &mut writer,
-            plan: &mut plan,
-            may_delete,
-            has_side_effects: self.transcript.has_side_effects,
-            has_withheld: false,
-        };
-        let written = match &input.subject {
-            Some(subject) => commit.all(subject, &mut self.history.applied).await,
-            None => commit.writes(self.object.as_deref()).await,
-        };
-        let withheld = reason_to_withhold.filter(|_| commit.has_withheld);
-
-        // After an error, the next decision waits again before it starts.
-        let _ = writer.catch_up().await;
-        let own = writer.own;
-        tracker.end_writing(self.key, &own, written.is_err() || withheld.is_some() || !plan.error.is_empty());
-
-        self.has_written = own.count > 0;
-        self.controller.status.update(|status| {
-            status.reconciles += 1;
-            status.writes += own.count as u64;
-            status.failures_in_a_row = 0;
-        });
-        if plan.memo.is_null() && !plan.error.is_empty() {
-            (plan.memo, _) = self.controller.notes.lock().of(self.key);
-        }
-        self.after = plan.after_milliseconds.map(Duration::from_millis).filter(|_| written.is_ok());
-        self.controller.keep_memo(
-            self.key,
-            plan.memo,
-            written.clone().err().filter(|it| it.reason != "Conflict"),
-        );
-
-        let used = self.history.replay.take();
-        if !plan.error.is_empty() {
-            return Err(KeyError::Plan(plan.error));
-        }
-        let result =
-            written.map_err(KeyError::Write).and(withheld.map_or(Ok(()), |it| Err(KeyError::Withheld(it))));
-        if result.is_err() {
-            let answers = std::mem::take(&mut self.transcript.answers);
-            self.history.replay = self.context.replays.keep(input.now, answers, used);
-        } else if self.after.is_none() && input.subject.as_ref().is_some_and(|subject| subject.is_finalizing)
-        {
-            // The key's state is dropped when its object turns out to need nothing more.
-            tracker.wake(self.key.clone());
-        }
-        result
     }
 
     /// Counts the decision towards the key's rate limit, and returns how long the next one must wait.
@@ -369,11 +341,7 @@ impl<'a> Attempt<'a> {
         let Self { controller, key, .. } = self;
         let mut message = format!("{:.1024}", error.to_string());
         match error {
-            KeyError::Write(failure)
-                if failure.reason == "Conflict" && self.history.attempt < MAX_SILENT_CONFLICTS =>
-            {
-                return;
-            }
+            _ if error.is_conflict() && self.history.attempt < MAX_SILENT_CONFLICTS => return,
             // The plugin's adapter has counted it. A trap's message may have output from other namespaces.
             KeyError::Undecided(Undecided::Plugin(failure)) => {
                 message = "the plugin failed; see its log".to_owned();

@@ -1,19 +1,18 @@
 //! A running revision, and the requests of its rounds.
 
+use super::instances::Instances;
 use super::reads::{ReadError, Source};
 use super::tracker::Tracker;
 use crate::cache::Caches;
 use crate::desired::Subject;
 use crate::framework::ControllerPlugin;
-use crate::inputs::{Item, join};
+use crate::inputs::{Item, PendingKey, join};
 use crate::keys::Key;
-use crate::thread::PluginThread;
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_queries::{Https, Outcome, Query};
 use serde_json::json;
 use std::sync::Arc;
-use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
 
 /// The maximum size of a request, which has all answers of its decision.
@@ -24,18 +23,19 @@ pub(super) struct Input {
     pub(super) key: Key,
     pub(super) now: i64,
     pub(super) seed: String,
+    pub(super) pending: PendingKey,
     pub(super) item: Item,
     pub(super) subject: Option<Subject>,
 }
 
 #[derive(Clone)]
-pub(super) struct Answer {
-    pub(super) query: Query,
-    pub(super) content: Content,
+pub(crate) struct Answer {
+    pub(crate) query: Query,
+    pub(crate) content: Content,
 }
 
 #[derive(Clone)]
-pub(super) enum Content {
+pub(crate) enum Content {
     /// They are shared with the cache, so a decision that waits holds no copy.
     Objects(Gvr, Vec<Arc<Object>>),
     /// The JSON of a result from outside the cluster, and its HTTP status if it has one.
@@ -54,7 +54,7 @@ impl From<Outcome> for Content {
 
 impl Answer {
     /// The memory that it holds, approximately.
-    pub(super) fn size(&self) -> usize {
+    pub(crate) fn size(&self) -> usize {
         let content = match &self.content {
             Content::Objects(_, objects) => size_of_val(objects.as_slice()),
             Content::Result(json, _) => json.len(),
@@ -65,7 +65,7 @@ impl Answer {
 }
 
 /// Returns the request of a query that may change something outside the cluster.
-pub(super) fn side_effect(query: &Query) -> Option<&Https> {
+pub(crate) fn side_effect(query: &Query) -> Option<&Https> {
     match query {
         Query::Https(request) if !matches!(request.method.as_str(), "GET" | "HEAD") => Some(request),
         _ => None,
@@ -74,7 +74,7 @@ pub(super) fn side_effect(query: &Query) -> Option<&Https> {
 
 pub(super) struct Revision {
     pub(super) plugin: Arc<dyn ControllerPlugin>,
-    pub(super) thread: Mutex<PluginThread>,
+    pub(super) instances: Instances,
     /// Cancelled when the revision is replaced, or its controller stops.
     pub(super) stopped: CancellationToken,
     sources: Vec<Source>,
@@ -90,7 +90,7 @@ impl Revision {
         let reads = plugin.declaration().reads().iter();
         Arc::new(Self {
             sources: reads.map(|read| Source::start(read, caches, tracker.clone())).collect(),
-            thread: Mutex::new(PluginThread::new(plugin.clone())),
+            instances: Instances::new(plugin.clone()),
             stopped: stopped.child_token(),
             plugin,
         })
@@ -101,6 +101,10 @@ impl Revision {
             .iter()
             .find(|source| source.shared.gvr == *gvr)
             .ok_or_else(|| ReadError::Undeclared(gvr.clone()))
+    }
+
+    pub(super) fn is_handler(&self) -> bool {
+        self.plugin.declaration().is_handler
     }
 
     pub(super) fn max_request_bytes(&self) -> usize {

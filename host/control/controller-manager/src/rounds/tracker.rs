@@ -3,10 +3,10 @@
 //! Invariant: every change after [`Tracker::begin_reading`] leads to another decision, unless the key itself made it.
 
 use super::dependencies::Dependency;
-use super::replay::Replay;
-use crate::desired::ownership::ReplacedSecret;
-use crate::desired::{AppliedChildren, ObjectId, OwnWrites, Transition};
+use crate::desired::{AppliedChildren, ObjectId, OwnWrites, StatusUpdate, Transition};
 use crate::keys::Key;
+use crate::released::replay::Replay;
+use crate::released::secrets::ReplacedSecret;
 use orlop_apimachinery::Object;
 use orlop_client::{Delta, WorkQueue};
 use parking_lot::Mutex;
@@ -31,6 +31,10 @@ pub(super) struct History {
     pub(super) applied: AppliedChildren,
     /// See [`crate::desired::Writer`].
     pub(super) unseen: BTreeMap<ObjectId, Option<u64>>,
+    /// A handler's status, which must be saved before its next run.
+    pub(super) unsaved: Option<StatusUpdate>,
+    /// Whether the last decision was based on an outdated read.
+    pub(super) was_stale: bool,
     /// Earlier primaries with this key, whose children must still be pruned.
     pub(super) deleted: Vec<Arc<Object>>,
     /// The Secrets that must become children again before the next decision.

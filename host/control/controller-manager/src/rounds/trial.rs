@@ -3,9 +3,10 @@
 //! A shadow never delays a decision. Keys that it has not seen yet are reconciled again at its own pace.
 
 use super::Context;
-use super::decision::{self, Decided, Role, Undecided};
+use super::decision::{self, Decided, Known, Role, Undecided};
 use super::difference::Outline;
 use super::revision::{Input, Revision};
+use crate::desired::Writer;
 use crate::framework::ControllerCandidate;
 use crate::keys::Key;
 use orlop_client::WorkQueue;
@@ -100,7 +101,7 @@ impl Trial {
         reserved: Option<OwnedSemaphorePermit>,
     ) {
         let is_comparable = match &active.plan {
-            Err(Undecided::Stopped | Undecided::Busy(_)) => false,
+            Err(Undecided::Stopped | Undecided::Busy(_) | Undecided::Stale) => false,
             // One object that crashes both revisions must not end a rollout, but a repair must be compared.
             Err(Undecided::Plugin(_)) => context.controller.progress.lock().is_degraded(),
             _ => true,
@@ -121,13 +122,14 @@ impl Trial {
 
         let expected = Outline::new(context.controller.declaration(), input, active);
         let active_time = active.transcript.call_time;
-        let role = Role::Shadow { known: active.transcript.answers.clone() };
+        let role = Role::Shadow(Known::from(active));
         let trial = self.clone();
         let input = input.clone();
         let shared = context.clone();
         context.tasks.spawn(async move {
             let _permit = permit;
-            let decided = decision::decide(&shared, &trial.revision, &input, role).await;
+            let mut writer = Writer::new(&shared.controller);
+            let decided = decision::decide(&shared, &trial.revision, &input, role, &mut writer).await;
             if matches!(decided.plan, Err(Undecided::Stopped | Undecided::Plugin(_))) {
                 return;
             }

@@ -14,6 +14,7 @@ mod field_managers;
 mod garbage_collection;
 mod harness;
 mod joining;
+mod late_watch;
 mod namespaces;
 mod nodes;
 mod queries;

@@ -8,7 +8,6 @@ use orlop_client::{ApiClient, DeleteOptions, ResourceRef};
 use orlop_controller_manager::ControllerSpec;
 use orlop_plugin_namespace::Namespace;
 use orlop_plugin_root_ca_certificate_publisher::RootCaPublisher;
-use orlop_plugin_serviceaccount::ServiceAccount;
 use serde_json::json;
 
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
@@ -19,7 +18,6 @@ const CA: &str = "-----BEGIN CERTIFICATE-----\nMA==\n-----END CERTIFICATE-----\n
 fn specs() -> Vec<ControllerSpec> {
     vec![
         plugin::<Namespace>(orlop_plugin_namespace::MANIFEST, "{}"),
-        plugin::<ServiceAccount>(orlop_plugin_serviceaccount::MANIFEST, "{}"),
         plugin::<RootCaPublisher>(
             orlop_plugin_root_ca_certificate_publisher::MANIFEST,
             &json!({"rootCA": CA}).to_string(),
@@ -28,24 +26,19 @@ fn specs() -> Vec<ControllerSpec> {
 }
 
 #[tokio::test]
-async fn every_namespace_has_an_account_and_the_ca() {
+async fn every_namespace_has_the_ca() {
     let cluster = Cluster::start(specs());
     for name in ["default", "kube-system"] {
         cluster.api.put(&NAMESPACES, json!({"metadata": {"name": name}})).unwrap();
     }
     let ca = |namespace: &str| value(cluster.api.peek(&CONFIGMAPS, namespace, "kube-root-ca.crt"));
-    let complete = |namespace: &str| {
-        cluster.api.peek(&ACCOUNTS, namespace, "default").is_some() && ca(namespace)["data"]["ca.crt"] == CA
-    };
-    cluster.until("both have both", || complete("default") && complete("kube-system")).await;
+    let has_ca = |namespace: &str| ca(namespace)["data"]["ca.crt"] == CA;
+    cluster.until("both have it", || has_ca("default") && has_ca("kube-system")).await;
     assert!(ca("default")["metadata"]["annotations"]["kubernetes.io/description"].is_string());
     cluster.api.modify(&CONFIGMAPS, "default", "kube-root-ca.crt", |c| {
         c["data"] = json!({"ca.crt": "forged", "x": "y"})
     });
     cluster.until("a forged CA is repaired", || ca("default")["data"] == json!({"ca.crt": CA})).await;
-    let gone = DeleteOptions::default();
-    cluster.api.delete(ResourceRef::new(&ACCOUNTS, "default", "default"), &gone).await.unwrap();
-    cluster.until("the account is back", || complete("default")).await;
     cluster.stop().await;
 }
 
@@ -59,6 +52,7 @@ async fn a_namespace_is_emptied_pods_first() {
     let mut web = deployment("web", 3, "a");
     web["metadata"]["namespace"] = json!("shop");
     cluster.api.put(&DEPLOYMENTS, web).unwrap();
+    cluster.api.put(&ACCOUNTS, json!({"metadata": {"namespace": "shop", "name": "default"}})).unwrap();
     let account = || cluster.api.peek(&ACCOUNTS, "shop", "default").is_some();
     cluster.until("it has pods and an account", || cluster.pods().len() == 3 && account()).await;
     let held = cluster.pods()[0]["metadata"]["name"].as_str().unwrap().to_owned();

@@ -1,7 +1,7 @@
 //! A controller with rounds whose primaries contain their own scripts, and mock endpoints.
 //!
 //! For an object, the plugin asks each of `spec.queries` in a round of its own, and then returns `spec.plan`. The strings
-//! `SEED` and `REVISION` are replaced in both.
+//! `SEED` and `REVISION` are replaced in both. If a `get` finds nothing, it returns `spec.ifMissing`, if there is one.
 
 use crate::field_managers::FieldManagers;
 use crate::harness::{Cluster, resources};
@@ -11,6 +11,7 @@ use orlop_apimachinery::json::{list, text};
 use orlop_controller_manager::{
     ControllerCandidate, ControllerInstance, ControllerPlugin, ControllerSpec, Declaration, PluginFailure,
 };
+use orlop_queries::steps::{Perform, Reply, Step};
 use orlop_queries::{Https, Image, Origin, Outbound, Outcome, SideEffects};
 use orlop_testkit::{MemoryApi, Verb};
 use parking_lot::Mutex;
@@ -68,6 +69,12 @@ impl Scripted {
         }
     }
 
+    /// Performs the same script as steps.
+    pub(crate) fn handler(revision: &'static str) -> Self {
+        let plugin = Self::new(revision);
+        Self { declaration: plugin.declaration.clone().for_handler().unwrap(), ..plugin }
+    }
+
     pub(crate) fn spec(&self) -> ControllerSpec {
         ControllerSpec::new(Arc::new(self.clone()), everything())
     }
@@ -98,6 +105,10 @@ impl Scripted {
 
 fn next_query(item: &Value) -> &Value {
     &item["object"]["spec"]["queries"][list(&item["answers"]).len()]
+}
+
+fn final_plan(spec: &Value, has_missed: bool) -> &Value {
+    spec.get("ifMissing").filter(|_| has_missed).unwrap_or_else(|| &spec["plan"])
 }
 
 pub(crate) fn start(api: MemoryApi, specs: Vec<ControllerSpec>) -> Cluster {
@@ -183,11 +194,25 @@ impl ControllerInstance for Scripted {
                 return Err(PluginFailure::Trap("unreachable".into()));
             }
             Value::Null if spec.is_null() => json!({"afterMilliseconds": 1}),
-            Value::Null => spec["plan"].clone(),
+            Value::Null => {
+                final_plan(spec, list(&item["answers"]).iter().any(|it| it["result"].is_null())).clone()
+            }
             query => json!({"queries": [query]}),
         };
         let response = json!({"plans": [plan]}).to_string();
         Ok(response.replace("SEED", text(&request["seed"])).replace("REVISION", self.revision).into_bytes())
+    }
+
+    fn run_handler(&mut self, request: &[u8], mut perform: Perform) -> Result<Vec<u8>, PluginFailure> {
+        let request: Value = serde_json::from_slice(request).unwrap();
+        let spec = &request["items"][0]["object"]["spec"];
+
+        let mut has_missed = false;
+        for query in list(&spec["queries"]) {
+            let reply = perform(Step::Query(serde_json::from_value(query.clone()).unwrap()));
+            has_missed |= reply == Reply::Objects(Vec::new());
+        }
+        Ok(json!({"plans": [final_plan(spec, has_missed)]}).to_string().into_bytes())
     }
 }
 

@@ -66,7 +66,7 @@ async fn conditions_are_merged_by_type_and_keep_their_transition_time() {
 }
 
 #[tokio::test]
-async fn a_finalizer_is_removed_when_its_object_is_deleted_or_deselected_and_the_plan_is_done() {
+async fn a_finalizer_is_removed_only_when_its_object_is_deleted_and_the_plan_is_done() {
     let plugin = Scripted::new("v1");
     let cluster = plugin.start();
     cluster
@@ -78,9 +78,13 @@ async fn a_finalizer_is_removed_when_its_object_is_deleted_or_deselected_and_the
     cluster.set("statefulsets/deselected", json!({"metadata": {"labels": {"skip": ""}}}));
     cluster.delete("statefulsets/deleted").await;
     cluster.delete("deployments/plain").await;
-    cluster.becomes("statefulsets/deselected", "/metadata/finalizers", json!(["a/b"])).await;
     cluster.drain().await;
     assert!(cluster.exists("statefulsets/deleted"));
+    assert_eq!(cluster.get("statefulsets/deselected", "/metadata/finalizers"), json!(["a/b", FINALIZER]));
+    assert_eq!(plugin.decisions("deselected").len(), 1);
+
+    cluster.delete("statefulsets/deselected").await;
+    cluster.becomes("statefulsets/deselected", "/metadata/finalizers", json!(["a/b"])).await;
 
     cluster.script("statefulsets/deleted", &[], json!({"afterMilliseconds": null}));
     cluster.becomes("statefulsets/deleted", "", Value::Null).await;

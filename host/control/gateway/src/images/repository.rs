@@ -83,7 +83,9 @@ impl<'a> Repository<'a> {
     /// Lists the artifacts that refer to a digest. A registry without the referrers API has the list under a tag.
     pub(super) async fn referrers(&mut self, digest: &str) -> Result<Document, ImageError> {
         match self.request(Method::GET, "referrers", digest).await {
-            Ok(response) => return Document::parse(&response),
+            Ok(response) if is_index(&response) => return Document::parse(&response),
+            // Some registries and proxies answer an unknown path with a page of their own.
+            Ok(_) => {}
             Err(ImageError::NotFound) => {}
             Err(ImageError::Status(status)) if matches!(status.as_u16(), 400 | 405 | 406) => {}
             Err(error) => return Err(error),
@@ -160,7 +162,9 @@ impl<'a> Repository<'a> {
     /// Resolves a URL from a response, and checks it against the grant.
     fn granted(&self, from: &Url, location: &str) -> Result<Url, ImageError> {
         let url = from.join(location).ok().and_then(|url| endpoint::parse(url.as_str()).ok());
-        let url = url.filter(address::is_grantable).ok_or(ImageError::Invalid("HTTPS URL"))?;
+        let url = url
+            .filter(|url| url.scheme() == "https" && address::is_grantable(url))
+            .ok_or(ImageError::Invalid("HTTPS URL"))?;
 
         let is_listed =
             self.client.endpoint.allowed_hosts.iter().any(|pattern| endpoint::host_matches(pattern, &url));
@@ -183,6 +187,14 @@ impl Document {
             is_partial: response.headers.contains_key("link"),
         })
     }
+}
+
+fn is_index(response: &Incoming) -> bool {
+    serde_json::from_slice::<serde_json::Value>(&response.body).is_ok_and(|document| {
+        document["schemaVersion"] == 2
+            && (document["mediaType"] == "application/vnd.oci.image.index.v1+json"
+                || document["manifests"].is_array())
+    })
 }
 
 fn successful(response: Incoming) -> Result<Incoming, ImageError> {

@@ -95,11 +95,32 @@ async fn a_secret_must_name_the_plugin_and_can_be_rotated() {
             ("header", "X-API-Key"),
         ]);
         let headers = [("X-Api-Key".into(), "own".into())].into();
-        let response = host.send(Https { headers, ..query("GET", "") }, SHOP).await.unwrap().to_string();
+        assert_fails(host.send(Https { headers, ..query("GET", "") }, SHOP).await, "is withheld");
 
-        assert!(server.take_requests()[0].contains(&format!("x-api-key: {token}")));
-        assert!(!response.contains("s3cret") && !response.contains("own"), "{response}");
+        let request = &server.take_requests()[0];
+        assert!(request.contains(&format!("x-api-key: {token}")) && !request.contains("own"), "{request}");
     }
+}
+
+#[tokio::test]
+async fn a_response_is_not_altered() {
+    let server = Server::start(echo).await;
+    let response = Host::new(&[server.endpoint("api")]).get("").await.unwrap();
+
+    assert_eq!(response["headers"]["x-auth-token"], "session");
+    assert_eq!(response["headers"]["set-cookie"], "a=b");
+    assert!(server.take_requests()[0].contains("accept-encoding: identity"));
+}
+
+#[tokio::test]
+async fn credentials_are_sent_without_tls_only_if_their_secret_allows_it() {
+    let url = "http://localhost:1".to_owned();
+    let host =
+        Host::new(&[Endpoint { name: "api".into(), url, secret_name: "key".into(), ..Endpoint::default() }]);
+
+    host.set_secret(&[("plugins", "mine"), ("hosts", "localhost:1"), ("token", TOKEN)]);
+    assert_fails(host.get("").await, "http://localhost:1");
+    assert_eq!(host.reasons(), "InvalidSecret");
 }
 
 #[tokio::test]
@@ -111,9 +132,8 @@ async fn a_secret_url_is_used_but_never_shown() {
 
     for (url, sent) in [("", "/v1/T1/s3cret?sig=s3cret%2F2 "), ("/a?b", "/v1/T1/s3cret/a?sig=s3cret%2F2&b ")]
     {
-        let response = host.send(query("POST", url), SHOP).await.unwrap().to_string();
+        assert_fails(host.send(query("POST", url), SHOP).await, "is withheld");
         assert!(server.take_requests()[0].contains(sent));
-        assert!(!response.contains("s3cret"), "{response}");
     }
 
     host.gateway.set_endpoints("mine", &[Endpoint { certificate_authority: String::new(), ..endpoint }]);

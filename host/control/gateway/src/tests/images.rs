@@ -109,6 +109,17 @@ async fn bundles_are_found_through_the_referrers_api() {
 }
 
 #[tokio::test]
+async fn the_tag_is_used_if_the_referrers_api_returns_no_index() {
+    for page in ["<html>", "{}"] {
+        let host =
+            host_with(
+                move |path| if path.contains("referrers") { respond(200, "", page) } else { registry(path) },
+            );
+        assert!(host.await.is_verified("p256-bundle", &["p256"]).await);
+    }
+}
+
+#[tokio::test]
 async fn a_signature_that_was_copied_from_another_image_is_invalid() {
     for signed in ["p256-tag", "p256-bundle"] {
         let tag = |image| format!("sha256-{}", hash_of_tag(image));

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
 /// Checks the fixtures of an input and of its requests, and groups their `objects` by `apiVersion/resource`.
-pub(super) fn prepare(
+pub(crate) fn prepare(
     input: &mut Value,
     manifest: &Manifest,
     resources: &Resources,
@@ -49,7 +49,7 @@ fn check_responses(prefix: &str, scope: &Value) -> Result<(), InputError> {
         check_names(
             response,
             &at,
-            &["endpoint", "method", "url", "status", "headers", "body", "json", "error"],
+            &["endpoint", "method", "url", "status", "headers", "body", "json", "error", "repeatable"],
         )?;
         check_types(&at, response)?;
         if response.get("body").is_some() && response.get("json").is_some() {
@@ -76,7 +76,7 @@ fn check_types(at: &str, response: &Value) -> Result<(), InputError> {
         let (is_valid, expected) = match field.as_str() {
             "json" => continue,
             "status" => (matches!(value.as_u64(), Some(100..=599)), "an HTTP status code"),
-            "verified" => (value.is_boolean(), "true or false"),
+            "verified" | "repeatable" => (value.is_boolean(), "true or false"),
             "headers" => {
                 (value.as_object().is_some_and(|map| map.values().all(Value::is_string)), "a map of strings")
             }
@@ -163,21 +163,27 @@ fn resource_key(
     }
 }
 
+fn answers(response: &Value, query: &Https) -> bool {
+    response.get("endpoint").is_none_or(|endpoint| *endpoint == query.endpoint)
+        && response["method"].as_str().unwrap_or("GET") == query.method
+        && text(response, "/url") == query.url
+}
+
 /// The prepared fixtures of one request. Its own take precedence over those of the input.
 #[derive(Clone, Copy)]
-pub(super) struct Fixtures<'a> {
-    pub(super) input: &'a Value,
-    pub(super) request: &'a Value,
-    pub(super) resources: &'a Resources,
+pub(crate) struct Fixtures<'a> {
+    pub(crate) input: &'a Value,
+    pub(crate) request: &'a Value,
+    pub(crate) resources: &'a Resources,
 }
 
 impl<'a> Fixtures<'a> {
-    pub(super) const fn new(input: &'a Value, request: &'a Value, resources: &'a Resources) -> Self {
+    pub(crate) const fn new(input: &'a Value, request: &'a Value, resources: &'a Resources) -> Self {
         Self { input, request, resources }
     }
 
     /// Returns the objects of a resource in one namespace, or in all, sorted by namespace and name.
-    pub(super) fn list(self, api_version: &str, resource: &str, namespace: Option<&str>) -> Vec<&'a Value> {
+    pub(crate) fn list(self, api_version: &str, resource: &str, namespace: Option<&str>) -> Vec<&'a Value> {
         let key = format!("{api_version}/{resource}");
         let is_namespaced = self.resources.find(api_version, resource).map(|row| row.namespaced);
 
@@ -194,7 +200,7 @@ impl<'a> Fixtures<'a> {
         found.into_values().collect()
     }
 
-    pub(super) fn get(
+    pub(crate) fn get(
         self,
         api_version: &str,
         resource: &str,
@@ -205,14 +211,15 @@ impl<'a> Fixtures<'a> {
         objects.into_iter().find(|object| text(object, "/metadata/name") == name)
     }
 
+    /// Whether the test says that sending a request twice does no harm.
+    pub(crate) fn is_repeatable(self, query: &Https) -> bool {
+        let mut responses = [self.request, self.input].into_iter().flat_map(|scope| items(scope, "/https"));
+        responses.any(|response| answers(response, query) && response["repeatable"] == true)
+    }
+
     /// Answers a request whose method and URL were used `repeats` times before.
-    pub(super) fn https(self, query: &Https, repeats: usize) -> Result<Outcome, InputError> {
-        let matches = |response: &&Value| {
-            response.get("endpoint").is_none_or(|endpoint| *endpoint == query.endpoint)
-                && response["method"].as_str().unwrap_or("GET") == query.method
-                && text(response, "/url") == query.url
-        };
-        let nth = |scope| items(scope, "/https").filter(matches).take(repeats + 1).last();
+    pub(crate) fn https(self, query: &Https, repeats: usize) -> Result<Outcome, InputError> {
+        let nth = |scope| items(scope, "/https").filter(|it| answers(it, query)).take(repeats + 1).last();
         let response =
             nth(self.request).or_else(|| nth(self.input)).ok_or_else(|| InputError::Unanswered {
                 query: format!("`{} {}` from the endpoint {}", query.method, query.url, query.endpoint),
@@ -238,7 +245,7 @@ impl<'a> Fixtures<'a> {
         ))
     }
 
-    pub(super) fn image(self, query: &Image) -> Result<Outcome, InputError> {
+    pub(crate) fn image(self, query: &Image) -> Result<Outcome, InputError> {
         let found =
             [self.request, self.input].into_iter().find_map(|scope| scope["images"].get(&query.reference));
         let image = found.ok_or_else(|| InputError::Unanswered {

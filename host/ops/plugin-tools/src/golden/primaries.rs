@@ -76,7 +76,7 @@ fn derive_fields(request: &mut Value, primary: &Value) {
     if request["children"].is_null() {
         request["children"] = json!([]);
     }
-    if has_finalizer(primary) && !is_managed(primary, &request["object"]) {
+    if has_finalizer(primary) && !request["object"]["metadata"]["deletionTimestamp"].is_null() {
         request["finalizing"] = true.into();
     }
 }

@@ -2,20 +2,24 @@
 
 use super::InputError;
 use super::fixtures::Fixtures;
+use super::steps::{self, Changes};
 use crate::host::check_plan;
 use crate::workbench::{self, Guest, PlanRejection};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::{Object, Selector};
 use orlop_controller_manager::read_view::index_values;
 use orlop_controller_manager::simulation::project_input;
-use orlop_plugin::{Manifest, PluginError, Sample};
+use orlop_plugin::controller::{ControllerWorld, with_steps};
+use orlop_plugin::{Manifest, PluginError, Sample, Slot};
+use orlop_plugin_manager::monitor::reconciled;
 use orlop_plugin_manager::record::{self, Call};
+use orlop_queries::steps::{RecordedStep, Reply, Step};
 use orlop_queries::{Answer, DeclaredQueries, Get, Https, List, MAX_QUERIES, Outcome, Query, Read};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// 2026-01-01T00:00:00Z.
-const DEFAULT_NOW: u64 = 1_767_225_600_000;
+pub(crate) const DEFAULT_NOW: u64 = 1_767_225_600_000;
 /// Expected outputs contain random values that derive from this, so it must not change.
 const SEED: &str = "orlop-golden-test";
 
@@ -36,22 +40,37 @@ pub(super) struct Rounds<'a> {
     fixtures: Fixtures<'a>,
     /// Receives the calls of each decision.
     decisions: &'a mut Vec<Vec<Call>>,
+    changes: Changes,
     sent: Vec<Https>,
     samples: Vec<Sample>,
 }
 
 impl<'a> Rounds<'a> {
-    pub(super) const fn new(
+    pub(super) fn new(
         manifest: &'a Manifest,
         fixtures: Fixtures<'a>,
         decisions: &'a mut Vec<Vec<Call>>,
     ) -> Self {
-        Self { manifest, fixtures, decisions, sent: Vec::new(), samples: Vec::new() }
+        Self {
+            manifest,
+            fixtures,
+            decisions,
+            changes: Changes::default(),
+            sent: Vec::new(),
+            samples: Vec::new(),
+        }
     }
 
     /// Returns the outcome of the final round.
     pub(super) fn decide(&mut self, guest: &mut Guest, call: &Call) -> Result<record::Outcome, InputError> {
         let Some(declared) = &self.manifest.queries else { return Ok(self.perform(guest, call)) };
+
+        if let Guest::Controller(slot) = guest
+            && self.manifest.is_handler()
+            && let Call::Reconcile { request } = self.with_answers(call, &[])?
+        {
+            return self.run_handler(slot, &request, declared);
+        }
 
         let mut answers = Vec::new();
         let mut calls = Vec::new();
@@ -72,6 +91,50 @@ impl<'a> Rounds<'a> {
 
         self.decisions.push(calls);
         Ok(outcome)
+    }
+
+    fn run_handler(
+        &mut self,
+        slot: &mut Slot<ControllerWorld>,
+        request: &str,
+        declared: &DeclaredQueries,
+    ) -> Result<record::Outcome, InputError> {
+        let mut recorded = Vec::new();
+        let mut unanswered = None;
+        let response = steps::run(slot, request, |step| {
+            let reply = self.reply(declared, &step).unwrap_or_else(|error| {
+                unanswered = Some(error);
+                Reply::Interrupted
+            });
+            recorded.push(RecordedStep { step, reply: reply.clone() });
+            reply
+        });
+        if let Some(error) = unanswered {
+            return Err(error);
+        }
+
+        self.samples.extend(slot.take_samples());
+        let request = String::from_utf8_lossy(&with_steps(request.as_bytes(), &recorded)).into_owned();
+        self.decisions.push(vec![Call::Reconcile { request }]);
+        Ok(response
+            .map_or_else(|error| record::Outcome::Failure(workbench::failure(&error)), |it| reconciled(&it)))
+    }
+
+    fn reply(&mut self, declared: &DeclaredQueries, step: &Step) -> Result<Reply, InputError> {
+        let query = match step {
+            Step::Query(query) => query,
+            Step::Write(write) => return Ok(self.changes.write(self.fixtures, write)),
+            Step::Event(_) => return Ok(Reply::Objects(Vec::new())),
+        };
+
+        Ok(match (query, self.answer(declared, query)?) {
+            (Query::Get(_), Outcome::Result(Value::Null)) => Reply::Objects(Vec::new()),
+            (Query::Get(_), Outcome::Result(object)) => Reply::Objects(vec![object.to_string()]),
+            (Query::List(_), Outcome::Result(Value::Array(all))) => {
+                Reply::Objects(all.iter().map(Value::to_string).collect())
+            }
+            (_, outcome) => outcome.into(),
+        })
     }
 
     /// Adds the HTTPS requests and the metric samples to the output for the request.
@@ -130,8 +193,10 @@ impl<'a> Rounds<'a> {
 
     fn get(&self, declared: &DeclaredQueries, query: &Get) -> Result<Value, Refusal> {
         let read = read(declared, &query.api_version, &query.resource)?;
-        let found = self.fixtures.get(&query.api_version, &query.resource, &query.namespace, &query.name);
-        found.map_or(Ok(Value::Null), |object| project(read, object))
+        let Get { api_version, resource, namespace, name } = query;
+        let written = self.changes.get([api_version, resource, namespace, name]);
+        let found = written.or_else(|| self.fixtures.get(api_version, resource, namespace, name));
+        found.filter(|object| !object.is_null()).map_or(Ok(Value::Null), |object| project(read, object))
     }
 
     fn list(&self, declared: &DeclaredQueries, query: &List) -> Result<Value, Refusal> {
@@ -141,6 +206,7 @@ impl<'a> Rounds<'a> {
 
         let namespace = Some(query.namespace.as_str()).filter(|namespace| !namespace.is_empty());
         let mut objects = self.fixtures.list(&query.api_version, &query.resource, namespace);
+        self.changes.update_list([&query.api_version, &query.resource, &query.namespace], &mut objects);
         objects.retain(|object| selector.matches_value(&object["metadata"]["labels"]));
 
         if let Some(index) = &query.index {

@@ -63,7 +63,10 @@ impl Checker<'_> {
                 merge_patch(&mut body, &write.body);
                 self.check_create(row, &write.namespace, &body)
             }
-            (Op::Patch, Some(old)) => resources::check_update(row, part, old, &patched(row, old, write)?),
+            (Op::Patch, Some(old)) => {
+                let new = patched(Some(row), old, &write.body, write.strategic_merge || write.is_apply)?;
+                resources::check_update(row, part, old, &new)
+            }
             (Op::Update, Some(old)) => resources::check_update(row, part, old, &write.body),
             _ => Ok(()),
         }
@@ -197,13 +200,18 @@ impl Checker<'_> {
 }
 
 /// Applies a patch. Without the object's field managers, a server-side apply is treated as a strategic merge.
-fn patched(row: &Row, old: &Value, write: &PlannedWrite) -> Result<Value, InvalidObject> {
+pub(super) fn patched(
+    row: Option<&Row>,
+    old: &Value,
+    patch: &Value,
+    is_strategic: bool,
+) -> Result<Value, InvalidObject> {
     let mut new = old.clone();
-    let result = match schema::merged(row).filter(|_| write.strategic_merge || write.is_apply) {
-        Some((schemas, id)) => strategic_merge_patch(schemas, id, &mut new, &write.body),
-        None if write.json_patch => json_patch(&mut new, &write.body),
+    let result = match row.and_then(|row| schema::merged(row)).filter(|_| is_strategic) {
+        Some((schemas, id)) => strategic_merge_patch(schemas, id, &mut new, patch),
+        None if patch.is_array() => json_patch(&mut new, patch),
         None => {
-            merge_patch(&mut new, &write.body);
+            merge_patch(&mut new, patch);
             Ok(())
         }
     };

@@ -13,7 +13,7 @@ requests:
       - {apiVersion: v1, kind: ConfigMap, metadata: {name: www, namespace: shop}}
       - {apiVersion: v1, kind: Secret, metadata: {name: www, namespace: other}, data: {token: bm8=}}
       - {apiVersion: v1, kind: Secret, metadata: {name: www, namespace: shop}, data: {token: w6Q=}}
-  - title: an error keeps the condition and the memo, and drops the Event
+  - title: an error keeps the condition, the memo and the Event
     object: {apiVersion: dns.example.org/v1, kind: Record, metadata: {name: www, namespace: shop}, spec: {service: db}}
     memo: {count: 1}
   - title: the endpoint is down

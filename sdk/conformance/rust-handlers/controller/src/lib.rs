@@ -1,12 +1,11 @@
 //! The controller of the conformance suite.
 
 use orlop_handlers::{
-    Children, Context, Controller, Counter, Endpoint, Gauge, Level, Meta, Object, Resource, Result, bail,
-    format_time, json, kinds, parse_duration, random_text,
+    Children, Context, Controller, Counter, Endpoint, Error, Gauge, Level, Meta, Object, Resource, Result,
+    bail, format_time, json, kinds, parse_duration,
 };
 use serde::Deserialize;
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const DNS: Endpoint = Endpoint::new("dns");
@@ -14,8 +13,6 @@ const UPDATES: Counter<1> = Counter::new("updates_total", "Records published.", 
 const SERVICES: Gauge = Gauge::new("services", "Public Services.", []);
 const RECORD: Resource = Resource::new("dns.example.org/v1", "Record", "records");
 const WORKLOADS: &[Resource] = &[kinds::DEPLOYMENT, kinds::STATEFUL_SET];
-
-static HAS_RUN: AtomicBool = AtomicBool::new(false);
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -54,6 +51,7 @@ fn declare(plugin: &mut Controller<Settings>) {
         .reconcile(&[RECORD], publish)
         .reads(&[kinds::SERVICE])
         .owns(&[kinds::CONFIG_MAP, kinds::SECRET])
+        .creates(&[kinds::CONFIG_MAP])
         .status();
     plugin.finalize(RECORD, "dns.example.org/record", remove);
     plugin.reconcile(WORKLOADS, expire).labels("expires=true").patches(WORKLOADS).deletes(WORKLOADS);
@@ -117,13 +115,18 @@ fn special(mode: &str, ctx: &mut Context<Settings>) -> Result<Children> {
                 let _ = DNS.post(path).send(ctx);
             }
         }
-        "unstable" => {
-            DNS.post(if HAS_RUN.swap(true, Ordering::Relaxed) { "/second" } else { "/first" }).send(ctx)?;
-        }
-        "random" => {
-            // The rounds end only if each draws the same name.
-            let service = ctx.get(kinds::SERVICE, &format!("s{}", random_text(16)?))?;
-            ctx.status["found"] = service.is_some().into();
+        "reject" => {
+            ctx.status["runs"] = json!(ctx.status["runs"].as_u64().unwrap_or(0) + 1);
+            ctx.create(kinds::CONFIG_MAP.object("lock"))?;
+            let error = ctx.create(kinds::CONFIG_MAP.object("lock")).err();
+            if let Some(rejected) = error.as_ref().and_then(Error::rejection) {
+                ctx.condition(
+                    "Ready",
+                    false,
+                    &rejected.reason,
+                    format!("{} {}", rejected.code, rejected.message),
+                );
+            }
         }
         "memo" => {
             ctx.memo["count"] = json!(ctx.memo["count"].as_u64().unwrap_or(0) + u64::from(ctx.attempt));

@@ -15,3 +15,4 @@ requests:
   - {title: promise, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: promise, namespace: a}}}
   - {title: misspelt, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: misspelt, namespace: a}}}
   - {title: locale, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: locale, namespace: a}}}
+  - {title: binary, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: binary, namespace: a}}}

@@ -98,13 +98,21 @@ fn registry(text: &str) -> Endpoint {
     let name = name[name.len().saturating_sub(63)..].trim_matches('-').to_ascii_lowercase();
     let mut registry = Endpoint { name, images: images.to_owned(), ..Endpoint::default() };
 
-    match images.split('/').next().unwrap_or_default() {
-        "docker.io" => {
-            registry.url = "https://registry-1.docker.io".to_owned();
-            registry.allowed_hosts.push("auth.docker.io".to_owned());
-        }
-        host => registry.url = format!("https://{host}"),
-    }
+    let host = images.split('/').next().unwrap_or_default();
+    registry.url = format!("https://{}", if host == "docker.io" { "registry-1.docker.io" } else { host });
+
+    // The token services, and the hosts to which blobs such as signatures are redirected.
+    let others: &[&str] = match host {
+        "docker.io" => &[
+            "auth.docker.io",
+            "production.cloudflare.docker.com",
+            "production.cloudfront.docker.com",
+            "docker-images-prod.6aa30f8b08e16409b46e0173d6de2f56.r2.cloudflarestorage.com",
+        ],
+        "ghcr.io" => &["pkg-containers.githubusercontent.com"],
+        _ => &[],
+    };
+    registry.allowed_hosts = others.iter().map(ToString::to_string).collect();
     registry
 }
 
@@ -163,7 +171,11 @@ mod tests {
         let dns = json!({ "name": "dns", "url": "https://b.example", "sideEffects": "None", "limits": { "concurrency": 2 } });
         let hub = json!({
             "name": "docker-io-team", "images": "docker.io/team",
-            "url": "https://registry-1.docker.io", "allowedHosts": ["auth.docker.io"],
+            "url": "https://registry-1.docker.io",
+            "allowedHosts": [
+                "auth.docker.io", "production.cloudflare.docker.com", "production.cloudfront.docker.com",
+                "docker-images-prod.6aa30f8b08e16409b46e0173d6de2f56.r2.cloudflarestorage.com",
+            ],
         });
         assert_eq!(spec["endpoints"], json!([dns, hub]));
 
@@ -174,7 +186,7 @@ mod tests {
     #[test]
     fn invalid_flags_are_rejected() {
         for (flag, expected) in [
-            ("dns=http://a.example", "must begin with https://"),
+            ("dns=ftp://a.example", "must begin with https://"),
             ("dns=https://a.example,secrt=a", "unknown option secrt"),
             ("dns=https://a.example,timeout-seconds=1s", "whole number"),
             ("dns=https://a.example,allow=b.example", "for a registry"),

@@ -2,9 +2,9 @@
 //!
 //! Invariant: with an external garbage collector, a deletion cascades only after every resource has been listed.
 
-use super::kinds::Child;
-use super::retention::{Retention, check_live};
 use crate::cache::{API_SERVICES, CRDS, Caches, IndexKind};
+use crate::desired::Child;
+use crate::desired::retention::{Retention, check_live};
 use crate::served::Served;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Gvr, Object, Reason};
@@ -23,7 +23,7 @@ type Objects = Vec<(Gvr, Arc<Object>)>;
 type ByOwner = HashMap<String, Objects>;
 
 /// Checks the obsolete children of one plan.
-pub(super) struct Dependents<'c> {
+pub(crate) struct Dependents<'c> {
     caches: &'c Caches,
     manager: &'c str,
     /// The namespace that was listed last.
@@ -31,12 +31,12 @@ pub(super) struct Dependents<'c> {
 }
 
 impl<'c> Dependents<'c> {
-    pub(super) const fn new(caches: &'c Caches, manager: &'c str) -> Self {
+    pub(crate) const fn new(caches: &'c Caches, manager: &'c str) -> Self {
         Self { caches, manager, listed: None }
     }
 
     /// Returns how a child can be deleted without losing a protected object.
-    pub(super) async fn check(&mut self, Child { gvr, object }: &Child) -> Result<Propagation, Retention> {
+    pub(crate) async fn check(&mut self, Child { gvr, object }: &Child) -> Result<Propagation, Retention> {
         let protected = if !self.caches.has_external_garbage_collector {
             self.find_cached(object)
         } else if needs_cascade(gvr) {
@@ -103,7 +103,7 @@ fn find_protected(child: &Object, manager: &str, owned_by: impl Fn(&str) -> Obje
     while let Some(owner) = owners.pop() {
         for (gvr, dependent) in owned_by(&owner) {
             if seen.insert(dependent.meta().uid.clone()) {
-                if check_live(&dependent, manager).is_err() {
+                if check_live(&dependent, manager, true).is_err() {
                     return Some(gvr.group_resource());
                 }
                 owners.push(dependent.meta().uid.clone());

@@ -1,12 +1,11 @@
 //! Keeps the deletions in a plan's `writes` from acting on an outdated or incomplete decision.
 
-use super::applied;
-use super::kinds::Subject;
-use super::retention::{annotation, has_value};
-use super::writer::ObjectId;
+use super::secrets::has_value;
 use crate::apply::failure;
 use crate::cache::Caches;
 use crate::controller::Controller;
+use crate::desired::retention::annotation;
+use crate::desired::{ObjectId, Subject, is_same};
 use crate::plan::{Failure, Op, PlannedWrite};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object, Status};
@@ -17,10 +16,6 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 const DATA_FIELDS: [&str; 3] = ["data", "binaryData", "stringData"];
-
-fn deletes(write: &PlannedWrite) -> bool {
-    matches!(write.op, Op::Delete | Op::DeleteCollection) || write.subresource == "eviction"
-}
 
 /// Returns whether a write must be left out, because it deletes an object or a value although the decision may not.
 ///
@@ -35,7 +30,7 @@ pub(super) async fn must_withhold(
         && write.api_version == "v1"
         && matches!(write.resource.as_str(), "secrets" | "configmaps");
     if !applies_data {
-        return Ok(!may_delete && deletes(write));
+        return Ok(!may_delete && write.deletes());
     }
 
     let maps = DATA_FIELDS.iter().filter_map(|field| write.body[field].as_object());
@@ -92,7 +87,7 @@ pub(crate) fn add_preconditions<'o>(
     subject: Option<&'o Subject>,
     read: impl Iterator<Item = (&'o Gvr, &'o Arc<Object>)>,
 ) -> Result<(), Box<ObjectId>> {
-    if !writes.iter().any(deletes) {
+    if !writes.iter().any(PlannedWrite::deletes) {
         return Ok(());
     }
     if let Some(subject) = subject.filter(|it| !it.object.is_being_deleted() && !it.is_unchanged()) {
@@ -111,14 +106,14 @@ pub(crate) fn add_preconditions<'o>(
         let namespace = if served.is_cluster_scoped(&gvr) { String::new() } else { write.namespace.clone() };
         let id = ObjectId { gvr, namespace, name: write.name.clone() };
         let is_first_write = written.insert(id.clone());
-        let Some(&seen) = first_seen.get(&id).filter(|_| deletes(write)) else { continue };
+        let Some(&seen) = first_seen.get(&id).filter(|_| write.deletes()) else { continue };
 
         let cached = caches.existing(&id.gvr).and_then(|shared| shared.cache.get(&id.namespace, &id.name));
         let current = cached.as_ref().unwrap_or(seen);
         if current.is_being_deleted() {
             continue;
         }
-        if !applied::is_same(current, seen) {
+        if !is_same(current, seen) {
             return Err(id.into());
         }
         // The plan's own earlier write would always break the precondition.

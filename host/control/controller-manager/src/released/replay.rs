@@ -2,7 +2,7 @@
 //!
 //! The retry has the same time, but a new seed: equal random numbers for another input could reveal a signing key.
 
-use super::revision::{Answer, Content, side_effect};
+use crate::rounds::revision::{Answer, Content, side_effect};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -13,23 +13,23 @@ const LIFETIME: Duration = Duration::from_secs(300);
 /// The total size for one controller.
 const MAX_BYTES: usize = 32 << 20;
 
-pub(super) struct Replay {
-    pub(super) now: i64,
+pub(crate) struct Replay {
+    pub(crate) now: i64,
     /// The successful requests with side effects, in order.
-    pub(super) answers: Vec<Answer>,
-    pub(super) expires: Instant,
+    pub(crate) answers: Vec<Answer>,
+    pub(crate) expires: Instant,
     _bytes: OwnedSemaphorePermit,
 }
 
-pub(super) struct ReplayBudget(Arc<Semaphore>);
+pub(crate) struct ReplayBudget(Arc<Semaphore>);
 
 impl ReplayBudget {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self(Arc::new(Semaphore::new(MAX_BYTES)))
     }
 
     /// Returns `None` if there is nothing to keep, or no capacity. `used` is the replay that the decision had.
-    pub(super) fn keep(&self, now: i64, mut answers: Vec<Answer>, used: Option<Replay>) -> Option<Replay> {
+    pub(crate) fn keep(&self, now: i64, mut answers: Vec<Answer>, used: Option<Replay>) -> Option<Replay> {
         let expires = used.map_or_else(|| Instant::now() + LIFETIME, |used| used.expires);
         answers.retain(|it| {
             side_effect(&it.query).is_some() && matches!(it.content, Content::Result(_, Some(..400)))

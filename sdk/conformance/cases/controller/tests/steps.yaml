@@ -12,7 +12,10 @@ requests:
     object: {apiVersion: dns.example.org/v1, kind: Record, metadata: {name: www, namespace: shop}, spec: {mode: recover}}
   - title: a handler that catches everything sends each request once, in order
     object: {apiVersion: dns.example.org/v1, kind: Record, metadata: {name: www, namespace: shop}, spec: {mode: swallow}}
-  - title: a handler that is not deterministic sends no second request
-    object: {apiVersion: dns.example.org/v1, kind: Record, metadata: {name: www, namespace: shop}, spec: {mode: unstable}}
-  - title: random numbers are equal in all rounds
-    object: {apiVersion: dns.example.org/v1, kind: Record, metadata: {name: www, namespace: shop}, spec: {mode: random}}
+  - title: the handler reads the status, and catches a rejected write
+    object:
+      apiVersion: dns.example.org/v1
+      kind: Record
+      metadata: {name: www, namespace: shop}
+      spec: {mode: reject}
+      status: {runs: 2, unchanged: true}

@@ -1,0 +1,181 @@
+//! Performs the writes of a handler, each with the precondition that follows from what the handler has read.
+
+use super::applied;
+use super::writer::{MAX_ATTEMPTS, ObjectId, Writer};
+use crate::keys::Key;
+use orlop_apimachinery::patch::merge_patch;
+use orlop_apimachinery::{Gvr, Object, Status};
+use orlop_client::{ApiError, DeleteOptions, PatchType, Propagation, WriteOptions};
+use orlop_queries::steps::{self, Verb, Write};
+use serde_json::{Value, json};
+use sha2::{Digest, Sha256};
+use std::sync::Arc;
+
+/// No object has this resourceVersion. An apply with it can only create its object.
+const ABSENT_VERSION: u64 = i64::MAX.unsigned_abs();
+
+/// The stored object, or `None` after a deletion.
+pub(crate) type WriteResult = Result<Option<Arc<Object>>, ApiError>;
+
+/// Returns the field manager of a key's writes. Stored objects depend on this format, which has at most 128 characters.
+pub(crate) fn field_manager(controller: &str, key: &Key) -> String {
+    let resource = key.resource.as_ref().map(|gvr| gvr.group_resource()).unwrap_or_default();
+    let digest = hex::encode(Sha256::digest(format!("{resource}/{}", key.path())));
+    let path: String = key.path().chars().filter(char::is_ascii_graphic).collect();
+    format!("{controller:.50}/{path:.60}/{digest:.16}")
+}
+
+impl Writer<'_> {
+    /// Performs a write.
+    pub(crate) async fn write(&mut self, write: &Write, field_manager: &str) -> WriteResult {
+        let mut id = self.target(write);
+        let is_deletion = matches!(write.verb, Verb::Delete(_));
+        if is_deletion || write.subresource == "eviction" {
+            self.verify_reads().await?;
+        }
+
+        let options = WriteOptions { field_manager: field_manager.to_owned(), ..WriteOptions::default() };
+        let result = self.write_if_unchanged(write, &id, &options).await;
+        if result.as_ref().is_err_and(|error| error.is_conflict() || has_unknown_result(error)) {
+            self.unseen.insert(id.clone(), None);
+        }
+
+        // The response for another subresource is not the object.
+        let response = result?;
+        let stored = response.clone().filter(|_| matches!(write.subresource.as_str(), "" | "status"));
+        if let Some(stored) = &stored {
+            stored.name().clone_into(&mut id.name);
+        }
+        self.own.revisions.extend(response.iter().map(|object| object.meta().resource_version));
+        self.note(&id, stored);
+        Ok(response)
+    }
+
+    /// Returns what a write would store. The client has no dry run for deletions.
+    pub(crate) async fn dry_run(&self, write: &Write, field_manager: &str) -> WriteResult {
+        if matches!(write.verb, Verb::Delete(_)) {
+            return Ok(None);
+        }
+        let options = WriteOptions { field_manager: field_manager.to_owned(), force: false, dry_run: true };
+        self.send_write(write, &self.target(write), &write.uid, None, &options).await
+    }
+
+    fn target(&self, write: &Write) -> ObjectId {
+        let gvr = Gvr::from_api_version(&write.api_version, &write.resource);
+
+        // With a namespace, a RoleBinding would authorize the write of a cluster-scoped object.
+        let is_cluster_scoped = self.controller.caches.served().is_cluster_scoped(&gvr);
+        let namespace = if is_cluster_scoped { String::new() } else { write.namespace.clone() };
+        ObjectId { gvr, namespace, name: write.name.clone() }
+    }
+
+    async fn write_if_unchanged(
+        &mut self,
+        write: &Write,
+        id: &ObjectId,
+        options: &WriteOptions,
+    ) -> WriteResult {
+        let seen = match self.reads.latest(id).filter(|_| write.verb != Verb::Create).cloned() {
+            None => return self.send_write(write, id, &write.uid, None, options).await,
+            Some(None) => return self.send_write(write, id, &write.uid, Some(ABSENT_VERSION), options).await,
+            Some(Some(seen)) => seen,
+        };
+
+        let uid = if write.uid.is_empty() { seen.uid() } else { &write.uid };
+        let depends_on_status = matches!(write.verb, Verb::Delete(_) | Verb::JsonPatch)
+            || write.subresource == "status"
+            || write.body.get("status").is_some();
+
+        let mut version = seen.meta().resource_version;
+        for _ in 1..MAX_ATTEMPTS {
+            let result = self.send_write(write, id, uid, Some(version), options).await;
+            if depends_on_status || !result.as_ref().is_err_and(ApiError::is_conflict) {
+                return result;
+            }
+
+            // Other controllers write the status all the time.
+            match self.controller.caches.client.get(id.at()).await {
+                Ok(latest) if applied::is_same(&latest, &seen) => version = latest.meta().resource_version,
+                _ => return result,
+            }
+        }
+        self.send_write(write, id, uid, Some(version), options).await
+    }
+
+    async fn send_write(
+        &self,
+        write: &Write,
+        id: &ObjectId,
+        uid: &str,
+        version: Option<u64>,
+        options: &WriteOptions,
+    ) -> WriteResult {
+        let is_named_by_body = write.verb == Verb::Create && write.subresource.is_empty();
+        if id.name.is_empty() && !is_named_by_body {
+            return Err(Status::bad_request("the object has no metadata.name").into());
+        }
+
+        let verbs: &[&str] = match write.verb {
+            Verb::Create => &["create"],
+            Verb::Apply if write.subresource.is_empty() => &["create", "patch"],
+            Verb::Delete(_) => &["delete"],
+            _ => &["patch"],
+        };
+        let at = id.at().subresource(&write.subresource);
+        let _permit = self.admit(verbs, at).await?;
+
+        let client = &self.controller.applier.client;
+        let patch_type = match write.verb {
+            Verb::Create => return client.create(at, write.body.to_string().into(), options).await.map(Some),
+            Verb::Delete(propagation) => {
+                return match client.delete(at, &delete_options(propagation, uid, version)).await {
+                    Err(error) if !error.is_not_found() => Err(error),
+                    _ => Ok(None),
+                };
+            }
+            Verb::Apply => PatchType::Apply,
+            Verb::MergePatch => PatchType::Merge,
+            Verb::StrategicMergePatch => PatchType::StrategicMerge,
+            Verb::JsonPatch => PatchType::Json,
+        };
+
+        let body = with_preconditions(write.body.clone(), uid, version).to_string();
+        let options = WriteOptions { force: patch_type == PatchType::Apply, ..options.clone() };
+        client.patch(at, patch_type, body.into(), &options).await.map(Some)
+    }
+}
+
+fn has_unknown_result(error: &ApiError) -> bool {
+    !matches!(error, ApiError::Status(status) if status.code < 500 && status.code != 409)
+}
+
+fn delete_options(
+    propagation: steps::Propagation,
+    uid: &str,
+    resource_version: Option<u64>,
+) -> DeleteOptions {
+    let propagation = Some(match propagation {
+        steps::Propagation::Background => Propagation::Background,
+        steps::Propagation::Foreground => Propagation::Foreground,
+        steps::Propagation::Orphan => Propagation::Orphan,
+    });
+    DeleteOptions { uid: uid.to_owned(), resource_version, propagation, grace_period_seconds: None }
+}
+
+/// A precondition in the handler's own patch takes precedence.
+fn with_preconditions(mut body: Value, uid: &str, version: Option<u64>) -> Value {
+    let version = version.map(|version| version.to_string()).unwrap_or_default();
+    for (field, value) in [("uid", uid), ("resourceVersion", &version)] {
+        match &mut body {
+            _ if value.is_empty() => {}
+            Value::Array(operations) => {
+                operations.push(json!({ "op": "add", "path": format!("/metadata/{field}"), "value": value }));
+            }
+            patch if patch.is_object() && patch["metadata"][field].is_null() => {
+                merge_patch(patch, &json!({ "metadata": { field: value } }));
+            }
+            _ => {}
+        }
+    }
+    body
+}

@@ -1,0 +1,183 @@
+//! What a controller does during one run, and the fault that one of its steps gets.
+
+use super::scenario::ObjectId;
+use orlop_apimachinery::{Gvr, Object};
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+/// After this many decisions that change nothing, a key is only polling or retrying.
+const MAX_IDLE_DECISIONS: usize = 3;
+/// How often a key's requeue is brought forward.
+const MAX_EARLY_REQUEUES: usize = 10;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fault {
+    /// The step takes effect, and the host stops before it learns that.
+    Crash,
+    /// The step takes effect, but seems to have failed.
+    LostResponse,
+    Error,
+    Conflict,
+}
+
+/// Identifies a step in all runs, in which the names of objects may differ.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct StepId {
+    /// Such as `create secrets`.
+    kind: String,
+    /// The number of earlier steps of that kind.
+    occurrence: usize,
+}
+
+#[derive(Clone)]
+pub(super) enum Injection {
+    AtStep(StepId, Fault),
+    /// The objects of a resource reach the cache after the controller has started.
+    LateWatch(Gvr),
+}
+
+#[derive(Default)]
+pub(super) struct Decisions {
+    pub(super) total: usize,
+    since_change: usize,
+    early_requeues: usize,
+}
+
+/// The successful requests with one method and URL.
+#[derive(Clone, Default)]
+pub(super) struct Sent {
+    /// How many of them the endpoint would treat as new.
+    pub(super) distinct: usize,
+    /// Whether two decisions sent the same body.
+    pub(super) is_repeated: bool,
+    idempotency_keys: BTreeSet<String>,
+    decisions_by_body: BTreeMap<String, usize>,
+}
+
+pub(super) struct Journal {
+    injection: Option<Injection>,
+    /// Describes the fault, once it has happened.
+    pub(super) injected: Option<String>,
+    /// The number of crashes. A host of an earlier generation is dead.
+    pub(super) generation: u32,
+    pub(super) steps: Vec<(StepId, &'static [Fault])>,
+    occurrences: BTreeMap<String, usize>,
+    pub(super) decisions: BTreeMap<String, Decisions>,
+    /// Whether the latest decision follows another that changed nothing.
+    is_repeating: bool,
+    pub(super) calls_in_progress: usize,
+    pub(super) last_activity: Instant,
+    /// The failure of the latest decision.
+    pub(super) error: Option<String>,
+    /// The latest resourceVersion of each object that was written.
+    pub(super) written: BTreeMap<ObjectId, u64>,
+    pub(super) deleted: BTreeSet<ObjectId>,
+    /// The values that each key of a Secret has had.
+    pub(super) secret_values: BTreeMap<(ObjectId, String), BTreeSet<String>>,
+    pub(super) sent: BTreeMap<String, Sent>,
+}
+
+impl Journal {
+    pub(super) fn new(injection: Option<Injection>) -> Self {
+        let injected = match &injection {
+            Some(Injection::LateWatch(gvr)) => Some(format!("after a stale read of {}", gvr.resource)),
+            _ => None,
+        };
+        Self {
+            injection,
+            injected,
+            generation: 0,
+            steps: Vec::new(),
+            occurrences: BTreeMap::new(),
+            decisions: BTreeMap::new(),
+            is_repeating: false,
+            calls_in_progress: 0,
+            last_activity: Instant::now(),
+            error: None,
+            written: BTreeMap::new(),
+            deleted: BTreeSet::new(),
+            secret_values: BTreeMap::new(),
+            sent: BTreeMap::new(),
+        }
+    }
+
+    /// Records a step that can have `faults`, and returns the one to inject.
+    pub(super) fn step(&mut self, kind: &str, target: &str, faults: &'static [Fault]) -> Option<Fault> {
+        let count = self.occurrences.entry(kind.to_owned()).or_default();
+        let id = StepId { kind: kind.to_owned(), occurrence: *count };
+        *count += 1;
+        if !self.is_repeating {
+            self.steps.push((id.clone(), faults));
+        }
+
+        let fault = match &self.injection {
+            Some(Injection::AtStep(step, fault)) if *step == id => *fault,
+            _ => return None,
+        };
+        let cause = match fault {
+            Fault::Crash => "a crash",
+            Fault::LostResponse => "a lost response",
+            Fault::Error => "an error",
+            Fault::Conflict => "a conflict",
+        };
+        let number: usize = self.occurrences.values().sum();
+        self.injected =
+            Some(format!("after {cause} at step {number} ({})", format!("{kind} {target}").trim_end()));
+        self.changed();
+        Some(fault)
+    }
+
+    pub(super) fn changed(&mut self) {
+        self.last_activity = Instant::now();
+        self.decisions.values_mut().for_each(|decisions| decisions.since_change = 0);
+    }
+
+    pub(super) fn begin_decision(&mut self, key: &str) {
+        let decisions = self.decisions.entry(key.to_owned()).or_default();
+        decisions.total += 1;
+        decisions.since_change += 1;
+        self.is_repeating = decisions.since_change > 1;
+        self.error = None;
+    }
+
+    /// Returns whether the key's requeue should come early, because the controller may still be making progress.
+    pub(super) fn end_call(&mut self, key: &str, requeues: bool) -> bool {
+        let decisions = self.decisions.entry(key.to_owned()).or_default();
+        if decisions.since_change <= MAX_IDLE_DECISIONS {
+            self.last_activity = Instant::now();
+        }
+
+        let is_early =
+            requeues && decisions.since_change <= 1 && decisions.early_requeues < MAX_EARLY_REQUEUES;
+        decisions.early_requeues += usize::from(is_early);
+        is_early
+    }
+
+    pub(super) fn stored(&mut self, id: ObjectId, object: &Object) {
+        self.note_secret(&id, &object.to_value());
+        let version = object.meta().resource_version;
+        if self.written.insert(id, version) != Some(version) {
+            self.changed();
+        }
+    }
+
+    pub(super) fn note_secret(&mut self, id: &ObjectId, object: &Value) {
+        for (key, value) in
+            object["data"].as_object().filter(|_| object["kind"] == "Secret").into_iter().flatten()
+        {
+            self.secret_values.entry((id.clone(), key.clone())).or_default().insert(value.to_string());
+        }
+    }
+
+    /// Records a request that an endpoint has carried out. `idempotency_key` tells which requests it treats as one.
+    pub(super) fn sent(&mut self, request: String, body: &str, idempotency_key: Option<&str>) {
+        let decision = self.decisions.values().map(|decisions| decisions.total).sum();
+        let sent = self.sent.entry(request).or_default();
+        if idempotency_key.is_none_or(|key| sent.idempotency_keys.insert(key.to_owned())) {
+            sent.distinct += 1;
+            sent.is_repeated |=
+                sent.decisions_by_body.insert(body.to_owned(), decision).is_some_and(|it| it != decision);
+        }
+    }
+}
