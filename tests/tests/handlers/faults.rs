@@ -2,8 +2,11 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::author::Project;
-use orlop_tests::{capture, repository};
+use orlop_tests::{artifact, binary, capture, repository, succeed};
+use serde_json::{Value, json};
 use std::fs;
+use std::path::Path;
+use std::process::Command;
 
 #[test]
 fn the_examples_pass() -> Result<()> {
@@ -13,6 +16,34 @@ fn the_examples_pass() -> Result<()> {
 
         let report = project.plugin(&["test", "--faults"])?;
         ensure!(!report.contains(", 0 faults injected"), "{name}: {report}");
+    }
+    Ok(())
+}
+
+/// Runs a built-in controller that deletes objects or manages data, with one input file.
+fn test_built_in(input: &Path) -> Result<String> {
+    let name = input.file_stem().context("the input has no name")?;
+    let source = repository().join("plugins/controllers").join(name).join("manifest.json");
+    let mut manifest: Value = serde_json::from_slice(&fs::read(source)?)?;
+    manifest["controller"].as_object_mut().context("not a controller")?.remove("serviceAccount");
+
+    let project = tempfile::tempdir()?;
+    let instructions = json!({ "name": "built-in", "language": "rust", "build": [], "artifact": "none" });
+    fs::write(project.path().join("orlop-plugin.json"), instructions.to_string())?;
+    fs::write(project.path().join("manifest.json"), manifest.to_string())?;
+    fs::create_dir(project.path().join("tests"))?;
+    fs::copy(input, project.path().join("tests/input.yaml"))?;
+
+    let module = artifact("ORLOP_PLUGINS", "orlop/plugins")?.join(name).with_extension("wasm");
+    let mut test = Command::new(binary()?);
+    succeed(test.args(["plugin", "test", "--faults", "--module"]).arg(module).arg(project.path()))
+}
+
+#[test]
+fn the_built_in_controllers_pass() -> Result<()> {
+    for input in fs::read_dir(repository().join("tests/fixtures/handlers/built-in"))? {
+        let report = test_built_in(&input?.path())?;
+        ensure!(!report.contains(", 0 faults injected") && !report.contains("note:"), "{report}");
     }
     Ok(())
 }

@@ -65,7 +65,11 @@ pub(super) async fn play(scenario: &Arc<Scenario>, pki: &Pki, trial: Trial) -> R
     let journal = Arc::new(Mutex::new(journal));
     let began = Instant::now();
     let now = scenario.now + i64::from(trial.number) * CLOCK_OFFSET_MILLISECONDS;
-    let clock = Arc::new(move || now + i64::try_from(began.elapsed().as_millis()).unwrap_or(0));
+    let skips = journal.clone();
+    let clock = Arc::new(move || {
+        let elapsed = began.elapsed().as_millis() + u128::from(skips.lock().skipped_milliseconds);
+        now + i64::try_from(elapsed).unwrap_or(0)
+    });
     let options = ManagerOptions { clock, ..ManagerOptions::new("test") };
 
     for generation in 0.. {

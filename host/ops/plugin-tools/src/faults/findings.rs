@@ -29,8 +29,7 @@ pub(super) struct Run {
 
 impl Run {
     pub(super) fn new(mut objects: BTreeMap<ObjectId, Value>, journal: &mut Journal) -> Self {
-        let bookkeeping =
-            json!({ "metadata": { "resourceVersion": null, "managedFields": null, "generation": null } });
+        let bookkeeping = json!({ "metadata": { "managedFields": null, "generation": null } });
         for object in objects.values_mut() {
             merge_patch(object, &bookkeeping);
             normalize(object);
@@ -62,6 +61,7 @@ fn normalize(value: &mut Value) {
         Value::Array(items) => items.iter_mut().for_each(normalize),
         Value::Object(fields) => {
             fields.remove("observedGeneration");
+            fields.remove("resourceVersion");
             if let Some(Value::Array(conditions)) = fields.get_mut("conditions") {
                 conditions.sort_by_key(|condition| condition["type"].to_string());
             }

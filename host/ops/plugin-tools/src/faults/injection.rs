@@ -165,9 +165,8 @@ impl Instance {
         let Ok(mut response) = serde_json::from_slice::<Value>(&text) else { return Ok(text) };
         let plans = response.get_mut("plans").and_then(Value::as_array_mut).into_iter().flatten();
         for (item, plan) in items(&request, "/items").zip(plans) {
-            if journal
-                .end_call(&key(item), plan["afterMilliseconds"].as_u64() > Some(EARLY_REQUEUE_MILLISECONDS))
-            {
+            let delay = plan["afterMilliseconds"].as_u64().filter(|it| *it > EARLY_REQUEUE_MILLISECONDS);
+            if journal.end_call(&key(item), delay) {
                 plan["afterMilliseconds"] = EARLY_REQUEUE_MILLISECONDS.into();
             }
         }

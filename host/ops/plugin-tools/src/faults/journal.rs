@@ -10,6 +10,8 @@ use std::time::Instant;
 const MAX_IDLE_DECISIONS: usize = 3;
 /// How often a key's requeue is brought forward.
 const MAX_EARLY_REQUEUES: usize = 10;
+/// The clock skips a requeue's delay up to this. A longer one is a schedule, which would give each run another end state.
+const MAX_SKIPPED_MILLISECONDS: u64 = 10_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -68,6 +70,7 @@ pub(super) struct Journal {
     is_repeating: bool,
     pub(super) calls_in_progress: usize,
     pub(super) last_activity: Instant,
+    pub(super) skipped_milliseconds: u64,
     /// The failure of the latest decision.
     pub(super) error: Option<String>,
     /// The latest resourceVersion of each object that was written.
@@ -94,6 +97,7 @@ impl Journal {
             is_repeating: false,
             calls_in_progress: 0,
             last_activity: Instant::now(),
+            skipped_milliseconds: 0,
             error: None,
             written: BTreeMap::new(),
             deleted: BTreeSet::new(),
@@ -107,7 +111,7 @@ impl Journal {
         let count = self.occurrences.entry(kind.to_owned()).or_default();
         let id = StepId { kind: kind.to_owned(), occurrence: *count };
         *count += 1;
-        if !self.is_repeating {
+        if !self.is_repeating || id.occurrence == 0 {
             self.steps.push((id.clone(), faults));
         }
 
@@ -142,15 +146,17 @@ impl Journal {
     }
 
     /// Returns whether the key's requeue should come early, because the controller may still be making progress.
-    pub(super) fn end_call(&mut self, key: &str, requeues: bool) -> bool {
+    pub(super) fn end_call(&mut self, key: &str, delay: Option<u64>) -> bool {
         let decisions = self.decisions.entry(key.to_owned()).or_default();
         if decisions.since_change <= MAX_IDLE_DECISIONS {
             self.last_activity = Instant::now();
         }
 
         let is_early =
-            requeues && decisions.since_change <= 1 && decisions.early_requeues < MAX_EARLY_REQUEUES;
+            delay.is_some() && decisions.since_change <= 1 && decisions.early_requeues < MAX_EARLY_REQUEUES;
         decisions.early_requeues += usize::from(is_early);
+        self.skipped_milliseconds +=
+            delay.filter(|it| is_early && *it <= MAX_SKIPPED_MILLISECONDS).unwrap_or(0);
         is_early
     }
 
