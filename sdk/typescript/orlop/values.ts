@@ -58,7 +58,8 @@ export function toBytes(data: string | Uint8Array): Uint8Array {
   if (typeof data !== "string") return data;
   if (data.isWellFormed()) return new TextEncoder().encode(data);
 
-  const encode = (part: string, i: number) => (i % 2 ? [part.charCodeAt(0) & 0xff] : [...new TextEncoder().encode(part)]);
+  const encode = (part: string, i: number) =>
+    i % 2 ? [part.charCodeAt(0) & 0xff] : [...new TextEncoder().encode(part)];
   return Uint8Array.from(data.split(ESCAPED_BYTE).flatMap(encode));
 }
 
