@@ -72,6 +72,9 @@ fn a_handler_does_what_its_code_says() -> Result<()> {
 
     steps_before_a_failure_stay(&stage)?;
     concurrent_primaries_lose_no_update(&stage)?;
+    an_issued_key_is_stored_after_an_outage(&stage)?;
+    children_are_written_after_a_quota_is_lifted(&stage)?;
+    children_with_data_are_kept(&stage)?;
     rejections_are_reported(&stage)?;
     responses_are_unchanged_or_fail(&stage)?;
     only_deletion_runs_the_finalizer(&stage)?;
@@ -130,6 +133,81 @@ fn concurrent_primaries_lose_no_update(stage: &Stage) -> Result<()> {
     let keys = stage.c.kubectl(&["get", "secret/shared", "--template={{len .data}}"])?;
     ensure!(keys == "8", "the shared Secret has {keys} keys");
     Ok(())
+}
+
+fn an_issued_key_is_stored_after_an_outage(stage: &Stage) -> Result<()> {
+    const UNREACHABLE_WEBHOOK: &str = "
+        apiVersion: admissionregistration.k8s.io/v1
+        kind: ValidatingWebhookConfiguration
+        metadata: {name: down}
+        webhooks:
+          - name: down.example.org
+            admissionReviewVersions: [v1]
+            sideEffects: None
+            clientConfig: {service: {namespace: default, name: absent}}
+            rules: [{apiGroups: [''], apiVersions: [v1], operations: [UPDATE], resources: [secrets]}]";
+    let has_key = |key: &str| {
+        let stored =
+            stage.c.try_kubectl(&["get", "secret/issued", "--template={{.data.key | base64decode}}"])?;
+        Ok((stored.stdout == key).then_some(()))
+    };
+    stage.set("issued", json!({ "mode": "issue", "key": "first" }))?;
+    eventually("the first key", || has_key("first"))?;
+
+    stage.c.apply(UNREACHABLE_WEBHOOK)?;
+    eventually("the webhook to fail", || {
+        let probe = stage.c.try_kubectl(&["annotate", "secret/issued", "probe=1", "--dry-run=server"])?;
+        Ok((!probe.success).then_some(()))
+    })?;
+    stage.set("issued", json!({ "mode": "issue", "key": "second" }))?;
+    stage.wait_for_value("issued", "second")?;
+
+    stage.c.kubectl(&["delete", "validatingwebhookconfiguration/down"])?;
+    eventually("the second key", || has_key("second"))
+}
+
+fn children_are_written_after_a_quota_is_lifted(stage: &Stage) -> Result<()> {
+    let hard = "--hard=count/secrets=0,count/networkpolicies.networking.k8s.io=0";
+    stage.c.kubectl(&["create", "quota", "full", hard])?;
+    eventually("the quota to apply", || {
+        let probe = stage.c.try_kubectl(&["create", "secret", "generic", "probe", "--dry-run=server"])?;
+        Ok((!probe.success).then_some(()))
+    })?;
+
+    stage.set("limited", json!({ "mode": "issue", "key": "limited" }))?;
+    stage.set("once", json!({ "mode": "once", "policies": ["once"] }))?;
+    stage.wait_for_value("limited", "limited")?;
+    stage.wait_for_value("once", "tried")?;
+
+    stage.c.kubectl(&["delete", "quota/full"])?;
+    stage.c.wait_for(&["secret", "limited"], "{.metadata.name}", "limited")?;
+    ensure!(stage.provider.count("POST /issue/limited") == 1, "the first key was lost");
+    stage.c.wait_for(&["networkpolicies"], "{.items[*].metadata.name}", "once")?;
+
+    stage.set("once", json!({ "mode": "once" }))?;
+    stage.c.wait_for(&["networkpolicies"], "{.items[*].metadata.name}", "")
+}
+
+fn children_with_data_are_kept(stage: &Stage) -> Result<()> {
+    let labels = json!({ "app": "db" });
+    let template = json!({ "metadata": { "labels": labels }, "spec": { "containers": [{ "name": "db", "image": "db" }] } });
+    let policy = json!({ "whenDeleted": "Delete" });
+    let set = json!({ "selector": { "matchLabels": labels }, "template": template, "persistentVolumeClaimRetentionPolicy": policy });
+    let children = json!([
+        { "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "kept" }, "data": { "own": "1" } },
+        { "apiVersion": "apps/v1", "kind": "StatefulSet", "metadata": { "name": "kept" }, "spec": set },
+    ]);
+    stage.set("keeper", json!({ "mode": "echo", "children": children }))?;
+    stage.wait_for_value("keeper", "2")?;
+
+    // The handler returns the ConfigMap as it finds it, with the user's key.
+    stage.c.kubectl(&["patch", "configmap/kept", r#"--patch={"data":{"user":"1"}}"#])?;
+    stage.c.wait_for(&["configmap", "kept"], "{.metadata.ownerReferences}", "")?;
+
+    stage.set("keeper", json!({ "mode": "echo", "children": [] }))?;
+    stage.wait_for_value("keeper", "0")?;
+    stage.c.wait_for(&["thing", "keeper"], "{.status.members.*}", "")?;
+    stage.c.kubectl(&["get", "configmap/kept", "statefulset/kept"]).map(drop)
 }
 
 fn rejections_are_reported(stage: &Stage) -> Result<()> {

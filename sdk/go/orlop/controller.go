@@ -229,7 +229,7 @@ func (c *controllerHandlers) run(it item, host steps) (result outcome) {
 	result = outcome{err: ctx.round.err, children: ctx.children, requeueAfter: ctx.requeueAfter}
 
 	invalid := protect(func() error {
-		changed := status.patch(ctx.Status)
+		changed := status.changes(ctx.Status)
 		if len(changed)+len(ctx.conditions) > 0 && (p == nil || !p.hasStatus) {
 			return errors.New("status and conditions require Reconcile(...).Status()")
 		}

@@ -1,23 +1,9 @@
 package orlop
 
-import (
-	"maps"
-	"reflect"
-	"slices"
-)
+import "reflect"
 
 // statusTracker finds what a handler has changed in the status.
-type statusTracker struct {
-	original Object
-	copy     Object
-	// maps are the nested maps of copy, each with the keys that it had.
-	maps []trackedMap
-}
-
-type trackedMap struct {
-	fields map[string]any
-	keys   []string
-}
+type statusTracker struct{ original, copy Object }
 
 func trackStatus(object []byte) *statusTracker {
 	read := func() Object {
@@ -27,36 +13,21 @@ func trackStatus(object []byte) *statusTracker {
 		}
 		return fields.Status
 	}
-
-	tracker := &statusTracker{original: read(), copy: read()}
-	tracker.track(tracker.copy)
-	return tracker
+	return &statusTracker{original: read(), copy: read()}
 }
 
-func (t *statusTracker) track(fields map[string]any) {
-	t.maps = append(t.maps, trackedMap{fields, slices.Collect(maps.Keys(fields))})
-	for _, value := range fields {
-		if nested, ok := value.(map[string]any); ok {
-			t.track(nested)
+// changes returns the fields that have changed, with nil for those that were deleted.
+func (t *statusTracker) changes(status Object) Object {
+	changed := Object{}
+	for key := range t.original {
+		if _, ok := t.copy[key]; !ok {
+			changed[key] = nil
 		}
 	}
-}
-
-// patch returns a merge patch. A key that was deleted is removed, but a map that was assigned is merged.
-func (t *statusTracker) patch(status Object) Object {
-	for _, tracked := range t.maps {
-		for _, key := range tracked.keys {
-			if _, ok := tracked.fields[key]; !ok {
-				tracked.fields[key] = nil
-			}
-		}
-	}
-
-	patch := Object{}
 	for key, value := range status {
 		if !reflect.DeepEqual(t.original[key], toTree(value)) {
-			patch[key] = value
+			changed[key] = value
 		}
 	}
-	return patch
+	return changed
 }

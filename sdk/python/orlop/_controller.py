@@ -2,7 +2,7 @@
 
 import json
 import math
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
 from typing import Any, NamedTuple
 
@@ -158,7 +158,8 @@ class Controller:
         error = run.error
 
         try:
-            changed = status.patch(ctx.status)
+            changed, problems = status.changes(ctx.status)
+            error = error or "; ".join(problems)
             if (changed or ctx._conditions) and not (primary and primary.status):
                 raise Error("status and conditions require `status=True` in `reconcile`")
             outcome["status"] = to_json(changed) if changed else None
@@ -186,12 +187,16 @@ class Controller:
 
         # A handler may end with `return ctx.patch(...)`.
         result = handler(obj, ctx)
+        if item.finalizing and isinstance(result, list | Iterator) and result:
+            raise Error(f"{handler.__name__} cannot return or yield children; use ctx.create or ctx.apply")
         if result is None or result is ctx._written or item.finalizing:
             return None
         if isinstance(result, Mapping | str) or not isinstance(result, Iterable):
             raise TypeError(f"{handler.__name__} must return a list of children or None")
 
         children: list[Any] = list(result)
-        for child in children:
+        for position, child in enumerate(children):
+            if not isinstance(child, Mapping):
+                raise Error(f"{handler.__name__} returned {type(child).__name__} as child {position}, not an object")
             self._access.find("owns", child)
         return [to_json(child) for child in children]

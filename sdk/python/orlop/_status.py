@@ -1,7 +1,6 @@
 """Finds what a handler has changed in the status."""
 
 import json
-from collections.abc import Iterator
 
 from ._objects import Json
 from ._values import to_json
@@ -11,19 +10,19 @@ class StatusTracker:
     def __init__(self, status: object) -> None:
         self._original = to_json(status if isinstance(status, dict) else {})
         self.copy: Json = json.loads(self._original)
-        self._keys = [(fields, set(fields)) for fields in _dictionaries(self.copy)]
 
-    def patch(self, status: Json) -> Json:
-        """Returns a merge patch. A key that was deleted is removed, but a dictionary that was assigned is merged."""
-        for fields, keys in self._keys:
-            fields.update(dict.fromkeys(keys - fields.keys()))
-
+    def changes(self, status: Json) -> tuple[Json, list[str]]:
+        """Returns the fields that have changed or were deleted, and the problems of those that cannot be saved."""
         original = json.loads(self._original)
-        return {key: value for key, value in status.items() if original.get(key) != value}
+        changed: Json = dict.fromkeys(original.keys() - self.copy.keys())
+        problems = []
 
-
-def _dictionaries(fields: Json) -> Iterator[Json]:
-    yield fields
-    for value in fields.values():
-        if isinstance(value, dict):
-            yield from _dictionaries(value)
+        for key, value in status.items():
+            try:
+                to_json(value)
+            except (TypeError, ValueError) as invalid:
+                problems.append(f"invalid status.{key}: {invalid}")
+                continue
+            if original.get(key) != value:
+                changed[key] = value
+        return changed, problems

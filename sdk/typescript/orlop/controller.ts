@@ -175,7 +175,7 @@ export class Controller {
     });
 
     try {
-      const changed = status.patch(ctx.status);
+      const changed = status.changes(ctx.status);
       const isChanged = Object.keys(changed).length > 0;
       if ((isChanged || draft.conditions.size) && !primary?.status) {
         throw new PluginError("status and conditions require `status: true` in `reconcile`");
@@ -202,13 +202,26 @@ export class Controller {
     // A handler may end with `return ctx.patch(...)`.
     const handler = input.finalizing ? primary.finalize : primary.reconcile;
     const result: unknown = synchronous(handler?.(obj, ctx));
-    if (result === undefined || result === null || result === draft.written || input.finalizing) return;
+    if (result === undefined || result === null || result === draft.written) return;
+    if (input.finalizing) {
+      const hasChildren = Array.isArray(result) ? result.some(isNewObject) : Symbol.iterator in Object(result);
+      if (hasChildren) throw new TypeError("a finalizer cannot return or yield children; use ctx.create or ctx.apply");
+      return;
+    }
     if (typeof result !== "object" || !(Symbol.iterator in result)) {
       throw new TypeError("a reconcile handler must return an array of children or nothing");
     }
 
     const children = [...(result as Iterable<Manifest>)];
-    for (const child of children) this.access.find("owns", child);
+    for (const [position, child] of children.entries()) {
+      if (!child) throw new TypeError(`child ${position + 1} is ${child}`);
+      this.access.find("owns", child);
+    }
     return children;
   }
+}
+
+/** Tells a child from the result of a write or a request. */
+function isNewObject(value: Json | null | undefined): boolean {
+  return Boolean(value?.kind && value.metadata && !value.metadata.uid);
 }

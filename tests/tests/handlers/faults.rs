@@ -66,6 +66,8 @@ fn each_wrong_controller_has_its_finding() -> Result<()> {
         ("status-first", "configmaps shop/a does not exist", "after an error at step 1"),
         ("assume-new", r#"status.value is "taken""#, "after a crash at step 1"),
         ("swallow", "wrong deletion: services shop/web", "after an error at step 1"),
+        ("other-password", "the body of PUT /user to api: password differs", "after a crash at step 1"),
+        ("guess", "unfounded request: POST", "after an error at step 1"),
         ("count", "loop: ", "without any fault"),
     ] {
         let report =

@@ -62,6 +62,6 @@ fn respond(request: &str, number: usize) -> (u16, String) {
         "POST /down" => (503, String::new()),
         "POST /keys" => (201, format!("key-{number}")),
         "GET /token" => (200, format!("the token is {TOKEN}")),
-        _ => (200, request.strip_prefix("GET /echo/").unwrap_or_default().to_owned()),
+        _ => (200, request.rsplit('/').next().unwrap_or_default().to_owned()),
     }
 }

@@ -57,7 +57,7 @@ pub(crate) struct Applier {
     events: EventRecorder,
     caches: Arc<Caches>,
     tenure: WriteGuard,
-    manager: String,
+    pub(crate) manager: String,
     permits: Semaphore,
 }
 

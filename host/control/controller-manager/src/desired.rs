@@ -22,21 +22,67 @@ pub(crate) use writes::field_manager;
 
 use crate::plan::{Failure, Plan};
 use serde_json::Value;
+use tokio_util::sync::CancellationToken;
 
-/// Commits the outcome of a handler's run. `unsaved` receives a status that the API server may accept later.
+/// The results of a run that the API server may accept later. They are written before the next run, which relies on them.
+#[derive(Default)]
+pub(crate) struct Unsaved {
+    /// After a request with side effects, they can have the only copy of what an endpoint has issued.
+    children: Option<(Subject, Vec<children::Desired>)>,
+    /// Cancelled when the revision that has returned the children is replaced.
+    pub(crate) revision: CancellationToken,
+    pub(crate) status: Option<StatusUpdate>,
+}
+
+impl Unsaved {
+    pub(crate) async fn save(
+        &mut self,
+        writer: &mut Writer<'_>,
+        applied: &mut AppliedChildren,
+    ) -> Result<(), Failure> {
+        if let Some(status) = self.status.take()
+            && let Err(failure) = status.write(writer).await
+        {
+            self.status = failure.is_transient().then_some(status);
+            return Err(failure);
+        }
+
+        let Some((subject, mut desired)) = self.children.take() else { return Ok(()) };
+        let result = children::apply(writer, &subject, &mut desired, &mut Vec::new(), applied).await;
+
+        // An edit of the primary or of the plugin may be what makes the children acceptable.
+        let is_current = |failure: &Failure| {
+            subject.is_unchanged() && (failure.is_transient() || !self.revision.is_cancelled())
+        };
+        let Some(failure) = result.err().filter(|it| may_pass(it) && is_current(it)) else { return Ok(()) };
+        self.children = Some((subject, desired));
+        Err(failure)
+    }
+}
+
+/// A quota, a role or an admission policy causes `Forbidden`, and each of them can change.
+fn may_pass(failure: &Failure) -> bool {
+    let is_taken = failure.is_conflict() || failure.reason == "AlreadyExists";
+    failure.is_transient() && !is_taken || failure.reason == "Forbidden"
+}
+
+/// Commits the outcome of a handler's run.
 pub(crate) async fn commit(
     writer: &mut Writer<'_>,
     subject: &Subject,
     plan: &mut Plan,
     applied: &mut AppliedChildren,
-    unsaved: &mut Option<StatusUpdate>,
+    unsaved: &mut Unsaved,
 ) -> Result<(), Failure> {
-    let mut status = StatusUpdate::new(subject, plan);
+    let mut status = StatusUpdate::of_handler(subject, plan, writer);
     let has_returned = plan.error.is_empty();
 
     let mut result = Ok(());
     if let Some(bodies) = plan.children.take().filter(|_| has_returned) {
-        result = commit_children(writer, subject, bodies, applied, &mut status).await;
+        result = commit_children(writer, subject, bodies, applied, &mut status, unsaved).await;
+    }
+    if result.is_err() && unsaved.children.is_none() {
+        status.omit_observed_generation();
     }
     if let Err(failure) = &result {
         status.note_failure(failure);
@@ -44,7 +90,7 @@ pub(crate) async fn commit(
 
     if let Err(failure) = status.write(writer).await {
         if failure.is_transient() {
-            *unsaved = Some(status);
+            unsaved.status = Some(status);
         } else {
             status.write_not_ready(writer).await;
         }
@@ -64,14 +110,18 @@ async fn commit_children(
     bodies: Vec<Value>,
     applied: &mut AppliedChildren,
     status: &mut StatusUpdate,
+    unsaved: &mut Unsaved,
 ) -> Result<(), Failure> {
-    let desired = children::identify(writer.controller, subject, bodies)?;
+    let mut desired = children::identify(writer.controller, subject, bodies)?;
     let mut obsolete = children::obsolete(subject, &desired);
     if let Some(child) = obsolete.iter().find(|child| retention::needs_annotation(child)) {
         let id = ObjectId::of(&child.gvr, &child.object);
         status.set_not_ready("ChildRetained", format!("{id} is not pruned; see the object's Events"));
     }
 
-    let applied = children::apply(writer, subject, desired, &mut obsolete, applied).await;
+    let applied = children::apply(writer, subject, &mut desired, &mut obsolete, applied).await;
+    if writer.has_sent_changes && applied.as_ref().is_err_and(may_pass) {
+        unsaved.children = Some((subject.clone(), desired));
+    }
     applied.and(retention::prune(writer, &subject.object, obsolete).await)
 }

@@ -83,7 +83,7 @@ impl Commit<'_, '_> {
             if !self.may_delete {
                 self.has_withheld |= secrets::keep_data(subject, &mut desired, &self.writer.child_manager());
             }
-            result = children::apply(self.writer, subject, desired, &mut obsolete, applied).await;
+            result = children::apply(self.writer, subject, &mut desired, &mut obsolete, applied).await;
         }
 
         if result.is_ok() {

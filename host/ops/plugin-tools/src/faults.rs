@@ -24,6 +24,8 @@ use tokio::sync::Semaphore;
 
 /// The number of runs without a fault. A value that differs between them is generated.
 const UNDISTURBED_RUNS: u32 = 3;
+/// The number of further runs before a finding is reported. A value with few alternatives can be equal by chance.
+const CONFIRMING_RUNS: u32 = 8;
 /// The number of clusters at a time. They mostly wait for retries.
 const MAX_CLUSTERS: usize = 16;
 
@@ -102,7 +104,7 @@ async fn test(scenario: &Arc<Scenario>, pki: &Pki, clusters: &Semaphore) -> Resu
     };
 
     let undisturbed = (0..UNDISTURBED_RUNS).map(|number| play(Trial { number, injection: None }));
-    let expected = findings::Expected::new(futures::future::try_join_all(undisturbed).await?);
+    let mut expected = findings::Expected::new(futures::future::try_join_all(undisturbed).await?);
     let mut report = Report {
         title: scenario.title.clone(),
         faults: 0,
@@ -121,6 +123,11 @@ async fn test(scenario: &Arc<Scenario>, pki: &Pki, clusters: &Semaphore) -> Resu
     let disturbed: Vec<_> =
         injections.into_iter().map(|it| play(Trial { number: 0, injection: Some(it) })).collect();
     let runs: Vec<_> = stream::iter(disturbed).buffered(MAX_CLUSTERS).try_collect().await?;
+
+    if runs.iter().any(|run| !expected.compare(run).is_empty()) {
+        let confirming = (0..CONFIRMING_RUNS).map(|_| play(Trial { number: 0, injection: None }));
+        expected.extend(futures::future::try_join_all(confirming).await?);
+    }
 
     for run in &runs {
         let Some(cause) = &run.injected else { continue };

@@ -93,7 +93,7 @@ impl<C> Controller<C> {
     }
 }
 
-/// Returns a merge patch, or `None` if nothing has changed.
+/// Returns `None` if nothing has changed.
 fn changed_fields(old: &Value, mut status: Value) -> Option<Value> {
     if let Some(fields) = status.as_object_mut() {
         fields.retain(|name, value| old[name] != *value);

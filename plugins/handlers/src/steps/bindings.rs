@@ -1494,7 +1494,7 @@ pub mod exports {
                     pub error: ::core::option::Option<_rt::String>,
                     /// All children that should exist, at most 10,000. If absent, the existing ones stay as they are.
                     pub children: ::core::option::Option<_rt::Vec<Json>>,
-                    /// A merge patch for the object's `status`.
+                    /// The fields of the object's `status` that have changed. Each replaces the whole field, and null deletes it.
                     pub status: ::core::option::Option<Json>,
                     /// At most 64. They replace those of the same `type`.
                     pub conditions: _rt::Vec<Condition>,

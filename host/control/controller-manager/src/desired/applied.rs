@@ -37,6 +37,27 @@ pub(crate) fn is_same(a: &Object, b: &Object) -> bool {
     a.meta().resource_version == b.meta().resource_version || content(a) == content(b)
 }
 
+/// Whether a handler has returned an object as it has read it.
+pub(crate) fn is_copy(desired: &Value, live: &Object) -> bool {
+    desired["metadata"]["uid"] == live.uid()
+        && Object::from_value(desired).is_ok_and(|desired| content(&desired) == content(live))
+}
+
+/// Whether two versions of an object agree in all fields that `desired` sets.
+pub(crate) fn is_same_for(desired: &Value, a: &Object, b: &Object) -> bool {
+    fn agree(desired: &Value, a: &Value, b: &Value) -> bool {
+        match desired {
+            Value::Object(fields) => fields.iter().all(|(key, value)| agree(value, &a[key], &b[key])),
+            _ => a == b,
+        }
+    }
+
+    let is_one_object = a.uid() == b.uid() && a.is_being_deleted() == b.is_being_deleted();
+    is_one_object
+        && (a.meta().resource_version == b.meta().resource_version
+            || agree(desired, &content(a), &content(b)))
+}
+
 /// Identifies an apply and its result, for values that the API server normalizes.
 pub(crate) fn fingerprint(desired: &Value, live: &Object) -> [u8; 32] {
     Sha256::digest(format!("{desired}{}", content(live))).into()

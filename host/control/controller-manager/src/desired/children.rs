@@ -95,24 +95,26 @@ pub(crate) fn by_id(subject: &Subject) -> HashMap<ObjectId, &Arc<Object>> {
     subject.children.iter().map(|child| (ObjectId::of(&child.gvr, &child.object), &child.object)).collect()
 }
 
-/// Applies the children in order, unless their primary is going away. A failure skips the later children of its namespace, and
+/// Applies the children in order, and leaves those in `desired` that it has not written. A failure skips the later children of its namespace, and
 /// one that shows a stale decision skips all. The same namespaces are removed from `obsolete`, because a child must stay until
 /// its replacement exists.
 ///
 /// After a request with side effects, a Secret may have the only copy of a password that an endpoint has accepted or issued, so
-/// only the failure of another Secret in its namespace skips it.
+/// only the failure of another Secret in its namespace skips it. Only after such a request are the children of a primary that
+/// is being deleted written, because its finalizer needs them.
 pub(crate) async fn apply(
     writer: &mut Writer<'_>,
     subject: &Subject,
-    desired: Vec<Desired>,
+    desired: &mut Vec<Desired>,
     obsolete: &mut Vec<&Child>,
     applied: &mut AppliedChildren,
 ) -> Result<(), Failure> {
-    if !subject.is_alive() {
+    let has_side_effects = writer.has_sent_changes;
+    let is_needed = has_side_effects && subject.kind.current(&subject.object).is_some();
+    if !subject.is_alive() && !is_needed {
         return Ok(());
     }
 
-    let has_side_effects = writer.has_sent_changes;
     let existing = by_id(subject);
     let before = std::mem::take(applied);
     let mut children = Children { writer, subject, before, applied };
@@ -120,26 +122,31 @@ pub(crate) async fn apply(
     let mut failures = BTreeMap::new();
     let mut conflict = None;
     let mut with_failed_secret = HashSet::new();
-    for Desired { id, body } in desired {
+    for child in std::mem::take(desired) {
         tokio::task::coop::consume_budget().await;
+        let Desired { id, body } = &child;
         let is_secret = id.gvr.group_resource() == "secrets";
         let must_store = has_side_effects && is_secret && !with_failed_secret.contains(&id.namespace);
         if !must_store && (conflict.is_some() || failures.contains_key(&id.namespace)) {
+            desired.push(child);
             continue;
         }
 
-        let result = match existing.get(&id) {
+        let result = match existing.get(id) {
             // It is created again when it is gone.
             Some(live) if live.is_being_deleted() => Ok(()),
-            Some(live) => children.update(&id, body, live).await,
-            None => children.create(&id, body).await,
+            Some(live) => children.update(id, body.clone(), live).await,
+            None => children.create(id, body.clone()).await,
         };
         let Err(failure) = result else { continue };
+        let namespace = id.namespace.clone();
+        desired.push(child);
+
         if is_secret {
-            with_failed_secret.insert(id.namespace.clone());
+            with_failed_secret.insert(namespace.clone());
         }
         if !failure.is_conflict() {
-            failures.entry(id.namespace).or_insert(failure);
+            failures.entry(namespace).or_insert(failure);
             continue;
         }
         conflict = Some(failure);
@@ -189,6 +196,10 @@ impl Children<'_, '_> {
     async fn update(&mut self, id: &ObjectId, body: Value, seen: &Arc<Object>) -> Result<(), Failure> {
         let manager = self.writer.child_manager();
         let live = seen.to_value();
+        // Applying it would claim the fields that the API server has defaulted, which a later apply could not remove.
+        if !self.writer.is_released && applied::is_copy(&body, seen) {
+            return Ok(());
+        }
         let body = self.complete(id, body, &live);
 
         let fingerprint = applied::fingerprint(&body, seen);
@@ -206,7 +217,7 @@ impl Children<'_, '_> {
 
         let changed = || refused(id, Reason::Conflict, "changed during the decision");
         let upgrade = |latest: &Object| {
-            if applied::is_same(latest, seen) {
+            if applied::is_same_for(&body, latest, seen) {
                 Ok(upgrade_manager(latest, &manager))
             } else {
                 Err(changed())
@@ -215,7 +226,7 @@ impl Children<'_, '_> {
         let upgraded = self.writer.edit(&id.gvr, seen.clone(), upgrade).await?.ok_or_else(changed)?;
 
         let apply = |latest: &Object| {
-            if applied::is_same(latest, &upgraded) {
+            if applied::is_same_for(&body, latest, &upgraded) {
                 Ok(Some(Edit::Apply(body.clone())))
             } else {
                 Err(changed())

@@ -57,12 +57,14 @@ fn has_finalizer(object: &Object, name: &str) -> bool {
 }
 
 /// An existing child.
+#[derive(Clone)]
 pub(crate) struct Child {
     pub(crate) gvr: Gvr,
     pub(crate) object: Arc<Object>,
 }
 
 /// A primary and its children, as a decision sees them.
+#[derive(Clone)]
 pub(crate) struct Subject {
     pub(crate) kind: Arc<PrimaryKind>,
     pub(crate) object: Arc<Object>,

@@ -2,7 +2,7 @@
 
 use super::kinds::{Phase, PrimaryKind, Subject};
 use super::retention;
-use super::writer::{Edit, Writer};
+use super::writer::{Edit, ObjectId, Writer};
 use crate::apply::failure;
 use crate::plan::{Condition, ConditionStatus, Failure, Op, Plan};
 use orlop_apimachinery::Object;
@@ -58,6 +58,8 @@ pub(crate) struct StatusUpdate {
     object: Arc<Object>,
     fields: Map<String, Value>,
     conditions: Vec<Condition>,
+    /// For a handler, the status that `fields` are based on.
+    basis: Option<Value>,
 }
 
 impl StatusUpdate {
@@ -67,7 +69,26 @@ impl StatusUpdate {
             object: subject.object.clone(),
             fields: plan.status.clone(),
             conditions: plan.conditions.clone(),
+            basis: None,
         }
+    }
+
+    /// Each field of a handler replaces the one that the handler saw.
+    pub(crate) fn of_handler(subject: &Subject, plan: &Plan, writer: &mut Writer<'_>) -> Self {
+        let mut update = Self::new(subject, plan);
+        if update.fields.is_empty() {
+            return update;
+        }
+
+        let latest = writer.reads.latest(&ObjectId::of(&subject.kind.shared.gvr, &subject.object));
+        let basis = latest.and_then(Option::as_ref).unwrap_or(&subject.object).value_at("status");
+        let seen = subject.object.value_at("status");
+        for (name, value) in
+            update.fields.iter_mut().filter(|(name, it)| it.is_object() && seen[name].is_object())
+        {
+            *value = merge_diff(&seen[name], value);
+        }
+        Self { basis: Some(basis), ..update }
     }
 
     /// Overrides the condition `Ready`, if the decision has set it.
@@ -90,6 +111,11 @@ impl StatusUpdate {
 
     pub(crate) fn omit_ready(&mut self) {
         self.conditions.retain(|condition| condition.kind != READY);
+    }
+
+    /// A handler that skips the generations it has observed must return its children again.
+    pub(crate) fn omit_observed_generation(&mut self) {
+        self.fields.remove("observedGeneration");
     }
 
     fn set_failed(&mut self) {
@@ -142,7 +168,11 @@ impl StatusUpdate {
 
     fn merged(&self, old: &Value, now: &str) -> Value {
         let mut status = old.clone();
-        merge_patch(&mut status, &self.fields.clone().into());
+        let mut fields = self.fields.clone();
+        if let Some(basis) = &self.basis {
+            remove_conflicts(&mut fields, basis, old);
+        }
+        merge_patch(&mut status, &fields.into());
         if self.conditions.is_empty() {
             return status;
         }
@@ -169,6 +199,17 @@ impl StatusUpdate {
         status["conditions"] = conditions.into();
         status
     }
+}
+
+/// Leaves out the fields that another client has changed. That change causes the next run.
+fn remove_conflicts(patch: &mut Map<String, Value>, basis: &Value, current: &Value) {
+    patch.retain(|name, value| match value {
+        Value::Object(fields) if current[name].is_object() => {
+            remove_conflicts(fields, &basis[name], &current[name]);
+            true
+        }
+        _ => basis[name] == current[name],
+    });
 }
 
 /// Returns the rest of the path to a value that `stored` lacks. Built-in types omit zero values, so those do not count.

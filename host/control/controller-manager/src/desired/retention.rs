@@ -26,6 +26,8 @@ pub(crate) enum Retention {
         "may hold data; annotate it with {PRUNE}=true to have it deleted, or with {PRUNE}=false to keep it"
     )]
     Kind,
+    #[error("would take its volumes with it; annotate it with {PRUNE}=true to have it deleted")]
+    Claims,
     #[error("has data that the plugin did not write; annotate it with {PRUNE}=true to have it deleted")]
     ForeignData,
     #[error("owns {0} that may hold data or enforce a policy")]
@@ -57,6 +59,11 @@ fn check(
         (_, _, Some("true")) => Ok(()),
         (_, _, Some(_)) => Err(Retention::OptedOut),
         ("", "ConfigMap", None) if has_foreign_data => Err(Retention::ForeignData),
+        ("apps", "StatefulSet", None)
+            if object["spec"]["persistentVolumeClaimRetentionPolicy"]["whenDeleted"] == "Delete" =>
+        {
+            Err(Retention::Claims)
+        }
         (group, kind, None) if is_disposable(group, kind) => Ok(()),
         (group, kind, None) if !is_released && stores_data(group, kind) == Some(false) => Ok(()),
         _ => Err(Retention::Kind),
@@ -65,7 +72,22 @@ fn check(
 
 pub(crate) fn check_live(object: &Object, manager: &str, is_released: bool) -> Result<(), Retention> {
     let object = object.to_value();
-    check(&object, annotation(&object), has_foreign_data(&object, manager), is_released)
+    let is_foreign =
+        has_foreign_data(&object, manager) || !is_released && shared_keys(&object, manager).next().is_some();
+    check(&object, annotation(&object), is_foreign, is_released)
+}
+
+/// Returns the field and the key of each value of a ConfigMap that another manager has written. A handler that returns an
+/// existing child applies those too.
+fn shared_keys<'v>(map: &'v Value, manager: &'v str) -> impl Iterator<Item = (&'static str, &'v str)> {
+    let others =
+        list(&map["metadata"]["managedFields"]).iter().filter(move |entry| entry["manager"] != manager);
+    others.flat_map(|entry| {
+        ["data", "binaryData"].into_iter().flat_map(|field| {
+            let owned = entry["fieldsV1"][format!("f:{field}")].as_object().into_iter().flatten();
+            owned.filter_map(move |(key, _)| Some((field, key.strip_prefix("f:")?)))
+        })
+    })
 }
 
 /// Whether only the annotation can tell if a child may be pruned.
@@ -93,8 +115,13 @@ pub(crate) fn will_be_prunable(desired: &mut Value, live: &Value, writer: &Write
             data.retain(|key, _| desired[field].get(key).is_none());
         }
     }
-    check(desired, by_user.or(annotation(desired)), has_foreign_data(&remaining, manager), writer.is_released)
-        .is_ok()
+    let stays_shared = shared_keys(live, manager)
+        .any(|(field, key)| desired[field].get(key).is_none_or(|it| *it == live[field][key]));
+    let is_foreign = has_foreign_data(&remaining, manager) || !writer.is_released && stays_shared;
+
+    // Other clients' fields remain.
+    merge_patch(&mut remaining, desired);
+    check(&remaining, by_user.or(annotation(desired)), is_foreign, writer.is_released).is_ok()
 }
 
 fn refers_to(child: &Object, primary: &Object) -> bool {
@@ -121,7 +148,7 @@ pub(crate) async fn release_protected(
         tokio::task::coop::consume_budget().await;
         if matches!(
             check_live(object, &manager, writer.is_released),
-            Err(Retention::OptedOut | Retention::ForeignData)
+            Err(Retention::OptedOut | Retention::ForeignData | Retention::Claims)
         ) {
             writer.edit(gvr, object.clone(), |latest| Ok(remove_reference(latest, primary))).await?;
         }

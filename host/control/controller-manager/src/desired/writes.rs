@@ -3,6 +3,7 @@
 use super::applied;
 use super::writer::{MAX_ATTEMPTS, ObjectId, Writer};
 use crate::keys::Key;
+use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::{ApiError, DeleteOptions, PatchType, Propagation, WriteOptions};
@@ -41,7 +42,13 @@ impl Writer<'_> {
         }
 
         // The response for another subresource is not the object.
-        let response = result?;
+        let mut response = result?;
+        if let Some(stored) = response.as_ref().filter(|_| write.verb == Verb::Apply)
+            && let Some(released) = self.release_shared_manager(write, &id, stored).await?
+        {
+            self.own.revisions.extend([stored.meta().resource_version]);
+            response = Some(released);
+        }
         let stored = response.clone().filter(|_| matches!(write.subresource.as_str(), "" | "status"));
         if let Some(stored) = &stored {
             stored.name().clone_into(&mut id.name);
@@ -49,6 +56,25 @@ impl Writer<'_> {
         self.own.revisions.extend(response.iter().map(|object| object.meta().resource_version));
         self.note(&id, stored);
         Ok(response)
+    }
+
+    /// A module that returns plans applies as one field manager for all primaries. Its fields would stay for ever once a handler
+    /// replaces it, although each of its own applies removed those of the previous one.
+    async fn release_shared_manager(&self, write: &Write, id: &ObjectId, stored: &Object) -> WriteResult {
+        let manager = &self.controller.applier.manager;
+        let entries = stored.value_at("metadata.managedFields");
+        let is_shared = |entry: &Value| {
+            entry["manager"] == **manager
+                && entry["operation"] == "Apply"
+                && text(&entry["subresource"]) == write.subresource
+        };
+        if !list(&entries).iter().any(is_shared) {
+            return Ok(None);
+        }
+
+        let body = json!({ "apiVersion": write.api_version, "kind": write.body["kind"], "metadata": { "name": id.name } });
+        let options = WriteOptions { field_manager: manager.clone(), ..WriteOptions::default() };
+        self.send_write(&Write { body, ..write.clone() }, id, stored.uid(), None, &options).await
     }
 
     /// Returns what a write would store. The client has no dry run for deletions.

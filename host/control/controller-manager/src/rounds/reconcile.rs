@@ -174,12 +174,7 @@ impl<'a> Attempt<'a> {
 
         tracker.begin_writing(self.key);
         let writes = async {
-            if let Some(status) = history.unsaved.take()
-                && let Err(failure) = status.write(writer).await
-            {
-                history.unsaved = failure.is_transient().then_some(status);
-                return Err(failure);
-            }
+            history.unsaved.save(writer, &mut history.applied).await?;
             while let Some(primary) = history.deleted.last() {
                 retention::delete_unreferenced(writer, primary, &kinds.children(kind, primary)).await?;
                 history.deleted.pop();

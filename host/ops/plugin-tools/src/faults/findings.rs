@@ -4,6 +4,7 @@
 
 use super::journal::{Fault, Injection, Journal, Sent, StepId};
 use super::scenario::ObjectId;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::patch::merge_patch;
 use serde_json::{Map, Value, json};
@@ -21,6 +22,7 @@ pub(super) struct Run {
     objects: BTreeMap<ObjectId, Value>,
     steps: Vec<(StepId, &'static [Fault])>,
     error: Option<String>,
+    has_failed: bool,
     looping_key: Option<String>,
     deleted: BTreeSet<ObjectId>,
     secret_values: BTreeMap<(ObjectId, String), BTreeSet<String>>,
@@ -32,8 +34,10 @@ impl Run {
         let bookkeeping = json!({ "metadata": { "managedFields": null, "generation": null } });
         for object in objects.values_mut() {
             merge_patch(object, &bookkeeping);
+            decode_secret(object);
             normalize(object);
         }
+        journal.sent.values_mut().filter_map(|sent| sent.body.as_mut()).for_each(normalize);
 
         let looping = journal.decisions.iter().find(|(_, decisions)| decisions.total > MAX_DECISIONS);
         Self {
@@ -42,6 +46,7 @@ impl Run {
             objects,
             steps: take(&mut journal.steps),
             error: journal.error.take(),
+            has_failed: journal.has_failed,
             deleted: take(&mut journal.deleted),
             secret_values: take(&mut journal.secret_values),
             sent: take(&mut journal.sent),
@@ -51,6 +56,19 @@ impl Run {
     fn loop_finding(&self) -> Option<String> {
         let key = self.looping_key.as_ref()?;
         Some(format!("loop: {key} is reconciled more than {MAX_DECISIONS} times without settling"))
+    }
+}
+
+/// Lets a generated value in a Secret be recognized elsewhere.
+fn decode_secret(object: &mut Value) {
+    if object["kind"] != "Secret" {
+        return;
+    }
+    for value in object.get_mut("data").and_then(Value::as_object_mut).into_iter().flat_map(Map::values_mut) {
+        let bytes = BASE64_STANDARD.decode(value.as_str().unwrap_or_default());
+        if let Ok(Ok(text)) = bytes.map(String::from_utf8) {
+            *value = text.into();
+        }
     }
 }
 
@@ -79,6 +97,10 @@ impl Expected {
         Self(runs)
     }
 
+    pub(super) fn extend(&mut self, runs: Vec<Run>) {
+        self.0.extend(runs);
+    }
+
     pub(super) fn error(&self) -> Option<String> {
         self.0.iter().find_map(|run| run.error.clone())
     }
@@ -94,7 +116,7 @@ impl Expected {
     /// Returns what is wrong even without a fault.
     pub(super) fn findings(&self) -> BTreeSet<String> {
         let mut found: BTreeSet<String> = self.0.iter().filter_map(Run::loop_finding).collect();
-        for run in self.0.iter().filter(|run| run.error.is_none()) {
+        for run in &self.0 {
             found.extend(
                 run.sent.iter().filter(|(_, sent)| sent.is_repeated).map(|(request, _)| repeated(request)),
             );
@@ -145,6 +167,8 @@ impl Expected {
                 request.starts_with("DELETE") && self.0.iter().all(|it| count(it, request) == 0);
             if is_wrong_deletion {
                 found.push(format!("wrong deletion: {request}"));
+            } else if sent.is_unfounded && self.0.iter().all(|it| count(it, request) == 0) {
+                found.push(format!("unfounded request: {request} was sent because its look-up had failed"));
             } else if request.starts_with("POST")
                 && self.0.iter().all(|it| sent.distinct > count(it, request).max(1))
             {
@@ -152,9 +176,13 @@ impl Expected {
             }
         }
 
-        // A POST may be an optional notification.
-        let expected =
-            self.0.iter().take(1).flat_map(|it| it.sent.keys()).filter(|it| !it.starts_with("POST"));
+        // A POST whose failure is ignored may be an optional notification.
+        let expected = self
+            .0
+            .iter()
+            .take(1)
+            .flat_map(|it| it.sent.keys())
+            .filter(|it| run.has_failed || !it.starts_with("POST"));
         for request in expected.filter(|request| self.0.iter().all(|it| count(it, request) > 0)) {
             if count(run, request) == 0 {
                 found.push(format!("missing request: {request} never succeeded"));
@@ -172,6 +200,14 @@ impl Expected {
                 None if run.deleted.contains(id) => {}
                 None => comparison.found.push(format!("different end state: {id} does not exist")),
             }
+        }
+
+        for (request, actual) in
+            run.sent.iter().filter_map(|(request, sent)| Some((request, sent.body.as_ref()?)))
+        {
+            let expected: Option<Vec<&Value>> =
+                self.0.iter().map(|it| it.sent.get(request)?.body.as_ref()).collect();
+            comparison.compare(&format!("the body of {request}: "), &expected.unwrap_or_default(), actual);
         }
 
         // Objects with generated names are only counted.

@@ -3,6 +3,7 @@
 use super::journal::{Fault, Journal};
 use super::scenario::{ObjectId, Scenario};
 use async_trait::async_trait;
+use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use orlop_apimachinery::json::pointer::{items, text};
@@ -39,7 +40,13 @@ pub(super) struct Host {
     pub(super) journal: Arc<Mutex<Journal>>,
     pub(super) generation: u32,
     /// The requests of the current decision.
-    pub(super) requests: Arc<Mutex<Vec<Https>>>,
+    pub(super) requests: Arc<Mutex<Requests>>,
+}
+
+#[derive(Default)]
+pub(super) struct Requests {
+    answered: Vec<Https>,
+    failed: Vec<Https>,
 }
 
 impl Host {
@@ -57,18 +64,30 @@ impl Host {
 
     fn record_request(&self, query: &Https) {
         let path = |request: &Https| request.url.split('?').next().unwrap_or_default().to_owned();
-        let was_looked_up = self.requests.lock().iter().any(|earlier| {
+        let is_look_up = |earlier: &Https| {
             earlier.method == "GET"
                 && earlier.endpoint == query.endpoint
                 && path(earlier).starts_with(&path(query))
-        });
+        };
+        let requests = self.requests.lock();
+        let was_looked_up = requests.answered.iter().any(is_look_up);
+        let is_unfounded = !was_looked_up && requests.failed.iter().any(is_look_up);
+        drop(requests);
 
         // The test's responses never show what an earlier request has created.
-        let is_idempotent =
-            query.method != "POST" || was_looked_up || self.scenario.fixtures().is_repeatable(query);
+        let is_repeatable = self.scenario.fixtures().is_repeatable(query);
+        let is_idempotent = query.method != "POST" || was_looked_up || is_repeatable;
         let header = query.headers.iter().find(|(name, _)| name.to_ascii_lowercase().contains("idempotency"));
         let key = if is_idempotent { Some("") } else { header.map(|(_, key)| key.as_str()) };
-        self.journal.lock().sent(describe(query), &query.body, key);
+
+        let mut journal = self.journal.lock();
+        let sent = journal.sent(describe(query), &query.body, key);
+        sent.is_unfounded |= is_unfounded;
+        if query.method != "POST" && !is_repeatable {
+            let body = BASE64_STANDARD.decode(&query.body).unwrap_or_default();
+            sent.body =
+                Some(serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()));
+        }
     }
 }
 
@@ -87,11 +106,20 @@ impl Outbound for Host {
         let fault =
             self.journal.lock().step(&describe(query), "", if is_read { READ_FAULTS } else { CREATE_FAULTS });
         if fault == Some(Fault::Error) {
+            self.requests.lock().failed.push(query.clone());
             return Outcome::Result(json!({ "status": 503, "headers": {}, "body": "" }));
         }
 
-        let repeats =
-            self.requests.lock().iter().filter(|earlier| describe(earlier) == describe(query)).count();
+        // A DELETE has an effect on the responses of later decisions.
+        let earlier = self.journal.lock().sent.get(&describe(query)).map(|sent| sent.total);
+        let repeats = earlier.filter(|_| query.method == "DELETE").unwrap_or_else(|| {
+            self.requests
+                .lock()
+                .answered
+                .iter()
+                .filter(|earlier| describe(earlier) == describe(query))
+                .count()
+        });
         let outcome = self
             .scenario
             .fixtures()
@@ -100,7 +128,7 @@ impl Outbound for Host {
         if !is_read && matches!(&outcome, Outcome::Result(result) if result["status"].as_u64() < Some(400)) {
             self.record_request(query);
         }
-        self.requests.lock().push(query.clone());
+        self.requests.lock().answered.push(query.clone());
 
         if self.loses_response(fault) { Outcome::Error(INJECTED.to_owned()) } else { outcome }
     }
@@ -124,7 +152,9 @@ impl ControllerPlugin for Host {
 
     fn plan_failed(&self, _key: &str, message: &str) {
         if !self.is_dead() {
-            self.journal.lock().error = Some(message.to_owned());
+            let mut journal = self.journal.lock();
+            journal.error = Some(message.to_owned());
+            journal.has_failed = true;
         }
     }
 
@@ -149,7 +179,7 @@ impl Instance {
         journal.calls_in_progress += 1;
         for item in items(&request, "/items").filter(|item| item["answers"][0].is_null()) {
             journal.begin_decision(&key(item));
-            self.host.requests.lock().clear();
+            *self.host.requests.lock() = Requests::default();
         }
         drop(journal);
 

@@ -53,6 +53,12 @@ pub(super) struct Sent {
     pub(super) distinct: usize,
     /// Whether two decisions sent the same body.
     pub(super) is_repeated: bool,
+    /// The number of all of them.
+    pub(super) total: usize,
+    /// Whether one followed a look-up that had failed.
+    pub(super) is_unfounded: bool,
+    /// The last body, unless it is of a POST or may differ.
+    pub(super) body: Option<Value>,
     idempotency_keys: BTreeSet<String>,
     decisions_by_body: BTreeMap<String, usize>,
 }
@@ -73,6 +79,8 @@ pub(super) struct Journal {
     pub(super) skipped_milliseconds: u64,
     /// The failure of the latest decision.
     pub(super) error: Option<String>,
+    /// Whether any decision has failed.
+    pub(super) has_failed: bool,
     /// The latest resourceVersion of each object that was written.
     pub(super) written: BTreeMap<ObjectId, u64>,
     pub(super) deleted: BTreeSet<ObjectId>,
@@ -99,6 +107,7 @@ impl Journal {
             last_activity: Instant::now(),
             skipped_milliseconds: 0,
             error: None,
+            has_failed: false,
             written: BTreeMap::new(),
             deleted: BTreeSet::new(),
             secret_values: BTreeMap::new(),
@@ -177,13 +186,15 @@ impl Journal {
     }
 
     /// Records a request that an endpoint has carried out. `idempotency_key` tells which requests it treats as one.
-    pub(super) fn sent(&mut self, request: String, body: &str, idempotency_key: Option<&str>) {
+    pub(super) fn sent(&mut self, request: String, body: &str, idempotency_key: Option<&str>) -> &mut Sent {
         let decision = self.decisions.values().map(|decisions| decisions.total).sum();
         let sent = self.sent.entry(request).or_default();
+        sent.total += 1;
         if idempotency_key.is_none_or(|key| sent.idempotency_keys.insert(key.to_owned())) {
             sent.distinct += 1;
             sent.is_repeated |=
                 sent.decisions_by_body.insert(body.to_owned(), decision).is_some_and(|it| it != decision);
         }
+        sent
     }
 }

@@ -94,10 +94,10 @@ impl Attempt<'_> {
         }
 
         if let (Some(subject), Some(plan)) = (&input.subject, self.transcript.unfinished.take()) {
-            let mut status = StatusUpdate::new(subject, &plan);
+            let mut status = StatusUpdate::of_handler(subject, &plan, &mut self.writer);
             status.omit_ready();
             if status.write(&mut self.writer).await.is_err_and(|failure| failure.is_transient()) {
-                self.history.unsaved = Some(status);
+                self.history.unsaved.status = Some(status);
             }
         } else if self.writer.is_released && matches!(undecided, Undecided::Stale) {
             self.keep_responses(input);
@@ -113,6 +113,7 @@ impl Attempt<'_> {
         let mut result = Ok(());
         if let Some(subject) = &input.subject {
             let History { applied, unsaved, .. } = self.history;
+            unsaved.revision = self.revision.as_ref().map(|it| it.stopped.clone()).unwrap_or_default();
             result = desired::commit(&mut self.writer, subject, plan, applied, unsaved).await;
         }
 
