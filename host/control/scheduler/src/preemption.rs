@@ -86,6 +86,7 @@ impl Preemptor {
         let possible: u32 = unfit.resolvable.iter().map(|word| word.count_ones()).sum();
         let terminating = victims_are_leaving(placer, uid, priority, unfit);
         let revision = placer.revision();
+        let schedulers = placer.preemptible_schedulers();
 
         let mut evaluator = placer.evaluator(open, now);
         let fields = evaluator.fields(plugin);
@@ -113,7 +114,8 @@ impl Preemptor {
             return Err(known.outcome.clone());
         }
 
-        match search(PostFilter { evaluator, plugin, fields }, uid, priority, wanted, unfit, &mut reasons) {
+        let post_filter = PostFilter { evaluator, plugin, fields };
+        match search(post_filter, uid, priority, wanted, unfit, schedulers.as_deref(), &mut reasons) {
             Ok(Some((slot, victims))) => Ok(nominate(placer, uid, priority, slot, victims)),
             Ok(None) => {
                 let outcome = Preemption::NotFound(reasons.into_iter().collect());
@@ -180,6 +182,7 @@ fn search(
     priority: i32,
     wanted: usize,
     unfit: &Unfit,
+    schedulers: Option<&[String]>,
     reasons: &mut BTreeMap<String, u32>,
 ) -> Result<Option<(Slot, Vec<Uid>)>, Failed> {
     let pods = post_filter.evaluator.pods();
@@ -199,6 +202,9 @@ fn search(
             let on_it = on_it.filter_map(|uid| pods.get(uid).map(|pod| (uid, pod)));
             let mut lower: Vec<PotentialVictim<'_>> = on_it
                 .filter(|(_, pod)| pod.priority < priority)
+                .filter(|(_, pod)| {
+                    schedulers.is_none_or(|names| names.iter().any(|name| *name == *pod.scheduler))
+                })
                 .map(|(uid, pod)| PotentialVictim { uid, pod, started: started(pod), violating: false })
                 .collect();
             if lower.is_empty() {

@@ -68,7 +68,7 @@ fn unsupported_features(cluster: &Cluster) -> Result<()> {
 }
 
 fn nominations_and_preemption(cluster: &Cluster) -> Result<()> {
-    for (name, scheduler) in [("victim", "default-scheduler"), ("foreign", "third")] {
+    for (name, scheduler) in [("victim", "orlop"), ("foreign", "third")] {
         let mut pod = pod(name, "contended", "2");
         pod["spec"]["schedulerName"] = scheduler.into();
         cluster.create(PODS, &pod)?;

@@ -72,6 +72,14 @@ impl Placer {
         }
     }
 
+    /// Returns the schedulers whose pods may be preempted, or `None` for all. Another scheduler ignores our nominations, so it
+    /// would put the replacement of its pod into the freed capacity.
+    pub(crate) fn preemptible_schedulers(&self) -> Option<Vec<String>> {
+        self.secondary
+            .as_ref()
+            .map(|_| self.profiles.iter().map(|profile| profile.name().to_owned()).collect())
+    }
+
     /// Drops the actions that would tell another scheduler's pod about our nominations or plugins.
     pub(super) fn drop_foreign_reports(&self, actions: &mut Vec<Action>) {
         if self.secondary.is_none() {

@@ -51,9 +51,19 @@ fn another_schedulers_nomination_holds_capacity() {
 }
 
 #[test]
-fn preemption_does_not_clear_another_schedulers_nomination() {
+fn another_schedulers_pod_is_not_preempted() {
     let (mut engine, now) = engine();
     put(&mut engine, &on(pod("low", "4", 0), "a"), now);
+    put(&mut engine, &ours("1", 20), now);
+    check(&mut engine, now, &["ours Unschedulable"]);
+}
+
+#[test]
+fn preemption_does_not_clear_another_schedulers_nomination() {
+    let (mut engine, now) = engine();
+    let mut low = on(pod("low", "4", 0), "a");
+    low["spec"]["schedulerName"] = json!("orlop");
+    put(&mut engine, &low, now);
     put(&mut engine, &nominated_by_another_scheduler(), now);
     put(&mut engine, &ours("1", 20), now);
     check(&mut engine, now, &["evict low", "ours Unschedulable"]);
