@@ -138,6 +138,22 @@ variants:
 }
 
 #[test]
+fn a_job_that_loses_its_node_and_fits_nowhere_is_counted() -> Result<()> {
+    let scenario = Scenario::new(
+        "
+nodes: [{name: a, resources: {cpu: 4}, zones: [a]}, {name: b, resources: {cpu: 4}, zones: [b]}]
+workloads:
+  - {name: service, count: 1, runTime: 10h, requests: {cpu: 4}, spec: {nodeSelector: {topology.kubernetes.io/zone: a}}}
+",
+    )?;
+
+    let [baseline, outage] = scenario.runs("--fail-zone a@1h")?;
+
+    expect(&baseline, &[("/jobs/leftWithoutNode", 0.0)])?;
+    expect(&outage, &[("/jobs/leftWithoutNode", 1.0), ("/jobs/neverStarted", 0.0)])
+}
+
+#[test]
 fn the_batch_queue_backfills_reclaims_and_keeps_time_limits_and_budgets() -> Result<()> {
     let scenario = Scenario::new(
         "

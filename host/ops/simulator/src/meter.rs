@@ -362,6 +362,14 @@ impl<'a> Meter<'a> {
         self.slowdowns.1 += 1;
     }
 
+    pub(crate) const fn job_left_without_node(&mut self) {
+        self.outcome.jobs.left_without_node += 1;
+    }
+
+    pub(crate) const fn pod_moved_with_volume(&mut self) {
+        self.outcome.jobs.moved_with_volume += 1;
+    }
+
     /// A job ends while it waits. `reason` is set if it never started.
     pub(crate) fn job_abandoned(&mut self, reason: Option<&str>) {
         self.gauges.waiting -= 1.0;

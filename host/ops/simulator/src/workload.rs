@@ -58,6 +58,7 @@ pub(crate) struct Recorded {
     /// Whether it waits and is bound as it was recorded. Unlike a pinned pod, it is measured.
     pub(crate) is_fixed: bool,
     pub(crate) was_preempted: bool,
+    pub(crate) has_volume_claims: bool,
     pub(crate) gang: Option<Gang>,
 }
 

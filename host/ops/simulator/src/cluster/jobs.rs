@@ -201,6 +201,10 @@ impl<'a> Cluster<'a> {
         let (object, job_number, is_complete) = (pod.object.clone(), pod.job, active.bound == job.pods);
         self.publish_pod(&object, true);
         self.track_on_node(number, uid, true);
+        let with_volume = job.recorded.as_ref().filter(|recorded| recorded.has_volume_claims);
+        if with_volume.and_then(|it| it.bound.as_ref()).is_some_and(|(_, node)| !self.is_up(node)) {
+            self.meter.pod_moved_with_volume();
+        }
         if is_complete {
             self.start(job_number, job);
         }
@@ -264,7 +268,15 @@ impl<'a> Cluster<'a> {
         if active.attempts == 0 {
             self.count_progress();
         }
-        if self.job(number).is_some_and(is_measured) && active.running_since.is_none() {
+
+        // A measured job without an attempt counts as never started.
+        let is_measured = self.job(number).is_some_and(is_measured);
+        let mut pods = active.pods.iter().flatten().filter_map(|uid| self.pods.get(uid));
+        if (active.attempts > 0 || !is_measured) && pods.any(|pod| pod.holding.is_none()) {
+            self.meter.job_left_without_node();
+        }
+
+        if is_measured && active.running_since.is_none() {
             let pod = active.pods.iter().flatten().find_map(|uid| self.pods.get(uid)).map(|pod| &pod.object);
             let status = pod.and_then(|pod| self.engine.job_status(pod.namespace(), pod.label(JOB_LABEL)?));
             let queued = status.map(|status| format!("{}: {}", status.reason, status.message));

@@ -55,6 +55,10 @@ pub(crate) struct Jobs {
     pub(crate) arrived: u64,
     pub(crate) started: u64,
     pub(crate) never_started: u64,
+    /// The jobs that have lost a node, and were still waiting for another when they or the simulation ended.
+    pub(crate) left_without_node: u64,
+    /// The pods with a PVC that were bound elsewhere, because their recorded node was gone.
+    pub(crate) moved_with_volume: u64,
     pub(crate) completed: u64,
     /// The jobs that were stopped at their time limit.
     pub(crate) killed: u64,

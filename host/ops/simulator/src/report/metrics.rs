@@ -86,6 +86,10 @@ pub(super) fn of(report: &Report) -> Vec<Metric> {
     let mut rows = Rows { report, section: "Jobs".to_owned(), rows: Vec::new() };
     rows.add("started", Unit::Count, |run| Some(run.jobs.started as f64));
     rows.add("never started", Unit::Count, |run| Some(run.jobs.never_started as f64));
+    rows.add_nonzero("left without a node", Unit::Count, |run| Some(run.jobs.left_without_node as f64));
+    rows.add_nonzero("stranded if their PVC is local", Unit::Count, |run| {
+        Some(run.jobs.moved_with_volume as f64)
+    });
     rows.add_nonzero("killed at their time limit", Unit::Count, |run| Some(run.jobs.killed as f64));
     rows.add("on the recorded node", Unit::Share, |run| {
         (run.jobs.recorded > 0).then(|| run.jobs.on_recorded_node as f64 / run.jobs.recorded as f64)

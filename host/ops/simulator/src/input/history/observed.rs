@@ -68,6 +68,7 @@ impl<'a> Adapter<'a> {
 
         let Some(recorded) = &mut job.recorded else { return };
         recorded.was_preempted = record.preempted;
+        recorded.has_volume_claims = record.has_volume_claims;
         recorded.is_fixed =
             record.has_resource_claims || (record.has_volume_claims && record.bound.is_none());
         // Times in whole seconds can coincide, but the deletion must follow the binding.
