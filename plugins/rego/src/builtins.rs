@@ -33,6 +33,7 @@ const FUNCTIONS: &[(&str, u8, Function)] = &[
     ("cast_set", 1, |args| Ok(BTreeSet::from_iter(items(&args[0])?.into_iter().cloned()).into())),
     ("count", 1, count),
     ("glob.match", 3, glob::matches),
+    ("minus", 2, minus),
     ("net.cidr_contains", 2, cidr_contains),
     ("net.cidr_intersects", 2, cidr_intersects),
     ("net.cidr_is_valid", 1, |args| Ok(cidr(&args[0]).is_ok().into())),
@@ -106,6 +107,15 @@ fn count(args: &[Value]) -> Outcome {
         Value::Set(items) => Ok(items.len().into()),
         Value::Object(fields) => Ok(fields.len().into()),
         other => Ok(string(other)?.chars().count().into()),
+    }
+}
+
+/// The operator `-` by its name, which Konstraint's library uses.
+fn minus(args: &[Value]) -> Outcome {
+    match (&args[0], &args[1]) {
+        (Value::Number(left), Value::Number(right)) => Ok(Value::Number(defined(left.sub(right))?)),
+        (Value::Set(left), Value::Set(right)) => Ok(left.difference(right).into()),
+        _ => Err(Failure::Undefined),
     }
 }
 

@@ -10,6 +10,8 @@ mod analysis;
 #[rustfmt::skip]
 mod bindings;
 mod builtins;
+mod edits;
+mod forms;
 mod grammar;
 mod inventory;
 mod json;

@@ -3,50 +3,38 @@
 //! OPA evaluates operands before the negation, so `not startswith(input.missing, "a")` is undefined. In regorus it is
 //! true. The rewritten statement first checks that its operands are defined.
 
-use crate::syntax::{Node, Reference, operands, rule_name};
+use crate::edits::Edits;
+use crate::syntax::{Node, Reference, descendants, operands, rule_name};
 use regorus::unstable::{BoolOp, Expr, Literal, Module, Query};
 
-struct Insertion {
-    offset: usize,
-    text: String,
-}
-
 /// Returns the rewritten text of a module.
-pub(crate) fn guard_operands(module: &Module) -> String {
-    let mut insertions = Vec::new();
-    let mut pending: Vec<_> = module.policy.iter().map(|rule| Node::Rule(rule)).collect();
-    while let Some(node) = pending.pop() {
+pub(crate) fn guard_operands(module: &Module) -> Option<String> {
+    let mut edits = Edits::new(module);
+    for node in descendants(module) {
         if let Node::Query(query) = node {
-            guard_query(module, query, &mut insertions);
+            guard_query(module, query, &mut edits);
         }
-        pending.extend(node.children());
     }
-
-    let mut text = module.package.span.source.contents().clone();
-    insertions.sort_unstable_by_key(|insertion| insertion.offset);
-    for insertion in insertions.iter().rev() {
-        text.insert_str(insertion.offset, &insertion.text);
-    }
-    text
+    edits.apply()
 }
 
-fn guard_query(module: &Module, query: &Query, insertions: &mut Vec<Insertion>) {
+fn guard_query(module: &Module, query: &Query, edits: &mut Edits<'_>) {
     for statement in &query.stmts {
         let Literal::NotExpr { span, expr } = &statement.literal else { continue };
         let guarded = hoisted(expr).into_iter().filter(|operand| can_be_undefined(module, operand));
-        let guarded: Vec<_> = guarded.map(|operand| operand.span().text()).collect();
+        let guarded: Vec<_> = guarded.map(|operand| edits.text(operand.span())).collect();
         if guarded.is_empty() {
             continue;
         }
 
         let guard = format!("is_array([{}]); ", guarded.join(", "));
-        let offset = span.start as usize;
+        let range = edits.range(span);
         if query.stmts.len() > 1 && statement.with_mods.is_empty() {
-            insertions.push(Insertion { offset, text: guard });
+            edits.insert(range.start, guard);
         } else {
             // It must remain one statement, for `with` and for a body without braces.
-            insertions.push(Insertion { offset, text: format!("0 < count([1 | {guard}") });
-            insertions.push(Insertion { offset: span.end as usize, text: "])".to_owned() });
+            edits.insert(range.start, format!("0 < count([1 | {guard}"));
+            edits.insert(range.end, "])");
         }
     }
 }

@@ -91,11 +91,11 @@ impl Policies {
         Ok(manifest.to_string())
     }
 
-    /// Whether a request can need the objects of this kind from all namespaces.
+    /// Whether a denial can depend on the objects of this kind from all namespaces.
     fn is_shared(&self, kind: &SyncedKind) -> bool {
         self.program.templates.iter().zip(&self.evaluators).any(|(template, evaluator)| {
             let mut actions = template.constraints.iter().flat_map(|constraint| &constraint.actions);
-            actions.any(|&(point, action)| point == EnforcementPoint::Webhook && action != Action::Dryrun)
+            actions.any(|&(point, action)| point == EnforcementPoint::Webhook && action == Action::Deny)
                 && evaluator.needs.lookups.iter().any(|lookup| lookup.lists_all(kind))
         })
     }

@@ -1,6 +1,6 @@
 //! Traverses the syntax trees of regorus.
 
-use regorus::unstable::{Expr, Literal, LiteralStmt, Query, Rule, RuleHead};
+use regorus::unstable::{Expr, Literal, LiteralStmt, Module, Query, Rule, RuleHead};
 
 #[derive(Clone, Copy)]
 pub(crate) enum Node<'a> {
@@ -18,6 +18,12 @@ impl Node<'_> {
             Self::Expr(expr) => expression_children(expr),
         }
     }
+}
+
+/// Returns the rules of a module, and everything in them.
+pub(crate) fn descendants(module: &Module) -> impl Iterator<Item = Node<'_>> {
+    let mut pending: Vec<_> = module.policy.iter().map(|rule| Node::Rule(rule)).collect();
+    std::iter::from_fn(move || pending.pop().inspect(|node| pending.extend(node.children())))
 }
 
 fn rule_children(rule: &Rule) -> Vec<Node<'_>> {

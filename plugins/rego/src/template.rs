@@ -2,7 +2,7 @@
 
 use crate::analysis::{self, Needs};
 use crate::syntax::{Reference, rule_name};
-use crate::{builtins, grammar, json, negation, program};
+use crate::{builtins, forms, grammar, json, negation, program};
 use anyhow::{Context, Result, bail, ensure};
 use regorus::unstable::{Module, Parser};
 use regorus::{Engine, PolicyLengthConfig, Source, Value};
@@ -38,7 +38,8 @@ impl Evaluator {
         builtins::register(&mut engine)?;
 
         for (index, module) in modules.iter().enumerate() {
-            let mut text = negation::guard_operands(module);
+            let original = || module.package.span.source.contents().clone();
+            let mut text = negation::guard_operands(module).unwrap_or_else(original);
             if index == 0 {
                 // As in Gatekeeper, the name of the template's package has no meaning.
                 let package = &module.package.span;
@@ -85,8 +86,18 @@ impl Evaluator {
 
 fn parse(template: &program::Template, text: &str) -> Result<Module> {
     let source = Source::from_contents(template.file.clone(), text.to_owned())?;
-    let source = Source::from_contents(template.file.clone(), grammar::normalize(&source)?)?;
+    let mut module = parse_as_is(template, grammar::normalize(&source)?)?;
 
+    for rewrite in [forms::remove_empty_calls, forms::move_iterating_keys, forms::hoist_declarations] {
+        if let Some(text) = rewrite(&module) {
+            module = parse_as_is(template, text)?;
+        }
+    }
+    forms::rename_inner_variables(&module)?.map_or(Ok(module), |text| parse_as_is(template, text))
+}
+
+fn parse_as_is(template: &program::Template, text: String) -> Result<Module> {
+    let source = Source::from_contents(template.file.clone(), text)?;
     let mut parser = Parser::new(&source)?;
     parser.set_max_col(NonZeroU32::MAX);
     if template.is_rego_v1 {

@@ -118,7 +118,16 @@ fn policy_file(args: &ServerArgs, name: &str) -> PolicyFile {
 }
 
 pub(super) fn plugin_policy(args: &ServerArgs) -> Result<()> {
-    PluginSystem::validate_policy(policy_file(args, "plugins.yaml")).context("cannot use plugins.yaml")
+    let file = policy_file(args, "plugins.yaml");
+    PluginSystem::validate_policy(file.clone()).context("cannot use plugins.yaml")?;
+
+    // A real start falls back to the previous version of the file.
+    if args.node.dry_run {
+        let precompiled = crate::embedded::get().precompiled;
+        PluginSystem::try_policy(&file, crate::embedded::plugins()?, precompiled)
+            .context("cannot use plugins.yaml")?;
+    }
+    Ok(())
 }
 
 /// Returns the API server's settings for authentication, authorization and audit logging, whose files are valid.

@@ -3,11 +3,13 @@
 //! - [`review`]: converts AdmissionReviews
 //! - `entries`, `exemptions`: compute the webhooks
 //! - `configurations`: writes them
+//! - `probe`: withholds new webhooks until kube-apiserver can reach them
 //! - `signature`: keeps other clients from guessing their paths
 
 mod configurations;
 mod entries;
 mod exemptions;
+mod probe;
 pub mod review;
 mod signature;
 
@@ -21,7 +23,7 @@ use crate::server::{self, Access, Body, Handler};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
-use orlop_apimachinery::ErrorChain;
+use orlop_apimachinery::{ErrorChain, Status};
 use orlop_client::admission::Verdict;
 use orlop_client::{ApiClient, Cache};
 use orlop_plugin::manifest::admission::Phase;
@@ -79,9 +81,10 @@ impl Handler for Webhooks {
     async fn handle(&self, http: Request<Bytes>) -> Response<Body> {
         let path = signature::strip(http.uri().path());
         let call = entries::parse_path(path);
-        if call.is_none() && path != GUARD_PATH {
+        if call.is_none() && ![GUARD_PATH, probe::PATH].contains(&path) {
             return server::text(StatusCode::NOT_FOUND, "not found");
         }
+        let is_probe = path == probe::PATH;
         if http.method() != Method::POST {
             return server::text(StatusCode::METHOD_NOT_ALLOWED, "expected a POST of an AdmissionReview");
         }
@@ -97,6 +100,7 @@ impl Handler for Webhooks {
         let deciding = async {
             match &call {
                 Some(call) => self.plugins.admit(call, &mut request).await,
+                None if is_probe => Some(Verdict::deny(Status::bad_request(probe::RESPONSE))),
                 None => {
                     Some(self.guard.check(&request).await.map_or_else(Verdict::deny, |()| Verdict::allow()))
                 }

@@ -86,6 +86,11 @@ impl NameRegistry {
         self.embedded().iter().filter(move |(_, (k, _))| *k == kind).map(|(object, _)| *object)
     }
 
+    /// Returns the names that the embedded plugins have in profiles and policies.
+    pub(crate) fn embedded_plugins(&self) -> impl Iterator<Item = &str> {
+        self.embedded().values().map(|(_, names)| names.plugin.as_str())
+    }
+
     /// Checks that a plugin may use these names.
     ///
     /// # Errors

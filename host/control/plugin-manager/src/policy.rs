@@ -4,9 +4,11 @@
 //! effect.
 
 pub(crate) mod admission;
+pub(crate) mod preflight;
 pub(crate) mod signature;
 pub(crate) mod sources;
 
+use super::object::{PluginSpec, StageError};
 use super::set::FailurePolicy;
 use orlop_plugin::{Limits, Manifest, PluginOptions, hinted};
 use serde::{Deserialize, Serialize};
@@ -32,6 +34,14 @@ pub enum PolicyError {
     #[error("plugins.yaml cannot be read: {message}")]
     Syntax {
         /// Line and field.
+        message: String,
+    },
+    /// A plugin would not load under the policy.
+    #[error("the plugin {plugin} would stop working: {message}")]
+    Plugin {
+        /// The name of its object.
+        plugin: String,
+        /// Why it would be refused.
         message: String,
     },
     /// A field has an invalid value.
@@ -192,9 +202,14 @@ impl PluginPolicy {
         &self.signatures
     }
 
-    /// Whether `Plugin` objects may bring code of their own.
-    pub(crate) const fn allows_user_plugins(&self) -> bool {
-        self.user_plugins
+    /// Checks that the policy allows plugins from this source.
+    pub(crate) const fn check_origin(&self, spec: &PluginSpec) -> Result<(), StageError> {
+        if self.user_plugins || spec.is_builtin() { Ok(()) } else { Err(StageError::UserPluginsDisabled) }
+    }
+
+    /// Whether both policies specify the same for the plugin with this name.
+    pub(crate) fn has_same_settings(&self, other: &Self, name: &str) -> bool {
+        self.rules.get(name) == other.rules.get(name) && self.ceiling == other.ceiling
     }
 
     /// Resolves a plugin's settings. The object overrides the policy's rule, which overrides the manifest. The policy's
@@ -254,6 +269,10 @@ impl PluginPolicy {
     }
 }
 
+pub(crate) fn is_same(a: &PluginOptions, b: &PluginOptions) -> bool {
+    a.config == b.config && a.limits == b.limits && a.deadline == b.deadline
+}
+
 /// `Fail` or `Ignore`.
 pub(crate) fn parse_failure_policy(text: &str) -> Option<FailurePolicy> {
     match text {
@@ -284,7 +303,7 @@ mod tests {
 
     #[test]
     fn the_default_allows_user_plugins() {
-        assert!(PluginPolicy::parse(DEFAULT).unwrap().allows_user_plugins());
+        assert!(PluginPolicy::parse(DEFAULT).unwrap().user_plugins);
     }
 
     #[test]

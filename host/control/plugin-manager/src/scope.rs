@@ -16,6 +16,7 @@ use std::time::Instant;
 pub(crate) struct Scope {
     /// A leader of release 0.2.0 leaves an outdated scope in the status, which this number reveals.
     pub(crate) revision: u64,
+    /// Without those that fail open.
     pub(crate) rules: Vec<Rule>,
     pub(crate) nodes_only: bool,
     pub(crate) namespace_selector: Option<Value>,
@@ -55,7 +56,8 @@ impl Scope {
         let rules = match manifest {
             _ if spec.audit.as_ref().is_some_and(|audit| audit.only) => Vec::new(),
             Some(manifest) => {
-                manifest.rules.iter().map(|rule| Rule { omit: Default::default(), ..rule.clone() }).collect()
+                let mandatory = manifest.rules.iter().filter(|rule| !rule.fails_open);
+                mandatory.map(|rule| Rule { omit: Default::default(), ..rule.clone() }).collect()
             }
             None => vec![Rule {
                 operations: vec!["*".to_owned()],
@@ -63,6 +65,7 @@ impl Scope {
                 resources: vec!["*/*".to_owned()],
                 scope: "*".to_owned(),
                 omit: Default::default(),
+                fails_open: false,
             }],
         };
 

@@ -6,8 +6,9 @@ use super::comparison::Candidate;
 use super::custom_metrics::CustomMetrics;
 use super::health::Health;
 use super::names::Names;
-use super::object::{AuditSpec, PluginSpec};
+use super::object::{AuditSpec, PluginSpec, StageError};
 use super::planner::Roles;
+use super::policy::PluginPolicy;
 use super::scope::Awaited;
 use orlop_apimachinery::Gvr;
 use orlop_plugin::manifest::Permission;
@@ -80,6 +81,26 @@ impl ActivePlugin {
         }
     }
 
+    pub(crate) fn options_under(&self, policy: &PluginPolicy) -> PluginOptions {
+        let spec = &self.facts.spec;
+        let limits = spec.limits().unwrap_or_default();
+        policy.options(&self.object, self.manifest(), self.builtin, limits, spec.config.as_ref())
+    }
+
+    /// Whether a policy gives it the settings with which it was staged.
+    pub(crate) fn has_settings(&self, policy: &PluginPolicy) -> bool {
+        super::policy::is_same(&self.options, &self.options_under(policy))
+            && policy.failure_policy(self.name(), self.facts.spec.failure_policy()) == self.failure_policy
+    }
+
+    /// Checks that a policy allows its source and its signature.
+    pub(crate) fn check_trust(&self, policy: &PluginPolicy) -> Result<(), StageError> {
+        let Facts { spec, digest, signature, .. } = &*self.facts;
+        policy.check_origin(spec)?;
+        policy.signatures().check(&self.object, &spec.source, *digest, signature.as_deref())?;
+        Ok(())
+    }
+
     pub(crate) fn manifest(&self) -> &Arc<Manifest> {
         self.compiled.manifest()
     }
@@ -110,7 +131,7 @@ impl ActivePlugin {
 }
 
 /// The properties of a revision.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Facts {
     /// The spec, without the fields that only control the rollout.
     pub(crate) spec: PluginSpec,

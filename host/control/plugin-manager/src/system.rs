@@ -16,8 +16,9 @@ use crate::manager::{Builtins, PluginManager};
 use crate::modules::ModuleStore;
 use crate::monitor::{Monitor, MonitorStreams};
 use crate::object::PLUGINS;
-use crate::policy::PolicyError;
+use crate::policy::preflight::Preflight;
 use crate::policy::sources::PolicySources;
+use crate::policy::{PolicyError, sources};
 use orlop_client::admission::Admission;
 use orlop_client::authorization::Authorizer;
 use orlop_client::lease::{LEASES, LeaderConfig, LeaderElector};
@@ -131,7 +132,22 @@ impl PluginSystem {
     /// # Errors
     /// If the file is unreadable or invalid.
     pub fn validate_policy(file: PolicyFile) -> Result<(), PolicyError> {
-        PolicySources::new(file, Vec::new()).map(drop)
+        sources::parse(&file).map(drop)
+    }
+
+    /// Checks that the built-in plugins load with the settings in `plugins.yaml`.
+    ///
+    /// # Errors
+    /// If the file is invalid, or a plugin refuses its settings.
+    pub fn try_policy(
+        file: &PolicyFile,
+        builtins: Builtins,
+        precompiled: Option<orlop_plugin::Precompiled>,
+    ) -> Result<(), StartError> {
+        let runtime = Runtime::new(&RuntimeOptions { precompiled, ..RuntimeOptions::default() });
+        let preflight = Preflight { runtime: Arc::new(runtime.map_err(StartError::Runtime)?), builtins };
+        let defaults = sources::parse(&PolicyFile::default())?;
+        Ok(preflight.check(&sources::parse(file)?, &defaults, &Default::default())?)
     }
 
     /// Starts the runtime and the admission threads. Plugins are loaded by [`PluginSystem::run`]; requests that they
@@ -150,7 +166,8 @@ impl PluginSystem {
         });
         let runtime = Arc::new(runtime.map_err(StartError::Runtime)?);
         let host_config = options.cluster.as_ref().map(ClusterConfig::by_plugin).unwrap_or_default();
-        let sources = PolicySources::new(options.policy_file.clone(), host_config)?;
+        let preflight = Preflight { runtime: runtime.clone(), builtins: options.builtins };
+        let sources = PolicySources::new(options.policy_file.clone(), host_config, preflight)?;
         let policy = &sources.policy;
         let manager = Arc::new(PluginManager::with_access(
             runtime.clone(),
@@ -365,16 +382,16 @@ impl PluginSystem {
 /// Runs the manager, but loads nothing before the whole policy is known.
 async fn manage(
     manager: Arc<PluginManager>,
-    sources: PolicySources,
+    mut sources: PolicySources,
     client: Arc<dyn ApiClient>,
     tasks: TaskTracker,
     cancel: CancellationToken,
 ) {
     let objects = Watched::start(client.clone(), "PluginPolicy", "pluginpolicies", &tasks, cancel.clone());
     let Some(objects) = objects.await else { return };
-    sources.apply(&objects);
+    sources.start(&objects).await;
     tasks.spawn(manager.clone().run(client, cancel));
-    sources.follow(objects, || manager.leads_for(Kind::Controller)).await;
+    sources.follow(objects, manager.sets(), manager.complete(), || manager.leads_for(Kind::Controller)).await;
 }
 
 /// Waits until the object of each running plugin has a status, in which the command line looks up its name.

@@ -176,7 +176,11 @@ impl PolicyFile {
         Ok(Contents::Present(text))
     }
 
-    fn last_valid(&self) -> Result<Option<String>, ReadError> {
+    /// Returns the last version that was loaded without an error, also before a restart.
+    ///
+    /// # Errors
+    /// If its copy cannot be read.
+    pub fn last_valid(&self) -> Result<Option<String>, ReadError> {
         if let Some((text, _)) = &self.state.lock().unsaved {
             return Ok(Some(text.clone()));
         }

@@ -60,6 +60,9 @@ pub struct Rule {
     /// Fields that are left out of the objects of requests for which this is the first matching rule.
     #[serde(default, skip_serializing_if = "Omissions::is_empty")]
     pub omit: Omissions,
+    /// Whether the plugin denies none of these requests, unless a rule without this field matches them too.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub fails_open: bool,
 }
 
 fn any_scope() -> String {

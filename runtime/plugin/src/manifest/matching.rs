@@ -50,9 +50,21 @@ impl AdmissionManifest {
         subresource: &str,
         namespace: &str,
     ) -> Option<&Rule> {
+        self.rules_for(operation, group, resource, subresource, namespace).next()
+    }
+
+    /// Returns the rules that match a request.
+    pub fn rules_for<'m>(
+        &'m self,
+        operation: &str,
+        group: &str,
+        resource: &str,
+        subresource: &str,
+        namespace: &str,
+    ) -> impl Iterator<Item = &'m Rule> {
         // A Namespace is cluster-scoped, although its request has its own name as the namespace.
         let is_cluster_scoped = namespace.is_empty() || group.is_empty() && resource == "namespaces";
-        self.rules.iter().find(|rule| {
+        self.rules.iter().filter(move |rule| {
             rule.matches(operation, group, resource, subresource) && rule.matches_scope(!is_cluster_scoped)
         })
     }

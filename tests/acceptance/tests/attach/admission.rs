@@ -93,6 +93,20 @@ fn webhooks_cover_exactly_the_requests_of_their_plugins() -> Result<()> {
     wait_until("only the guard remains", || Ok(webhooks(&c)? == ["guard.orlop.dev"]))
 }
 
+#[test]
+fn a_policy_is_registered_only_after_a_call_has_arrived() -> Result<()> {
+    let c = Cluster::start(Parts::ApiServer)?;
+    c.create("/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}))?;
+    let mut unreachable = c.attach("admission", &["--listen=127.0.0.1:19443"])?;
+
+    install(&c, "all", "validate", "configmaps", &json!({"code": 422, "message": "not today"}), json!({}))?;
+    wait_for(&c, "all", "Degraded")?;
+    write(&c, "shop", 201)?;
+
+    unreachable.stop()?;
+    Ok(())
+}
+
 /// Deletes the CA, and then skips to the end of the rotation. No request may fail.
 fn rotate_ca(c: &Cluster) -> Result<()> {
     let trusted = || -> Result<usize> {

@@ -158,7 +158,7 @@ pub(super) async fn wait(
         }
         "Waiting" => println!("plugin.orlop.dev/{name} is installed, but waiting: {message}"),
         // The controller runs, and recovers once its permissions or its objects are fixed.
-        "Degraded" if disagreement(&plugin).is_none() && is_expected(&plugin) => {
+        "Degraded" if disagreement(&plugin).is_none() && is_expected(&plugin) && is_enforced(&plugin) => {
             println!("plugin.orlop.dev/{name} is active, but degraded: {message}");
         }
         "Degraded" => {
@@ -245,6 +245,11 @@ pub(super) async fn settle(
 /// Returns the condition that names the masters on which the plugin differs.
 pub(super) fn disagreement(plugin: &DynamicObject) -> Option<&Value> {
     plugin.data["status"]["conditions"].as_array()?.iter().find(|c| c["type"] == "MastersAgree")
+}
+
+/// Whether the API server calls the plugin, if that is another process.
+fn is_enforced(plugin: &DynamicObject) -> bool {
+    !items(plugin, "/status/conditions").iter().any(|condition| condition["reason"] == "NotEnforced")
 }
 
 /// Whether a condition reports a resource that is not served, or a CRD that is not installed.

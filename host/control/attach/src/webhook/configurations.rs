@@ -4,6 +4,7 @@
 //! creates a configuration, so deleting one is final.
 
 use super::entries::{self, Target};
+use super::probe::{self, Gate};
 use super::{exemptions, signature};
 use crate::certificate::Certificate;
 use crate::guard;
@@ -23,6 +24,9 @@ pub static MUTATING: Gvr = Gvr::new("admissionregistration.k8s.io", "v1", "mutat
 pub static VALIDATING: Gvr =
     Gvr::new("admissionregistration.k8s.io", "v1", "validatingwebhookconfigurations");
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+
+/// Keeps AKS from adding its own selectors, which the leader would remove again.
+const AKS_OPT_OUT: &str = "admissions.enforcer/disabled";
 
 const RESYNC: Duration = Duration::from_secs(2);
 /// The time that API servers get to load a changed configuration. They do not report when they have.
@@ -73,7 +77,7 @@ fn reference(phase: Phase) -> ResourceRef<'static> {
 }
 
 /// Makes the Namespace own both configurations, and creates them if that is allowed. Their webhooks are kept, unless
-/// the installation has no webhook address.
+/// the installation has no webhook address. A GitOps tool deletes no object that has an owner, so its objects get none.
 ///
 /// # Errors
 /// See [`InstallError`].
@@ -100,10 +104,22 @@ async fn adopt(client: &dyn ApiClient, phase: Phase, namespace: &str) -> Result<
     let owner = json!({ "apiVersion": "v1", "kind": "Namespace", "name": namespace, "uid": owner.uid() });
 
     let at = reference(phase);
-    let metadata = json!({ "name": NAME, "ownerReferences": [owner] });
+    let is_rendered = match client.get(at).await {
+        Err(error) if error.is_not_found() => false,
+        stored => is_rendered(&*stored?),
+    };
+
+    let metadata =
+        json!({ "name": NAME, "ownerReferences": Vec::from_iter((!is_rendered).then_some(owner)) });
     let object = json!({ "apiVersion": at.gvr.api_version(), "kind": kind(phase), "metadata": metadata });
     let options = WriteOptions { field_manager: format!("{NAME}-owner"), force: true, dry_run: false };
     client.patch(at, PatchType::Apply, object.to_string().into(), &options).await
+}
+
+/// Whether another tool has applied the output of `helm template`.
+fn is_rendered(configuration: &Object) -> bool {
+    configuration.value_at("metadata.labels")["app.kubernetes.io/managed-by"] == "Helm"
+        && configuration.annotation("meta.helm.sh/release-name").is_none()
 }
 
 async fn patch(
@@ -153,7 +169,9 @@ pub(super) fn maintain(
             ca_bundle: String::new(),
             key: String::new(),
             has_validating_guard: false,
+            needs_probe: false,
         };
+        let mut gate = Gate::default();
 
         tokio::join!(mutating.synced(), validating.synced());
         let mut configurations =
@@ -171,7 +189,7 @@ pub(super) fn maintain(
         loop {
             target.ca_bundle = certificate.bundle();
             target.has_validating_guard = validating.get("", NAME).is_some_and(|it| guard::is_in(&it));
-            reconcile(&mut configurations, &target, &plugins).await;
+            reconcile(&mut configurations, &mut target, &mut gate, &plugins).await;
             tokio::select! {
                 () = changed.notified() => {}
                 () = plugins.changed() => {}
@@ -182,7 +200,12 @@ pub(super) fn maintain(
     (caches, join3(watching_mutating, watching_validating, maintaining).map(drop))
 }
 
-async fn reconcile(configurations: &mut [Configuration], target: &Target, plugins: &AdmissionHooks) {
+async fn reconcile(
+    configurations: &mut [Configuration; 2],
+    target: &mut Target,
+    gate: &mut Gate,
+    plugins: &AdmissionHooks,
+) {
     let hooks = if target.installation.features.admission {
         plugins.hooks()
     } else {
@@ -190,9 +213,20 @@ async fn reconcile(configurations: &mut [Configuration], target: &Target, plugin
     };
     let Some(hooks) = hooks else { return };
 
+    let stored: Vec<_> = configurations.iter().filter_map(|it| it.cache.get("", NAME)).collect();
+    gate.observe(&stored, &hooks);
+
+    // A plugin that is not loaded would reject all its requests.
+    let new: Vec<_> = hooks.iter().filter(|hook| gate.withholds(hook) && !plugins.is_awaited(hook)).collect();
+    if !new.is_empty() && plugins.leads() && stored.iter().any(|it| probe::is_in(it)) {
+        gate.probe(&*configurations[0].client, &target.installation.namespace, &new).await;
+    }
+    target.needs_probe = new.iter().any(|hook| gate.withholds(hook));
+    let admitted: Vec<_> = hooks.iter().filter_map(|hook| gate.admit(hook)).collect();
+
     let mut has_written = false;
     for configuration in &mut *configurations {
-        let result = configuration.sync(target, &hooks, plugins).await;
+        let result = configuration.sync(target, &admitted, plugins).await;
         has_written |= matches!(result, Ok(true));
         configuration.set_error(result.err());
     }
@@ -201,12 +235,19 @@ async fn reconcile(configurations: &mut [Configuration], target: &Target, plugin
     }
 
     let registrations = hooks.into_iter().filter_map(|hook| {
+        if gate.withholds(&hook) {
+            let problem =
+                configurations.iter().find_map(Configuration::problem).or_else(|| gate.problem())?;
+            return Some(Registration { hook, problem: Some(problem), is_withheld: true });
+        }
+
         let mut problem = None;
         for configuration in configurations.iter().filter(|it| hook.phases.contains(&it.phase)) {
             problem = problem.or(configuration.registration(&hook)?.problem);
         }
         Some(Registration {
             problem: problem.or_else(|| exemptions::conflict(&target.installation, &hook)),
+            is_withheld: false,
             hook,
         })
     });
@@ -264,7 +305,7 @@ impl Configuration {
             // The precondition stops a former leader whose watches lag.
             let metadata = json!({
                 "resourceVersion": stored.meta().resource_version.to_string(),
-                "annotations": { signature::KEY_ANNOTATION: target.key },
+                "annotations": { signature::KEY_ANNOTATION: target.key, AKS_OPT_OUT: "true" },
             });
             let body = json!({ "metadata": metadata, "webhooks": plan.webhooks });
             patch(&*self.client, phase, body, false).await.map_err(failed)?;
@@ -277,8 +318,10 @@ impl Configuration {
 
     /// Widens the hooks that would make the API server reject the whole configuration.
     async fn compute_plan(&self, target: &Target, hooks: &[Hook]) -> Result<Plan, ApiError> {
-        let mut registrations: Vec<_> =
-            hooks.iter().map(|hook| Registration { hook: hook.clone(), problem: None }).collect();
+        let mut registrations: Vec<_> = hooks
+            .iter()
+            .map(|hook| Registration { hook: hook.clone(), problem: None, is_withheld: false })
+            .collect();
         let max_bytes = MAX_HOOK_BYTES.min(MAX_TOTAL_BYTES / hooks.len().max(1));
         let mut webhooks = self.dry_run(target, hooks, max_bytes).await;
 
@@ -335,13 +378,15 @@ impl Configuration {
         self.error = error;
     }
 
+    fn problem(&self) -> Option<String> {
+        self.error.as_ref().filter(|error| !error.is_temporary()).map(|error| ErrorChain(error).to_string())
+    }
+
     /// Returns `None` while the hook is still to be written.
     fn registration(&self, hook: &Hook) -> Option<Registration> {
-        match &self.error {
-            Some(error) if !error.is_temporary() => {
-                Some(Registration { hook: hook.clone(), problem: Some(ErrorChain(error).to_string()) })
-            }
-            _ => self.registered.iter().find(|registration| registration.hook == *hook).cloned(),
+        match self.problem() {
+            None => self.registered.iter().find(|registration| registration.hook == *hook).cloned(),
+            problem => Some(Registration { hook: hook.clone(), problem, is_withheld: false }),
         }
     }
 }
@@ -357,6 +402,7 @@ fn with_all_resources(hook: &Hook) -> Hook {
         resources: vec!["*/*".to_owned()],
         scope: "*".to_owned(),
         omit: Default::default(),
+        fails_open: false,
     };
     Hook { rules: vec![rule], ..hook.clone() }
 }

@@ -3,12 +3,14 @@
 //! Plugins with the same selectors and failure policy share an entry, whose path names them. It matches exactly the
 //! requests that one of them matches.
 
-use super::{GUARD_PATH, exemptions, signature};
+use super::{GUARD_PATH, exemptions, probe, signature};
 use crate::{Endpoint, Installation, guard};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use orlop_apimachinery::json::text;
 use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin_manager::hooks::{Call, Hook, Purpose};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
 
 /// Longer than the handler's deadline, and short enough for two phases within kube-apiserver's 34 s.
 const TIMEOUT_SECONDS: usize = 14;
@@ -30,6 +32,8 @@ pub(super) struct Target {
     pub(super) key: String,
     /// Whether the guard's validating entry is stored. It must be in effect before the mutating one.
     pub(super) has_validating_guard: bool,
+    /// Whether a hook waits for a probe.
+    pub(super) needs_probe: bool,
 }
 
 impl Target {
@@ -61,6 +65,11 @@ impl Target {
             let mut entry = guard::webhook(&self.installation);
             entry["clientConfig"] = self.client_config(GUARD_PATH);
             entries.insert(0, entry);
+        }
+        if phase == Phase::Validate && self.needs_probe {
+            let mut entry = probe::webhook(&self.installation.namespace);
+            entry["clientConfig"] = self.client_config(probe::PATH);
+            entries.push(entry);
         }
         entries
     }
@@ -189,6 +198,17 @@ fn namespace_selector(hook: &Hook) -> Value {
     selector
 }
 
+/// Returns the plugins that a stored entry calls.
+pub(super) fn plugins(entry: &Value) -> BTreeSet<String> {
+    let config = &entry["clientConfig"];
+    let address =
+        signature::strip(config["url"].as_str().unwrap_or_else(|| text(&config["service"]["path"])));
+
+    // A URL can have a path of its own.
+    let call = address.match_indices('/').find_map(|(start, _)| parse_path(&address[start..]));
+    call.map(|call| call.plugins).unwrap_or_default()
+}
+
 /// Parses `/PHASE/PURPOSE/PLUGIN/…`.
 pub(super) fn parse_path(path: &str) -> Option<Call> {
     let segments: Vec<_> = path.split('/').collect();
@@ -196,7 +216,7 @@ pub(super) fn parse_path(path: &str) -> Option<Call> {
 
     Some(Call {
         phase: [Phase::Mutate, Phase::Validate].into_iter().find(|it| phase_name(*it) == *phase)?,
-        purpose: [Purpose::Plugin, Purpose::Candidate, Purpose::Shares]
+        purpose: [Purpose::Plugin, Purpose::Optional, Purpose::Candidate, Purpose::Shares]
             .into_iter()
             .find(|it| purpose_name(*it) == *purpose)?,
         plugins: (plugins.len() <= MAX_GROUP)
@@ -214,6 +234,7 @@ const fn phase_name(phase: Phase) -> &'static str {
 const fn purpose_name(purpose: Purpose) -> &'static str {
     match purpose {
         Purpose::Plugin => "plugins",
+        Purpose::Optional => "optional",
         Purpose::Candidate => "candidates",
         Purpose::Shares => "shares",
     }

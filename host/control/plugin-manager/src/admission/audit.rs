@@ -17,7 +17,6 @@ mod status;
 mod supervisor;
 mod targets;
 
-pub(super) use auditor::REQUESTER;
 pub use auditor::{AuditedResource, Auditor, Finding};
 pub(crate) use supervisor::Supervisor;
 

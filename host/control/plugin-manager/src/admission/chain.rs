@@ -252,6 +252,16 @@ impl Link {
         !self.selection.is_audit_only && (self.active.builtin || !is_of_plugins(gvr))
     }
 
+    /// Whether the plugin has declared that it does not deny this request.
+    pub(super) fn fails_open_for(&self, request: &AdmissionRequest) -> bool {
+        let AdmissionRequest { operation, gvr, subresource, namespace, .. } = request;
+        self.manifest().is_some_and(|manifest| {
+            let mut rules =
+                manifest.rules_for(operation.as_str(), &gvr.group, &gvr.resource, subresource, namespace);
+            rules.next().is_some_and(|first| first.fails_open) && rules.all(|rule| rule.fails_open)
+        })
+    }
+
     pub(super) fn wants(&self, phase: Phase, request: &AdmissionRequest) -> bool {
         !self.idle
             && self.may_see(&request.gvr)
@@ -293,6 +303,7 @@ mod tests {
         let pods = Gvr::new("", "v1", "pods");
         let with = |resources: &[&str]| Rule {
             omit: Default::default(),
+            fails_open: false,
             operations: vec!["CREATE".into()],
             api_groups: vec![String::new()],
             resources: resources.iter().map(|r| (*r).to_owned()).collect(),

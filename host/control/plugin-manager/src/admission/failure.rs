@@ -91,7 +91,8 @@ pub(super) fn apply(
     let name = link.active.name();
     let mut message = message(name, error);
     let confines = link.active.builtin || link.manifest().is_some_and(|manifest| manifest.nodes_only);
-    if link.active.failure_policy == FailurePolicy::Fail && !is_exempt(confines, request, cause) {
+    let fails_closed = link.active.failure_policy == FailurePolicy::Fail && !link.fails_open_for(request);
+    if fails_closed && !is_exempt(confines, request, cause) {
         verdict.denied = Some(Box::new(Status::internal(message)));
         return;
     }

@@ -21,6 +21,8 @@ pub enum Purpose {
     /// They match its active revision, or its candidate if it has no active one.
     #[default]
     Plugin,
+    /// They match its rules that fail open. Those that also match another rule are skipped.
+    Optional,
     /// They match its candidate. Those that also match the active revision are skipped.
     Candidate,
     /// They add to a list of all namespaces that it reads.
@@ -67,6 +69,8 @@ pub struct Registration {
     pub hook: Hook,
     /// Why the API server does not send all of its requests.
     pub problem: Option<String>,
+    /// Whether the hook is not registered as it should be, so that the plugin is not enforced.
+    pub is_withheld: bool,
 }
 
 /// The part of the chain that one call is for.
@@ -116,6 +120,12 @@ impl AdmissionHooks {
         self.manager.leads_for(Kind::Admission)
     }
 
+    /// Whether this process rejects the requests of a hook, because it has not loaded its plugin.
+    #[must_use]
+    pub fn is_awaited(&self, hook: &Hook) -> bool {
+        self.sets.borrow().awaited.contains_key(&hook.plugin)
+    }
+
     /// A plugin is Loading until all of its hooks are reported here.
     pub fn report(&self, registrations: Vec<Registration>) {
         self.manager.set_registrations(registrations);
@@ -144,15 +154,20 @@ impl AdmissionHooks {
 
         let mut links = Vec::new();
         for link in named {
-            let is_called_elsewhere = call.purpose == Purpose::Candidate
-                && link.wants(call.phase, request)
-                && admission.selects_namespace(&link.selection, request).await;
+            let is_called_elsewhere = match call.purpose {
+                Purpose::Optional => !link.fails_open_for(request),
+                Purpose::Candidate => {
+                    link.wants(call.phase, request)
+                        && admission.selects_namespace(&link.selection, request).await
+                }
+                Purpose::Plugin | Purpose::Shares => false,
+            };
             if !is_called_elsewhere {
                 links.push(link);
             }
         }
         let part = Arc::new(match call.purpose {
-            Purpose::Plugin | Purpose::Candidate => chain.part(links, &[]),
+            Purpose::Plugin | Purpose::Optional | Purpose::Candidate => chain.part(links, &[]),
             Purpose::Shares => chain.part(Vec::new(), &links),
         });
 
@@ -177,6 +192,7 @@ fn shares(link: &Link) -> Option<Hook> {
         resources: vec![format!("{}/*", gvr.resource)],
         scope: "Namespaced".to_owned(),
         omit: Default::default(),
+        fails_open: false,
     });
     let rules: Vec<_> = rules.collect();
 

@@ -4,6 +4,7 @@
 //!
 //! A small request can keep a custom plugin busy until its deadline too. So jobs for custom plugins have their own queue
 //! and threads as well. A namespace has only one such job in line or running, which shares its batch with no other.
+//! Namespaces with slow requests wait in a second line, and leave one of those threads to the others.
 
 use super::chain::Chain;
 use super::context::ContextSource;
@@ -15,11 +16,14 @@ use parking_lot::{Condvar, Mutex};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 use tokio::sync::{Semaphore, oneshot};
 
-/// The number of threads for built-in plugins, and for custom ones. A bad plugin can block each for one deadline.
+/// The number of threads for built-in plugins, and for slow namespaces. A bad plugin can block each for one deadline.
 const THREADS: usize = 2;
+/// A namespace whose turn takes this long is slow for [`SLOW_PERIOD`].
+const SLOW_TURN: Duration = Duration::from_millis(40);
+const SLOW_PERIOD: Duration = Duration::from_secs(30);
 /// The capacity of each queue. Senders wait when it is full. Jobs that take turns do not count, because one namespace
 /// could fill it; the limit on requests in flight bounds them.
 const CAPACITY: usize = 1024;
@@ -43,7 +47,20 @@ struct State {
     jobs: VecDeque<Job>,
     /// The further jobs of each namespace that has one in line or running.
     backlogs: HashMap<String, VecDeque<Job>>,
+    /// The jobs of slow namespaces, and how many such jobs are running.
+    slow_jobs: VecDeque<Job>,
+    slow_running: usize,
+    was_slow: bool,
+    /// When each namespace stops being slow.
+    slow_until: HashMap<String, Instant>,
     is_closed: bool,
+}
+
+/// A job of a namespace, from the time that a thread takes it.
+struct Turn {
+    tenant: String,
+    is_slow: bool,
+    began: Instant,
 }
 
 struct Queue {
@@ -76,7 +93,7 @@ impl Job {
 }
 
 impl State {
-    fn push(&mut self, job: Job) {
+    fn push(&mut self, job: Job, now: Instant) {
         if let Some(tenant) = &job.tenant {
             if let Some(backlog) = self.backlogs.get_mut(tenant) {
                 backlog.retain(|job| !job.reply.is_closed());
@@ -85,15 +102,43 @@ impl State {
             }
             self.backlogs.insert(tenant.clone(), VecDeque::new());
         }
-        self.jobs.push_back(job);
+        self.line_up(job, now);
+    }
+
+    fn line_up(&mut self, job: Job, now: Instant) {
+        let slow_until = job.tenant.as_ref().and_then(|tenant| self.slow_until.get(tenant));
+        if slow_until.is_some_and(|until| now < *until) {
+            self.slow_jobs.push_back(job);
+        } else {
+            self.jobs.push_back(job);
+        }
+    }
+
+    /// Returns the next batch, and its turn if it belongs to a namespace.
+    fn take(&mut self, max: usize, now: Instant) -> Option<(Vec<Job>, Option<Turn>)> {
+        // The two lines alternate, so that neither starves.
+        let has_room = self.slow_running < THREADS && (self.jobs.is_empty() || !self.was_slow);
+        let is_slow = has_room && !self.slow_jobs.is_empty();
+        self.was_slow = is_slow;
+        let jobs = take_batch(if is_slow { &mut self.slow_jobs } else { &mut self.jobs }, max);
+        self.slow_running += usize::from(is_slow);
+
+        let turn = jobs.first()?.tenant.clone().map(|tenant| Turn { tenant, is_slow, began: now });
+        Some((jobs, turn))
     }
 
     /// Puts the namespace's next job at the end of the line.
-    fn end_turn(&mut self, tenant: &str) {
-        if let Some(next) = self.backlogs.get_mut(tenant).and_then(VecDeque::pop_front) {
-            self.jobs.push_back(next);
+    fn end_turn(&mut self, Turn { tenant, is_slow, began }: Turn, now: Instant) {
+        self.slow_running -= usize::from(is_slow);
+        if now - began >= SLOW_TURN {
+            self.slow_until.retain(|_, until| now < *until);
+            self.slow_until.insert(tenant.clone(), now + SLOW_PERIOD);
+        }
+
+        if let Some(next) = self.backlogs.get_mut(&tenant).and_then(VecDeque::pop_front) {
+            self.line_up(next, now);
         } else {
-            self.backlogs.remove(tenant);
+            self.backlogs.remove(&tenant);
         }
     }
 }
@@ -104,7 +149,7 @@ impl Workers {
             Self { ordinary: Queue::new(false), custom: Queue::new(false), large: Queue::new(true) };
         let shadow = Shadow::start(context)?;
         let ordinary = (0..THREADS).map(|i| (format!("admission-{i}"), workers.ordinary.clone()));
-        let custom = (0..THREADS).map(|i| (format!("admission-user{i}"), workers.custom.clone()));
+        let custom = (0..=THREADS).map(|i| (format!("admission-user{i}"), workers.custom.clone()));
         for (name, queue) in
             ordinary.chain(custom).chain([("admission-large".to_owned(), workers.large.clone())])
         {
@@ -127,7 +172,7 @@ impl Workers {
             let Ok(permit) = queue.capacity.acquire().await else { return };
             permit.forget();
         }
-        queue.state.lock().push(job);
+        queue.state.lock().push(job, Instant::now());
         queue.waiting.notify_one();
     }
 }
@@ -148,10 +193,14 @@ impl Queue {
     }
 
     fn serve(&self, mut worker: Worker) {
+        let max = if self.is_for_large { 1 } else { MAX_BATCH };
         loop {
-            let mut jobs = {
+            let (mut jobs, turn) = {
                 let mut state = self.state.lock();
-                while state.jobs.is_empty() {
+                loop {
+                    if let Some(batch) = state.take(max, Instant::now()) {
+                        break batch;
+                    }
                     if state.is_closed {
                         return;
                     }
@@ -161,16 +210,16 @@ impl Queue {
                         worker.drop_instances();
                     }
                 }
-                take_batch(&mut state.jobs, if self.is_for_large { 1 } else { MAX_BATCH })
             };
             self.capacity.add_permits(jobs.iter().filter(|job| job.tenant.is_none()).count());
 
-            let tenant = jobs.first_mut().and_then(|job| job.tenant.take());
             jobs.retain(|job| !job.reply.is_closed());
             worker.process(jobs);
 
-            if let Some(tenant) = tenant {
-                self.state.lock().end_turn(&tenant);
+            if let Some(turn) = turn {
+                self.state.lock().end_turn(turn, Instant::now());
+                // This thread takes only one of the jobs that can run now.
+                self.waiting.notify_one();
             }
             if self.is_for_large {
                 worker.drop_instances();
@@ -205,8 +254,25 @@ mod tests {
     use super::*;
     use futures::FutureExt;
 
-    fn take(state: &mut State) -> Vec<String> {
-        take_batch(&mut state.jobs, MAX_BATCH).into_iter().map(|job| job.tenant.unwrap_or_default()).collect()
+    /// Returns a state with these jobs, and their clients.
+    fn queued(tenants: &[Option<&str>], now: Instant) -> (State, Vec<oneshot::Receiver<Vec<Case>>>) {
+        let chain = Arc::new(Chain::default());
+        let mut state = State::default();
+        let mut clients = Vec::new();
+        for tenant in tenants {
+            let (reply, client) = oneshot::channel();
+            clients.push(client);
+            let job = Job::new(Phase::Validate, chain.clone(), Vec::new(), reply);
+            state.push(Job { tenant: tenant.map(str::to_owned), ..job }, now);
+        }
+        (state, clients)
+    }
+
+    #[track_caller]
+    fn take(state: &mut State, tenant: &str, now: Instant) -> Turn {
+        let turn = state.take(MAX_BATCH, now).unwrap().1.unwrap();
+        assert_eq!(turn.tenant, tenant);
+        turn
     }
 
     #[test]
@@ -224,26 +290,36 @@ mod tests {
 
     #[test]
     fn namespaces_take_turns_and_none_occupies_two_threads() {
-        let chain = Arc::new(Chain::default());
-        let mut state = State::default();
-        let mut clients = Vec::new();
-        for tenant in [Some("slow"), Some("slow"), Some("slow"), None, None, Some("shop")] {
-            let (reply, client) = oneshot::channel();
-            clients.push(client);
-            let job = Job::new(Phase::Validate, chain.clone(), Vec::new(), reply);
-            state.push(Job { tenant: tenant.map(str::to_owned), ..job });
-        }
+        let now = Instant::now();
+        let (mut state, _clients) = queued(&[Some("busy"), Some("busy"), None, None, Some("shop")], now);
 
-        assert_eq!(take(&mut state), ["slow"]);
-        state.end_turn("slow");
-        for expected in [&["", ""][..], &["shop"], &["slow"], &[]] {
-            assert_eq!(take(&mut state), expected);
-        }
+        let first = take(&mut state, "busy", now);
+        assert_eq!(state.take(MAX_BATCH, now).unwrap().0.len(), 2);
+        let shop = take(&mut state, "shop", now);
+        assert!(state.take(MAX_BATCH, now).is_none());
 
-        state.end_turn("slow");
-        assert_eq!(take(&mut state), ["slow"]);
-        state.end_turn("slow");
-        state.end_turn("shop");
+        state.end_turn(first, now);
+        let second = take(&mut state, "busy", now);
+        state.end_turn(second, now);
+        state.end_turn(shop, now);
         assert!(state.backlogs.is_empty());
+    }
+
+    #[test]
+    fn slow_namespaces_leave_a_thread_to_the_others() {
+        let start = Instant::now();
+        let later = start + SLOW_TURN;
+        let (mut state, _clients) = queued(&["a", "a", "b", "b", "c", "c"].map(Some), start);
+        for turn in ["a", "b", "c"].map(|tenant| take(&mut state, tenant, start)) {
+            state.end_turn(turn, later);
+        }
+
+        take(&mut state, "a", later);
+        take(&mut state, "b", later);
+        assert!(state.take(MAX_BATCH, later).is_none());
+
+        let job = Job::new(Phase::Validate, Arc::default(), Vec::new(), oneshot::channel().0);
+        state.push(Job { tenant: Some("shop".into()), ..job }, later);
+        take(&mut state, "shop", later);
     }
 }

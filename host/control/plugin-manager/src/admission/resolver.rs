@@ -45,6 +45,8 @@ pub(super) struct QueryContext<'a> {
     pub(super) deadline: Instant,
     /// Whether the request creates an object that is already stored, which lists then omit.
     pub(super) hides_object: bool,
+    /// Whether the decision can deny a write. A list that only other decisions need must not limit any write.
+    pub(super) is_enforced: bool,
     /// Answers to reuse. The nth equal query gets the nth answer.
     pub(super) replay: &'a [Answered],
 }
@@ -231,8 +233,7 @@ impl Resolver {
         let filter = contents.filter(list)?;
         let objects = contents.list(&filter, hidden.as_ref(), usize::MAX, max_bytes);
 
-        // A list that only an audit needs, as for a `dryrun` constraint, must not limit any write.
-        if context.origin.namespace != super::audit::REQUESTER {
+        if context.is_enforced {
             let fits = || objects.as_ref().is_ok_and(|objects| shares::query_cost(objects) <= self.capacity);
             if contents.note_list(&filter, &request.namespace, fits) {
                 self.learned.notify_one();

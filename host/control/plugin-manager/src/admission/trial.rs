@@ -312,6 +312,7 @@ fn play(
         origin: Origin { namespace: &request.namespace, side_effects: SideEffects::Forbidden },
         deadline: Instant::now() + waiting::TIMEOUT,
         hides_object: request.operation == Operation::Create,
+        is_enforced: !link.fails_open_for(request),
         replay: transcript.as_ref().map_or(&[], |transcript| &transcript.answers),
     };
     loop {

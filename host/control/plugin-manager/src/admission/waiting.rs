@@ -33,6 +33,8 @@ pub(super) struct Pending {
     pub(super) resolver: Arc<Resolver>,
     pub(super) decision: Decision,
     pub(super) step: Step,
+    /// See [`QueryContext::is_enforced`].
+    pub(super) is_enforced: bool,
     /// Set when it first waits.
     pub(super) deadline: Option<Instant>,
 }
@@ -81,7 +83,14 @@ impl Pending {
                 let side_effects =
                     if request.dry_run { SideEffects::Forbidden } else { SideEffects::Allowed };
                 let origin = Origin { namespace: &request.namespace, side_effects };
-                let context = QueryContext { request, origin, deadline, hides_object: false, replay: &[] };
+                let context = QueryContext {
+                    request,
+                    origin,
+                    deadline,
+                    hides_object: false,
+                    is_enforced: self.is_enforced,
+                    replay: &[],
+                };
 
                 let answered = self.resolver.answer(&mut self.decision, queries, context).await;
                 answered.map_or_else(Step::Fail, |()| Step::Call)

@@ -2,8 +2,7 @@
 //!
 //! An endpoint's problem is not a failure of the plugin, so it changes neither its state nor its revision.
 
-use super::PluginManager;
-use super::entry::Entry;
+use super::lifecycle::{Context, Lifecycle};
 use super::report::PluginStatus;
 use crate::endpoints::Endpoints;
 use crate::set::ActivePlugin;
@@ -13,43 +12,33 @@ use std::sync::Arc;
 /// The number of problems that a message describes.
 const MAX_DESCRIBED: usize = 3;
 
-impl PluginManager {
-    pub(crate) fn endpoints(&self) -> Arc<Endpoints> {
-        self.stager.endpoints.clone()
-    }
-
-    /// A former leader sends no more requests for a controller, so it would never see a recovery.
-    pub(super) fn own_endpoint_problems(&self, entry: &Entry, leads: bool) -> Vec<Problem> {
-        let called = running(entry).next().filter(|_| leads || entry.is_called_on_followers());
-        called.map(|plugin| self.stager.endpoints.problems(&plugin.object)).unwrap_or_default()
-    }
-
-    pub(super) fn note_endpoints(&self, entry: &Entry, status: &mut PluginStatus) {
-        let Some(gateway) = self.stager.endpoints.gateway() else { return };
-
-        let missing = |plugin: &Arc<ActivePlugin>| {
-            Some(gateway.missing_grants(&plugin.object, plugin.manifest().queries.as_ref()?))
-        };
-        let mut problems: Vec<_> = running(entry).filter_map(missing).flatten().collect();
-        problems.sort_by(|a, b| a.name.cmp(&b.name));
-        problems.dedup();
-
-        let peers = self.peers(&entry.observed);
-        let live = peers.iter().filter(|peer| peer.is_live).filter_map(|peer| peer.report);
-        for report in std::iter::once(&status.own).chain(live) {
-            let with_master = |problem: &Problem| Problem { master: report.name.clone(), ..problem.clone() };
-            problems.extend(report.endpoints.iter().map(with_master));
-        }
-
-        if !problems.is_empty() {
-            status.message = format!("{}; {}", status.message, describe(&problems));
-        }
-        status.endpoints = problems;
-    }
+/// A former leader sends no more requests for a controller, so it would never see a recovery.
+pub(super) fn own_problems(endpoints: &Endpoints, life: &Lifecycle, leads: bool) -> Vec<Problem> {
+    let called = life.running().next().filter(|_| leads || life.is_called_on_followers());
+    called.map(|plugin| endpoints.problems(&plugin.object)).unwrap_or_default()
 }
 
-fn running(entry: &Entry) -> impl Iterator<Item = &Arc<ActivePlugin>> {
-    entry.active.iter().chain(entry.candidate.iter().map(|rolling| &rolling.candidate.plugin))
+pub(super) fn note(endpoints: &Endpoints, life: &Lifecycle, status: &mut PluginStatus, cx: &Context<'_>) {
+    let Some(gateway) = endpoints.gateway() else { return };
+
+    let missing = |plugin: &Arc<ActivePlugin>| {
+        Some(gateway.missing_grants(&plugin.object, plugin.manifest().queries.as_ref()?))
+    };
+    let mut problems: Vec<_> = life.running().filter_map(missing).flatten().collect();
+    problems.sort_by(|a, b| a.name.cmp(&b.name));
+    problems.dedup();
+
+    let peers = cx.peers(life.observed());
+    let live = peers.iter().filter(|peer| peer.is_live).filter_map(|peer| peer.report);
+    for report in std::iter::once(&status.own).chain(live) {
+        let with_master = |problem: &Problem| Problem { master: report.name.clone(), ..problem.clone() };
+        problems.extend(report.endpoints.iter().map(with_master));
+    }
+
+    if !problems.is_empty() {
+        status.message = format!("{}; {}", status.message, describe(&problems));
+    }
+    status.endpoints = problems;
 }
 
 pub(super) fn describe(problems: &[Problem]) -> String {

@@ -1,7 +1,7 @@
 //! Derives the [`Hook`]s of the cluster's admission plugins, and reflects their registration in the status.
 
 use super::PluginManager;
-use super::entry::Entry;
+use super::lifecycle::Lifecycle;
 use super::report::{PluginStatus, State};
 use crate::comparison::Mode;
 use crate::hooks::{Hook, Purpose, Registration};
@@ -9,20 +9,21 @@ use crate::object::PluginSpec;
 use crate::scope::Scope;
 use crate::set::{ActivePlugin, FailurePolicy};
 use orlop_plugin::Kind;
-use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
 
 const NOT_REGISTERED: &str = "RulesNotRegistered";
+const NOT_ENFORCED: &str = "NotEnforced";
 
 impl PluginManager {
     /// Returns the hooks in call order. Those of a revision that this master does not run come from the status.
     pub(crate) fn hooks(&self) -> Vec<Hook> {
-        let entries = self.entries.lock();
+        let entries = self.plugins.lock();
         let awaited = self.enforcement(&entries).awaited;
         let policy = self.policy.borrow().clone();
 
         let mut all: Vec<_> = self.observed.lock().clone().into_iter().collect();
         all.sort_by_key(|(name, observed)| {
-            let active = entries.get(name).and_then(|entry| entry.active.as_ref());
+            let active = entries.get(name).and_then(Lifecycle::active);
             let plugin = active.map_or(observed.plugin.as_str(), |active| active.name());
             policy.admission.iter().position(|listed| listed == plugin).unwrap_or(usize::MAX)
         });
@@ -32,7 +33,7 @@ impl PluginManager {
             let entry = entries.get(&name);
             let fails_closed = awaited.contains_key(&name);
             let is_active = observed.kind == Some(Kind::Admission) && observed.agreed.number() > 0;
-            let is_missing = entry.is_none_or(|entry| entry.active.is_none() || entry.is_behind());
+            let is_missing = entry.is_none_or(|entry| entry.active().is_none() || entry.is_behind());
 
             if fails_closed || is_active && is_missing {
                 let recorded = awaited.get(&name).map_or(&observed.agreed.scope, |awaited| &awaited.scope);
@@ -49,22 +50,30 @@ impl PluginManager {
         hooks
     }
 
-    fn loaded_hooks(&self, entry: &Entry) -> Vec<Hook> {
-        let active = entry.active.as_ref().and_then(|active| self.hook(active));
-        let fails_closed = entry.active.as_ref().is_some_and(|it| it.failure_policy == FailurePolicy::Fail);
+    fn loaded_hooks(&self, life: &Lifecycle) -> Vec<Hook> {
+        let active = life.active().and_then(|active| self.hook(active));
+        let fails_closed = life.active().is_some_and(|it| it.failure_policy == FailurePolicy::Fail);
 
         // A candidate fails open, because the active revision decides if it fails.
-        let candidate = entry.candidate.as_ref().and_then(|rolling| {
-            let hook = self.hook(&rolling.candidate.plugin).filter(|hook| Some(hook) != active.as_ref())?;
+        let candidate = life.candidate().and_then(|candidate| {
+            let hook = self.hook(&candidate.plugin).filter(|hook| Some(hook) != active.as_ref())?;
             let purpose = if active.is_some() { Purpose::Candidate } else { Purpose::Plugin };
-            Some(Hook { purpose, is_shadow: rolling.candidate.mode == Mode::Shadow, ..hook })
+            Some(Hook { purpose, is_shadow: candidate.mode == Mode::Shadow, ..hook })
         });
-        active.map(|hook| Hook { fails_closed, ..hook }).into_iter().chain(candidate).collect()
+
+        let Some(mut hook) = active else { return candidate.into_iter().collect() };
+        let rules: Vec<_> = hook.rules.extract_if(.., |rule| rule.fails_open).collect();
+        let optional =
+            (!rules.is_empty()).then(|| Hook { purpose: Purpose::Optional, rules, ..hook.clone() });
+        [Hook { fails_closed, ..hook }].into_iter().chain(optional).chain(candidate).collect()
     }
 
     fn hook(&self, plugin: &ActivePlugin) -> Option<Hook> {
-        let phases = &plugin.manifest().admission.as_ref()?.phases;
-        let scope = Scope::from_plugin(plugin)?;
+        let AdmissionManifest { phases, rules, .. } = plugin.manifest().admission.as_ref()?;
+        let mut scope = Scope::from_plugin(plugin)?;
+        if !plugin.facts.spec.audit.as_ref().is_some_and(|audit| audit.only) {
+            scope.rules.extend(rules.iter().filter(|rule| rule.fails_open).cloned());
+        }
 
         let is_enabled = self.policy.borrow().calls(plugin.name(), plugin.builtin);
         let is_called = is_enabled || self.sets.borrow().enabled_elsewhere.contains(&plugin.object);
@@ -80,12 +89,13 @@ impl PluginManager {
     }
 
     /// A plugin is not Active while the API server does not send its requests.
-    pub(super) fn note_registration(&self, entry: &Entry, status: &mut PluginStatus) {
+    pub(super) fn note_registration(&self, life: &Lifecycle, status: &mut PluginStatus) {
         let registrations = self.registrations.lock();
-        let Some(registrations) = registrations.as_ref().filter(|_| status.leads) else { return };
+        let Some(registrations) = registrations.as_ref() else { return };
 
-        for hook in self.loaded_hooks(entry) {
-            let (state, message) = match registrations.iter().find(|registration| registration.hook == hook) {
+        for hook in self.loaded_hooks(life) {
+            let registration = registrations.iter().find(|registration| registration.hook == hook);
+            let (state, message) = match registration {
                 Some(Registration { problem: None, .. }) => continue,
                 Some(Registration { problem: Some(problem), .. }) => (State::Degraded, problem.as_str()),
                 None => (State::Loading, "its rules are not registered with the API server yet"),
@@ -93,7 +103,8 @@ impl PluginManager {
 
             if status.state == State::Active {
                 status.state = state;
-                status.reason = NOT_REGISTERED;
+                status.reason =
+                    if registration.is_some_and(|it| it.is_withheld) { NOT_ENFORCED } else { NOT_REGISTERED };
                 message.clone_into(&mut status.message);
             } else {
                 status.note_uncalled(message);

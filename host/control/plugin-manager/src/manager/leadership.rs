@@ -82,13 +82,22 @@ impl Leadership {
         }
     }
 
-    /// Whether this master leads for plugins of this kind. `None` is a plugin of unknown kind.
-    pub(super) fn leads_for(&self, kind: Option<Kind>) -> bool {
-        self.leads(if matches!(kind, Some(Kind::Scheduler | Kind::Planner)) {
-            self.leases.scheduler
-        } else {
-            self.leases.controllers
-        })
+    pub(super) fn role(&self) -> Role {
+        Role { schedules: self.leads(self.leases.scheduler), controls: self.leads(self.leases.controllers) }
+    }
+}
+
+/// The Leases for which this master leads at one moment.
+#[derive(Clone, Copy)]
+pub(super) struct Role {
+    pub(super) schedules: bool,
+    pub(super) controls: bool,
+}
+
+impl Role {
+    /// `None` is a plugin of unknown kind.
+    pub(super) const fn leads_for(self, kind: Option<Kind>) -> bool {
+        if matches!(kind, Some(Kind::Scheduler | Kind::Planner)) { self.schedules } else { self.controls }
     }
 }
 
@@ -140,8 +149,11 @@ mod tests {
         };
         assert!(leadership.leads(SCHEDULER), "no other master leads");
         assert!(told("b", 3600, "1"));
-        assert!(!leadership.leads_for(Some(Kind::Scheduler)) && leadership.leads_for(Some(Kind::Admission)));
-        assert!(!leadership.leads_for(Some(Kind::Planner)), "the scheduler calls planners");
+        assert!(
+            !leadership.role().leads_for(Some(Kind::Scheduler))
+                && leadership.role().leads_for(Some(Kind::Admission))
+        );
+        assert!(!leadership.role().leads_for(Some(Kind::Planner)), "the scheduler calls planners");
         assert!(!told("b", 3600, "2"), "a renewal is not a change");
         assert!(told("a", 3600, "3") && leadership.leads(SCHEDULER));
         assert!(told("b", 0, "4") && leadership.leads(SCHEDULER), "its time is over");

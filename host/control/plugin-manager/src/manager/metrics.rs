@@ -100,8 +100,9 @@ impl PluginManager {
         for candidate in set.candidates.values() {
             expose_revision(&mut out, &candidate.plugin, Some(candidate));
         }
-        for (name, entry) in self.entries.lock().iter() {
-            let standing = self.standing(name, entry);
+        let cx = self.context(None);
+        for (name, life) in self.plugins.lock().iter() {
+            let standing = self.status(name, life, &cx);
             out.gauge(
                 "orlop_plugin_stage",
                 "The stage and state of a plugin's newest revision. The value is always 1.",

@@ -56,7 +56,7 @@ pub(crate) struct MasterReport {
     /// The scope of its active revision, while `status.admission` lacks that because release 0.2.0 leads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) admission: Option<Scope>,
-    /// See [`super::proven`].
+    /// The modules and settings that have handled a request.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) proven: Vec<String>,
     /// The endpoints whose latest request from this master failed.
@@ -129,7 +129,10 @@ pub(super) struct Observed {
     pub(super) agreed: Agreed,
     /// The target of an automatic rollback, or 0.
     pub(super) standby: u64,
-    pub(super) has_candidate: bool,
+    /// The number of the revision in shadow or canary, or 0.
+    pub(super) candidate: u64,
+    pub(super) is_canary: bool,
+    pub(super) is_refused: bool,
     /// The most recent report is last.
     pub(super) reports: Vec<MasterReport>,
 }
@@ -187,10 +190,17 @@ impl Observed {
             kind,
             plugin: text(&status["plugin"]).to_owned(),
             standby: if status["standbyRevision"].is_null() { 0 } else { history.previous_number() },
-            has_candidate: number(&status["candidateRevision"]) > 0,
+            candidate: status["candidateRevision"].as_u64().unwrap_or(0),
+            is_canary: status["state"] == State::Canary.as_str(),
+            is_refused: status["state"] == State::Refused.as_str(),
             agreed: Agreed { history, digest: text(&status["activeDigest"]).to_owned(), scope },
             reports,
         })
+    }
+
+    /// For an object that cannot be parsed.
+    pub(super) fn without_status(object: &Object) -> Self {
+        Self { uid: object.uid().into(), generation: object.meta().generation, ..Self::default() }
     }
 
     /// Pairs the other masters with their reports.

@@ -1,11 +1,12 @@
 //! Reports to users through the `status` of the `Plugin` object and through Events.
 
+use super::lifecycle::Deviation;
 use super::observed::{Agreed, MasterReport};
 use super::stage::Stage;
-use super::summary::Deviation;
 use crate::finalizers::{self, Finalizer};
 use crate::object::{INSTALL_FAILED, NOT_SERVED, PLUGINS};
 use crate::set::ActivePlugin;
+use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Object, Reason};
 use orlop_client::write::Reference;
 use orlop_client::{
@@ -323,37 +324,10 @@ impl PluginStatus {
     }
 }
 
-/// Numbers of the revisions that an object's status names as active and on standby; 0 for none.
-pub(super) fn revisions(object: &Object) -> (u64, u64) {
-    (number(object, "activeRevision"), number(object, "standbyRevision"))
-}
-
 /// Returns a number from the object's status, or 0 if it is absent.
-pub(super) fn number(object: &Object, field: &str) -> u64 {
+fn number(object: &Object, field: &str) -> u64 {
     let value = object.to_value();
     value.pointer("/status").and_then(|s| s.get(field)).and_then(Value::as_u64).unwrap_or(0)
-}
-
-/// Returns a string from the object's status, or an empty string if it is absent.
-pub(super) fn said(object: &Object, field: &str) -> String {
-    let value = object.to_value();
-    let text = value.pointer("/status").and_then(|s| s.get(field)).and_then(Value::as_str);
-    text.unwrap_or_default().to_owned()
-}
-
-/// Returns the plugin's name in profiles, according to the object's status.
-pub(super) fn called(object: &Object) -> String {
-    said(object, "plugin")
-}
-
-/// Returns the status message if the object's current generation was rolled back earlier.
-pub(super) fn rolled_back(object: &Object) -> Option<String> {
-    let value = object.to_value();
-    let status = value.get("status")?;
-    let same = status.get("observedGeneration").and_then(Value::as_i64) == Some(object.meta().generation);
-    let state = status.get("state").and_then(Value::as_str);
-    (same && state == Some(State::RolledBack.as_str()))
-        .then(|| status.get("message").and_then(Value::as_str).unwrap_or_default().to_owned())
 }
 
 /// Writes each status change once.
@@ -434,54 +408,13 @@ impl Reporter {
     }
 
     async fn merge_status(&self, object: &Object, standing: &PluginStatus) -> Result<(), ApiError> {
-        let number = |n: u64| if n == 0 { Value::Null } else { json!(n) };
-        let mine = json!(standing.own);
-        if !standing.leads {
-            let said = object.to_value().pointer("/status/masters").and_then(Value::as_array).cloned();
-            // After this master has written another report, the cached object may still show the one before it.
-            let is_unchanged =
-                self.told.get(object.name()).is_none_or(|told| told.standing.own == standing.own);
-            if is_unchanged && said.is_some_and(|said| said.contains(&mine)) {
-                return Ok(());
-            }
-            return self.patch(object, json!({ "masters": masters(object, mine, &[]) })).await;
+        // After this master has written another report, the cached object may still show the one before it.
+        let is_unchanged = self.told.get(object.name()).is_none_or(|told| told.standing.own == standing.own);
+        let is_written = || list(&object.value_at("status.masters")).contains(&json!(standing.own));
+        if !standing.leads && is_unchanged && is_written() {
+            return Ok(());
         }
-        let loading = standing.is_loading(object).then(|| standing.loading_fields());
-        if let Some(loading) = loading.clone().filter(|_| standing.generation == 0) {
-            // After a restart, the other fields still describe the revision that is to be restored.
-            return self.patch(object, loading).await;
-        }
-        let before = object.to_value();
-        let mut status = json!({
-            "observedGeneration": standing.generation,
-            "state": standing.state.as_str(),
-            "stage": standing.stage.as_str(),
-            "message": standing.message,
-            "activeDigest": standing.active_digest,
-            "activeRevision": number(standing.active_revision),
-            "activeHistory": standing.agreed.history,
-            "admission": replacing(&before["status"]["admission"], &json!(standing.agreed.scope)),
-            "candidateRevision": number(standing.candidate_revision),
-            "standbyRevision": number(standing.standby_revision),
-            "endpoints": (!standing.endpoints.is_empty()).then_some(&standing.endpoints),
-            "kind": standing.kind,
-            "plugin": standing.plugin,
-            "finalizers": finalizers::record(&before["status"]["finalizers"], &standing.finalizers),
-            "failures": standing.failures,
-            "profiles": standing.profiles,
-            "needs": standing.needs,
-            "shadow": replacing(&before["status"]["shadow"], &standing.shadow),
-            "canary": replacing(&before["status"]["canary"], &standing.canary),
-            "masters": masters(object, mine, &standing.departed),
-            "conditions": conditions(object, standing),
-        });
-        if let Some(controller) = &standing.controller {
-            status["controller"] = json!(controller);
-        }
-        for (field, value) in loading.as_ref().and_then(Value::as_object).into_iter().flatten() {
-            status[field] = value.clone();
-        }
-        self.patch(object, status).await
+        self.patch(object, status_patch(object, standing)).await
     }
 
     /// Patches the status, provided that the object has not changed since it was read.
@@ -532,6 +465,52 @@ impl Reporter {
             ..Occurrence::default()
         });
     }
+}
+
+/// Returns the merge patch for the object's status.
+pub(super) fn status_patch(object: &Object, standing: &PluginStatus) -> Value {
+    let number = |n: u64| if n == 0 { Value::Null } else { json!(n) };
+    let mine = json!(standing.own);
+    if !standing.leads {
+        return json!({ "masters": masters(object, mine, &[]) });
+    }
+
+    let loading = standing.is_loading(object).then(|| standing.loading_fields());
+    if let Some(loading) = loading.clone().filter(|_| standing.generation == 0) {
+        // After a restart, the other fields still describe the revision that is to be restored.
+        return loading;
+    }
+    let before = object.to_value();
+    let mut status = json!({
+        "observedGeneration": standing.generation,
+        "state": standing.state.as_str(),
+        "stage": standing.stage.as_str(),
+        "message": standing.message,
+        "activeDigest": standing.active_digest,
+        "activeRevision": number(standing.active_revision),
+        "activeHistory": standing.agreed.history,
+        "admission": replacing(&before["status"]["admission"], &json!(standing.agreed.scope)),
+        "candidateRevision": number(standing.candidate_revision),
+        "standbyRevision": number(standing.standby_revision),
+        "endpoints": (!standing.endpoints.is_empty()).then_some(&standing.endpoints),
+        "kind": standing.kind,
+        "plugin": standing.plugin,
+        "finalizers": finalizers::record(&before["status"]["finalizers"], &standing.finalizers),
+        "failures": standing.failures,
+        "profiles": standing.profiles,
+        "needs": standing.needs,
+        "shadow": replacing(&before["status"]["shadow"], &standing.shadow),
+        "canary": replacing(&before["status"]["canary"], &standing.canary),
+        "masters": masters(object, mine, &standing.departed),
+        "conditions": conditions(object, standing),
+    });
+    if let Some(controller) = &standing.controller {
+        status["controller"] = json!(controller);
+    }
+    for (field, value) in loading.as_ref().and_then(Value::as_object).into_iter().flatten() {
+        status[field] = value.clone();
+    }
+    status
 }
 
 /// Returns the merge patch that replaces `old` with `new`, so that no metric of an earlier rollout remains.
@@ -624,7 +603,7 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
 fn says(object: &Object, standing: &PluginStatus) -> bool {
     let value = object.to_value();
     let text = |name: &str| value.pointer("/status").and_then(|s| s.get(name)).and_then(Value::as_str);
-    let (revision, _) = revisions(object);
+    let revision = number(object, "activeRevision");
     let is_same = [revision, standing.active_revision].contains(&0) || revision == standing.active_revision;
     is_same
         && text("state") == Some(standing.state.as_str())

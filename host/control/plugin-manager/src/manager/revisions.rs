@@ -6,6 +6,7 @@
 //! Anyone who may create these objects can choose a revision's name. Only those whose owner has the plugin's UID count,
 //! and their content is always staged as untrusted user input.
 
+use super::lifecycle::Records;
 use crate::object::{Fetched, PluginSpec, unpack_text};
 use crate::set::Facts;
 use orlop_apimachinery::{Gvr, Object, Reason, Status};
@@ -335,6 +336,16 @@ impl RevisionStore {
     pub(super) fn forget(&self, plugin: &str) {
         self.made.lock().retain(|_, o| parts(o).0 != plugin);
         self.told.lock().remove(plugin);
+    }
+}
+
+impl Records for RevisionStore {
+    fn spec(&self, plugin: &str, uid: &str, number: u64) -> Option<PluginSpec> {
+        self.find(plugin, uid, number).map(|(spec, _)| spec)
+    }
+
+    fn is_same(&self, plugin: &str, uid: &str, number: u64, spec: &PluginSpec) -> bool {
+        self.is_same(plugin, uid, number, spec)
     }
 }
 

@@ -18,10 +18,10 @@ use orlop_client::ApiClient;
 use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginError, PluginOptions, Runtime, World};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 
 /// The largest module, gzipped and base64-encoded, that a `PluginRevision` holds if it could also be fetched again.
 const MAX_PACKED: usize = 1 << 20;
@@ -119,19 +119,80 @@ impl Progress {
     }
 }
 
-/// The input of a staging.
+/// Where a staging takes its spec and its module from.
+pub(super) enum Source {
+    /// `record` is a `PluginRevision` with the same content, whose module may be available locally.
+    Spec {
+        spec: Box<PluginSpec>,
+        record: Option<u64>,
+    },
+    Record(u64),
+    /// Like `Record`, unless its module would have to be fetched.
+    LocalRecord(u64),
+}
+
+impl Source {
+    pub(super) fn spec(spec: PluginSpec) -> Self {
+        Self::Spec { spec: Box::new(spec), record: None }
+    }
+
+    pub(super) const fn record(&self) -> Option<u64> {
+        match *self {
+            Self::Spec { record, .. } => record,
+            Self::Record(number) | Self::LocalRecord(number) => Some(number),
+        }
+    }
+}
+
+/// Numbers the revisions and stagings of this process.
+pub(super) struct RevisionFactory {
+    serial: AtomicU64,
+    /// Notified when the health of a revision changes.
+    changed: Arc<Notify>,
+}
+
+impl RevisionFactory {
+    pub(super) const fn new(changed: Arc<Notify>) -> Self {
+        Self { serial: AtomicU64::new(0), changed }
+    }
+
+    pub(super) fn next_serial(&self) -> u64 {
+        self.serial.fetch_add(1, Ordering::Relaxed) + 1
+    }
+
+    pub(super) fn health(&self) -> Arc<Health> {
+        Arc::new(Health::new(self.changed.clone()))
+    }
+
+    /// Returns a copy of the revision with fresh health.
+    pub(super) fn renew(&self, plugin: &ActivePlugin) -> ActivePlugin {
+        ActivePlugin {
+            object: plugin.object.clone(),
+            revision: self.next_serial(),
+            compiled: plugin.compiled.clone(),
+            options: plugin.options.clone(),
+            failure_policy: plugin.failure_policy,
+            health: self.health(),
+            builtin: plugin.builtin,
+            facts: plugin.facts.clone(),
+            namespaces: plugin.namespaces.clone(),
+            grants: plugin.grants.clone(),
+            number: AtomicU64::new(plugin.number()),
+            outbound: plugin.outbound.clone(),
+            metrics: plugin.metrics.clone(),
+        }
+    }
+}
+
+/// The input of a staging, apart from its source.
+#[derive(Clone)]
 pub(super) struct Request {
     pub(super) object: String,
     pub(super) uid: Box<str>,
-    pub(super) spec: PluginSpec,
-    /// The module, if a `PluginRevision` or the disk has it.
-    pub(super) kept: Option<Fetched>,
     pub(super) policy: Arc<PluginPolicy>,
     /// The `spec.namespaces` of the `Plugin`, which may differ from those of a recorded `spec`.
     pub(super) current_namespaces: Option<BTreeSet<String>>,
     pub(super) revision: u64,
-    /// The number of the `PluginRevision` that it is restored from, if any.
-    pub(super) number: u64,
     pub(super) health: Arc<Health>,
     pub(super) metrics: Arc<CustomMetrics>,
 }
@@ -142,24 +203,11 @@ pub(super) struct Refusal {
     pub(super) stage: Stage,
     /// The revision's properties, if they are known.
     pub(super) facts: Option<Arc<Facts>>,
-    /// The stages that it passed, with their durations.
-    pub(super) passed: Vec<(Stage, Duration)>,
 }
 
 impl Refusal {
-    /// The source did not respond in time.
-    pub(super) fn late() -> Self {
-        Self::unfetched(FetchError::SourceTimeout)
-    }
-
-    /// The staging panicked.
-    pub(super) fn aborted() -> Self {
-        Self::unfetched(FetchError::Panicked)
-    }
-
-    fn unfetched(error: FetchError) -> Self {
-        let error = StageError::Fetch(error);
-        Self { error, stage: Stage::Fetch, facts: None, passed: Vec::new() }
+    pub(super) fn of(plugin: &ActivePlugin, error: StageError, stage: Stage) -> Self {
+        Self { error, stage, facts: Some(plugin.facts.clone()) }
     }
 }
 
@@ -214,57 +262,44 @@ impl Stager {
         spec.source.fetch(self.builtins, self.client.get().map(Arc::as_ref)).await
     }
 
-    /// Returns the module of `PluginRevision` `number` from the API or the disk, without contacting an external source.
-    pub(super) async fn kept(
-        &self,
-        number: u64,
-        recorded: &PluginSpec,
-        module: Option<Fetched>,
-    ) -> Option<(u64, Fetched)> {
-        let module = match module {
+    /// Returns the module of a `PluginRevision` from the API or the disk, without contacting an external source.
+    pub(super) async fn kept(&self, recorded: &PluginSpec, module: Option<Fetched>) -> Option<Fetched> {
+        match module {
             Some(module) => Some(module),
             None if recorded.is_builtin() || recorded.source.chunks.is_some() => {
                 self.fetch(recorded).await.ok()
             }
             None => self.modules.recall(recorded).await,
-        };
-        module.map(|module| (number, module))
+        }
     }
 
-    /// Runs all stages in order.
+    /// Runs all stages in order. `number` is the `PluginRevision` that the spec is from, or 0.
     pub(super) async fn stage(
         &self,
-        request: Request,
+        request: &Request,
+        spec: PluginSpec,
+        kept: Option<Fetched>,
+        number: u64,
         progress: &Arc<Progress>,
     ) -> Result<ActivePlugin, Refusal> {
         let mut facts = None;
-        let result = self.pass(request, progress, &mut facts).await;
-        if result.is_ok() {
-            progress.enter(Stage::Active);
-        }
-        result.map_err(|error| Refusal { error, stage: progress.stage(), facts, passed: progress.passed() })
+        let result = self.pass(request.clone(), spec, kept, progress, &mut facts).await;
+        let plugin = result.map_err(|error| Refusal { error, stage: progress.stage(), facts })?;
+
+        progress.enter(Stage::Active);
+        Ok(ActivePlugin { number: AtomicU64::new(number), ..plugin })
     }
 
     async fn pass(
         &self,
-        request: Request,
+        Request { object, uid, policy, current_namespaces, revision, health, metrics }: Request,
+        spec: PluginSpec,
+        kept: Option<Fetched>,
         progress: &Arc<Progress>,
         known: &mut Option<Arc<Facts>>,
     ) -> Result<ActivePlugin, StageError> {
-        let Request {
-            object,
-            uid,
-            spec,
-            kept,
-            policy,
-            current_namespaces,
-            revision,
-            number,
-            health,
-            metrics,
-        } = request;
         progress.enter(Stage::Fetch);
-        check_origin(&spec, &policy)?;
+        policy.check_origin(&spec)?;
         let _room = self.room.enter(&spec).await;
         let (Fetched { module, signature }, keeper) = match kept {
             Some(kept) => (kept, None),
@@ -317,15 +352,8 @@ impl Stager {
         }
         let options =
             policy.options(&object, &manifest, spec.is_builtin(), spec.limits()?, spec.config.as_ref());
-        // Scheduler plugins may get all of their configuration from the profile.
-        if manifest.kind != Kind::Scheduler || options.config != b"{}" {
-            let (schema, config) = (manifest.config_schema.clone(), options.config.clone());
-            blocking(move || {
-                let config = serde_json::from_slice(&config).unwrap_or_default();
-                Ok(orlop_config_schema::check(schema.as_ref(), &config)?)
-            })
-            .await?;
-        }
+        let (declared, configured) = (manifest.clone(), options.clone());
+        blocking(move || check_config(&declared, &configured)).await?;
         let failure_policy = policy.failure_policy(&manifest.name, spec.failure_policy());
 
         let outbound = self.endpoints.outbound(&object, &manifest);
@@ -354,19 +382,30 @@ impl Stager {
             facts,
             namespaces,
             grants: given,
-            number: AtomicU64::new(number),
+            number: AtomicU64::new(0),
             outbound,
             metrics,
         })
     }
 }
 
-/// Checks that the policy allows plugins from this source.
-pub(super) fn check_origin(spec: &PluginSpec, policy: &PluginPolicy) -> Result<(), StageError> {
-    if spec.is_builtin() || policy.allows_user_plugins() {
+fn check_config(manifest: &Manifest, options: &PluginOptions) -> Result<(), StageError> {
+    // Scheduler plugins may get all of their configuration from the profile.
+    if manifest.kind == Kind::Scheduler && options.config == b"{}" {
         return Ok(());
     }
-    Err(StageError::UserPluginsDisabled)
+    let config = serde_json::from_slice(&options.config).unwrap_or_default();
+    Ok(orlop_config_schema::check(manifest.config_schema.as_ref(), &config)?)
+}
+
+/// Runs the stages that depend on a plugin's configuration and limits. It blocks.
+pub(crate) fn check_settings(
+    runtime: &Runtime,
+    compiled: &Compiled,
+    options: &PluginOptions,
+) -> Result<(), StageError> {
+    check_config(compiled.manifest(), options)?;
+    Ok(test(runtime, compiled, options, &Progress::default())?)
 }
 
 async fn blocking<T: Send + 'static>(

@@ -18,15 +18,22 @@ mod trust;
 mod upgrades;
 
 use super::*;
+use crate::object::{PLUGINS, PluginSpec};
 use crate::policy;
+use crate::set::ActivePlugin;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use orlop_client::{ApiClient, ResourceRef};
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::{PluginError, RuntimeOptions};
 use orlop_plugin_fixtures::admission;
+use orlop_scheduler::planner::Role;
 use orlop_testkit::{MemoryApi, eventually};
 use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Instant;
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 struct Cluster {

@@ -1,7 +1,7 @@
 //! Combines the objects of a project into the interpreter's program.
 
 use super::files::Document;
-use super::program::{self, Kinds, Program};
+use super::program::{self, Action, EnforcementPoint, Kinds, Program};
 use super::resources::{self, GroupResource, Resources};
 use super::schema::{self, SPECS, items};
 use super::template::Template;
@@ -72,6 +72,12 @@ impl Policies {
                     compiled.file
                 ));
             }
+            for operation in uncalled_operations(compiled) {
+                policies.warnings.push(format!(
+                    "{}: {kind} mentions {operation}, but is not called for it; list it in spec.targets[0].operations",
+                    compiled.file
+                ));
+            }
         }
 
         let program = &mut policies.program;
@@ -84,6 +90,11 @@ impl Policies {
     /// Adds the excluded namespaces, and returns the synced kinds.
     fn read_config(&mut self, document: &Document) -> Result<Vec<Gvk>, RegoError> {
         let spec = schema::validate(document, &SPECS["Config"])?;
+        for field in ["validation", "readiness"].into_iter().filter(|field| !spec[field].is_null()) {
+            self.warnings.push(format!(
+                "{document}: spec.{field} has no effect, because it configures Gatekeeper's own diagnostics"
+            ));
+        }
         let program::ExcludedNamespaces { webhook, audit, sync } = &mut self.program.excluded;
 
         for (process, excluded) in [("webhook", webhook), ("audit", audit), ("sync", sync)] {
@@ -109,6 +120,16 @@ impl Policies {
             }
         }
     }
+}
+
+/// Returns the operations that a template names in its Rego, but does not receive.
+fn uncalled_operations(template: &program::Template) -> impl Iterator<Item = &'static str> {
+    ["DELETE", "CONNECT"].into_iter().filter(|operation| {
+        let literal = format!("\"{operation}\"");
+        let mut lines = template.modules.iter().flat_map(|module| module.lines());
+        !template.operations.iter().any(|it| it == operation)
+            && lines.any(|line| line.contains(&literal) && !line.contains("!="))
+    })
 }
 
 fn gvks(list: &Value) -> Vec<Gvk> {
@@ -138,11 +159,12 @@ fn unsupported(document: &Document) -> RegoError {
     })
 }
 
-/// Returns one rule for each API group and list of operations.
+/// Returns one rule for each API group and list of operations, and separate ones for constraints that deny nothing.
 fn rules(templates: &[program::Template], resources: &Resources<'_>) -> Vec<Value> {
     let mut rules: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for template in templates {
         for constraint in &template.constraints {
+            let fails_open = !constraint.actions.contains(&(EnforcementPoint::Webhook, Action::Deny));
             let kinds = &constraint.criteria.kinds;
             let everything = kinds.is_empty().then(Kinds::default);
             for GroupResource { group, resource } in
@@ -150,12 +172,18 @@ fn rules(templates: &[program::Template], resources: &Resources<'_>) -> Vec<Valu
             {
                 let operations = resources::operations(&resource, &template.operations);
                 if !operations.is_empty() {
-                    rules.entry((group, operations)).or_default().insert(resource);
+                    rules.entry((fails_open, group, operations)).or_default().insert(resource);
                 }
             }
         }
     }
 
-    let rule = |((group, operations), resources)| json!({"operations": operations, "apiGroups": [group], "resources": resources});
+    let rule = |((fails_open, group, operations), resources)| {
+        let mut rule = json!({"operations": operations, "apiGroups": [group], "resources": resources});
+        if fails_open {
+            rule["failsOpen"] = true.into();
+        }
+        rule
+    };
     rules.into_iter().map(rule).collect()
 }

@@ -88,6 +88,8 @@ Config:
   default: {}
   properties:
     sync: {type: object, properties: {syncOnly: *gvks}}
+    validation: {type: object, x-kubernetes-preserve-unknown-fields: true}
+    readiness: {type: object, x-kubernetes-preserve-unknown-fields: true}
     match:
       type: array
       items:

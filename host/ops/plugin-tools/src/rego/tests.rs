@@ -53,6 +53,16 @@ fn read(objects: &[Value]) -> Result<Policies, RegoError> {
 }
 
 #[test]
+fn rules_and_settings_without_effect_get_a_warning() {
+    let guard = template(&ALWAYS.replace("true", r#"input.review.operation == "DELETE""#));
+    let config = object("config.gatekeeper.sh", "Config", "config", "readiness: {statsEnabled: true}");
+
+    let warnings = read(&[guard, constraint("a", ""), config]).unwrap().warnings;
+
+    assert!(warnings[0].contains("spec.readiness") && warnings[1].contains("DELETE"), "{warnings:?}");
+}
+
+#[test]
 fn what_would_not_be_enforced_is_refused_with_its_file() {
     for (object, reason) in [
         (constraint("a", "match: {namespace: [a]}"), "\"spec.match.namespace\""),

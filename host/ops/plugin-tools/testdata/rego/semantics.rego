@@ -23,6 +23,20 @@ without_braces if not is_one(input.missing)
 
 empty := set()
 
+ends_in_string if not lower("A") == "b"
+
+over_nothing[input.missing[_]]
+
+over_nothing_with_body[input.missing[_].name] { "a" == "a" }
+
+over_items contains names[_]
+
+names := ["a"]
+
+reuses_its_name := hits if {
+	hits := [hits | hits = names[_] == "a"]
+}
+
 chained[n] {
 	n := 1
 } {
@@ -75,5 +89,10 @@ checks := {
 	"not index": [[1 | not input[input.missing]], []],
 	"not parentheses": [[1 | not (count("a") + 1) * (2 - count("a")) > 5], [1]],
 	"not with": [[1 | not is_one(input.missing) with input as {"missing": 2}], [1]],
+	"not ending in a string": [ends_in_string, true],
+	"iterating heads": [[over_nothing, over_nothing_with_body, over_items], [set(), set(), {"a"}]],
+	"minus": [[minus(3, 1), minus({1, 2}, {1})], [2, {2}]],
+	"late some": [[[x, y] | some i; x := [1, 2][i]; some j; y := [3][j]], [[1, 3], [2, 3]]],
+	"inner variable": [reuses_its_name, [true]],
 	"not without braces": [[1 | without_braces], []],
 }

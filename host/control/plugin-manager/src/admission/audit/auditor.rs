@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The user of the requests. The gateway charges their queries to this name too, and not to a tenant's namespace.
-pub(in crate::admission) const REQUESTER: &str = "orlop:audit";
+const REQUESTER: &str = "orlop:audit";
 
 /// A resource whose objects a plugin checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -241,6 +241,7 @@ impl Auditor {
             origin: Origin { namespace: REQUESTER, side_effects: SideEffects::Forbidden },
             deadline: Instant::now() + waiting::TIMEOUT,
             hides_object: request.operation == Operation::Create,
+            is_enforced: false,
             replay: &[],
         };
 

@@ -18,6 +18,9 @@ const OMITTED: &str = "orlop.dev/omitted-results";
 const MAX_BYTES: usize = 256 << 10;
 const MAX_MESSAGE: usize = 1024;
 
+/// The longest name of an object.
+const MAX_RULE: usize = 253;
+
 /// The Plugin that a report is about.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Owner {
@@ -39,6 +42,8 @@ enum Level {
 /// A result other than `pass`.
 pub(super) struct Violation {
     level: Level,
+    /// The Rego constraint.
+    rule: Option<String>,
     message: String,
     /// The reference to the object.
     resource: Value,
@@ -83,18 +88,46 @@ pub(super) fn violations(finding: Finding, gvk: &Gvk, object: &Object) -> Vec<Vi
     if !changes.is_empty() {
         warnings.push(format!("the plugin would change {}", changes.join(", ")));
     }
-    let warning = (!warnings.is_empty()).then(|| warnings.join("; "));
 
     let mut resource = json!({ "apiVersion": gvk.api_version(), "kind": gvk.kind, "name": object.name(), "uid": object.uid() });
     if !object.namespace().is_empty() {
         resource["namespace"] = object.namespace().into();
     }
 
-    let messages = [(Level::Fail, denial), (Level::Error, error), (Level::Warn, warning)];
-    let violations = messages.into_iter().filter_map(|(level, message)| {
-        Some(Violation { level, message: abbreviated(&message?), resource: resource.clone() })
-    });
-    violations.collect()
+    let results = [
+        (Level::Fail, by_rule(denial.iter().flat_map(|text| text.split('\n')), "\n")),
+        (Level::Error, by_rule(error.as_deref(), "")),
+        (Level::Warn, by_rule(warnings.iter().map(String::as_str), "; ")),
+    ];
+
+    let mut violations = Vec::new();
+    for (level, messages) in results {
+        for (rule, message) in messages {
+            violations.push(Violation {
+                level,
+                rule,
+                message: abbreviated(&message),
+                resource: resource.clone(),
+            });
+        }
+    }
+    violations
+}
+
+/// Joins the lines of each rule. As in Gatekeeper, a rule's lines start with `[RULE] `.
+fn by_rule<'t>(lines: impl IntoIterator<Item = &'t str>, separator: &str) -> Vec<(Option<String>, String)> {
+    let mut messages: Vec<(Option<String>, String)> = Vec::new();
+    for line in lines {
+        let rule = line.strip_prefix('[').and_then(|rest| rest.split_once("] ")).map(|(rule, _)| rule);
+        let rule = rule.filter(|rule| rule.len() <= MAX_RULE && !rule.contains(' '));
+        match messages.last_mut() {
+            Some((last, message)) if rule.is_none() || rule == last.as_deref() => {
+                message.extend([separator, line])
+            }
+            _ => messages.push((rule.map(str::to_owned), line.to_owned())),
+        }
+    }
+    messages
 }
 
 impl Summary {
@@ -169,7 +202,11 @@ impl<'a> Report<'a> {
             |gap| json!({ "result": Level::Error, "message": format!("the audit is incomplete: {gap}") }),
         );
         let violations = self.violations.iter().map(|violation| {
-            json!({ "result": violation.level, "message": violation.message, "resources": [violation.resource] })
+            let mut result = json!({ "result": violation.level, "message": violation.message, "resources": [violation.resource] });
+            if let Some(rule) = &violation.rule {
+                result["rule"] = rule.as_str().into();
+            }
+            result
         });
 
         let mut results = Vec::new();
@@ -194,6 +231,17 @@ impl<'a> Report<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn each_constraint_has_its_own_result() {
+        let lines = ["[images] one", "more", "[images] two", "[labels] three"];
+        let expected = [("images", "[images] one|more|[images] two"), ("labels", "[labels] three")];
+
+        assert_eq!(
+            by_rule(lines, "|"),
+            expected.map(|(rule, text)| (Some(rule.to_owned()), text.to_owned()))
+        );
+    }
 
     #[test]
     fn a_large_report_counts_everything_lists_failures_first_and_is_written_once() {

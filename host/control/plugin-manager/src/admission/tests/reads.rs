@@ -39,7 +39,8 @@ impl Fixture {
         let request = &create("shop", anybody());
         let origin = Origin { namespace: "shop", side_effects: SideEffects::Allowed };
         let deadline = Instant::now() + timeout;
-        let context = QueryContext { request, origin, deadline, hides_object: false, replay: &[] };
+        let context =
+            QueryContext { request, origin, deadline, hides_object: false, is_enforced: true, replay: &[] };
 
         let mut decision =
             Decision::new("policy", "1", wire::request(link.manifest().unwrap(), request, Vec::new()));

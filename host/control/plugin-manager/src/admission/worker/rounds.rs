@@ -28,8 +28,15 @@ impl Worker {
         }
 
         let decision = Decision::new(&link.active.object, &case.request.uid, request);
-        let pending =
-            Pending { revision: link.active.revision, resolver, decision, step: Step::Call, deadline: None };
+        let is_enforced = !link.fails_open_for(&case.request);
+        let pending = Pending {
+            revision: link.active.revision,
+            resolver,
+            decision,
+            step: Step::Call,
+            is_enforced,
+            deadline: None,
+        };
         self.resume(link, phase, Box::new(pending), case)
     }
 

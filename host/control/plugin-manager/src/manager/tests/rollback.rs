@@ -27,18 +27,14 @@ async fn an_unavailable_fallback_is_retried() {
     eventually("it is told", || cluster.status("mine", "stage") == "Active").await.unwrap();
     assert_eq!(cluster.status("mine", "standbyRevision"), 1, "another restart must know it, too");
 
-    let entries = &cluster.manager.entries;
-    let fallback = || entries.lock().get("mine").map(|e| (e.fallback, e.fallback_not_before.is_some()));
     cluster.fail("mine");
-    eventually("it was looked for", || fallback() == Some((1, true))).await.unwrap();
     cluster.until("mine", "Suspended").await;
+    assert_eq!(cluster.status("mine", "standbyRevision"), 1);
     let mut record = record;
     record["metadata"].as_object_mut().unwrap().remove("resourceVersion");
     api.put(&REVISIONS, record).unwrap();
     eventually("it is looked for again", || {
-        if let Some(entry) = entries.lock().get_mut("mine") {
-            entry.fallback_not_before = entry.fallback_not_before.map(|_| Instant::now());
-        }
+        cluster.manager.plugins.lock().get_mut("mine").unwrap().end_pause();
         cluster.manager.changed.notify_one();
         cluster.active("mine").unwrap().number() == 1
     })
@@ -97,7 +93,7 @@ async fn a_consistently_slow_revision_is_rolled_back() {
     let active = cluster.active("good").unwrap();
     let judge = |answers: u64, millis: u64| {
         (0..answers).for_each(|_| active.health.latency.add(Duration::from_millis(millis)));
-        let mut entries = cluster.manager.entries.lock();
+        let mut entries = cluster.manager.plugins.lock();
         let entry = entries.get_mut("good").unwrap();
         entry.check_latency();
         entry.violation().map(ToOwned::to_owned)
@@ -127,7 +123,7 @@ async fn slow_requests_do_not_roll_back_an_admission_plugin_that_is_fast_on_othe
     health.latency.add(Duration::from_millis(1));
     for _ in 0..10 {
         (0..50).for_each(|_| health.latency.add(Duration::from_millis(20)));
-        let mut entries = cluster.manager.entries.lock();
+        let mut entries = cluster.manager.plugins.lock();
         let entry = entries.get_mut("mine").unwrap();
         entry.check_latency();
         assert_eq!(entry.violation(), None);

@@ -35,6 +35,8 @@ impl Cluster {
     }
 }
 
+const USER_IDENTITY: &str = "user-identity";
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_plugin_that_is_loading_says_so() {
     let (api, gate) = (used_api(), Arc::new(Gate::default()));
@@ -145,6 +147,6 @@ async fn user_identity_is_loaded_on_demand_and_survives_a_deletion_until_it_is_d
     cluster.api.modify(&PLUGINS, "", USER_IDENTITY, |plugin| plugin["spec"]["enabled"] = json!(false));
     cluster.until(USER_IDENTITY, "Disabled").await;
     cluster.delete(USER_IDENTITY).await;
-    let is_removed = || !cluster.manager.entries.lock().contains_key(USER_IDENTITY);
+    let is_removed = || !cluster.manager.plugins.lock().contains_key(USER_IDENTITY);
     eventually("the plugin is removed", is_removed).await.unwrap();
 }

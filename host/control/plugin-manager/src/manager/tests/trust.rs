@@ -139,8 +139,7 @@ async fn an_unsigned_standby_does_not_take_over() {
     ));
     eventually("the standby is gone", || cluster.status("mine", "standbyRevision").is_null()).await.unwrap();
 
-    // A policy change restages all plugins, which resets their failures.
-    eventually("it is restaged", || cluster.active("mine").unwrap().revision != before).await.unwrap();
+    assert_eq!(cluster.active("mine").unwrap().revision, before, "the edit did not concern this revision");
     cluster.fail("mine");
     cluster.until("mine", "Suspended").await;
     eventually("it is the second", || cluster.active("mine").unwrap().number() == 2).await.unwrap();

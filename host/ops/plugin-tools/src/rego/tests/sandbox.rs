@@ -110,6 +110,13 @@ fn expressions_have_the_same_values_as_in_opa() {
 }
 
 #[test]
+fn a_rule_can_be_called_like_a_function_as_in_older_releases_of_opa() {
+    let template = template("names = [\"a\"]\nviolation[{\"msg\": name}] { name := names()[_] }");
+    let plugin = build(&[template, constraint("a", "enforcementAction: warn")]).unwrap();
+    assert_eq!(decide(&plugin, pod()), yaml("warnings: ['[a] a']"));
+}
+
+#[test]
 fn unsupported_rego_is_refused_at_build() {
     let sync =
         object("syncset.gatekeeper.sh", "SyncSet", "a", "gvks: [{group: a.org, version: v1, kind: Goose}]");
@@ -296,12 +303,17 @@ fn the_inventory_is_fetched_only_as_far_as_it_is_read() {
 }
 
 #[test]
-fn a_list_of_all_namespaces_is_declared_unless_only_audits_need_it() {
+fn a_list_of_all_namespaces_limits_writes_only_if_a_denial_needs_it() {
     let template = template(r#"violation[{"msg": name}] { data.inventory.namespace[_].v1.Service[name] }"#);
     let sync = object("syncset.gatekeeper.sh", "SyncSet", "a", "gvks: [{version: v1, kind: Service}]");
 
-    for (spec, is_shared) in [("", true), ("enforcementAction: dryrun", false)] {
+    for (spec, is_shared) in
+        [("", true), ("enforcementAction: dryrun", false), ("enforcementAction: warn", false)]
+    {
         let plugin = build(&[template.clone(), constraint("a", spec), sync.clone()]).unwrap();
         assert_eq!(plugin.manifest().queries.as_ref().unwrap().reads[0].shared, is_shared);
+
+        let rules = &plugin.manifest().admission.as_ref().unwrap().rules;
+        assert!(rules.iter().all(|rule| rule.fails_open != is_shared));
     }
 }

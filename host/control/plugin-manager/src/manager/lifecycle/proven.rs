@@ -3,7 +3,7 @@
 //! A record names a module with its settings, not a revision number. It therefore applies before the first call after
 //! any activation: a restart, a rollback or a promotion, on any master.
 
-use super::entry::Entry;
+use super::Lifecycle;
 use crate::set::ActivePlugin;
 use orlop_plugin::Digest;
 use orlop_plugin::manifest::admission::Phase;
@@ -11,13 +11,13 @@ use orlop_plugin::manifest::admission::Phase;
 /// More than both phases of the revisions that are kept by default.
 const MAX_RECORDS: usize = 32;
 
-impl Entry {
+impl Lifecycle {
     /// Tells the active revision in which phases any master has seen it work.
     pub(super) fn apply_proven(&self) {
-        let Some(active) = &self.active else { return };
+        let Some(active) = &self.revisions.active else { return };
 
         for (phase, record) in records(active) {
-            if self.observed.reports.iter().any(|report| report.proven.contains(&record)) {
+            if self.agreement.observed.reports.iter().any(|report| report.proven.contains(&record)) {
                 active.health.set_proven(phase);
             }
         }
@@ -25,18 +25,19 @@ impl Entry {
 
     /// Returns the records for the report of the master `identity`, oldest first. It inherits those of `departed`.
     pub(super) fn proven(&self, identity: &str, departed: &[String]) -> Vec<String> {
-        let earlier = self.observed.reports.iter().find(|report| report.name == identity);
+        let earlier = self.agreement.observed.reports.iter().find(|report| report.name == identity);
         let mut all = earlier.map(|report| report.proven.clone()).unwrap_or_default();
 
-        let inherited = self.observed.reports.iter().filter(|report| departed.contains(&report.name));
+        let inherited =
+            self.agreement.observed.reports.iter().filter(|report| departed.contains(&report.name));
         for record in inherited.flat_map(|report| &report.proven) {
             if !all.contains(record) {
                 all.push(record.clone());
             }
         }
 
-        let candidate = self.candidate.iter().map(|rolling| &rolling.candidate.plugin);
-        for plugin in self.standby.iter().chain(&self.active).chain(candidate) {
+        let candidate = self.revisions.candidate.iter().map(|rolling| &rolling.candidate.plugin);
+        for plugin in self.revisions.standby.iter().chain(&self.revisions.active).chain(candidate) {
             for (phase, record) in records(plugin) {
                 if plugin.health.is_proven(phase) && !all.contains(&record) {
                     all.push(record);

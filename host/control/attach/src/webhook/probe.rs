@@ -1,0 +1,150 @@
+//! Withholds a new hook until kube-apiserver has reached a webhook, so that a policy that cannot be called rejects nothing.
+//!
+//! Invariant: a plugin that is registered stays so, and keeps failing closed, whatever a probe shows.
+
+use super::entries;
+use crate::installation::NAME;
+use orlop_apimachinery::json::{list, text};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::lease::LEASES;
+use orlop_client::{ApiClient, ResourceRef, WriteOptions};
+use orlop_plugin_manager::hooks::Hook;
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) const PATH: &str = "/probe";
+/// The message with which the handler denies a probe.
+pub(super) const RESPONSE: &str = "the probe has reached Orlop";
+
+const WEBHOOK: &str = "probe.orlop.dev";
+const LABEL: &str = "orlop.dev/probe";
+const TIMEOUT_SECONDS: u32 = 2;
+/// The first probes can precede the API server's view of the configuration, or of the Service's endpoints.
+const TOLERATED_FAILURES: u32 = 4;
+
+/// Returns an entry that matches only probes.
+pub(super) fn webhook(namespace: &str) -> Value {
+    json!({
+        "name": WEBHOOK,
+        "admissionReviewVersions": ["v1"],
+        "sideEffects": "None",
+        "failurePolicy": "Fail",
+        "timeoutSeconds": TIMEOUT_SECONDS,
+        "rules": [{ "operations": ["CREATE"], "apiGroups": [LEASES.group], "apiVersions": ["*"], "resources": ["leases"] }],
+        "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": namespace } },
+        "objectSelector": { "matchLabels": { LABEL: "true" } },
+    })
+}
+
+/// Decides which hooks are registered.
+#[derive(Default)]
+pub(super) struct Gate {
+    /// The plugins that are registered, and whether each fails closed.
+    registered: BTreeMap<String, bool>,
+    failures: u32,
+    last_error: String,
+}
+
+impl Gate {
+    /// Takes over what any leader has registered, and forgets the plugins without hooks.
+    pub(super) fn observe(&mut self, configurations: &[Arc<Object>], hooks: &[Hook]) {
+        for configuration in configurations {
+            for entry in list(&configuration.value_at("webhooks")) {
+                for plugin in entries::plugins(entry) {
+                    self.open(plugin, entry["failurePolicy"] == "Fail");
+                }
+            }
+        }
+
+        self.registered.retain(|plugin, _| hooks.iter().any(|hook| hook.plugin == *plugin));
+        if hooks.iter().all(|hook| !self.withholds(hook)) {
+            self.failures = 0;
+        }
+    }
+
+    fn open(&mut self, plugin: String, fails_closed: bool) {
+        *self.registered.entry(plugin).or_default() |= fails_closed;
+    }
+
+    pub(super) fn withholds(&self, hook: &Hook) -> bool {
+        self.admit(hook).as_ref() != Some(hook)
+    }
+
+    /// Returns the form in which a hook may be registered.
+    pub(super) fn admit(&self, hook: &Hook) -> Option<Hook> {
+        if entries::rules(hook).is_empty() {
+            return Some(hook.clone());
+        }
+
+        let may_fail_closed = *self.registered.get(&hook.plugin)?;
+        Some(Hook { fails_closed: hook.fails_closed && may_fail_closed, ..hook.clone() })
+    }
+
+    /// Admits `hooks` if a dry run reaches the probe's webhook.
+    pub(super) async fn probe(&mut self, client: &dyn ApiClient, namespace: &str, hooks: &[&Hook]) {
+        let metadata = json!({ "name": format!("{NAME}-probe"), "labels": { LABEL: "true" } });
+        let lease = json!({ "apiVersion": LEASES.api_version(), "kind": "Lease", "metadata": metadata });
+        let options = WriteOptions { dry_run: true, ..WriteOptions::default() };
+        let result =
+            client.create(ResourceRef::new(&LEASES, namespace, ""), lease.to_string().into(), &options).await;
+
+        let error =
+            result.map_or_else(|error| ErrorChain(&error).to_string(), |_| "it was not called".to_owned());
+        if !error.contains(RESPONSE) {
+            self.failures += 1;
+            self.last_error = error;
+            return;
+        }
+
+        self.failures = 0;
+        for hook in hooks {
+            self.open(hook.plugin.clone(), hook.fails_closed);
+        }
+    }
+
+    /// Returns the reason for withholding hooks, once it is unlikely to pass by itself.
+    pub(super) fn problem(&self) -> Option<String> {
+        (self.failures > TOLERATED_FAILURES).then(|| {
+            format!(
+                "it is not enforced, because the API server cannot reach Orlop's webhook; check its address, and the \
+                 firewalls between them: {}",
+                self.last_error
+            )
+        })
+    }
+}
+
+pub(super) fn is_in(configuration: &Object) -> bool {
+    list(&configuration.value_at("webhooks")).iter().any(|entry| text(&entry["name"]) == WEBHOOK)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn hook(plugin: &str) -> Hook {
+        let rule = json!({ "operations": ["CREATE"], "apiGroups": [""], "resources": ["pods"] });
+        let rules = vec![serde_json::from_value(rule).unwrap()];
+        Hook { plugin: plugin.to_owned(), rules, fails_closed: true, ..Hook::default() }
+    }
+
+    #[test]
+    fn without_a_probe_a_hook_is_as_strict_as_it_was_stored() {
+        let webhooks = json!([
+            { "failurePolicy": "Fail", "clientConfig": { "service": { "path": "/mutate/plugins/a/b/0123" } } },
+            { "failurePolicy": "Ignore", "clientConfig": { "url": "https://orlop:9443/validate/plugins/c/0123" } },
+        ]);
+        let stored =
+            Object::from_value(&json!({ "metadata": { "name": NAME }, "webhooks": webhooks })).unwrap();
+        let hooks = ["a", "b", "c", "new"].map(hook);
+        let mut gate = Gate::default();
+
+        gate.observe(&[Arc::new(stored)], &hooks);
+        // Another client removes the webhooks.
+        gate.observe(&[], &hooks);
+
+        let admitted = hooks.map(|hook| gate.admit(&hook).map(|hook| hook.fails_closed));
+        assert_eq!(admitted, [Some(true), Some(true), Some(false), None]);
+    }
+}

@@ -1,0 +1,170 @@
+//! Describes a plugin on this master, for the status of its object and of its `PluginRevision`s.
+
+use super::{Context, Lifecycle};
+use crate::comparison::Mode;
+use crate::discovery::Discovery;
+use crate::manager::report::{CONTEXT_FAILS, NO_PROGRESS, PluginStatus, State};
+use crate::manager::stage::Stage;
+use crate::object::{FORBIDDEN, INSTALL_FAILED};
+use crate::set::{ActivePlugin, Facts};
+use crate::{access, finalizers};
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long an update may load before the status says so. Most updates take milliseconds, which is not worth a write.
+const SLOW_STAGING: Duration = Duration::from_millis(400);
+
+/// What the leader writes to the `PluginRevision`s.
+pub(in crate::manager) struct History {
+    /// The status of each revision that is in use or was rejected last.
+    pub(in crate::manager) stages: BTreeMap<u64, Value>,
+    /// The revisions that must not be pruned.
+    pub(in crate::manager) used: BTreeSet<u64>,
+    /// The number of other revisions to keep.
+    pub(in crate::manager) limit: usize,
+}
+
+impl Lifecycle {
+    /// Returns the status, combined with the current health, candidate and staging.
+    pub(in crate::manager) fn status(&self, discovery: &Discovery, cx: &Context<'_>) -> PluginStatus {
+        let mut status = self.status.clone();
+        status.leads = self.leads() && cx.role.leads_for(self.kind());
+        status.generation = self.object.generation;
+        status.standby_revision =
+            if self.agreement.agreed.number() > 0 { self.agreement.fallback } else { 0 };
+        status.candidate_revision = self.candidate().map_or(0, |candidate| candidate.plugin.number());
+
+        status.plugin.clone_from(&self.object.called);
+        if let Some(plugin) = self.running().next() {
+            status.kind = plugin.manifest().kind.as_str();
+            plugin.name().clone_into(&mut status.plugin);
+        }
+        if let Some(active) = self.active() {
+            self.note_health(active, &mut status);
+        }
+
+        if let Some(newest) = self.running().last() {
+            status.note_unknown_names(&discovery.ineffective(newest));
+            let unserved = newest.facts.custom.iter().filter(|gvr| discovery.lacks(gvr));
+            status.note_unserved(
+                newest.manifest().kind,
+                &unserved.map(ToString::to_string).collect::<Vec<_>>(),
+            );
+        }
+        self.note_needs(&mut status);
+
+        let deciding = self.running().take(if self.status.state == State::Canary {
+            2
+        } else {
+            self.active().iter().len()
+        });
+        status.finalizers = deciding.flat_map(|plugin| finalizers::declared(plugin.manifest())).collect();
+
+        if let Some(staging) = &self.request.staging {
+            status.stage = staging.progress.stage();
+            if status.state == State::Loading {
+                status.stage.activity().clone_into(&mut status.message);
+            }
+            if self.object.generation == 0 || cx.now >= staging.began + SLOW_STAGING {
+                status.loading = staging.generation;
+            }
+        }
+        status
+    }
+
+    fn note_health(&self, active: &ActivePlugin, status: &mut PluginStatus) {
+        let report = active.health.report();
+        let is_admission = active.manifest().admission.is_some();
+        status.failures += report.failures;
+        status.active_digest = active.digest().to_string();
+        status.active_revision = active.number();
+        status.controller = active.facts.names.controller.clone().filter(|_| !active.builtin);
+        status.makes_no_progress = report.degraded && !report.open && !is_admission;
+
+        if report.open {
+            return status.suspend(report.last);
+        }
+        if status.state != State::Active {
+            return;
+        }
+        if let Some(violation) = self.violation() {
+            status.message = format!("too slow: {violation}");
+            return;
+        }
+
+        let Some((reason, message)) = report.last else { return };
+        status.message = format!("last failure: {reason}: {message}");
+        let (reason, cause) = match (report.fails_probes, report.degraded) {
+            (true, _) => ("ProbesFail", "it fails on a request and on every probe"),
+            (false, true) if is_admission => ("ContextFails", CONTEXT_FAILS),
+            (false, true) => ("NoProgress", NO_PROGRESS),
+            (false, false) => return,
+        };
+        status.state = State::Degraded;
+        status.reason = reason;
+        status.message = format!("{cause}; {}", status.message);
+    }
+
+    /// Adds the permissions that the newest revision needs.
+    fn note_needs(&self, status: &mut PluginStatus) {
+        let lacks_permission = [FORBIDDEN, INSTALL_FAILED].contains(&status.reason);
+        let refused = self.revisions.rejected.as_ref().filter(|_| lacks_permission).map(|it| &it.facts);
+        let newest = refused.or(self.running().last().map(|plugin| &plugin.facts));
+        let mut needs = newest.map(|facts| facts.needs.clone()).unwrap_or_default();
+
+        // A plugin whose CRDs are in place needs no permission to install them.
+        let crd_error = self.crd_check.as_ref().and_then(|check| check.error.as_ref());
+        if refused.is_none() && self.candidate().is_none() && crd_error.is_none() {
+            needs.retain(|rule| *rule != access::crd_permission());
+        }
+        status.needs = json!((!needs.is_empty()).then_some(needs));
+        status.crd_error = crd_error.map(ToString::to_string);
+    }
+
+    /// Returns the loaded revisions that have no `PluginRevision`, oldest first.
+    pub(in crate::manager) fn unrecorded(&self) -> Vec<Arc<ActivePlugin>> {
+        let revisions = &self.revisions;
+        let candidate = self.candidate().map(|candidate| &candidate.plugin);
+        let all = revisions.standby.iter().chain(&revisions.active).chain(&revisions.held).chain(candidate);
+        all.filter(|plugin| plugin.number() == 0).cloned().collect()
+    }
+
+    pub(in crate::manager) fn unrecorded_rejection(&self) -> Option<Arc<Facts>> {
+        self.revisions
+            .rejected
+            .as_ref()
+            .filter(|rejected| rejected.number == 0)
+            .map(|rejected| rejected.facts.clone())
+    }
+
+    pub(in crate::manager) fn history(&self) -> History {
+        let agreed = &self.agreement.agreed;
+        let mut used: BTreeSet<u64> = self.loaded().map(|plugin| plugin.number()).collect();
+        used.extend([agreed.number(), agreed.history.previous_number()]);
+
+        let mut stages = BTreeMap::new();
+        let mut add = |number: u64, stage: &str, message: &str| {
+            stages.insert(number, json!({ "stage": stage, "message": message }));
+        };
+        if let Some(rejected) = &self.revisions.rejected {
+            add(rejected.number, rejected.stage, &rejected.message);
+        }
+        if let Some(standby) = &self.revisions.standby {
+            add(
+                standby.number(),
+                if self.is_draining() { Stage::Drain } else { Stage::Standby }.as_str(),
+                "",
+            );
+        }
+        if let Some(candidate) = self.candidate() {
+            let stage = if candidate.mode == Mode::Shadow { Stage::Shadow } else { Stage::Canary };
+            add(candidate.plugin.number(), stage.as_str(), "");
+        }
+        add(agreed.number(), Stage::Active.as_str(), "");
+
+        stages.remove(&0);
+        History { stages, used, limit: self.object.history_limit }
+    }
+}

@@ -1,0 +1,93 @@
+//! Publishes the set of plugins. A published set never changes; it is only replaced as a whole.
+
+use super::PluginManager;
+use super::lifecycle::{Lifecycle, enforcement};
+use super::observed::Observed;
+use crate::planner::Roles;
+use crate::scope::Awaited;
+use crate::set::PluginSet;
+use orlop_client::Delta;
+use orlop_plugin::Kind;
+use orlop_scheduler::planner::Role;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long after an activation requests wait for this master to load the revision.
+const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// See the fields of the same names in [`PluginSet`].
+#[derive(Default)]
+pub(super) struct Enforcement {
+    pub(super) awaited: BTreeMap<String, Awaited>,
+    enabled_elsewhere: BTreeSet<String>,
+}
+
+impl PluginManager {
+    /// Records the change of an object. It takes effect on admission at once, even while the runner is busy.
+    pub(super) fn observe(&self, delta: &Delta) {
+        let Some(object) = delta.latest() else { return };
+        match delta.new.as_deref().map(Observed::parse) {
+            Some(Ok(observed)) => {
+                drop(self.observed.lock().insert(object.name().to_owned(), Arc::new(observed)))
+            }
+            Some(Err(error)) => tracing::error!(plugin = object.name(), %error, "cannot parse the Plugin"),
+            None => drop(self.observed.lock().remove(object.name())),
+        }
+        self.publish_if_outdated();
+    }
+
+    /// Publishes a set if the enforcement has changed, or a planner was suspended or has recovered.
+    pub(super) fn publish_if_outdated(&self) {
+        let Enforcement { awaited, enabled_elsewhere } = self.enforcement(&self.plugins.lock());
+        let set = self.sets.borrow().clone();
+        if awaited != set.awaited
+            || enabled_elsewhere != set.enabled_elsewhere
+            || Roles::of(&set).revisions() != set.planners.revisions()
+        {
+            self.publish();
+        }
+    }
+
+    pub(super) fn publish(&self) {
+        let all = self.plugins.lock();
+        if all.values().any(Lifecycle::waits_for_a_name) {
+            self.changed.notify_one();
+        }
+
+        let Enforcement { awaited, enabled_elsewhere } = self.enforcement(&all);
+        let mut set = PluginSet { awaited, enabled_elsewhere, ..PluginSet::default() };
+        for (name, life) in all.iter() {
+            set.plugins.extend(life.active().map(|active| (name.clone(), active.clone())));
+            set.candidates.extend(life.candidate().map(|candidate| (name.clone(), candidate.clone())));
+            set.off.extend(life.name_if_off().map(str::to_owned));
+        }
+        // An active plugin takes precedence over a disabled one with the same name.
+        set.off.retain(|name| set.plugins.values().all(|plugin| plugin.name() != name));
+
+        set.planners = Roles::of(&set);
+        if let Some(comparison) = set.planners.comparison() {
+            comparison.set_baseline(set.planners.with_role(Role::Active).map(|used| used.object.clone()));
+        }
+        self.sets.send_modify(|published| {
+            *published = Arc::new(PluginSet { generation: published.generation + 1, ..set })
+        });
+    }
+
+    pub(super) fn enforcement(&self, plugins: &BTreeMap<String, Lifecycle>) -> Enforcement {
+        let cx = self.context(None);
+        let timeout = LOAD_TIMEOUT.min(self.startup.timeout);
+        let mut result = Enforcement::default();
+
+        let all = self.observed.lock();
+        for (name, observed) in all.iter().filter(|(_, observed)| observed.kind == Some(Kind::Admission)) {
+            if let Some(awaited) = enforcement::awaited(name, observed, plugins.get(name), timeout, &cx) {
+                result.awaited.insert(name.clone(), awaited);
+            }
+            if enforcement::is_enabled_elsewhere(observed, &cx) {
+                result.enabled_elsewhere.insert(name.clone());
+            }
+        }
+        result
+    }
+}

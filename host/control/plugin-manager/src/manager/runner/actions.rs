@@ -1,0 +1,126 @@
+//! Performs the actions of a lifecycle, and returns their results to it.
+
+use super::Runner;
+use crate::crds::{Changes, CrdError, Installation};
+use crate::manager::jobs::Finished;
+use crate::manager::lifecycle::{Action, Event};
+use crate::manager::stage::{Refusal, Stage};
+use crate::object::PluginSpec;
+use crate::scope::Scope;
+use crate::set::ActivePlugin;
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+/// The runner does nothing else while it installs CRDs.
+const CRD_TIMEOUT: Duration = Duration::from_secs(5);
+/// At startup, writes wait for the runner to load the admission plugins, so it must not wait for a write.
+const CRD_STARTUP_TIMEOUT: Duration = Duration::from_millis(500);
+
+impl Runner<'_> {
+    pub(super) async fn send(&mut self, name: &str, event: Event) {
+        let mut actions = VecDeque::from([Action::Then(event.into())]);
+        while let Some(action) = actions.pop_front() {
+            let Some(event) = self.perform(name, action).await else { continue };
+
+            // The consequences of an action precede the next one.
+            for consequence in self.manager.handle(name, event, Some(&self.records)).into_iter().rev() {
+                actions.push_front(consequence);
+            }
+        }
+    }
+
+    async fn perform(&mut self, name: &str, action: Action) -> Option<Event> {
+        match action {
+            Action::Then(event) => Some(*event),
+            Action::Stage(job) if job.is_awaited => {
+                let finished = self.manager.run_job(name, job, Some(&self.records)).await;
+                Some(self.result(finished).await)
+            }
+            Action::Stage(job) => {
+                self.stagings.spawn(self.manager.run_job(name, job, Some(&self.records)));
+                None
+            }
+            Action::Fetch { serial, number, needs_scope } => {
+                Some(self.fetch(name, serial, number, needs_scope).await)
+            }
+            Action::Authorize { plugin, purpose } => {
+                let is_allowed = self.check_allowed(&plugin).await.is_ok();
+                Some(Event::Authorized { plugin, purpose, is_allowed })
+            }
+            Action::InstallCrds { plugin, changes, promotion } => {
+                Some(Event::CrdsInstalled { promotion, result: self.install_crds(&plugin, changes).await })
+            }
+            Action::Forget => {
+                self.records.forget(name);
+                self.manager.counts.forget(name);
+                None
+            }
+            Action::Publish | Action::Wake | Action::CountRefusal(_) | Action::CountRollback(_) => None,
+        }
+    }
+
+    /// Handles a staging that ran in the background.
+    pub(super) async fn finish(&mut self, finished: Finished) {
+        let name = finished.name.clone();
+        let event = self.result(finished).await;
+        self.send(&name, event).await;
+        self.dirty.lock().insert(name);
+    }
+
+    async fn result(&self, Finished { name, serial, progress, mut result }: Finished) -> Event {
+        self.manager.counts.passed(&progress.passed());
+        let Some(Ok(plugin)) = &result else { return Event::Staged { serial, result } };
+
+        // A follower needs the number to recognize the revision that the leader has activated.
+        if plugin.number() == 0
+            && !self.manager.leads_for(plugin.manifest().kind)
+            && let Some(object) = self.cache.get("", &name)
+            && let Some(number) = self.records.number(&object, &plugin.facts)
+        {
+            plugin.number.store(number, Ordering::Relaxed);
+        }
+
+        if self.manager.inspect(&name, |life| life.needs_crds(serial, plugin)) == Some(true)
+            && let Err(error) = self.install_crds(plugin, Changes::CreateAndUpdate).await
+        {
+            result = Some(Err(Refusal::of(plugin, error.into(), Stage::Warm)));
+        }
+        Event::Staged { serial, result }
+    }
+
+    async fn fetch(&self, name: &str, serial: u64, number: u64, needs_scope: bool) -> Event {
+        self.records.fetch(name, number).await;
+        let Some(object) = self.cache.get("", name) else {
+            return Event::Fetched { serial, is_requested: false, scope: None };
+        };
+
+        let is_requested = PluginSpec::of(&object).is_ok_and(|requested| match requested.pinned() {
+            Some(pinned) => pinned == number,
+            None => self.records.is_same(name, object.uid(), number, &requested),
+        });
+
+        let mut scope = None;
+        if needs_scope && let Some((spec, module)) = self.records.find(name, object.uid(), number) {
+            let kept = self.manager.stager.kept(&spec, module).await;
+            scope = Some(Scope::from_record(number, &spec, kept.as_ref().map(|kept| kept.module.as_slice())));
+        }
+        Event::Fetched { serial, is_requested, scope }
+    }
+
+    async fn install_crds(&self, plugin: &ActivePlugin, changes: Changes) -> Result<(), CrdError> {
+        let manager = self.manager;
+        if !manager.leads_for(plugin.manifest().kind) {
+            return Ok(());
+        }
+
+        let installation = Installation {
+            client: self.client.as_ref(),
+            access: manager.stager.access.as_ref(),
+            plugin,
+            changes,
+        };
+        let timeout = if *manager.startup.users_loaded.borrow() { CRD_TIMEOUT } else { CRD_STARTUP_TIMEOUT };
+        installation.run(tokio::time::Instant::now() + timeout).await
+    }
+}

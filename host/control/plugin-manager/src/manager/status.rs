@@ -1,0 +1,62 @@
+//! Adds to a lifecycle's status what depends on the rest of the master: profiles, planners, the policy and endpoints.
+
+use super::PluginManager;
+use super::endpoints;
+use super::lifecycle::{Context, Lifecycle};
+use super::report::{PluginStatus, State};
+use crate::policy::admission::{IGNORES_FAILURES, is_on_by_default};
+use crate::set::FailurePolicy;
+use orlop_plugin::Kind;
+
+impl PluginManager {
+    pub(super) fn status(&self, name: &str, life: &Lifecycle, cx: &Context<'_>) -> PluginStatus {
+        let mut status = life.status(&self.stager.discovery, cx);
+        let is_embedded = |kind| self.stager.names.embedded_of_kind(kind).any(|embedded| embedded == name);
+
+        if life.kind() == Some(Kind::Scheduler) {
+            let config = self.profiles.lock();
+            status.note_profiles(config.profiles.get(&status.plugin));
+            if let Some(reasons) = config.uncalled.get(&status.plugin) {
+                status.note_uncalled(&reasons.join("; "));
+            }
+        }
+        if (life.kind() == Some(Kind::Planner) || is_embedded(Kind::Planner))
+            && let Some(explanation) = cx.set.planners.explain(name, &cx.set)
+        {
+            status.message = format!("{}; {explanation}", status.message);
+        }
+
+        if let Some(active) = life.active().filter(|_| life.kind() == Some(Kind::Admission))
+            && let Some(reason) = cx.policy.why_uncalled(active.name(), active.builtin)
+        {
+            status.note_uncalled(&format!("the plugin is not called: {reason}"));
+        }
+        if is_embedded(Kind::Admission) && is_on_by_default(&status.plugin) {
+            status.weakened = weakening(life, &status, cx).map(str::to_owned);
+        }
+
+        // A leader whose watch of the Leases lags would take new members for departed ones.
+        let may_prune = self.stager.environment.prunes_reports && self.masters().is_live();
+        let problems = endpoints::own_problems(&self.stager.endpoints, life, status.leads);
+        life.summarize(&mut status, problems, may_prune, cx);
+
+        if status.leads {
+            endpoints::note(&self.stager.endpoints, life, &mut status, cx);
+            self.note_registration(life, &mut status);
+        }
+        status
+    }
+}
+
+/// Why a built-in admission plugin does not protect the cluster.
+fn weakening(life: &Lifecycle, status: &PluginStatus, cx: &Context<'_>) -> Option<&'static str> {
+    let Some(active) = life.active() else {
+        return (status.state == State::Disabled).then_some("spec.enabled is false");
+    };
+
+    let selection = active.facts.spec.selection().unwrap_or_default();
+    (cx.policy.why_uncalled(active.name(), true))
+        .or((active.failure_policy == FailurePolicy::Ignore).then_some(IGNORES_FAILURES))
+        .or(selection.is_audit_only.then_some("spec.audit.only is set"))
+        .or((!selection.is_everything()).then_some("a selector hides requests from it"))
+}
