@@ -3,7 +3,7 @@
 #[allow(dead_code, clippy::all)]
 pub mod orlop {
     pub mod types {
-        /// Logging, the only interface that every plugin can import.
+        /// Logging, which every plugin can import.
         #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
         pub mod log {
             #[used]
@@ -79,7 +79,8 @@ pub mod exports {
                     /// array of objects.
                     pub context: _rt::Vec<_rt::Vec<u8>>,
                     /// A JSON object with further attributes; ignore unknown keys. `user` has the `username`, `uid`, `groups` and
-                    /// `extra` of the client. `options` has the request's options.
+                    /// `extra` of the client. `options` has the request's options. `audit` is true if the object already exists
+                    /// and is being audited.
                     pub attributes: _rt::Vec<u8>,
                     /// A random number for this request, for generating names. It is the same in both phases and when the request is
                     /// retried.

@@ -40,7 +40,8 @@ pub mod exports {
                     /// array of objects.
                     pub context: _rt::Vec<_rt::Vec<u8>>,
                     /// A JSON object with further attributes; ignore unknown keys. `user` has the `username`, `uid`, `groups` and
-                    /// `extra` of the client. `options` has the request's options.
+                    /// `extra` of the client. `options` has the request's options. `audit` is true if the object already exists
+                    /// and is being audited.
                     pub attributes: _rt::Vec<u8>,
                     /// A random number for this request, for generating names. It is the same in both phases and when the request is
                     /// retried.
