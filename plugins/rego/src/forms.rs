@@ -2,14 +2,14 @@
 
 use crate::analysis::imported;
 use crate::edits::Edits;
-use crate::syntax::{Node, Reference, descendants, operands, rule_name};
+use crate::syntax::{Node, Reference, descendants, rule_name};
 use anyhow::Result;
 use regorus::unstable::{AssignOp, Expr, Lexer, Literal, LiteralStmt, Module, Rule, RuleHead, TokenKind};
 use std::num::NonZeroU32;
 use std::ops::Range;
 
 /// Added to the names of the variables that a rewrite introduces.
-const SUFFIX: &str = "__orlop";
+pub(crate) const SUFFIX: &str = "__orlop";
 
 /// Turns `rule()` into `rule`, if that is not a function.
 pub(crate) fn remove_empty_calls(module: &Module) -> Option<String> {
@@ -25,39 +25,6 @@ pub(crate) fn remove_empty_calls(module: &Module) -> Option<String> {
         }
     }
     edits.apply()
-}
-
-/// Moves the key of a set rule into its body if it iterates, because regorus fails in a head if the collection is undefined.
-pub(crate) fn move_iterating_keys(module: &Module) -> Option<String> {
-    let mut edits = Edits::new(module);
-    for rule in &module.policy {
-        let Rule::Spec { span, head: RuleHead::Set { refr, key: Some(key), .. }, bodies } = &**rule else {
-            continue;
-        };
-        if !has_wildcard(key) {
-            continue;
-        }
-
-        let assignment = format!("key{SUFFIX} := {}", edits.text(key.span()).replace('\n', " "));
-        let range = edits.range(key.span());
-        let has_contains = span.source.contents()[refr.span().end as usize..range.start].contains("contains");
-        match bodies.first() {
-            None if has_contains => edits.insert(edits.range(span).end, format!(" if {{ {assignment} }}")),
-            None => edits.insert(edits.range(span).end, format!(" {{ {assignment} }}")),
-            Some(body) if span.text().ends_with('}') && body.query.span.text().starts_with('{') => {
-                let Some(last) = body.query.stmts.last() else { continue };
-                edits.insert(edits.range(&last.span).end, format!("; {assignment}"));
-            }
-            Some(_) => continue,
-        }
-        edits.replace(range, format!("key{SUFFIX}"));
-    }
-    edits.apply()
-}
-
-fn has_wildcard(expr: &Expr) -> bool {
-    matches!(expr, Expr::Var { span, .. } if span.text() == "_")
-        || operands(expr).into_iter().any(has_wildcard)
 }
 
 /// In `x := [x | x = …]`, the inner `x` is another variable, so it gets another name.

@@ -13,6 +13,7 @@ mod builtins;
 mod edits;
 mod forms;
 mod grammar;
+mod heads;
 mod inventory;
 mod json;
 mod matching;

@@ -27,7 +27,7 @@ fn guard_query(module: &Module, query: &Query, edits: &mut Edits<'_>) {
             continue;
         }
 
-        let guard = format!("is_array([{}]); ", guarded.join(", "));
+        let guard = format!("null != [{}]; ", guarded.join(", "));
         let range = edits.range(span);
         if query.stmts.len() > 1 && statement.with_mods.is_empty() {
             edits.insert(range.start, guard);

@@ -147,7 +147,7 @@ impl<'a> Reference<'a> {
         std::iter::once(self.variable()).chain(fields).collect()
     }
 
-    fn indexes(&self) -> impl Iterator<Item = &'a Expr> {
+    pub(crate) fn indexes(&self) -> impl Iterator<Item = &'a Expr> {
         self.steps.iter().filter_map(|step| if let Step::Index(index) = step { Some(*index) } else { None })
     }
 }

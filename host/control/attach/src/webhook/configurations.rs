@@ -218,10 +218,12 @@ async fn reconcile(
 
     // A plugin that is not loaded would reject all its requests.
     let new: Vec<_> = hooks.iter().filter(|hook| gate.withholds(hook) && !plugins.is_awaited(hook)).collect();
-    if !new.is_empty() && plugins.leads() && stored.iter().any(|it| probe::is_in(it)) {
+    if !plugins.leads() || !stored.iter().any(|it| probe::is_in(it)) {
+        gate.pause();
+    } else if !new.is_empty() || gate.is_due() {
         gate.probe(&*configurations[0].client, &target.installation.namespace, &new).await;
     }
-    target.needs_probe = new.iter().any(|hook| gate.withholds(hook));
+    target.needs_probe = !hooks.is_empty();
     let admitted: Vec<_> = hooks.iter().filter_map(|hook| gate.admit(hook)).collect();
 
     let mut has_written = false;
@@ -235,10 +237,10 @@ async fn reconcile(
     }
 
     let registrations = hooks.into_iter().filter_map(|hook| {
-        if gate.withholds(&hook) {
+        if gate.withholds(&hook) || gate.problem().is_some() {
             let problem =
                 configurations.iter().find_map(Configuration::problem).or_else(|| gate.problem())?;
-            return Some(Registration { hook, problem: Some(problem), is_withheld: true });
+            return Some(Registration { hook, problem: Some(problem), is_uncalled: true });
         }
 
         let mut problem = None;
@@ -247,7 +249,7 @@ async fn reconcile(
         }
         Some(Registration {
             problem: problem.or_else(|| exemptions::conflict(&target.installation, &hook)),
-            is_withheld: false,
+            is_uncalled: false,
             hook,
         })
     });
@@ -320,7 +322,7 @@ impl Configuration {
     async fn compute_plan(&self, target: &Target, hooks: &[Hook]) -> Result<Plan, ApiError> {
         let mut registrations: Vec<_> = hooks
             .iter()
-            .map(|hook| Registration { hook: hook.clone(), problem: None, is_withheld: false })
+            .map(|hook| Registration { hook: hook.clone(), problem: None, is_uncalled: false })
             .collect();
         let max_bytes = MAX_HOOK_BYTES.min(MAX_TOTAL_BYTES / hooks.len().max(1));
         let mut webhooks = self.dry_run(target, hooks, max_bytes).await;
@@ -386,7 +388,7 @@ impl Configuration {
     fn registration(&self, hook: &Hook) -> Option<Registration> {
         match self.problem() {
             None => self.registered.iter().find(|registration| registration.hook == *hook).cloned(),
-            problem => Some(Registration { hook: hook.clone(), problem, is_withheld: false }),
+            problem => Some(Registration { hook: hook.clone(), problem, is_uncalled: false }),
         }
     }
 }

@@ -32,7 +32,7 @@ pub(super) struct Target {
     pub(super) key: String,
     /// Whether the guard's validating entry is stored. It must be in effect before the mutating one.
     pub(super) has_validating_guard: bool,
-    /// Whether a hook waits for a probe.
+    /// Whether any plugin has a hook.
     pub(super) needs_probe: bool,
 }
 

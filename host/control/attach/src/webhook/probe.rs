@@ -12,6 +12,7 @@ use orlop_plugin_manager::hooks::Hook;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 pub(super) const PATH: &str = "/probe";
 /// The message with which the handler denies a probe.
@@ -19,6 +20,7 @@ pub(super) const RESPONSE: &str = "the probe has reached Orlop";
 
 const WEBHOOK: &str = "probe.orlop.dev";
 const LABEL: &str = "orlop.dev/probe";
+const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT_SECONDS: u32 = 2;
 /// The first probes can precede the API server's view of the configuration, or of the Service's endpoints.
 const TOLERATED_FAILURES: u32 = 4;
@@ -42,6 +44,7 @@ pub(super) fn webhook(namespace: &str) -> Value {
 pub(super) struct Gate {
     /// The plugins that are registered, and whether each fails closed.
     registered: BTreeMap<String, bool>,
+    last_arrival: Option<Instant>,
     failures: u32,
     last_error: String,
 }
@@ -58,9 +61,16 @@ impl Gate {
         }
 
         self.registered.retain(|plugin, _| hooks.iter().any(|hook| hook.plugin == *plugin));
-        if hooks.iter().all(|hook| !self.withholds(hook)) {
-            self.failures = 0;
-        }
+    }
+
+    /// Whether the latest probe is too old to show that the registered hooks are called.
+    pub(super) fn is_due(&self) -> bool {
+        self.failures > 0 || self.last_arrival.is_none_or(|time| time.elapsed() >= INTERVAL)
+    }
+
+    /// Forgets the failures, because this replica sends no probes.
+    pub(super) const fn pause(&mut self) {
+        self.failures = 0;
     }
 
     fn open(&mut self, plugin: String, fails_closed: bool) {
@@ -98,16 +108,17 @@ impl Gate {
         }
 
         self.failures = 0;
+        self.last_arrival = Some(Instant::now());
         for hook in hooks {
             self.open(hook.plugin.clone(), hook.fails_closed);
         }
     }
 
-    /// Returns the reason for withholding hooks, once it is unlikely to pass by itself.
+    /// Returns why no plugin is called, once it is unlikely to pass by itself.
     pub(super) fn problem(&self) -> Option<String> {
         (self.failures > TOLERATED_FAILURES).then(|| {
             format!(
-                "it is not enforced, because the API server cannot reach Orlop's webhook; check its address, and the \
+                "it is not called, because the API server cannot reach Orlop's webhook; check its address, and the \
                  firewalls between them: {}",
                 self.last_error
             )

@@ -69,8 +69,8 @@ pub struct Registration {
     pub hook: Hook,
     /// Why the API server does not send all of its requests.
     pub problem: Option<String>,
-    /// Whether the hook is not registered as it should be, so that the plugin is not enforced.
-    pub is_withheld: bool,
+    /// Whether the API server does not call the plugin at all.
+    pub is_uncalled: bool,
 }
 
 /// The part of the chain that one call is for.

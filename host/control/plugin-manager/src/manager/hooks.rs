@@ -104,7 +104,7 @@ impl PluginManager {
             if status.state == State::Active {
                 status.state = state;
                 status.reason =
-                    if registration.is_some_and(|it| it.is_withheld) { NOT_ENFORCED } else { NOT_REGISTERED };
+                    if registration.is_some_and(|it| it.is_uncalled) { NOT_ENFORCED } else { NOT_REGISTERED };
                 message.clone_into(&mut status.message);
             } else {
                 status.note_uncalled(message);

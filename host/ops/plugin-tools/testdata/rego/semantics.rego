@@ -33,6 +33,16 @@ over_items contains names[_]
 
 names := ["a"]
 
+containers := [{"name": "a"}, {"name": "b", "context": {"ports": [1]}}]
+
+contexts contains container.context if some container in containers
+
+user(container) := container.context.user if {
+	container.context
+} else := count(container) {
+	container.name
+}
+
 reuses_its_name := hits if {
 	hits := [hits | hits = names[_] == "a"]
 }
@@ -92,6 +102,8 @@ checks := {
 	"not ending in a string": [ends_in_string, true],
 	"iterating heads": [[over_nothing, over_nothing_with_body, over_items], [set(), set(), {"a"}]],
 	"minus": [[minus(3, 1), minus({1, 2}, {1})], [2, {2}]],
+	"undefined heads": [[contexts, user(containers[1])], [{{"ports": [1]}}, 2]],
+	"undefined terms": [{[c.context.ports[_], [n.name | n := [c][_]]] | c := containers[_]}, {[1, ["b"]]}],
 	"late some": [[[x, y] | some i; x := [1, 2][i]; some j; y := [3][j]], [[1, 3], [2, 3]]],
 	"inner variable": [reuses_its_name, [true]],
 	"not without braces": [[1 | without_braces], []],
