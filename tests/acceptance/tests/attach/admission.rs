@@ -97,14 +97,23 @@ fn webhooks_cover_exactly_the_requests_of_their_plugins() -> Result<()> {
 fn a_policy_is_registered_only_after_a_call_has_arrived() -> Result<()> {
     let c = Cluster::start(Parts::ApiServer)?;
     c.create("/api/v1/namespaces", &json!({"metadata": {"name": "shop"}}))?;
-    let mut unreachable = c.attach("admission", &["--listen=127.0.0.1:19443"])?;
+
+    // Only the first replica listens on the port that the API server calls.
+    let mut reachable = c.attach("admission", &[])?;
+    reachable.stop()?;
+    let _unreachable = c.attach("admission", &[])?;
 
     install(&c, "all", "validate", "configmaps", &json!({"code": 422, "message": "not today"}), json!({}))?;
     wait_for(&c, "all", "Degraded")?;
     write(&c, "shop", 201)?;
 
-    unreachable.stop()?;
-    Ok(())
+    reachable.restart()?;
+    wait_for(&c, "all", "Active")?;
+    write(&c, "shop", 422)?;
+
+    reachable.stop()?;
+    wait_for(&c, "all", "Degraded")?;
+    write(&c, "shop", 500).map(drop)
 }
 
 /// Deletes the CA, and then skips to the end of the rotation. No request may fail.

@@ -94,6 +94,7 @@ fn nominations_and_preemption(cluster: &Cluster) -> Result<()> {
 fn volumes(cluster: &Cluster) -> Result<()> {
     let class = json!({
         "metadata": {"name": "late"}, "provisioner": "example.com/disk", "volumeBindingMode": "WaitForFirstConsumer",
+        "allowedTopologies": [{"matchLabelExpressions": [{"key": "pool", "values": ["contended"]}]}],
     });
     cluster.create("/apis/storage.k8s.io/v1/storageclasses", &class)?;
 
