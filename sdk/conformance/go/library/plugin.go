@@ -1,4 +1,4 @@
-// Checks that keys, signatures and the time are equal in all rounds, and that time zones work.
+// Checks that a handler with several steps runs once, and that keys, signatures and time zones work.
 package main
 
 import (
@@ -29,7 +29,6 @@ func check(ctx *orlop.Context) error {
 	runs++
 	runtime.GC()
 
-	// A value that differs between rounds asks for another name, and so adds a run.
 	for range steps {
 		key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 		if err != nil {

@@ -82,7 +82,8 @@ pub(super) async fn play(scenario: &Arc<Scenario>, pki: &Pki, trial: Trial) -> R
         };
         let _crash = cluster.start_host(host, options.clone(), outdated.take()).drop_guard();
 
-        while journal.lock().generation == generation && !has_settled(&journal.lock(), began) {
+        let mut silence = Silence { since: began, length: Duration::ZERO };
+        while journal.lock().generation == generation && !silence.has_settled(&journal.lock(), began) {
             tokio::time::sleep(POLL_INTERVAL).await;
         }
         if journal.lock().generation == generation {
@@ -104,10 +105,23 @@ pub(super) async fn play(scenario: &Arc<Scenario>, pki: &Pki, trial: Trial) -> R
     Ok(Run::new(objects, &mut journal.lock()))
 }
 
-fn has_settled(journal: &Journal, began: Instant) -> bool {
-    journal.calls_in_progress == 0 && journal.last_activity.elapsed() > QUIET_TIME
-        || journal.decisions.values().any(|decisions| decisions.total > MAX_DECISIONS)
-        || began.elapsed() > MAX_RUN_TIME
+/// The time since the controller's last activity. It is counted in polls, so that it stands still on an overloaded machine.
+struct Silence {
+    since: Instant,
+    length: Duration,
+}
+
+impl Silence {
+    fn has_settled(&mut self, journal: &Journal, began: Instant) -> bool {
+        self.length += POLL_INTERVAL;
+        if journal.calls_in_progress > 0 || journal.last_activity != self.since {
+            *self = Self { since: journal.last_activity, length: Duration::ZERO };
+        }
+
+        self.length > QUIET_TIME
+            || journal.decisions.values().any(|decisions| decisions.total > MAX_DECISIONS)
+            || began.elapsed() > MAX_RUN_TIME
+    }
 }
 
 struct Cluster {

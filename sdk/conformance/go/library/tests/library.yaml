@@ -1,3 +1,3 @@
 requests:
-  - title: six signed requests take seven runs
+  - title: six signed requests take one run
     key: {name: check}
