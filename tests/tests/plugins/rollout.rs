@@ -250,6 +250,12 @@ fn modules_are_pulled_from_registries_and_verified_by_policy() -> Result<()> {
     status(&c, NAME, reason, "FetchFailed")?;
     ensure!(tolerated(&c, "meanwhile")? == "300", "what ran runs on");
 
+    // A policy that requires a signature is refused while an unsigned plugin is mandatory.
+    let tagged = format!("{}/team/plugin:plain", Registry::ADDRESS);
+    patch(&c, NAME, &json!({ "failurePolicy": "Ignore" }))?;
+    patch(&c, NAME, &image(&tagged))?;
+    status(&c, NAME, "state", "Active")?;
+
     // From now on, only modules signed with the key are allowed.
     let key = SigningKey::from_bytes(&[42; 32]);
     let public = STANDARD.encode(key.verifying_key().as_bytes());
@@ -262,8 +268,6 @@ fn modules_are_pulled_from_registries_and_verified_by_policy() -> Result<()> {
     );
     fs::write(c.dir().join("policies/plugins.new"), &policy)?;
     fs::rename(c.dir().join("policies/plugins.new"), &file)?;
-    let tagged = format!("{}/team/plugin:plain", Registry::ADDRESS);
-    patch(&c, NAME, &image(&tagged))?;
     status(&c, NAME, reason, "SignatureRefused")?;
 
     let hex = digest.strip_prefix("sha256:").context("a digest")?;
