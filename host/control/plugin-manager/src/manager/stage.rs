@@ -352,7 +352,8 @@ impl Stager {
         }
         let options =
             policy.options(&object, &manifest, spec.is_builtin(), spec.limits()?, spec.config.as_ref());
-        let (declared, configured) = (manifest.clone(), options.clone());
+        let declared = manifest.clone();
+        let configured = options.clone();
         blocking(move || check_config(&declared, &configured)).await?;
         let failure_policy = policy.failure_policy(&manifest.name, spec.failure_policy());
 
