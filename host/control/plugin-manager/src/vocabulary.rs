@@ -37,8 +37,8 @@ pub enum NameError {
     Group { group: String, hint: String },
     #[error("`{resource}` is not a resource name, which is plural and in lower case")]
     ResourceName { resource: String },
-    #[error("a path cannot name a key of `{path}` that contains a dot: write `{path}`")]
-    DottedKey { path: String },
+    #[error("`{path}` cannot name a key that contains a dot: write `{map}`")]
+    DottedKey { path: String, map: String },
     #[error("{resource} are not served as {api_version}; did you mean `{served}`?")]
     Version { resource: String, api_version: String, served: String },
     #[error("{} has no resource `{resource}`{hint}", describe_group(.group))]
@@ -179,7 +179,7 @@ pub(crate) fn path(id: TypeId, path: &str, lists: Lists) -> Result<(), NameError
         let one = match at {
             Resolved::Struct(_, one) => one,
             Resolved::Shape(Shape::Map(item)) if steps.peek().is_some() && !has_fields(&item.shape) => {
-                return Err(NameError::DottedKey { path: walked });
+                return Err(NameError::DottedKey { path: path.to_owned(), map: walked });
             }
             Resolved::Shape(Shape::Any | Shape::Map(_)) => return Ok(()),
             Resolved::Shape(Shape::List(_)) if lists != Lists::Closed => {
