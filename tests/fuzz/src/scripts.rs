@@ -16,6 +16,10 @@ impl Files for Client<'_> {
     fn directory(&self, path: &Path) -> Option<PathBuf> {
         Some(path.to_owned())
     }
+
+    fn is_writable(&self, _: &Path) -> bool {
+        true
+    }
 }
 
 pub(crate) fn seeds() -> Result<Vec<Vec<u8>>> {

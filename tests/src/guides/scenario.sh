@@ -143,7 +143,8 @@ connect() {
 }
 
 main() {
-    mkdir -p base/etc base/usr bin plugin-cache work/docs "$PLUGIN_CACHE"
+    mkdir -p base/etc base/usr bin plugin-cache work/docs
+    install -d -m 700 "$PLUGIN_CACHE"
     cp -r "$REPOSITORY/docs/examples" work/docs
     cp -r "$REPOSITORY/examples/prometheus" "$REPOSITORY/examples/batch" work
     cp "$IMAGE" work/busybox.tar

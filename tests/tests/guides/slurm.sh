@@ -9,13 +9,13 @@ kubectl apply -f - <<END
 apiVersion: orlop.dev/v1
 kind: BatchQueue
 metadata: {name: lab}
-spec: {defaultImage: busybox, defaultTimeLimit: 1h, homes: {path: /mnt/home}}
+spec: {defaultImage: busybox, defaultTimeLimit: 1h, homes: {path: /srv/home}}
 END
-install -d -o 2001 -g 2001 /mnt/home/ann /mnt/home/ann/project
+install -d -o 2001 -g 2001 /srv/home/ann /srv/home/ann/project
 orlop queue add-user ann --uid 2001 --gid 2001
 
 KUBECONFIG=$PWD/ann.kubeconfig
-cd /mnt/home/ann/project
+cd /srv/home/ann/project
 
 block slurm#coming-from-slurm | sed 's/$/\r/' >train.sh
 prints 'shell in /.*/project' run slurm#coming-from-slurm.2 <<<'echo "shell in $PWD"'
@@ -87,3 +87,29 @@ share ''
 share /mnt/project
 orlop queue submit --wait --wrap 'seq 50000' 2>/srv/said && exit 1
 prints 'cannot write all output' cat /srv/said
+
+# A node without its agent still runs its jobs. They end before a requeued or a dependent job starts.
+admin() { KUBECONFIG=/var/lib/orlop/admin.kubeconfig "$@"; }
+share ''
+cd /srv/work
+host w1 192.0.2.21
+on w1 orlop image import busybox.tar
+on w1 daemon "orlop agent --server https://192.0.2.11:6443 --token $(admin orlop token create)"
+admin ready w1
+admin kubectl cordon m1
+
+cd /srv/home/ann
+echo 'while [ $SLURMD_NODENAME = w1 ]; do echo old >>$1; sleep 0.1; done; echo new >>$1; sleep 1' >tick.sh
+requeued=$(orlop queue submit --parsable tick.sh requeued.log)
+first=$(orlop queue submit --parsable --no-requeue tick.sh dependent.log)
+dependent=$(orlop queue submit --parsable --dependency "afterany:$first" tick.sh dependent.log)
+eventually test -s requeued.log -a -s dependent.log
+eventually prints 'Running.*Running' kubectl get pods --field-selector spec.nodeName=w1
+
+on w1 stop
+admin kubectl cordon w1
+admin kubectl uncordon m1
+kubectl delete pods --field-selector spec.nodeName=w1 --grace-period=1 --wait=false
+kubectl wait --for=condition=Complete --timeout=5m "job/$requeued" "job/$dependent"
+for log in requeued.log dependent.log; do prints '^old.new.$' uniq $log; done
+test -z "$(ls -A .local/state/orlop)"

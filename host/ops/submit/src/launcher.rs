@@ -8,6 +8,7 @@ use crate::pattern::Pattern;
 use crate::script::SLURM_COMMANDS;
 use crate::{Plan, Script};
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 
 /// The main process of an interactive job.
 pub(crate) const IDLE: &str = "trap 'exit 0' TERM; while :; do sleep 3600 & wait; done";
@@ -21,6 +22,8 @@ pub(crate) fn files(plan: &Plan) -> BTreeMap<&'static str, String> {
         launcher += &batch(plan, script);
         files.insert("script", script.text.clone());
         files.insert("commands", commands(plan, script));
+        files.insert("bashrc", compact(include_str!("launcher/bashrc.sh")));
+        files.insert("shrc", compact(include_str!("launcher/shrc.sh")));
     } else {
         launcher += &compact(include_str!("launcher/shell.sh"));
     }
@@ -46,8 +49,32 @@ fn commands(plan: &Plan, script: &Script) -> String {
         true => SRUN.concat(),
         false => "srun() { abort 'an array has srun only if its script contains that word'; }\n".to_owned(),
     };
-    let parts = [include_str!("commands/abort.sh"), &srun, include_str!("commands/main.sh")];
+    let parts = [
+        include_str!("commands/abort.sh"),
+        include_str!("commands/directory.sh"),
+        &path_tests(plan),
+        &srun,
+        include_str!("commands/main.sh"),
+    ];
     format!("#!/bin/sh\n{}", compact(&parts.concat()))
+}
+
+/// Returns the functions `is_shared PATH` and `is_absent PATH`.
+fn path_tests(plan: &Plan) -> String {
+    let pattern = |path: &PathBuf| format!("{}/*", quote(&path.to_string_lossy()));
+    let function = |name: &str, patterns: Vec<String>| {
+        let cases: String = patterns.iter().flat_map(|pattern| [pattern, ") return 0 ;; "]).collect();
+        format!("{name}() {{ case $1/ in {cases}esac; return 1; }}\n")
+    };
+
+    // Without a home, no path of the script is meant for the client.
+    let shared = match plan.context.home {
+        Some(_) => plan.context.shared_directories().map(pattern).collect(),
+        None => vec!["*".to_owned()],
+    };
+    let absent = plan.absent.iter().map(pattern).collect();
+
+    function("is_shared", shared) + &function("is_absent", absent)
 }
 
 fn settings(plan: &Plan) -> String {
@@ -70,6 +97,8 @@ fn batch(plan: &Plan, script: &Script) -> String {
     let mut text = compact(include_str!("launcher/batch.sh"));
 
     if plan.context.home.is_some() {
+        text += &fence(plan);
+
         let default = if options.array.is_some() { "slurm-%A_%a.out" } else { "slurm-%j.out" };
         let output = options.output.clone().or_else(|| default.parse().ok());
         if let Some(output) = &output {
@@ -116,6 +145,12 @@ fn batch(plan: &Plan, script: &Script) -> String {
         text += "keep_name\n";
     }
     text
+}
+
+fn fence(plan: &Plan) -> String {
+    let jobs: Vec<_> = plan.dependencies.iter().map(|dependency| quote(&dependency.job)).collect();
+
+    format!("{}fence {}\n", compact(include_str!("launcher/fence.sh")), jobs.join(" "))
 }
 
 fn provide_commands(plan: &Plan, script: &Script) -> String {

@@ -33,8 +33,10 @@ pub struct Plan {
     pub(crate) time_limit: Option<Span>,
     pub(crate) allocation: Allocation,
     pub(crate) directory: PathBuf,
-    /// The directories that the script enters, and that only the image could provide.
+    /// The directories that the script uses, and that only the image could provide.
     pub(crate) unshared: Vec<PathBuf>,
+    /// The directories that the script names, which the client lacks too.
+    pub(crate) absent: Vec<PathBuf>,
     pub(crate) exports: BTreeMap<String, String>,
     /// The client's variables that the script reads. Those of the job take precedence.
     pub(crate) inherited: BTreeMap<String, String>,
@@ -75,6 +77,8 @@ impl Plan {
             &plan.context,
             &mut plan.warnings,
         );
+
+        plan.absent = survey.absent.into_iter().collect();
 
         // Without a home, no path of the script is meant for the client.
         plan.unshared = survey.unshared.into_iter().filter(|_| plan.context.home.is_some()).collect();
@@ -183,6 +187,7 @@ impl Plan {
             exports: environment::exports(&options.job.export, &context)?,
             inherited: BTreeMap::new(),
             unshared: Vec::new(),
+            absent: Vec::new(),
             script: None,
             arguments: Vec::new(),
             context,

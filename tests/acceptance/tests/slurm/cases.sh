@@ -14,6 +14,17 @@ mkdir work
 VARIABLES=WORK=$PWD/work job a.sh
 END
 
+same 'a directory that is missing everywhere' <<'END'
+script a.sh 'cd missing; echo $?' 'found=$(cd /missing 2>/dev/null && pwd); echo "$found."' 'pushd .. >/dev/null; popd >/dev/null' \
+    'cd; pwd'
+job -e /dev/null a.sh
+END
+
+same 'tracing cd' <<'END'
+script a.sh 'set -x' 'cd /'
+job a.sh
+END
+
 same 'project directory' <<'END'
 script a.sh 'pwd'
 job --chdir /srv/project --output "$PWD/a.out" a.sh
@@ -142,6 +153,22 @@ END
 differs '`cd` to a directory that is not shared' <<'END'
 script in.sh 'pushd /srv/work >/dev/null 2>&1; true'
 job -o /dev/null --wrap 'srun bash in.sh; true'
+END
+
+differs 'Writing to a directory that is not shared' <<'END'
+install -d -o 2001 /srv/scratch
+job -o /dev/null --wrap 'touch /srv/scratch/result; true'
+END
+
+differs '`cd` to such a directory, with a computed path' <<'END'
+echo /srv/work >path
+script a.sh 'main() { cd "$(<path)" || echo missing; }' 'main || exit'
+script b.sh 'trap "touch trap.out" EXIT' 'cd $(ls -d $(<path)); trap - EXIT # not a bare cd'
+printf '#!/bin/sh -u\ncd $(cat path); true\n' >c.sh
+{
+    for file in a.sh b.sh c.sh; do job -o /dev/null $file; done
+    job -o /dev/null -N2 --wrap 'srun -N1 -n1 -r1 bash a.sh; true'
+} | uniq
 END
 
 differs 'Several nodes, but no `srun` or `mpirun`' <<'END'

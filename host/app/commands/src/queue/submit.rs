@@ -6,6 +6,7 @@ use super::Scope;
 use super::submitter::{JOBS, PODS, Submitter, condition, is_transient, pods_of, report, warn};
 use crate::terminal;
 use anyhow::{Context, Result, ensure};
+use nix::unistd::{AccessFlags, access};
 use orlop_apimachinery::json::pointer::{number, text};
 use orlop_apimachinery::{Gvr, Reason};
 use orlop_client::{ApiClient, WriteOptions};
@@ -13,6 +14,7 @@ use orlop_submit::{BatchOptions, Files, ID_LABEL, MAX_SCRIPT_BYTES, Plan, Script
 use serde_json::Value;
 use std::fs::File;
 use std::io::{IsTerminal, Read, stdin};
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use trailing::TrailingOptions;
@@ -143,6 +145,12 @@ impl Files for LocalFiles {
 
     fn directory(&self, path: &Path) -> Option<PathBuf> {
         path.canonicalize().ok().filter(|path| path.is_dir())
+    }
+
+    fn is_writable(&self, directory: &Path) -> bool {
+        // Root can also write to the system's directories.
+        let is_for_users = directory.metadata().is_ok_and(|it| it.uid() != 0 || it.mode() & 0o022 != 0);
+        is_for_users && access(directory, AccessFlags::W_OK).is_ok()
     }
 }
 

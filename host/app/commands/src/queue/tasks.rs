@@ -143,7 +143,8 @@ fn tasks(job: &Value, array: &Array, pods: &Value, outcome: Option<Outcome>) -> 
         let is_timed_out = items(pod, "/status/conditions").any(|it| it["type"] == TIME_LIMIT_EXCEEDED);
         let state = match text(pod, "/status/phase") {
             _ if succeeded.contains(&index) => State::Succeeded,
-            "Running" => State::Running,
+            // The pod of a lost node keeps its phase.
+            "Running" if outcome.is_none() && !failed.contains(&index) => State::Running,
             _ if cancelled.contains(&index) => State::Cancelled,
             _ if is_timed_out => State::TimedOut,
             _ if failed.contains(&index) => State::Failed,

@@ -5,6 +5,7 @@
 case ${0##*/} in
     srun) srun "$@" ;;
     *.running) run_tasks ;;
+    commands) check_directory "$@" ;;
     scontrol)
         case "$# $1 $2 $3" in
             *\[*) abort 'scontrol show hostnames does not expand ranges; pass $SLURM_JOB_NODELIST' ;;

@@ -2,7 +2,7 @@
 
 # The launcher signals every process that it can see.
 [ $$ = 1 ] || fail 'the job needs its own PID namespace'
-_scripts= _stopping= _mailbox=
+_scripts= _stopping= _mailbox= _attempt=
 
 # signal_all SIGNAL: spares the processes that copy output. Fails if there are no others.
 signal_all() {
@@ -55,6 +55,7 @@ finish() {
     done
     remove_mailbox
     wait
+    [ -z "$_attempt" ] || rm -f "$_attempt" "$_attempt.stop"
 
     check_memory
     [ -s /orlop/run/error ] || exit $_code
@@ -90,9 +91,9 @@ copy_output() {
     ) 9</orlop/run &
 }
 
-# After a failed `cd`, the script would continue in another directory.
+# The script would continue without its data, or in another directory.
 require_directory() {
-    [ -d "$1" ] || fail "the script enters $1, which the job cannot see; ask an administrator to share it as a project"
+    [ -d "$1" ] || fail "the script uses $1, which the job cannot see; ask an administrator to share it as a project"
 }
 
 # start_script MODE INTERPRETER ARGUMENT...
@@ -104,9 +105,20 @@ start_script() {
         _program=/bin/sh
     fi
     shift 2
-    set -- "$_program" "$@"
-    # As on systems whose /bin/sh is bash, such a script can use `module`.
-    if [ "${_program##*/}" = sh ] && [ -n "$_modules" ] && [ -n "$BASH_ENV" ]; then shift; set -- bash "$@"; fi
+
+    if [ "${_program##*/}" != sh ]; then
+        set -- "$_program" "$@"
+    elif [ -n "$_modules" ] && [ -n "$ORLOP_BASH_ENV" ]; then
+        # As on systems whose /bin/sh is bash, such a script can use `module`.
+        set -- bash "$@"
+    else
+        _options=
+        while [ "$1" != /orlop/job/script ]; do
+            case $1 in - | --) ;; *) _options="$_options $1" ;; esac
+            shift
+        done
+        set -- "$_program" $_options -c '. /orlop/job/shrc' "$@"
+    fi
 
     # A shell starts background processes with these signals ignored. Only GNU env can undo that.
     if env --default-signal=INT true 2>/dev/null; then set -- env --default-signal=INT,QUIT "$@"; fi

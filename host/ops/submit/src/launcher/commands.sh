@@ -15,5 +15,6 @@ provide_commands() {
 
 # Environment Modules and Lmod define `module` as a function, which takes precedence over the command.
 for _file in /usr/share/[mM]odules/init/bash /etc/profile.d/lmod.sh /etc/profile.d/modules.sh; do
-    [ ! -r $_file ] || export BASH_ENV="${BASH_ENV:-$_file}"
+    [ ! -r $_file ] || BASH_ENV=${BASH_ENV:-$_file}
 done
+export ORLOP_BASH_ENV="$BASH_ENV" BASH_ENV=/orlop/job/bashrc

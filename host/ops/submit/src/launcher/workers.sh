@@ -19,7 +19,8 @@ serve_requests() {
                 trap : TERM
                 /bin/sh "$_request.running"
                 _code=$?
-                check_memory || exit
+                # Without a code, the script does not continue while the job is failing.
+                check_memory && [ ! -s /orlop/run/error ] || exit
                 echo $_code 2>/dev/null >"$_request.code" || [ ! -d "$ORLOP_MAILBOX" ] || abort "cannot write to $HOME"
             } &
         done
