@@ -3,6 +3,7 @@
 //! It runs after all mutating plugins, policies and webhooks, so none of them can forge or remove a stamp. It reads only
 //! the watch cache, and waits for the cache to become current only if something is missing or queues are in use.
 
+mod attempts;
 mod bypass;
 mod dependencies;
 mod gangs;

@@ -81,6 +81,8 @@ impl QueueAdmission {
         self.admit_workload(cx, target, change, job).await?;
 
         let old = change.old();
+        super::attempts::check(target, job, old)?;
+
         let before = old.and_then(read_stamp);
         if matches!(change, Change::Update(Part::Status | Part::Field, _)) {
             let is_missing = before.is_none() && is_queued_and_idle(job);

@@ -115,6 +115,31 @@ fn only_queued_jobs_have_dependencies() {
 }
 
 #[test]
+fn requeues_and_cancelled_indexes_are_validated() {
+    run(async {
+        let f = cluster().await;
+        let dry_run = format!("{JOBS}?dryRun=All");
+        let array = json!({"completionMode": "Indexed", "completions": 9, "backoffLimitPerIndex": 0});
+        let create = async |spec: &Value, key: &str, value: &str| {
+            f.post(&dry_run, &with(job("j", spec.clone()), "annotations", key, value)).await
+        };
+
+        for (key, valid, invalid) in [
+            (orlop_batch::REQUEUES_LEFT_ANNOTATION, "0", ["", "-1", "five"]),
+            (orlop_batch::CANCELLED_INDEXES_ANNOTATION, "1,3-5", ["1,", "1, 2", "5-3"]),
+        ] {
+            create(&array, key, valid).await.ok();
+            for value in invalid {
+                says(&create(&array, key, value).await.refused(422), key);
+            }
+        }
+
+        let plain = create(&json!({}), orlop_batch::CANCELLED_INDEXES_ANNOTATION, "1").await;
+        says(&plain.refused(422), "backoffLimitPerIndex");
+    });
+}
+
+#[test]
 fn a_misspelt_or_misplaced_key_gets_a_warning() {
     run(async {
         let f = cluster().await;
