@@ -97,11 +97,28 @@ fn upgrade(r: &mut Release) -> Result<()> {
     })?;
     ensure!(rejected.is_empty(), "{rejected:?}");
 
-    // The generation would also show webhooks that were removed and then restored.
-    for (before, after) in before.iter().zip(webhook_configurations(r)?) {
-        ensure!(before["metadata"]["generation"] == after["metadata"]["generation"], "{before}\n{after}");
+    // A watch also shows webhooks that were removed and then restored.
+    for (phase, before) in ["mutating", "validating"].iter().zip(&before) {
+        let version = before["metadata"]["resourceVersion"].as_str().unwrap_or_default();
+        let query = format!("watch=true&timeoutSeconds=2&resourceVersion={version}");
+        let path = format!("/apis/admissionregistration.k8s.io/v1/{phase}webhookconfigurations?{query}");
+
+        for line in r.kubectl(&["get", "--raw", &path])?.lines() {
+            let event: Value = serde_json::from_str(line)?;
+            let is_same = without_addresses(&event["object"]) == without_addresses(before);
+            ensure!(event["type"] == "MODIFIED" && is_same, "{before}\n{event}");
+        }
     }
     Ok(())
+}
+
+/// Returns the webhooks of a configuration without their secret paths, which change when a replica stops.
+fn without_addresses(configuration: &Value) -> Value {
+    let mut webhooks = configuration["webhooks"].clone();
+    for webhook in webhooks.as_array_mut().into_iter().flatten() {
+        webhook["clientConfig"] = Value::Null;
+    }
+    webhooks
 }
 
 fn other_leases_are_untouched(r: &mut Release) -> Result<()> {
