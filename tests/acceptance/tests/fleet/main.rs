@@ -4,3 +4,4 @@ mod apply;
 mod hosts;
 mod load;
 mod upgrade;
+mod users;

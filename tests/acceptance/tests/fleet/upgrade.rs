@@ -2,6 +2,7 @@
 
 use crate::hosts::Hosts;
 use crate::load::under_load;
+use crate::users::{Jobs, check_plugins, install_plugins};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{eventually, repository, succeed};
 use std::process::Command;
@@ -83,6 +84,10 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     })?;
     let keeper = containers("-n kept")?;
 
+    install_plugins(&hosts)?;
+    check_plugins(&hosts, "before")?;
+    let jobs = Jobs::submit(&hosts, "previous")?;
+
     // An upgrade that cannot work is rejected or rolled back.
     let far = future_release(&hosts, "far", &old, 2, "")?;
     hosts.says("upgrade --to far --only node-3", 1, "go one release at a time")?;
@@ -103,6 +108,10 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
         ensure!(versions(&hosts)? == [OWN; 5].join(" ") && containers("-l app=work")? == before);
         hosts.says("upgrade --to orlop", 0, "already")?;
 
+        check_plugins(&hosts, "upgraded")?;
+        jobs.finish(&hosts)?;
+        let jobs = Jobs::submit(&hosts, "orlop")?;
+
         // Roll back, but not from a data format that the old version cannot read.
         hosts.on(2, r#"sed -i.kept 's/"dataFormat":[0-9]*/"dataFormat":99/' /var/lib/orlop/version.json"#)?;
         hosts.says("upgrade --rollback", 1, "has written format 99")?;
@@ -112,7 +121,9 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
         ensure!(said.find("worker-2 (") < said.find("node-1 ("), "workers go back first");
         let now = containers("-l app=work")?;
         ensure!(before.split(' ').all(|id| !now.contains(id)), "the workers were not drained");
-        Ok(())
+
+        check_plugins(&hosts, "rolled-back")?;
+        jobs.finish(&hosts)
     })?;
     println!("{} were written, the slowest in {:?}", tally.written, tally.longest);
     ensure!(tally.lost.is_empty(), "requests were lost: {:#?}\n{}", tally.lost, handovers(&hosts));
