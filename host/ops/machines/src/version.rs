@@ -201,7 +201,8 @@ mod tests {
 
     #[test]
     fn this_release_follows_the_previous_one_and_can_be_rolled_back() {
-        let (data, previous) = (tempfile::tempdir().unwrap(), v("0.2.1"));
+        let data = tempfile::tempdir().unwrap();
+        let previous = v("0.2.1");
         let written_by_previous = r#"{"version":"0.2.1","dataFormat":1}"#;
         std::fs::write(data.path().join(FILE), written_by_previous).unwrap();
         assert!(Version::own() > previous);

@@ -50,8 +50,11 @@ pub(crate) fn check_plugins(hosts: &Hosts, value: &str) -> Result<()> {
             let pod = ["run", "web", "--namespace=guarded", "--dry-run=server", "--image", image, &server];
             capture(hosts.command("kubectl").args(pod))
         };
-        let (denied, allowed) = (run("busybox")?, run("registry.example.org/web")?);
+
+        let denied = run("busybox")?;
         ensure!(!denied.success && denied.stderr.contains("[our-registry]"), "{}", denied.stderr);
+
+        let allowed = run("registry.example.org/web")?;
         ensure!(allowed.success, "{}", allowed.stderr);
     }
     Ok(())
