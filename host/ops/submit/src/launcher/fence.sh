@@ -16,7 +16,7 @@ await_predecessors() {
     for _name in $_awaited; do
         while [ -e "$_attempts/${_name%.stop}.stop" ] && [ $((_ticks += 1)) -le 6 ]; do sleep 1; done
     done
-    [ -z "$_awaited" ] || find "$_attempts" -maxdepth 1 -type f -size 0 -mtime +90 -delete
+    [ -z "$_awaited" ] || find "$_attempts" -maxdepth 1 -type f -size 0 -mtime +90 -exec rm -f {} +
 }
 
 watch_attempt() {
