@@ -4,6 +4,7 @@ import json
 import ssl
 import sys
 import threading
+import time
 from collections import Counter
 from collections.abc import Callable
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
@@ -40,10 +41,16 @@ def add_pod(pod: Json) -> None:
 def watch(path: str, add: Callable[[Json], None]) -> None:
     context = ssl.create_default_context(cafile="ca.crt")
     context.load_cert_chain("admin.crt", "admin.key")
-    with urlopen(f"https://127.0.0.1:{sys.argv[3]}/api/v1/{path}", context=context) as events:
-        for event in map(json.loads, events):
-            if event["type"] == "ADDED":
-                add(event["object"])
+
+    # kube-apiserver closes a watch whose client falls behind.
+    version = ""
+    while True:
+        url = f"https://127.0.0.1:{sys.argv[3]}/api/v1/{path}&resourceVersion={version}"
+        with urlopen(url, context=context) as events:
+            for event in map(json.loads, events):
+                version = event["object"]["metadata"]["resourceVersion"]
+                if event["type"] == "ADDED":
+                    add(event["object"])
 
 
 def filter_labels(pod: Json, names: list[str]) -> dict[str, str]:
@@ -87,7 +94,11 @@ def respond(path: str, body: Json) -> object:
     if NAME == "policy":
         return validate(body)
 
+    # An error about a node that has not arrived yet would cost the pod a second of backoff.
     pod, names = body["Pod"], body["NodeNames"]
+    while not allocatable.keys() >= set(names):
+        time.sleep(0.001)
+
     if path.endswith("/filter"):
         rejected = (filter_labels if NAME == "labels" else filter_resources)(pod, names)
         return {"NodeNames": [name for name in names if name not in rejected], "FailedNodes": rejected}
