@@ -13,13 +13,14 @@ prints 'm1.*m2.*m3' run high-availability#create-the-cluster:4
 # Rejoining. These hosts have no systemd; the service is started with the flag for a dedicated master.
 systemctl() {
     case "$*" in
-    'stop orlop-server') stop || true ;; # A removed master stops by itself.
+    'stop orlop-server') stop ;;
     'start orlop-server') start nodes#labels-and-taints:2 ;;
     *) false ;;
     esac
 }
-token=$(run clusters#rejoin-a-node:1,4 NAME=m3 | tail -n 1)
-on m3 run clusters#rejoin-a-node:6,9 MASTER=192.0.2.11 TOKEN="$token"
+on m3 run clusters#rejoin-a-node:2
+token=$(run clusters#rejoin-a-node:5,7 NAME=m3 | tail -n 1)
+on m3 run clusters#rejoin-a-node:10,11 MASTER=192.0.2.11 TOKEN="$token"
 ready m3
 eventually prints control-plane:NoSchedule kubectl describe node m3
 
