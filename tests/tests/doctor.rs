@@ -138,6 +138,10 @@ fn sick_objects(m: &Machines) -> Result<()> {
         "apiVersion: orlop.dev/v1\nkind: Plugin\nmetadata: {name: junk}\nspec: {source: {inline: anVuaw==}}\n".to_owned(),
     ];
     m.apply(0, &all.concat())?;
+    m.kubectl(0, &["create", "namespace", "locked"])?;
+    m.kubectl(0, &["label", "namespace", "locked", "pod-security.kubernetes.io/enforce=restricted"])?;
+    m.kubectl(0, &["-n", "locked", "create", "deployment", "web", "--image=busybox"])?;
+
     let module = m.dir().join("door.wasm");
     fs::write(&module, admission::build(&admission::manifest("Door"), "", "(i32.const 32)", "unreachable"))?;
     succeed(
@@ -200,6 +204,7 @@ fn cluster_problems_are_reported() -> Result<()> {
         "pod-image",
         "pod-crashing",
         "pod-refused pod default/forbidden: Sysctl",
+        "pod-refused deployment locked/web: pods",
         "pod-volume",
     ];
     finds(

@@ -50,3 +50,10 @@ kubectl patch plugin user-identity --type=merge -p '{"spec": {"enabled": false}}
 eventually prints Disabled kubectl get plugin user-identity
 prints 'no permissions were granted' fails orlop queue add-user alice
 prints NotFound fails kubectl -n alice get rolebinding orlop-user
+
+# A user without a queue
+kubectl create namespace team
+run access#add-a-user MASTER=192.0.2.11
+kubectl --kubeconfig jane.kubeconfig create configmap notes
+prints Forbidden fails kubectl --kubeconfig jane.kubeconfig -n default get pods
+openssl x509 -in jane.crt -checkend $((364 * 86400))

@@ -197,9 +197,11 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let (all, ours) = (ListOptions::default, |resource| Gvr::new("orlop.dev", "v1", resource));
 
     let info = map("kube-public", "cluster-info").await;
+    // The other nodes have no route to the pods of a deleted Node.
+    let is_in_pod_network = is_node && !report.has("node-deleted");
     let network = ["vxlan", "wireguard", "host-gw"]
         .into_iter()
-        .find(|mode| is_node && text(&info, "/data/network") == *mode);
+        .find(|mode| is_in_pod_network && text(&info, "/data/network") == *mode);
     let nodes = values(Gvr::new("", "v1", "nodes"), all(), report).await;
     nodes::examine(&nodes, VantagePoint { is_master, network }, report).await;
     nodes::check(&nodes, report);
@@ -244,6 +246,11 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
         Err(error) => report.not_examined.push(format!("pods: {}", ErrorChain(&error))),
     }
     pods.add_findings(report);
+
+    match each(client, "/apis/apps/v1/deployments", "", |it| objects::deployment(it, report)).await {
+        Ok(()) => report.mark_examined("deployments"),
+        Err(error) => report.not_examined.push(format!("deployments: {}", ErrorChain(&error))),
+    }
     batch_queue(client, report).await;
 }
 

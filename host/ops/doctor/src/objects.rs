@@ -170,6 +170,22 @@ pub(crate) fn extensions(all: &[Value], report: &mut Report) {
     }
 }
 
+/// Reports a Deployment whose pods the API server rejects.
+pub(crate) fn deployment(deployment: &Value, report: &mut Report) {
+    let failure = condition(deployment, "ReplicaFailure");
+    if failure["status"] != "True" || failure["reason"] != "FailedCreate" {
+        return;
+    }
+
+    let (namespace, name) = (text(deployment, "/metadata/namespace"), text(deployment, "/metadata/name"));
+    report.warning(
+        "pod-refused",
+        &format!("deployment {namespace}/{name}"),
+        text(failure, "/message"),
+        "change its pod template, or the policy or quota that rejects its pods",
+    );
+}
+
 /// Checks the leader election Leases in `kube-system`.
 pub(crate) fn leaders(all: &[Value], now: Timestamp, report: &mut Report) {
     for (name, loss) in [
@@ -346,7 +362,7 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
         return Some((
             "pod-unschedulable",
             text(scheduled, "/message").to_owned(),
-            "add a suitable node, or reduce the pod's requests; if a plugin is failing, fix that first",
+            "add or uncordon a node that suits the pod and its volumes, or reduce its requests; if a plugin is failing, fix that first",
         ));
     }
     let containers = ["initContainerStatuses", "containerStatuses"]

@@ -12,7 +12,7 @@ use std::time::Duration;
 /// The flags for resources and eviction.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct ResourceArgs {
-    /// Maximum number of pods on this node; more than 253 need a larger --pod-cidr
+    /// Maximum number of pods on this node; more than 253 need a larger pod CIDR, which only a master can set
     #[arg(long, value_name = "COUNT", default_value_t = 110)]
     max_pods: u32,
     /// Maximum number of processes and threads in each pod; -1 for no limit
