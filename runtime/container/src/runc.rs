@@ -156,7 +156,7 @@ pub(crate) struct Container {
     /// Serializes start, stop and removal.
     pub(crate) operation_lock: tokio::sync::Mutex<()>,
     /// Keeps its image's layers.
-    _lease: Lease,
+    pub(crate) lease: Mutex<Option<Lease>>,
 }
 
 impl Container {
@@ -165,7 +165,7 @@ impl Container {
             record: Mutex::new(record),
             phase: watch::Sender::new(phase),
             operation_lock: tokio::sync::Mutex::new(()),
-            _lease: lease,
+            lease: Mutex::new(Some(lease)),
         })
     }
 

@@ -432,8 +432,10 @@ pub(crate) async fn remove(inner: &Arc<Inner>, id: &str) -> Result<(), RuntimeEr
     inner.store.touch(&record.image_id);
     inner.publish(&record.sandbox_id, id, ContainerEventType::Deleted);
     inner.containers.lock().remove(id);
+    // A background task may still have a reference to the container.
+    container.lease.lock().take();
     drop(_turn);
-    drop(container);
+
     let is_gone = |image: &str| inner.store.find(image).ok().flatten().is_none();
     let mut volumes = record.config.mounts.iter().filter_map(|mount| mount.image.as_ref());
     if is_gone(&record.image_id) || volumes.any(|image| is_gone(&image.image)) {
