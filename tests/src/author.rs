@@ -37,6 +37,11 @@ pub fn configure(command: &mut Command) -> Result<&mut Command> {
     Ok(command.env("CARGO_PROFILE_DEV_DEBUG", "none").env("GOGC", "400"))
 }
 
+/// The native code that `orlop plugin build` has compiled. A cluster that uses it need not compile an interpreter.
+pub fn plugin_cache() -> Result<PathBuf> {
+    Ok(repository().canonicalize()?.join("target/author/cache/orlop/plugins"))
+}
+
 /// A plugin project in a temporary directory.
 pub struct Project {
     directory: PathBuf,

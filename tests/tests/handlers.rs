@@ -20,7 +20,8 @@ struct Stage {
 
 impl Stage {
     fn start(module: &Path) -> Result<Self> {
-        let c = Cluster::dev(&["--nodes=1"])?;
+        let cache = orlop_tests::author::plugin_cache()?;
+        let c = Cluster::dev(&["--nodes=1", "--plugin-cache", &cache.to_string_lossy()])?;
         let provider = Provider::start()?;
         let url = provider.url();
 

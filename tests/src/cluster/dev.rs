@@ -47,7 +47,9 @@ impl Cluster {
         let mut command = Command::new(binary()?);
         command.arg("dev").arg("--data-dir").arg(self.dir().join("data"));
         command.arg("--policies").arg(self.dir().join("policies"));
-        command.arg("--plugin-cache").arg(plugin_cache()?);
+        if !self.args.iter().any(|arg| arg == "--plugin-cache") {
+            command.arg("--plugin-cache").arg(plugin_cache()?);
+        }
         command.args(&self.args).stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
 
         let begin = Instant::now();
