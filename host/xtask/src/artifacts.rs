@@ -56,10 +56,11 @@ pub(crate) fn example(name: &str) -> PathBuf {
 /// would otherwise leave a CPU idle for minutes.
 pub(crate) fn embedded_beside(libraries: impl FnOnce() -> Result<()>) -> Result<()> {
     thread::scope(|scope| {
-        let embedded = scope.spawn(embedded);
+        let embedded = scope.spawn(embedded_files);
         let libraries = libraries();
         embedded.join().unwrap_or_else(|_| bail!("the plugin build panicked")).and(libraries)
-    })
+    })?;
+    test_image()
 }
 
 /// Builds the artifacts that the binary embeds, and the test image.

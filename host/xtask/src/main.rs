@@ -61,7 +61,7 @@ enum Command {
     Down,
     /// Install prerequisites, then run all checks and the main test tier
     Test {
-        /// Turn off incremental compilation, which only costs time in a one-off build such as in CI
+        /// Use the compiler settings for a one-off build, as in CI: not incremental, and one codegen unit
         #[arg(long, conflicts_with = "filter")]
         once: bool,
         /// Passed on to the test runner, such as the name of a test

@@ -179,7 +179,7 @@ fn advice_without_apt(missing: &[&Need], command: impl Fn(&[&str]) -> String) ->
     if known.is_empty() { advice } else { format!("{advice}. Start with:\n\n    {}\n", command(&known)) }
 }
 
-fn has_apt() -> bool {
+pub(crate) fn has_apt() -> bool {
     which("apt-get").is_some()
 }
 

@@ -34,31 +34,38 @@ pub(crate) fn test(filter: &[String]) -> Result<()> {
 
 /// Like [`test`] without a filter, for a host that builds the workspace only once.
 pub(crate) fn test_once() -> Result<()> {
-    run(Command::new(std::env::current_exe()?).arg("test").env("CARGO_INCREMENTAL", "0"))
+    let settings = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1")];
+    run(Command::new(std::env::current_exe()?).arg("test").envs(settings))
 }
 
 /// Installs and builds what the tests of both tiers need.
 pub(crate) fn prepare() -> Result<()> {
-    prepare_beside(|| Ok(()))
+    prepare_beside(|| Ok(()))?;
+
+    step("linking orlop");
+    run(&mut cargo_with_clippy(&["build", "--workspace", "--bin", "orlop"])?)
 }
 
-/// Like [`prepare`], and runs `checks` while the plugins are built, because they use one CPU or wait for downloads.
+/// Builds the artifacts and the libraries. It installs programs and runs `checks` while the plugins are built, because
+/// those steps use one CPU or wait for downloads.
 fn prepare_beside(checks: fn() -> Result<()>) -> Result<()> {
     prerequisites::require_root("test", prerequisites::packages_to_test)?;
-    prerequisites::packages_to_test()?;
+    if !prerequisites::has_apt() {
+        // Missing programs are an error here, which must not wait for the plugins.
+        prerequisites::packages_to_test()?;
+    }
     prerequisites::wasm_target()?;
 
     // With the features of the whole workspace, the tests do not compile any dependency again.
     let build = || cargo_with_clippy(&["build", "--workspace"]);
     artifacts::embedded_beside(|| {
+        prerequisites::packages_to_test()?;
         checks()?;
+
         step("building the libraries");
         run(build()?.arg("--lib"))
     })?;
-    artifacts::precompile_with(&mut build()?)?;
-
-    step("linking orlop");
-    run(build()?.args(["--bin", "orlop"]))
+    artifacts::precompile_with(&mut build()?)
 }
 
 /// Returns the test runner, with the paths of the artifacts.
