@@ -45,7 +45,7 @@ pub(crate) fn of(machines: &Machines, url: &str) -> Result<()> {
         dir.join("own.wasm"),
     )?;
     plugin(machines, "apply own.wasm --shadow", false, "not supported for cloud plugins")?;
-    plugin(machines, "apply own.wasm --endpoint http://127.0.0.1", false, "must begin with https://")?;
+    plugin(machines, "apply own.wasm --endpoint http://127.0.0.1", false, "only be set with a name")?;
     plugin(machines, &format!("apply own.wasm --endpoint {url}/other"), true, "")?;
     says(machines, "describe plugin redfish", "is not among spec.endpoints of the Plugin")?;
 
