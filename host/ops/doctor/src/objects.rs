@@ -177,7 +177,9 @@ pub(crate) fn deployment(deployment: &Value, report: &mut Report) {
         return;
     }
 
-    let (namespace, name) = (text(deployment, "/metadata/namespace"), text(deployment, "/metadata/name"));
+    let namespace = text(deployment, "/metadata/namespace");
+    let name = text(deployment, "/metadata/name");
+
     report.warning(
         "pod-refused",
         &format!("deployment {namespace}/{name}"),
