@@ -52,8 +52,40 @@ prints 'no permissions were granted' fails orlop queue add-user alice
 prints NotFound fails kubectl -n alice get rolebinding orlop-user
 
 # A user without a queue
-kubectl create namespace team
 run access#add-a-user MASTER=192.0.2.11
 kubectl --kubeconfig jane.kubeconfig create configmap notes
 prints Forbidden fails kubectl --kubeconfig jane.kubeconfig -n default get pods
 openssl x509 -in jane.crt -checkend $((364 * 86400))
+
+# The doctor and `why` say what to do.
+kubectl --kubeconfig jane.kubeconfig config set-cluster orlop --server https://127.0.0.2:6443
+diagnosis=$(fails orlop doctor --kubeconfig jane.kubeconfig)
+[[ $diagnosis == *--tls-san* && $diagnosis != *'Checked: .'* ]]
+
+prints 'kubectl get events' fails orlop why deployment/web
+
+kubectl create -f - <<END
+apiVersion: v1
+kind: PersistentVolume
+metadata: {name: stranded}
+spec:
+  accessModes: [ReadWriteOnce]
+  capacity: {storage: 1Mi}
+  local: {path: /mnt/stranded}
+  nodeAffinity:
+    required:
+      nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [gone]}]}]
+---
+apiVersion: v1
+kind: PersistentVolumeClaim
+metadata: {name: stranded}
+spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}, storageClassName: "", volumeName: stranded}
+---
+apiVersion: v1
+kind: Pod
+metadata: {name: stranded}
+spec:
+  containers: [{name: c, image: busybox}]
+  volumes: [{name: data, persistentVolumeClaim: {claimName: stranded}}]
+END
+eventually prints 'pod default/stranded.*restore-volumes' fails orlop doctor --strict

@@ -58,7 +58,10 @@ fn pod_name(argument: &str) -> Result<&str> {
     let name = match argument.split_once('/') {
         None => argument,
         Some(("po" | "pod" | "pods", name)) => name,
-        Some(_) => bail!("{argument:?} is not a pod; pass NAME or pod/NAME, and set the namespace with -n"),
+        Some(_) => bail!(
+            "{argument:?} is not a pod; pass NAME or pod/NAME, and set the namespace with -n. \
+             If a workload has no pods, `kubectl get events` shows why"
+        ),
     };
     check_name("pod", name)?;
     Ok(name)

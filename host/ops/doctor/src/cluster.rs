@@ -62,6 +62,11 @@ pub(crate) async fn connect(
             )),
             _ => Ok(client),
         },
+        Ok(Err(ApiError::Transport { message })) if message.contains("not valid for name") => Err((
+            "certificate-untrusted",
+            message,
+            "use an address that the certificate names, or restart every master with this one in --tls-san",
+        )),
         Ok(Err(ApiError::Transport { message })) if message.contains("certificate") => Err((
             "certificate-untrusted",
             message,

@@ -123,7 +123,9 @@ impl fmt::Display for Report {
             }
             writeln!(f)?;
         }
-        writeln!(f, "Checked: {}.", self.examined.join(", "))?;
+        if !self.examined.is_empty() {
+            writeln!(f, "Checked: {}.", self.examined.join(", "))?;
+        }
         for what in &self.not_examined {
             writeln!(f, "Not checked: {what}.")?;
         }
