@@ -119,11 +119,16 @@ impl Cluster {
             "attach",
             "run",
             &format!("--enable={features}"),
-            &format!("--webhook-url=https://{address}:{WEBHOOK_PORT}"),
+            &format!("--webhook-url={}", self.webhook_url()),
             &format!("--listen={address}:{}", WEBHOOK_PORT + index),
             &format!("--health-listen={health}"),
         ];
         Process::start(self, &host, &[&common, args].concat(), Some(format!("http://{health}/readyz")))
+    }
+
+    /// The address of the first replica.
+    pub fn webhook_url(&self) -> String {
+        format!("https://{}:{WEBHOOK_PORT}", self.control_plane.netns.address())
     }
 
     /// Starts `orlop ARGS` in the background, without root.

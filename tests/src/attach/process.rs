@@ -54,9 +54,14 @@ impl Process {
         self.wait().map(drop)
     }
 
+    /// Sends SIGTERM.
+    pub fn terminate(&self) -> Result<()> {
+        succeed(Command::new("kill").arg(self.child.0.id().to_string())).map(drop)
+    }
+
     /// Sends SIGTERM, and expects exit code 0.
     pub fn stop(&mut self) -> Result<()> {
-        succeed(Command::new("kill").arg(self.child.0.id().to_string()))?;
+        self.terminate()?;
         let status = self.wait()?;
         ensure!(status.success(), "orlop stopped with {status}");
         Ok(())

@@ -14,6 +14,7 @@ use orlop_client::{ApiClient, ApiError, HttpsClient};
 use settings::Settings;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio_util::sync::CancellationToken;
 
 /// How long a stopping replica keeps serving webhooks, while it is removed from the endpoints of its Service.
 const DRAIN_TIME: Duration = Duration::from_secs(5);
@@ -28,6 +29,8 @@ struct Parts {
     plugins: Tasks,
     process: Tasks,
     health: Arc<Health>,
+    /// Cancelled when the replica begins to stop.
+    draining: CancellationToken,
 }
 
 /// Runs a replica until it receives a signal.
@@ -45,6 +48,7 @@ pub fn run(args: &Args) -> Result<()> {
 
         let is_called = parts.health.is_ready() && args.endpoint().is_some();
         parts.health.set_ready(false);
+        parts.draining.cancel();
         if is_called {
             // A second signal skips the wait.
             let _ = tokio::time::timeout(DRAIN_TIME, signalled()).await;
@@ -103,7 +107,8 @@ async fn start(settings: &Settings<'_>, parts: &Parts) -> Result<()> {
     parts.process.track(membership.run(parts.process.cancel.clone()));
 
     let routes = start_handlers(&client, &installation, &certificate, &plugins, &parts.listener);
-    parts.listener.track(server::serve(listener, certificate, routes, parts.listener.cancel.clone()));
+    let cancel = parts.listener.cancel.clone();
+    parts.listener.track(server::serve(listener, certificate, routes, parts.draining.clone(), cancel));
 
     let ready = plugins.ready();
     plugins.run();

@@ -6,8 +6,8 @@ use crate::certificate::Certificate;
 use async_trait::async_trait;
 use budget::{Budget, Owner};
 use bytes::Bytes;
-use http::header::{CONTENT_TYPE, RETRY_AFTER};
-use http::{HeaderValue, Request, Response, StatusCode};
+use http::header::{CONNECTION, CONTENT_TYPE, RETRY_AFTER};
+use http::{HeaderValue, Request, Response, StatusCode, Version};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -70,14 +70,22 @@ pub fn text(code: StatusCode, message: impl Into<String>) -> Response<Body> {
 }
 
 /// Serves until `cancel` fires and the requests in progress have finished.
+///
+/// After `draining`, each HTTP/1 response ends its connection. kube-apiserver would otherwise keep using it, and does
+/// not retry a call that it sends while the connection is being closed.
 pub async fn serve(
     listener: TcpListener,
     certificate: Certificate,
     routes: Routes,
+    draining: CancellationToken,
     cancel: CancellationToken,
 ) {
-    let router =
-        Arc::new(Router { routes, has_client_ca: certificate.has_client_ca, budget: Budget::default() });
+    let router = Arc::new(Router {
+        routes,
+        has_client_ca: certificate.has_client_ca,
+        budget: Budget::default(),
+        draining,
+    });
     let service = move |peer: &Arc<Peer>| {
         let peer = peer.clone();
         let router = router.clone();
@@ -96,6 +104,7 @@ struct Router {
     routes: Routes,
     has_client_ca: bool,
     budget: Budget,
+    draining: CancellationToken,
 }
 
 impl Router {
@@ -104,34 +113,41 @@ impl Router {
         request: Request<Incoming>,
         peer: Arc<Peer>,
     ) -> Result<Response<Body>, Infallible> {
+        let is_http1 = request.version() < Version::HTTP_2;
+        let mut response = self.route(request, &peer).await;
+
+        if is_http1 && self.draining.is_cancelled() {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        Ok(response)
+    }
+
+    async fn route(&self, request: Request<Incoming>, peer: &Peer) -> Response<Body> {
         let (head, body) = request.into_parts();
         let Some((_, handler)) = self.routes.iter().find(|route| head.uri.path().starts_with(route.0)) else {
-            return Ok(text(StatusCode::NOT_FOUND, "not found"));
+            return text(StatusCode::NOT_FOUND, "not found");
         };
         match handler.access(head.uri.path()).await {
             Access::Denied => {
-                return Ok(text(StatusCode::FORBIDDEN, "the path is not in the webhook configuration"));
+                return text(StatusCode::FORBIDDEN, "the path is not in the webhook configuration");
             }
-            Access::WithoutBody => return Ok(handler.handle(Request::from_parts(head, Bytes::new())).await),
+            Access::WithoutBody => return handler.handle(Request::from_parts(head, Bytes::new())).await,
             Access::WithBody => {}
         }
 
         // The handshake has verified the chain.
         if self.has_client_ca && peer.certificates.is_empty() {
-            return Ok(text(
-                StatusCode::FORBIDDEN,
-                "a client certificate of --webhook-client-ca is required",
-            ));
+            return text(StatusCode::FORBIDDEN, "a client certificate of --webhook-client-ca is required");
         }
         peer.mark_authenticated();
 
-        let body = tokio::time::timeout(BODY_TIMEOUT, read(body, &self.budget, &peer)).await;
+        let body = tokio::time::timeout(BODY_TIMEOUT, read(body, &self.budget, peer)).await;
         let reserved = body.unwrap_or(Err(StatusCode::REQUEST_TIMEOUT)).and_then(|body| {
             let tenant = Owner::Tenant(handler.tenant(&body));
             Ok((self.budget.reserve(tenant, budget::parsed_size(&body))?, body))
         });
 
-        Ok(match reserved {
+        match reserved {
             Ok((_reservation, body)) => handler.handle(Request::from_parts(head, body)).await,
             Err(code) => {
                 let mut response = text(code, code.to_string());
@@ -140,7 +156,7 @@ impl Router {
                 }
                 response
             }
-        })
+        }
     }
 }
 

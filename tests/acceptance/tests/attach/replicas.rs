@@ -4,9 +4,10 @@ use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_plugin_fixtures::interpreter;
 use orlop_tests::attach::{Cluster, NAMESPACE, Parts};
-use orlop_tests::eventually;
 use orlop_tests::kubernetes::{JSON, MERGE};
+use orlop_tests::{eventually, succeed};
 use serde_json::{Value, json};
+use std::process::Command;
 
 const PLUGINS: &str = "/apis/orlop.dev/v1/plugins";
 const PLUGIN: &str = "/apis/orlop.dev/v1/plugins/policy";
@@ -43,6 +44,23 @@ fn replicas_agree_and_clean_up_after_each_other() -> Result<()> {
     ensure!(c.list(&format!("{LEASES}?labelSelector=orlop.dev/replica"))?.is_empty());
     ensure!(c.get(&format!("{LEASES}/orlop-controllers"))?["spec"]["holderIdentity"] == "");
     ensure!(!follower.log()?.contains("names a plugin that does not exist"));
+    Ok(())
+}
+
+#[test]
+fn a_stopping_replica_tells_clients_to_close_their_connections() -> Result<()> {
+    let c = Cluster::start(Parts::ApiServer)?;
+    let mut replica = c.attach("admission", &[])?;
+    let url = c.webhook_url();
+    let is_closing = || -> Result<bool> {
+        let response = succeed(Command::new("curl").args(["-ksi", "--http1.1", "--noproxy", "*", &url]))?;
+        Ok(response.contains("connection: close"))
+    };
+    ensure!(!is_closing()?);
+
+    replica.terminate()?;
+    eventually("a response that ends its connection", || Ok(is_closing()?.then_some(())))?;
+    ensure!(replica.wait()?.success());
     Ok(())
 }
 
