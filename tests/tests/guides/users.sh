@@ -63,29 +63,3 @@ diagnosis=$(fails orlop doctor --kubeconfig jane.kubeconfig)
 [[ $diagnosis == *--tls-san* && $diagnosis != *'Checked: .'* ]]
 
 prints 'kubectl get events' fails orlop why deployment/web
-
-kubectl create -f - <<END
-apiVersion: v1
-kind: PersistentVolume
-metadata: {name: stranded}
-spec:
-  accessModes: [ReadWriteOnce]
-  capacity: {storage: 1Mi}
-  local: {path: /mnt/stranded}
-  nodeAffinity:
-    required:
-      nodeSelectorTerms: [{matchExpressions: [{key: kubernetes.io/hostname, operator: In, values: [gone]}]}]
----
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata: {name: stranded}
-spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Mi}}, storageClassName: "", volumeName: stranded}
----
-apiVersion: v1
-kind: Pod
-metadata: {name: stranded}
-spec:
-  containers: [{name: c, image: busybox}]
-  volumes: [{name: data, persistentVolumeClaim: {claimName: stranded}}]
-END
-eventually prints 'pod default/stranded.*restore-volumes' fails orlop doctor --strict

@@ -62,15 +62,11 @@ pub(crate) async fn connect(
             )),
             _ => Ok(client),
         },
-        Ok(Err(ApiError::Transport { message })) if message.contains("not valid for name") => Err((
-            "certificate-untrusted",
-            message,
-            "use an address that the certificate names, or restart every master with this one in --tls-san",
-        )),
         Ok(Err(ApiError::Transport { message })) if message.contains("certificate") => Err((
             "certificate-untrusted",
             message,
-            "check the clocks here and on the masters; after a new CA, get a new kubeconfig: `orlop kubeconfig` on a master",
+            "if the certificate lacks this address, add it to --tls-san on every master; otherwise check the clocks \
+             here and on the masters; after a new CA, get a new kubeconfig: `orlop kubeconfig` on a master",
         )),
         Ok(Err(ApiError::Transport { message })) => Err(("api-unreachable", message, look)),
         Err(_) => Err((

@@ -323,15 +323,6 @@ fn is_unresolved(event: &Value, status: &Value, now: Timestamp) -> bool {
     event_age(event, now).is_some_and(|age| age < limit)
 }
 
-/// Returns the remedy for the scheduler's message about an unschedulable pod.
-fn scheduling_remedy(message: &str) -> &'static str {
-    if message.contains("PersistentVolume's node affinity") {
-        "a volume ties it to a node: uncordon that node or make room on it; if it is gone, replace the PVC and run `orlop backup restore-volumes`"
-    } else {
-        "add or uncordon a node that suits the pod and its volumes, or reduce its requests; if a plugin is failing, fix that first"
-    }
-}
-
 /// Returns the code, cause and remedy of a pod's problem. `warned` is its last Event in [`SETUP_FAILURES`].
 fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static str, String, &'static str)> {
     if crate::batch::is_retained(pod, now) {
@@ -370,8 +361,12 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
         return None;
     }
     if scheduled["status"] == "False" && scheduled["reason"] != "SchedulingGated" {
-        let message = text(scheduled, "/message");
-        return Some(("pod-unschedulable", message.to_owned(), scheduling_remedy(message)));
+        return Some((
+            "pod-unschedulable",
+            text(scheduled, "/message").to_owned(),
+            "add or uncordon a node that suits the pod and its volumes, or reduce its requests; if a volume's node is \
+             gone, replace the PVC and run `orlop backup restore-volumes`; if a plugin is failing, fix that first",
+        ));
     }
     let containers = ["initContainerStatuses", "containerStatuses"]
         .into_iter()
