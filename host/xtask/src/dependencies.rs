@@ -11,18 +11,11 @@ const CARGO_DENY: Tool = Tool::new("cargo-deny", "0.19.0");
 /// Seconds that the download of the advisory database may take.
 const FETCH_TIMEOUT: &str = "60";
 
-/// Checks licences, duplicate versions and sources, and advisories if their database can be reached.
+/// Checks licences, duplicate versions and sources. The result depends only on the commit.
 pub(crate) fn check() -> Result<()> {
     let program = cargo_deny()?;
     step("checking the dependencies");
-    let mut checks = vec!["licenses", "bans", "sources"];
-    match fetch_advisories(&program) {
-        Ok(()) => checks.push("advisories"),
-        Err(_) => eprintln!(
-            "warning: the RustSec advisory database is not reachable, so advisories were not checked"
-        ),
-    }
-    deny(&program, checks)
+    deny(&program, vec!["licenses", "bans", "sources"])
 }
 
 /// Checks advisories, and fails if their database cannot be reached.
@@ -30,7 +23,7 @@ pub(crate) fn check_advisories() -> Result<()> {
     let program = cargo_deny()?;
     step("checking the dependencies for security advisories");
     fetch_advisories(&program).context(
-        "cannot download the RustSec advisory database; to release without this check, pass --skip-advisories",
+        "cannot download the RustSec advisory database; `cargo xtask release --skip-advisories` omits this check",
     )?;
     deny(&program, vec!["advisories"])
 }

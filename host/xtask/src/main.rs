@@ -79,6 +79,8 @@ enum Command {
     },
     /// Check formatting, lints and the direction of dependencies, without changing anything
     Verify,
+    /// Check the dependencies against the RustSec advisory database, which needs access to the internet
+    Advisories,
     /// Format the code and apply the lints' suggestions
     Fix,
     /// Build the WebAssembly plugins, the shim and the test image into target/orlop/
@@ -137,6 +139,7 @@ fn run(command: Command) -> Result<()> {
         Command::Acceptance { list: true, .. } => acceptance::list(),
         Command::Acceptance { part, filter, .. } => timings::reported(|| acceptance::run(part, &filter)),
         Command::Verify => suite::verify(),
+        Command::Advisories => dependencies::check_advisories(),
         Command::Fix => suite::fix(),
         Command::Package(args) => package::make(args),
         Command::Release(args) => release::make(&args),
