@@ -22,7 +22,8 @@ fn block(anchor: &str, language: &str) -> Result<Vec<String>> {
 
 #[test]
 fn the_commands_take_a_scheduling_rule_from_its_template_into_a_cluster() -> Result<()> {
-    let c = cluster_with_history()?;
+    let c = Cluster::dev(&[])?;
+    c.kubectl(&["run", "earlier", "--image=none"])?;
     let mut directory = c.dir().to_owned();
     let mut output = String::new();
 
@@ -32,6 +33,9 @@ fn the_commands_take_a_scheduling_rule_from_its_template_into_a_cluster() -> Res
             ["cd", project] => directory.push(project),
             ["orlop", "dev", ..] => save_and_interrupt(&words[1..], &directory)?,
             _ => {
+                if words.starts_with(&["orlop", "simulate"]) {
+                    wait_for_history(&c)?;
+                }
                 let mut shell = c.command("bash");
                 configure(&mut shell)?.args(["-c", &line]).current_dir(&directory);
                 output += &succeed(&mut shell).with_context(|| c.log_tail())?;
@@ -59,16 +63,13 @@ fn the_commands_take_a_scheduling_rule_from_its_template_into_a_cluster() -> Res
     c.wait_for(&["pod", "picky"], "{.spec.nodeName}", &node)
 }
 
-/// Starts a cluster whose scheduling history has a pod.
-fn cluster_with_history() -> Result<Cluster> {
-    let c = Cluster::dev(&[])?;
-    c.kubectl(&["run", "earlier", "--image=none"])?;
+/// The scheduler writes its history every ten seconds, so it has usually done so while the plugin was built.
+fn wait_for_history(c: &Cluster) -> Result<()> {
     eventually("the pod to be in the history", || {
         let mut simulate = c.command("orlop");
         let replayed = succeed(configure(&mut simulate)?.args(["simulate", "--history", "1h"]));
-        Ok(replayed.ok().filter(|report| report.contains("1 job")))
-    })?;
-    Ok(c)
+        Ok(replayed.is_ok_and(|report| report.contains("1 job")).then_some(()))
+    })
 }
 
 /// Runs `orlop ARGS` until a save has reloaded the plugin.

@@ -2,11 +2,11 @@
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::api::node_without_agent;
-use orlop_tests::{Machines, Output, binary, capture, eventually, repository, succeed};
+use orlop_tests::author::Project;
+use orlop_tests::{Machines, Output, binary, capture, eventually};
 use serde_json::{Value, json};
 use std::fs;
 use std::path::PathBuf;
-use std::process::Command;
 
 /// What the user must not learn: a node, its taint, and another tenant's pod and namespace.
 const PRIVATE: [&str; 4] = ["gpu-", "dedicated", "their-job", "rivals"];
@@ -76,16 +76,10 @@ fn gpu_pod(m: &Machines, name: &str, gpus: u32, spec: &str) -> Result<()> {
 
 /// Installs the gang example in the profile `gangs`.
 fn install_gang(admin: &User<'_>) -> Result<()> {
-    let project = repository().canonicalize()?.join("examples/plugins/gang");
-    let mut build = Command::new(binary()?.canonicalize()?);
-    succeed(
-        build
-            .args(["plugin", "build"])
-            .arg(&project)
-            .current_dir(repository())
-            .env("CARGO_NET_OFFLINE", "true"),
-    )?;
-    let apply = format!("plugin apply {}", project.join("target/orlop/gang.wasm").display());
+    let project = Project::example("gang")?;
+    project.plugin(&["build"])?;
+
+    let apply = format!("plugin apply {}", project.path("target/orlop/gang.wasm").display());
     for line in [&apply, r#"plugin enable gang --profile gangs --config {"timeoutSeconds":600}"#] {
         let out = admin.run(binary()?, line)?;
         ensure!(out.success, "{line}: {out:?}");

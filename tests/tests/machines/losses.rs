@@ -41,7 +41,7 @@ fn a_cluster_survives_the_loss_of_any_master() -> Result<()> {
     // Without a quorum, writes fail but pods keep running.
     machines.kill(1)?;
     machines.kill(2)?;
-    let refused = machines.try_kubectl(0, &["create", "configmap", "lost", "--request-timeout=20s"])?;
+    let refused = machines.try_kubectl(0, &["create", "configmap", "lost", "--request-timeout=3s"])?;
     ensure!(!refused.success, "one master of three wrote: {}", refused.stdout);
     doctor::reports(|args| machines.orlop(0, args), "quorum-lost", "1 of 3")?;
     machines.restart(&[1, 2])?;

@@ -114,6 +114,10 @@ fn the_virtual_ip_fails_over() -> Result<()> {
     let mut m = Machines::new(3, 1)?;
     let address = m.address(100);
     m.bootstrap_args = vec![format!("--virtual-ip={address}")];
+    // The worker needs the controllers, which may have run on the killed master.
+    m.serving = ["lease-duration=5s", "renew-deadline=4s", "retry-period=1s"]
+        .map(|flag| format!("--leader-elect-{flag}"))
+        .into();
     m.bootstrap()?;
     m.join_master(1)?;
     m.join_master(2)?;
