@@ -2,7 +2,7 @@
 
 use anyhow::{Result, ensure};
 
-use orlop_tests::{Cluster, NetNs, Options, binary, capture};
+use orlop_tests::{Cluster, NetNs, binary, capture};
 use std::fs;
 use std::net::TcpListener;
 use std::process::Command;
@@ -11,9 +11,7 @@ fn orlop(args: &[&str]) -> Result<orlop_tests::Output> {
     capture(Command::new(binary()?).args(args))
 }
 
-#[test]
-fn a_data_directory_that_is_in_use_foreign_or_incompatible_is_rejected() -> Result<()> {
-    let c = Cluster::start_with(Options { without_image: true, ..Default::default() })?;
+pub(crate) fn a_data_directory_that_is_in_use_foreign_or_incompatible_is_rejected(c: &Cluster) -> Result<()> {
     let data = c.dir().join("data");
     let out = capture(
         c.command(binary()?).args(["server", "--listen", "127.0.0.1:7443", "--data-dir"]).arg(&data),
@@ -39,6 +37,21 @@ fn a_taken_port_is_named() -> Result<()> {
     let data = dir.path().join("data");
     let out = orlop(&["server", "--data-dir", &data.to_string_lossy(), "--listen", &address])?;
     ensure!(!out.success && out.stderr.contains(&address), "{out:?}");
+    Ok(())
+}
+
+#[test]
+fn an_error_without_a_cluster_or_root_names_orlop_dev() -> Result<()> {
+    let home = tempfile::tempdir()?;
+    for line in ["plugin list", "queue list", "dashboard", "doctor", "image list", "kubeconfig", "server"] {
+        // In a user namespace without a mapping, the process is nobody but can still read the binary.
+        let mut command = Command::new("unshare");
+        command.args(["--user", "--net"]).arg(binary()?).args(line.split(' '));
+        command.env_clear().env("HOME", home.path()).env("ORLOP_CONFIG", "/dev/null");
+
+        let out = capture(command.env("ORLOP_DATA_DIR", home.path().join("data")))?;
+        ensure!(!out.success && out.stderr.contains("`orlop dev`"), "{line}: {out:?}");
+    }
     Ok(())
 }
 
@@ -79,9 +92,7 @@ fn commands_report_bad_arguments() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn malformed_requests_get_a_status() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+pub(crate) fn malformed_requests_get_a_status(c: &Cluster) -> Result<()> {
     let post = |body: &[u8], content_type: &str| -> Result<String> {
         let file = c.dir().join("body");
         fs::write(&file, body)?;

@@ -1,7 +1,7 @@
 //! CustomResourceDefinitions with kubectl and the controllers.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, eventually};
+use orlop_tests::{Cluster, cases, eventually};
 
 const DEFINITION: &str = include_str!("crd/widgets.yaml");
 
@@ -9,15 +9,23 @@ fn widget(name: &str, spec: &str) -> String {
     format!("apiVersion: example.com/v1\nkind: Widget\nmetadata: {{name: {name}}}\nspec: {{{spec}}}\n")
 }
 
-fn start() -> Result<Cluster> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+#[test]
+fn cases_with_one_crd() -> Result<()> {
+    Cluster::dev(&["--nodes=1"])?.run_exclusive_cases(&cases![
+        invalid_crds_and_objects_are_rejected_with_a_reason,
+        custom_resources_are_garbage_collected,
+        kubectl_works_on_custom_resources,
+    ])
+}
+
+fn install(c: &Cluster) -> Result<()> {
     let out = c.apply(DEFINITION)?;
     ensure!(
         out.contains("customresourcedefinition.apiextensions.k8s.io/widgets.example.com created"),
         "{out}"
     );
     c.kubectl(&["wait", "--for=condition=Established", "crd/widgets.example.com", "--timeout=30s"])?;
-    Ok(c)
+    Ok(())
 }
 
 fn refused(c: &Cluster, manifest: &str, why: &str) -> Result<()> {
@@ -26,16 +34,15 @@ fn refused(c: &Cluster, manifest: &str, why: &str) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn kubectl_works_on_custom_resources() -> Result<()> {
-    let c = start()?;
+fn kubectl_works_on_custom_resources(c: &Cluster) -> Result<()> {
+    install(c)?;
     let again = c.apply(DEFINITION)?;
     ensure!(again.contains("unchanged"), "{again}");
 
-    refused(&c, &widget("a", "size: 11"), "spec.size: Invalid value: 11")?;
-    refused(&c, &widget("a", "color: blue"), "spec.size: Required value")?;
-    refused(&c, &widget("a", "size: 1, color: green"), "supported values: \"red\", \"blue\"")?;
-    refused(&c, &widget("a", "size: 1, weight: 2"), "unknown field \"spec.weight\"")?;
+    refused(c, &widget("a", "size: 11"), "spec.size: Invalid value: 11")?;
+    refused(c, &widget("a", "color: blue"), "spec.size: Required value")?;
+    refused(c, &widget("a", "size: 1, color: green"), "supported values: \"red\", \"blue\"")?;
+    refused(c, &widget("a", "size: 1, weight: 2"), "unknown field \"spec.weight\"")?;
     let out = c.apply(&widget("a", "size: 2, parts: [{id: x, weight: 1}]"))?;
     ensure!(out.contains("widget.example.com/a created"), "{out}");
     let out = c.apply(&widget("a", "size: 3, parts: [{id: x, weight: 1}]"))?;
@@ -106,7 +113,8 @@ fn kubectl_works_on_custom_resources() -> Result<()> {
 
 #[test]
 fn crds_survive_a_restart_and_changes_apply_immediately() -> Result<()> {
-    let mut c = start()?;
+    let mut c = Cluster::dev(&["--nodes=1"])?;
+    install(&c)?;
     c.apply(&widget("a", "size: 2"))?;
     c.kill()?;
     c.restart()?;
@@ -160,9 +168,8 @@ fn crds_survive_a_restart_and_changes_apply_immediately() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn custom_resources_are_garbage_collected() -> Result<()> {
-    let c = start()?;
+fn custom_resources_are_garbage_collected(c: &Cluster) -> Result<()> {
+    install(c)?;
     let settings = |name: &str, owner: &str| -> Result<()> {
         let uid = c.jsonpath(&["widget", owner], "{.metadata.uid}")?;
         c.apply(&format!(
@@ -227,20 +234,18 @@ fn custom_resources_are_garbage_collected() -> Result<()> {
     gone("configmap", "of-d")
 }
 
-#[test]
-fn invalid_crds_and_objects_are_rejected_with_a_reason() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+fn invalid_crds_and_objects_are_rejected_with_a_reason(c: &Cluster) -> Result<()> {
     let rule = DEFINITION.replace(
         "            required: [size]\n",
         "            required: [size]\n            x-kubernetes-validations: [{rule: self.sizes > 1}]\n",
     );
-    refused(&c, &rule, "undefined field 'sizes'")?;
+    refused(c, &rule, "undefined field 'sizes'")?;
     let webhook = DEFINITION.replace(
         "  scope: Namespaced\n",
         "  scope: Namespaced\n  conversion: {strategy: Webhook, webhook: {conversionReviewVersions: [v1]}}\n",
     );
-    refused(&c, &webhook, "required when strategy is set to Webhook")?;
-    refused(&c, &DEFINITION.replace("storage: false", "storage: true"), "exactly one version")?;
+    refused(c, &webhook, "required when strategy is set to Webhook")?;
+    refused(c, &DEFINITION.replace("storage: false", "storage: true"), "exactly one version")?;
     let out = c.kubectl(&["get", "crds", "-o", "name"])?;
     ensure!(out.is_empty(), "nothing of it was stored: {out}");
     Ok(())

@@ -3,7 +3,7 @@
 mod envtest;
 mod nodes;
 mod plugin;
-mod selection;
+pub(crate) mod selection;
 
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};

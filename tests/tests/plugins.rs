@@ -16,7 +16,7 @@ mod trial;
 use anyhow::{Context, Result, ensure};
 use fixture::{ALLOCATE, Guard, INIT_ERROR, OUT_OF_BOUNDS, RECURSE, SHORT, SPIN, TRAP};
 use orlop_tests::profile::{until_logged, with_plugins as profile, write as write_profile};
-use orlop_tests::{Cluster, Output, binary, capture, eventually, fixture};
+use orlop_tests::{Cluster, Output, binary, capture, cases, eventually, fixture};
 use std::collections::BTreeMap;
 use std::fs;
 
@@ -48,6 +48,29 @@ fn scale(c: &Cluster, name: &str, replicas: u32) -> Result<()> {
 
 fn all_ready(c: &Cluster, name: &str, replicas: u32) -> Result<()> {
     c.wait_for(&["deployment", name], "{.status.readyReplicas}", &replicas.to_string())
+}
+
+/// Each case installs its own admission plugin `door`, which sees the requests of all namespaces.
+#[test]
+fn cases_with_an_admission_plugin() -> Result<()> {
+    Cluster::dev(&["--nodes=1"])?.run_exclusive_cases(&cases![
+        operator::a_continuous_audit_reports_without_denying_and_ends_with_its_plugin,
+        operator::selectors_choose_what_is_checked_and_audited,
+        operator::a_failing_plugin_reports_a_remedy,
+        applied::an_applied_plugin_is_described_copied_and_replaced,
+        applied::unknown_names_produce_a_warning,
+        admission::identical_pods_follow_the_current_admission_state,
+        admission::misbehaving_admission_plugins_are_rolled_back,
+        admission::a_plugin_that_denies_everything_can_be_removed,
+    ])
+}
+
+/// Deletes the plugin `door` with its revisions, so that the next case can use the name.
+fn delete_door(c: &Cluster) -> Result<()> {
+    c.kubectl(&["delete", "plugin", "door", "--timeout=60s"])?;
+    eventually("the revisions of door to be deleted", || {
+        Ok((!c.kubectl(&["get", "pluginrevisions", "-o", "name"])?.contains("/door-")).then_some(()))
+    })
 }
 
 #[test]
@@ -212,9 +235,7 @@ fn misbehaving_plugins_are_refused_or_contained() -> Result<()> {
     yard.schedules(replicas + 1)
 }
 
-#[test]
-fn an_invalid_module_is_reported_in_the_status() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+pub(crate) fn an_invalid_module_is_reported_in_the_status(c: &Cluster) -> Result<()> {
     // "junk" in base64, which bypasses the command line's checks.
     c.apply("apiVersion: orlop.dev/v1\nkind: Plugin\nmetadata: {name: junk}\nspec: {source: {inline: anVuaw==}}\n")?;
     c.wait_for(&["plugin", "junk"], "{.status.state}", "Refused")?;

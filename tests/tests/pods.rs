@@ -9,13 +9,13 @@ mod node_plugins;
 mod pressure;
 mod runtimes;
 mod streams;
-mod upkeep;
+pub(crate) mod upkeep;
 
-use crate::workloads;
+use crate::{bad_input, services, workloads};
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Driver, cases, eventually, on_both_drivers};
+use orlop_tests::{Cluster, Driver, Options, cases, eventually, on_both_drivers};
 
-on_both_drivers!(cases_on_one_node);
+on_both_drivers!(cases_on_one_node, cases_on_a_node_with_flags);
 
 fn cases_on_one_node(driver: Driver) -> Result<()> {
     let mut cases = Vec::from(cases![
@@ -27,11 +27,46 @@ fn cases_on_one_node(driver: Driver) -> Result<()> {
         runtimes::a_container_restarts_by_its_own_rules_and_is_resized_and_debugged,
         a_static_pod_is_mirrored,
         files_environment_and_init_containers,
+        runtimes::classes_choose_handlers_and_usage_is_told,
     ]);
     if driver == Driver::Runc {
-        cases.extend(cases![access::the_node_requires_authentication_and_authorization, a_port_is_forwarded]);
+        cases.extend(cases![
+            access::the_node_requires_authentication_and_authorization,
+            a_port_is_forwarded,
+            failures::a_pod_without_its_nfs_server_reports_it_and_can_be_deleted,
+            bad_input::a_data_directory_that_is_in_use_foreign_or_incompatible_is_rejected,
+        ]);
     }
     Cluster::on(driver, &[])?.run_cases(&cases)
+}
+
+/// The flags that one case needs do not matter to the others.
+fn cases_on_a_node_with_flags(driver: Driver) -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let resolv_conf = directory.path().join("resolv.conf");
+    std::fs::write(&resolv_conf, services::RESOLV_CONF)?;
+
+    let mut args = vec![format!("--resolv-conf={}", resolv_conf.display())];
+    args.extend(isolation::FLAGS.into_iter().chain(failures::FLAGS).map(str::to_owned));
+    let mut cases = Vec::from(cases![
+        isolation::pods_are_kept_apart,
+        failures::failures_are_told_and_wait,
+        services::traffic_flows_and_follows_the_endpoints,
+    ]);
+    if driver == Driver::Runc {
+        args.push(devices::write_runc_wrapper(directory.path())?);
+        cases.extend(cases![
+            node_plugins::fs_group_does_not_change_a_csi_volume_that_is_in_use,
+            devices::a_runtime_that_wraps_runc_gets_the_oci_operations_and_no_unrequested_gpu,
+        ]);
+    }
+
+    let mut c = Cluster::start_with(Options { driver, args, ..Options::default() })?;
+    c.run_cases(&cases)?;
+
+    // On containerd, the reset could miss a crashing container that is being restarted.
+    c.kubectl(&["delete", "pods", "--all-namespaces", "--selector=app=typo", "--timeout=60s"])?;
+    isolation::nothing_stays(&mut c)
 }
 
 fn pod(name: &str, spec: &str) -> String {

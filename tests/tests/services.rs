@@ -1,10 +1,10 @@
 //! Services carry traffic: from the host, from pods, by address and by node port, while endpoints
 //! come and go.
 
-mod dns;
+pub(crate) mod dns;
 
 use anyhow::{Result, ensure};
-use orlop_tests::{Cluster, Options, capture, eventually};
+use orlop_tests::{Cluster, capture, eventually};
 
 const SERVERS: &str = "apiVersion: apps/v1
 kind: Deployment
@@ -45,13 +45,11 @@ fn fetch(c: &Cluster, address: &str) -> Result<Option<String>> {
     Ok(out.success.then(|| out.stdout.trim().to_owned()))
 }
 
-orlop_tests::on_both_drivers!(traffic_flows_and_follows_the_endpoints);
+/// The node's `--resolv-conf` for [`traffic_flows_and_follows_the_endpoints`].
+pub(crate) const RESOLV_CONF: &str = "nameserver 127.0.0.1\nnameserver 192.0.2.53\nsearch example.org\n";
 
-fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Result<()> {
-    let resolv_conf = tempfile::NamedTempFile::new()?;
-    std::fs::write(&resolv_conf, "nameserver 127.0.0.1\nnameserver 192.0.2.53\nsearch example.org\n")?;
-    let args = vec!["--resolv-conf".to_owned(), resolv_conf.path().display().to_string()];
-    let c = Cluster::start_with(Options { driver, args, ..Options::default() })?;
+/// This must be the only case in its cluster that uses Services, because it flushes the node's iptables rules.
+pub(crate) fn traffic_flows_and_follows_the_endpoints(c: &Cluster) -> Result<()> {
     c.apply(SERVERS)?;
     c.kubectl(&["rollout", "status", "deployment/echo", "--timeout=60s"])?;
     c.kubectl(&["wait", "--for=condition=Ready", "pod/visitor", "--timeout=60s"])?;
@@ -65,11 +63,11 @@ fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Resul
 
     let mut seen = std::collections::BTreeSet::new();
     eventually("both servers to answer at the cluster address", || {
-        seen.extend(fetch(&c, &format!("{vip}:80"))?);
+        seen.extend(fetch(c, &format!("{vip}:80"))?);
         Ok((seen.iter().cloned().collect::<Vec<_>>() == pods).then_some(()))
     })?;
     let node = c.netns().address();
-    eventually("the node port", || fetch(&c, &format!("{node}:30123")))?;
+    eventually("the node port", || fetch(c, &format!("{node}:30123")))?;
     // From another host.
     let out = eventually("the node port from outside", || {
         let out = capture(std::process::Command::new("curl").args([
@@ -107,7 +105,7 @@ fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Resul
     })?;
 
     let resolver = c.kubectl(&["exec", "visitor", "--", "cat", "/etc/resolv.conf"])?;
-    let searches = "default.svc.cluster.local svc.cluster.local cluster.local example.org";
+    let searches = format!("{}.svc.cluster.local svc.cluster.local cluster.local example.org", c.namespace());
     let expected = format!("search {searches}\nnameserver 10.96.0.10\noptions ndots:5\n");
     ensure!(resolver == expected, "{resolver}");
 
@@ -117,7 +115,7 @@ fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Resul
         ensure!(flushed.success, "{}", flushed.stderr);
     }
     eventually("an answer for a pod after all rules were flushed", || netns_fetch("visitor"))?;
-    eventually("the node port after all rules were flushed", || fetch(&c, &format!("{node}:30123")))?;
+    eventually("the node port after all rules were flushed", || fetch(c, &format!("{node}:30123")))?;
 
     // A Service without a selector, with user-defined endpoints.
     let server = c.jsonpath(&["pod", &pods[0]], "{.status.podIP}")?;
@@ -128,7 +126,7 @@ fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Resul
     ))?;
     let written = c.jsonpath(&["service", "written"], "{.spec.clusterIP}")?;
     let answer =
-        eventually("the server behind Endpoints written by hand", || fetch(&c, &format!("{written}:80")))?;
+        eventually("the server behind Endpoints written by hand", || fetch(c, &format!("{written}:80")))?;
     ensure!(answer == pods[0], "{answer}");
     c.kubectl(&["delete", "service,endpoints", "written"])?;
 
@@ -141,7 +139,7 @@ fn traffic_flows_and_follows_the_endpoints(driver: orlop_tests::Driver) -> Resul
     })?;
     eventually("the gone server to get no more traffic", || {
         for _ in 0..10 {
-            if fetch(&c, &format!("{vip}:80"))?.as_deref() != Some(left.as_str()) {
+            if fetch(c, &format!("{vip}:80"))?.as_deref() != Some(left.as_str()) {
                 return Ok(None);
             }
         }

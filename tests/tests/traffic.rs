@@ -5,7 +5,7 @@ mod ingress;
 pub(crate) mod machines;
 
 use anyhow::{Context, Result};
-use orlop_tests::{Cluster, Options, Running, capture, eventually};
+use orlop_tests::{Cluster, Options, Running, capture, cases, eventually};
 use serde_json::{Value, json};
 use std::process::Command;
 
@@ -28,15 +28,24 @@ fn certificate(file: &str, host: &str) -> String {
     )
 }
 
-/// One node, with the Services `one`, `two` and `grpc`, which `backend.js` serves.
-struct Site {
-    _backend: Running,
-    c: Cluster,
+/// Each case uses the node's ports 80 or 443.
+#[test]
+fn cases_with_ingresses_and_gateways() -> Result<()> {
+    Cluster::start_with(Options { without_image: true, ..Options::default() })?.run_exclusive_cases(&cases![
+        ingress::certificates_are_chosen_by_name_and_renewed,
+        gateway::routes_match_filter_and_report_errors,
+        ingress::requests_of_all_kinds_pass,
+    ])
 }
 
-impl Site {
-    fn start() -> Result<Self> {
-        let c = Cluster::start_with(Options { without_image: true, ..Options::default() })?;
+/// A namespace with the Services `one`, `two` and `grpc`, which `backend.js` serves on the node.
+struct Site<'c> {
+    _backend: Running,
+    c: &'c Cluster,
+}
+
+impl<'c> Site<'c> {
+    fn start(c: &'c Cluster) -> Result<Self> {
         let this = Self {
             _backend: Running(c.command("node").args(["-e", include_str!("traffic/backend.js")]).spawn()?),
             c,

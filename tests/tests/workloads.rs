@@ -5,7 +5,8 @@ mod quotas;
 mod sets;
 pub(crate) mod volumes;
 
-use crate::crash;
+use crate::pods::upkeep;
+use crate::{bad_input, crash, dev, plugins, services};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, cases, eventually, repository};
 
@@ -24,6 +25,7 @@ fn cases_with_containers() -> Result<()> {
         jobs::each_index_is_retried_separately,
         crash::a_killed_container_is_restarted_and_a_killed_sandbox_rebuilt,
         jobs::jobs_are_created_from_a_cron_job_by_schedule_and_manually,
+        services::dns::pods_resolve_services_pods_and_external_names,
     ])
 }
 
@@ -32,7 +34,21 @@ fn cases_on_a_simulated_node() -> Result<()> {
     Cluster::dev(&["--nodes=1"])?.run_cases(&cases![
         deleting_a_namespace_deletes_its_contents,
         quotas::a_deployment_cannot_exceed_its_namespace_quota,
+        upkeep::a_secret_has_a_token_while_its_service_account_exists,
         the_schema_explains_fields_and_rejects_unknown_ones,
+        bad_input::malformed_requests_get_a_status,
+        plugins::an_invalid_module_is_reported_in_the_status,
+        dev::selection::merges_keep_other_clusters_and_each_other,
+    ])
+}
+
+#[test]
+fn cases_that_change_a_simulated_node() -> Result<()> {
+    Cluster::dev(&["--nodes=1"])?.run_exclusive_cases(&cases![
+        an_unschedulable_pod_reports_the_reason,
+        sets::a_daemonset_rolls_is_undone_and_outlives_a_drain,
+        upkeep::a_taint_that_is_removed_in_time_evicts_no_pod,
+        upkeep::deletion_of_objects_in_use_is_deferred,
     ])
 }
 
@@ -135,9 +151,7 @@ fn deleting_a_namespace_deletes_its_contents(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn an_unschedulable_pod_reports_the_reason() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+fn an_unschedulable_pod_reports_the_reason(c: &Cluster) -> Result<()> {
     c.apply(
         "apiVersion: v1\nkind: Pod\nmetadata: {name: huge}\nspec:\n  containers:\n  - name: c\n    \
          image: busybox\n    resources: {requests: {cpu: \"1000\"}}\n",

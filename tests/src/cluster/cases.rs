@@ -1,10 +1,11 @@
 //! Test cases that share a cluster, each in its own namespace.
 //!
-//! A case must not restart the server, change a node, or expect to be the only user of a cluster-scoped resource.
+//! A case cannot restart the server. Concurrent cases must not disturb each other. An exclusive case may change a node
+//! or a cluster-scoped object, and undoes what would disturb the later cases.
 //! `ORLOP_CASE=TEXT` selects the cases whose names contain TEXT.
 
 use super::Cluster;
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Instant;
@@ -24,14 +25,18 @@ macro_rules! cases {
     };
 }
 
+fn selected(cases: &[Case]) -> Vec<Case> {
+    let filter = env::var("ORLOP_CASE").unwrap_or_default();
+    cases.iter().filter(|(name, _)| name.contains(&filter)).copied().collect()
+}
+
 impl Cluster {
-    /// Runs all cases, starting them in the given order, and prints the result of each.
+    /// Runs the cases concurrently, starting them in the given order, and prints the result of each.
     ///
     /// # Errors
     /// Names the cases that failed.
     pub fn run_cases(&self, cases: &[Case]) -> Result<()> {
-        let filter = env::var("ORLOP_CASE").unwrap_or_default();
-        let cases: Vec<_> = cases.iter().filter(|(name, _)| name.contains(&filter)).collect();
+        let cases = selected(cases);
 
         let next = AtomicUsize::new(0);
         let run_some = || {
@@ -50,6 +55,23 @@ impl Cluster {
         });
 
         ensure!(failed.is_empty(), "these cases failed: {}", failed.join(", "));
+        Ok(())
+    }
+
+    /// Runs the cases one at a time, and deletes the namespace of each before the next one starts.
+    ///
+    /// # Errors
+    /// Stops at the first case that fails, because it has not undone its changes.
+    pub fn run_exclusive_cases(&self, cases: &[Case]) -> Result<()> {
+        let cases = selected(cases);
+        for (number, case) in cases.iter().enumerate() {
+            let namespace = format!("exclusive-{number}");
+            ensure!(self.passes(case, &namespace), "the case {} failed", case.0);
+
+            if number + 1 < cases.len() {
+                self.kubectl(&["delete", "namespace", &namespace, "--timeout=60s"]).context(case.0)?;
+            }
+        }
         Ok(())
     }
 

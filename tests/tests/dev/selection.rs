@@ -62,15 +62,15 @@ fn a_command_reaches_the_cluster_that_the_user_names_or_none() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn merges_keep_other_clusters_and_each_other() -> Result<()> {
-    let cluster = Cluster::dev(&[])?;
+pub(crate) fn merges_keep_other_clusters_and_each_other(cluster: &Cluster) -> Result<()> {
     let file = cluster.dir().join("merged");
     fs::write(&file, "users: [{name: dev, user: {token: the-only-copy}}]")?;
     let program = binary()?.canonicalize()?;
     let merge = |flags: &str| {
         let mut command = cluster.command(&program);
         command.arg("kubeconfig").args(flags.split(' ')).current_dir(cluster.dir());
+        // The command recognizes a development cluster by the directory of its kubeconfig.
+        command.env("KUBECONFIG", cluster.dir().join("data/admin.kubeconfig"));
         command
     };
 

@@ -1,15 +1,11 @@
 //! Hostile admission plugins on the real binary: each is rolled back, and one that denies everything can be removed.
 
+use super::delete_door;
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::admission;
 use orlop_tests::{Cluster, Output, binary, capture, eventually};
 use serde_json::{Value, json};
 use std::fs;
-
-/// A cluster in which nothing has to run.
-pub(crate) fn quiet() -> Result<Cluster> {
-    Cluster::dev(&["--nodes=1"])
-}
 
 /// `orlop plugin apply`, as the plugin `door`.
 fn apply(c: &Cluster, module: &[u8]) -> Result<Output> {
@@ -30,12 +26,10 @@ fn pod(c: &Cluster, name: &str) -> Result<Output> {
     ))
 }
 
-#[test]
-fn misbehaving_admission_plugins_are_rolled_back() -> Result<()> {
-    let c = quiet()?;
-    let out = apply(&c, &admission::plugin("Door", admission::ALLOW))?;
+pub(super) fn misbehaving_admission_plugins_are_rolled_back(c: &Cluster) -> Result<()> {
+    let out = apply(c, &admission::plugin("Door", admission::ALLOW))?;
     ensure!(out.success && out.stdout.contains("plugin.orlop.dev/door is active"), "{out:?}");
-    let digest = status(&c, "activeDigest")?;
+    let digest = status(c, "activeDigest")?;
     let mut pods = 0;
     for (what, body, reason) in admission::BAD {
         let words = match *reason {
@@ -44,35 +38,33 @@ fn misbehaving_admission_plugins_are_rolled_back() -> Result<()> {
             "MemoryLimit" => "memory",
             _ => "invalid result",
         };
-        let out = apply(&c, &admission::plugin("Door", body))?;
+        let out = apply(c, &admission::plugin("Door", body))?;
         ensure!(out.success, "{what}: {out:?}");
         // It sees pods only.
         c.kubectl(&["create", "configmap", &what.replace(' ', "-")]).context(*what)?;
         eventually("the plugin to be rolled back", || {
             pods += 1;
-            let out = pod(&c, &format!("pod-{pods}"))?;
+            let out = pod(c, &format!("pod-{pods}"))?;
             let refused = out.stderr.contains("failed calling admission plugin \"Door\"");
             ensure!(out.success || refused, "{what}: {out:?}");
-            Ok((status(&c, "state")? == "RolledBack" && status(&c, "message")?.contains(words)).then_some(()))
+            Ok((status(c, "state")? == "RolledBack" && status(c, "message")?.contains(words)).then_some(()))
         })
         .with_context(|| {
-            let said = status(&c, "message").unwrap_or_default();
+            let said = status(c, "message").unwrap_or_default();
             format!("{what}: it says `{said}`\n{}", c.log_tail())
         })?;
-        ensure!(status(&c, "activeDigest")? == digest, "{what}: back to the good one");
+        ensure!(status(c, "activeDigest")? == digest, "{what}: back to the good one");
         pods += 1;
-        let out = pod(&c, &format!("pod-{pods}"))?;
+        let out = pod(c, &format!("pod-{pods}"))?;
         ensure!(out.success, "{what}: {out:?}");
     }
     let described = c.kubectl(&["describe", "plugin", "door"])?;
     ensure!(described.contains("PluginRolledBack"), "{described}");
-    Ok(())
+    delete_door(c)
 }
 
 /// Creates many pods from one body. The admitted pods must follow changes to the plugins' inputs.
-#[test]
-fn identical_pods_follow_the_current_admission_state() -> Result<()> {
-    let c = quiet()?;
+pub(super) fn identical_pods_follow_the_current_admission_state(c: &Cluster) -> Result<()> {
     let file = c.dir().join("web.json");
     let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "generateName": "web-" },
         "spec": { "schedulerName": "nobody", "containers": [{ "name": "c", "image": "none" }] } });
@@ -99,9 +91,7 @@ fn identical_pods_follow_the_current_admission_state() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_plugin_that_denies_everything_can_be_removed() -> Result<()> {
-    let c = quiet()?;
+pub(super) fn a_plugin_that_denies_everything_can_be_removed(c: &Cluster) -> Result<()> {
     let mut manifest: Value = serde_json::from_str(&admission::manifest("Door"))?;
     manifest["admission"]["rules"] =
         json!([{ "operations": ["*"], "apiGroups": ["*"], "resources": ["*/*"] }]);
@@ -111,7 +101,7 @@ fn a_plugin_that_denies_everything_can_be_removed() -> Result<()> {
         ("refuses", admission::DENY, "denied by an admission plugin"),
         ("fails", "unreachable", "failed calling admission plugin \"Door\""),
     ] {
-        let out = apply(&c, &module(body))?;
+        let out = apply(c, &module(body))?;
         // The control plane's own requests may already have caused its suspension.
         let is_found_out = body == "unreachable" && out.stderr.contains("Suspended");
         ensure!(out.success || is_found_out, "{round}: {out:?}");

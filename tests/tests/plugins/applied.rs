@@ -1,5 +1,6 @@
 //! The Plugin object that `orlop plugin apply` writes, and how kubectl handles it.
 
+use super::delete_door;
 use anyhow::{Context, Result, ensure};
 use orlop_plugin_fixtures::{admission, section};
 use orlop_tests::{Cluster, Output, binary, capture};
@@ -36,16 +37,14 @@ fn spec(c: &Cluster, field: &str) -> Result<Value> {
     Ok(if text.is_empty() { Value::Null } else { serde_json::from_str(&text).unwrap_or(Value::String(text)) })
 }
 
-#[test]
-fn an_applied_plugin_is_described_copied_and_replaced() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+pub(super) fn an_applied_plugin_is_described_copied_and_replaced(c: &Cluster) -> Result<()> {
     let door = module(|_| ())?;
 
     // A configuration is replaced as a whole, and is kept if none is given.
-    apply(&c, &door, &["--config", r#"{"old": {"a": 1}, "both": {"a": 1}}"#])?;
+    apply(c, &door, &["--config", r#"{"old": {"a": 1}, "both": {"a": 1}}"#])?;
     let config = json!({ "both": { "b": 1 } });
-    apply(&c, &door, &["--config", &config.to_string()])?;
-    ensure!(spec(&c, "config")? == config, "{}", spec(&c, "config")?);
+    apply(c, &door, &["--config", &config.to_string()])?;
+    ensure!(spec(c, "config")? == config, "{}", spec(c, "config")?);
     c.kubectl(&[
         "patch",
         "plugin",
@@ -54,9 +53,9 @@ fn an_applied_plugin_is_described_copied_and_replaced() -> Result<()> {
         "-p",
         r#"{"spec": {"rollout": {"canary": {"percent": 5}}}}"#,
     ])?;
-    apply(&c, &door, &["--shadow"])?;
-    ensure!(spec(&c, "config")? == config, "{}", spec(&c, "config")?);
-    ensure!(spec(&c, "rollout")? == json!({ "shadow": {}, "paused": true }), "{}", spec(&c, "rollout")?);
+    apply(c, &door, &["--shadow"])?;
+    ensure!(spec(c, "config")? == config, "{}", spec(c, "config")?);
+    ensure!(spec(c, "rollout")? == json!({ "shadow": {}, "paused": true }), "{}", spec(c, "rollout")?);
 
     // The output of `describe` must stay readable in a terminal.
     let described = c.kubectl(&["describe", "plugin", "door"])?;
@@ -86,18 +85,18 @@ fn an_applied_plugin_is_described_copied_and_replaced() -> Result<()> {
     c.apply(&format!(
         "apiVersion: orlop.dev/v1\nkind: Plugin\nmetadata: {{name: door}}\nspec: {{source: {{inline: {module}}}}}\n"
     ))?;
-    c.wait_for(&["plugin", "door"], "{.status.activeDigest}", &digest).with_context(|| c.log_tail())
+    c.wait_for(&["plugin", "door"], "{.status.activeDigest}", &digest).with_context(|| c.log_tail())?;
+    delete_door(c)
 }
 
-#[test]
-fn unknown_names_produce_a_warning() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+pub(super) fn unknown_names_produce_a_warning(c: &Cluster) -> Result<()> {
     let misspelt = module(|manifest| manifest["admission"]["projection"] = json!(["metadata.lables"]))?;
-    let out = apply(&c, &misspelt, &[])?;
+    let out = apply(c, &misspelt, &[])?;
     let wanted =
         "admission.projection[0]: a Pod has no field `metadata.lables`; did you mean `metadata.labels`?";
     ensure!(out.stderr.contains(wanted), "{out:?}");
     let message = c.jsonpath(&["plugin", "door"], "{.status.message}")?;
     ensure!(message.starts_with("active, but") && message.contains(wanted), "{message}");
-    c.wait_for(&["plugin", "door"], "{.status.conditions[?(@.type=='NamesKnown')].status}", "False")
+    c.wait_for(&["plugin", "door"], "{.status.conditions[?(@.type=='NamesKnown')].status}", "False")?;
+    delete_door(c)
 }

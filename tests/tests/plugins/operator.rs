@@ -1,8 +1,7 @@
 //! Tasks of an operator who has a kubeconfig, but no access to the server's files.
 
 use crate::doctor;
-use crate::plugins::admission::quiet;
-use crate::plugins::{huge, profile, unschedulable, write_profile};
+use crate::plugins::{delete_door, huge, profile, unschedulable, write_profile};
 use anyhow::{Result, ensure};
 use orlop_plugin_fixtures::admission;
 use orlop_tests::fixture::Guard;
@@ -48,7 +47,7 @@ fn enters(c: &Cluster, namespace: &str, label: &str) -> Result<bool> {
 
 #[test]
 fn profiles_are_objects() -> Result<()> {
-    let mut c = quiet()?;
+    let mut c = Cluster::dev(&["--nodes=1"])?;
     fs::write(c.dir().join("guard.wasm"), Guard::default().build()?)?;
     c.plugin("enable guard", 2, "does not exist")?;
     c.wait_for(&["plugin", "node-ports"], "{.status.profiles[*]}", "default-scheduler")?;
@@ -86,7 +85,7 @@ fn profiles_are_objects() -> Result<()> {
 
 #[test]
 fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
-    let mut c = quiet()?;
+    let mut c = Cluster::dev(&["--nodes=1"])?;
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::ALLOW))?;
     set(&c, "PluginPolicy", "default", &json!({"userPlugins": false}), "InForce")?;
     set(&c, "PluginPolicy", "default", &json!({"limits": {"memoryBytes": 1}}), "Refused")?;
@@ -117,9 +116,7 @@ fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
     c.plugin("apply door.wasm", 1, "built-in plugins only").map(drop)
 }
 
-#[test]
-fn a_continuous_audit_reports_without_denying_and_ends_with_its_plugin() -> Result<()> {
-    let c = quiet()?;
+pub(super) fn a_continuous_audit_reports_without_denying_and_ends_with_its_plugin(c: &Cluster) -> Result<()> {
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::DENY))?;
     c.plugin("apply --audit-only door.wasm", 0, "is active")?;
     c.kubectl(&["run", "a", "--image=none", "--image-pull-policy=Never"])?;
@@ -131,7 +128,7 @@ fn a_continuous_audit_reports_without_denying_and_ends_with_its_plugin() -> Resu
     c.wait_for(&["policyreport", "orlop-door"], "{.results[0].resources[0].name}", "a")?;
 
     c.plugin("apply --audit door.wasm", 0, "is active")?;
-    ensure!(!enters(&c, "default", "run=b")?);
+    ensure!(!enters(c, "default", "run=b")?);
 
     c.kubectl(&["delete", "plugin", "door"])?;
     eventually("the reports to be deleted", || {
@@ -139,34 +136,34 @@ fn a_continuous_audit_reports_without_denying_and_ends_with_its_plugin() -> Resu
     })
 }
 
-#[test]
-fn selectors_choose_what_is_checked_and_audited() -> Result<()> {
-    let c = quiet()?;
+pub(super) fn selectors_choose_what_is_checked_and_audited(c: &Cluster) -> Result<()> {
+    let own = c.namespace();
     c.apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {checked: strictly}}")?;
-    for (namespace, name) in [("default", "a"), ("shop", "a"), ("shop", "b")] {
+    for (namespace, name) in [(own, "a"), ("shop", "a"), ("shop", "b")] {
         c.kubectl(&["run", name, "--image=none", "--image-pull-policy=Never", "-n", namespace])?;
     }
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::DENY))?;
     c.plugin("audit door.wasm", 1, "3 objects: 3 refused")?;
-    c.plugin("audit door.wasm -n default", 1, "refused  pods default/a")?;
+    c.plugin(&format!("audit door.wasm -n {own}"), 1, &format!("refused  pods {own}/a"))?;
     c.wait_for(&["plugin", "service-account"], "{.status.state}", "Active")?;
     c.plugin("audit service-account", 0, "3 objects: 0 refused")?;
     c.plugin("apply door.wasm", 0, "is active")?;
     patch(
-        &c,
+        c,
         &json!({"namespaceSelector": {"matchLabels": {"checked": "strictly"}}, "objectSelector": {"matchLabels": {"run": "a"}}}),
     )?;
-    ensure!(!enters(&c, "shop", "run=a")? && enters(&c, "shop", "run=b")? && enters(&c, "default", "run=a")?);
+    ensure!(!enters(c, "shop", "run=a")? && enters(c, "shop", "run=b")? && enters(c, own, "run=a")?);
     c.plugin("audit door", 1, "1 objects: 1 refused")?;
-    c.kubectl(&["label", "namespace", "default", "checked=strictly"])?;
-    eventually("the label to count", || Ok((!enters(&c, "default", "run=a")?).then_some(())))?;
-    patch(&c, &json!({"objectSelector": {"matchExpressions": [{"key": "a", "operator": "Near"}]}}))?;
-    c.plugin("status door", 1, "spec.objectSelector").map(drop)
+    c.kubectl(&["label", "namespace", own, "checked=strictly"])?;
+    eventually("the label to count", || Ok((!enters(c, own, "run=a")?).then_some(())))?;
+    patch(c, &json!({"objectSelector": {"matchExpressions": [{"key": "a", "operator": "Near"}]}}))?;
+    c.plugin("status door", 1, "spec.objectSelector")?;
+
+    delete_door(c)?;
+    c.kubectl(&["delete", "namespace", "shop", "--timeout=60s"]).map(drop)
 }
 
-#[test]
-fn a_failing_plugin_reports_a_remedy() -> Result<()> {
-    let c = quiet()?;
+pub(super) fn a_failing_plugin_reports_a_remedy(c: &Cluster) -> Result<()> {
     let mut manifest: Value = serde_json::from_str(&admission::manifest("Door"))?;
     manifest["admission"]["context"] = json!([{"name": "all", "apiVersion": "v1", "resource": "configmaps"}]);
     fs::write(
@@ -178,16 +175,13 @@ fn a_failing_plugin_reports_a_remedy() -> Result<()> {
     c.plugin("grant door", 0, "is active")?;
     c.plugin("status door", 0, "REVISION")?;
     for _ in 0..3 {
-        ensure!(!enters(&c, "default", "odd=yes")?);
+        ensure!(!enters(c, "default", "odd=yes")?);
     }
     c.wait_for(&["plugin", "door"], "{.status.state}", "Suspended")?;
     ensure!(c.plugin("status door", 1, "spec.objectSelector")?.contains("default/p"));
-    patch(
-        &c,
-        &json!({"objectSelector": {"matchExpressions": [{"key": "odd", "operator": "DoesNotExist"}]}}),
-    )?;
-    ensure!(enters(&c, "default", "odd=yes")?);
-    Ok(())
+    patch(c, &json!({"objectSelector": {"matchExpressions": [{"key": "odd", "operator": "DoesNotExist"}]}}))?;
+    ensure!(enters(c, "default", "odd=yes")?);
+    delete_door(c)
 }
 
 #[test]

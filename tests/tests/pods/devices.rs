@@ -1,10 +1,11 @@
 //! Devices reach containers through DRA, CDI and runtimes that wrap runc.
 
 use super::{runs, sh, sleeper, told};
-use anyhow::Result;
-use orlop_tests::{Cluster, DraDriver, Driver, eventually};
+use anyhow::{Context, Result};
+use orlop_tests::{Cluster, DraDriver, eventually};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
 
 const DEVICES: &str = "---
 {apiVersion: resource.k8s.io/v1, kind: DeviceClass, metadata: {name: gpu}, spec: {}}
@@ -65,22 +66,30 @@ fn a_claims_devices_reach_its_containers_and_survive_a_restart() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn a_runtime_that_wraps_runc_gets_the_oci_operations_and_no_unrequested_gpu() -> Result<()> {
-    let dir = tempfile::tempdir()?;
-    let wrapper = dir.path().join("wrapper");
+const HANDLER_FLAG: &str = "--runtime-handler=nvidia=";
+
+/// Writes a runtime that logs its operations and runs runc. Returns the flag that makes it the handler `nvidia`.
+pub(super) fn write_runc_wrapper(directory: &Path) -> Result<String> {
+    let wrapper = directory.join("wrapper");
     let script = "#!/bin/sh\nfor a; do case $a in run|create|start|delete) echo $a >>$0.log; esac; done\nexec runc \"$@\"\n";
     fs::write(&wrapper, script)?;
     fs::set_permissions(&wrapper, fs::Permissions::from_mode(0o755))?;
-    let c = Cluster::on(Driver::Runc, &[&format!("--runtime-handler=nvidia={}", wrapper.display())])?;
+    Ok(format!("{HANDLER_FLAG}{}", wrapper.display()))
+}
+
+pub(super) fn a_runtime_that_wraps_runc_gets_the_oci_operations_and_no_unrequested_gpu(
+    c: &Cluster,
+) -> Result<()> {
+    let wrapper =
+        c.args.iter().find_map(|arg| arg.strip_prefix(HANDLER_FLAG)).context("the node has no wrapper")?;
     c.wait_for(&["runtimeclass", "nvidia"], "{.handler}", "nvidia")?;
     let container = "tty: true, env: [{name: NVIDIA_VISIBLE_DEVICES, value: all}]";
     c.apply(&sleeper("a", "runtimeClassName: nvidia", container, "true"))?;
-    runs(&c, "a")?;
-    assert_eq!(sh(&c, "a", "echo $NVIDIA_VISIBLE_DEVICES")?, "void");
-    told(&c, "gets no GPU, because it requested none")?;
+    runs(c, "a")?;
+    assert_eq!(sh(c, "a", "echo $NVIDIA_VISIBLE_DEVICES")?, "void");
+    told(c, "gets no GPU, because it requested none")?;
     c.kubectl(&["delete", "pod", "a"])?;
-    let log = wrapper.with_extension("log");
+    let log = format!("{wrapper}.log");
     eventually("three operations", || {
         Ok((fs::read_to_string(&log)? == "create\nstart\ndelete\n").then_some(()))
     })

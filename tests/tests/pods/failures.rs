@@ -3,17 +3,13 @@
 use super::pod;
 use crate::doctor;
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Options, eventually};
+use orlop_tests::{Cluster, eventually};
 use std::path::{Path, PathBuf};
 
-orlop_tests::on_both_drivers!(failures_are_told_and_wait);
+pub(super) const FLAGS: [&str; 2] = ["--container-log-max-size=64Ki", "--container-log-max-files=3"];
 
-fn failures_are_told_and_wait(driver: orlop_tests::Driver) -> Result<()> {
-    let c = Cluster::start_with(Options {
-        driver,
-        args: vec!["--container-log-max-size=64Ki".into(), "--container-log-max-files=3".into()],
-        ..Options::default()
-    })?;
+/// This must be the only case in its cluster whose pods request CPU.
+pub(super) fn failures_are_told_and_wait(c: &Cluster) -> Result<()> {
     let image = "image: busybox, imagePullPolicy: Never";
     c.apply(&pod("typo", &format!("containers: [{{name: c, {image}, command: [/bin/slep]}}]")))?;
     c.apply(&pod(
@@ -37,18 +33,18 @@ containers: [{{name: c, {image}, command: [echo, main]}}]"
     let shown = c.kubectl(&["get", "pod", "never"])?;
     ensure!(shown.contains("0/1") && shown.contains("Init:Error"), "{shown}");
 
-    a_full_node_has_room_again(&c, image)?;
+    a_full_node_has_room_again(c, image)?;
 
     let waiting = "{.status.containerStatuses[0].state.waiting.reason}";
     c.wait_for(&["pod", "typo"], waiting, "CrashLoopBackOff")?;
     let last = "{.status.containerStatuses[0].lastState.terminated.reason}";
     c.wait_for(&["pod", "typo"], last, "StartError")?;
-    doctor::reports(|args| c.try_orlop(args), "pod-crashing", "default/typo")?;
+    doctor::reports(|args| c.try_orlop(args), "pod-crashing", &format!("{}/typo", c.namespace()))?;
     let events = ["get", "events", "--field-selector=involvedObject.name=typo,reason=Failed", "-o", "name"];
     let told = c.kubectl(&events)?;
     ensure!(told.lines().count() == 1, "the same failure is one event: {told}");
 
-    a_log_is_whole_though_rotated(&c)
+    a_log_is_whole_though_rotated(c)
 }
 
 /// A pod that was deleted from the API is still stopped when the next pod arrives.
@@ -83,7 +79,9 @@ fn a_log_is_whole_though_rotated(c: &Cluster) -> Result<()> {
         .stdout(std::fs::File::create(&output)?)
         .spawn()?;
     let mut checked = || -> Result<()> {
-        eventually("the log to be rotated", || Ok(rotated(&c.dir().join("data"))?.pop()))?;
+        let uid = c.jsonpath(&["pod", "talker"], "{.metadata.uid}")?;
+        let logs = c.dir().join(format!("data/node/logs/{}_talker_{uid}", c.namespace()));
+        eventually("the log to be rotated", || Ok(rotated(&logs)?.pop()))?;
         super::orlop_exec(c, "talker", &["touch", "/tmp/go"])?;
         let whole: String = (1..=6000).map(|i| format!("{i}\n")).chain(["end".to_owned()]).collect();
         eventually("all of it", || Ok((c.kubectl(&["logs", "talker"])? == whole).then_some(())))?;
@@ -109,7 +107,7 @@ fn a_log_is_whole_though_rotated(c: &Cluster) -> Result<()> {
 /// The rotated log files below a directory.
 fn rotated(directory: &Path) -> Result<Vec<PathBuf>> {
     let mut found = Vec::new();
-    let mut open = vec![directory.join("node/logs")];
+    let mut open = vec![directory.to_owned()];
     while let Some(directory) = open.pop() {
         for entry in std::fs::read_dir(&directory).with_context(|| directory.display().to_string())? {
             let path = entry?.path();
@@ -123,13 +121,14 @@ fn rotated(directory: &Path) -> Result<Vec<PathBuf>> {
     Ok(found)
 }
 
-#[test]
-fn a_pod_without_its_nfs_server_reports_it_and_can_be_deleted() -> Result<()> {
-    let c = Cluster::start()?;
+pub(super) fn a_pod_without_its_nfs_server_reports_it_and_can_be_deleted(c: &Cluster) -> Result<()> {
     let volume = "volumes: [{name: v, nfs: {server: 127.0.0.1, path: /data}}]";
     c.apply(&super::sleeper("p", volume, "volumeMounts: [{name: v, mountPath: /v}]", "true"))?;
     doctor::reports(|args| c.try_orlop(args), "pod-volume", "cannot mount 127.0.0.1:/data")?;
+
+    let directory = c.dir().join("data/node/pods").join(c.jsonpath(&["pod", "p"], "{.metadata.uid}")?);
+    ensure!(directory.exists(), "{} is missing", directory.display());
     c.kubectl(&["delete", "pod", "p", "--timeout=60s"])?;
-    assert_eq!(std::fs::read_dir(c.dir().join("data/node/pods"))?.count(), 0);
+    ensure!(!directory.exists(), "{} was not removed", directory.display());
     Ok(())
 }

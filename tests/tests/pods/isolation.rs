@@ -2,7 +2,6 @@
 
 use crate::pods::pod;
 use anyhow::{Result, ensure};
-use orlop_tests::cluster::Options;
 use orlop_tests::{Cluster, eventually};
 use std::path::{Path, PathBuf};
 
@@ -33,19 +32,16 @@ fn cgroups_of(uid: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-orlop_tests::on_both_drivers!(pods_are_kept_apart);
+pub(super) const FLAGS: [&str; 2] =
+    ["--allowed-unsafe-sysctls=net.core.*,kernel.msgmax", "--pod-max-pids=300"];
 
-fn pods_are_kept_apart(driver: orlop_tests::Driver) -> Result<()> {
-    let args =
-        vec!["--allowed-unsafe-sysctls=net.core.*,kernel.msgmax".to_owned(), "--pod-max-pids=300".to_owned()];
-    let mut c = Cluster::start_with(Options { driver, args, ..Options::default() })?;
-    what_cannot_be_given_is_refused(&c)?;
-    kernel_settings(&c)?;
-    files_have_owners(&c)?;
-    memory_is_bounded(&c)?;
-    processes_are_bounded(&c)?;
-    what_runs_is_changed(&c)?;
-    nothing_stays(&mut c)
+pub(super) fn pods_are_kept_apart(c: &Cluster) -> Result<()> {
+    what_cannot_be_given_is_refused(c)?;
+    kernel_settings(c)?;
+    files_have_owners(c)?;
+    memory_is_bounded(c)?;
+    processes_are_bounded(c)?;
+    what_runs_is_changed(c)
 }
 
 fn processes_are_bounded(c: &Cluster) -> Result<()> {
@@ -89,7 +85,11 @@ fn what_cannot_be_given_is_refused(c: &Cluster) -> Result<()> {
     }
     let manifest = pod("own", &format!("{}\n{containers}", sysctl("vm.swappiness")));
     std::fs::write(c.dir().join("manifests/own.yaml"), manifest)?;
-    c.wait_for(&["pod", "own-node-1"], "{.status.phase} {.status.reason}", "Failed SysctlForbidden")?;
+    c.wait_for(
+        &["-n", "default", "pod", "own-node-1"],
+        "{.status.phase} {.status.reason}",
+        "Failed SysctlForbidden",
+    )?;
     std::fs::remove_file(c.dir().join("manifests/own.yaml"))?;
     c.kubectl(&["delete", "pod", "--all", "--timeout=60s"])?;
     Ok(())
@@ -170,7 +170,8 @@ fn what_runs_is_changed(c: &Cluster) -> Result<()> {
     c.kubectl(&["delete", "pod", "changed"]).map(drop)
 }
 
-fn nothing_stays(c: &mut Cluster) -> Result<()> {
+/// Ends the cluster with `orlop reset`.
+pub(super) fn nothing_stays(c: &mut Cluster) -> Result<()> {
     let run = |name: &str, command: &str| -> Result<String> {
         c.apply(&pod(name, &format!("containers: [{{name: c, {IMAGE}, command: [{command}]}}]")))?;
         let uid = c.jsonpath(&["pod", name], "{.metadata.uid}")?;

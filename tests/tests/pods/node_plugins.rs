@@ -131,22 +131,22 @@ fn a_volume_stays_staged_until_its_last_pod_is_gone() -> Result<()> {
     Ok(())
 }
 
-#[test]
-fn fs_group_does_not_change_a_csi_volume_that_is_in_use() -> Result<()> {
-    let c = Cluster::start()?;
-    c.apply(&STORAGE.replace("podInfoOnMount: true", "podInfoOnMount: true, fsGroupPolicy: File"))?;
-    let _driver = plugin(&c, ["CSIPlugin", "disk.test", "", "1.0.0"])?;
+/// This must be the only case in its cluster that has PersistentVolumes.
+pub(super) fn fs_group_does_not_change_a_csi_volume_that_is_in_use(c: &Cluster) -> Result<()> {
+    let storage = STORAGE.replace("namespace: default", &format!("namespace: {}", c.namespace()));
+    c.apply(&storage.replace("podInfoOnMount: true", "podInfoOnMount: true, fsGroupPolicy: File"))?;
+    let _driver = plugin(c, ["CSIPlugin", "disk.test", "", "1.0.0"])?;
     let group_after_start = |name: &str, group: u32| {
         let volumes = "volumes: [{name: v, persistentVolumeClaim: {claimName: data}}]";
         let spec = format!("securityContext: {{fsGroup: {group}}}\n{volumes}");
         c.apply(&sleeper(name, &spec, "volumeMounts: [{name: v, mountPath: /v}]", "true"))?;
-        runs(&c, name)?;
+        runs(c, name)?;
         anyhow::Ok(fs::metadata(c.dir().join("disk/db"))?.gid())
     };
 
     assert_eq!(group_after_start("db", 999)?, 999);
     assert_eq!(group_after_start("backup", 2000)?, 999);
-    told(&c, "keeps group 999")?;
+    told(c, "keeps group 999")?;
 
     c.kubectl(&["delete", "pod", "db", "backup", "--force"])?;
     assert_eq!(group_after_start("db", 3000)?, 3000);

@@ -3,7 +3,7 @@
 use super::{READY, of_node, runs, sh, sleeper, told};
 use crate::doctor;
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, Driver, capture, eventually, on_both_drivers};
+use orlop_tests::{Cluster, Driver, capture, eventually};
 use serde_json::json;
 use std::os::unix::fs::MetadataExt;
 
@@ -88,10 +88,7 @@ fn cni_plugins_connect_the_pods_of_the_embedded_runtime() -> Result<()> {
     Ok(())
 }
 
-on_both_drivers!(classes_choose_handlers_and_usage_is_told);
-
-fn classes_choose_handlers_and_usage_is_told(driver: Driver) -> Result<()> {
-    let c = Cluster::on(driver, &[])?;
+pub(super) fn classes_choose_handlers_and_usage_is_told(c: &Cluster) -> Result<()> {
     for name in ["runc", "other"] {
         c.apply(&format!("---\n{{apiVersion: node.k8s.io/v1, kind: RuntimeClass, metadata: {{name: {name}}}, handler: {name}}}"))?;
         c.apply(&sleeper(
@@ -101,9 +98,9 @@ fn classes_choose_handlers_and_usage_is_told(driver: Driver) -> Result<()> {
             "echo hello",
         ))?;
     }
-    runs(&c, "runc")?;
-    told(&c, "no runtime for \"other\" is configured")?;
-    let metrics = of_node(&c, "metrics/cadvisor")?;
+    runs(c, "runc")?;
+    told(c, "no runtime for \"other\" is configured")?;
+    let metrics = of_node(c, "metrics/cadvisor")?;
     let figure = |name: &str| {
         let line = metrics.lines().find(|line| {
             line.starts_with(name) && line.contains("pod=\"runc\"") && !line.contains("image=\"\"")
@@ -122,16 +119,18 @@ fn classes_choose_handlers_and_usage_is_told(driver: Driver) -> Result<()> {
             && figure("container_memory_usage_bytes") > Some(0.0),
         "{metrics}"
     );
-    let summary: serde_json::Value = serde_json::from_str(&of_node(&c, "stats/summary")?)?;
+    let summary: serde_json::Value = serde_json::from_str(&of_node(c, "stats/summary")?)?;
+    let mut pods = summary["pods"].as_array().into_iter().flatten();
+    let pod = pods.find(|pod| pod["podRef"]["name"] == "runc").with_context(|| summary.to_string())?;
     ensure!(
-        summary["pods"][0]["ephemeral-storage"]["inodesUsed"].as_u64() > Some(0)
-            && summary["pods"][0]["containers"][0]["startTime"].is_string()
-            && summary["pods"][0]["network"]["rxBytes"].is_u64()
+        pod["ephemeral-storage"]["inodesUsed"].as_u64() > Some(0)
+            && pod["containers"][0]["startTime"].is_string()
+            && pod["network"]["rxBytes"].is_u64()
             && summary["node"]["network"]["interfaces"][0].is_object()
             && summary["node"]["fs"]["capacityBytes"].as_u64() > Some(0),
         "{summary}"
     );
-    files_are_where_the_kubelet_has_them(&c)
+    files_are_where_the_kubelet_has_them(c)
 }
 
 /// This includes mounts that a container creates in an `emptyDir`.
@@ -142,12 +141,14 @@ fn files_are_where_the_kubelet_has_them(c: &Cluster) -> Result<()> {
     runs(c, "files")?;
     let uid = c.jsonpath(&["pod", "files"], "{.metadata.uid}")?;
     let id = c.jsonpath(&["pod", "files"], "{.status.containerStatuses[0].containerID}")?;
-    let link = format!("/var/log/containers/files_default_main-{}.log", id.rsplit('/').next().context("ID")?);
+    let namespace = c.namespace();
+    let link =
+        format!("/var/log/containers/files_{namespace}_main-{}.log", id.rsplit('/').next().context("ID")?);
     eventually("the log", || {
         Ok(std::fs::read_to_string(&link)?.contains(" stdout F mounted\n").then_some(()))
     })?;
     let log = std::fs::read_link(&link)?;
-    ensure!(log.as_os_str() == &*format!("/var/log/pods/default_files_{uid}/main/0.log"), "{log:?}");
+    ensure!(log.as_os_str() == &*format!("/var/log/pods/{namespace}_files_{uid}/main/0.log"), "{log:?}");
     let pod = c.dir().join("data/node/kubelet/pods").join(uid);
     ensure!(pod.join("volumes/kubernetes.io~empty-dir/v/m/f").exists());
     c.kubectl(&["delete", "pod", "files", "--timeout=60s"])?;

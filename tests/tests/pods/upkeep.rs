@@ -2,6 +2,8 @@
 
 use crate::pods::pod;
 use anyhow::{Result, ensure};
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD;
 use orlop_tests::{Cluster, capture, eventually};
 
 const TOKEN: &str = "apiVersion: v1
@@ -32,9 +34,7 @@ fn is_gone(c: &Cluster, args: &[&str]) -> Result<()> {
     })
 }
 
-#[test]
-fn a_secret_has_a_token_while_its_service_account_exists() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+pub(crate) fn a_secret_has_a_token_while_its_service_account_exists(c: &Cluster) -> Result<()> {
     c.kubectl(&["create", "serviceaccount", "bot"])?;
     c.apply(TOKEN)?;
     let secret = ["secret", "bot-token"];
@@ -48,13 +48,14 @@ fn a_secret_has_a_token_while_its_service_account_exists() -> Result<()> {
         ])?;
         Ok((!text.is_empty()).then_some(text))
     })?;
-    c.wait_for(&secret, "{.data.namespace}", "ZGVmYXVsdA==")?;
+    c.wait_for(&secret, "{.data.namespace}", &STANDARD.encode(c.namespace()))?;
     ensure!(c.jsonpath(&secret, "{.data.ca\\.crt}")?.starts_with("LS0tLS1CRUdJTiBDRVJUSUZJQ0FURS0tLS0t"));
     let url = format!("{}/api/v1/namespaces/default/pods", c.server_url());
     let bearer = format!("Authorization: Bearer {token}");
     let ask = || capture(c.command("curl").args(["-sk", "--max-time", "10", "-H", &bearer, &url]));
     let said = ask()?.stdout;
-    ensure!(said.contains("User \\\"system:serviceaccount:default:bot\\\" cannot list resource"), "{said}");
+    let user = format!("system:serviceaccount:{}:bot", c.namespace());
+    ensure!(said.contains(&format!("User \\\"{user}\\\" cannot list resource")), "{said}");
 
     // A token that appears to have been generated long ago, and is unused.
     c.apply(&TOKEN.replace("bot-token", "old-token"))?;
@@ -75,12 +76,11 @@ fn a_secret_has_a_token_while_its_service_account_exists() -> Result<()> {
 
     c.kubectl(&["delete", "serviceaccount", "bot"])?;
     ensure!(ask()?.stdout.contains("Unauthorized"));
-    is_gone(&c, &secret)
+    is_gone(c, &secret)
 }
 
-#[test]
-fn deletion_of_objects_in_use_is_deferred() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+/// No Service can be created after this case.
+pub(crate) fn deletion_of_objects_in_use_is_deferred(c: &Cluster) -> Result<()> {
     c.wait_for(&["node", "node-0"], "{.metadata.annotations.node\\.alpha\\.kubernetes\\.io/ttl}", "0")?;
     let file = c.dir().join("claim.yaml");
     std::fs::write(&file, CLAIM)?;
@@ -117,16 +117,14 @@ volumes: [{name: disk, persistentVolumeClaim: {claimName: disk}}]",
         c.kubectl(&["delete", "servicecidr", name, "--wait=false"])?;
     }
     c.wait_for(&["servicecidr", "kubernetes"], "{.status.conditions[0].reason}", "Terminating")?;
-    is_gone(&c, &["servicecidr", "more"])?;
+    is_gone(c, &["servicecidr", "more"])?;
 
     ensure!(!c.jsonpath(&claim, "{.metadata.deletionTimestamp}")?.is_empty(), "a pod has the claim");
     c.kubectl(&["delete", "pod", "user", "--grace-period=0", "--force"])?;
-    is_gone(&c, &claim)
+    is_gone(c, &claim)
 }
 
-#[test]
-fn a_taint_that_is_removed_in_time_evicts_no_pod() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+pub(crate) fn a_taint_that_is_removed_in_time_evicts_no_pod(c: &Cluster) -> Result<()> {
     let run = |name: &str, tolerations: &str| {
         let spec = format!(
             "containers: [{{name: c, image: busybox, imagePullPolicy: Never, command: [sleep, '3600']}}]\ntolerations: {tolerations}"
@@ -144,7 +142,7 @@ fn a_taint_that_is_removed_in_time_evicts_no_pod() -> Result<()> {
     taint("one=x:NoExecute")?;
     taint("one=x:NoExecute-")?;
     taint("two=x:NoExecute")?;
-    is_gone(&c, &["pod", "goes"])?;
+    is_gone(c, &["pod", "goes"])?;
     ensure!(c.jsonpath(&["pod", "stays"], "{.metadata.deletionTimestamp}{.status.phase}")? == "Running");
-    Ok(())
+    taint("two=x:NoExecute-").map(drop)
 }

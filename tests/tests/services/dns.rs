@@ -17,7 +17,7 @@ spec: {clusterIP: None, selector: {app: db}, publishNotReadyAddresses: true, por
 apiVersion: v1
 kind: Service
 metadata: {name: alias}
-spec: {type: ExternalName, externalName: web.default.svc.cluster.local}
+spec: {type: ExternalName, externalName: web.NAMESPACE.svc.cluster.local}
 ---
 apiVersion: v1
 kind: Pod
@@ -79,28 +79,29 @@ fn outside(at: Ipv4Addr) -> Result<SocketAddr> {
     Ok(address)
 }
 
-#[test]
-fn pods_resolve_services_pods_and_external_names() -> Result<()> {
-    let c = Cluster::start()?;
-    c.apply(SHOP)?;
+/// This must be the only case in its cluster that uses DNS.
+pub(crate) fn pods_resolve_services_pods_and_external_names(c: &Cluster) -> Result<()> {
+    let namespace = c.namespace();
+    let name = |prefix: &str| format!("{prefix}.{namespace}.svc.cluster.local");
+    c.apply(&SHOP.replace("NAMESPACE", namespace))?;
     c.wait_for(&["pod", "db-0"], "{.status.phase}", "Running")?;
     let resolver = c.kubectl(&["exec", "db-0", "--", "cat", "/etc/resolv.conf"])?;
-    let searches = "search default.svc.cluster.local svc.cluster.local cluster.local";
-    ensure!(resolver.starts_with(searches) && resolver.contains("\nnameserver 10.96.0.10\n"), "{resolver}");
+    let searches = format!("search {namespace}.svc.cluster.local svc.cluster.local cluster.local");
+    ensure!(resolver.starts_with(&searches) && resolver.contains("\nnameserver 10.96.0.10\n"), "{resolver}");
 
     let (web, pod) = (
         c.jsonpath(&["service", "web"], "{.spec.clusterIP}")?,
         c.jsonpath(&["pod", "db-0"], "{.status.podIP}")?,
     );
-    finds(&c, "web", &web)?;
-    finds(&c, "web.default.svc.cluster.local", &web)?;
-    finds(&c, "alias.default.svc.cluster.local", &web)?;
+    finds(c, "web", &web)?;
+    finds(c, &name("web"), &web)?;
+    finds(c, &name("alias"), &web)?;
     // The pod is not ready, but its address is published anyway.
-    finds(&c, "db-0.db.default.svc.cluster.local", &pod)?;
-    finds(&c, &format!("{}.default.pod.cluster.local", pod.replace('.', "-")), &pod)?;
-    finds(&c, &format!("-type=ptr {}.in-addr.arpa", backwards(&pod)), "db-0.db.default.svc.cluster.local")?;
-    let port = "0 100 80 web.default.svc.cluster.local";
-    finds(&c, "-type=srv _http._tcp.web.default.svc.cluster.local", port)?;
+    finds(c, &name("db-0.db"), &pod)?;
+    finds(c, &format!("{}.{namespace}.pod.cluster.local", pod.replace('.', "-")), &pod)?;
+    finds(c, &format!("-type=ptr {}.in-addr.arpa", backwards(&pod)), &name("db-0.db"))?;
+    let record = format!("0 100 80 {}", name("web"));
+    finds(c, &format!("-type=srv {}", name("_http._tcp.web")), &record)?;
 
     // Other names are forwarded as the ConfigMap specifies.
     let outside = outside(c.netns().gateway())?;
@@ -108,7 +109,7 @@ fn pods_resolve_services_pods_and_external_names() -> Result<()> {
         "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: kube-dns, namespace: kube-system}}\n\
          data: {{stubDomains: '{{\"example.org\": [\"{outside}\"]}}'}}\n"
     ))?;
-    finds(&c, "www.example.org", "192.0.2.80")?;
+    finds(c, "www.example.org", "192.0.2.80")?;
 
     // A Service can change to ExternalName and back.
     let become_one =
@@ -116,16 +117,16 @@ fn pods_resolve_services_pods_and_external_names() -> Result<()> {
     become_one(r#"{"type":"ClusterIP","externalName":"","ports":[{"port":80}]}"#)?;
     let own = c.jsonpath(&["service", "alias"], "{.spec.clusterIP}")?;
     ensure!(own.starts_with("10.96."), "{own}");
-    finds(&c, "alias.default.svc.cluster.local", &own)?;
+    finds(c, &name("alias"), &own)?;
     become_one(r#"{"type":"ExternalName","externalName":"www.example.org"}"#)?;
-    finds(&c, "alias.default.svc.cluster.local", "192.0.2.80")?;
+    finds(c, &name("alias"), "192.0.2.80")?;
 
     // With a selector, the Service sends queries to the user's own DNS server. Here there is none.
     let selector = r#"{"spec":{"selector":{"k8s-app":"kube-dns"}}}"#;
     c.kubectl(&["-n", "kube-system", "patch", "service", "kube-dns", "-p", selector])?;
-    finds(&c, "web.default.svc.cluster.local", "")?;
+    finds(c, &name("web"), "")?;
     c.kubectl(&["-n", "kube-system", "delete", "service", "kube-dns"])?;
-    finds(&c, "web.default.svc.cluster.local", &web)
+    finds(c, &name("web"), &web)
 }
 
 fn backwards(address: &str) -> String {

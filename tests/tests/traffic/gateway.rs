@@ -2,11 +2,12 @@
 
 use crate::traffic::{Site, certificate};
 use anyhow::{Result, ensure};
+use orlop_tests::Cluster;
 use serde_json::{Value, json};
 
 const GROUP: &str = "gateway.networking.k8s.io";
 
-fn install(s: &Site) -> Result<()> {
+fn install(s: &Site<'_>) -> Result<()> {
     for (kind, plural) in [
         ("GatewayClass", "gatewayclasses"),
         ("Gateway", "gateways"),
@@ -25,9 +26,9 @@ fn install(s: &Site) -> Result<()> {
     s.c.kubectl(&["wait", "crd", "--all", "--for=condition=Established"]).map(drop)
 }
 
-#[test]
-fn routes_match_filter_and_report_errors() -> Result<()> {
-    let s = Site::start()?;
+pub(super) fn routes_match_filter_and_report_errors(c: &Cluster) -> Result<()> {
+    let s = Site::start(c)?;
+    let namespace = c.namespace();
     install(&s)?;
     let apply = |kind, namespace, spec: Value| {
         s.apply(&format!("{GROUP}/v1 {kind}"), &json!({"name": "it", "namespace": namespace}), &spec)
@@ -39,8 +40,8 @@ fn routes_match_filter_and_report_errors() -> Result<()> {
         {"name": "plain", "port": 8080, "protocol": "HTTP", "hostname": "*.test", "allowedRoutes": {"namespaces": {"from": "All"}}},
         {"name": "safe", "port": 443, "protocol": "HTTPS", "tls": {"certificateRefs": [{"name": "a"}]}},
     ]);
-    apply("Gateway", "default", json!({"gatewayClassName": "it", "listeners": listeners}))?;
-    let to = |name, weight| json!({"name": name, "namespace": "default", "port": 80, "weight": weight});
+    apply("Gateway", namespace, json!({"gatewayClassName": "it", "listeners": listeners}))?;
+    let to = |name, weight| json!({"name": name, "namespace": namespace, "port": 80, "weight": weight});
     let filters = json!([
         {"type": "URLRewrite", "urlRewrite": {"path": {"replacePrefixMatch": "/"}}},
         {"type": "RequestHeaderModifier", "requestHeaderModifier": {"set": [{"name": "tier", "value": "set"}]}},
@@ -53,7 +54,7 @@ fn routes_match_filter_and_report_errors() -> Result<()> {
     ]);
     apply(
         "HTTPRoute",
-        "default",
+        namespace,
         json!({"parentRefs": [{"name": "it"}], "hostnames": ["a.test"], "rules": rules}),
     )?;
     ensure!(
@@ -66,22 +67,22 @@ fn routes_match_filter_and_report_errors() -> Result<()> {
     s.curl("a.test:8080/silent", " 504 ")?;
 
     let parents = ["plain", "safe", "none"]
-        .map(|section| json!({"name": "it", "namespace": "default", "sectionName": section}));
+        .map(|section| json!({"name": "it", "namespace": namespace, "sectionName": section}));
     apply(
         "HTTPRoute",
         "kube-public",
         json!({"parentRefs": parents, "rules": [{"backendRefs": [to("one", 1)]}]}),
     )?;
     let route = ["httproute", "it", "-n", "kube-public"];
-    s.c.wait_for(
+    c.wait_for(
         &route,
         "{.status.parents[*].conditions[0].reason}",
         "Accepted NotAllowedByListeners NoMatchingParent",
     )?;
-    s.c.wait_for(&route, "{.status.parents[0].conditions[1].reason}", "RefNotPermitted")?;
+    c.wait_for(&route, "{.status.parents[0].conditions[1].reason}", "RefNotPermitted")?;
     s.curl("x.y.test:8080", " 500 ")?;
     let from = json!([{"group": GROUP, "kind": "HTTPRoute", "namespace": "kube-public"}]);
-    apply("ReferenceGrant", "default", json!({"from": from, "to": [{"kind": "Service"}]}))?;
+    apply("ReferenceGrant", namespace, json!({"from": from, "to": [{"kind": "Service"}]}))?;
     s.curl("x.y.test:8080", "9001")?;
-    s.c.wait_for(&["gateway", "it"], "{.status.conditions[*].status} {..attachedRoutes}", "True True 2 1")
+    c.wait_for(&["gateway", "it"], "{.status.conditions[*].status} {..attachedRoutes}", "True True 2 1")
 }

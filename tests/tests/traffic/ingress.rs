@@ -2,6 +2,7 @@
 
 use crate::traffic::{Site, certificate};
 use anyhow::{Result, ensure};
+use orlop_tests::Cluster;
 use serde_json::{Value, json};
 
 const INGRESS: &str = "networking.k8s.io/v1 Ingress";
@@ -14,9 +15,10 @@ fn rule(host: &str, path: &str, service: &str) -> Value {
     json!({"host": host, "http": {"paths": [{"path": path, "pathType": "Prefix", "backend": to(service)}]}})
 }
 
-#[test]
-fn requests_of_all_kinds_pass() -> Result<()> {
-    let s = Site::start()?;
+/// The node serves no Ingress after this case.
+pub(super) fn requests_of_all_kinds_pass(c: &Cluster) -> Result<()> {
+    let s = Site::start(c)?;
+    let namespace = c.namespace();
     s.curl("a.test", "Failed to connect")?;
     let rules = [
         rule("a.test", "/", "one"),
@@ -41,7 +43,7 @@ fn requests_of_all_kinds_pass() -> Result<()> {
     ] {
         s.curl(line, status)?;
     }
-    s.c.wait_for(&["ingress", "a"], "{..ip}", &s.c.netns().address().to_string())?;
+    c.wait_for(&["ingress", "a"], "{..ip}", &c.netns().address().to_string())?;
 
     // An upload that takes longer than the timeout is not interrupted.
     s.curl(
@@ -62,7 +64,7 @@ fn requests_of_all_kinds_pass() -> Result<()> {
         s.curl("-d x 'a.test/[1-20]'", "/20")?.matches("200 OK").count() == 20,
         "a dead endpoint is passed over"
     );
-    s.c.kubectl(&["delete", "endpointslice", "p9002"])?;
+    c.kubectl(&["delete", "endpointslice", "p9002"])?;
     s.curl("a.test/two", " 503 ")?;
     s.apply(
         INGRESS,
@@ -70,14 +72,17 @@ fn requests_of_all_kinds_pass() -> Result<()> {
         &json!({"defaultBackend": to("one"), "rules": [rule("a.test", "/two", "one")]}),
     )?;
     s.curl("c.test", "9001")?;
-    s.shell("kubectl describe ingress b", "a.test/two is served by the older Ingress default/a")?;
-    s.shell("kubectl describe ingress a", "default/none does not exist")?;
+    s.shell(
+        "kubectl describe ingress b",
+        &format!("a.test/two is served by the older Ingress {namespace}/a"),
+    )?;
+    s.shell("kubectl describe ingress a", &format!("{namespace}/none does not exist"))?;
     s.shell(
         "kubectl get --raw /api/v1/nodes/node-1/proxy/metrics",
-        r#"route="Ingress default/a",code="1xx"} 1"#,
+        &format!(r#"route="Ingress {namespace}/a",code="1xx"}} 1"#),
     )?;
 
-    s.c.kubectl(&[
+    c.kubectl(&[
         "annotate",
         "ingressclass",
         "orlop",
@@ -86,13 +91,13 @@ fn requests_of_all_kinds_pass() -> Result<()> {
     ])?;
     s.shell(r"exec 3<>/dev/tcp/127.0.0.1/80; printf 'PROXY TCP4 192.0.2.7 192.0.2.1 5 80\r\nGET /x?secret HTTP/1.0\r\n\r\n' >&3; cat <&3", "192.0.2.7")?;
     ensure!(!s.shell("grep access orlop.log", "192.0.2.7")?.contains("secret"));
-    s.c.kubectl(&["annotate", "ingressclass", "orlop", "orlop.dev/node-selector=edge"])?;
+    c.kubectl(&["annotate", "ingressclass", "orlop", "orlop.dev/node-selector=edge"])?;
     s.curl("a.test", "Failed to connect").map(drop)
 }
 
-#[test]
-fn certificates_are_chosen_by_name_and_renewed() -> Result<()> {
-    let s = Site::start()?;
+pub(super) fn certificates_are_chosen_by_name_and_renewed(c: &Cluster) -> Result<()> {
+    let s = Site::start(c)?;
+    let namespace = c.namespace();
     for (file, host) in [("a", "a.test"), ("b", "*.b.test"), ("new", "a.test")] {
         s.shell(&certificate(file, host), "made")?;
     }
@@ -103,7 +108,7 @@ fn certificates_are_chosen_by_name_and_renewed() -> Result<()> {
         &metadata,
         &json!({"tls": tls, "rules": [rule("a.test", "/", "one"), rule("*.b.test", "/", "two")]}),
     )?;
-    s.shell("kubectl describe ingress a", "Secret default/a does not exist")?;
+    s.shell("kubectl describe ingress a", &format!("Secret {namespace}/a does not exist"))?;
     s.secret("a", "a", "a")?;
     s.secret("b", "b", "b")?;
     let said = s.curl("--cacert a.crt -L a.test/x", r#""x-forwarded-proto":"https""#)?;
@@ -117,7 +122,7 @@ fn certificates_are_chosen_by_name_and_renewed() -> Result<()> {
 
     let may = "kubectl auth can-i watch secret/a --as system:node:other --as-group system:nodes";
     s.shell(may, "yes")?;
-    s.c.kubectl(&["patch", "ingress", "a", "-p", r#"{"spec": {"ingressClassName": "other"}}"#])?;
+    c.kubectl(&["patch", "ingress", "a", "-p", r#"{"spec": {"ingressClassName": "other"}}"#])?;
     s.shell(may, "no")?;
-    s.c.wait_for(&["ingress", "a"], "{.status.loadBalancer}", "{}")
+    c.wait_for(&["ingress", "a"], "{.status.loadBalancer}", "{}")
 }

@@ -11,9 +11,7 @@ fn environment(c: &Cluster, pod: &[&str]) -> Result<String> {
     c.jsonpath(pod, "{.spec.containers[0].env[*].name}")
 }
 
-#[test]
-fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
-    let c = Cluster::dev(&["--nodes=1"])?;
+pub(super) fn a_daemonset_rolls_is_undone_and_outlives_a_drain(c: &Cluster) -> Result<()> {
     c.apply(&format!(
         "apiVersion: apps/v1\nkind: DaemonSet\nmetadata: {{name: log}}\nspec:\n  selector: {{matchLabels: {{app: log}}}}\n  \
          template:\n    metadata: {{labels: {{app: log}}}}\n    spec: {{{POD}}}\n"
@@ -35,10 +33,10 @@ fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
     let out = c.kubectl(&["rollout", "undo", "daemonset/log"])?;
     ensure!(out.contains("daemonset.apps/log rolled back"), "{out}");
     rolled_out()?;
-    ensure!(environment(&c, &["daemonset", "log"])?.is_empty(), "the template is the new one");
+    ensure!(environment(c, &["daemonset", "log"])?.is_empty(), "the template is the new one");
     let env = c.jsonpath(&pods, "{.items[*].spec.containers[0].env[*].name}")?;
     ensure!(env.is_empty(), "{env}");
-    is_described(&c, "daemonset/log", &["SuccessfulCreate", "SuccessfulDelete"])?;
+    is_described(c, "daemonset/log", &["SuccessfulCreate", "SuccessfulDelete"])?;
 
     let out = c.try_kubectl(&["drain", "node-0", "--timeout=30s"])?;
     ensure!(!out.success && out.stderr.contains("cannot delete DaemonSet-managed Pods"), "{out:?}");
@@ -49,6 +47,7 @@ fn a_daemonset_rolls_is_undone_and_outlives_a_drain() -> Result<()> {
     c.kubectl(&["delete", "pods", "-l", "app=log", "--timeout=30s"])?;
     c.wait_for(&pods, "{.items[*].spec.nodeName}", "node-0")?;
     rolled_out()?;
+    c.kubectl(&["uncordon", "node-0"])?;
 
     c.kubectl(&["delete", "daemonset", "log", "--timeout=30s"])?;
     eventually("pods and revisions to go", || {
