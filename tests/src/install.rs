@@ -50,7 +50,7 @@ pub fn conda(name: &str, packages: &[&str]) -> Result<PathBuf> {
     Ok(directory.join("env"))
 }
 
-/// Installs those Debian `packages` that this machine lacks, without starting their services.
+/// Installs those Debian `packages` that this machine lacks, without starting or enabling their services.
 ///
 /// # Errors
 /// `apt-get` is missing or fails.
@@ -61,13 +61,7 @@ pub fn apt(packages: &[&str]) -> Result<()> {
     if status.success && status.stdout.lines().all(|line| line == "install ok installed") {
         return Ok(());
     }
-    let apt_get = || {
-        let mut command = Command::new("apt-get");
-        command.env("DEBIAN_FRONTEND", "noninteractive").env("RUNLEVEL", "1");
-        command
-    };
-    succeed(apt_get().arg("update"))?;
-    succeed(apt_get().args(["install", "--yes", "--no-install-recommends"]).args(packages))?;
+    succeed(Command::new(repository().join("host/xtask/apt/install")).args(packages))?;
     Ok(())
 }
 

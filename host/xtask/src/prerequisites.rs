@@ -4,7 +4,7 @@
 
 use crate::shell::{output, root, run, step, which};
 use crate::tools;
-use anyhow::{Result, bail, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use orlop_preflight::{WASM, has_wasm_target};
 use std::fs;
 use std::process::Command;
@@ -14,6 +14,9 @@ struct Need<'a> {
     program: &'a str,
     package: &'a str,
 }
+
+/// The script that installs packages without starting or enabling their services.
+const APT_INSTALL: &str = "host/xtask/apt/install";
 
 /// The example image has no libraries.
 const STATIC_BUSYBOX: &str = "busybox (statically linked)";
@@ -134,13 +137,12 @@ fn install(lists: &[&[Need]]) -> Result<()> {
 
     let packages: Vec<&str> = missing.iter().map(|need| need.package).collect();
     let names = packages.join(" ");
-    let by_hand = format!("sudo apt-get update && sudo apt-get install -y --no-install-recommends {names}");
+    let installer = root().join(APT_INSTALL);
+    let by_hand = format!("sudo {} {names}", installer.display());
     ensure!(is_root()?, "some packages are missing. Install them, then try again:\n\n    {by_hand}\n");
 
     step(&format!("installing Debian packages: {names}"));
-    if let Err(error) = apt_install(&packages) {
-        bail!("{error}\n\ncannot install the packages; try this command yourself:\n\n    {by_hand}\n");
-    }
+    run(Command::new(installer).args(&packages)).context("cannot install the packages")?;
 
     for Need { program, package } in missing {
         ensure!(
@@ -149,21 +151,6 @@ fn install(lists: &[&[Need]]) -> Result<()> {
         );
     }
     Ok(())
-}
-
-fn apt_install(packages: &[&str]) -> Result<()> {
-    let apt = || {
-        let mut command = Command::new("apt-get");
-        command.env("DEBIAN_FRONTEND", "noninteractive");
-        // Packages such as docker-registry must not start a service of their own.
-        command.env("RUNLEVEL", "1");
-        // A new host often runs its automatic upgrades first.
-        command.args(["-q", "-o", "DPkg::Lock::Timeout=300"]);
-        command
-    };
-    let install = || run(apt().args(["install", "-y", "--no-install-recommends"]).args(packages));
-
-    install().or_else(|_| run(apt().arg("update")).and_then(|()| install()))
 }
 
 /// Names every missing program, but only those packages whose names are known to be right on this distribution.
@@ -239,7 +226,7 @@ pub(crate) fn require_root(task: &str, check: fn() -> Result<()>) -> Result<()> 
     }
     bail!(
         "creating containers and networks requires root. Run:\n\n    sudo -E env PATH=\"$PATH\" cargo xtask {task}\n\n\
-         For a cluster without root, see docs/getting-started/dev.md"
+         Without root, `orlop dev` runs a cluster with simulated nodes: see docs/getting-started/dev.md"
     )
 }
 
@@ -269,6 +256,37 @@ mod tests {
         for package in ["busybox-static", "iproute2", "procps", "etcd-server", "python3-venv"] {
             assert!(!advice.contains(package), "{advice}");
         }
+    }
+
+    /// Runs the commands that debhelper puts into a `postinst`, with Debian's own helpers in a root of its own.
+    #[test]
+    fn a_package_enables_and_starts_no_service_even_when_it_is_upgraded() {
+        const SCRIPT: &str = r#"
+            export DPKG_ROOT=$(mktemp -d) DPKG_MAINTSCRIPT_PACKAGE=test
+            trap 'rm -r "$DPKG_ROOT"' EXIT
+            cd "$DPKG_ROOT"
+            mkdir -p lib/systemd/system etc/init.d
+            postinst() {
+                printf '[Install]\nWantedBy=multi-user.target\n' >lib/systemd/system/$1.service
+                printf '### BEGIN INIT INFO\n# Default-Start: 2\n# Default-Stop: 0\n### END INIT INFO\n' >etc/init.d/$1
+                update-rc.d $1 defaults
+                action=update-state
+                ! deb-systemd-helper --quiet was-enabled $1.service || action=enable
+                deb-systemd-helper $action $1.service
+            }
+
+            PATH=/usr/sbin:/usr/bin:/sbin:/bin
+            postinst old
+            (PATH=$0:$PATH; postinst old; postinst new; deb-systemd-invoke start new.service; invoke-rc.d new start)
+            postinst new
+            find etc -type l ! -name 'K*' | LC_ALL=C sort"#;
+        if !has_apt() {
+            return;
+        }
+
+        let wrappers = root().join(APT_INSTALL).with_file_name("bin");
+        let enabled = output(Command::new("sh").args(["-ec", SCRIPT]).arg(wrappers)).unwrap();
+        assert_eq!(enabled, "etc/rc2.d/S01old\netc/systemd/system/multi-user.target.wants/old.service\n");
     }
 
     #[test]
