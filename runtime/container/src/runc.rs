@@ -29,6 +29,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use orlop_apimachinery::ErrorChain;
 use parking_lot::Mutex;
 use tokio::sync::{broadcast, watch};
 use tokio_util::sync::CancellationToken;
@@ -113,6 +114,8 @@ pub(crate) struct Inner {
     pub(crate) events: broadcast::Sender<ContainerEvent>,
     /// runc's path and version once found.
     pub(crate) runc: Mutex<Option<(PathBuf, String)>>,
+    /// Whether a root filesystem has been mounted under the root directory.
+    has_overlay: Mutex<bool>,
     pub(crate) writable: Mutex<HashMap<String, crate::cri::FilesystemUsage>>,
     /// Ensures that only one driver uses the root directory at a time.
     _lock: std::fs::File,
@@ -251,6 +254,7 @@ impl RuncRuntime {
             containers: Mutex::default(),
             events: broadcast::Sender::new(EVENT_BUFFER),
             runc: Mutex::new(runc),
+            has_overlay: Mutex::new(false),
             writable: Mutex::default(),
             _lock: lock,
         });
@@ -312,6 +316,25 @@ impl Inner {
             pod_sandbox_id: sandbox_id.to_owned(),
             pod,
         });
+    }
+
+    /// Checks that the root directory can hold root filesystems, until that has succeeded once. Blocks.
+    ///
+    /// # Errors
+    /// `Unavailable`, with what to do.
+    pub(crate) fn check_overlay(&self) -> Result<(), RuntimeError> {
+        let mut has_overlay = self.has_overlay.lock();
+        if *has_overlay {
+            return Ok(());
+        }
+
+        match mounts::try_overlay(&self.directories.root.join("overlay-test")) {
+            Ok(()) => *has_overlay = true,
+            Err(error @ RuntimeError::Unavailable(_)) => return Err(error),
+            // A full disk is reported as DiskPressure. Were the node not Ready, its Services would lose their pods.
+            Err(error) => tracing::debug!(error = %ErrorChain(&error), "cannot test overlayfs"),
+        }
+        Ok(())
     }
 
     /// runc's path and version.

@@ -5,6 +5,9 @@ use serde_json::{Value, json};
 use std::iter::successors;
 use std::path::{Path, PathBuf};
 
+/// The last sentence of an error that finds no cluster, or no root for a node.
+pub const HINT: &str = "To try Orlop without root or an existing cluster, run `orlop dev`";
+
 /// The extension of a cluster entry that marks a development cluster, also in a copy or a merged file.
 const EXTENSION: &str = "orlop.dev/development-cluster";
 const MAX_LINKS: usize = 40;

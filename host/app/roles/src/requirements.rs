@@ -4,21 +4,26 @@ use crate::driver::Driver;
 use crate::flags::NodeArgs;
 use anyhow::{Result, bail};
 use orlop_doctor::Code;
+use orlop_kubeconfig::dev_cluster::HINT;
 use orlop_network::Mode;
 use orlop_preflight::{install, is_on_path};
+
+/// Returns whether a node would use a CRI runtime instead of the embedded one.
+pub fn is_remote(runtime: Option<&Driver>) -> bool {
+    runtime.map_or_else(Driver::has_socket, |requested| *requested != Driver::Runc)
+}
 
 /// Returns the binaries that containers and Services need, each with its Debian package.
 pub fn programs(runtime: Option<&Driver>) -> Vec<(&'static str, &'static str)> {
     // A runtime behind a socket brings its own runc.
-    let is_remote = runtime.map_or_else(Driver::has_socket, |requested| *requested != Driver::Runc);
-    let runc = (!is_remote).then_some(("runc", "runc"));
+    let runc = (!is_remote(runtime)).then_some(("runc", "runc"));
     runc.into_iter().chain([("iptables-restore", "iptables"), ("iptables-save", "iptables")]).collect()
 }
 
 /// Checks the requirements before anything is started. The error says how to fix them.
 pub(crate) fn check(node: &NodeArgs) -> Result<()> {
     if !nix::unistd::geteuid().is_root() {
-        bail!("a node needs root to create containers and networks: run it with sudo");
+        bail!("a node needs root to create containers and networks: run it with sudo. {HINT}");
     }
     require(programs(node.runtime.runtime.as_ref()))
 }

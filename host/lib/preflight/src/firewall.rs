@@ -5,8 +5,7 @@ use std::process::Command;
 
 /// The input and forward chains, as `FAMILY TABLE CHAIN`, that drop by default and whose table never names `interface`.
 /// Empty without `nft` or the permission to run it.
-#[must_use]
-pub fn chains_that_drop(interface: &str) -> Vec<String> {
+pub(crate) fn chains_that_drop(interface: &str) -> Vec<String> {
     let listed = crate::which("nft")
         .and_then(|nft| Command::new(nft).args(["--terse", "list", "ruleset"]).output().ok());
     listed.map(|out| in_ruleset(&String::from_utf8_lossy(&out.stdout), interface)).unwrap_or_default()

@@ -2,7 +2,14 @@
 //! it runs before anything else is compiled.
 #![forbid(unsafe_code)]
 
-pub mod firewall;
+mod check;
+mod firewall;
+pub mod host;
+mod mounts;
+pub mod storage;
+
+pub use check::{Check, Outcome};
+pub use mounts::Mount;
 
 use std::env;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,4 @@
-//! Detects what the host provides and permits: runc, overlayfs, capabilities and devices.
+//! Detects what the host provides and permits: runc, the shim, capabilities and devices.
 
 use std::fs;
 use std::os::unix::fs::{FileTypeExt, MetadataExt};
@@ -64,24 +64,17 @@ pub(super) fn in_path(name: &str) -> Option<PathBuf> {
         .find(|file| file.is_file())
 }
 
-/// Checks that overlayfs is built in, loaded or loadable.
+/// Checks that the shim exists and can be executed.
 ///
 /// # Errors
 /// `Unavailable`, with what to do.
-pub(crate) fn check_overlay() -> Result<(), RuntimeError> {
-    let known = fs::read_to_string("/proc/filesystems").unwrap_or_default();
-    if known.lines().any(|line| line.trim() == "nodev\toverlay" || line.trim().ends_with("overlay")) {
-        return Ok(());
-    }
-    // Mounting loads the module, so it is enough that its file exists.
-    let release = fs::read_to_string("/proc/sys/kernel/osrelease").unwrap_or_default();
-    let directory = Path::new("/lib/modules").join(release.trim()).join("kernel/fs/overlayfs");
-    if directory.is_dir() {
-        return Ok(());
-    }
-    Err(RuntimeError::Unavailable(
-        "the kernel has no overlayfs: load it (modprobe overlay) or use a kernel that has it".to_owned(),
-    ))
+pub(crate) fn check_shim(shim: &Path) -> Result<(), RuntimeError> {
+    let problem = match nix::unistd::access(shim, nix::unistd::AccessFlags::X_OK) {
+        Ok(()) => return Ok(()),
+        Err(nix::Error::EACCES) => "is not executable: mount its file system without noexec",
+        Err(_) => "is missing",
+    };
+    Err(RuntimeError::Unavailable(format!("the shim binary {} {problem}", shim.display())))
 }
 
 /// Detects the capabilities of the host and of this process. `pod` must be an existing cgroup.

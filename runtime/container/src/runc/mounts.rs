@@ -6,6 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use orlop_preflight::Mount;
 
 use crate::error::RuntimeError;
 
@@ -51,12 +52,38 @@ pub(crate) fn overlay(
         nix::Error::ENODEV => RuntimeError::Unavailable(
             "the kernel has no overlayfs: load it (modprobe overlay) or use a kernel that has it".to_owned(),
         ),
-        nix::Error::EINVAL => RuntimeError::Unavailable(format!(
-            "overlayfs cannot be used under {}: put the data directory on a file system such as ext4 or xfs (not on another overlay)",
-            layers.display()
-        )),
+        nix::Error::EINVAL => {
+            let directory = directory.unwrap_or(layers);
+            let name = Mount::containing(directory).map_or_else(|| "unknown".to_owned(), |it| it.file_system);
+            RuntimeError::Unavailable(format!(
+                "overlayfs cannot be used under {}, whose file system is {name}: put the data directory on one such as ext4 or xfs",
+                directory.display()
+            ))
+        }
+        nix::Error::EPERM => RuntimeError::Unavailable(
+            "mounting overlayfs is not permitted: run the node with CAP_SYS_ADMIN, or in a privileged container".to_owned(),
+        ),
         other => RuntimeError::io(format!("mount the root filesystem at {}", target.display()), other),
     })
+}
+
+/// Mounts an empty root filesystem in the new directory `scratch`, as for a container, and removes it again.
+///
+/// # Errors
+/// `Unavailable`, with advice, if no container can start. `Io` if the test itself failed, as on a full disk.
+pub(crate) fn try_overlay(scratch: &Path) -> Result<(), RuntimeError> {
+    let remove = || unmount_all(scratch).and_then(|()| remove_directory(scratch));
+
+    // An earlier process may have been killed here.
+    remove()?;
+    for directory in ["lower", "upper", "work", "rootfs"].map(|name| scratch.join(name)) {
+        fs::create_dir_all(&directory)
+            .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))?;
+    }
+
+    let rootfs = scratch.join("rootfs");
+    let result = overlay(scratch, &["lower".to_owned()], Some(scratch), &rootfs, None);
+    result.and(unmount(&rootfs)).and(remove())
 }
 
 fn overlay_options(lowers: &[String], directory: Option<&Path>) -> String {

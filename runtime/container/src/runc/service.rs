@@ -53,13 +53,8 @@ impl Runtime for RuncRuntime {
         let inner = self.inner.clone();
         let usable = blocking(move || {
             inner.runc()?;
-            facts::check_overlay()?;
-            if inner.config.shim.is_file() {
-                Ok(())
-            } else {
-                let shim = inner.config.shim.display().to_string();
-                Err(RuntimeError::Unavailable(format!("the shim binary {shim} is missing")))
-            }
+            inner.check_overlay()?;
+            facts::check_shim(&inner.config.shim)
         })
         .await;
         let runtime = match usable {

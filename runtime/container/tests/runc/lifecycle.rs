@@ -2,10 +2,32 @@
 
 use std::time::Duration;
 
+use nix::mount::{MntFlags, MsFlags, mount, umount2};
+use orlop_container::RuncRuntime;
 use orlop_container::cgroups::Version;
 use orlop_container::cri::*;
 
 use crate::support::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_runtime_on_overlayfs_is_not_ready_and_says_why() {
+    orlop_testkit::mounts::enter_shared_namespace().unwrap();
+    let directory = tempfile::tempdir().unwrap();
+    let [lower, upper, work, merged] = ["lower", "upper", "work", "merged"].map(|name| {
+        let path = directory.path().join(name);
+        std::fs::create_dir(&path).unwrap();
+        path.display().to_string()
+    });
+    let options = format!("lowerdir={lower},upperdir={upper},workdir={work}");
+    mount(Some("overlay"), &*merged, Some("overlay"), MsFlags::empty(), Some(&*options)).unwrap();
+
+    let runtime = RuncRuntime::open(config_in(merged.as_ref(), "on-overlayfs")).await.unwrap();
+    let status = runtime.status().await.unwrap();
+    umount2(&*merged, MntFlags::MNT_DETACH).unwrap();
+
+    let condition = status.condition(RUNTIME_READY).unwrap();
+    assert!(!condition.status && condition.message.contains("file system is overlay"), "{condition:?}");
+}
 
 #[tokio::test(flavor = "multi_thread")]
 async fn pod_lifecycle() {
