@@ -8,6 +8,7 @@ use anyhow::{Result, bail, ensure};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, FromArgMatches};
 use orlop_client::https::HttpsClient;
+use orlop_kubeconfig::dev_cluster::HINT;
 use orlop_kubeconfig::{ClusterFlags, Kubeconfigs, Source, current_cluster, dev_cluster};
 use orlop_roles::directories::is_dev_cluster;
 use orlop_roles::flags::DEFAULT_DATA_DIR;
@@ -77,17 +78,22 @@ impl ApiAccess {
         let name = data.display();
         match data.join("admin.kubeconfig").try_exists() {
             Ok(true) => Ok(self.cluster.of_data_directory(data)),
-            Ok(false) if is_dev_cluster(data) => bail!("the development cluster in {name} is not running"),
+            Ok(false) if is_dev_cluster(data) => bail!(
+                "the development cluster in {name} is not running; start it with `orlop dev --data-dir {name}`"
+            ),
             Ok(false) if data.exists() => {
-                bail!("{name} has no admin.kubeconfig, because no master has started there; set --kubeconfig")
+                bail!(
+                    "{name} has no admin.kubeconfig, because no master has started there; set --kubeconfig. {HINT}"
+                )
             }
             Ok(false) => {
                 bail!(
-                    "the data directory {name} does not exist; check --data-dir, ORLOP_DATA_DIR or the configuration file"
+                    "the data directory {name} does not exist; check --data-dir, ORLOP_DATA_DIR or the configuration \
+                     file. {HINT}"
                 )
             }
             Err(error) => {
-                bail!("cannot use the data directory {name}: {error}; use sudo, or set --kubeconfig")
+                bail!("cannot use the data directory {name}: {error}; use sudo, or set --kubeconfig. {HINT}")
             }
         }
     }

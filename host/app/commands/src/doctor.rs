@@ -11,6 +11,7 @@ use anyhow::{Result, bail, ensure};
 use orlop_doctor::notes::{Note, PolicyProblems, Run};
 use orlop_doctor::probe_pods::PROBE_FAILED;
 use orlop_doctor::{Report, Severity, Target};
+use orlop_kubeconfig::dev_cluster::HINT;
 use orlop_kubeconfig::{Kubeconfigs, Source};
 use orlop_machines::File;
 use orlop_roles::directories::{Layout, is_dev_cluster};
@@ -79,9 +80,9 @@ async fn target(data: &Path, kubeconfigs: &Kubeconfigs) -> Result<Target> {
     if !is_node && kubeconfig.is_none() {
         let is_closed =
             std::fs::read_dir(&data).is_err_and(|error| error.kind() == std::io::ErrorKind::PermissionDenied);
-        ensure!(!is_closed, "only root can read {}; run it with sudo", data.display());
+        ensure!(!is_closed, "only root can read {}; run it with sudo. {HINT}", data.display());
         bail!(
-            "no node has run in {}, and there is no kubeconfig; pass --data-dir, --kubeconfig or --machines",
+            "no node has run in {}, and there is no kubeconfig; pass --data-dir, --kubeconfig or --machines. {HINT}",
             data.display()
         );
     }

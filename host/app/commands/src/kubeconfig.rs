@@ -1,8 +1,9 @@
 //! `orlop kubeconfig`: merges the admin context into a user's kubeconfig.
 
 use super::{Directories, terminal};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, anyhow, bail, ensure};
 use nix::unistd::{self, User};
+use orlop_kubeconfig::dev_cluster::HINT;
 use orlop_kubeconfig::{ClusterFlags, Source, check_name, dev_cluster, merged};
 use orlop_roles::directories::{DEV_KUBECONFIG, is_dev_cluster};
 use serde_json::Value;
@@ -64,8 +65,9 @@ pub(crate) fn run(args: &KubeconfigArgs) -> Result<()> {
         from = data.join(DEV_KUBECONFIG);
     }
 
-    let admin = fs::read(&from).with_context(|| {
-        format!("cannot read {} (run this with sudo, on a master that has been started)", from.display())
+    let admin = fs::read(&from).map_err(|error| {
+        let from = from.display();
+        anyhow!("cannot read {from}: {error}; run this with sudo, on a master that has been started. {HINT}")
     })?;
     let mut admin: Value =
         orlop_yaml::from_slice(&admin).with_context(|| format!("{} is damaged", from.display()))?;

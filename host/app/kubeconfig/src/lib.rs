@@ -19,6 +19,7 @@ pub use merge::{NameInUse, check_name, merged};
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use async_trait::async_trait;
 use bytes::Bytes;
+use dev_cluster::HINT;
 use futures::{StreamExt, TryStreamExt};
 use http::HeaderValue;
 use http_body_util::BodyDataStream;
@@ -94,14 +95,14 @@ impl Kubeconfigs {
         let missing = describe(&self.files);
         ensure!(
             self.source == Source::Default,
-            "KUBECONFIG names no existing file ({missing}); correct or unset the variable"
+            "KUBECONFIG names no existing file ({missing}); correct or unset the variable. {HINT}"
         );
 
         match kube::Config::incluster() {
             Ok(config) if self.context.is_none() => Ok(config),
             _ => bail!(
                 "no cluster is configured: there is no {missing}; run `orlop kubeconfig` on a master, or set \
-                 --kubeconfig or KUBECONFIG"
+                 --kubeconfig or KUBECONFIG. {HINT}"
             ),
         }
     }

@@ -1,6 +1,7 @@
 //! The layout of a node's data directory.
 
 use anyhow::{Context, Result};
+use orlop_kubeconfig::dev_cluster::HINT;
 use sha2::{Digest, Sha256};
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -71,9 +72,13 @@ impl Layout {
 
     /// Returns the layout of an existing directory, whatever it contains.
     pub fn resolve(data: &Path) -> Result<Self> {
-        let data = fs::canonicalize(data)
-            .with_context(|| format!("cannot use the data directory {}", data.display()))?;
-        Ok(Self { data })
+        let context = format!("cannot use the data directory {}", data.display());
+        match fs::canonicalize(data) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                anyhow::bail!("{context}: it does not exist; check --data-dir. {HINT}")
+            }
+            resolved => Ok(Self { data: resolved.context(context)? }),
+        }
     }
 
     pub fn data(&self) -> &Path {
