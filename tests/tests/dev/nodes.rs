@@ -81,6 +81,11 @@ fn connections_are_explained(cluster: &Cluster) -> Result<()> {
         ensure!(!output.success && output.stderr.contains("simulated"), "{command}: {}", output.stderr);
     }
 
+    for restart in ["--restart=Always", "--restart=Never"] {
+        let output = cluster.kubectl(&["run", "shell", "-i", "--rm", "--image=busybox", restart])?;
+        ensure!(output.contains("is simulated"), "{restart}: {output}");
+    }
+
     ensure!(cluster.kubectl(&["top", "pod", "db-0"])?.contains("0Mi"));
     Ok(())
 }

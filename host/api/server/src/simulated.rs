@@ -40,7 +40,7 @@ pub(crate) fn containers(status: &Value) -> impl Iterator<Item = &Value> {
     lists.into_iter().flat_map(|list| items(&status[list]))
 }
 
-/// Returns a log of one line. With `follow`, it stays open until the container exits.
+/// Returns a log of one line. With `follow`, it stays open until the container exits, unless that is interactive.
 pub(crate) fn log(
     proxy: &Proxy,
     pod: &Value,
@@ -54,7 +54,7 @@ pub(crate) fn log(
     let cache = proxy.cache.clone();
     let key = format!("{}/{name}", text(&pod["metadata"]["namespace"]));
     let id = status["containerID"].clone();
-    let follows = query.flag("follow") && !query.flag("previous");
+    let follows = query.flag("follow") && !query.flag("previous") && !is_interactive(pod, container);
     let exit = proxy.tasks.cancel.clone().run_until_cancelled_owned(async move {
         while follows && cached_pod(&cache, &key).is_some_and(|pod| is_running(&pod, &id)) {
             tokio::time::sleep(FOLLOW_INTERVAL).await;
@@ -63,6 +63,13 @@ pub(crate) fn log(
 
     let line = stream::iter([Ok(Frame::data(line.into()))]);
     Ok(line.chain(stream::pending().take_until(exit)).boxed())
+}
+
+/// When `kubectl run -i` or `kubectl debug -i` cannot attach, it may follow the log instead, and wait for its end.
+fn is_interactive(pod: &Value, container: &str) -> bool {
+    let mut specs =
+        ["containers", "ephemeralContainers"].into_iter().flat_map(|list| items(&pod["spec"][list]));
+    specs.any(|spec| spec["name"] == container && spec["stdin"] == true)
 }
 
 fn is_running(pod: &Object, id: &Value) -> bool {

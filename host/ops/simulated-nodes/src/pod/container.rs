@@ -105,7 +105,9 @@ impl<'a> Container<'a> {
 
     /// Returns after how many seconds a main container exits by itself.
     fn run_time(&self, behavior: Behavior) -> Option<i64> {
-        let is_server = self.restart_policy() == "Always" || is_fixture(self.pod);
+        // With `stdinOnce`, it serves one attached client. None can attach, and `kubectl run -i` waits for its exit.
+        let is_kept = is_fixture(self.pod) && !flag(&self.spec["stdinOnce"]);
+        let is_server = self.restart_policy() == "Always" || is_kept;
         let exits = behavior.exit_code.is_some() || !is_server;
         behavior.run_time.or(exits.then_some(0)).filter(|_| self.role == Role::Main)
     }

@@ -116,6 +116,17 @@ fn a_bare_pod_keeps_running_unless_something_waits_for_its_end() {
 }
 
 #[test]
+fn a_container_for_one_attached_client_exits_unless_it_would_be_restarted() {
+    for (policy, expected) in [("Never", "Succeeded Completed 0 False"), ("Always", "Running running 0 True")]
+    {
+        let mut case = Case::new(policy, &[]);
+        case.pod["metadata"] = json!({});
+        case.pod["spec"]["containers"][0]["stdinOnce"] = true.into();
+        case.check(0, expected);
+    }
+}
+
+#[test]
 fn only_missing_secrets_can_be_ignored() {
     for (reference, expected) in [
         ("secretRef", "Running running 0 True"),
