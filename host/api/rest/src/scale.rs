@@ -13,7 +13,7 @@ use orlop_admission::scale::{replicas, scale_value};
 use orlop_admission::target::Target;
 use orlop_apimachinery::{Object, Status, patch};
 use orlop_client::PatchType;
-use orlop_registry::{ScalePaths, SubresourceKind, at, set_dotted};
+use orlop_registry::{ScalePaths, at, set_dotted};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -123,9 +123,4 @@ fn patch_scale(object: &Value, paths: &ScalePaths, kind: PatchType, patch: &Valu
         ));
     }
     Ok(scale)
-}
-
-/// Whether a GET of the subresource returns an object.
-pub const fn is_readable(kind: &SubresourceKind) -> bool {
-    matches!(kind, SubresourceKind::Status | SubresourceKind::Part(_) | SubresourceKind::Scale(_))
 }

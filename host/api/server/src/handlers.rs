@@ -27,7 +27,6 @@ use orlop_rest::delete::{DeleteRequest, Deleted, gone_status};
 use orlop_rest::dispatch::{Outcome, Rest, Write};
 use orlop_rest::list_options::ListQuery;
 use orlop_rest::read::{self, Page};
-use orlop_rest::scale::is_readable;
 use orlop_rest::write::Written;
 use orlop_rest::{decode, patch};
 use serde_json::Value;
@@ -221,10 +220,7 @@ impl Call<'_> {
                 let scale = self.rest.reader.get_scale(&self.target, paths, version).await?;
                 self.show_scale(request, &scale, 200)
             }
-            Some(kind) => {
-                debug_assert!(!is_readable(kind));
-                Err(status::method_not_allowed())
-            }
+            Some(_) => Err(status::method_not_allowed()),
         }
     }
 
