@@ -2,6 +2,8 @@
 //!
 //! A single node runs directly on this host. Several nodes run in [network namespaces](machine).
 
+mod binary;
+mod host;
 mod machine;
 mod process;
 mod several;
@@ -15,39 +17,46 @@ pub(crate) use several::Size;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{Ipv4Addr, SocketAddr, TcpStream};
+use std::path::{self, Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
 const EXAMPLE: &str = "docs/examples/web.yaml";
 
 /// Installs prerequisites, builds and starts the cluster, and prints a summary.
-pub(crate) fn up(size: Size) -> Result<()> {
+pub(crate) fn up(size: Size, profile: Profile) -> Result<()> {
     prerequisites::require_root("up", prerequisites::packages_to_run)?;
-    prerequisites::packages_to_run()?;
-    prerequisites::wasm_target()?;
-    artifacts::quick_release()?;
-
-    let server = Process::new(target().join("up"));
+    let server = single_node();
     let other = if size.is_one() { several::exists() } else { server.data().exists() };
     ensure!(!other, "a cluster of a different size is running; remove it with `cargo xtask down` first");
+    host::prepare(size)?;
+
+    prerequisites::packages_to_run()?;
+    prerequisites::wasm_target()?;
+    let binary = binary::build(profile)?;
     if !size.is_one() {
-        return several::up(size);
+        return several::up(size, profile, &binary);
     }
+
     fs::create_dir_all(server.directory())?;
     match server.running() {
-        Some(running) if running.current => step(&format!("orlop is already running (pid {})", running.pid)),
+        Some(running) if running.runs(&binary) => {
+            step(&format!("orlop is already running (pid {})", running.pid))
+        }
         Some(running) => {
             step("restarting orlop with the new build (containers keep running)");
             running.stop()?;
-            start(&server)?;
+            start(&server, &binary)?;
         }
         None => {
             step("starting orlop");
-            start(&server)?;
+            start(&server, &binary)?;
         }
     }
+
     step("importing the example's image");
-    server.import(&artifacts::image_file())?;
+    server.import(&binary, &artifacts::image_file())?;
+
     step(&format!("applying {EXAMPLE}"));
     wait("the namespace's ServiceAccount", Duration::from_mins(5), || {
         Ok(server.kubectl().args(["get", "serviceaccount", "default"]).output()?.status.success())
@@ -56,49 +65,51 @@ pub(crate) fn up(size: Size) -> Result<()> {
     run(server.kubectl().args(["rollout", "status", "deployment/web", "--timeout=5m"]))?;
     let url = service_url(&server)?;
     wait(&format!("{url} to respond"), Duration::from_mins(5), || Ok(fetch(url).is_ok()))?;
-    summary(&server, url)
+    summary(&server, url, profile)
 }
 
 /// Stops the cluster, and removes everything that `up` created.
 pub(crate) fn down() -> Result<()> {
-    let server = Process::new(target().join("up"));
-    if !server.directory().exists() {
-        eprintln!("nothing to do: {} does not exist", server.directory().display());
+    let directory = directory();
+    ensure!(
+        directory.symlink_metadata().is_err() || prerequisites::is_root()?,
+        "removing containers and networks requires root; run this as the user that ran `cargo xtask up`"
+    );
+    host::forget_lost_place(&directory)?;
+    if !directory.exists() {
+        eprintln!("nothing to do: {} does not exist", directory.display());
         return Ok(());
     }
-    if !prerequisites::is_root()? {
-        bail!(
-            "removing containers and networks requires root; run this as the user that ran `cargo xtask up`"
-        );
-    }
+
+    let server = single_node();
     if let Some(running) = server.running() {
         step(&format!("stopping orlop (pid {})", running.pid));
         running.stop()?;
     }
-    if !artifacts::binary(Profile::Release).is_file() {
-        artifacts::quick_release()?;
-    }
+
     if several::exists() {
-        several::down()?;
-    } else {
+        several::down(&binary::for_reset()?)?;
+    } else if server.data().exists() {
+        let binary = binary::for_reset()?;
         step("removing containers, mounts, network devices, iptables rules and cgroups");
-        run(Command::new(artifacts::binary(Profile::Release))
-            .arg("reset")
-            .arg("--data-dir")
-            .arg(server.data()))?;
+        run(Command::new(binary).arg("reset").arg("--data-dir").arg(server.data()))?;
     }
-    fs::remove_dir_all(server.directory())
-        .with_context(|| format!("cannot remove {}", server.directory().display()))?;
-    Ok(())
+    host::remove_place(&directory)
 }
 
-fn start(server: &Process) -> Result<()> {
+/// The directory of the cluster's data and logs. It is absolute, because the nodes run in `/`.
+fn directory() -> PathBuf {
+    let directory = target().join("up");
+    path::absolute(&directory).unwrap_or(directory)
+}
+
+fn single_node() -> Process {
+    Process::new(directory())
+}
+
+fn start(server: &Process, binary: &Path) -> Result<()> {
     let mut command = Command::new("setsid");
-    command
-        .arg(artifacts::binary(Profile::Release))
-        .args(["server", "--runtime=runc"])
-        .arg("--data-dir")
-        .arg(server.data());
+    command.arg(binary).args(["server", "--runtime=runc", "--data-dir"]).arg(server.data());
     command.arg("--policies").arg(root().join("policies"));
     server.start(command, |started| server.wait_for_api(started))
 }
@@ -136,7 +147,7 @@ fn wait(what: &str, limit: Duration, mut done: impl FnMut() -> Result<bool>) -> 
     Ok(())
 }
 
-fn summary(server: &Process, url: SocketAddr) -> Result<()> {
+fn summary(server: &Process, url: SocketAddr, profile: Profile) -> Result<()> {
     let answer = fetch(url)?;
     println!();
     run(server.kubectl().args(["get", "nodes,deployments,pods,services", "-o", "wide"]))?;
@@ -144,18 +155,54 @@ fn summary(server: &Process, url: SocketAddr) -> Result<()> {
     let memory = server.resident_mib();
     println!();
     println!("  cluster      up{}", memory.map(|m| format!(", {m} MiB resident")).unwrap_or_default());
+    println!("  build        {}", binary::describe(profile));
     println!("  http://{url}  answers: {answer}");
     println!("  image        {}", image::REFERENCE);
     println!("  log          {}", server.log().display());
     println!("  kubeconfig   {}", kubeconfig.display());
     println!();
     println!("Try next:");
-    println!("  export KUBECONFIG={} ORLOP_DATA_DIR={}", kubeconfig.display(), server.data().display());
-    println!("  export PATH={}:{}:$PATH", target().join("release").display(), tools::bin()?.display());
+    println!("  {}", export_line(server)?);
     println!("  kubectl scale deployment web --replicas=5 && kubectl get pods --watch");
     println!(
         "  kubectl get plugins                  # the scheduler plugins, controllers and admission checks"
     );
     println!("  kubectl logs deployment/web -f       # `cargo xtask down` removes the cluster");
     Ok(())
+}
+
+/// Returns the command that gives a shell the cluster of `master`, and its `orlop` and `kubectl`.
+fn export_line(master: &Process) -> Result<String> {
+    Ok(format!(
+        r#"export PATH="{}:$PATH" KUBECONFIG="{}" ORLOP_DATA_DIR="{}""#,
+        tools::bin()?.display(),
+        master.kubeconfig().display(),
+        master.data().display()
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::shell::output;
+    use std::process::Command;
+    use std::{env, thread};
+
+    /// Runs the current test again in new network and mount namespaces, with an empty `/run`. Needs root.
+    pub(super) fn in_namespaces(test: impl FnOnce()) {
+        const IS_INSIDE: &str = "ORLOP_TEST_IN_NAMESPACES";
+        if env::var_os(IS_INSIDE).is_some() {
+            sh("mount -t tmpfs tmpfs /run");
+            return test();
+        }
+
+        let mut command = Command::new("unshare");
+        command.args(["--net", "--mount"]).arg(env::current_exe().unwrap()).env(IS_INSIDE, "1");
+        let printed =
+            output(command.args(["--exact", "--nocapture", thread::current().name().unwrap()])).unwrap();
+        assert!(printed.contains("1 passed"), "{printed}");
+    }
+
+    pub(super) fn sh(script: &str) -> String {
+        output(Command::new("sh").args(["-ec", script])).unwrap()
+    }
 }

@@ -56,13 +56,16 @@ enum Command {
     Up {
         #[command(flatten)]
         size: cluster::Size,
+        /// Build and run the optimized binary, which takes much longer, instead of the one that the tests run
+        #[arg(long)]
+        release: bool,
     },
     /// Stop the cluster that `up` started, and remove everything that it created
     Down,
     /// Install prerequisites, then run all checks and the main test tier
     Test {
-        /// Use the compiler settings for a one-off build, as in CI: not incremental, and one codegen unit
-        #[arg(long, conflicts_with = "filter")]
+        /// Compile without incremental caches, which is the default, even if CARGO_INCREMENTAL is set
+        #[arg(long, hide = true, conflicts_with = "filter")]
         once: bool,
         /// Passed on to the test runner, such as the name of a test
         filter: Vec<String>,
@@ -132,7 +135,8 @@ fn main() -> ExitCode {
 
 fn run(command: Command) -> Result<()> {
     match command {
-        Command::Up { size } => cluster::up(size),
+        Command::Up { size, release: true } => cluster::up(size, artifacts::Profile::Release),
+        Command::Up { size, release: false } => cluster::up(size, artifacts::Profile::Dev),
         Command::Down => cluster::down(),
         Command::Test { once: true, .. } => suite::test_once(),
         Command::Test { filter, .. } => timings::reported(|| suite::test(&filter)),

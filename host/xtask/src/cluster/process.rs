@@ -1,10 +1,11 @@
 //! A background `orlop` process, with its data, log and process ID in one directory.
 
 use super::wait;
-use crate::artifacts::{self, Profile};
 use crate::shell::{run, which};
 use anyhow::{Context, Result, bail};
 use std::fs::{self, File};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -17,8 +18,6 @@ pub(super) struct Process {
 /// A process that an earlier `up` started.
 pub(super) struct Running {
     pub(super) pid: u32,
-    /// Whether it runs the binary that is on disk now.
-    pub(super) current: bool,
 }
 
 impl Process {
@@ -46,16 +45,14 @@ impl Process {
         self.directory.join("orlop.pid")
     }
 
+    /// The process is recognized by its data directory, because its binary may have been replaced or removed.
     pub(super) fn running(&self) -> Option<Running> {
         let pid: u32 = fs::read_to_string(self.pid_file()).ok()?.trim().parse().ok()?;
-        let exe = fs::read_link(format!("/proc/{pid}/exe")).ok()?;
-        let exe = exe.to_string_lossy();
-        let binary = artifacts::binary(Profile::Release);
-        let binary = binary.to_string_lossy();
-        if exe == binary {
-            return Some(Running { pid, current: true });
-        }
-        (exe.strip_suffix(" (deleted)") == Some(binary.as_ref())).then_some(Running { pid, current: false })
+        let arguments = fs::read(format!("/proc/{pid}/cmdline")).ok()?;
+
+        let mut from_flag =
+            arguments.split(|byte| *byte == 0).skip_while(|argument| *argument != b"--data-dir");
+        (from_flag.nth(1)? == self.data().as_os_str().as_bytes()).then_some(Running { pid })
     }
 
     /// Starts `command`, which must exec the binary, in a new session, and waits with `ready`.
@@ -93,8 +90,8 @@ impl Process {
     }
 
     /// Imports images into this node.
-    pub(super) fn import(&self, images: &Path) -> Result<()> {
-        run(Command::new(artifacts::binary(Profile::Release))
+    pub(super) fn import(&self, binary: &Path, images: &Path) -> Result<()> {
+        run(Command::new(binary)
             .args(["image", "import"])
             .arg(images)
             .arg("--data-dir")
@@ -130,6 +127,13 @@ impl Started<'_> {
 }
 
 impl Running {
+    /// Whether it runs the file that is at `binary` now.
+    pub(super) fn runs(&self, binary: &Path) -> bool {
+        let identity = |path: &Path| fs::metadata(path).ok().map(|file| (file.dev(), file.ino()));
+        identity(Path::new(&format!("/proc/{}/exe", self.pid)))
+            .is_some_and(|own| identity(binary) == Some(own))
+    }
+
     /// Stops the process. Its containers keep running.
     pub(super) fn stop(&self) -> Result<()> {
         let pid = self.pid.to_string();

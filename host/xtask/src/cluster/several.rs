@@ -2,13 +2,13 @@
 
 use super::machine::{self, Machine, Role};
 use super::process::{Process, Started};
-use super::{EXAMPLE, wait};
+use super::{EXAMPLE, binary, export_line, wait};
 use crate::artifacts::{self, Profile};
-use crate::shell::{output, root, run, step, target};
+use crate::shell::{output, root, run, step};
 use anyhow::{Context, Result, bail};
 use std::fs;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -39,7 +39,7 @@ impl Size {
 const FIRST: Machine = Machine { role: Role::Master, number: 1 };
 
 fn directory() -> PathBuf {
-    target().join("up/machines")
+    super::directory().join("machines")
 }
 
 /// Whether `up` created hosts that `down` has not removed.
@@ -62,16 +62,20 @@ fn present() -> Result<Vec<Machine>> {
 }
 
 /// Starts the hosts that are not running, and prints a summary. Additional hosts from an earlier call are kept.
-pub(super) fn up(size: Size) -> Result<()> {
+pub(super) fn up(size: Size, profile: Profile, binary: &Path) -> Result<()> {
     let begin = Instant::now();
     fs::create_dir_all(directory())?;
     machine::connect(&directory())?;
     step(&format!("starting {}", FIRST.name()));
-    start(FIRST, None)?;
-    let others: Vec<Machine> = size.machines().filter(|machine| *machine != FIRST).collect();
+    start(FIRST, binary, None)?;
+
+    // The additional hosts must not keep running another build.
+    let is_additional = |machine: &Machine| size.machines().all(|wanted| wanted != *machine);
+    let kept = present()?.into_iter().filter(|it| is_additional(it) && process(*it).running().is_some());
+    let others: Vec<Machine> = size.machines().filter(|machine| *machine != FIRST).chain(kept).collect();
     let token = |role| -> Result<Option<String>> {
         let new = others.iter().any(|m| m.role == role && !has_joined(*m));
-        new.then(|| create_token(role)).transpose()
+        new.then(|| create_token(binary, role)).transpose()
     };
     let (for_masters, for_workers) = (token(Role::Master)?, token(Role::Worker)?);
     if !others.is_empty() {
@@ -80,18 +84,20 @@ pub(super) fn up(size: Size) -> Result<()> {
     let (masters, workers): (Vec<Machine>, Vec<Machine>) =
         others.into_iter().partition(|machine| machine.role == Role::Master);
     // The store adds one member at a time, but workers can join in parallel.
-    let mut tasks: Vec<Box<dyn FnOnce() -> Result<()> + Send>> =
-        vec![Box::new(move || masters.into_iter().try_for_each(|m| start(m, for_masters.as_deref())))];
+    let mut tasks: Vec<Box<dyn FnOnce() -> Result<()> + Send + '_>> = vec![Box::new(move || {
+        masters.into_iter().try_for_each(|m| start(m, binary, for_masters.as_deref()))
+    })];
     for worker in workers {
         let token = for_workers.clone();
-        tasks.push(Box::new(move || start(worker, token.as_deref())));
+        tasks.push(Box::new(move || start(worker, binary, token.as_deref())));
     }
     at_once(tasks)?;
+
     step("importing the example's image on every node");
-    let import = |machine| move || process(machine).import(&artifacts::image_file());
+    let import = |machine| move || process(machine).import(binary, &artifacts::image_file());
     at_once(present()?.into_iter().map(import).collect())?;
     example()?;
-    summary(begin)
+    summary(begin, profile)
 }
 
 /// Whether this host has been Ready before, and therefore needs no token.
@@ -99,8 +105,8 @@ fn has_joined(machine: Machine) -> bool {
     process(machine).directory().join("joined").exists()
 }
 
-fn create_token(role: Role) -> Result<String> {
-    let mut command = Command::new(artifacts::binary(Profile::Release));
+fn create_token(binary: &Path, role: Role) -> Result<String> {
+    let mut command = Command::new(binary);
     command.args(["token", "create", "--data-dir"]).arg(process(FIRST).data());
     if role == Role::Master {
         command.arg("--master");
@@ -109,17 +115,17 @@ fn create_token(role: Role) -> Result<String> {
 }
 
 /// Starts a host, or restarts it if the binary has changed, and waits until its node is Ready.
-fn start(machine: Machine, token: Option<&str>) -> Result<()> {
+fn start(machine: Machine, binary: &Path, token: Option<&str>) -> Result<()> {
     let process = process(machine);
     fs::create_dir_all(process.directory())?;
     machine.make()?;
     match process.running() {
-        Some(running) if running.current => return Ok(()),
+        Some(running) if running.runs(binary) => return Ok(()),
         Some(running) => running.stop()?,
         None => {}
     }
     let mut command = machine.command("setsid");
-    command.arg(artifacts::binary(Profile::Release));
+    command.arg(binary);
     command.arg(if machine.role == Role::Master { "server" } else { "agent" });
     command.arg("--data-dir").arg(process.data());
     command.args([
@@ -187,7 +193,7 @@ fn answer(machine: Machine) -> Result<String> {
     }
 }
 
-fn summary(begin: Instant) -> Result<()> {
+fn summary(begin: Instant, profile: Profile) -> Result<()> {
     let machines = present()?;
     for machine in &machines {
         wait(&format!("the Service to respond on {}", machine.name()), Duration::from_secs(30), || {
@@ -197,6 +203,7 @@ fn summary(begin: Instant) -> Result<()> {
     println!();
     run(process(FIRST).kubectl().args(["get", "nodes,deployments,pods,services", "-o", "wide"]))?;
     println!("\n  cluster      up after {} s; the Service responds on every node", begin.elapsed().as_secs());
+    println!("  build        {}", binary::describe(profile));
     for machine in &machines {
         let process = process(*machine);
         let memory = process.resident_mib().map(|m| format!("{m} MiB")).unwrap_or_default();
@@ -207,17 +214,15 @@ fn summary(begin: Instant) -> Result<()> {
             process.log().display()
         );
     }
-    let kubeconfig = process(FIRST).kubeconfig();
     println!("\nTry next:");
-    println!("  export KUBECONFIG={}", kubeconfig.display());
-    println!("  export PATH={}:$PATH", crate::tools::bin()?.display());
+    println!("  {}", export_line(&process(FIRST))?);
     println!("  kubectl scale deployment web --replicas=9 && kubectl get pods -o wide --watch");
     println!("  cargo xtask down                     # removes the cluster");
     Ok(())
 }
 
 /// Stops all hosts, and removes what they created.
-pub(super) fn down() -> Result<()> {
+pub(super) fn down(binary: &Path) -> Result<()> {
     let machines = present()?;
     step(&format!("stopping {} nodes", machines.len()));
     at_once(
@@ -226,16 +231,19 @@ pub(super) fn down() -> Result<()> {
             .map(|machine| move || process(*machine).running().map_or(Ok(()), |r| r.stop()))
             .collect(),
     )?;
+
     step("removing containers, mounts, networks and cgroups");
-    at_once(machines.iter().map(|machine| move || remove(*machine)).collect())?;
+    // After a reboot, the bridge is gone.
+    machine::connect(&directory())?;
+    at_once(machines.iter().map(|machine| move || remove(*machine, binary)).collect())?;
     machine::disconnect(&directory())
 }
 
-fn remove(machine: Machine) -> Result<()> {
+fn remove(machine: Machine, binary: &Path) -> Result<()> {
     // The namespace may be gone after a reboot, and `reset` must not run in this host's network instead.
     machine.make()?;
     let data = process(machine).data();
-    run(machine.command(artifacts::binary(Profile::Release)).arg("reset").arg("--data-dir").arg(data))?;
+    run(machine.command(binary).arg("reset").arg("--data-dir").arg(data))?;
     machine.remove()
 }
 

@@ -1,0 +1,77 @@
+//! The binary that the cluster runs, and the link through which the user's shell finds it.
+
+use crate::artifacts::{self, Profile};
+use crate::tools;
+use anyhow::{Context, Result};
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{self, Path, PathBuf};
+
+/// Builds the binary, makes it the `orlop` in [`tools::bin`], and returns its path.
+pub(super) fn build(profile: Profile) -> Result<PathBuf> {
+    artifacts::build(profile)?;
+    let binary = path::absolute(artifacts::binary(profile))?;
+    select(&binary, &link()?, &path::absolute(artifacts::binary(Profile::Release))?)?;
+    Ok(binary)
+}
+
+/// Returns the line that says which build the cluster runs.
+pub(super) const fn describe(profile: Profile) -> &'static str {
+    match profile {
+        Profile::Dev => {
+            "development, not for measurements or production; `cargo xtask up --release` optimizes it"
+        }
+        Profile::Release => "release",
+    }
+}
+
+/// Returns a binary that can remove the cluster, and builds one only if there is none.
+pub(super) fn for_reset() -> Result<PathBuf> {
+    // The `up` of 0.3.0 made no link, and ran the release binary.
+    let candidates = [link()?, artifacts::binary(Profile::Release), artifacts::binary(Profile::Dev)];
+    candidates.into_iter().find(|binary| binary.is_file()).map_or_else(|| build(Profile::Dev), Ok)
+}
+
+fn link() -> Result<PathBuf> {
+    Ok(tools::bin()?.join("orlop"))
+}
+
+/// Points `link` at `binary`, and removes a `release` binary that would hide it: the quick start of 0.3.0 puts
+/// `target/release` first on the `PATH`. That file is a hard link, which cargo restores without compiling.
+fn select(binary: &Path, link: &Path, release: &Path) -> Result<()> {
+    if binary != release && release.exists() {
+        fs::remove_file(release).with_context(|| format!("cannot remove {}", release.display()))?;
+        eprintln!("removed {}, which could hide this build on the PATH", release.display());
+    }
+
+    fs::create_dir_all(link.with_file_name(""))?;
+    if link.is_symlink() {
+        fs::remove_file(link)?;
+    }
+    symlink(binary, link).with_context(|| format!("cannot create {}", link.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::tests::{in_namespaces, sh};
+
+    #[test]
+    fn the_path_of_the_old_quick_start_finds_the_selected_build() {
+        in_namespaces(|| {
+            let [debug, release, link] =
+                ["debug", "release", "tools/bin"].map(|name| Path::new("/run").join(name).join("orlop"));
+            let build = |name| {
+                sh(&format!("mkdir -p /run/{name}; cd /run/{name}; echo echo {name} >orlop; chmod +x orlop"))
+            };
+            build("release");
+
+            for (name, binary) in [("debug", &debug), ("release", &release)] {
+                build(name);
+                select(binary, &link, &release).unwrap();
+                assert_eq!(sh("PATH=/run/release:/run/tools/bin orlop").trim(), name);
+                assert_eq!(sh("PATH=/run/tools/bin orlop").trim(), name);
+            }
+        });
+    }
+}
