@@ -3,11 +3,11 @@
 use crate::tables::table;
 use orlop_native_plugins::Builtin;
 use orlop_plugin::{Compiled, PluginOptions, Runtime, RuntimeOptions};
-use orlop_plugin_manager::scheduler::wasm;
 use orlop_scheduler::config::{DEFAULT_CONFIG, SchedulerConfig};
 use orlop_scheduler::framework::{PluginError, PluginFactory, SchedulerPlugin};
 use orlop_scheduler::pod::PodFacts;
 use orlop_scheduler::profile::{Enabled, Profile};
+use orlop_scheduler_adapter::wasm;
 use orlop_testkit::shapes::Shape;
 use serde_json::Value;
 use std::path::Path;

@@ -13,7 +13,7 @@ use orlop_plugin::admission::{AdmissionWorld, Request};
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::scheduler::{Delta, SchedulerWorld};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, Slot};
-use orlop_plugin_manager::chunks;
+use orlop_plugin_set::chunks;
 use orlop_scheduler::config::SchedulerConfig;
 use orlop_scheduler::framework::Descriptor;
 use serde_json::Value;

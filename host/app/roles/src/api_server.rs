@@ -8,7 +8,7 @@ use super::storage::Storage;
 use anyhow::{Context, Result};
 use orlop_apiserver::{ApiServer, Config, Origin, Parts};
 use orlop_plugin_manager::PluginSystem;
-use orlop_plugin_manager::access::user_info;
+use orlop_plugin_set::access::user_info;
 use std::net::SocketAddr;
 use std::sync::Arc;
 

@@ -4,8 +4,7 @@
 
 use anyhow::{Context, Result, bail};
 use orlop_plugin::Precompiled;
-use orlop_plugin_manager::Builtins;
-use orlop_plugin_manager::object::EmbeddedModule;
+use orlop_plugin_set::object::{Builtins, EmbeddedModule};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;

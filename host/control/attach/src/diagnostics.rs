@@ -23,7 +23,7 @@ use hyper::body::Frame;
 use orlop_apimachinery::{Reason, Status};
 use orlop_client::plugin_streams::PluginStreams;
 use orlop_client::{ApiClient, ApiError, ResourceRef};
-use orlop_plugin_manager::object::PLUGINS;
+use orlop_plugin_set::object::PLUGINS;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -23,7 +23,7 @@ use orlop_apimachinery::user::GROUP_PLUGINS;
 use orlop_client::admission::AdmissionRequest;
 use orlop_client::authorization::Attributes;
 use orlop_client::{ApiClient, ResourceRef};
-use orlop_plugin_manager::chunks::CHUNKS;
+use orlop_plugin_set::chunks::CHUNKS;
 use orlop_registry::Context;
 use orlop_rest::builtin::plugin_chunks::ChunkQuota;
 use orlop_rest::builtin::plugin_grants::Author;

@@ -6,7 +6,7 @@ use orlop_client::lease::apiserver::{ADDRESS, NODE_NAME};
 use orlop_client::lease::{LEASES, micro_time};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
 use orlop_plugin::Digest;
-use orlop_plugin_manager::object::{BUILTIN_LABEL, PLUGINS, is_unmodified_builtin};
+use orlop_plugin_set::object::{BUILTIN_LABEL, PLUGINS, is_unmodified_builtin};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::HashMap;

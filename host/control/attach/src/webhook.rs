@@ -24,11 +24,11 @@ use crate::server::{self, Access, Body, Handler};
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{Method, Request, Response, StatusCode};
+use orlop_admission_adapter::hooks::AdmissionHooks;
 use orlop_apimachinery::{ErrorChain, Status};
 use orlop_client::admission::Verdict;
 use orlop_client::{ApiClient, Cache};
 use orlop_plugin::manifest::admission::Phase;
-use orlop_plugin_manager::hooks::AdmissionHooks;
 use std::sync::Arc;
 use std::time::Duration;
 

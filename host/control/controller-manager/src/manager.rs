@@ -7,6 +7,7 @@
 use crate::cache::{API_SERVICES, CRDS, Caches, Shared, Subscription};
 use crate::controller::Controller;
 use crate::framework::{Clients, ControllerSpec};
+use futures::future::BoxFuture;
 use orlop_client::{ApiClient, ApiResource, Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -140,7 +141,12 @@ impl ControllerManager {
 
     /// Takes part in leader election and runs the controllers while leading. After `cancel`, it ends the plans in
     /// progress and then releases the Lease.
-    pub async fn run(self, cancel: CancellationToken) {
+    pub fn run(self, cancel: CancellationToken) -> BoxFuture<'static, ()> {
+        // Boxed, so that this crate compiles the future, and not the one that polls it.
+        Box::pin(self.run_until(cancel))
+    }
+
+    async fn run_until(self, cancel: CancellationToken) {
         let client = self.clients.acting_as(&self.options.user);
         let tasks = TaskTracker::new();
         let electing = CancellationToken::new();

@@ -11,6 +11,7 @@ use crate::history::{History, Millis, Stage};
 use crate::objects::Source;
 use crate::segment::Segment;
 use archive::Archive;
+use futures::future::BoxFuture;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
 use parking_lot::Mutex;
@@ -116,7 +117,12 @@ pub struct Recorder {
 
 impl Recorder {
     /// Records until `cancel` fires. Only one recorder may run in a cluster.
-    pub async fn run(self, cancel: CancellationToken) {
+    pub fn run(self, cancel: CancellationToken) -> BoxFuture<'static, ()> {
+        // Boxed, so that this crate compiles the future, and not the one that polls it.
+        Box::pin(self.run_until(cancel))
+    }
+
+    async fn run_until(self, cancel: CancellationToken) {
         let opened = cancel.run_until_cancelled(Archive::open(self.client.clone(), self.max_bytes)).await;
         let Some(mut archive) = opened else { return };
         if self.max_bytes == 0 {

@@ -3,12 +3,12 @@
 //! Each operation gets its own instance, so an idle plugin holds no memory.
 
 use crate::endpoints::Endpoints;
-use crate::health::{Health, MemoryUse, PROBE_BYTES};
-use crate::ignored;
-use crate::set::{ActivePlugin, PluginSets};
 use orlop_cloud::{Check, Cloud, Sandbox, SandboxError};
 use orlop_plugin::cloud::{CloudWorld, Https, Request, Response};
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime};
+use orlop_plugin_set::health::{Health, MemoryUse, PROBE_BYTES};
+use orlop_plugin_set::ignored;
+use orlop_plugin_set::{ActivePlugin, PluginSets};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;

@@ -3,11 +3,11 @@
 //! A named endpoint takes effect when the informer sees it, whichever revisions run and even if the spec is refused.
 //! The endpoints of a cloud plugin belong to its revision instead; see [`super::cloud`].
 
-use crate::object::SpecError;
 use orlop_apimachinery::Object;
 use orlop_client::{ApiClient, Delta};
 use orlop_gateway::{Endpoint, Gateway, Problem};
 use orlop_plugin::{Kind, Manifest};
+use orlop_plugin_set::object::SpecError;
 use orlop_queries::Outbound;
 use parking_lot::Mutex;
 use serde::Deserialize;

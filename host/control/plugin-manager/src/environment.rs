@@ -1,10 +1,9 @@
 //! The settings that let the plugin system share a cluster with another control plane.
 
-use crate::manager::Builtins;
-use crate::object::{EmbeddedModule, PluginSpec, StageError};
 use async_trait::async_trait;
 use orlop_client::ApiError;
 use orlop_plugin::{Kind, Manifest};
+use orlop_plugin_set::object::{Builtins, EmbeddedModule, PluginSpec, StageError};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
@@ -93,8 +92,8 @@ impl Environment {
     pub(crate) fn select_builtins(&self, embedded: Builtins) -> Builtins {
         let Some(filter) = self.builtin_filter else { return embedded };
         let is_selected = |(name, module): &(&str, EmbeddedModule)| {
-            let manifest = module.unpack().ok().and_then(|module| orlop_plugin::manifest_of(&module).ok());
-            manifest
+            module
+                .manifest()
                 .is_some_and(|manifest| self.kinds.contains(&manifest.kind) && filter(name, manifest.kind))
         };
 

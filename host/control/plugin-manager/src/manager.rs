@@ -27,23 +27,23 @@ mod runner;
 mod stage;
 mod status;
 
-pub use builtins::Builtins;
 pub(crate) use revisions::REVISIONS;
 pub(crate) use stage::check_settings;
 
-use super::access::{Access, PluginAuthorizer};
 use super::endpoints::Endpoints;
 use super::environment::Environment;
-use super::masters::Masters;
 use super::modules::ModuleStore;
-use super::names::NameRegistry;
-use super::policy::PluginPolicy;
-use super::set::{PluginSet, PluginSets};
 use leadership::Leadership;
 use lifecycle::{Action, Context, Event, Lifecycle, Records};
 use metrics::Counts;
 use observed::Observed;
 use orlop_plugin::{Kind, Runtime};
+use orlop_plugin_set::access::{Access, PluginAuthorizer};
+use orlop_plugin_set::masters::Masters;
+use orlop_plugin_set::names::NameRegistry;
+use orlop_plugin_set::object::Builtins;
+use orlop_plugin_set::policy::PluginPolicy;
+use orlop_plugin_set::{PluginProvider, PluginSet, PluginSets};
 use orlop_scheduler::EffectiveConfig;
 use parking_lot::Mutex;
 use stage::{RevisionFactory, Stager, StagingLimits};
@@ -55,8 +55,8 @@ use tokio::sync::{Notify, watch};
 /// How long startup waits for existing user plugins whose modules are not on this node.
 const STARTUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What the runner shares with the adapters.
-pub(crate) struct PluginManager {
+/// What the runner shares with the adapters. It is public for the tests of admission; others use [`crate::PluginSystem`].
+pub struct PluginManager {
     stager: Arc<Stager>,
     factory: RevisionFactory,
     /// The embedded plugins that are not loaded on demand.
@@ -74,7 +74,7 @@ pub(crate) struct PluginManager {
     /// Which scheduler profiles enable which plugin.
     profiles: Mutex<EffectiveConfig>,
     /// `None` if the API server calls the whole admission chain, so that no hook must be registered.
-    registrations: Mutex<Option<Vec<crate::hooks::Registration>>>,
+    registrations: Mutex<Option<Vec<orlop_admission_adapter::hooks::Registration>>>,
 }
 
 struct Startup {
@@ -86,13 +86,12 @@ struct Startup {
 
 impl PluginManager {
     /// Creates a manager without plugins. User plugins may read only what their `spec.grants` allow.
-    #[cfg(test)]
-    pub(crate) fn new(
+    pub fn new(
         runtime: Arc<Runtime>,
         builtins: Builtins,
         policy: watch::Receiver<Arc<PluginPolicy>>,
     ) -> Self {
-        let access = Arc::new(super::access::GrantsOnly);
+        let access = Arc::new(orlop_plugin_set::access::GrantsOnly);
         Self::with_access(
             runtime,
             builtins,
@@ -106,7 +105,7 @@ impl PluginManager {
 
     /// Creates a manager without plugins. `access` checks roles, `modules` stores fetched modules, and `identity` names
     /// this process in statuses.
-    pub(crate) fn with_access(
+    pub fn with_access(
         runtime: Arc<Runtime>,
         builtins: Builtins,
         policy: watch::Receiver<Arc<PluginPolicy>>,
@@ -154,24 +153,14 @@ impl PluginManager {
     }
 
     /// Sets how long startup waits for modules that must be fetched.
-    #[cfg(test)]
-    pub(crate) const fn with_startup_timeout(mut self, timeout: Duration) -> Self {
+    pub const fn with_startup_timeout(mut self, timeout: Duration) -> Self {
         self.startup.timeout = timeout;
         self
     }
 
-    #[cfg(test)]
-    pub(crate) fn renew(&self, plugin: &crate::set::ActivePlugin) -> crate::set::ActivePlugin {
+    /// Returns a copy of a revision, with a new number and a new health.
+    pub fn renew(&self, plugin: &orlop_plugin_set::ActivePlugin) -> orlop_plugin_set::ActivePlugin {
         self.factory.renew(plugin)
-    }
-
-    pub(crate) const fn masters(&self) -> &Masters {
-        &self.leadership.masters
-    }
-
-    /// Whether this master reports the status of this kind of plugin.
-    pub(crate) fn leads_for(&self, kind: Kind) -> bool {
-        self.leadership.role().leads_for(Some(kind))
     }
 
     /// Returns the authorizer for the `spec.grants` of plugins.
@@ -181,25 +170,6 @@ impl PluginManager {
 
     pub(crate) fn endpoints(&self) -> Arc<Endpoints> {
         self.stager.endpoints.clone()
-    }
-
-    pub(crate) fn sets(&self) -> PluginSets {
-        self.sets.subscribe()
-    }
-
-    /// Turns true when the built-in admission plugins have been staged.
-    pub(crate) fn builtins_loaded(&self) -> watch::Receiver<bool> {
-        self.startup.builtins_loaded.subscribe()
-    }
-
-    /// Turns true when the built-in admission plugins and the user plugins that existed at startup have been staged.
-    pub(crate) fn users_loaded(&self) -> watch::Receiver<bool> {
-        self.startup.users_loaded.subscribe()
-    }
-
-    /// Turns true when all plugins that existed at startup have been staged.
-    pub(crate) fn complete(&self) -> watch::Receiver<bool> {
-        self.startup.complete.subscribe()
     }
 
     /// Records which scheduler profiles enable each plugin.
@@ -260,5 +230,31 @@ impl PluginManager {
     }
 }
 
+impl PluginProvider for PluginManager {
+    fn sets(&self) -> PluginSets {
+        self.sets.subscribe()
+    }
+
+    fn builtins_loaded(&self) -> watch::Receiver<bool> {
+        self.startup.builtins_loaded.subscribe()
+    }
+
+    fn users_loaded(&self) -> watch::Receiver<bool> {
+        self.startup.users_loaded.subscribe()
+    }
+
+    fn complete(&self) -> watch::Receiver<bool> {
+        self.startup.complete.subscribe()
+    }
+
+    fn masters(&self) -> &Masters {
+        &self.leadership.masters
+    }
+
+    fn leads_for(&self, kind: Kind) -> bool {
+        self.leadership.role().leads_for(Some(kind))
+    }
+}
+
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

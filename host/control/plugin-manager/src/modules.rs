@@ -10,9 +10,10 @@
 //! Files are written under a temporary name, synced and renamed. If the disk fails, nothing is stored and the plugin
 //! still runs.
 
-use super::object::{Fetched, PluginSpec, read_module};
-use super::set::Facts;
 use orlop_plugin::Digest;
+use orlop_plugin_set::Facts;
+use orlop_plugin_set::chunks::is_hex;
+use orlop_plugin_set::object::{Fetched, PluginSpec, read_module};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::fs::{self, DirBuilder, File, Permissions};
@@ -31,7 +32,7 @@ const TEMPORARY: &str = "tmp-";
 
 /// The module store. Digests have the format of `spec.digest`.
 #[derive(Default)]
-pub(crate) struct ModuleStore {
+pub struct ModuleStore {
     /// If `None`, nothing is stored.
     directory: Option<PathBuf>,
     most: u64,
@@ -202,10 +203,6 @@ impl State {
         self.referred.as_ref().is_some_and(|referred| !referred.contains(digest))
             && !self.fresh.iter().any(|(fresh, _)| fresh == digest)
     }
-}
-
-pub(crate) fn is_hex(text: &str) -> bool {
-    text.len() == 64 && text.bytes().all(|b| matches!(b, b'0'..=b'9' | b'a'..=b'f'))
 }
 
 fn name_of(path: &Path) -> &str {

@@ -4,32 +4,36 @@
 //! No request passes admission before its plugins are loaded, and the scheduler and controllers start as soon as theirs
 //! are.
 
+mod preflight;
 mod profiles;
 mod scheduling;
+mod sources;
 
 use crate::acceptance::Watched;
-use crate::access::Reviews;
-use crate::admission::{PluginAdmission, audit};
-use crate::controller;
 use crate::environment::Environment;
-use crate::manager::{Builtins, PluginManager};
+use crate::manager::PluginManager;
 use crate::modules::ModuleStore;
-use crate::monitor::{Monitor, MonitorStreams};
-use crate::object::PLUGINS;
-use crate::policy::preflight::Preflight;
-use crate::policy::sources::PolicySources;
-use crate::policy::{PolicyError, sources};
+use orlop_admission_adapter::hooks::AdmissionHooks;
+use orlop_admission_adapter::{PluginAdmission, audit};
 use orlop_client::admission::Admission;
 use orlop_client::authorization::Authorizer;
 use orlop_client::lease::{LEASES, LeaderConfig, LeaderElector};
 use orlop_client::plugin_streams::PluginStreams;
 use orlop_client::{ApiClient, ResourceRef};
+use orlop_controller_adapter as controller;
 use orlop_controller_manager::{ControllerManager, ManagerOptions};
 use orlop_plugin::{Kind, Runtime, RuntimeError, RuntimeOptions};
+use orlop_plugin_set::PluginProvider;
+use orlop_plugin_set::access::Reviews;
+use orlop_plugin_set::monitor::{Monitor, MonitorStreams};
+use orlop_plugin_set::object::{Builtins, PLUGINS};
+use orlop_plugin_set::policy::PolicyError;
 use orlop_policy_file::PolicyFile;
 use orlop_scheduler::{Clients, Decisions};
+use preflight::Preflight;
 use scheduling::Scheduling;
 use serde_json::{Value, json};
+use sources::PolicySources;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -68,7 +72,7 @@ pub struct Options {
     pub schedules: bool,
     /// Whether this master may run the controllers.
     pub controls: bool,
-    /// The API as a given user; see [`crate::access::user_info`].
+    /// The API as a given user; see [`orlop_plugin_set::access::user_info`].
     pub clients: Clients,
     /// The credentials with which this master reads the plugin logs of the others.
     pub kubeconfig: PathBuf,
@@ -180,7 +184,7 @@ impl PluginSystem {
         ));
         let admission = PluginAdmission::start(
             runtime.clone(),
-            &manager,
+            &*manager,
             policy.subscribe(),
             (options.clients)("system:admission"),
             options.tasks.clone(),
@@ -207,8 +211,8 @@ impl PluginSystem {
 
     /// Returns the admission chain for an API server in another process. The caller must register its hooks.
     #[must_use]
-    pub fn admission_hooks(&self) -> crate::hooks::AdmissionHooks {
-        crate::hooks::AdmissionHooks::new(self.admission.clone(), self.manager.clone())
+    pub fn admission_hooks(&self) -> AdmissionHooks {
+        AdmissionHooks::new(self.admission.clone(), self.manager.clone())
     }
 
     /// Returns the authorizer for the `spec.grants` of plugins.

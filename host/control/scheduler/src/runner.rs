@@ -23,6 +23,7 @@ use crate::plan::{InstalledPlugins, UnusablePlugins, prepare};
 use crate::sources::{EffectiveConfig, Sources};
 use binding::{Executor, NODES, PODS};
 use events::Recorder;
+use futures::future::BoxFuture;
 use inbox::Inbox;
 use informers::Informers;
 use orlop_apimachinery::ErrorChain;
@@ -230,7 +231,12 @@ impl Scheduler {
     ///
     /// # Errors
     /// Fails if a plugin does not start or the thread cannot be created.
-    pub async fn run(&self, cancel: CancellationToken) -> Result<(), SchedulerError> {
+    pub fn run(&self, cancel: CancellationToken) -> BoxFuture<'_, Result<(), SchedulerError>> {
+        // Boxed, so that this crate compiles the future, and not the one that polls it.
+        Box::pin(self.run_until(cancel))
+    }
+
+    async fn run_until(&self, cancel: CancellationToken) -> Result<(), SchedulerError> {
         let (engine, watched) = self.begin()?;
         let inbox = Arc::new(Inbox::default());
         let inner = cancel.child_token();

@@ -55,7 +55,7 @@ pub struct Options {
     /// The binary that runs `plugin replay` and `simulate`.
     pub program: PathBuf,
     /// The modules of built-in plugins, by name.
-    pub builtins: orlop_plugin_manager::Builtins,
+    pub builtins: orlop_plugin_set::object::Builtins,
     /// The directory of fetched modules.
     pub modules: PathBuf,
     /// The directory of compiled plugins.

@@ -7,7 +7,7 @@ use crate::replay::Guests;
 use crate::workbench::Workbench;
 use describe::Names;
 use orlop_plugin::{Compiled, Kind, Manifest};
-use orlop_plugin_manager::record::{Call, Entry, RecordingError};
+use orlop_plugin_set::record::{Call, Entry, RecordingError};
 use std::collections::BTreeMap;
 
 /// The number of examples shown for each hook.

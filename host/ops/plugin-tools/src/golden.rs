@@ -68,7 +68,7 @@ use crate::resources::Resources;
 use crate::workbench::Workbench;
 use orlop_apimachinery::ErrorChain;
 use orlop_plugin::{Compiled, Kind, Manifest, did_you_mean};
-use orlop_plugin_manager::record::{Call, Failure};
+use orlop_plugin_set::record::{Call, Failure};
 use serde_json::Value;
 use std::fs;
 use std::io;

@@ -8,10 +8,10 @@ use orlop_config_schema::ConfigError;
 use orlop_controller_manager::plan::{Op, PlannedWrite, Response, Write};
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
-use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
-use orlop_plugin_manager::vocabulary::{self, Known, NameError};
-use orlop_plugin_manager::{access, sections};
+use orlop_plugin_set::vocabulary::{self, Known, NameError};
+use orlop_plugin_set::{access, sections};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
+use orlop_scheduler_adapter::wasm::{Supervisor, WasmPlugin, convert_error};
 use serde_json::{Map, Value};
 
 /// The real host's adapters and checks, for a workbench. Only the binary has the built-in scheduler plugins, which a
@@ -23,7 +23,7 @@ pub const HOST: Host = Host {
     check_object,
     wakes: wakes::wakes,
     scheduler_plugins: || orlop_simulator::Modules::new([], None, None),
-    rego_interpreter: orlop_plugin_manager::object::EmbeddedModule::Plain(&[]),
+    rego_interpreter: orlop_plugin_set::object::EmbeddedModule::Plain(&[]),
 };
 
 /// Does not count failures, because the caller sees each one. Rejects writes that a user's plugin may not make.

@@ -4,7 +4,7 @@ mod planner;
 
 use crate::workbench::{Guest, Workbench};
 use orlop_plugin::{Compiled, Kind, Seed};
-use orlop_plugin_manager::record::{Call, Entry, Failure, Outcome, RecordingError};
+use orlop_plugin_set::record::{Call, Entry, Failure, Outcome, RecordingError};
 use planner::Replayer;
 use std::collections::{BTreeMap, HashMap};
 

@@ -11,11 +11,11 @@ use orlop_plugin::{
     Compiled, Kind, Manifest, ModuleParts, Observer, PluginError, PluginOptions, Runtime, RuntimeError,
     RuntimeOptions, Sample, Slot, World,
 };
-use orlop_plugin_manager::ignored;
-use orlop_plugin_manager::monitor::{answers, reconciled};
-use orlop_plugin_manager::object::EmbeddedModule;
-use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
-use orlop_plugin_manager::vocabulary::NameError;
+use orlop_plugin_set::ignored;
+use orlop_plugin_set::monitor::{answers, reconciled};
+use orlop_plugin_set::object::EmbeddedModule;
+use orlop_plugin_set::record::{Call, Failure, Outcome, perform};
+use orlop_plugin_set::vocabulary::NameError;
 use orlop_scheduler::framework::{self, PluginFactory, SchedulerPlugin};
 use orlop_scheduler::{Engine, SchedulerError, standalone};
 use orlop_simulator::{Error as SimulatorError, Modules};
@@ -325,7 +325,7 @@ impl Workbench {
             self.options(compiled, config),
             call_mode,
         )
-        .map_err(|e| orlop_plugin_manager::record::failure_of(&e))
+        .map_err(|e| orlop_plugin_set::record::failure_of(&e))
     }
 
     /// Creates a scheduler with the default profile.

@@ -11,7 +11,7 @@ use orlop_history::file::Recording;
 use orlop_history::objects::{SCHEDULING_CONTEXT, Source};
 use orlop_history::segment::{RESOURCE, Segment};
 use orlop_history::{History, Millis};
-use orlop_plugin_manager::object::unpack_text;
+use orlop_plugin_set::object::unpack_text;
 use orlop_scheduler::projection::Projection;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -286,7 +286,7 @@ async fn plugins(client: &dyn ApiClient, kind: &str) -> Result<(Vec<ClusterPlugi
         };
         let mut active = revisions.iter().find(is_active).unwrap_or(spec).clone();
         // Without the module, the simulator asks for --module, and only if a profile enables the plugin.
-        let _ = orlop_plugin_manager::chunks::embed(client, &mut active).await;
+        let _ = orlop_plugin_set::chunks::embed(client, &mut active).await;
         let module = [&active["module"], &active["source"]["inline"]]
             .into_iter()
             .map(text)

@@ -7,7 +7,7 @@ use kube::discovery::Scope;
 use kube::error::DiscoveryError;
 use orlop_apimachinery::json::pointer;
 use orlop_kubeconfig::ClusterFlags;
-use orlop_plugin_manager::object::PLUGINS;
+use orlop_plugin_set::object::PLUGINS;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 

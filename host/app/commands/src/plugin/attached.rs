@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 use orlop_attach::{Installation, replicas};
 use orlop_kubeconfig::api_client;
-use orlop_plugin_manager::object::PLUGINS;
+use orlop_plugin_set::object::PLUGINS;
 use std::time::{Duration, Instant};
 
 pub(super) const NOT_ATTACHED: &str = "Orlop is not attached to this cluster, or is still starting; check the kubeconfig's context, or install the Helm \

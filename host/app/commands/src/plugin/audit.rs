@@ -5,13 +5,13 @@
 use super::api::{client, get, plugins};
 use super::{ClusterFlags, Output, Verdict, author, inspect, registry, show, spec};
 use anyhow::{Context, Result, anyhow, bail};
+use orlop_admission_adapter::audit::{Auditor, Finding};
 use orlop_apimachinery::Object;
 use orlop_client::{ApiClient, ListOptions};
 use orlop_gateway::Gateway;
 use orlop_kubeconfig::api_client;
 use orlop_plugin::Kind;
-use orlop_plugin_manager::audit::{Auditor, Finding};
-use orlop_plugin_manager::object::{MAX_MODULE, PluginSpec, unpack_text};
+use orlop_plugin_set::object::{MAX_MODULE, PluginSpec, unpack_text};
 use orlop_plugin_tools::workbench::Guest;
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -118,7 +118,7 @@ pub(super) async fn fetch(
     let wasm = if let Some(text) = &spec.source.inline {
         unpack_text(text)?
     } else if let Some(names) = &spec.source.chunks {
-        orlop_plugin_manager::chunks::read(&api_client(&connect.await?), names).await?
+        orlop_plugin_set::chunks::read(&api_client(&connect.await?), names).await?
     } else if let Some(image) = &spec.source.image {
         registry::load(format!("oci://{}", image.trim_start_matches("oci://")).as_ref()).await?.0
     } else if let Some((_, wasm)) = orlop_roles::embedded::get()

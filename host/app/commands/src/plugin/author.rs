@@ -5,7 +5,7 @@ use super::results::{Status, indented};
 use super::{BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, show};
 use anyhow::{Context, Result, bail};
 use orlop_plugin::{Compiled, Kind};
-use orlop_plugin_manager::record::{self, Outcome};
+use orlop_plugin_set::record::{self, Outcome};
 use orlop_plugin_tools::bench::{Bench, Report, Tolerance};
 use orlop_plugin_tools::builder;
 use orlop_plugin_tools::compare::{self, Comparison};

@@ -16,7 +16,7 @@ use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::core::DynamicObject;
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_manager::activations::{ActiveHistory, Previous};
-use orlop_plugin_manager::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS};
+use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS};
 use serde_json::{Value, json};
 
 use std::collections::BTreeSet;

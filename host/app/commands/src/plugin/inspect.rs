@@ -6,8 +6,8 @@ use super::{Output, Verdict};
 use anyhow::{Context, Result, anyhow};
 use orlop_apimachinery::json::text;
 use orlop_plugin::Inspection;
-use orlop_plugin_manager::object::unpack;
-use orlop_plugin_manager::{access, manifest_names, sections};
+use orlop_plugin_set::object::unpack;
+use orlop_plugin_set::{access, manifest_names, sections};
 use std::io::Write;
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use super::{ClusterFlags, Verdict, show};
 use anyhow::{Context, Result};
 use kube::api::ListParams;
 use kube::core::DynamicObject;
-use orlop_plugin_manager::object::{MODULE, PLUGINS};
+use orlop_plugin_set::object::{MODULE, PLUGINS};
 use serde_json::{Value, json};
 use std::io::Write;
 

@@ -10,7 +10,7 @@ use kube::discovery::Scope;
 use orlop_apimachinery::UserInfo;
 use orlop_plugin::Manifest;
 use orlop_plugin::manifest::Permission;
-use orlop_plugin_manager::access;
+use orlop_plugin_set::access;
 use serde_json::{Value, json};
 
 /// Formats a rule, such as `list, watch deployments.apps`.
@@ -80,7 +80,7 @@ pub(super) async fn requested(
     is_confined: bool,
     has_audit: bool,
 ) -> Result<Vec<Permission>> {
-    let needs = orlop_plugin_manager::audit::needs(manifest, has_audit);
+    let needs = orlop_plugin_set::audit::needs(manifest, has_audit);
     let mut rules = Vec::new();
     for rule in if is_confined { split(&needs) } else { needs } {
         if reach(client, &rule, is_confined).await? == Reach::BeyondGrants {

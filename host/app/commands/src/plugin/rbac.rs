@@ -12,7 +12,7 @@ use orlop_attach::identity::grants_group;
 use orlop_attach::installation::DiscoverError;
 use orlop_kubeconfig::api_client;
 use orlop_plugin::{Manifest, manifest_of};
-use orlop_plugin_manager::object::{PluginSpec, unpack_text};
+use orlop_plugin_set::object::{PluginSpec, unpack_text};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write;

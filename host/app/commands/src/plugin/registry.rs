@@ -7,7 +7,7 @@ use ed25519_dalek::pkcs8::DecodePrivateKey;
 use orlop_container::Registries;
 use orlop_container::image::artifact;
 use orlop_plugin::{Digest, Inspection};
-use orlop_plugin_manager::object::{MAX_MODULE, SIGNATURE};
+use orlop_plugin_set::object::{MAX_MODULE, SIGNATURE};
 use rustls::pki_types::PrivatePkcs8KeyDer;
 use rustls::pki_types::pem::PemObject;
 use std::collections::BTreeMap;
@@ -53,7 +53,7 @@ pub(super) fn sign(file: &Path, digest: Digest) -> Result<String> {
             file.display()
         )
     })?;
-    Ok(orlop_plugin_manager::sign(&key, digest))
+    Ok(orlop_plugin_set::policy::signature::sign(&key, digest))
 }
 
 /// Requires an explicit host, because a name without one would refer to a public registry.

@@ -10,8 +10,8 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::write::GzEncoder;
 use orlop_plugin::{Inspection, Kind};
-use orlop_plugin_manager::chunks::{self, Chunk};
-use orlop_plugin_manager::object::{MODULE, check_namespaces};
+use orlop_plugin_set::chunks::{self, Chunk};
+use orlop_plugin_set::object::{MODULE, check_namespaces};
 use orlop_plugin_tools::json_file;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -248,7 +248,7 @@ fn in_cluster(wasm: &[u8]) -> Result<ResolvedSource> {
 mod tests {
     use super::*;
     use orlop_apimachinery::Object;
-    use orlop_plugin_manager::object::{PluginSpec, unpack_text};
+    use orlop_plugin_set::object::{PluginSpec, unpack_text};
     use orlop_plugin_tools::sections::with_manifest;
 
     fn module() -> Vec<u8> {

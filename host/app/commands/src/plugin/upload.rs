@@ -8,7 +8,7 @@ use kube::api::{
     ResourceExt,
 };
 use orlop_apimachinery::node_network::CONTROL_PLANE;
-use orlop_plugin_manager::chunks::{CHUNKS, Chunk, UNUSED};
+use orlop_plugin_set::chunks::{CHUNKS, Chunk, UNUSED};
 use serde_json::json;
 use std::collections::BTreeSet;
 

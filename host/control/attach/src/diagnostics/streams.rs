@@ -4,7 +4,7 @@ use super::client::{Client, DiagnosticsError, TIMEOUT, failed};
 use futures::future::join_all;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
-use orlop_plugin_manager::monitor::peers::{self, Lines, MasterLog};
+use orlop_plugin_set::monitor::peers::{self, Lines, MasterLog};
 use std::io;
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ fn renumber(entry: &str, index: u64, replicas: u64) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use orlop_plugin_manager::record::{Call, Entry, Outcome};
+    use orlop_plugin_set::record::{Call, Entry, Outcome};
     use serde_json::json;
 
     fn entries(instance: u64) -> [String; 2] {

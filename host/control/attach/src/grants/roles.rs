@@ -8,8 +8,8 @@ use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::user::GROUP_PLUGINS;
 use orlop_plugin::{Kind, Manifest};
-use orlop_plugin_manager::access::Requests;
-use orlop_plugin_manager::object::PluginSpec;
+use orlop_plugin_set::access::Requests;
+use orlop_plugin_set::object::PluginSpec;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

@@ -10,7 +10,7 @@ use crate::installation::NAME;
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Object, Reason};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, ResourceRef, WriteOptions};
-use orlop_plugin_manager::object::PLUGINS;
+use orlop_plugin_set::object::PLUGINS;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;

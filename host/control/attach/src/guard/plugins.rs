@@ -5,7 +5,7 @@ use super::{adds_item, bindings};
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{Reason, Status};
 use orlop_auth::authz::Rule;
-use orlop_plugin_manager::object::PluginSpec;
+use orlop_plugin_set::object::PluginSpec;
 use orlop_rest::builtin::plugin_grants::{Author, PluginWrite, namespaces};
 use serde::Deserialize;
 use serde_json::Value;

@@ -6,9 +6,9 @@
 use super::{GUARD_PATH, exemptions, probe, signature};
 use crate::{Endpoint, Installation, guard};
 use base64::prelude::{BASE64_STANDARD, Engine};
+use orlop_admission_adapter::hooks::{Call, Hook, Purpose};
 use orlop_apimachinery::json::text;
 use orlop_plugin::manifest::admission::Phase;
-use orlop_plugin_manager::hooks::{Call, Hook, Purpose};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 

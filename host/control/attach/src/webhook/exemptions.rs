@@ -3,7 +3,7 @@
 //! Invariant: none of these exemptions depends on a label or on anything else that a tenant can set.
 
 use crate::Installation;
-use orlop_plugin_manager::hooks::Hook;
+use orlop_admission_adapter::hooks::Hook;
 use serde_json::{Value, json};
 
 const IS_NODE: &str = "has(request.userInfo.groups) && 'system:nodes' in request.userInfo.groups";

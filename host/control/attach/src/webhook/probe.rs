@@ -4,11 +4,11 @@
 
 use super::entries;
 use crate::installation::NAME;
+use orlop_admission_adapter::hooks::Hook;
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::lease::LEASES;
 use orlop_client::{ApiClient, ResourceRef, WriteOptions};
-use orlop_plugin_manager::hooks::Hook;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

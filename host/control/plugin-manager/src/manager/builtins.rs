@@ -3,10 +3,8 @@
 use super::PluginManager;
 use super::lifecycle::{Action, Event};
 use orlop_plugin::Kind;
+use orlop_plugin_set::object::Builtins;
 use tokio::task::JoinSet;
-
-/// The plugins embedded in the binary, as object name and module.
-pub type Builtins = &'static [(&'static str, crate::object::EmbeddedModule)];
 
 /// An older release that finds the object of an admission plugin that it does not have refuses writes. An unused one
 /// therefore has no object, and does not stand in the way of a rollback.
@@ -48,7 +46,7 @@ impl PluginManager {
     }
 
     /// Loads the built-in plugins of one kind concurrently.
-    pub(crate) async fn load_builtins(&self, kind: Kind) {
+    pub async fn load_builtins(&self, kind: Kind) {
         self.load(self.stager.names.embedded_of_kind(kind)).await;
     }
 

@@ -1,9 +1,9 @@
 //! `spec.namespaces`
 
-use crate::object::{SpecError, check_namespaces};
-use crate::set::Facts;
 use orlop_apimachinery::Object;
 use orlop_plugin::Kind;
+use orlop_plugin_set::Facts;
+use orlop_plugin_set::object::{SpecError, check_namespaces};
 use serde::Deserialize;
 use std::collections::BTreeSet;
 

@@ -5,8 +5,8 @@
 use super::lifecycle::{Context, Lifecycle};
 use super::report::PluginStatus;
 use crate::endpoints::Endpoints;
-use crate::set::ActivePlugin;
 use orlop_gateway::Problem;
+use orlop_plugin_set::ActivePlugin;
 use std::sync::Arc;
 
 /// The number of problems that a message describes.

@@ -3,20 +3,20 @@
 use super::PluginManager;
 use super::lifecycle::Lifecycle;
 use super::report::{PluginStatus, State};
-use crate::comparison::Mode;
-use crate::hooks::{Hook, Purpose, Registration};
-use crate::object::PluginSpec;
-use crate::scope::Scope;
-use crate::set::{ActivePlugin, FailurePolicy};
+use orlop_admission_adapter::hooks::{Hook, HookProvider, Purpose, Registration};
 use orlop_plugin::Kind;
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase, Rule};
+use orlop_plugin_set::comparison::Mode;
+use orlop_plugin_set::object::PluginSpec;
+use orlop_plugin_set::scope::Scope;
+use orlop_plugin_set::{ActivePlugin, FailurePolicy};
 
 const NOT_REGISTERED: &str = "RulesNotRegistered";
 const NOT_ENFORCED: &str = "NotEnforced";
 
-impl PluginManager {
-    /// Returns the hooks in call order. Those of a revision that this master does not run come from the status.
-    pub(crate) fn hooks(&self) -> Vec<Hook> {
+impl HookProvider for PluginManager {
+    /// Those of a revision that this master does not run come from the status.
+    fn hooks(&self) -> Vec<Hook> {
         let entries = self.plugins.lock();
         let awaited = self.enforcement(&entries).awaited;
         let policy = self.policy.borrow().clone();
@@ -50,6 +50,16 @@ impl PluginManager {
         hooks
     }
 
+    fn set_registrations(&self, registrations: Vec<Registration>) {
+        let mut known = self.registrations.lock();
+        if known.as_ref() != Some(&registrations) {
+            *known = Some(registrations);
+            self.changed.notify_one();
+        }
+    }
+}
+
+impl PluginManager {
     fn loaded_hooks(&self, life: &Lifecycle) -> Vec<Hook> {
         let active = life.active().and_then(|active| self.hook(active));
         let fails_closed = life.active().is_some_and(|it| it.failure_policy == FailurePolicy::Fail);
@@ -79,14 +89,6 @@ impl PluginManager {
         let is_enabled = self.policy.borrow().calls(plugin.name(), plugin.builtin);
         let is_called = is_enabled || self.sets.borrow().enabled_elsewhere.contains(&plugin.object);
         is_called.then(|| Hook::new(&plugin.object, scope, phases))
-    }
-
-    pub(crate) fn set_registrations(&self, registrations: Vec<Registration>) {
-        let mut known = self.registrations.lock();
-        if known.as_ref() != Some(&registrations) {
-            *known = Some(registrations);
-            self.changed.notify_one();
-        }
     }
 
     /// A plugin is not Active while the API server does not send its requests.

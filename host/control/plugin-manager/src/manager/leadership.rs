@@ -6,11 +6,11 @@
 //! the same revisions, follow its decisions, and report their own state in `status.masters`.
 
 use crate::environment::Leases;
-use crate::masters::Masters;
 use orlop_apimachinery::Object;
 use orlop_client::lease::LEASES;
 use orlop_client::{ApiClient, Delta, Informer, ListOptions};
 use orlop_plugin::Kind;
+use orlop_plugin_set::masters::Masters;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::collections::HashMap;

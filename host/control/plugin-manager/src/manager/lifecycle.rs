@@ -28,15 +28,15 @@ use super::leadership::Role;
 use super::observed::{Observed, Peer};
 use super::report::{PluginStatus, State};
 use super::stage::{Progress, Refusal, RevisionFactory, Source};
-use crate::comparison::Candidate;
-use crate::crds::{Changes, CrdError};
-use crate::masters::Master;
-use crate::names::NameRegistry;
-use crate::object::{PluginSpec, SpecError, StageError};
-use crate::policy::PluginPolicy;
-use crate::scope::Scope;
-use crate::set::{ActivePlugin, Facts, PluginSet};
 use orlop_plugin::Kind;
+use orlop_plugin_set::comparison::Candidate;
+use orlop_plugin_set::crds::{Changes, CrdError};
+use orlop_plugin_set::masters::Master;
+use orlop_plugin_set::names::NameRegistry;
+use orlop_plugin_set::object::{PluginSpec, SpecError, StageError};
+use orlop_plugin_set::policy::PluginPolicy;
+use orlop_plugin_set::scope::Scope;
+use orlop_plugin_set::{ActivePlugin, Facts, PluginSet};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Instant;
@@ -205,7 +205,7 @@ struct ObjectState {
     called: String,
     /// The latest valid `spec.namespaces`.
     namespaces: Option<BTreeSet<String>>,
-    rollout: crate::rollout::Rollout,
+    rollout: orlop_plugin_set::rollout::Rollout,
     history_limit: usize,
 }
 

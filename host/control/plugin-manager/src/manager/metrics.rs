@@ -2,10 +2,10 @@
 
 use super::PluginManager;
 use super::stage::Stage;
-use crate::comparison::Candidate;
-use crate::custom_metrics::CustomMetrics;
-use crate::set::{ActivePlugin, PluginSet};
 use orlop_plugin::Kind;
+use orlop_plugin_set::comparison::Candidate;
+use orlop_plugin_set::custom_metrics::CustomMetrics;
+use orlop_plugin_set::{ActivePlugin, PluginProvider, PluginSet};
 use orlop_telemetry::metrics::Exposition;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -2,13 +2,13 @@
 
 use super::report::State;
 use crate::activations::ActiveHistory;
-use crate::comparison::{Example, Numbers};
-use crate::masters::Master;
-use crate::scope::Scope;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, number, text};
 use orlop_gateway::Problem;
 use orlop_plugin::Kind;
+use orlop_plugin_set::comparison::{Example, Numbers};
+use orlop_plugin_set::masters::Master;
+use orlop_plugin_set::scope::Scope;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 

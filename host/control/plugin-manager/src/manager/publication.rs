@@ -3,11 +3,11 @@
 use super::PluginManager;
 use super::lifecycle::{Lifecycle, enforcement};
 use super::observed::Observed;
-use crate::planner::Roles;
-use crate::scope::Awaited;
-use crate::set::PluginSet;
 use orlop_client::Delta;
 use orlop_plugin::Kind;
+use orlop_plugin_set::PluginSet;
+use orlop_plugin_set::planner::Roles;
+use orlop_plugin_set::scope::Awaited;
 use orlop_scheduler::planner::Role;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -4,8 +4,6 @@ use super::lifecycle::Deviation;
 use super::observed::{Agreed, MasterReport};
 use super::stage::Stage;
 use crate::finalizers::{self, Finalizer};
-use crate::object::{INSTALL_FAILED, NOT_SERVED, PLUGINS};
-use crate::set::ActivePlugin;
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Object, Reason};
 use orlop_client::write::Reference;
@@ -13,6 +11,8 @@ use orlop_client::{
     ApiClient, ApiError, Cache, EventRecorder, Occurrence, PatchType, ResourceRef, WriteOptions,
 };
 use orlop_plugin::Kind;
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::object::{INSTALL_FAILED, NOT_SERVED, PLUGINS};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -7,13 +7,13 @@
 //! and their content is always staged as untrusted user input.
 
 use super::lifecycle::Records;
-use crate::object::{Fetched, PluginSpec, unpack_text};
-use crate::set::Facts;
 use orlop_apimachinery::{Gvr, Object, Reason, Status};
 use orlop_client::{
     ApiClient, ApiError, Cache, DeleteOptions, Informer, ListOptions, PatchType, ResourceRef, WriteOptions,
 };
 use orlop_plugin::Digest;
+use orlop_plugin_set::Facts;
+use orlop_plugin_set::object::{Fetched, PluginSpec, unpack_text};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -170,7 +170,7 @@ impl RevisionStore {
         let Some((recorded, kept)) = self.find(plugin, uid, number) else { return false };
         let same_source = match (&spec.source.inline, kept) {
             (Some(text), Some(kept)) => {
-                unpack_text(text).is_ok_and(|m| Digest::of(&m) == Digest::of(&kept.module))
+                unpack_text(text).is_ok_and(|m| kept.module.digest().is_ok_and(|it| it == Digest::of(&m)))
             }
             (Some(_), None) => false,
             (None, _) => spec.source == recorded.source,

@@ -11,13 +11,14 @@ use super::observed::Observed;
 use super::report::{self, PluginStatus, Reporter};
 use super::revisions::RevisionStore;
 use super::{PluginManager, confinement};
-use crate::chunks::collector;
-use crate::object::{BUILTIN_LABEL, PLUGINS, PluginSpec, is_unmodified_builtin};
+use crate::chunk_collector;
 use orlop_apimachinery::Reason;
 use orlop_client::{
     ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, ResourceRef, WriteOptions,
 };
 use orlop_plugin::Kind;
+use orlop_plugin_set::PluginProvider;
+use orlop_plugin_set::object::{BUILTIN_LABEL, PLUGINS, PluginSpec, is_unmodified_builtin};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -50,7 +51,7 @@ struct Runner<'m> {
 
 impl PluginManager {
     /// Reconciles objects, failures and the policy until `cancel` fires.
-    pub(crate) async fn run(self: Arc<Self>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
+    pub async fn run(self: Arc<Self>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
         let following_endpoints = self.stager.endpoints.start(client.clone(), &self.changed);
         let dirty: Arc<Mutex<BTreeSet<String>>> = Arc::default();
         let informer = {
@@ -70,7 +71,7 @@ impl PluginManager {
 
         self.stager.client.get_or_init(|| client.clone());
         let discovering = self.stager.discovery.follow(client.clone(), &self.changed, cancel.clone());
-        let collecting = collector::run(client.clone(), || self.leads_for(Kind::Controller));
+        let collecting = chunk_collector::run(client.clone(), || self.leads_for(Kind::Controller));
         let (records, recording) = RevisionStore::new(client.clone(), self.changed.clone(), cancel.clone());
         let source = EventSource { component: report::MANAGER.to_owned(), host: String::new() };
         let (events, writing_events) = EventRecorder::new(client.clone(), source);

@@ -1,21 +1,21 @@
 //! The stages that a revision passes before activation: fetch, verify, compile, link, self-test and warm.
 
 use super::{Builtins, confinement};
-use crate::access::{Access, Reader};
-use crate::custom_metrics::CustomMetrics;
-use crate::discovery::Discovery;
 use crate::endpoints::{self, Endpoints};
 use crate::environment::{Environment, Revision};
-use crate::health::Health;
-use crate::manifest_names;
 use crate::modules::ModuleStore;
-use crate::names::{NameRegistry, Names};
-use crate::object::{FetchError, Fetched, PluginSpec, SpecError, StageError, pack};
-use crate::policy::PluginPolicy;
-use crate::sections;
-use crate::set::{ActivePlugin, Facts};
 use orlop_client::ApiClient;
-use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginError, PluginOptions, Runtime, World};
+use orlop_plugin::{Compiled, Kind, Manifest, PluginError, PluginOptions, Runtime, World};
+use orlop_plugin_set::access::{Access, Reader};
+use orlop_plugin_set::custom_metrics::CustomMetrics;
+use orlop_plugin_set::discovery::Discovery;
+use orlop_plugin_set::health::Health;
+use orlop_plugin_set::manifest_names;
+use orlop_plugin_set::names::{NameRegistry, Names};
+use orlop_plugin_set::object::{FetchError, Fetched, Module, PluginSpec, SpecError, StageError, pack};
+use orlop_plugin_set::policy::PluginPolicy;
+use orlop_plugin_set::sections;
+use orlop_plugin_set::{ActivePlugin, Facts};
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -322,7 +322,11 @@ impl Stager {
         let storing = keeper.filter(|_| spec.source.is_fetched()).map(|keeper| {
             let facts = facts.clone();
             let module = module.clone();
-            tokio::task::spawn_blocking(move || keeper.keep(&facts, &module))
+            tokio::task::spawn_blocking(move || {
+                if let Some(bytes) = module.bytes() {
+                    keeper.keep(&facts, bytes);
+                }
+            })
         });
 
         self.names.check(&object, &facts.names)?;
@@ -362,7 +366,7 @@ impl Stager {
         progress.enter(Stage::Compile);
         let runtime = self.runtime.clone();
         let digest = facts.digest;
-        let compile = move || -> Result<_, StageError> { Ok(runtime.compile_known(&module, digest)?) };
+        let compile = move || -> Result<_, StageError> { Ok(module.compile(&runtime, digest)?) };
         let compiled = blocking(compile).await?;
         progress.enter(Stage::Link);
         let (runtime, code, wanted) = (self.runtime.clone(), compiled.clone(), options.clone());
@@ -421,17 +425,17 @@ fn verify(
     object: &str,
     spec: &PluginSpec,
     policy: &PluginPolicy,
-    module: &[u8],
+    module: &Module,
     signature: Option<String>,
 ) -> Result<(Facts, Manifest), StageError> {
-    let digest = Digest::of(module);
+    let digest = module.digest()?;
     if !spec.digest.is_empty() && spec.digest != digest.to_string() {
         // Do not reveal the digest of a file that is not a plugin, because it could be any file on the host.
-        orlop_plugin::manifest_of(module)?;
+        module.manifest()?;
         return Err(StageError::Digest { found: digest, wanted: spec.digest.clone() });
     }
     let signed_by = policy.signatures().check(object, &spec.source, digest, signature.as_deref())?;
-    let manifest = orlop_plugin::manifest_of(module)?;
+    let manifest = module.manifest()?;
     sections::check(&manifest)?;
     manifest.config_schema.as_ref().map_or(Ok(()), orlop_config_schema::check_schema)?;
     for (path, text, is) in [
@@ -443,9 +447,9 @@ fn verify(
             return Err(SpecError::Field { path, message }.into());
         }
     }
-    let packed = match spec.source.kind() {
-        Some(_) if spec.source.inline.is_some() => pack(module, MAX_INLINE),
-        Some(_) if spec.source.is_fetched() && module.len() <= MAX_PACKABLE => pack(module, MAX_PACKED),
+    let packed = match module.bytes() {
+        Some(bytes) if spec.source.inline.is_some() => pack(bytes, MAX_INLINE),
+        Some(bytes) if spec.source.is_fetched() && bytes.len() <= MAX_PACKABLE => pack(bytes, MAX_PACKED),
         _ => None,
     };
     let (kind, world, names) = (manifest.kind, manifest.world.clone(), Names::of(&manifest));
@@ -467,8 +471,11 @@ fn verify(
         );
     }
     endpoints::check(object, &spec.endpoints, kind)?;
-    let needs =
-        if spec.is_builtin() { Vec::new() } else { crate::audit::needs(&manifest, spec.audit.is_some()) };
+    let needs = if spec.is_builtin() {
+        Vec::new()
+    } else {
+        orlop_plugin_set::audit::needs(&manifest, spec.audit.is_some())
+    };
     let spec = spec.content();
     let facts =
         Facts { spec, digest, kind, world, names, signature, signed_by, unknown, custom, needs, packed };

@@ -4,9 +4,9 @@ use super::PluginManager;
 use super::endpoints;
 use super::lifecycle::{Context, Lifecycle};
 use super::report::{PluginStatus, State};
-use crate::policy::admission::{IGNORES_FAILURES, is_on_by_default};
-use crate::set::FailurePolicy;
 use orlop_plugin::Kind;
+use orlop_plugin_set::policy::admission::{IGNORES_FAILURES, is_on_by_default};
+use orlop_plugin_set::{FailurePolicy, PluginProvider};
 
 impl PluginManager {
     pub(super) fn status(&self, name: &str, life: &Lifecycle, cx: &Context<'_>) -> PluginStatus {

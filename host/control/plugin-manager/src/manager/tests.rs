@@ -6,7 +6,7 @@ mod crds;
 mod environments;
 mod identity;
 mod masters;
-pub(crate) mod modules;
+mod modules;
 mod newcomers;
 mod outbound;
 mod planners;
@@ -18,15 +18,15 @@ mod trust;
 mod upgrades;
 
 use super::*;
-use crate::object::{PLUGINS, PluginSpec};
-use crate::policy;
-use crate::set::ActivePlugin;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::{PluginError, RuntimeOptions};
 use orlop_plugin_fixtures::admission;
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::object::{PLUGINS, PluginSpec};
+use orlop_plugin_set::policy;
 use orlop_scheduler::planner::Role;
 use orlop_testkit::{MemoryApi, eventually};
 use serde_json::{Value, json};
@@ -44,8 +44,8 @@ struct Cluster {
     _policy: watch::Sender<Arc<PluginPolicy>>,
 }
 
-fn leak(bytes: Vec<u8>) -> crate::object::EmbeddedModule {
-    crate::object::EmbeddedModule::Plain(bytes.leak())
+fn leak(bytes: Vec<u8>) -> orlop_plugin_set::object::EmbeddedModule {
+    orlop_plugin_set::object::EmbeddedModule::Plain(bytes.leak())
 }
 
 fn builtins() -> Builtins {
@@ -66,7 +66,7 @@ fn used_api() -> Arc<MemoryApi> {
 
 impl Cluster {
     async fn start(api: Arc<MemoryApi>) -> Self {
-        Self::start_with(api, builtins(), Arc::new(crate::access::GrantsOnly)).await
+        Self::start_with(api, builtins(), Arc::new(orlop_plugin_set::access::GrantsOnly)).await
     }
 
     async fn start_with(api: Arc<MemoryApi>, builtins: Builtins, access: Arc<dyn Access>) -> Self {
@@ -75,7 +75,7 @@ impl Cluster {
 
     /// Starts a master with an identity other than `local`.
     async fn start_as(identity: &str, api: Arc<MemoryApi>) -> Self {
-        let access = Arc::new(crate::access::GrantsOnly);
+        let access = Arc::new(orlop_plugin_set::access::GrantsOnly);
         Self::start_all(identity, api, builtins(), access, ModuleStore::default(), Environment::default())
             .await
     }
@@ -152,7 +152,7 @@ impl Cluster {
     /// Reports enough failures of the active revision to open its breaker.
     fn fail(&self, name: &str) {
         let active = self.active(name).unwrap();
-        for _ in 0..crate::health::FAILURES {
+        for _ in 0..orlop_plugin_set::health::FAILURES {
             active.health.failed(Instant::now(), &PluginError::Trap { message: "unreachable".into() });
         }
     }

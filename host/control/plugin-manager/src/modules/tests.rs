@@ -1,9 +1,9 @@
 //! Tests of the module store without plugins.
 
 use super::*;
-use crate::names::Names;
-use crate::object::Source;
 use orlop_plugin::Kind;
+use orlop_plugin_set::names::Names;
+use orlop_plugin_set::object::Source;
 use std::time::Duration;
 
 const MODULE: &[u8] = b"\0asm, or so";
@@ -69,7 +69,7 @@ async fn a_fetched_module_is_found_by_its_digest() {
     let other = Arc::new(ModuleStore::open(directory));
     assert!(other.is_used());
     let found = other.recall(&facts.spec).await.unwrap();
-    assert_eq!((&found.module[..], found.signature), (MODULE, None));
+    assert_eq!((found.module.bytes().unwrap(), found.signature), (MODULE, None));
     assert_eq!(other.digests().await, [digest(MODULE)]);
 }
 

@@ -4,6 +4,7 @@ use crate::acceptance::{Acceptance, Watched, specs};
 use crate::manager::PluginManager;
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_plugin::Kind;
+use orlop_plugin_set::PluginProvider;
 use orlop_scheduler::Scheduler;
 use orlop_scheduler::plan::UnusablePlugins;
 use std::collections::BTreeMap;

@@ -4,8 +4,8 @@ use super::{BenchError, synthetic};
 use crate::golden::{Evaluation, Golden, SimulatedCluster, list};
 use crate::workbench::{CallMode, Guest, Workbench};
 use orlop_plugin::{Compiled, Kind};
-use orlop_plugin_manager::record::{Call, Delta, Outcome};
-use orlop_plugin_manager::tap::{Sink, Tap};
+use orlop_plugin_set::record::{Call, Delta, Outcome};
+use orlop_plugin_set::tap::{Sink, Tap};
 use orlop_scheduler::framework::{Cost, Hooks, Normalize, PluginError, Rows, SchedulerPlugin};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -196,7 +196,7 @@ fn first_row(full: &Delta) -> Delta {
     one.full = false;
     one.dictionaries.clear();
     one.rows.truncate(1);
-    one.live = orlop_plugin_manager::record::bits(&[1]);
+    one.live = orlop_plugin_set::record::bits(&[1]);
     one.s64_columns.iter_mut().for_each(|c| c.values.truncate(1));
     one.u32_columns.iter_mut().for_each(|c| c.values.truncate(1));
     for column in &mut one.list_columns {

@@ -5,7 +5,7 @@ use crate::project::{Project, read_crds};
 use crate::resources;
 use crate::workbench::Workbench;
 use orlop_plugin::{Manifest, PluginError};
-use orlop_plugin_manager::{manifest_names, sections};
+use orlop_plugin_set::{manifest_names, sections};
 use serde_json::{Map, Value, json};
 use std::error::Error;
 use std::path::Path;

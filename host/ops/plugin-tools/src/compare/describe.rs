@@ -2,7 +2,7 @@
 
 use super::Part;
 use orlop_apimachinery::json::pointer::text;
-use orlop_plugin_manager::record::{Call, Outcome, unpack_bits};
+use orlop_plugin_set::record::{Call, Outcome, unpack_bits};
 use serde_json::Value;
 use std::collections::HashMap;
 

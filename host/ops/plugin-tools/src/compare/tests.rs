@@ -1,5 +1,5 @@
 use super::*;
-use orlop_plugin_manager::record::{Delta, Dictionary, Outcome, U32Column, bits};
+use orlop_plugin_set::record::{Delta, Dictionary, Outcome, U32Column, bits};
 use serde_json::{Value, json};
 
 fn answer(value: Value) -> Outcome {
@@ -56,7 +56,7 @@ fn scores_verdicts_and_plans_are_compared_one_by_one() {
     assert!(part.examples[0].ends_with("slot 2 3 -> 100, b 50 -> 60"), "{:?}", part.examples);
 
     let mut part = Part::default();
-    let request = orlop_plugin_manager::record::AdmissionRequest {
+    let request = orlop_plugin_set::record::AdmissionRequest {
         resource: "pods".into(),
         name: "p".into(),
         ..Default::default()
@@ -68,10 +68,8 @@ fn scores_verdicts_and_plans_are_compared_one_by_one() {
 
     let mut part = Part::default();
     let call = Call::Reconcile { request: json!({ "items": [{ "key": { "name": "k" } }] }).to_string() };
-    let failed = Outcome::Failure(orlop_plugin_manager::record::Failure {
-        reason: "Trap".into(),
-        message: "m".into(),
-    });
+    let failed =
+        Outcome::Failure(orlop_plugin_set::record::Failure { reason: "Trap".into(), message: "m".into() });
     describe::compare(&mut part, &names, &call, &answer(json!({ "plans": [{}] })), &failed);
     describe::compare(
         &mut part,

@@ -11,7 +11,7 @@ use orlop_cacher::storage;
 use orlop_client::{ApiClient, ListOptions, ObjectList, ResourceRef, WriteOptions};
 use orlop_controller_manager::{ControllerManager, ControllerSpec, ManagerOptions};
 use orlop_pki::{Names, Pki};
-use orlop_plugin_manager::access;
+use orlop_plugin_set::access;
 use orlop_store::{MemoryStore, Op, Store, Txn};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;

@@ -12,10 +12,10 @@ use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchOptions, WatchStream, WriteOptions,
 };
+use orlop_controller_adapter::convert_error as controller_failure;
 use orlop_controller_manager::{ControllerInstance, ControllerPlugin, Declaration, PluginFailure};
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::{PluginError, Slot};
-use orlop_plugin_manager::controller_failure;
 use orlop_queries::steps::{Perform, Reply, Step};
 use orlop_queries::{Https, Image, Origin, Outbound, Outcome, Query};
 use parking_lot::Mutex;

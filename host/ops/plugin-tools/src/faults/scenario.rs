@@ -11,7 +11,7 @@ use orlop_apimachinery::{Gvr, Object};
 use orlop_controller_manager::{Declaration, simulation};
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::{Compiled, Plugin};
-use orlop_plugin_manager::sections;
+use orlop_plugin_set::sections;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -11,7 +11,7 @@ use orlop_apimachinery::patch::json_patch;
 use orlop_plugin::manifest::AdmissionManifest;
 use orlop_plugin::manifest::admission::{Phase, Rule};
 use orlop_plugin::{Compiled, Kind, PluginError};
-use orlop_plugin_manager::record::{AdmissionRequest, Call, Outcome};
+use orlop_plugin_set::record::{AdmissionRequest, Call, Outcome};
 use serde_json::{Map, Value, json};
 
 /// Runs the requests of `input`. `written` is the same input without defaults.

@@ -5,8 +5,8 @@ use crate::workbench::Workbench;
 use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::cloud::{Https, Request, Response};
 use orlop_plugin::{Compiled, PluginError};
-use orlop_plugin_manager::ignored;
-use orlop_plugin_manager::record::Failure;
+use orlop_plugin_set::ignored;
+use orlop_plugin_set::record::Failure;
 use serde_json::{Value, json};
 use std::sync::mpsc::{Sender, channel};
 

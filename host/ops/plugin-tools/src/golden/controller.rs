@@ -7,7 +7,7 @@ use crate::resources::Resources;
 use crate::workbench::{PlanRejection, Workbench};
 use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::{Compiled, Manifest, PluginError};
-use orlop_plugin_manager::record::{Call, Failure, Outcome};
+use orlop_plugin_set::record::{Call, Failure, Outcome};
 use serde_json::{Value, json};
 
 /// Builds the request for one item, as the host sends it.

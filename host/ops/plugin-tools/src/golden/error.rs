@@ -9,7 +9,7 @@ use orlop_apimachinery::schema::DecodeError;
 use orlop_controller_manager::DeclarationError;
 use orlop_controller_manager::simulation::SimulationError;
 use orlop_plugin::Kind;
-use orlop_plugin_manager::vocabulary::NameError;
+use orlop_plugin_set::vocabulary::NameError;
 
 /// Why the input of a golden test is invalid. The author must fix it.
 #[derive(Debug, thiserror::Error)]

@@ -10,8 +10,8 @@ use crate::workbench::{CallMode, Workbench};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::{Compiled, did_you_mean};
-use orlop_plugin_manager::record::{Call, Failure, Outcome, perform};
-use orlop_plugin_manager::tap::{Sink, Tap};
+use orlop_plugin_set::record::{Call, Failure, Outcome, perform};
+use orlop_plugin_set::tap::{Sink, Tap};
 use orlop_scheduler::devices::Devices;
 use orlop_scheduler::framework::{Descriptor, Hooks, Placement, SchedulerPlugin};
 use orlop_scheduler::objects::WatchKey;
@@ -184,7 +184,7 @@ impl SimulatedCluster {
     pub(crate) fn call(&mut self, call: &Call) -> Outcome {
         let asked =
             self.profile.ask(0, &self.table, true, Instant::now(), |plugin| Ok(perform(plugin, call)));
-        asked.unwrap_or_else(|e| Outcome::Failure(orlop_plugin_manager::record::failure_of(&e)))
+        asked.unwrap_or_else(|e| Outcome::Failure(orlop_plugin_set::record::failure_of(&e)))
     }
 
     /// Returns the fields of a pod that the plugin receives.
@@ -323,7 +323,7 @@ impl SimulatedCluster {
             slot,
             node: node.as_str().into(),
         };
-        let placement = orlop_plugin_manager::record::Placement::from(&placement);
+        let placement = orlop_plugin_set::record::Placement::from(&placement);
         let hooks = [
             (Hooks::RESERVE, "reserve", Call::Reserve { placement: placement.clone() }),
             (Hooks::PERMIT, "permit", Call::Permit { placement: placement.clone() }),

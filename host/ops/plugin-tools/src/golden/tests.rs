@@ -1,8 +1,8 @@
 use super::*;
 use crate::replay::replay;
 use crate::workbench::{ConfigRejection, Host, PlanRejection};
-use orlop_plugin_manager::record::{Entry, Outcome};
-use orlop_plugin_manager::vocabulary::NameError;
+use orlop_plugin_set::record::{Entry, Outcome};
+use orlop_plugin_set::vocabulary::NameError;
 use orlop_scheduler::framework::PluginError;
 use serde_json::json;
 use std::io::Read;
@@ -243,7 +243,7 @@ fn replay_detects_a_changed_response() {
         &json!(0),
         &json!({ "key": { "name": "shop" }, "object": { "metadata": { "name": "shop" } } }),
     );
-    let call = orlop_plugin_manager::record::Call::Reconcile { request };
+    let call = orlop_plugin_set::record::Call::Reconcile { request };
     let outcome = workbench.open(&plugin, &config).unwrap().perform(&call);
     assert!(matches!(&outcome, Outcome::Answer(a) if a["plans"][0]["writes"].is_array()), "{outcome:?}");
     let opened = Entry::Opened { instance: 0, digest: plugin.digest().to_string(), config };

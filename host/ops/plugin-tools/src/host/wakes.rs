@@ -8,7 +8,7 @@ use orlop_client::ApiResource;
 use orlop_controller_manager::Declaration;
 use orlop_controller_manager::simulation::{self, Change, EnqueuedKey};
 use orlop_plugin::{Kind, Manifest, did_you_mean};
-use orlop_plugin_manager::vocabulary::{self, Known};
+use orlop_plugin_set::vocabulary::{self, Known};
 use serde_json::{Value, json};
 
 /// Applies `changes` to the objects in `before`, and returns the keys that each change enqueues.

@@ -6,8 +6,8 @@
 
 use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{PluginError, Slot};
-use orlop_plugin_manager::monitor::reconciled;
-use orlop_plugin_manager::record::{Call, Failure, Outcome};
+use orlop_plugin_set::monitor::reconciled;
+use orlop_plugin_set::record::{Call, Failure, Outcome};
 use orlop_sdk::planner::{Changes, Cluster, Group, GroupId, Question, Request, Response, Step, Time};
 use serde::Deserialize;
 use serde_json::Value;
@@ -192,7 +192,7 @@ mod tests {
     use crate::replay::{Replay, replay};
     use crate::workbench::Workbench;
     use orlop_plugin_fixtures::planner as fixture;
-    use orlop_plugin_manager::record::Entry;
+    use orlop_plugin_set::record::Entry;
     use serde_json::json;
 
     /// Two passes. The first reserves for group 1 after a question, and the second takes no step.

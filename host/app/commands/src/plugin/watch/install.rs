@@ -14,7 +14,7 @@ use crate::plugin::{Verdict, cluster, delete};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ListParams, ResourceExt};
 use orlop_plugin::{Digest, Manifest};
-use orlop_plugin_manager::access;
+use orlop_plugin_set::access;
 use orlop_plugin_tools::project::{CRD_FILE, read_crds};
 use orlop_scheduler::profile_spec;
 use serde_json::Value;

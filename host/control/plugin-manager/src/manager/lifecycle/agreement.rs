@@ -7,8 +7,8 @@ use super::{Action, Context, Lifecycle, Rejected};
 use crate::manager::observed::{Agreed, Observed};
 use crate::manager::report::State;
 use crate::manager::revisions::ROLLED_BACK;
-use crate::scope::Scope;
-use crate::set::ActivePlugin;
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::scope::Scope;
 use std::sync::Arc;
 
 #[derive(Default)]

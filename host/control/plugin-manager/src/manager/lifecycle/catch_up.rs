@@ -5,10 +5,10 @@
 use super::{Action, Context, Job, Lifecycle};
 use crate::manager::report::PluginStatus;
 use crate::manager::stage::{Refusal, Source};
-use crate::object::{NOT_ENABLED, StageError};
-use crate::scope::Scope;
-use crate::set::ActivePlugin;
 use orlop_plugin::Kind;
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::object::{NOT_ENABLED, StageError};
+use orlop_plugin_set::scope::Scope;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -2,11 +2,11 @@
 
 use super::request::StagingMode;
 use super::{Action, Context, Lifecycle};
-use crate::comparison::Mode;
-use crate::crds::{Changes, CrdError};
 use crate::manager::report::State;
-use crate::set::ActivePlugin;
 use orlop_plugin::Kind;
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::comparison::Mode;
+use orlop_plugin_set::crds::{Changes, CrdError};
 use std::time::{Duration, Instant};
 
 const CHECK_INTERVAL: Duration = Duration::from_secs(9);

@@ -2,9 +2,9 @@
 
 use super::{Context, Lifecycle};
 use crate::manager::observed::Observed;
-use crate::policy::parse_failure_policy;
-use crate::scope::Awaited;
-use crate::set::FailurePolicy;
+use orlop_plugin_set::FailurePolicy;
+use orlop_plugin_set::policy::parse_failure_policy;
+use orlop_plugin_set::scope::Awaited;
 use std::time::Duration;
 
 /// Whether another master's policy enables the plugin. This does not depend on the local policy, so that a change of it leaves

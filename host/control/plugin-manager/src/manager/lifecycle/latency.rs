@@ -1,9 +1,9 @@
 //! Compares the latency of the active revision with the object's budget.
 
 use super::Lifecycle;
-use crate::latency::Snapshot;
-use crate::rollout::MIN_SAMPLES;
 use orlop_plugin::Kind;
+use orlop_plugin_set::latency::Snapshot;
+use orlop_plugin_set::rollout::MIN_SAMPLES;
 
 /// The number of consecutive failed checks at which an active revision counts as too slow.
 const MAX_SLOW_CHECKS: u32 = 3;

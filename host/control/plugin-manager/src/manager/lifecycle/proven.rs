@@ -4,9 +4,9 @@
 //! any activation: a restart, a rollback or a promotion, on any master.
 
 use super::Lifecycle;
-use crate::set::ActivePlugin;
 use orlop_plugin::Digest;
 use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin_set::ActivePlugin;
 
 /// More than both phases of the revisions that are kept by default.
 const MAX_RECORDS: usize = 32;

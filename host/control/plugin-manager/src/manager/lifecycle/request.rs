@@ -5,11 +5,13 @@ use super::{Action, Context, Job, Lifecycle, ObjectState, Rejected, Reuse, Versi
 use crate::manager::report::{PluginStatus, State};
 use crate::manager::revisions::{self, REFUSED};
 use crate::manager::stage::{Progress, Refusal, Source, Stage};
-use crate::names::Names;
-use crate::object::{CHUNK_MISSING, FORBIDDEN, NOT_SERVED, PluginSpec, ROLLOUT_IMPOSSIBLE, StageError};
-use crate::policy::PluginPolicy;
-use crate::set::ActivePlugin;
 use orlop_plugin::{Digest, Kind};
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::names::Names;
+use orlop_plugin_set::object::{
+    CHUNK_MISSING, FORBIDDEN, NOT_SERVED, PluginSpec, ROLLOUT_IMPOSSIBLE, StageError,
+};
+use orlop_plugin_set::policy::PluginPolicy;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -7,8 +7,8 @@ use crate::manager::observed::Observed;
 use crate::manager::report::State;
 use crate::manager::revisions::ROLLED_BACK;
 use crate::manager::stage::Source;
-use crate::object::PluginSpec;
 use orlop_plugin::Kind;
+use orlop_plugin_set::object::PluginSpec;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 

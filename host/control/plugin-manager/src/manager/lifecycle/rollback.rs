@@ -6,8 +6,8 @@ use crate::manager::observed::RollbackCause;
 use crate::manager::report::{PluginStatus, State};
 use crate::manager::revisions::ROLLED_BACK;
 use crate::manager::stage::Source;
-use crate::object::PluginSpec;
-use crate::set::ActivePlugin;
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::object::PluginSpec;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

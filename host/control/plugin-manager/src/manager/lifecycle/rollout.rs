@@ -3,16 +3,16 @@
 mod compatibility;
 
 use super::{Action, Context, Lifecycle, Rejected};
-use crate::comparison::{Candidate, Comparison, Mode, Numbers};
-use crate::crds::{Changes, CrdError};
 use crate::manager::observed::{CandidateReport, Observed};
 use crate::manager::report::{PluginStatus, State};
 use crate::manager::revisions::ROLLED_BACK;
 use crate::manager::stage::Stage;
-use crate::object::INSTALL_FAILED;
-use crate::rollout::{Outcome, RolloutError};
-use crate::set::ActivePlugin;
 use orlop_plugin::Kind;
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::comparison::{Candidate, Comparison, Mode, Numbers};
+use orlop_plugin_set::crds::{Changes, CrdError};
+use orlop_plugin_set::object::INSTALL_FAILED;
+use orlop_plugin_set::rollout::{Outcome, RolloutError};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -79,7 +79,8 @@ impl Rolling {
 fn rollout_metrics(numbers: &Numbers) -> Value {
     #[expect(clippy::cast_possible_truncation, reason = "a call's duration in microseconds fits")]
     let whole = |micros: f64| micros.round() as i64;
-    let times = |t: &crate::comparison::Times| json!({ "mean": whole(t.mean), "p99": whole(t.p99) });
+    let times =
+        |t: &orlop_plugin_set::comparison::Times| json!({ "mean": whole(t.mean), "p99": whole(t.p99) });
     json!({
         "seconds": numbers.elapsed.as_secs(),
         "activeMicroseconds": times(&numbers.active),

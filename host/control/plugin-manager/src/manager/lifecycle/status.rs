@@ -1,13 +1,14 @@
 //! Describes a plugin on this master, for the status of its object and of its `PluginRevision`s.
 
 use super::{Context, Lifecycle};
-use crate::comparison::Mode;
-use crate::discovery::Discovery;
+use crate::finalizers;
 use crate::manager::report::{CONTEXT_FAILS, NO_PROGRESS, PluginStatus, State};
 use crate::manager::stage::Stage;
-use crate::object::{FORBIDDEN, INSTALL_FAILED};
-use crate::set::{ActivePlugin, Facts};
-use crate::{access, finalizers};
+use orlop_plugin_set::access;
+use orlop_plugin_set::comparison::Mode;
+use orlop_plugin_set::discovery::Discovery;
+use orlop_plugin_set::object::{FORBIDDEN, INSTALL_FAILED};
+use orlop_plugin_set::{ActivePlugin, Facts};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -2,13 +2,13 @@
 
 use super::rollout::Rolling;
 use super::{Context, Lifecycle};
-use crate::comparison::{EXAMPLES, Mode};
 use crate::manager::observed::{AdmissionSettings, CandidateReport, MasterReport, Peer};
 use crate::manager::report::{PluginStatus, State};
-use crate::scope::Scope;
-use crate::set::FailurePolicy;
 use orlop_gateway::Problem;
 use orlop_plugin::{Digest, Kind};
+use orlop_plugin_set::FailurePolicy;
+use orlop_plugin_set::comparison::{EXAMPLES, Mode};
+use orlop_plugin_set::scope::Scope;
 
 /// How a master deviates from the cluster, from the least to the most serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -6,9 +6,10 @@
 use super::*;
 use crate::manager::PluginManager;
 use crate::manager::stage::Stage;
-use crate::object::{EmbeddedModule, FetchError};
 use orlop_plugin::{PluginError, Runtime, RuntimeOptions};
 use orlop_plugin_fixtures::admission;
+use orlop_plugin_set::PluginProvider;
+use orlop_plugin_set::object::{EmbeddedModule, FetchError};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use serde_json::{Value, json};
@@ -167,8 +168,11 @@ impl<'s> Simulation<'s> {
 
             let manifest =
                 orlop_plugin::Manifest { name: "Policy".into(), ..(**self.template.manifest()).clone() };
-            let facts =
-                Facts { spec, names: crate::names::Names::of(&manifest), ..(*self.template.facts).clone() };
+            let facts = Facts {
+                spec,
+                names: orlop_plugin_set::names::Names::of(&manifest),
+                ..(*self.template.facts).clone()
+            };
             let plugin = self.manager.renew(&self.template);
             Ok(ActivePlugin {
                 revision: job.serial,
@@ -258,7 +262,7 @@ impl<'s> Simulation<'s> {
     fn break_active_revision(&self, master: usize) {
         let life = &self.members[master].life;
         let Some(active) = life.active().filter(|_| life.agreement.fallback > 0) else { return };
-        for _ in 0..crate::health::FAILURES {
+        for _ in 0..orlop_plugin_set::health::FAILURES {
             active.health.failed(Instant::now(), &PluginError::Trap { message: "unreachable".into() });
         }
     }
@@ -299,8 +303,9 @@ impl<'s> Simulation<'s> {
 async fn masters_agree_a_mandatory_policy_is_never_absent_and_a_restart_changes_no_decision() {
     let module = EmbeddedModule::Plain(admission::plugin("Template", admission::ALLOW).leak());
     let runtime = Arc::new(Runtime::new(&RuntimeOptions::default()).unwrap());
-    let policy =
-        tokio::sync::watch::Sender::new(Arc::new(PluginPolicy::parse(crate::policy::DEFAULT).unwrap()));
+    let policy = tokio::sync::watch::Sender::new(Arc::new(
+        PluginPolicy::parse(orlop_plugin_set::policy::DEFAULT).unwrap(),
+    ));
     let manager = PluginManager::new(runtime, vec![("template", module)].leak(), policy.subscribe());
     manager.load_builtins(Kind::Admission).await;
 

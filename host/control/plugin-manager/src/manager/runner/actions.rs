@@ -1,13 +1,13 @@
 //! Performs the actions of a lifecycle, and returns their results to it.
 
 use super::Runner;
-use crate::crds::{Changes, CrdError, Installation};
 use crate::manager::jobs::Finished;
 use crate::manager::lifecycle::{Action, Event};
 use crate::manager::stage::{Refusal, Stage};
-use crate::object::PluginSpec;
-use crate::scope::Scope;
-use crate::set::ActivePlugin;
+use orlop_plugin_set::crds::{Changes, CrdError, Installation};
+use orlop_plugin_set::object::PluginSpec;
+use orlop_plugin_set::scope::Scope;
+use orlop_plugin_set::{ActivePlugin, PluginProvider};
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -103,7 +103,7 @@ impl Runner<'_> {
         let mut scope = None;
         if needs_scope && let Some((spec, module)) = self.records.find(name, object.uid(), number) {
             let kept = self.manager.stager.kept(&spec, module).await;
-            scope = Some(Scope::from_record(number, &spec, kept.as_ref().map(|kept| kept.module.as_slice())));
+            scope = Some(Scope::from_record(number, &spec, kept.as_ref().map(|kept| &kept.module)));
         }
         Event::Fetched { serial, is_requested, scope }
     }

@@ -3,14 +3,14 @@
 //! All revisions are checked when the policy changes, and periodically because role changes are not announced.
 
 use super::Runner;
-use crate::access::Reader;
 use crate::environment::Revision;
 use crate::manager::confinement;
 use crate::manager::lifecycle::Event;
-use crate::object::StageError;
-use crate::policy::PluginPolicy;
-use crate::policy::admission::is_on_by_default;
-use crate::set::ActivePlugin;
+use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::access::Reader;
+use orlop_plugin_set::object::StageError;
+use orlop_plugin_set::policy::PluginPolicy;
+use orlop_plugin_set::policy::admission::is_on_by_default;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -7,8 +7,8 @@
 use super::Runner;
 use crate::manager::builtins::{self, Loading};
 use crate::manager::lifecycle::Lifecycle;
-use crate::object::{PluginSpec, is_unmodified_builtin};
 use orlop_plugin::Kind;
+use orlop_plugin_set::object::{PluginSpec, is_unmodified_builtin};
 
 /// An object's role before the restart, in loading order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -1,9 +1,9 @@
 //! Modules whose source is `PluginChunk` objects.
 
 use super::*;
-use crate::chunks::CHUNKS;
-use crate::chunks::tests::upload;
+use crate::chunk_collector::tests::upload;
 use orlop_client::DeleteOptions;
+use orlop_plugin_set::chunks::CHUNKS;
 
 fn spec(api: &MemoryApi, wasm: &[u8]) -> Value {
     json!({ "source": { "chunks": upload(api, wasm) } })

@@ -2,9 +2,9 @@
 
 use super::rollouts::inline;
 use super::*;
-use crate::access::crd_permission;
-use crate::crds::CRDS;
 use orlop_plugin_fixtures::controller::widgets;
+use orlop_plugin_set::access::crd_permission;
+use orlop_plugin_set::crds::CRDS;
 
 const NAME: &str = "widgets.example.org";
 

@@ -20,7 +20,7 @@ async fn restart_in(environment: Environment) -> Cluster {
     first.active_revision("mine", 1).await;
     first.stop().await;
 
-    let access = Arc::new(crate::access::GrantsOnly);
+    let access = Arc::new(orlop_plugin_set::access::GrantsOnly);
     Cluster::start_all("local", api, builtins(), access, ModuleStore::default(), environment).await
 }
 

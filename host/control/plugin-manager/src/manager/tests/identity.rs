@@ -2,9 +2,9 @@
 
 use super::*;
 use crate::manager::revisions::REVISIONS;
-use crate::names::Names;
 use orlop_plugin::Manifest;
 use orlop_plugin_fixtures::scheduler as fixture;
+use orlop_plugin_set::names::Names;
 
 fn sorter() -> Vec<u8> {
     fixture::build(&fixture::manifest(r#"{"hooks": ["filter"]}"#), &fixture::OPTIONAL, &[])
@@ -18,7 +18,7 @@ async fn the_name_of_a_built_in_plugin_is_reserved() {
     let object = json!({ "apiVersion": "orlop.dev/v1", "kind": "Plugin",
         "metadata": { "name": "mine", "generation": 1 }, "spec": spec });
     api.put(&PLUGINS, object).unwrap();
-    let cluster = Cluster::start_with(api, builtins, Arc::new(crate::access::GrantsOnly)).await;
+    let cluster = Cluster::start_with(api, builtins, Arc::new(orlop_plugin_set::access::GrantsOnly)).await;
     cluster.manager.complete().wait_for(|c| *c).await.unwrap();
     assert!(cluster.active("sorter").is_some_and(|p| p.builtin));
     assert!(cluster.active("mine").is_none());
@@ -48,9 +48,10 @@ async fn controller_names_are_unique() {
         env!("CARGO_MANIFEST_DIR"),
         "/../../../tests/fixtures/frozen/root-ca-certificate-publisher.wasm.gz"
     );
-    let module = crate::object::unpack(std::fs::read(file).unwrap()).unwrap();
+    let module = orlop_plugin_set::object::unpack(std::fs::read(file).unwrap()).unwrap();
     let builtins: Builtins = Box::leak(Box::new([("publisher", leak(module))]));
-    let cluster = Cluster::start_with(used_api(), builtins, Arc::new(crate::access::GrantsOnly)).await;
+    let cluster =
+        Cluster::start_with(used_api(), builtins, Arc::new(orlop_plugin_set::access::GrantsOnly)).await;
     let names = |controller: &str| {
         let watch = json!({ "apiVersion": "v1", "resource": "pods", "keys": [{ "by": "self" }] });
         let manifest = json!({ "manifestVersion": 1, "name": "mine", "kind": "controller",

@@ -3,13 +3,12 @@
 use super::modules::large;
 use super::rollouts::inline;
 use super::*;
-use crate::admission::PluginAdmission;
-use crate::admission::tests::{anybody, create, denied};
-use crate::comparison::{Example, Mode};
-use orlop_apimachinery::Gvr;
-use orlop_client::admission::Admission;
+use orlop_admission_adapter::PluginAdmission;
+use orlop_apimachinery::{Gvk, Gvr, UserInfo};
+use orlop_client::admission::{Admission, AdmissionRequest, Operation};
 use orlop_client::lease::LEASES;
 use orlop_client::lease::apiserver::{ADDRESS, LABEL, LEAVING, NODE_NAME};
+use orlop_plugin_set::comparison::{Example, Mode};
 use orlop_testkit::eventually_async;
 
 const DENIED: &str = "denied by an admission plugin";
@@ -62,13 +61,29 @@ impl Cluster {
     async fn ask(&self, namespace: &str) -> String {
         let admission = PluginAdmission::start(
             self.manager.stager.runtime.clone(),
-            &self.manager,
+            &*self.manager,
             self._policy.subscribe(),
             self.api.client(),
             self.tasks.clone(),
             self.cancel.clone(),
         );
-        denied(&admission.unwrap().mutate(&mut [create(namespace, anybody())]).await[0]).to_owned()
+        let request = AdmissionRequest {
+            uid: "7c0cb6a8".into(),
+            operation: Operation::Create,
+            gvr: Gvr::new("", "v1", "pods"),
+            gvk: Gvk::new("", "v1", "Pod"),
+            subresource: String::new(),
+            namespace: namespace.into(),
+            name: "web".into(),
+            object: Some(json!({ "metadata": { "name": "web" } })),
+            old_object: None,
+            user: UserInfo::new("jane", Vec::<String>::new()),
+            options: json!({}),
+            dry_run: false,
+        };
+
+        let verdicts = admission.unwrap().mutate(&mut [request]).await;
+        verdicts[0].denied.as_ref().map(|status| status.message.clone()).unwrap_or_default()
     }
 
     async fn until_enabled_elsewhere(&self, expected: bool) {

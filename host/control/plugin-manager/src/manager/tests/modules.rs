@@ -7,7 +7,7 @@ use std::fs;
 use std::path::PathBuf;
 
 /// Builds a plugin that is too large for a revision even when gzipped.
-pub(crate) fn large(name: &str, body: &str) -> Vec<u8> {
+pub(super) fn large(name: &str, body: &str) -> Vec<u8> {
     let mut state = 7_u64;
     let noise: Vec<u8> = std::iter::repeat_with(|| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -51,7 +51,7 @@ impl Disk {
 
     /// Starts a server on the data directory.
     async fn start(&self, api: &Arc<MemoryApi>) -> Cluster {
-        let access = Arc::new(crate::access::GrantsOnly);
+        let access = Arc::new(orlop_plugin_set::access::GrantsOnly);
         let modules = ModuleStore::open(self.modules());
         let cluster = Cluster::start_over(api.clone(), builtins(), access, modules).await;
         cluster.manager.complete().wait_for(|c| *c).await.unwrap();
@@ -180,7 +180,7 @@ async fn the_fallback_of_an_abandoned_revision_is_fetched_again() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_candidate_is_resumed_without_its_source() {
-    use crate::comparison::Mode;
+    use orlop_plugin_set::comparison::Mode;
     let (api, disk) = (used_api(), Disk::new());
     let (first, second) = (large("Mine", admission::ALLOW), large("Mine", admission::DENY));
     let cluster = disk.start(&api).await;
@@ -203,7 +203,7 @@ async fn a_candidate_is_resumed_without_its_source() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_module_on_disk_is_verified_like_a_fetched_one() {
-    use ed25519_dalek::{Signer, SigningKey};
+    use ed25519_dalek::SigningKey;
     let (api, disk) = (used_api(), Disk::new());
     let (first, second) = (large("Mine", admission::ALLOW), large("Mine", admission::DENY));
     let key = SigningKey::from_bytes(&[7; 32]);
@@ -211,8 +211,7 @@ async fn a_module_on_disk_is_verified_like_a_fetched_one() {
     cluster.apply("mine", disk.put(&first));
     cluster.active_revision("mine", 1).await;
     let mut signed = disk.put(&second);
-    let message = policy::signature::message(Digest::of(&second));
-    signed["signature"] = json!(STANDARD.encode(key.sign(&message).to_bytes()));
+    signed["signature"] = json!(policy::signature::sign(&key, Digest::of(&second)));
     cluster.apply("mine", signed.clone());
     cluster.active_revision("mine", 2).await;
     cluster.stop().await;

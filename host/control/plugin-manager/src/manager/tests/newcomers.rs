@@ -1,8 +1,8 @@
 //! Scheduler plugins that have no active revision.
 
 use super::*;
-use crate::comparison::{Candidate, Example, Mode};
 use orlop_plugin_fixtures::scheduler as fixture;
+use orlop_plugin_set::comparison::{Candidate, Example, Mode};
 
 fn plugin(hooks: &str) -> Value {
     let section = format!("{{\"hooks\": [{hooks}]}}");

@@ -1,12 +1,12 @@
 //! Planners: which one is in use, their failures, their shadows and their recordings.
 
 use super::*;
-use crate::monitor::{Limit, Monitor};
-use crate::record::{Entry as Line, Outcome};
-use crate::scheduler::ActiveSchedulerPlugins;
 use orlop_plugin_fixtures::planner::{BAD, IDLE, scripted};
+use orlop_plugin_set::monitor::{Limit, Monitor};
+use orlop_plugin_set::record::{Entry as Line, Outcome};
 use orlop_scheduler::framework::PluginFactory;
 use orlop_scheduler::planner::{PassRecord, Planner};
+use orlop_scheduler_adapter::ActiveSchedulerPlugins;
 use orlop_sdk::planner::Step;
 
 /// A cluster whose built-in planner is `batch`, and the scheduler's view of it.
@@ -19,7 +19,8 @@ struct Planners {
 impl Planners {
     async fn start() -> Self {
         let builtins = Box::leak(Box::new([("batch", leak(scripted("BatchPlanner", &[IDLE], "")))]));
-        let cluster = Cluster::start_with(used_api(), builtins, Arc::new(crate::access::GrantsOnly)).await;
+        let cluster =
+            Cluster::start_with(used_api(), builtins, Arc::new(orlop_plugin_set::access::GrantsOnly)).await;
         cluster.until("batch", "Active").await;
         let (runtime, monitor) = (cluster.manager.stager.runtime.clone(), Arc::<Monitor>::default());
         let factory = ActiveSchedulerPlugins::new(runtime, cluster.manager.sets(), monitor.clone());
@@ -100,7 +101,7 @@ async fn a_misbehaving_revision_is_rolled_back() {
         cluster.put("mine", &scripted("Bad", &[response], code));
         let mut planner = planners.open(Role::Active, "Bad").await;
         let health = cluster.active("mine").unwrap().health.clone();
-        (0..crate::health::FAILURES).for_each(|_| fail(planner.as_mut()));
+        (0..orlop_plugin_set::health::FAILURES).for_each(|_| fail(planner.as_mut()));
         assert_eq!((health.reasons().get(reason), health.memory_bytes()), (Some(&3), 0), "{what}");
         planners.open(Role::Active, "Good").await;
         cluster.until("mine", "RolledBack").await;
@@ -114,7 +115,7 @@ async fn a_suspended_planner_is_retried_as_a_shadow_while_the_built_in_one_is_in
     let cluster = &planners.cluster;
     cluster.put("mine", &scripted("Mine", &[IDLE], ""));
     let mut planner = planners.open(Role::Active, "Mine").await;
-    (0..crate::health::FAILURES).for_each(|_| fail(planner.as_mut()));
+    (0..orlop_plugin_set::health::FAILURES).for_each(|_| fail(planner.as_mut()));
     let mut built_in = planners.open(Role::Active, "BatchPlanner").await;
     cluster.until("mine", "Suspended").await;
     cluster.await_message("mine", "the planner batch is in use").await;
@@ -129,7 +130,7 @@ async fn a_suspended_planner_is_retried_as_a_shadow_while_the_built_in_one_is_in
 
     // The only planner stays in use, and recovers with its first complete pass.
     cluster.delete("mine").await;
-    (0..crate::health::FAILURES).for_each(|_| fail(built_in.as_mut()));
+    (0..orlop_plugin_set::health::FAILURES).for_each(|_| fail(built_in.as_mut()));
     cluster.until("batch", "Suspended").await;
     planners.open(Role::Active, "BatchPlanner").await;
     built_in.exchange(b"{}").unwrap();

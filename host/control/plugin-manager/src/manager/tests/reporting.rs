@@ -87,7 +87,7 @@ async fn disabling_and_configuration_apply_from_startup() {
             "metadata": { "name": name, "generation": 1 }, "spec": spec });
         api.put(&PLUGINS, object).unwrap();
     }
-    let access = Arc::new(crate::access::GrantsOnly);
+    let access = Arc::new(orlop_plugin_set::access::GrantsOnly);
     let cluster = Cluster::start_with(api, more, access).await;
     let mut loaded = cluster.manager.users_loaded();
     loaded.wait_for(|loaded| *loaded).await.unwrap();

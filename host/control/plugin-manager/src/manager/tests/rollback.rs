@@ -2,8 +2,8 @@
 
 use super::rollouts::inline;
 use super::*;
-use crate::comparison::Mode;
 use crate::manager::revisions::REVISIONS;
+use orlop_plugin_set::comparison::Mode;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unavailable_fallback_is_retried() {

@@ -1,8 +1,8 @@
 //! Revisions, rollbacks, shadow and canary; the tests report what adapters would.
 
 use super::*;
-use crate::comparison::{Candidate, Example, Mode};
 use crate::manager::revisions::REVISIONS;
+use orlop_plugin_set::comparison::{Candidate, Example, Mode};
 use std::time::Duration;
 
 pub(super) fn inline(wasm: &[u8]) -> Value {
@@ -223,7 +223,7 @@ async fn a_paused_candidate_waits_and_goes_on() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_signature_is_required_if_the_policy_says_so() {
-    use ed25519_dalek::{Signer, SigningKey};
+    use ed25519_dalek::SigningKey;
     let cluster = Cluster::start(used_api()).await;
     let key = SigningKey::from_bytes(&[7; 32]);
     let policy = format!(
@@ -236,8 +236,7 @@ async fn a_signature_is_required_if_the_policy_says_so() {
     cluster.until("mine", "Refused").await;
     let reason = |cluster: &Cluster| cluster.status("mine", "conditions")[0]["reason"].clone();
     assert_eq!(reason(&cluster), "SignatureRefused");
-    let message = policy::signature::message(orlop_plugin::Digest::of(&wasm));
-    let signature = STANDARD.encode(key.sign(&message).to_bytes());
+    let signature = policy::signature::sign(&key, orlop_plugin::Digest::of(&wasm));
     cluster.apply("mine", json!({ "source": inline(&wasm), "signature": signature }));
     cluster.active_revision("mine", 1).await;
     assert_eq!(cluster.revision("mine-1")["spec"]["signature"]["signedBy"], "release");

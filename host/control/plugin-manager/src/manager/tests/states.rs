@@ -2,9 +2,9 @@
 
 use super::rollouts::inline;
 use super::*;
-use crate::comparison::{Example, Mode};
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_plugin_fixtures::{controller, scheduler};
+use orlop_plugin_set::comparison::{Example, Mode};
 
 static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 
@@ -135,7 +135,8 @@ async fn a_shadow_does_not_hide_that_a_controller_makes_no_progress() {
 async fn user_identity_is_loaded_on_demand_and_survives_a_deletion_until_it_is_disabled() {
     let module = leak(admission::plugin("UserIdentity", admission::DENY));
     let builtins = Box::leak(Box::new([(USER_IDENTITY, module)]));
-    let cluster = Cluster::start_with(used_api(), builtins, Arc::new(crate::access::GrantsOnly)).await;
+    let cluster =
+        Cluster::start_with(used_api(), builtins, Arc::new(orlop_plugin_set::access::GrantsOnly)).await;
     cluster.manager.complete().wait_for(|complete| *complete).await.unwrap();
     assert!(cluster.active(USER_IDENTITY).is_none());
 

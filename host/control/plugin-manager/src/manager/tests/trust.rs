@@ -3,12 +3,12 @@
 use super::rollouts::inline;
 use super::*;
 use crate::manager::revisions::REVISIONS;
-use crate::object::pack;
 use async_trait::async_trait;
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::UserInfo;
 use orlop_client::ApiError;
 use orlop_plugin::Digest;
+use orlop_plugin_set::object::pack;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_forged_record_does_not_become_a_built_in_plugin() {
@@ -121,12 +121,11 @@ async fn a_fallback_is_checked_against_the_current_policy() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_unsigned_standby_does_not_take_over() {
-    use ed25519_dalek::{Signer, SigningKey};
+    use ed25519_dalek::SigningKey;
     let cluster = Cluster::start(used_api()).await;
     let key = SigningKey::from_bytes(&[7; 32]);
     let signed = admission::plugin("Mine", admission::DENY);
-    let message = policy::signature::message(Digest::of(&signed));
-    let signature = STANDARD.encode(key.sign(&message).to_bytes());
+    let signature = policy::signature::sign(&key, Digest::of(&signed));
     cluster.put("mine", &admission::plugin("Mine", admission::ALLOW));
     cluster.active_revision("mine", 1).await;
     let signed = json!({ "source": inline(&signed), "signature": signature });

@@ -30,7 +30,7 @@ async fn a_built_in_plugin_has_its_active_settings_before_the_first_request() {
         let module = admission::plugin("Good", admission::DENY);
         let digest = orlop_plugin::Digest::of(&module).to_string();
         let builtins = Box::leak(Box::new([("good", leak(module))]));
-        let new = Cluster::start_with(api, builtins, Arc::new(crate::access::GrantsOnly)).await;
+        let new = Cluster::start_with(api, builtins, Arc::new(orlop_plugin_set::access::GrantsOnly)).await;
         new.manager.users_loaded().wait_for(|loaded| *loaded).await.unwrap();
         assert_eq!(
             new.active("good").unwrap().facts.spec.object_selector.as_ref(),
@@ -69,7 +69,7 @@ async fn defaults_do_not_replace_a_config_that_a_built_in_plugin_rejects() {
         let clerk = controller::assemble(IDLE, &with_schema(json!(clerk)));
 
         let builtins = Box::leak(Box::new([("clerk", leak(clerk)), ("good", leak(good))]));
-        Cluster::start_with(api, builtins, Arc::new(crate::access::GrantsOnly)).await
+        Cluster::start_with(api, builtins, Arc::new(orlop_plugin_set::access::GrantsOnly)).await
     };
 
     let api = used_api();

@@ -13,7 +13,7 @@ use std::path::Path;
 fn workbench() -> Workbench {
     let scheduler_plugins = || {
         Modules::new(
-            built_in().iter().map(|(_, wasm)| orlop_plugin_manager::object::EmbeddedModule::Plain(wasm)),
+            built_in().iter().map(|(_, wasm)| orlop_plugin_set::object::EmbeddedModule::Plain(wasm)),
             None,
             Some(compiled()),
         )

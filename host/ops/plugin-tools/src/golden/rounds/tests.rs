@@ -6,7 +6,7 @@ use crate::workbench::Workbench;
 use orlop_apimachinery::ErrorChain;
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_plugin_fixtures::interpreter;
-use orlop_plugin_manager::record::{Entry, Outcome};
+use orlop_plugin_set::record::{Entry, Outcome};
 use serde_json::{Value, json};
 
 const CONTROLLER: &str = "

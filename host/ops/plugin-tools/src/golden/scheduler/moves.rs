@@ -3,7 +3,7 @@
 use super::{SimulatedCluster, full_name, plain};
 use crate::golden::{InputError, check_names, list};
 use orlop_apimachinery::json::pointer::text;
-use orlop_plugin_manager::record::{self, Call, Outcome, Proposal};
+use orlop_plugin_set::record::{self, Call, Outcome, Proposal};
 use serde_json::{Value, json};
 use std::time::Instant;
 

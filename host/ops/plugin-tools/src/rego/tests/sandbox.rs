@@ -8,7 +8,7 @@ use crate::workbench::Host;
 use crate::{builder, golden};
 use orlop_plugin::admission::{AdmissionWorld, Request, operation};
 use orlop_plugin::{Compiled, Kind};
-use orlop_plugin_manager::object::EmbeddedModule;
+use orlop_plugin_set::object::EmbeddedModule;
 use std::path::Path;
 use std::sync::LazyLock;
 

@@ -4,7 +4,7 @@ use crate::input::InputError;
 use crate::span::{Millis, Span, from_seconds, to_seconds};
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::{names, resources};
-use orlop_plugin_manager::vocabulary::{self, Known};
+use orlop_plugin_set::vocabulary::{self, Known};
 use rand::Rng;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

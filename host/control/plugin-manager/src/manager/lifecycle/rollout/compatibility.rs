@@ -1,11 +1,12 @@
 //! Checks that a revision can be compared with the active one.
 
-use crate::controller::{self, fields};
-use crate::rollout::RolloutError;
-use crate::set::{ActivePlugin, PluginSet};
-use crate::{sections, views};
+use orlop_controller_adapter::fields;
 use orlop_plugin::Kind;
+use orlop_plugin_set::rollout::RolloutError;
+use orlop_plugin_set::sections;
+use orlop_plugin_set::{ActivePlugin, PluginSet};
 use orlop_scheduler::framework::Descriptor;
+use orlop_scheduler_adapter::views;
 
 pub(super) fn check(
     active: Option<&ActivePlugin>,
@@ -78,7 +79,9 @@ fn check_declarations(
     let (as_shadow, as_canary) = if let (Some(a), Some(b)) = (descriptor(active), descriptor(candidate)) {
         let differs = active.manifest().scheduler != candidate.manifest().scheduler;
         (views::conflict(&a, &b), differs.then_some("scheduler"))
-    } else if let (Ok(a), Ok(b)) = (controller::declaration(active), controller::declaration(candidate)) {
+    } else if let (Ok(a), Ok(b)) =
+        (sections::declaration(active.manifest()), sections::declaration(candidate.manifest()))
+    {
         (fields::conflict(&a, &b, false), fields::conflict(&a, &b, true))
     } else {
         (None, None)

@@ -1,0 +1,37 @@
+//! Runs an admission plugin over existing objects.
+//!
+//! - [`auditor`]: checks one object, for the leader and for `orlop plugin audit`
+//! - [`supervisor`]: starts and stops the continuous audits of the leader
+//! - [`runner`]: one continuous audit, of the objects that [`targets`] watches
+//! - [`report`], [`publisher`], [`crds`], [`status`]: what it writes
+//!
+//! Invariants: an audit has its own instance, has no side effects, and never affects a plugin's health. An object or a
+//! resource that could not be checked is reported as an error.
+
+mod auditor;
+mod crds;
+mod publisher;
+mod report;
+mod runner;
+mod status;
+mod supervisor;
+mod targets;
+
+pub use auditor::{AuditedResource, Auditor, Finding};
+pub use supervisor::Supervisor;
+
+use orlop_apimachinery::user::GROUP_MASTERS;
+use orlop_client::WriteOptions;
+use orlop_client::admission::AdmissionRequest;
+
+/// The user that writes reports.
+pub const USER: &str = "system:plugin-auditor";
+
+/// Whether an audit makes this request. A policy for all resources must not deny its own reports.
+pub(super) fn writes_report(request: &AdmissionRequest) -> bool {
+    request.user.name == USER && request.user.in_group(GROUP_MASTERS)
+}
+
+fn write_options() -> WriteOptions {
+    WriteOptions { field_manager: "orlop-plugin-auditor".to_owned(), ..WriteOptions::default() }
+}

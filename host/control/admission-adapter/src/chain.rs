@@ -1,0 +1,348 @@
+//! The admission chain: the linked active plugins in call order, with their rules.
+
+use super::context::ContextSource;
+use super::memo::Memo;
+use super::probe::{KnownGood, own_size};
+use super::resolver::Resolver;
+use super::shares::SharedList;
+use super::trial::Trial;
+use orlop_apimachinery::Gvr;
+use orlop_client::admission::{AdmissionRequest, Operation};
+use orlop_plugin::admission::{AdmissionWorld, Request};
+use orlop_plugin::manifest::admission::{AdmissionManifest, Filter, Phase, Rule};
+use orlop_plugin::{Kind, Plugin, Runtime};
+use orlop_plugin_set::object::is_of_plugins;
+use orlop_plugin_set::policy::PluginPolicy;
+use orlop_plugin_set::selection::{Confinement, Selection};
+use orlop_plugin_set::{ActivePlugin, PluginSet};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// An immutable admission chain.
+#[derive(Default)]
+pub(super) struct Chain {
+    set: Arc<PluginSet>,
+    policy: Option<Arc<PluginPolicy>>,
+    links: Vec<Arc<Link>>,
+    /// The revisions of the whole chain, even if this is [a part](Self::part) of it.
+    revisions: Arc<[u64]>,
+    shared_lists: Vec<SharedList>,
+    /// The plugins with `queries` that decide requests.
+    readers: Vec<Arc<Link>>,
+}
+
+/// One plugin in the chain.
+pub(super) struct Link {
+    /// The active revision, or the candidate if there is none yet.
+    pub(super) active: Arc<ActivePlugin>,
+    pub(super) plugin: Arc<Plugin<AdmissionWorld>>,
+    /// Cached verdicts, used only if the manifest allows that.
+    pub(super) memo: Memo,
+    pub(super) known_good: Arc<KnownGood>,
+    pub(super) selection: Selection,
+    /// Set if the manifest has `queries`.
+    pub(super) resolver: Option<Arc<Resolver>>,
+    /// Whether there is only a candidate and no active revision.
+    pub(super) idle: bool,
+    /// The candidate.
+    pub(super) trial: Option<Arc<Trial>>,
+}
+
+impl Chain {
+    /// Links the listed plugins in the policy's order, followed by the others if the policy allows them.
+    pub(super) fn link(
+        runtime: &Runtime,
+        context: &ContextSource,
+        set: Arc<PluginSet>,
+        policy: Arc<PluginPolicy>,
+        previous: &Self,
+    ) -> Self {
+        // Keyed by object name. This includes candidates without an active revision.
+        let mut all: BTreeMap<&str, (&Arc<ActivePlugin>, bool)> = set
+            .candidates_of_kind(Kind::Admission)
+            .map(|c| (c.plugin.object.as_str(), (&c.plugin, true)))
+            .collect();
+        all.extend(set.of_kind(Kind::Admission).map(|p| (p.object.as_str(), (p, false))));
+        let listed =
+            policy.admission.iter().filter_map(|name| all.values().find(|(plugin, _)| plugin.name() == name));
+        let unlisted = all.values().filter(|(plugin, _)| {
+            (policy.calls(plugin.name(), plugin.builtin) || set.enabled_elsewhere.contains(&plugin.object))
+                && !policy.admission.iter().any(|n| n == plugin.name())
+        });
+        let links: Vec<Arc<Link>> = listed
+            .chain(unlisted)
+            .filter_map(|(plugin, idle)| {
+                let trial = set.candidates.get(&plugin.object).and_then(|candidate| {
+                    let link = Link::new(runtime, context, &candidate.plugin, previous)?;
+                    Some(Arc::new(Trial { candidate: candidate.clone(), link: Arc::new(link) }))
+                });
+                Some(Arc::new(Link { idle: *idle, trial, ..Link::new(runtime, context, plugin, previous)? }))
+            })
+            .collect();
+
+        let candidates = links.iter().filter_map(|link| Some(&link.trial.as_ref()?.link));
+        let revisions = links.iter().chain(candidates).map(|link| link.active.revision).collect();
+        Self { set, policy: Some(policy), revisions, ..Self::default() }.part(links.clone(), &links)
+    }
+
+    /// Returns a chain that calls `links`, and charges writes to the shared lists of `charged`.
+    pub(super) fn part(&self, links: Vec<Arc<Link>>, charged: &[Arc<Link>]) -> Self {
+        let active = charged.iter().filter(|link| link.decides());
+        let readers = active.clone().filter(|link| link.resolver.is_some()).cloned().collect();
+        let shared_lists = active.flat_map(|link| SharedList::of_plugin(link)).collect();
+
+        let revisions = self.revisions.clone();
+        Self { set: self.set.clone(), policy: self.policy.clone(), links, revisions, shared_lists, readers }
+    }
+
+    pub(super) fn has_revision(&self, revision: u64) -> bool {
+        self.revisions.contains(&revision)
+    }
+
+    pub(super) fn is_of(&self, set: &Arc<PluginSet>, policy: &Arc<PluginPolicy>) -> bool {
+        Arc::ptr_eq(&self.set, set) && self.policy.as_ref().is_some_and(|p| Arc::ptr_eq(p, policy))
+    }
+
+    /// Whether any plugin may match such requests, or they may add to a shared list. Scopes are checked later.
+    pub(super) fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
+        self.links.iter().any(|link| link.handles(operation, gvr, subresource))
+            || self.fills_shared_list(operation, gvr)
+    }
+
+    pub(super) fn fills_shared_list(&self, operation: Operation, gvr: &Gvr) -> bool {
+        let mut tables =
+            self.readers.iter().flat_map(|link| &link.resolver).flat_map(|resolver| resolver.tables());
+
+        self.shared_lists.iter().any(|list| list.grows_by(operation, gvr))
+            || matches!(operation, Operation::Create | Operation::Update)
+                && tables.any(|table| table.holds(gvr))
+    }
+
+    pub(super) fn readers(&self) -> &[Arc<Link>] {
+        &self.readers
+    }
+
+    pub(super) fn shared_lists(&self) -> &[SharedList] {
+        &self.shared_lists
+    }
+
+    pub(super) fn links(&self) -> &[Arc<Link>] {
+        &self.links
+    }
+
+    /// Returns the plugins that match `request`, with their positions in the chain.
+    pub(super) fn matching(
+        &self,
+        phase: Phase,
+        request: &AdmissionRequest,
+    ) -> impl Iterator<Item = (usize, &Arc<Link>)> {
+        self.links.iter().enumerate().filter(move |(_, l)| l.concerns(phase, request))
+    }
+}
+
+impl Link {
+    fn new(
+        runtime: &Runtime,
+        context: &ContextSource,
+        active: &Arc<ActivePlugin>,
+        previous: &Chain,
+    ) -> Option<Self> {
+        let candidates = previous.links.iter().filter_map(|link| Some(&link.trial.as_ref()?.link));
+        let before =
+            previous.links.iter().chain(candidates).find(|link| link.active.revision == active.revision);
+
+        // The selectors were validated during staging.
+        let mut selection = active.facts.spec.selection().unwrap_or_default();
+        selection.confinement = Confinement::new(active.namespaces());
+
+        let resolver = before.and_then(|link| link.resolver.clone()).or_else(|| {
+            let declared = active.manifest().queries.as_ref()?;
+            let tables = context.tables(selection.confinement.clone());
+            let resolver = Resolver::new(declared, &active.options, &tables, active.outbound.clone());
+
+            if let Some(earlier) = previous.readers.iter().find(|link| link.active.object == active.object)
+                && earlier.active.manifest().queries.as_ref().is_some_and(|it| it.reads == declared.reads)
+                && let Some(earlier) = &earlier.resolver
+            {
+                resolver.share(&earlier.shared_lists());
+            }
+            Some(Arc::new(resolver))
+        });
+
+        match runtime.link::<AdmissionWorld>(&active.compiled, active.options.clone()) {
+            Ok(plugin) => Some(Self {
+                active: active.clone(),
+                plugin: Arc::new(plugin),
+                memo: Memo::default(),
+                known_good: before.map(|link| link.known_good.clone()).unwrap_or_default(),
+                selection,
+                resolver,
+                idle: false,
+                trial: None,
+            }),
+            Err(error) => {
+                // This cannot happen, because the plugin was linked during staging.
+                tracing::error!(plugin = %active.object, %error, "admission plugin cannot be linked");
+                None
+            }
+        }
+    }
+
+    /// Whether it has an active revision that decides requests.
+    pub(super) const fn decides(&self) -> bool {
+        !self.idle && !self.selection.is_audit_only
+    }
+
+    /// Whether the plugin or its candidate may match such requests. Scopes are checked later.
+    pub(super) fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
+        let matches = |manifest: &AdmissionManifest| {
+            manifest.rules.iter().any(|r| rule(r, operation, gvr, subresource))
+        };
+        self.may_see(gvr) && self.manifest().is_some_and(matches)
+            || self.trial.as_ref().is_some_and(|trial| trial.link.handles(operation, gvr, subresource))
+    }
+
+    /// Whether the plugin or its candidate matches the request.
+    pub(super) fn concerns(&self, phase: Phase, request: &AdmissionRequest) -> bool {
+        self.wants(phase, request) || self.is_tried(phase, request)
+    }
+
+    /// Whether the candidate matches the request.
+    pub(super) fn is_tried(&self, phase: Phase, request: &AdmissionRequest) -> bool {
+        self.trial.as_ref().is_some_and(|t| t.link.wants(phase, request))
+    }
+
+    /// Whether verdicts may be reused. A reused random value would be shared by unrelated objects.
+    pub(super) fn memoizes(&self) -> bool {
+        self.manifest().is_some_and(|manifest| manifest.memoize) && !self.plugin.has_used_random()
+    }
+
+    /// Returns the memory limit of an instance, which also limits its input.
+    pub(super) fn memory(&self) -> usize {
+        self.active.options.limits.memory_bytes
+    }
+
+    /// Returns the size that decides whether a request is ordinary. Lists of all namespaces come with every request, so
+    /// they do not count.
+    pub(super) fn request_size(&self, request: &Request) -> usize {
+        self.manifest().map_or(0, |manifest| own_size(manifest, request))
+    }
+
+    /// Remembers that the plugin has handled these requests, for the diagnosis of later failures.
+    pub(super) fn record_success(&self, phase: Phase, requests: &[Request]) {
+        if let Some(manifest) = self.manifest().filter(|_| self.known_good.get(phase).is_none()) {
+            self.known_good.handled(manifest, phase, requests);
+            self.active.health.set_proven(phase);
+            self.active.health.set_fails_probes(false);
+        }
+    }
+
+    /// Whether a `required` context is missing, so that the plugin must not be called.
+    pub(super) fn lacks_context(&self, request: &Request) -> bool {
+        let declared = self.manifest().into_iter().flat_map(|manifest| &manifest.context);
+        declared.zip(&request.context).any(|(declared, json)| declared.is_missing(json))
+    }
+
+    pub(super) fn manifest(&self) -> Option<&AdmissionManifest> {
+        self.active.manifest().admission.as_ref()
+    }
+
+    /// User plugins never see requests about plugins, because one that denied them all could never be removed.
+    /// Kubernetes does the same for webhooks and their configurations.
+    fn may_see(&self, gvr: &Gvr) -> bool {
+        !self.selection.is_audit_only && (self.active.builtin || !is_of_plugins(gvr))
+    }
+
+    /// Whether the plugin has declared that it does not deny this request.
+    pub(super) fn fails_open_for(&self, request: &AdmissionRequest) -> bool {
+        let mut rules = self.rules_for(request);
+        rules.next().is_some_and(|first| first.fails_open) && rules.all(|rule| rule.fails_open)
+    }
+
+    fn rules_for(&self, request: &AdmissionRequest) -> impl Iterator<Item = &Rule> {
+        let AdmissionRequest { operation, gvr, subresource, namespace, .. } = request;
+        let rules = self.manifest().into_iter().flat_map(|manifest| {
+            manifest.rules_for(operation.as_str(), &gvr.group, &gvr.resource, subresource, namespace)
+        });
+        rules.filter(|rule| passes(&rule.filter, request))
+    }
+
+    pub(super) fn wants(&self, phase: Phase, request: &AdmissionRequest) -> bool {
+        !self.idle
+            && self.may_see(&request.gvr)
+            && self.selection.confinement.receives(&request.gvr, &request.namespace)
+            && (self.active.builtin || !super::audit::writes_report(request))
+            && self.selection.takes_object(request.object.as_ref(), request.old_object.as_deref())
+            && self.manifest().is_some_and(|m| {
+                m.phases.contains(&phase)
+                    && (!m.nodes_only || request.user.in_group(NODES))
+                    && self.rules_for(request).next().is_some()
+            })
+    }
+}
+
+fn passes(filter: &Filter, request: &AdmissionRequest) -> bool {
+    let namespace = if is_namespace(request) { &request.name } else { &request.namespace };
+    if filter.is_empty() || namespace.is_empty() {
+        return true;
+    }
+
+    let selector = filter.selector().filter(|_| request.subresource.is_empty());
+    filter.matches_namespace(namespace)
+        && selector.is_none_or(|it| {
+            orlop_plugin_set::selection::selects(&it, request.object.as_ref(), request.old_object.as_deref())
+        })
+}
+
+/// The group of all nodes.
+pub(super) const NODES: &str = "system:nodes";
+
+/// A Namespace is cluster-scoped, although Kubernetes sets the request's namespace to its name.
+pub(super) fn is_namespace(request: &AdmissionRequest) -> bool {
+    request.gvr.group.is_empty() && request.gvr.resource == "namespaces"
+}
+
+fn rule(rule: &Rule, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
+    rule.matches(operation.as_str(), &gvr.group, &gvr.resource, subresource)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rules_match_like_webhook_rules() {
+        let pods = Gvr::new("", "v1", "pods");
+        let with = |resources: &[&str]| Rule {
+            operations: vec!["CREATE".into()],
+            api_groups: vec![String::new()],
+            resources: resources.iter().map(|r| (*r).to_owned()).collect(),
+            ..Rule::everything()
+        };
+        for (resources, subresource, expected) in [
+            (&["pods"][..], "", true),
+            (&["pods"], "status", false),
+            (&["pods/status"], "status", true),
+            (&["pods/*"], "status", true),
+            (&["pods/*"], "", true),
+            (&["*"], "", true),
+            (&["*"], "status", false),
+            (&["*/*"], "status", true),
+            (&["*/scale"], "status", false),
+            (&["services"], "", false),
+        ] {
+            assert_eq!(
+                rule(&with(resources), Operation::Create, &pods, subresource),
+                expected,
+                "{resources:?} {subresource}"
+            );
+        }
+        assert!(!rule(&with(&["pods"]), Operation::Update, &pods, ""));
+        assert!(!rule(
+            &with(&["deployments"]),
+            Operation::Create,
+            &Gvr::new("apps", "v1", "deployments"),
+            ""
+        ));
+    }
+}

@@ -1,0 +1,512 @@
+//! Looks up the context objects that plugins declare, in informers or on request in the store.
+
+use super::chain::{Chain, Link};
+use super::namespaces;
+use super::shares::{Growth, Usage};
+use super::table::{Spawner, TableFactory};
+use bytes::Bytes;
+use orlop_apimachinery::{Gvr, Object, Status};
+use orlop_client::admission::AdmissionRequest;
+use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, ResourceRef};
+use orlop_plugin::PluginError;
+use orlop_plugin::manifest::admission::{ContextObject, Phase};
+use orlop_plugin_set::selection::Confinement;
+use parking_lot::Mutex;
+use serde_json::Value;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+
+/// The total time that a request waits for objects that are about to be created.
+const WAIT: Duration = Duration::from_millis(1500);
+const POLL: Duration = Duration::from_millis(50);
+/// The timeout of a lookup on a worker thread. It is short because there are few workers.
+const LOOKUP: Duration = Duration::from_secs(1);
+const INDEX: &str = "namespace";
+/// The value under which the index lists every object.
+const ALL_NAMESPACES: &str = "*";
+
+/// A context object could not be looked up.
+#[derive(Clone, Debug, thiserror::Error)]
+pub(super) enum ContextError {
+    /// The API does not have the resource or rejects the request. The plugin's author must fix it.
+    #[error("the context object \"{name}\" cannot be looked up: {message}")]
+    Refused {
+        /// The context's name in the manifest.
+        name: String,
+        /// The API server's message.
+        message: String,
+    },
+    /// The API is temporarily unavailable. This is not a plugin failure, and the client may retry.
+    #[error("the context object \"{name}\" cannot be looked up now: {message}")]
+    Unavailable {
+        /// The context's name in the manifest.
+        name: String,
+        /// The API server's message.
+        message: String,
+    },
+    /// The request names an object that a confined plugin must not see. This is not a plugin failure.
+    #[error("the context object \"{name}\" is outside the plugin's spec.namespaces")]
+    Confined {
+        /// The context's name in the manifest.
+        name: String,
+    },
+    /// The objects do not fit in the plugin's memory. This is not a plugin failure; the request skips the plugin or is
+    /// denied.
+    #[error(
+        "the context \"{name}\" does not fit in the plugin's memory: {resource} of the namespace \
+         \"{namespace}\" have more than {limit} bytes; select one object with `objectName`, or raise \
+         `limits.memoryBytes` in the manifest"
+    )]
+    TooLarge {
+        /// The context's name in the manifest.
+        name: String,
+        /// The plural resource name.
+        resource: String,
+        /// The namespace of the objects.
+        namespace: String,
+        /// The plugin's remaining memory in bytes.
+        limit: usize,
+    },
+}
+
+/// Serialized lists shared by the requests of one batch, each with its cache version. Pods that are created together
+/// get the same list.
+#[derive(Default)]
+pub(super) struct Lists(BTreeMap<(Gvr, String), (u64, Bytes)>);
+
+/// The memory budget of one request, and the lists that it can share.
+struct Budget<'l> {
+    /// The budget in bytes.
+    limit: usize,
+    lists: &'l mut Lists,
+    confinement: &'l Confinement,
+}
+
+impl ContextError {
+    fn of(context: &ContextObject, error: &ApiError) -> Self {
+        let (name, message) = (context.name.clone(), error.to_string());
+        match error {
+            ApiError::Status(status) if matches!(status.code, 400 | 403..=406 | 422) => {
+                Self::Refused { name, message }
+            }
+            _ => Self::Unavailable { name, message },
+        }
+    }
+
+    /// A CamelCase word for audit annotations.
+    pub(super) const fn reason(&self) -> &'static str {
+        match self {
+            Self::Refused { .. } => "ContextRefused",
+            Self::Unavailable { .. } => "ContextUnavailable",
+            Self::Confined { .. } => "ContextConfined",
+            Self::TooLarge { .. } => "ContextTooLarge",
+        }
+    }
+
+    /// Returns the corresponding plugin failure, or `None` if the plugin is not at fault.
+    pub(super) fn blame(&self) -> Option<PluginError> {
+        match self {
+            Self::Refused { .. } => Some(PluginError::Denied { message: self.to_string() }),
+            Self::Unavailable { .. } | Self::Confined { .. } | Self::TooLarge { .. } => None,
+        }
+    }
+}
+
+/// The JSON of one context object, or the lookup error.
+pub(super) type Fetched = Result<Bytes, ContextError>;
+
+/// The revision for which a context object was looked up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Place {
+    /// The active revision at this position in the chain.
+    Active(usize),
+    /// The candidate at this position.
+    Candidate(usize),
+}
+
+/// The lookups for one request: (revision, context index) → (object name, JSON).
+pub(super) type Prefetched = BTreeMap<(Place, usize), (Option<String>, Fetched)>;
+
+/// An informer and its cancellation handle.
+struct Watched {
+    cache: Cache,
+    cancel: CancellationToken,
+    /// Only for a resource that a plugin lists in all namespaces.
+    usage: Option<Arc<Mutex<Usage>>>,
+}
+
+pub(super) struct ContextSource {
+    client: Arc<dyn ApiClient>,
+    tasks: TaskTracker,
+    cancel: CancellationToken,
+    handle: Handle,
+    caches: Mutex<HashMap<Gvr, Watched>>,
+    /// Counts the lookups that bypassed the caches.
+    lookups: AtomicU64,
+}
+
+/// The versions of the caches behind some context objects.
+pub(super) struct Seen {
+    caches: Vec<(Cache, u64)>,
+    lookups: u64,
+}
+
+fn gvr(context: &ContextObject) -> Gvr {
+    Gvr::from_api_version(&context.api_version, &context.resource)
+}
+
+impl ContextSource {
+    pub(super) fn new(
+        client: Arc<dyn ApiClient>,
+        tasks: TaskTracker,
+        cancel: CancellationToken,
+        handle: Handle,
+    ) -> Self {
+        Self { client, tasks, cancel, handle, caches: Mutex::default(), lookups: AtomicU64::new(0) }
+    }
+
+    /// Returns a factory of watched tables.
+    pub(super) fn tables(&self, confinement: Confinement) -> TableFactory {
+        let spawner =
+            Spawner { tasks: self.tasks.clone(), handle: self.handle.clone(), cancel: self.cancel.clone() };
+        TableFactory { client: self.client.clone(), spawner: Some(spawner), confinement }
+    }
+
+    /// Waits for a future. For the shadow's thread.
+    pub(super) fn block_on<T>(&self, future: impl Future<Output = T>) -> Option<T> {
+        self.handle.block_on(self.cancel.run_until_cancelled(future))
+    }
+
+    /// Keeps an informer for every resource that the chain's plugins declare, and no other.
+    pub(super) fn follow(&self, chain: &Chain) {
+        let candidates = chain.links().iter().filter_map(|l| Some(&l.trial.as_ref()?.link));
+        let links = chain.links().iter().chain(candidates);
+        let declared = links
+            .flat_map(|l| l.manifest().into_iter().flat_map(|m| &m.context).chain(namespaces::wanted(l)));
+        let shared: HashSet<Gvr> = chain.shared_lists().iter().map(|list| list.gvr.clone()).collect();
+        let cached = declared.filter(|context| context.only_for.is_empty()).map(gvr);
+        self.keep(cached.chain(shared.iter().cloned()).collect(), &shared);
+    }
+
+    /// Also counts the usage of the `shared` resources.
+    fn keep(&self, wanted: HashSet<Gvr>, shared: &HashSet<Gvr>) {
+        let mut caches = self.caches.lock();
+        caches.retain(|gvr, followed| {
+            let stays = wanted.contains(gvr) && followed.usage.is_some() == shared.contains(gvr);
+            if !stays {
+                followed.cancel.cancel();
+            }
+            stays
+        });
+        for gvr in wanted {
+            if caches.contains_key(&gvr) {
+                continue;
+            }
+            let mut informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
+                .with_index(
+                    INDEX,
+                    Box::new(|o: &Object| vec![o.namespace().to_owned(), ALL_NAMESPACES.to_owned()]),
+                );
+            let usage = shared.contains(&gvr).then(Arc::<Mutex<Usage>>::default);
+            if let Some(usage) = usage.clone() {
+                informer = informer.with_handler(Box::new(move |delta| usage.lock().observe(delta)));
+            }
+
+            let cancel = self.cancel.child_token();
+            let (cache, run) = informer.start(cancel.clone());
+            self.tasks.spawn_on(run, &self.handle);
+            caches.insert(gvr, Watched { cache, cancel, usage });
+        }
+    }
+
+    /// Charges a write to its namespace's share of the lists that contain the object, or returns its denial.
+    pub(super) fn charge(&self, chain: &Chain, request: &AdmissionRequest) -> Result<(), Box<Status>> {
+        if !chain.fills_shared_list(request.operation, &request.gvr) {
+            return Ok(());
+        }
+        for link in chain.readers() {
+            if let Some(resolver) = &link.resolver {
+                resolver.charge(link.active.name(), request)?;
+            }
+        }
+
+        if chain.shared_lists().is_empty() {
+            return Ok(());
+        }
+        let Some(growth) = Growth::from_request(request) else { return Ok(()) };
+
+        for list in chain.shared_lists().iter().filter(|list| list.grows_by(request.operation, &request.gvr))
+        {
+            let usage = self.caches.lock().get(&list.gvr).and_then(|watched| watched.usage.clone());
+            if let Some(usage) = usage {
+                usage.lock().charge(list, &growth, Instant::now())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the versions of the caches behind these objects, or `None` if one has not synced yet.
+    pub(super) fn seen<'c>(&self, declared: impl Iterator<Item = &'c ContextObject>) -> Option<Seen> {
+        let lookups = self.lookups.load(Ordering::Acquire);
+        let caches = self.caches.lock();
+        let seen = declared.map(|context| {
+            let cache = &caches.get(&gvr(context)).filter(|f| f.cache.resource_version() > 0)?.cache;
+            Some((cache.clone(), cache.changes()))
+        });
+        Some(Seen { caches: seen.collect::<Option<_>>()?, lookups })
+    }
+
+    /// Whether the caches are unchanged. A lookup that bypassed them counts as a change, because it may have seen newer
+    /// data.
+    pub(super) fn matches_snapshot(&self, seen: &Seen) -> bool {
+        seen.lookups == self.lookups.load(Ordering::Acquire)
+            && seen.caches.iter().all(|(cache, changes)| cache.changes() == *changes)
+    }
+
+    /// Looks up the context of `request` for the active revisions and for the canaries that decide it. Other candidates
+    /// must not delay the request.
+    pub(super) async fn prefetch(
+        &self,
+        chain: &Chain,
+        phase: Phase,
+        request: &AdmissionRequest,
+        lists: &mut Lists,
+    ) -> Prefetched {
+        let mut out = Prefetched::new();
+        let until = Instant::now() + WAIT;
+        for (at, link) in chain.links().iter().enumerate() {
+            let active = Some(link).filter(|l| l.wants(phase, request));
+            let trial = link.trial.as_ref().filter(|t| t.decides(request) && t.link.wants(phase, request));
+            let candidate = trial.map(|t| (Place::Candidate(at), &t.link));
+            for (place, link) in active.map(|l| (Place::Active(at), l)).into_iter().chain(candidate) {
+                let mut limit = link.memory();
+                let declared = link.manifest().into_iter().flat_map(|m| &m.context).enumerate();
+                for (i, context) in
+                    declared.chain(namespaces::wanted(link).map(|it| (namespaces::NUMBER, it)))
+                {
+                    let name = resolve(context, request);
+                    let budget =
+                        Budget { limit, lists: &mut *lists, confinement: &link.selection.confinement };
+                    let fetched = self.fetch(context, request, name.as_deref(), until, budget).await;
+                    limit -= fetched.as_ref().map_or(0, Bytes::len).min(limit);
+                    out.insert((place, i), (name, fetched));
+                }
+            }
+        }
+        out
+    }
+
+    /// Returns the prefetched object. If an earlier plugin changed the name to look up, it is fetched without waiting
+    /// for its creation. For worker threads.
+    pub(super) fn get(
+        &self,
+        prefetched: &mut Prefetched,
+        place: Place,
+        i: usize,
+        context: &ContextObject,
+        request: &AdmissionRequest,
+        link: &Link,
+    ) -> Fetched {
+        let name = resolve(context, request);
+        if let Some((before, fetched)) = prefetched.remove(&(place, i))
+            && before == name
+        {
+            return fetched;
+        }
+        self.handle.block_on(async {
+            let mut lists = Lists::default();
+            let budget =
+                Budget { limit: link.memory(), lists: &mut lists, confinement: &link.selection.confinement };
+            let lookup = self.fetch(context, request, name.as_deref(), Instant::now(), budget);
+            tokio::time::timeout(LOOKUP, lookup).await.unwrap_or_else(|_| {
+                let message = format!("no response within {} s", LOOKUP.as_secs());
+                Err(ContextError::Unavailable { name: context.name.clone(), message })
+            })
+        })
+    }
+
+    /// Lists the objects of all namespaces, or returns `None` if the API is unavailable. For worker threads.
+    pub(super) fn list(&self, gvr: &Gvr) -> Option<Vec<Arc<Object>>> {
+        let options = ListOptions { resource_version: Some(0), ..ListOptions::default() };
+        self.handle.block_on(async {
+            let listed = tokio::time::timeout(LOOKUP, self.client.list(gvr, &options)).await.ok()?;
+            listed.ok().map(|list| list.items)
+        })
+    }
+
+    /// Fetches a context object, waiting up to `until` for objects that are about to be created.
+    async fn fetch(
+        &self,
+        context: &ContextObject,
+        request: &AdmissionRequest,
+        name: Option<&str>,
+        until: Instant,
+        budget: Budget<'_>,
+    ) -> Fetched {
+        if name == Some("") {
+            return Ok(Bytes::from_static(b"null"));
+        }
+        let gvr = gvr(context);
+        let cache =
+            self.caches.lock().get(&gvr).map(|f| f.cache.clone()).filter(|c| c.resource_version() > 0);
+        let is_of_namespace = request.gvr.group.is_empty() && request.gvr.resource == "namespaces";
+        let namespace = if context.cluster_scoped {
+            ""
+        } else if is_of_namespace {
+            &request.name
+        } else {
+            &request.namespace
+        };
+        let failed = |error: ApiError| ContextError::of(context, &error);
+        let Some(name) = name else {
+            let is_shown =
+                |object: &Arc<Object>| budget.confinement.shows(&gvr, object.namespace(), object.name());
+            let at =
+                (gvr.clone(), if context.cluster_scoped { ALL_NAMESPACES } else { namespace }.to_owned());
+            let too_large = || ContextError::TooLarge {
+                name: context.name.clone(),
+                resource: gvr.resource.to_string(),
+                namespace: at.1.clone(),
+                limit: budget.limit,
+            };
+            let Some(cache) = cache.filter(|_| context.most.is_none()) else {
+                self.lookups.fetch_add(1, Ordering::AcqRel);
+                let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
+                let mut items = self.client.list(&gvr, &options).await.map_err(failed)?.items;
+                items.retain(is_shown);
+                items.truncate(context.most.unwrap_or(usize::MAX));
+                return array(&items, budget.limit).ok_or_else(too_large);
+            };
+            if budget.confinement.namespaces().is_some() {
+                let mut items = cache.by_index(INDEX, &at.1);
+                items.retain(is_shown);
+                return array(&items, budget.limit).ok_or_else(too_large);
+            }
+
+            let changes = cache.changes();
+            if let Some((_, list)) = budget.lists.0.get(&at).filter(|(seen, _)| *seen == changes) {
+                return Some(list.clone()).filter(|list| list.len() <= budget.limit).ok_or_else(too_large);
+            }
+            let list = array(&cache.by_index(INDEX, &at.1), budget.limit).ok_or_else(too_large)?;
+            budget.lists.0.insert(at, (changes, list.clone()));
+            return Ok(list);
+        };
+        if !budget.confinement.shows(&gvr, namespace, name) {
+            return Err(ContextError::Confined { name: context.name.clone() });
+        }
+
+        if let Some(object) = cache.as_ref().and_then(|c| c.get(namespace, name)) {
+            return Ok(object.bytes());
+        }
+        if cache.is_some() && !context.live {
+            return Ok(Bytes::from_static(b"null"));
+        }
+        let waits = context.wait_for.iter().any(|n| n == name);
+        self.lookups.fetch_add(1, Ordering::AcqRel);
+        loop {
+            match self.client.get(ResourceRef::new(&gvr, namespace, name)).await {
+                Ok(object) => return Ok(object.bytes()),
+                Err(error) if !error.is_not_found() => return Err(failed(error)),
+                Err(_) if !waits || Instant::now() >= until => {
+                    return Ok(Bytes::from_static(b"null"));
+                }
+                Err(_) => tokio::time::sleep(POLL).await,
+            }
+        }
+    }
+}
+
+/// Returns the prefetched object, unless it is missing or an earlier plugin changed the name to look up.
+pub(super) fn prefetched(
+    prefetched: &Prefetched,
+    place: Place,
+    i: usize,
+    context: &ContextObject,
+    request: &AdmissionRequest,
+) -> Option<Bytes> {
+    let (name, fetched) = prefetched.get(&(place, i))?;
+    fetched.as_ref().ok().filter(|_| *name == resolve(context, request)).cloned()
+}
+
+pub(super) fn resolve(context: &ContextObject, request: &AdmissionRequest) -> Option<String> {
+    if !context.is_for(&request.gvr.resource, &request.subresource) {
+        return Some(String::new());
+    }
+    context.resolve(&request.namespace, &request.name, request.object.as_ref().unwrap_or(&Value::Null))
+}
+
+/// Serializes the items as an array, or returns `None` if that exceeds `limit` bytes.
+fn array(items: &[Arc<Object>], limit: usize) -> Option<Bytes> {
+    let size = items.iter().fold(1, |size: usize, item| size.saturating_add(item.size() + 1));
+    if size > limit {
+        return None;
+    }
+    let mut out = Vec::with_capacity(size + 1);
+    out.push(b'[');
+    for (i, item) in items.iter().enumerate() {
+        if i > 0 {
+            out.push(b',');
+        }
+        out.extend_from_slice(&item.bytes());
+    }
+    out.push(b']');
+    Some(out.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use orlop_apimachinery::Reason;
+    use serde_json::json;
+
+    #[test]
+    fn invalid_lookups_are_blamed_on_the_plugin_but_api_outages_are_not() {
+        let context = json!({ "name": "quotas", "apiVersion": "v1", "resource": "quotas" });
+        let context: ContextObject = serde_json::from_value(context).unwrap();
+        let blame = |error: &ApiError| ContextError::of(&context, error).blame().map(|e| e.to_string());
+        let status = |reason| ApiError::Status(Status::failure(reason, "no"));
+        for reason in [Reason::NotFound, Reason::Forbidden, Reason::BadRequest, Reason::MethodNotAllowed] {
+            let said = blame(&status(reason)).unwrap();
+            assert_eq!(said, "denied: the context object \"quotas\" cannot be looked up: no");
+        }
+        for reason in [Reason::TooManyRequests, Reason::InternalError, Reason::Timeout, Reason::Expired] {
+            assert_eq!(blame(&status(reason)), None, "{reason:?}");
+        }
+        assert_eq!(blame(&ApiError::Transport { message: "reset".into() }), None);
+    }
+
+    #[test]
+    fn a_list_is_serialized_only_if_it_fits() {
+        let item = Arc::new(Object::from_value(&json!({ "metadata": { "name": "a" } })).unwrap());
+        let items = [item.clone(), item];
+        let whole = array(&items, 1000).unwrap();
+        let read: Value = serde_json::from_slice(&whole).unwrap();
+        assert_eq!(read.as_array().unwrap().len(), 2);
+        assert_eq!(array(&items, whole.len()).as_ref(), Some(&whole));
+        assert_eq!(array(&items, whole.len() - 1), None);
+        assert_eq!(array(&[], 1000).unwrap().as_ref(), b"[]");
+    }
+
+    #[tokio::test]
+    async fn resources_that_no_plugin_reads_are_no_longer_watched() {
+        let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
+        let client = orlop_testkit::MemoryApi::new().client();
+        let source = ContextSource::new(client, tasks.clone(), cancel.clone(), Handle::current());
+        let (quotas, limits) = (Gvr::new("", "v1", "quotas"), Gvr::new("", "v1", "limitranges"));
+        source.keep(HashSet::from([quotas.clone(), limits.clone()]), &HashSet::new());
+        assert_eq!(tasks.len(), 2);
+        source.keep(HashSet::from([limits.clone()]), &HashSet::new());
+        orlop_testkit::eventually("one informer ends", || tasks.len() == 1).await.unwrap();
+        assert!(source.caches.lock().contains_key(&limits));
+        source.keep(HashSet::from([limits, quotas]), &HashSet::new());
+        assert_eq!(tasks.len(), 2);
+        source.keep(HashSet::new(), &HashSet::new());
+        orlop_testkit::eventually("all end", || tasks.is_empty()).await.unwrap();
+        assert!(!cancel.is_cancelled());
+    }
+}

@@ -1,0 +1,231 @@
+//! Admission for an API server in another process, which must be told which requests to send.
+//!
+//! That server applies the failure policy when this process is unreachable, so each plugin is registered with its own
+//! rules, and each call names the plugins that it is for.
+
+use super::chain::Link;
+use super::{PluginAdmission, trial, unavailable};
+use futures::future::BoxFuture;
+use orlop_client::admission::{AdmissionRequest, Verdict};
+use orlop_plugin::Kind;
+use orlop_plugin::manifest::admission::{Phase, Rule};
+use orlop_plugin_set::scope::Scope;
+use orlop_plugin_set::{PluginProvider, PluginSets};
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+/// Why a plugin needs requests.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Purpose {
+    /// They match its active revision, or its candidate if it has no active one.
+    #[default]
+    Plugin,
+    /// They match its rules that fail open. Those that also match another rule are skipped.
+    Optional,
+    /// They match its candidate. Those that also match the active revision are skipped.
+    Candidate,
+    /// They add to a list of all namespaces that it reads.
+    Shares,
+}
+
+/// Requests that the API server must send for one plugin.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Hook {
+    /// The name of the Plugin object.
+    pub plugin: String,
+    pub purpose: Purpose,
+    pub phases: Vec<Phase>,
+    pub rules: Vec<Rule>,
+    pub nodes_only: bool,
+    pub namespace_selector: Option<Value>,
+    pub object_selector: Option<Value>,
+    /// `spec.namespaces`
+    pub namespaces: Option<BTreeSet<String>>,
+    /// Whether the requests must be rejected if they cannot be sent.
+    pub fails_closed: bool,
+    /// Whether the requests are only observed.
+    pub is_shadow: bool,
+}
+
+impl Hook {
+    pub fn new(plugin: &str, scope: Scope, phases: &[Phase]) -> Self {
+        Self {
+            plugin: plugin.to_owned(),
+            phases: phases.to_vec(),
+            rules: scope.rules,
+            nodes_only: scope.nodes_only,
+            namespace_selector: scope.namespace_selector,
+            object_selector: scope.object_selector,
+            namespaces: scope.namespaces,
+            ..Self::default()
+        }
+    }
+}
+
+/// The result of registering a hook.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Registration {
+    pub hook: Hook,
+    /// Why the API server does not send all of its requests.
+    pub problem: Option<String>,
+    /// Whether the API server does not call the plugin at all.
+    pub is_uncalled: bool,
+}
+
+/// The part of the chain that one call is for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Call {
+    pub phase: Phase,
+    pub purpose: Purpose,
+    /// The names of Plugin objects.
+    pub plugins: BTreeSet<String>,
+}
+
+/// What the hooks need from the plugin manager, which also knows the plugins that this master does not run.
+pub trait HookProvider: PluginProvider {
+    /// Returns the hooks in call order.
+    fn hooks(&self) -> Vec<Hook>;
+
+    /// Records the results of registering them, for the plugins' statuses.
+    fn set_registrations(&self, registrations: Vec<Registration>);
+}
+
+/// The admission chain, divided into hooks.
+#[derive(Clone)]
+pub struct AdmissionHooks {
+    admission: Arc<PluginAdmission>,
+    manager: Arc<dyn HookProvider>,
+    sets: PluginSets,
+}
+
+impl AdmissionHooks {
+    pub fn new(admission: Arc<PluginAdmission>, manager: Arc<dyn HookProvider>) -> Self {
+        manager.set_registrations(Vec::new());
+        Self { admission, sets: manager.sets(), manager }
+    }
+
+    /// Returns the hooks in call order, or `None` while the plugins are unknown.
+    #[must_use]
+    pub fn hooks(&self) -> Option<Vec<Hook>> {
+        if !*self.admission.users_loaded.borrow() {
+            return None;
+        }
+
+        let mut hooks = self.manager.hooks();
+        hooks.extend(self.admission.chain().links().iter().filter_map(|link| shares(link)));
+        Some(hooks)
+    }
+
+    /// Waits for a change of the loaded plugins. Hooks can also change without one. Cancel-safe.
+    pub async fn changed(&mut self) {
+        // The manager keeps the channel open.
+        let _ = self.sets.changed().await;
+    }
+
+    /// Whether this process is the one that registers the hooks.
+    #[must_use]
+    pub fn leads(&self) -> bool {
+        self.manager.leads_for(Kind::Admission)
+    }
+
+    /// Returns the names of the other replicas that are live.
+    #[must_use]
+    pub fn live_replicas(&self) -> BTreeSet<String> {
+        let others = self.manager.masters().others().into_iter();
+        others.filter(|replica| replica.is_live).map(|replica| replica.display_name()).collect()
+    }
+
+    /// Whether this process rejects the requests of a hook, because it has not loaded its plugin.
+    #[must_use]
+    pub fn is_awaited(&self, hook: &Hook) -> bool {
+        self.sets.borrow().awaited.contains_key(&hook.plugin)
+    }
+
+    /// A plugin is Loading until all of its hooks are reported here.
+    pub fn report(&self, registrations: Vec<Registration>) {
+        self.manager.set_registrations(registrations);
+    }
+
+    /// Runs a part of the chain. Returns `None` if this process cannot decide now, so that the failure policy applies.
+    pub fn admit<'a>(
+        &'a self,
+        call: &'a Call,
+        request: &'a mut AdmissionRequest,
+    ) -> BoxFuture<'a, Option<Verdict>> {
+        // Boxed, so that this crate compiles the future, and not the one that polls it.
+        Box::pin(self.run_part(call, request))
+    }
+
+    async fn run_part(&self, call: &Call, request: &mut AdmissionRequest) -> Option<Verdict> {
+        let admission = &self.admission;
+        trial::correlate(request);
+        if admission.gate(std::slice::from_ref(request)).await.is_some() {
+            return None;
+        }
+
+        let is_called = |name: &str| call.plugins.contains(name);
+        let is_awaited = |name: &str| call.purpose == Purpose::Plugin && is_called(name);
+        let rejections = admission.await_plugins(std::slice::from_ref(request), &is_awaited).await;
+
+        let chain = admission.chain();
+        let named: Vec<_> =
+            chain.links().iter().filter(|link| is_called(&link.active.object)).cloned().collect();
+
+        // An unknown plugin has just been removed, unless this process is cut off and has missed its creation.
+        if named.len() < call.plugins.len() && !self.manager.masters().is_live() {
+            return None;
+        }
+
+        let mut links = Vec::new();
+        for link in named {
+            let is_called_elsewhere = match call.purpose {
+                Purpose::Optional => !link.fails_open_for(request),
+                Purpose::Candidate => {
+                    link.wants(call.phase, request)
+                        && admission.selects_namespace(&link.selection, request).await
+                }
+                Purpose::Plugin | Purpose::Shares => false,
+            };
+            if !is_called_elsewhere {
+                links.push(link);
+            }
+        }
+        let part = Arc::new(match call.purpose {
+            Purpose::Plugin | Purpose::Optional | Purpose::Candidate => chain.part(links, &[]),
+            Purpose::Shares => chain.part(Vec::new(), &links),
+        });
+
+        let requests = std::slice::from_mut(request);
+        let mut verdicts = match call.phase {
+            Phase::Mutate => admission.mutate_with(part, requests, rejections).await,
+            Phase::Validate => admission.validate_with(part, requests, rejections).await,
+        };
+        verdicts.pop().filter(|verdict| verdict.denied != unavailable().denied)
+    }
+}
+
+/// Returns the hook for the writes that fill a plugin's shared lists. No policy covers them, so it fails open.
+fn shares(link: &Link) -> Option<Hook> {
+    let declared = super::shares::SharedList::of_plugin(link).into_iter().map(|list| list.gvr);
+    let tables = link.resolver.iter().flat_map(|resolver| resolver.tables());
+    let learned = tables.filter(|table| table.lock().has_shared_lists()).map(|table| table.gvr().clone());
+
+    let rules = declared.chain(learned).map(|gvr| Rule {
+        operations: vec!["CREATE".to_owned(), "UPDATE".to_owned()],
+        api_groups: vec![gvr.group.to_string()],
+        resources: vec![format!("{}/*", gvr.resource)],
+        scope: "Namespaced".to_owned(),
+        ..Rule::everything()
+    });
+    let rules: Vec<_> = rules.collect();
+
+    (link.decides() && !rules.is_empty()).then(|| Hook {
+        plugin: link.active.object.clone(),
+        purpose: Purpose::Shares,
+        phases: vec![Phase::Validate],
+        rules,
+        namespaces: link.active.namespaces().cloned(),
+        ..Hook::default()
+    })
+}

@@ -1,0 +1,321 @@
+//! Runs admission plugins for the API server.
+//!
+//! A request is matched against the rules of the active plugins, their context objects are looked up, and the request
+//! is queued for a worker thread. The worker takes waiting requests through the chain in batches. Async threads
+//! never run plugin code, and workers never wait for the answers to queries; see [`waiting`].
+//!
+//! Invariant: if a plugin fails and its policy is `Fail`, the request is denied; [`failure`] has the exceptions that
+//! keep a cluster repairable. The same holds while this master does not run the cluster's active revision of a plugin.
+#![forbid(unsafe_code)]
+
+pub mod audit;
+mod awaited;
+mod chain;
+mod context;
+mod decision;
+mod failure;
+mod grounds;
+pub mod hooks;
+mod learned_lists;
+mod memo;
+mod mutations;
+mod namespaces;
+mod probe;
+mod queue;
+mod resolver;
+mod shares;
+mod table;
+mod trial;
+mod waiting;
+mod wire;
+mod worker;
+
+use async_trait::async_trait;
+use awaited::Rejections;
+use chain::Chain;
+use context::{ContextSource, Lists};
+use failure::Role;
+use orlop_apimachinery::{Gvr, Reason, Status};
+use orlop_client::ApiClient;
+use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, Verdict};
+use orlop_plugin::Runtime;
+use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin_set::policy::PluginPolicy;
+use orlop_plugin_set::{PluginProvider, PluginSets};
+use parking_lot::RwLock;
+use queue::{Job, Workers};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+use tokio_util::sync::CancellationToken;
+use tokio_util::task::TaskTracker;
+use waiting::Waits;
+use worker::Case;
+
+/// How long a request waits for user plugins after startup.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The admission chain and its worker threads.
+pub struct PluginAdmission {
+    runtime: Arc<Runtime>,
+    sets: PluginSets,
+    policy: watch::Receiver<Arc<PluginPolicy>>,
+    builtins_loaded: watch::Receiver<bool>,
+    users_loaded: watch::Receiver<bool>,
+    chain: RwLock<Arc<Chain>>,
+    client: Arc<dyn ApiClient>,
+    context: Arc<ContextSource>,
+    workers: Workers,
+    waits: Waits,
+    cancel: CancellationToken,
+}
+
+impl PluginAdmission {
+    /// Starts the worker threads. `client` reads context objects.
+    ///
+    /// # Errors
+    /// Fails if a thread cannot be started.
+    pub fn start(
+        runtime: Arc<Runtime>,
+        manager: &dyn PluginProvider,
+        policy: watch::Receiver<Arc<PluginPolicy>>,
+        client: Arc<dyn ApiClient>,
+        tasks: TaskTracker,
+        cancel: CancellationToken,
+    ) -> std::io::Result<Self> {
+        let context = Arc::new(ContextSource::new(
+            client.clone(),
+            tasks,
+            cancel.clone(),
+            tokio::runtime::Handle::current(),
+        ));
+        Ok(Self {
+            runtime,
+            sets: manager.sets(),
+            policy,
+            builtins_loaded: manager.builtins_loaded(),
+            users_loaded: manager.users_loaded(),
+            chain: RwLock::default(),
+            workers: Workers::start(&context)?,
+            waits: Waits::default(),
+            client,
+            context,
+            cancel,
+        })
+    }
+
+    /// The chain of the current set and policy.
+    fn chain(&self) -> Arc<Chain> {
+        let set = self.sets.borrow().clone();
+        let policy = self.policy.borrow().clone();
+        {
+            let chain = self.chain.read();
+            if chain.is_of(&set, &policy) {
+                return chain.clone();
+            }
+        }
+
+        // Two chains for one set would have separate tables, and would not see each other's claims.
+        let mut chain = self.chain.write();
+        let set = self.sets.borrow().clone();
+        let policy = self.policy.borrow().clone();
+        if !chain.is_of(&set, &policy) {
+            *chain = Arc::new(Chain::link(&self.runtime, &self.context, set, policy, &chain));
+            self.context.follow(&chain);
+        }
+        chain.clone()
+    }
+
+    async fn mutate_with(
+        &self,
+        chain: Arc<Chain>,
+        requests: &mut [AdmissionRequest],
+        rejections: Rejections,
+    ) -> Vec<Verdict> {
+        let done = self.run(Phase::Mutate, chain, requests.iter_mut().map(lend).collect()).await;
+        rejections.apply(restore(requests, done))
+    }
+
+    async fn validate_with(
+        &self,
+        chain: Arc<Chain>,
+        requests: &mut [AdmissionRequest],
+        rejections: Rejections,
+    ) -> Vec<Verdict> {
+        let mut contexts = Vec::with_capacity(requests.len());
+        let mut known = Vec::with_capacity(requests.len());
+        let mut lists = Lists::default();
+        for request in &*requests {
+            let prefetched = self.context.prefetch(&chain, Phase::Validate, request, &mut lists).await;
+            known.push(memo::validated(&chain, request, &prefetched));
+            contexts.push(prefetched);
+        }
+
+        let verdicts = if known.iter().all(Option::is_some) {
+            known.into_iter().flatten().collect()
+        } else {
+            let cases = requests.iter_mut().map(lend).zip(contexts);
+            let cases = cases.map(|(request, context)| Case::new(request, context, Verdict::allow()));
+            let done = self.ask(Phase::Validate, chain.clone(), cases.collect()).await;
+            restore(requests, done)
+        };
+
+        let mut verdicts = rejections.apply(verdicts);
+        for (request, verdict) in requests.iter().zip(&mut verdicts) {
+            if verdict.denied.is_none() {
+                verdict.denied = self.context.charge(&chain, request).err();
+            }
+        }
+        verdicts
+    }
+
+    async fn run(
+        &self,
+        phase: Phase,
+        chain: Arc<Chain>,
+        requests: Vec<AdmissionRequest>,
+    ) -> (Vec<AdmissionRequest>, Vec<Verdict>) {
+        let mut cases = Vec::with_capacity(requests.len());
+        let mut recalled = true;
+        let mut lists = Lists::default();
+        for request in requests {
+            let contexts = self.context.prefetch(&chain, phase, &request, &mut lists).await;
+            let mut case = Case::new(request, contexts, Verdict::allow());
+            recalled &= case.recall(phase, &chain);
+            cases.push(case);
+        }
+        if recalled {
+            return cases.into_iter().map(|c| (c.request, c.verdict)).unzip();
+        }
+        self.ask(phase, chain, cases).await
+    }
+
+    async fn ask(
+        &self,
+        phase: Phase,
+        chain: Arc<Chain>,
+        cases: Vec<Case>,
+    ) -> (Vec<AdmissionRequest>, Vec<Verdict>) {
+        let count = cases.len();
+        let cases = match self.dispatch(phase, &chain, cases).await {
+            Some(cases) if cases.iter().any(Case::is_waiting) => {
+                let completed = cases.into_iter().map(|case| self.complete(phase, &chain, case));
+                futures::future::join_all(completed).await.into_iter().collect()
+            }
+            cases => cases,
+        };
+
+        match cases {
+            Some(cases) => cases.into_iter().map(|c| (c.request, c.verdict)).unzip(),
+            None => (Vec::new(), vec![unavailable(); count]),
+        }
+    }
+
+    /// Lets a worker take requests through the chain until each is decided or has to wait.
+    async fn dispatch(&self, phase: Phase, chain: &Arc<Chain>, cases: Vec<Case>) -> Option<Vec<Case>> {
+        let (reply, answer) = tokio::sync::oneshot::channel();
+        self.workers.send(Job::new(phase, chain.clone(), cases, reply)).await;
+        answer.await.ok()
+    }
+
+    /// Plays the remaining rounds of a request.
+    async fn complete(&self, phase: Phase, chain: &Arc<Chain>, mut case: Case) -> Option<Case> {
+        let began = Instant::now();
+        let deadline = began + self.waits.remaining(&case.request);
+
+        while let Some(pending) = &mut case.pending {
+            self.cancel.run_until_cancelled(pending.wait(&case.request, deadline)).await?;
+            case = self.dispatch(phase, chain, vec![case]).await?.pop()?;
+        }
+
+        if phase == Phase::Mutate {
+            self.waits.add(&case.request, began.elapsed());
+        }
+        Some(case)
+    }
+
+    /// Waits for the mandatory plugins to load. Returns the verdicts to use if they are still missing.
+    async fn gate(&self, requests: &[AdmissionRequest]) -> Option<Vec<Verdict>> {
+        for request in requests {
+            let refusal = match Role::of(request) {
+                Role::Repair => None,
+                Role::Heartbeat | Role::NodeStatus => {
+                    wait_for(&self.builtins_loaded, &self.cancel).await.err()
+                }
+                Role::ControlPlane | Role::Ordinary => wait_for(&self.users_loaded, &self.cancel).await.err(),
+            };
+            if let Some(refusal) = refusal {
+                return Some(vec![refusal; requests.len()]);
+            }
+        }
+        None
+    }
+}
+
+/// Moves the object into a copy of its request.
+fn lend(request: &mut AdmissionRequest) -> AdmissionRequest {
+    let object = request.object.take();
+    AdmissionRequest { object, ..request.clone() }
+}
+
+/// Moves the objects back, and returns the verdicts.
+fn restore(
+    requests: &mut [AdmissionRequest],
+    (lent, verdicts): (Vec<AdmissionRequest>, Vec<Verdict>),
+) -> Vec<Verdict> {
+    for (request, lent) in requests.iter_mut().zip(lent) {
+        request.object = lent.object;
+    }
+    verdicts
+}
+
+fn unavailable() -> Verdict {
+    let message = "the server is loading its admission plugins, please try again";
+    Verdict::deny(Status::failure(Reason::ServiceUnavailable, message))
+}
+
+async fn wait_for(loaded: &watch::Receiver<bool>, cancel: &CancellationToken) -> Result<(), Verdict> {
+    if *loaded.borrow() {
+        return Ok(());
+    }
+    let mut loaded = loaded.clone();
+    let loading = async { loaded.wait_for(|loaded| *loaded).await.is_ok() };
+
+    // A server that is stopping loads no more plugins.
+    let waited = tokio::time::timeout(STARTUP_TIMEOUT, cancel.run_until_cancelled(loading)).await;
+    if matches!(waited, Ok(Some(true))) { Ok(()) } else { Err(unavailable()) }
+}
+
+#[async_trait]
+impl Admission for PluginAdmission {
+    fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
+        // While plugins are loading, their rules are unknown.
+        let is_known = *self.users_loaded.borrow() && self.sets.borrow().awaited.is_empty();
+        !is_known || self.chain().handles(operation, gvr, subresource)
+    }
+
+    fn grounds(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> Option<Arc<dyn Grounds>> {
+        let is_known = *self.users_loaded.borrow() && self.sets.borrow().awaited.is_empty();
+        let standing = is_known.then(|| grounds::Snapshot::now(self, operation, gvr, subresource))??;
+        Some(Arc::new(standing))
+    }
+
+    async fn mutate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
+        if let Some(refused) = self.gate(requests).await {
+            return refused;
+        }
+        let rejections = self.await_plugins(requests, &|_| true).await;
+        self.mutate_with(self.chain(), requests, rejections).await
+    }
+
+    async fn validate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {
+        if let Some(refused) = self.gate(requests).await {
+            return refused;
+        }
+        let rejections = self.await_plugins(requests, &|_| true).await;
+        self.validate_with(self.chain(), requests, rejections).await
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,166 @@
+//! Deletes the chunks that no `Plugin` or `PluginRevision` uses.
+//!
+//! An unused chunk first gets the label [`UNUSED`], and is deleted if it is unchanged [`GRACE_PERIOD`] later. An upload
+//! that reuses the chunk removes the label, so the deletion's precondition fails. Every pass reads the store, not a cache.
+
+use crate::manager::REVISIONS;
+use orlop_apimachinery::{ErrorChain, Object, ObjectError};
+use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_plugin_set::chunks::{CHUNKS, UNUSED};
+use orlop_plugin_set::object::PLUGINS;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const INTERVAL: Duration = Duration::from_mins(10);
+const GRACE_PERIOD: Duration = Duration::from_hours(1);
+
+/// Why a pass has stopped. The next pass tries again.
+#[derive(Debug, thiserror::Error)]
+enum CollectError {
+    #[error(transparent)]
+    Api(#[from] ApiError),
+    #[error("invalid list of PluginChunks")]
+    List(#[source] ObjectError),
+    #[error("cannot parse the source of {object}")]
+    Source {
+        object: String,
+        #[source]
+        source: serde_json::Error,
+    },
+}
+
+/// Collects chunks periodically, while this master `leads`. Never returns. Cancel-safe.
+pub(crate) async fn run(client: Arc<dyn ApiClient>, leads: impl Fn() -> bool) {
+    let mut collector = Collector::default();
+    loop {
+        tokio::time::sleep(INTERVAL).await;
+        if leads()
+            && let Err(error) = collector.collect(client.as_ref(), Instant::now()).await
+        {
+            tracing::warn!(error = %ErrorChain(&error), "cannot delete unused plugin chunks");
+        }
+    }
+}
+
+#[derive(Default)]
+struct Collector {
+    /// When this process first saw each labeled chunk, by name and resourceVersion.
+    labeled_since: HashMap<(String, u64), Instant>,
+}
+
+impl Collector {
+    async fn collect(&mut self, client: &dyn ApiClient, now: Instant) -> Result<(), CollectError> {
+        let chunks = list_chunks(client).await?;
+        if chunks.is_empty() {
+            return Ok(());
+        }
+        let used = used_chunks(client).await?;
+
+        let mut labeled_since = HashMap::new();
+        for chunk in chunks {
+            let result = match (used.contains(chunk.name()), chunk.label(UNUSED)) {
+                (true, None) => continue,
+                (true, Some(_)) => set_label(client, &chunk, None).await,
+                (false, None) => set_label(client, &chunk, Some("true")).await,
+                (false, Some(_)) => {
+                    let version = (chunk.name().to_owned(), chunk.meta().resource_version);
+                    let since = self.labeled_since.get(&version).copied().unwrap_or(now);
+                    if now.duration_since(since) < GRACE_PERIOD {
+                        labeled_since.insert(version, since);
+                        continue;
+                    }
+                    delete(client, &chunk).await
+                }
+            };
+            match result {
+                Err(error) if error.is_conflict() || error.is_not_found() => {}
+                result => result?,
+            }
+        }
+
+        self.labeled_since = labeled_since;
+        Ok(())
+    }
+}
+
+/// Returns at least the metadata of all chunks. A remote server sends them in pages, so they are never all in memory.
+async fn list_chunks(client: &dyn ApiClient) -> Result<Vec<Arc<Object>>, CollectError> {
+    #[derive(Deserialize)]
+    struct Page {
+        metadata: Value,
+        items: Vec<Item>,
+    }
+    #[derive(Deserialize)]
+    struct Item {
+        metadata: Value,
+    }
+
+    if !client.prefers_watch_list() {
+        return Ok(client.list(&CHUNKS, &ListOptions::default()).await?.items);
+    }
+
+    let mut chunks = Vec::new();
+    let mut next = String::new();
+    loop {
+        let body =
+            client.query(ResourceRef::new(&CHUNKS, "", ""), &[("limit", "8"), ("continue", &next)]).await?;
+        let page: Page =
+            serde_json::from_slice(&body).map_err(ObjectError::Malformed).map_err(CollectError::List)?;
+        for Item { metadata } in page.items {
+            chunks.push(Arc::new(
+                Object::from_value(&json!({ "metadata": metadata })).map_err(CollectError::List)?,
+            ));
+        }
+
+        page.metadata["continue"].as_str().unwrap_or_default().clone_into(&mut next);
+        if next.is_empty() {
+            return Ok(chunks);
+        }
+    }
+}
+
+async fn used_chunks(client: &dyn ApiClient) -> Result<HashSet<String>, CollectError> {
+    #[derive(Deserialize)]
+    struct Fields {
+        spec: Option<Spec>,
+    }
+    #[derive(Deserialize)]
+    struct Spec {
+        source: Option<Source>,
+    }
+    #[derive(Deserialize)]
+    struct Source {
+        chunks: Option<Vec<String>>,
+    }
+
+    // References move from Plugins to their revisions, so this order misses none.
+    let mut used = HashSet::new();
+    for gvr in [&PLUGINS, &REVISIONS] {
+        for object in client.list(gvr, &ListOptions::default()).await?.items {
+            let fields: Fields = object.parse().map_err(|source| CollectError::Source {
+                object: format!("{}/{}", gvr.resource, object.name()),
+                source,
+            })?;
+            used.extend(fields.spec.and_then(|spec| spec.source?.chunks).into_iter().flatten());
+        }
+    }
+    Ok(used)
+}
+
+async fn set_label(client: &dyn ApiClient, chunk: &Object, value: Option<&str>) -> Result<(), ApiError> {
+    let patch = json!({ "metadata": { "labels": { UNUSED: value } } });
+    let at = ResourceRef::new(&CHUNKS, "", chunk.name());
+    client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
+}
+
+async fn delete(client: &dyn ApiClient, chunk: &Object) -> Result<(), ApiError> {
+    let options =
+        DeleteOptions { resource_version: Some(chunk.meta().resource_version), ..DeleteOptions::default() };
+    client.delete(ResourceRef::new(&CHUNKS, "", chunk.name()), &options).await
+}
+
+#[cfg(test)]
+pub(crate) mod tests;

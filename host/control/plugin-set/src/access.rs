@@ -1,0 +1,408 @@
+//! The identity and permissions of plugins.
+//!
+//! A user plugin acts as `system:plugin:<object>` in the groups `system:plugins` and `system:authenticated`. An action
+//! is allowed only if the manifest requests it *and* `spec.grants` or an RBAC role grants it to that user. Watches and
+//! lookups are checked during staging. Each write is checked by the host and again by the API server. With
+//! `spec.namespaces`, permissions are needed, and grants apply, only in those namespaces.
+//!
+//! Built-in plugins and their manifests are part of the binary. For them, `spec.grants` defaults to the manifest's
+//! permissions, and built-in controllers keep upstream's service accounts.
+
+use super::crds::CRDS;
+use super::discovery::Discovery;
+use super::object::StageError;
+use super::set::{ActivePlugin, PluginSets};
+use async_trait::async_trait;
+use orlop_apimachinery::Gvr;
+use orlop_apimachinery::UserInfo;
+use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX, SERVICE_ACCOUNT_PREFIX};
+use orlop_client::ApiError;
+use orlop_client::authorization::{Attributes, Authorizer, Decision};
+use orlop_client::write::{Op, Write};
+use orlop_controller_manager::plan::ignored;
+use orlop_controller_manager::{Declaration, Grant};
+use orlop_plugin::manifest::Permission;
+use orlop_plugin::{Kind, Manifest};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+mod reads;
+mod requests;
+mod review;
+
+pub use reads::{Denied, Reader};
+pub use requests::Requests;
+pub use review::Reviews;
+
+/// Returns the user with this name and its groups: plugin groups for `system:plugin:…` and service account groups for
+/// `system:serviceaccount:…`. Other names are the host's own components.
+#[must_use]
+pub fn user_info(name: &str) -> UserInfo {
+    if let Some(object) = name.strip_prefix(PLUGIN_PREFIX) {
+        return UserInfo::plugin(object);
+    }
+    match name.strip_prefix(SERVICE_ACCOUNT_PREFIX).and_then(|rest| rest.split_once(':')) {
+        Some((namespace, account)) => {
+            // Only built-in controllers act as service accounts here; no token has this group.
+            let mut user = UserInfo::service_account(namespace, account, "");
+            user.groups.push("system:orlop:controllers".to_owned());
+            user
+        }
+        None => UserInfo::master(name),
+    }
+}
+
+/// Authorization decisions of the API server.
+#[async_trait]
+pub trait Access: Send + Sync + 'static {
+    /// Whether `user` may `verb` objects of `gvr` in `namespace`, or in all namespaces if that is empty.
+    async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr, namespace: &str)
+    -> Result<bool, ApiError>;
+}
+
+/// Allows nothing, so that only `spec.grants` apply.
+pub struct GrantsOnly;
+
+#[async_trait]
+impl Access for GrantsOnly {
+    async fn allows(&self, _user: &UserInfo, _verb: &str, _gvr: &Gvr, _: &str) -> Result<bool, ApiError> {
+        Ok(false)
+    }
+}
+
+/// Converts permissions to the controller manager's type.
+pub fn grants(permissions: &[Permission]) -> Vec<Grant> {
+    let grant = |p: &Permission| Grant {
+        api_groups: p.api_groups.clone(),
+        resources: p.resources.clone(),
+        verbs: p.verbs.clone(),
+    };
+    permissions.iter().map(grant).collect()
+}
+
+/// Returns the intersection of two lists of permissions.
+pub fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
+    fn common(a: &[String], b: &[String]) -> Vec<String> {
+        let mut all = BTreeSet::new();
+        for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (x, y))) {
+            let within = |wide: &String, narrow: &String| {
+                wide == narrow
+                    || (wide == "*")
+                    || wide
+                        .strip_prefix("*/")
+                        .is_some_and(|sub| narrow.split_once('/').is_some_and(|(_, of)| of == sub))
+            };
+            if within(x, y) {
+                all.insert(y.clone());
+            } else if within(y, x) {
+                all.insert(x.clone());
+            }
+        }
+        all.into_iter().collect()
+    }
+    let pairs = a.iter().flat_map(|x| b.iter().map(move |y| (x, y)));
+    let grants = pairs.map(|(x, y)| Grant {
+        api_groups: common(&x.api_groups, &y.api_groups),
+        resources: common(&x.resources, &y.resources),
+        verbs: common(&x.verbs, &y.verbs),
+    });
+    grants.filter(|g| !g.api_groups.is_empty() && !g.resources.is_empty() && !g.verbs.is_empty()).collect()
+}
+
+/// Returns an error message if the manifest's permissions `asked` do not cover the write.
+pub fn unrequested_write(asked: &[Grant], write: &Write) -> Option<String> {
+    let (verb, gvr) = (write.op.verb(), write.gvr());
+    let is_asked = |a: &Grant| a.allows(verb, &gvr.group, &gvr.resource, &write.subresource);
+    if write.op == Op::Event || asked.iter().any(is_asked) {
+        return None;
+    }
+    let mut resource = gvr.resource.to_string();
+    if !write.subresource.is_empty() {
+        resource = format!("{resource}/{}", write.subresource);
+    }
+    Some(format!(
+        "the plugin tried to {verb} {resource} of API group \"{}\", which its manifest does not request in permissions",
+        gvr.group
+    ))
+}
+
+/// Like [`unrequested_write`], for the JSON writes that scheduler plugins return.
+pub fn refused_write(asked: &[Grant], write: &[u8]) -> Option<String> {
+    match serde_json::from_slice(write) {
+        Ok(write) => unrequested_write(asked, &write).or_else(|| ignored::refusal(&write)),
+        Err(error) => Some(format!("the plugin requested a malformed write: {error}")),
+    }
+}
+
+/// Returns the resources that a plugin reads, according to its manifest.
+fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
+    let mut all = BTreeSet::new();
+    let mut add = |api_version: &str, resource: &str| {
+        if resource.is_empty() {
+            all.insert(Gvr::new("*", "*", "*"));
+        } else {
+            all.insert(Gvr::from_api_version(api_version, resource));
+        }
+    };
+    for read in manifest.queries.iter().flat_map(|queries| &queries.reads) {
+        add(&read.api_version, &read.resource);
+    }
+    match manifest.kind {
+        Kind::Controller => {
+            let Some(section) = &manifest.controller else { return Ok(all) };
+            let declaration = Declaration::parse(&section.0)
+                .map_err(|e| orlop_plugin::PluginError::Incompatible { message: e.to_string() })?;
+            all.extend(declaration.read_resources());
+        }
+        Kind::Admission => {
+            let section = manifest.admission.iter();
+            section.flat_map(|s| &s.context).for_each(|c| add(&c.api_version, &c.resource));
+        }
+        Kind::Cloud | Kind::Planner => {}
+        Kind::Scheduler => {
+            let section = manifest.scheduler.iter();
+            section.flat_map(|s| &s.watches).for_each(|w| add(&w.api_version, &w.resource));
+        }
+    }
+    Ok(all)
+}
+
+/// Returns all permissions that a plugin needs, for its declared reads and its requested writes.
+#[must_use]
+pub fn needs(manifest: &Manifest) -> Vec<Permission> {
+    let read = |gvr: Gvr| Permission {
+        api_groups: vec![gvr.group.to_string()],
+        resources: vec![gvr.resource.to_string()],
+        verbs: vec!["list".to_owned(), "watch".to_owned()],
+    };
+    let crds = (!manifest.custom_resource_definitions.is_empty()).then(crd_permission);
+    shown(manifest)
+        .into_iter()
+        .flatten()
+        .map(read)
+        .chain(manifest.permissions.iter().cloned())
+        .chain(crds)
+        .collect()
+}
+
+/// Returns the permission with which the host installs the CRDs of a module.
+#[must_use]
+pub fn crd_permission() -> Permission {
+    Permission {
+        api_groups: vec![CRDS.group.to_string()],
+        resources: vec![CRDS.resource.to_string()],
+        verbs: vec!["create".to_owned(), "update".to_owned()],
+    }
+}
+
+/// Whether the host may `verb` CRDs for a plugin. Of a confined plugin's grants, the API server checks only those that
+/// name the group of CRDs in the whole cluster, so `*` does not count.
+pub(crate) async fn may_install_crds(
+    access: &dyn Access,
+    plugin: &ActivePlugin,
+    verb: &str,
+) -> Result<bool, ApiError> {
+    let is_granted = grants(&plugin.grants).iter().any(|grant| {
+        let is_cluster_wide =
+            plugin.namespaces().is_none() || grant.api_groups.iter().any(|group| **group == *CRDS.group);
+        is_cluster_wide && grant.allows(verb, &CRDS.group, &CRDS.resource, "")
+    });
+    Ok(is_granted || access.allows(&UserInfo::plugin(&plugin.object), verb, &CRDS, "").await?)
+}
+
+/// Whether this is the resource of Namespaces, of which a confined plugin can read its own.
+#[must_use]
+pub fn is_namespaces(group: &str, resource: &str) -> bool {
+    group.is_empty() && resource == "namespaces"
+}
+
+/// Whether a resource is namespaced, if the module has its CRD.
+fn defines_namespaced(manifest: &Manifest, group: &str, resource: &str) -> Option<bool> {
+    let name = format!("{resource}.{group}");
+    let crd = manifest.custom_resource_definitions.iter().find(|crd| crd["metadata"]["name"] == name)?;
+    Some(crd["spec"]["scope"] == "Namespaced")
+}
+
+/// Whether a grant covers a request that the host makes for a plugin. It deletes a collection by listing it and deleting
+/// each object.
+fn authorizes(grant: &Grant, verb: &str, group: &str, resource: &str, subresource: &str) -> bool {
+    grant.allows(verb, group, resource, subresource)
+        || matches!(verb, "list" | "delete") && grant.allows("deletecollection", group, resource, subresource)
+}
+
+/// Authorizes running user plugins according to their `spec.grants`.
+pub struct PluginAuthorizer {
+    sets: PluginSets,
+    discovery: Arc<Discovery>,
+}
+
+impl PluginAuthorizer {
+    pub const fn new(sets: PluginSets, discovery: Arc<Discovery>) -> Self {
+        Self { sets, discovery }
+    }
+
+    /// Whether a request stays within the plugin's namespaces.
+    fn is_in_scope(&self, plugin: &ActivePlugin, a: &Attributes<'_>) -> bool {
+        let Some(namespaces) = plugin.namespaces() else { return true };
+        if is_namespaces(a.group, a.resource) {
+            return a.verb == "get" && namespaces.contains(a.name);
+        }
+
+        // An in-process request for a cluster-scoped resource can name a namespace too.
+        let api_version = format!("{}/{}", a.group, a.version);
+        let gvr = Gvr::from_api_version(api_version.trim_start_matches('/'), a.resource);
+        namespaces.contains(a.namespace) && self.discovery.is_namespaced(&gvr) == Some(true)
+    }
+
+    fn given(&self, user: &UserInfo) -> Vec<Arc<ActivePlugin>> {
+        let Some(object) = user.name.strip_prefix(PLUGIN_PREFIX).filter(|_| user.in_group(GROUP_PLUGINS))
+        else {
+            return Vec::new();
+        };
+        let set = self.sets.borrow();
+        let candidate = set.candidates.get(object).map(|c| c.plugin.clone());
+        set.plugins.get(object).cloned().into_iter().chain(candidate).collect()
+    }
+}
+
+#[async_trait]
+impl Authorizer for PluginAuthorizer {
+    async fn authorize(&self, user: &UserInfo, a: &Attributes<'_>) -> Decision {
+        let mut given = self.given(user);
+        if given.is_empty() || a.resource.is_empty() {
+            return Decision::NoOpinion(String::new());
+        }
+        let is_event = a.resource == "events" && ["create", "patch", "update"].contains(&a.verb);
+        let allows = |permissions: &[Permission]| {
+            grants(permissions).iter().any(|g| authorizes(g, a.verb, a.group, a.resource, a.subresource))
+        };
+
+        // Events about cluster-scoped objects, such as the plugin's own Namespaces, are stored in `default`.
+        given.retain(|plugin| is_event && a.namespace == "default" || self.is_in_scope(plugin, a));
+        if given.iter().any(|p| is_event || allows(&p.grants) && allows(&p.manifest().permissions)) {
+            return Decision::Allow("spec.grants of the plugin".to_owned());
+        }
+        Decision::NoOpinion(String::new())
+    }
+
+    async fn rules(&self, user: &UserInfo, namespace: &str) -> (Vec<Value>, Vec<Value>, bool) {
+        let mut given = self.given(user);
+        given.retain(|plugin| plugin.namespaces().is_none_or(|namespaces| namespaces.contains(namespace)));
+        let rules = given.iter().flat_map(|p| p.grants.clone()).map(|p| json!(p)).collect();
+        (rules, Vec::new(), false)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn manifest() -> Manifest {
+        let manifest = json!({
+            "manifestVersion": 1, "name": "m", "kind": "admission", "world": "orlop:admission/admission@1.0.0",
+            "admission": {
+                "phases": ["validate"],
+                "rules": [{ "operations": ["CREATE"], "apiGroups": [""], "resources": ["pods"] }],
+                "context": [{ "name": "quotas", "apiVersion": "apps/v1", "resource": "deployments" }],
+            },
+        });
+        Manifest::parse(manifest.to_string().as_bytes()).unwrap()
+    }
+
+    async fn check_reads(
+        access: &dyn Access,
+        object: &str,
+        manifest: &Manifest,
+        grants: &[Permission],
+    ) -> Result<(), StageError> {
+        Reader { object, manifest, grants, namespaces: None }.check(access, &Discovery::default()).await
+    }
+
+    fn permission(resource: &str, verbs: &[&str]) -> Permission {
+        Permission {
+            api_groups: vec!["apps".into()],
+            resources: vec![resource.into()],
+            verbs: verbs.iter().map(|v| (*v).to_owned()).collect(),
+        }
+    }
+
+    #[tokio::test]
+    async fn reading_a_resource_requires_a_grant() {
+        let manifest = manifest();
+        let none = check_reads(&GrantsOnly, "mine", &manifest, &[]).await.unwrap_err();
+        assert_eq!(none.reason(), "Forbidden");
+        let text = none.to_string();
+        assert!(
+            text.contains("deployments of API group \"apps\", which system:plugin:mine may not list"),
+            "{text}"
+        );
+        let half = [permission("deployments", &["list"])];
+        assert!(check_reads(&GrantsOnly, "mine", &manifest, &half).await.is_err());
+        let whole = [permission("deployments", &["list", "watch"])];
+        assert!(check_reads(&GrantsOnly, "mine", &manifest, &whole).await.is_ok());
+
+        struct Role;
+        #[async_trait]
+        impl Access for Role {
+            async fn allows(
+                &self,
+                user: &UserInfo,
+                _verb: &str,
+                gvr: &Gvr,
+                _: &str,
+            ) -> Result<bool, ApiError> {
+                Ok(user.name == "system:plugin:mine"
+                    && user.in_group("system:plugins")
+                    && gvr.resource == "deployments")
+            }
+        }
+        assert!(check_reads(&Role, "mine", &manifest, &[]).await.is_ok());
+        assert!(check_reads(&Role, "other", &manifest, &[]).await.is_err());
+    }
+
+    #[test]
+    fn a_grant_to_delete_a_collection_covers_the_requests_that_do_it() {
+        let granted = grants(&[permission("deployments", &["deletecollection"])]);
+        for (verb, expected) in [("list", true), ("delete", true), ("watch", false), ("patch", false)] {
+            assert_eq!(authorizes(&granted[0], verb, "apps", "deployments", ""), expected, "{verb}");
+        }
+    }
+
+    fn rule(groups: &[&str], resources: &[&str], verbs: &[&str]) -> Permission {
+        let texts = |list: &[&str]| list.iter().map(|t| (*t).to_owned()).collect();
+        Permission { api_groups: texts(groups), resources: texts(resources), verbs: texts(verbs) }
+    }
+
+    #[test]
+    fn permissions_are_intersected() {
+        let asked = [
+            rule(&[""], &["pods", "pods/status", "secrets"], &["create", "delete", "patch"]),
+            rule(&["apps"], &["*"], &["*"]),
+        ];
+        let given = [
+            rule(&["*"], &["pods", "*/status"], &["create", "patch", "update"]),
+            rule(&["apps"], &["deployments"], &["delete"]),
+        ];
+        let common = both(&asked, &given);
+        let allows = |verb, group, resource, sub| common.iter().any(|g| g.allows(verb, group, resource, sub));
+        assert!(allows("create", "", "pods", ""));
+        assert!(allows("patch", "", "pods", "status"));
+        assert!(allows("delete", "apps", "deployments", ""));
+        assert!(
+            allows("update", "apps", "pods", ""),
+            "both allow it, though by different rules of the first list"
+        );
+        for (verb, group, resource, sub) in [
+            ("delete", "", "pods", ""),
+            ("update", "", "pods", ""),
+            ("create", "", "secrets", ""),
+            ("delete", "apps", "replicasets", ""),
+            ("create", "batch", "pods", ""),
+        ] {
+            assert!(!allows(verb, group, resource, sub), "{verb} {group} {resource} {sub}");
+        }
+        assert!(both(&asked, &[]).is_empty());
+        assert_eq!(both(&asked, &asked).iter().filter(|g| g.allows("create", "", "secrets", "")).count(), 1);
+    }
+}

@@ -1,0 +1,54 @@
+//! The set of active plugins, and everything else that the plugin manager, its adapters and the plugin tools share.
+//!
+//! - [`PluginSet`]: the immutable snapshot, which a [`PluginProvider`] publishes
+//! - [`object`], [`chunks`]: the `Plugin` object and its module, and large modules that are stored in the API
+//! - [`policy`]: the operator's plugin policy
+//! - [`names`]: the names of a plugin, which must be unique
+//! - [`masters`], [`scope`]: the other masters, and the requests that a master without a plugin must reject
+//! - [`access`], [`audit`]: the identity and permissions of plugins
+//! - [`discovery`], [`crds`]: the resources that the API serves, and those that a plugin adds
+//! - [`rollout`]: when a candidate is promoted or abandoned
+//! - [`comparison`]: shadow and canary revisions, and their differences
+//! - [`planner`]: which planner is in use
+//! - [`backlog`]: the limits of a shadow's queue
+//! - [`health`], [`latency`]: failure counts, the circuit breaker and the durations of calls
+//! - [`custom_metrics`]: the metrics that plugins report themselves
+//! - [`selection`]: the object and namespace selectors of admission plugins
+//! - [`manifest_names`], [`vocabulary`]: detection of misspelt names
+//! - [`ignored`]: the parts of results that have no effect
+//! - [`sections`]: the manifest sections of the scheduler and the controller manager
+//! - [`monitor`], [`tap`], [`record`]: logs and call recordings of running plugins
+//!
+//! Only `orlop-plugin-manager` decides which revision is active, and only the adapters call plugins in a cluster.
+#![forbid(unsafe_code)]
+
+pub mod access;
+pub mod audit;
+pub mod backlog;
+pub mod chunks;
+pub mod comparison;
+pub mod crds;
+pub mod custom_metrics;
+pub mod discovery;
+pub mod health;
+pub mod ignored;
+pub mod latency;
+pub mod manifest_names;
+pub mod masters;
+pub mod monitor;
+pub mod names;
+pub mod object;
+pub mod planner;
+pub mod policy;
+mod provider;
+pub mod record;
+pub mod rollout;
+pub mod scope;
+pub mod sections;
+pub mod selection;
+mod set;
+pub mod tap;
+pub mod vocabulary;
+
+pub use provider::PluginProvider;
+pub use set::{ActivePlugin, Facts, FailurePolicy, PluginSet, PluginSets};
