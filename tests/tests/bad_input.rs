@@ -43,6 +43,8 @@ fn a_taken_port_is_named() -> Result<()> {
 #[test]
 fn an_error_without_a_cluster_or_root_names_orlop_dev() -> Result<()> {
     let home = tempfile::tempdir()?;
+    fs::set_permissions(home.path(), std::os::unix::fs::PermissionsExt::from_mode(0o500))?;
+
     for line in ["plugin list", "queue list", "dashboard", "doctor", "image list", "kubeconfig", "server"] {
         // In a user namespace without a mapping, the process is nobody but can still read the binary.
         let mut command = Command::new("unshare");

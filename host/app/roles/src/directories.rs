@@ -3,9 +3,9 @@
 use anyhow::{Context, Result};
 use orlop_kubeconfig::dev_cluster::HINT;
 use sha2::{Digest, Sha256};
-use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
+use std::{fs, io};
 
 /// The record that marks the data directory of `orlop dev`.
 pub(crate) const DEV_RECORD: &str = "orlop-dev.json";
@@ -22,6 +22,17 @@ pub struct Layout {
     data: PathBuf,
 }
 
+/// Returns the error for a data directory, with advice if the user has no node or no root.
+fn unusable(data: &Path, error: io::Error) -> anyhow::Error {
+    let context = format!("cannot use the data directory {}", data.display());
+    let advice = match error.kind() {
+        io::ErrorKind::NotFound => "check --data-dir",
+        io::ErrorKind::PermissionDenied if !nix::unistd::geteuid().is_root() => "run this with sudo",
+        _ => return anyhow::Error::new(error).context(context),
+    };
+    anyhow::anyhow!("{context}: {error}; {advice}. {HINT}")
+}
+
 impl Layout {
     /// Creates the data directory, readable only by its owner because it holds keys.
     ///
@@ -30,9 +41,9 @@ impl Layout {
     pub fn new(data: &Path) -> Result<Self> {
         Self::ensure_mounted(data)?;
 
-        let context = || format!("cannot use the data directory {}", data.display());
-        orlop_durable::create_dir_all(data, 0o777).with_context(context)?;
-        fs::set_permissions(data, fs::Permissions::from_mode(0o700)).with_context(context)?;
+        orlop_durable::create_dir_all(data, 0o777)
+            .and_then(|()| fs::set_permissions(data, fs::Permissions::from_mode(0o700)))
+            .map_err(|error| unusable(data, error))?;
         Self::existing(data)
     }
 
@@ -72,13 +83,7 @@ impl Layout {
 
     /// Returns the layout of an existing directory, whatever it contains.
     pub fn resolve(data: &Path) -> Result<Self> {
-        let context = format!("cannot use the data directory {}", data.display());
-        match fs::canonicalize(data) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
-                anyhow::bail!("{context}: it does not exist; check --data-dir. {HINT}")
-            }
-            resolved => Ok(Self { data: resolved.context(context)? }),
-        }
+        Ok(Self { data: fs::canonicalize(data).map_err(|error| unusable(data, error))? })
     }
 
     pub fn data(&self) -> &Path {
