@@ -17,6 +17,17 @@ const RELEASED_TARGETS: [(&str, &str); 4] = [
     ("orlop::cli::client", "orlop_kubeconfig"),
 ];
 
+/// The log target of the plugin manager, which in 0.3.0 included the crates of [`PLUGIN_CRATES`].
+const PLUGIN_MANAGER: &str = "orlop_plugin_manager";
+
+/// Those crates, each with the module that it was.
+const PLUGIN_CRATES: [(&str, &str); 4] = [
+    ("orlop_plugin_set", ""),
+    ("orlop_admission_adapter", "::admission"),
+    ("orlop_controller_adapter", "::controller"),
+    ("orlop_scheduler_adapter", "::scheduler"),
+];
+
 /// Parses a filter such as `info,orlop_scheduler=debug`.
 pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
     // `warning` is syslog's name for the level, and earlier releases start with it.
@@ -33,9 +44,21 @@ pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
         );
     }
 
-    let filter = directives().collect::<Vec<_>>().join(",");
+    // A later directive for the same target wins, so one that the user wrote replaces a derived one.
+    let mut all: Vec<String> = directives().flat_map(for_plugin_crates).collect();
+    all.extend(directives().map(str::to_owned));
+    let filter = all.join(",");
     let filter = RELEASED_TARGETS.iter().fold(filter, |filter, (old, new)| filter.replace(old, new));
     EnvFilter::try_new(filter).map_err(|e| anyhow!("--log `{text}`: {e}"))
+}
+
+/// Repeats a directive for the plugin manager for each of the [`PLUGIN_CRATES`] that it selects.
+fn for_plugin_crates(directive: &str) -> impl Iterator<Item = String> {
+    PLUGIN_CRATES.iter().filter_map(move |(name, module)| {
+        let rest = directive.strip_prefix(PLUGIN_MANAGER)?;
+        let rest = if rest.starts_with("::") { rest.strip_prefix(module)? } else { rest };
+        Some(format!("{name}{rest}"))
+    })
 }
 
 /// Starts logging with a [`filter`].
@@ -80,5 +103,11 @@ mod tests {
     #[test]
     fn released_targets_select_the_same_modules() {
         assert_eq!(filter("orlop::roles::dns=debug").unwrap().to_string(), "orlop_roles::dns=debug");
+
+        let whole = filter("orlop_plugin_manager=debug,orlop_plugin_set=off").unwrap().to_string();
+        assert!(whole.contains("orlop_scheduler_adapter=debug") && whole.contains("orlop_plugin_set=off"));
+
+        let part = filter("orlop_plugin_manager::admission::worker=trace").unwrap().to_string();
+        assert!(part.contains("orlop_admission_adapter::worker=trace") && !part.contains("scheduler"));
     }
 }
