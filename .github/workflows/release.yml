@@ -14,7 +14,7 @@ jobs:
   test:
     uses: ./.github/workflows/xtask.yml
     with:
-      arguments: test --once
+      arguments: test
       timeout-minutes: 120
 
   draft:

@@ -17,5 +17,5 @@ jobs:
   test:
     uses: ./.github/workflows/xtask.yml
     with:
-      arguments: test --once
+      arguments: test
       timeout-minutes: 120

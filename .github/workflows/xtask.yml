@@ -45,9 +45,6 @@ jobs:
         - /usr/share/swift:/unused-sdks/swift
     env:
       RUSTUP_AUTO_INSTALL: "1" # the version in rust-toolchain.toml
-      # Both save time and disk space in a job that builds only once.
-      CARGO_INCREMENTAL: "0"
-      CARGO_PROFILE_DEV_DEBUG: none
     steps:
       - uses: actions/checkout@de0fac2e4500dabe0009e67214ff5f5447ce83dd # v6.0.2
         with:

@@ -4,6 +4,7 @@
 //! A release build that does not go through `cargo xtask`, such as `cargo install`, builds them here. Any other build
 //! omits them if they are missing, and the binary reports that when a server is started.
 
+use std::collections::BTreeMap;
 use std::env;
 use std::fmt::Write;
 use std::fs;
@@ -37,34 +38,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         println!("cargo::rerun-if-changed={}", precompiled.display());
     }
 
-    let mut plugins: Vec<PathBuf> = match fs::read_dir(&plugins_dir) {
-        Ok(entries) => entries.filter_map(|e| e.ok().map(|e| e.path())).collect(),
-        Err(_) => Vec::new(),
-    };
-    let dictionary = plugins_dir.join("dictionary");
-    plugins.retain(|file| *file != dictionary && dictionary.is_file());
-    plugins.sort();
+    let Table { bundles, plugins } = Table::read(&plugins_dir)?;
     if plugins.is_empty() || !shim.is_file() {
         println!(
             "cargo::warning=no built-in plugins to embed: run `cargo xtask plugins` for a binary that can serve"
         );
     }
 
-    let mut out = String::new();
-    if !plugins.is_empty() {
-        out.push_str("use orlop_plugin_manager::object::EmbeddedModule::Compressed;\n");
-        writeln!(out, "static DICTIONARY: &[u8] = include_bytes!({});", literal(&dictionary)?)?;
-    }
-    out.push_str("pub(crate) static PLUGINS: Builtins = &[\n");
-    for plugin in &plugins {
-        let name = plugin.file_stem().unwrap_or_default().to_string_lossy();
-        writeln!(
-            out,
-            "    ({name:?}, Compressed {{ frame: include_bytes!({}), dictionary: DICTIONARY }}),",
-            literal(plugin)?
-        )?;
-    }
-    out.push_str("];\n");
+    let mut out = bundles;
+    writeln!(
+        out,
+        "pub(crate) static PLUGINS: Builtins = &[{}];",
+        Vec::from_iter(plugins.into_values()).concat()
+    )?;
     for (name, file) in [("SHIM", shim), ("PRECOMPILED", precompiled)] {
         let bytes =
             if file.is_file() { format!("include_bytes!({})", literal(&file)?) } else { "&[]".into() };
@@ -75,6 +61,56 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let rego = if rego.is_file() { format!("include_bytes!({})", literal(&rego)?) } else { "&[]".into() };
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("rego.rs"), rego)?;
     Ok(())
+}
+
+/// The built-in plugins as Rust source.
+#[derive(Default)]
+struct Table {
+    /// A static for each bundle.
+    bundles: String,
+    /// The elements of `PLUGINS`, by name.
+    plugins: BTreeMap<String, String>,
+}
+
+impl Table {
+    /// See `host/xtask/src/modules.rs` for the files in `directory`.
+    fn read(directory: &Path) -> Result<Self, Box<dyn std::error::Error>> {
+        let mut table = Self::default();
+        for (number, code) in files(directory, "zst").iter().enumerate() {
+            let frame = format!("include_bytes!({})", literal(code)?);
+            let members = files(&code.with_extension(""), "sections");
+            if members.is_empty() {
+                table.add(code, &format!("Compressed({frame})"));
+                continue;
+            }
+
+            let bundle = format!("BUNDLE_{number}");
+            writeln!(
+                table.bundles,
+                "static {bundle}: orlop_plugin::Bundle = orlop_plugin::Bundle::new({frame});"
+            )?;
+            for member in &members {
+                let fields = format!("bundle: &{bundle}, sections: include_bytes!({})", literal(member)?);
+                table.add(member, &format!("Bundled(orlop_plugin::BundledModule {{ {fields} }})"));
+            }
+        }
+        Ok(table)
+    }
+
+    fn add(&mut self, file: &Path, variant: &str) {
+        let name = file.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+        let element = format!("({name:?}, EmbeddedModule::{variant}),\n");
+        self.plugins.insert(name, element);
+    }
+}
+
+/// Returns the sorted files with an extension. A missing directory has none.
+fn files(directory: &Path, extension: &str) -> Vec<PathBuf> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.path()).collect();
+    files.retain(|file| file.extension().is_some_and(|found| found == extension));
+    files.sort();
+    files
 }
 
 /// Whether rustc links with the LLD that it includes, as rustup's toolchains do for x86-64.

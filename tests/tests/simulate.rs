@@ -275,7 +275,7 @@ fn a_plugin_that_crashes_stops_the_simulation() -> Result<()> {
 #[test]
 fn gpu_packing_passes_its_golden_tests() -> Result<()> {
     let mut command = Command::new(binary()?);
-    command.args(["plugin", "test"]).arg(repository().join("plugins/scheduler/gpu-packing"));
+    command.args(["plugin", "test"]).arg(repository().join("plugins/scheduler/src/gpu_packing"));
     let out = capture(
         command.arg("--module").arg(artifact("ORLOP_PLUGINS", "orlop/plugins")?.join("gpu-packing.wasm")),
     )?;

@@ -1,8 +1,7 @@
 //! The built-in plugins, their native code and the shim, which `cargo xtask` builds and `build.rs` embeds.
 
 use orlop_plugin::Precompiled;
-use orlop_plugin_manager::Builtins;
-use orlop_plugin_manager::object::EmbeddedModule;
+use orlop_plugin_set::object::{Builtins, EmbeddedModule};
 use orlop_roles::embedded::Embedded;
 
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
@@ -13,7 +12,7 @@ pub(crate) fn contents() -> Embedded {
     Embedded {
         plugins: PLUGINS,
         precompiled: precompiled(),
-        rego_interpreter: EmbeddedModule::Compressed { frame: rego, dictionary: &[] },
+        rego_interpreter: EmbeddedModule::Compressed(rego),
         shim: SHIM,
         git_commit: env!("ORLOP_GIT_COMMIT"),
         git_tree_state: env!("ORLOP_GIT_TREE_STATE"),
@@ -31,7 +30,11 @@ fn precompiled() -> Option<Precompiled> {
 
 #[cfg(test)]
 mod tests {
-    use orlop_plugin::{Runtime, RuntimeOptions};
+    use orlop_plugin::admission::AdmissionWorld;
+    use orlop_plugin::{
+        Digest, ModuleParts, PluginOptions, Runtime, RuntimeOptions, SOURCE_SECTION, manifest_of,
+    };
+    use orlop_plugin_fixtures::section;
     use std::path::Path;
 
     /// Options whose compiler always fails.
@@ -49,17 +52,43 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let cache = directory.path().join("cache");
         let runtime = Runtime::new(&without_compiler(&cache)).unwrap();
-        for (name, module) in orlop_plugin_fixtures::built_in() {
-            assert!(runtime.compile(module).is_ok(), "{name}");
+        for (name, module) in super::PLUGINS {
+            let module = module.load().unwrap();
+            assert!(module.compile(&runtime, module.digest().unwrap()).is_ok(), "{name}");
         }
 
         let (_, module) = orlop_plugin_fixtures::built_in()[0];
-        let with_custom_section = [module, b"\0\x02\x01x"].concat();
+        let (header, sections) = module.split_at(8);
+        let with_custom_section = [header, b"\0\x02\x01x", sections].concat();
         let error = runtime.compile(&with_custom_section).err().unwrap();
         assert!(error.to_string().contains("the compiler failed"), "{error}");
 
         std::fs::remove_dir_all(&cache).unwrap();
         assert!(runtime.compile(module).is_ok(), "an unusable cache must not cause a compilation");
+    }
+
+    #[test]
+    fn a_bundle_runs_only_a_plugin_that_it_has() {
+        let options = RuntimeOptions { precompiled: super::precompiled(), ..RuntimeOptions::default() };
+        let runtime = Runtime::new(&options).unwrap();
+        let (_, priority) = super::PLUGINS.iter().find(|(name, _)| *name == "priority").unwrap();
+        let priority = priority.unpack().unwrap();
+        let manifest = serde_json::to_vec(&manifest_of(&priority).unwrap()).unwrap();
+
+        let start = |source: &str| {
+            let mut module = ModuleParts::split(&priority).unwrap().code.to_vec();
+            section(&mut module, SOURCE_SECTION, source.as_bytes());
+            section(&mut module, "orlop:manifest", &manifest);
+
+            let compiled = runtime.compile(&module).unwrap();
+            let options = PluginOptions::from_manifest(compiled.manifest());
+            let plugin = runtime.link::<AdmissionWorld>(&compiled, options).unwrap();
+            plugin.self_test().map(drop).map_err(|error| error.to_string())
+        };
+
+        assert_eq!(start("priority"), Ok(()));
+        assert!(start("other").unwrap_err().contains("has no plugin `other`"));
+        assert!(start("").unwrap_err().contains("does not select a plugin"));
     }
 
     #[test]
@@ -81,7 +110,12 @@ mod tests {
         let built = orlop_plugin_fixtures::built_in();
         assert_eq!(embedded.len(), built.len());
         for (name, module) in embedded {
-            assert!(built.contains(&(name, &module.unpack().unwrap())), "{name}");
+            let bytes = module.unpack().unwrap();
+            assert!(built.contains(&(name, &bytes)), "{name}");
+
+            let module = module.load().unwrap();
+            assert_eq!(module.digest().unwrap(), Digest::of(&bytes), "{name}");
+            assert_eq!(module.manifest().unwrap(), manifest_of(&bytes).unwrap(), "{name}");
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `acceptance`: the slow test tier. Its parts are the directories of `tests/acceptance/tests`, the comparison with a
+//! `acceptance`: the slow test tier. Its parts are the modules of `tests/acceptance/tests`, the comparison with a
 //! kubelet, fuzzing, publishing, the slowest end-to-end tests, and the long forms of three others.
 
 use crate::shell::{self, root, step};
@@ -23,10 +23,8 @@ pub(crate) fn parts() -> Result<Vec<String>> {
     let mut parts =
         [CLUSTER, FUZZ, GROWTH, NODE, PUBLISHING, QUEUE, SIMULATION, SLOW].map(String::from).to_vec();
     for entry in fs::read_dir(root().join("tests/acceptance/tests"))? {
-        let entry = entry?;
-        if entry.path().join("main.rs").is_file() {
-            parts.push(entry.file_name().to_string_lossy().into_owned());
-        }
+        let file = entry?.file_name().to_string_lossy().into_owned();
+        parts.extend(file.strip_suffix(".rs").filter(|name| *name != "main").map(str::to_owned));
     }
     parts.sort();
     Ok(parts)
@@ -85,11 +83,13 @@ fn run_tests(part: &str, filter: &[String]) -> Result<()> {
         runner.args(["--test", "e2e", "machines::seeded::"]).env("ORLOP_CLUSTER_SEEDS", "0..50");
     } else if part == SLOW {
         runner.args(["--test", "e2e", "--ignore-default-filter", "--filterset", "not default()"]);
-    } else if part == NODE || part == DIFFERENTIAL {
-        let tests = if part == NODE { "test(/^node::/)" } else { "not test(/^node::/)" };
-        runner.args(["--test", DIFFERENTIAL, "--filterset", tests]);
     } else {
-        runner.args(["--test", part]);
+        let tests = match part {
+            NODE => "test(/^differential::node::/)".to_owned(),
+            DIFFERENTIAL => "test(/^differential::/) - test(/^differential::node::/)".to_owned(),
+            _ => format!("test(/^{part}::/)"),
+        };
+        runner.args(["--test", "acceptance", "--filterset", &tests]);
     }
     shell::run(runner.args(filter))
 }

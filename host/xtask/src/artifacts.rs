@@ -1,22 +1,20 @@
 //! The artifacts under `target/orlop/` that the `orlop` binary embeds and the tests use.
 //!
-//! - `plugins/<name>.wasm`: the built-in plugins, one core module each
-//! - `embedded/<name>.zst`: the same, compressed for the binary with `embedded/dictionary`
+//! - `plugins`, `code`, `embedded`: [the built-in plugins](crate::modules)
 //! - `precompiled`: their native code, and `<target>/precompiled` for another architecture
 //! - `rego.wasm`, `rego.zst`: the interpreter of Rego plugins, plain and compressed
 //! - `orlop-shim`: the per-pod shim, and `<target>/orlop-shim` for another architecture
 //! - `busybox.tar`: a small OCI image, built from Debian's busybox-static
 
 use crate::architecture::Architecture;
-use crate::progress;
+use crate::lints::cargo_with_clippy;
 use crate::shell::{cargo, root, run, step, target, which};
+use crate::{modules, progress};
 use anyhow::{Context, Result, bail};
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::thread;
-use zstd::bulk::{Compressor, Decompressor};
 
 const PRECOMPILER: &str = "orlop-precompile";
 
@@ -33,9 +31,9 @@ pub(crate) fn image_file() -> PathBuf {
 /// How `orlop` is compiled.
 #[derive(Clone, Copy)]
 pub(crate) enum Profile {
-    /// For users and benchmarks.
+    /// For production and benchmarks.
     Release,
-    /// For tests: compiles in less than half the time, and has overflow checks.
+    /// For tests and a first look: compiles in a fraction of the time, and has overflow checks.
     Dev,
 }
 
@@ -52,17 +50,6 @@ pub(crate) fn example(name: &str) -> PathBuf {
     target().join("release/examples").join(name)
 }
 
-/// Builds the artifacts while `libraries` runs cargo in parallel. All plugins wait for a few large dependencies, which
-/// would otherwise leave a CPU idle for minutes.
-pub(crate) fn embedded_beside(libraries: impl FnOnce() -> Result<()>) -> Result<()> {
-    thread::scope(|scope| {
-        let embedded = scope.spawn(embedded_files);
-        let libraries = libraries();
-        embedded.join().unwrap_or_else(|_| bail!("the plugin build panicked")).and(libraries)
-    })?;
-    test_image()
-}
-
 /// Builds the artifacts that the binary embeds, and the test image.
 pub(crate) fn embedded() -> Result<()> {
     embedded_files()?;
@@ -71,7 +58,7 @@ pub(crate) fn embedded() -> Result<()> {
 
 /// Builds the artifacts that the binary embeds.
 pub(crate) fn embedded_files() -> Result<()> {
-    guests()?;
+    modules::build()?;
     crate::rego::build()?;
 
     // While an input of its build script is missing, cargo rebuilds the binary every time.
@@ -80,36 +67,67 @@ pub(crate) fn embedded_files() -> Result<()> {
     shim(Architecture::HOST)
 }
 
-/// Builds the release binary and the artifacts that it embeds.
-pub(crate) fn release() -> Result<()> {
-    release_for(Architecture::HOST).map(drop)
+/// Builds the binary, the artifacts that it embeds, and the test image.
+pub(crate) fn build(profile: Profile) -> Result<()> {
+    match profile {
+        Profile::Release => release_for(Architecture::HOST).map(drop),
+        Profile::Dev => {
+            prepare_dev(|| Ok(()))?;
+
+            step("building orlop");
+            dev_build("orlop", "orlop")
+        }
+    }
 }
 
-/// Like [`release`], but does not optimize the crates in `.cargo/quick.toml`.
-pub(crate) fn quick_release() -> Result<()> {
-    build_release(Architecture::HOST, vec!["--config=.cargo/quick.toml".into()]).map(drop)
+/// Builds everything that the development binary embeds, and the test image. `work` runs while the plugins are built.
+pub(crate) fn prepare_dev(work: impl FnOnce() -> Result<()>) -> Result<()> {
+    embedded_beside(|| {
+        work()?;
+
+        step("building the plugins and the WebAssembly compiler");
+        dev_build("orlop-plugin", PRECOMPILER)
+    })?;
+    precompile(Architecture::HOST, &target().join("debug"))
 }
 
-/// Like [`release`], for any architecture. Returns the path of the binary.
+/// Builds an executable of `package` with the tests' compiler and features, so that they compile nothing again.
+fn dev_build(package: &str, executable: &str) -> Result<()> {
+    let mut command = cargo_with_clippy(&["build", "--workspace", "--bin", executable])?;
+    progress::follow(executable, &[format!("--package={package}")], &mut command)
+}
+
+/// Builds the release binary for an architecture, and returns its path.
 pub(crate) fn release_for(architecture: Architecture) -> Result<PathBuf> {
-    build_release(architecture, Vec::new())
-}
+    let packages = [release_packages()?, architecture.cargo_args()].concat();
+    let release_build = |package: &str, executable: &str| {
+        let mut command = cargo();
+        command.args(["build", "--release", "--bin", executable]).args(&packages);
+        progress::follow(executable, &[format!("--package={package}")], &mut command)
+    };
 
-fn build_release(architecture: Architecture, cargo_args: Vec<String>) -> Result<PathBuf> {
-    step("building orlop (release)");
-    let packages = [release_packages()?, architecture.cargo_args(), cargo_args].concat();
-    embedded_beside(|| progress::build("orlop", &packages, &["--release", "--lib"]))?;
+    step("building the plugins and the WebAssembly compiler");
+    embedded_beside(|| release_build("orlop-plugin", PRECOMPILER))?;
     if architecture != Architecture::HOST {
         shim(architecture)?;
     }
 
     let output = target().join(architecture.cross_target().unwrap_or_default()).join("release");
-    progress::build("orlop", &packages, &["--release", "--bin", PRECOMPILER])?;
     precompile(architecture, &output)?;
 
-    step("linking orlop");
-    progress::build("orlop", &packages, &["--release", "--bin", "orlop"])?;
+    step("building orlop (release)");
+    release_build("orlop", "orlop")?;
     Ok(output.join("orlop"))
+}
+
+/// Builds the artifacts while `work` runs. Both have long stretches that use only one CPU.
+fn embedded_beside(work: impl FnOnce() -> Result<()>) -> Result<()> {
+    thread::scope(|scope| {
+        let embedded = scope.spawn(embedded_files);
+        let worked = work();
+        embedded.join().unwrap_or_else(|_| bail!("the plugin build panicked")).and(worked)
+    })?;
+    test_image()
 }
 
 /// Compiles the built-in plugins to native code with a development build of the compiler; needs [`embedded_files`].
@@ -124,7 +142,7 @@ fn precompile(architecture: Architecture, binaries: &Path) -> Result<()> {
     step("compiling the plugins to native code");
     let mut command = architecture.command(&binaries.join(PRECOMPILER));
     command.arg(precompiled_file(architecture));
-    for entry in fs::read_dir(directory().join("plugins"))? {
+    for entry in fs::read_dir(directory().join(modules::CODE))? {
         command.arg(entry?.path());
     }
     run(&mut command)
@@ -145,52 +163,6 @@ pub(crate) fn release_packages() -> Result<Vec<String>> {
     };
     let packages = metadata["packages"].as_array().context("cargo metadata lists no packages")?;
     Ok(packages.iter().filter_map(of_binary).collect())
-}
-
-/// Builds the built-in plugins.
-fn guests() -> Result<()> {
-    step("building the plugins (WebAssembly)");
-    let (plain, compressed) = (directory().join("plugins"), directory().join("embedded"));
-    fs::create_dir_all(&plain)?;
-    fs::create_dir_all(&compressed)?;
-    let dictionary = compressed.join("dictionary");
-    let (mut current, mut modules) = (BTreeSet::from([dictionary.clone()]), Vec::new());
-    for (name, from) in crate::modules::build()? {
-        let files = [plain.join(format!("{name}.wasm")), compressed.join(format!("{name}.zst"))];
-        copy_if_changed(&from, &files[0])?;
-        modules.push((files[1].clone(), fs::read(&from)?));
-        current.extend(files);
-    }
-    compress(&modules, &dictionary)?;
-    // A plugin that was deleted from the tree must not stay in the binary.
-    for entry in fs::read_dir(&plain)?.chain(fs::read_dir(&compressed)?) {
-        let file = entry?.path();
-        if !current.contains(&file) {
-            fs::remove_file(file)?;
-        }
-    }
-    Ok(())
-}
-
-/// Compresses each module to its file. A dictionary of the code that they share halves the total size.
-fn compress(modules: &[(PathBuf, Vec<u8>)], dictionary_file: &Path) -> Result<()> {
-    // Checking takes a hundredth of the time of compressing.
-    let mut old = Decompressor::with_dictionary(&fs::read(dictionary_file).unwrap_or_default())?;
-    let is_current = |(file, module): &(PathBuf, Vec<u8>)| {
-        fs::read(file).and_then(|frame| old.decompress(&frame, module.len())).is_ok_and(|old| old == *module)
-    };
-    if dictionary_file.is_file() && modules.iter().all(is_current) {
-        return Ok(());
-    }
-    // zstd trains on the first three quarters of the samples, so those must come from all modules.
-    let samples = modules.iter().flat_map(|(_, module)| module.chunks(64 << 10));
-    let samples: Vec<_> = (0..4).flat_map(|first| samples.clone().skip(first).step_by(4)).collect();
-    let dictionary = zstd::dict::from_samples(&samples, 768 << 10)?;
-    let mut compressor = Compressor::with_dictionary(19, &dictionary)?;
-    for (file, module) in modules {
-        write_if_changed(file, &compressor.compress(module)?)?;
-    }
-    write_if_changed(dictionary_file, &dictionary)
 }
 
 /// Builds the per-pod shim.
@@ -233,6 +205,14 @@ pub(crate) fn write_if_changed(to: &Path, bytes: &[u8]) -> Result<()> {
     fs::rename(&fresh, to).with_context(|| format!("cannot write {}", to.display()))
 }
 
+/// Like [`write_if_changed`], with zstd. Checking the file takes a hundredth of the time of compressing.
+pub(crate) fn write_compressed(to: &Path, bytes: &[u8]) -> Result<()> {
+    if fs::File::open(to).and_then(zstd::decode_all).is_ok_and(|old| old == bytes) {
+        return Ok(());
+    }
+    write_if_changed(to, &zstd::bulk::compress(bytes, 19)?)
+}
+
 /// The cache of compiled plugins that the tests share.
 pub(crate) fn plugin_cache() -> PathBuf {
     directory().join("plugin-cache")
@@ -241,7 +221,9 @@ pub(crate) fn plugin_cache() -> PathBuf {
 /// Compiles the built-in plugins among a build's `artifacts` into `cache`.
 pub(crate) fn compile_plugins(binary: &Path, artifacts: &Path, cache: &Path) -> Result<()> {
     step("compiling the plugins to native code");
-    for entry in fs::read_dir(artifacts.join("plugins"))? {
+    // Up to 0.3.0, no plugins shared their code.
+    let code = Some(artifacts.join(modules::CODE)).filter(|code| code.is_dir());
+    for entry in fs::read_dir(code.unwrap_or_else(|| artifacts.join("plugins")))? {
         run(Command::new(binary).arg("compile-plugin").arg(cache).stdin(fs::File::open(entry?.path())?))?;
     }
     Ok(())

@@ -68,7 +68,7 @@ pub(crate) fn run(args: Args) -> Result<()> {
 
     prerequisites::packages_to_bench()?;
     prerequisites::wasm_target()?;
-    if binary.is_some() { artifacts::embedded() } else { artifacts::release() }?;
+    if binary.is_some() { artifacts::embedded() } else { artifacts::build(Profile::Release) }?;
     let selects =
         |known: &[&str]| names.is_empty() || names.iter().any(|name| known.contains(&name.as_str()));
 

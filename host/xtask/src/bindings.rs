@@ -26,7 +26,7 @@ pub(crate) fn write() -> Result<()> {
         .arg("--")
         .arg(root().join("wit"))
         .arg(root().join("plugins")))?;
-    run(cargo().args(["fmt", "-p", "orlop-sdk", "-p", "orlop-handlers"]))?;
+    run(cargo().args(["fmt", "-p", "orlop-sdk", "-p", "orlop-handlers", "-p", "orlop-bundle"]))?;
     crate::golang::fix()?;
     fs::write(noted(), format!("{}\n", digest()?)).context("cannot note what the bindings were made of")
 }

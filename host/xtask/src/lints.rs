@@ -4,7 +4,7 @@
 
 use crate::progress::HUGE_PAGES;
 use crate::shell::{cargo, output, root};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
@@ -16,25 +16,31 @@ pub(crate) fn cargo_with_clippy(args: &[&str]) -> Result<Command> {
     ensure!(driver.is_file(), "{} is missing: `rustup component add clippy`", driver.display());
 
     // A variable would also apply to the packages that tests build.
-    let wrapper = format!("--config=build.rustc-workspace-wrapper={:?}", driver.display().to_string());
+    let script = root().join("host/xtask/clippy-wrapper");
+    let wrapper = format!("--config=build.rustc-workspace-wrapper={:?}", script.display().to_string());
     let mut command = cargo();
-    command.args(args).arg(wrapper).envs([HUGE_PAGES]);
+    command.args(args).arg(wrapper).env("ORLOP_CLIPPY_DRIVER", driver).envs([HUGE_PAGES]);
     Ok(command)
 }
 
-/// Runs a `cargo build` from [`cargo_with_clippy`], and fails if it has warnings.
+/// Runs a `cargo build` from [`cargo_with_clippy`], and fails if it has warnings. Executables that are not up to date
+/// are linted, but not built.
 pub(crate) fn deny_warnings(build: &mut Command) -> Result<()> {
-    let warnings = warnings(&output(build.arg("--message-format=json"))?);
-    ensure!(warnings.is_empty(), "fix these warnings:\n\n{}", warnings.concat());
+    build.env("ORLOP_LINT_ONLY", "1").args(["--quiet", "--keep-going", "--message-format=json"]);
+    let result = build.output().context("cannot run cargo")?;
+
+    let warnings = warnings(&String::from_utf8_lossy(&result.stdout));
+    ensure!(warnings.is_empty(), "fix these warnings and errors:\n\n{}", warnings.concat());
+    ensure!(result.status.success(), "cargo failed: {}", String::from_utf8_lossy(&result.stderr));
     Ok(())
 }
 
-/// Returns the text of each distinct warning in cargo's JSON output.
+/// Returns the text of each distinct warning or error in cargo's JSON output.
 fn warnings(messages: &str) -> Vec<String> {
     let mut warnings: Vec<String> = messages
         .lines()
         .filter_map(|line| serde_json::from_str::<Value>(line).ok())
-        .filter(|line| line["message"]["level"] == "warning")
+        .filter(|line| matches!(line["message"]["level"].as_str(), Some("warning" | "error")))
         .map(|line| line["message"]["rendered"].as_str().unwrap_or_default().to_owned())
         .collect();
 

@@ -1,91 +1,115 @@
-//! Compiles the built-in plugins to WebAssembly modules.
+//! Builds the built-in plugins into `target/orlop/`.
 //!
-//! The plugins are ordinary libraries, because the host's tests link them natively. Cargo skips link-time optimization
-//! for a crate that is both an `rlib` and a `cdylib`, and `cargo rustc --crate-type` builds one package at a time. So a
-//! generated workspace has a one-line `cdylib` for each plugin.
+//! - `code/<crate>.wasm`: the module of each crate. That of a *bundle* has the code of several plugins, and no manifest
+//! - `plugins/<plugin>.wasm`: the whole module of each plugin, for the tests
+//! - `embedded/<crate>.zst`: the code, compressed for the binary
+//! - `embedded/<crate>/<plugin>.sections`: for a bundle, a module with only the sections that follow its code
 
-use crate::artifacts::write_if_changed;
-use crate::progress;
-use crate::shell::{root, target};
+mod workspace;
+
+use crate::artifacts::{self, write_compressed, write_if_changed};
+use crate::shell::{root, step};
 use anyhow::{Context, Result};
-use serde_json::json;
-use std::fmt::Write;
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+pub(crate) use workspace::package_args;
 
-/// The directories of `plugins/`, and whether their plugins are optimized for size. The others loop over all nodes.
-const KINDS: [(&str, bool); 5] =
-    [("admission", true), ("clouds", true), ("controllers", true), ("planners", false), ("scheduler", false)];
+/// The directory of the crates' modules.
+pub(crate) const CODE: &str = "code";
+const PLUGINS: &str = "plugins";
+const EMBEDDED: &str = "embedded";
 
-/// Returns the name and the module of each plugin.
-pub(crate) fn build() -> Result<Vec<(String, PathBuf)>> {
-    let workspace = target().join("modules");
-    let output = target().join(orlop_preflight::WASM).join("guest");
-    let (mut modules, mut overrides) = (Vec::new(), String::new());
-    for (kind, is_small) in KINDS {
-        for (package, source) in packages(&root().join("plugins").join(kind))? {
-            let name = package.trim_start_matches("orlop-plugin-");
-            let wrapper = format!("orlop-module-{name}");
-            write_wrapper(&workspace.join(name), &wrapper, &package, &source)?;
-            if is_small {
-                writeln!(overrides, "{package}.opt-level = \"s\"\n{wrapper}.opt-level = \"s\"")?;
+const HEADER: &[u8] = b"\0asm\x01\0\0\0";
+
+/// Builds the plugins, and removes the files of those that no longer exist.
+pub(crate) fn build() -> Result<()> {
+    step("building the plugins (WebAssembly)");
+    let mut output = Output::default();
+    for (source, module) in workspace::build()? {
+        let code = fs::read(&module).with_context(|| format!("cannot read {}", module.display()))?;
+        write_if_changed(&output.file(format!("{CODE}/{}.wasm", source.name))?, &code)?;
+        write_compressed(&output.file(format!("{EMBEDDED}/{}.zst", source.name))?, &code)?;
+
+        let members = members(&root().join(source.directory).join("src"))?;
+        if members.is_empty() {
+            write_if_changed(&output.file(format!("{PLUGINS}/{}.wasm", source.name))?, &code)?;
+        }
+        for Member { name, sections } in members {
+            let embedded = output.file(format!("{EMBEDDED}/{}/{name}.sections", source.name))?;
+            write_if_changed(&embedded, &[HEADER, &sections].concat())?;
+            write_if_changed(&output.file(format!("{PLUGINS}/{name}.wasm"))?, &[&code, &*sections].concat())?;
+        }
+    }
+
+    [CODE, PLUGINS, EMBEDDED]
+        .iter()
+        .try_for_each(|name| output.remove_others(&artifacts::directory().join(name)))
+}
+
+/// A plugin in a bundle.
+struct Member {
+    name: String,
+    /// Its source section, which selects it, and its manifest.
+    sections: Vec<u8>,
+}
+
+/// Returns a member for each Rust module of a crate whose directory has a manifest.
+fn members(sources: &Path) -> Result<Vec<Member>> {
+    let mut members = Vec::new();
+    for entry in fs::read_dir(sources).with_context(|| format!("cannot read {}", sources.display()))? {
+        let entry = entry?;
+        let manifest = entry.path().join("manifest.json");
+        if !manifest.is_file() {
+            continue;
+        }
+
+        let module = entry.file_name().to_string_lossy().into_owned();
+        let mut sections = custom_section("orlop:source", module.as_bytes());
+        sections.extend(custom_section("orlop:manifest", &fs::read(manifest)?));
+        members.push(Member { name: module.replace('_', "-"), sections });
+    }
+    Ok(members)
+}
+
+fn custom_section(name: &str, data: &[u8]) -> Vec<u8> {
+    let body = [&leb128(name.len()), name.as_bytes(), data].concat();
+    [vec![0], leb128(body.len()), body].concat()
+}
+
+fn leb128(mut value: usize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    while value >= 0x80 {
+        bytes.push(value.to_le_bytes()[0] | 0x80);
+        value >>= 7;
+    }
+    bytes.push(value.to_le_bytes()[0]);
+    bytes
+}
+
+/// The files of this build.
+#[derive(Default)]
+struct Output(BTreeSet<PathBuf>);
+
+impl Output {
+    /// Adds a file, creates its directory, and returns its path.
+    fn file(&mut self, relative: String) -> Result<PathBuf> {
+        let path = artifacts::directory().join(relative);
+        fs::create_dir_all(path.with_file_name(""))?;
+        self.0.insert(path.clone());
+        Ok(path)
+    }
+
+    /// A plugin that was deleted from the tree must not stay in the binary.
+    fn remove_others(&self, directory: &Path) -> Result<()> {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if entry.file_type()?.is_dir() {
+                self.remove_others(&entry.path())?;
+            } else if !self.0.contains(&entry.path()) {
+                fs::remove_file(entry.path())?;
             }
-            modules.push((name.to_owned(), output.join(format!("{}.wasm", wrapper.replace('-', "_")))));
         }
+        Ok(())
     }
-    let members = json!(modules.iter().map(|(name, _)| name).collect::<Vec<_>>());
-    let manifest = workspace.join("Cargo.toml");
-    let text =
-        format!("[workspace]\nresolver = \"3\"\nmembers = {members}\n\n[profile.guest.package]\n{overrides}");
-    write_if_changed(&manifest, text.as_bytes())?;
-    // Cargo keeps the locked versions, and only adds the wrappers.
-    fs::copy(root().join("Cargo.lock"), workspace.join("Cargo.lock")).context("cannot copy Cargo.lock")?;
-    let chosen =
-        [format!("--manifest-path={}", manifest.display()), format!("--target={}", orlop_preflight::WASM)];
-    progress::build(
-        "plugins",
-        &chosen,
-        &["--profile=guest", &format!("--target-dir={}", target().display())],
-    )?;
-    Ok(modules)
-}
-
-/// The cargo arguments that select the plugins in the main workspace.
-pub(crate) fn package_args() -> Result<Vec<String>> {
-    let mut args = Vec::new();
-    for (kind, _) in KINDS {
-        args.extend(
-            packages(&root().join("plugins").join(kind))?.iter().map(|(name, _)| format!("--package={name}")),
-        );
-    }
-    Ok(args)
-}
-
-fn write_wrapper(directory: &Path, name: &str, package: &str, source: &Path) -> Result<()> {
-    fs::create_dir_all(directory).with_context(|| format!("cannot create {}", directory.display()))?;
-    let manifest = format!(
-        "package = {{ name = \"{name}\", edition = \"2024\" }}\n\
-         lib = {{ path = \"lib.rs\", crate-type = [\"cdylib\"] }}\n\
-         dependencies.plugin = {{ package = \"{package}\", path = {} }}\n",
-        serde_json::to_string(source)?
-    );
-    write_if_changed(&directory.join("Cargo.toml"), manifest.as_bytes())?;
-    write_if_changed(&directory.join("lib.rs"), b"use plugin as _;\n")
-}
-
-/// Returns the names and directories of the packages in `directory`.
-fn packages(directory: &Path) -> Result<Vec<(String, PathBuf)>> {
-    let mut packages = Vec::new();
-    for entry in fs::read_dir(directory).with_context(|| format!("cannot read {}", directory.display()))? {
-        let source = entry?.path();
-        let manifest = source.join("Cargo.toml");
-        if manifest.is_file() {
-            let text = fs::read_to_string(&manifest)?;
-            let name = text.lines().find_map(|line| line.strip_prefix("name = \"")?.strip_suffix('"'));
-            let name = name.with_context(|| format!("{} has no package name", manifest.display()))?;
-            packages.push((name.to_owned(), source));
-        }
-    }
-    packages.sort();
-    Ok(packages)
 }

@@ -14,28 +14,18 @@ const INTERVAL: Duration = Duration::from_secs(10);
 /// Lets the compiler's allocator use huge pages, which saves about 5 % of its CPU time.
 pub(crate) const HUGE_PAGES: (&str, &str) = ("MALLOC_CONF", "thp:always,metadata_thp:always");
 
-/// Runs `cargo build` with `packages` (`-p …`, `--target …`) and `more`, and periodically prints how many crates are
-/// done.
+/// Runs `cargo build` with `packages` (`-p …`, `--target …`) and `more`. See [`follow`].
 pub(crate) fn build(what: &str, packages: &[String], more: &[&str]) -> Result<()> {
-    let tree = output(cargo().args(["tree", "--edges=normal,build", "--prefix=none"]).args(packages))?;
-    let total = tree
-        .lines()
-        .filter(|line| !line.is_empty())
-        .map(|line| line.trim_end_matches(" (*)"))
-        .collect::<BTreeSet<_>>()
-        .len();
-    follow(
-        what,
-        total,
-        cargo()
-            .args(["build", "--quiet", "--message-format=json-render-diagnostics"])
-            .envs([HUGE_PAGES])
-            .args(packages)
-            .args(more),
-    )
+    follow(what, packages, cargo().arg("build").args(packages).args(more))
 }
 
-fn follow(what: &str, total: usize, command: &mut Command) -> Result<()> {
+/// Runs a `cargo build`, and periodically prints how many of the crates that `packages` need are done.
+pub(crate) fn follow(what: &str, packages: &[String], command: &mut Command) -> Result<()> {
+    let tree = output(cargo().args(["tree", "--edges=normal,build", "--prefix=none"]).args(packages))?;
+    let crates = tree.lines().filter(|line| !line.is_empty()).map(|line| line.trim_end_matches(" (*)"));
+    let total = crates.collect::<BTreeSet<_>>().len();
+
+    command.args(["--quiet", "--message-format=json-render-diagnostics"]).envs([HUGE_PAGES]);
     let mut child = command.stdout(Stdio::piped()).spawn().context("cannot run cargo")?;
     let (begun, mut said, mut done) = (Instant::now(), Instant::now(), BTreeSet::new());
     for line in BufReader::new(child.stdout.take().context("cannot read cargo's output")?).lines() {
@@ -50,7 +40,7 @@ fn follow(what: &str, total: usize, command: &mut Command) -> Result<()> {
                 "    {:2}:{:02}  {what}: {} of {total} crates ({name})",
                 seconds / 60,
                 seconds % 60,
-                done.len()
+                done.len().min(total)
             );
         }
     }

@@ -1,6 +1,6 @@
 //! Builds and checks the Rego interpreter, which has its own workspace.
 
-use crate::artifacts::{self, write_if_changed};
+use crate::artifacts::{self, write_compressed, write_if_changed};
 use crate::lints::cargo_with_clippy;
 use crate::progress;
 use crate::shell::{cargo, run, step, target};
@@ -22,12 +22,7 @@ pub(crate) fn build() -> Result<()> {
     let built = target_directory().join(WASM).join("release/orlop_rego.wasm");
     let module = fs::read(&built).with_context(|| format!("cannot read {}", built.display()))?;
     write_if_changed(&artifacts::directory().join("rego.wasm"), &module)?;
-
-    let compressed = artifacts::directory().join("rego.zst");
-    if fs::File::open(&compressed).and_then(zstd::decode_all).is_ok_and(|old| old == module) {
-        return Ok(());
-    }
-    write_if_changed(&compressed, &zstd::bulk::compress(&module, 19)?)
+    write_compressed(&artifacts::directory().join("rego.zst"), &module)
 }
 
 /// Runs clippy in an unoptimized build of the crate. Unlike `cargo clippy`, that reuses the dependencies of [`build`].

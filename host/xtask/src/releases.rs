@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// The commit of the latest release, from which this version must upgrade.
-pub(crate) const PREVIOUS: &str = "c972697d";
+pub(crate) const PREVIOUS: &str = "784e278a";
 
 /// Returns the development binary of a commit, which is built only once.
 pub(crate) fn build(commit: &str) -> Result<PathBuf> {

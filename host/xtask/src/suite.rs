@@ -10,8 +10,11 @@ use anyhow::{Result, bail};
 use std::process::Command;
 use std::thread;
 
-/// Builds every target. `--all-targets` would also link test executables for the libraries that have no unit tests.
-const BUILD_ALL: &[&str] = &["build", "--workspace", "--bins", "--tests", "--examples", "--bench=*"];
+/// Builds the binary and the tests of the main tier.
+const BUILD_TESTS: &[&str] =
+    &["build", "--workspace", "--exclude=orlop-acceptance", "--bin=orlop", "--tests"];
+/// Selects every target. `--all-targets` would add test executables for the libraries that have no unit tests.
+const BUILD_ALL: &[&str] = &["build", "--workspace", "--lib", "--bins", "--tests", "--examples", "--bench=*"];
 
 /// Installs prerequisites, then runs all checks and the main test tier. With a `filter`, runs only the matching tests.
 pub(crate) fn test(filter: &[String]) -> Result<()> {
@@ -21,8 +24,8 @@ pub(crate) fn test(filter: &[String]) -> Result<()> {
     }
 
     prepare_beside(static_checks)?;
-    step("building the tests");
-    run(&mut cargo_with_clippy(BUILD_ALL)?)?;
+    step("building orlop and the tests");
+    run(&mut cargo_with_clippy(BUILD_TESTS)?)?;
 
     // A warning does not hide the results of the tests.
     let tested = tests(&[]).and_then(|()| doc_tests());
@@ -32,21 +35,20 @@ pub(crate) fn test(filter: &[String]) -> Result<()> {
     }
 }
 
-/// Like [`test`] without a filter, for a host that builds the workspace only once.
+/// Like [`test`] without a filter, and never incremental.
 pub(crate) fn test_once() -> Result<()> {
-    let settings = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_CODEGEN_UNITS", "1")];
-    run(Command::new(std::env::current_exe()?).arg("test").envs(settings))
+    run(Command::new(std::env::current_exe()?).arg("test").env("CARGO_INCREMENTAL", "0"))
 }
 
 /// Installs and builds what the tests of both tiers need.
 pub(crate) fn prepare() -> Result<()> {
     prepare_beside(|| Ok(()))?;
 
-    step("linking orlop");
+    step("building orlop");
     run(&mut cargo_with_clippy(&["build", "--workspace", "--bin", "orlop"])?)
 }
 
-/// Builds the artifacts and the libraries. It installs programs and runs `checks` while the plugins are built, because
+/// Builds the artifacts. It installs programs and runs `checks` while the plugins are built, because
 /// those steps use one CPU or wait for downloads.
 fn prepare_beside(checks: fn() -> Result<()>) -> Result<()> {
     prerequisites::require_root("test", prerequisites::packages_to_test)?;
@@ -56,16 +58,7 @@ fn prepare_beside(checks: fn() -> Result<()>) -> Result<()> {
     }
     prerequisites::wasm_target()?;
 
-    // With the features of the whole workspace, the tests do not compile any dependency again.
-    let build = || cargo_with_clippy(&["build", "--workspace"]);
-    artifacts::embedded_beside(|| {
-        prerequisites::packages_to_test()?;
-        checks()?;
-
-        step("building the libraries");
-        run(build()?.arg("--lib"))
-    })?;
-    artifacts::precompile_with(&mut build()?)
+    artifacts::prepare_dev(|| prerequisites::packages_to_test().and_then(|()| checks()))
 }
 
 /// Returns the test runner, with the paths of the artifacts.
@@ -111,8 +104,6 @@ fn doc_tests() -> Result<()> {
 pub(crate) fn verify() -> Result<()> {
     static_checks()?;
     prerequisites::wasm_target()?;
-    step("building the workspace with clippy");
-    run(&mut cargo_with_clippy(BUILD_ALL)?)?;
     check_lints()?;
     api_support::check()
 }

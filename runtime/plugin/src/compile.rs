@@ -1,6 +1,7 @@
 //! Compiles a plugin: decodes it, reads the manifest, wraps a core module in a component and checks the imports.
 
 use crate::error::PluginError;
+use crate::loaded::SharedCode;
 use crate::manifest::{self, Kind, Manifest};
 use crate::runtime::Runtime;
 use crate::source::ModuleParts;
@@ -33,9 +34,15 @@ impl Digest {
     #[must_use]
     pub fn of(bytes: &[u8]) -> Self {
         // Every startup hashes all plugins, and ring is the fastest of our SHA-256 libraries.
-        let digest = ring::digest::digest(&ring::digest::SHA256, bytes);
+        let mut hash = ring::digest::Context::new(&ring::digest::SHA256);
+        hash.update(bytes);
+        Self::finish(hash)
+    }
+
+    /// `hash` must use SHA-256.
+    pub(crate) fn finish(hash: ring::digest::Context) -> Self {
         let mut out = [0; 32];
-        out.copy_from_slice(digest.as_ref());
+        out.copy_from_slice(hash.finish().as_ref());
         Self(out)
     }
 
@@ -83,7 +90,7 @@ pub struct Inspection {
 pub struct Compiled {
     pub(crate) digest: Digest,
     pub(crate) manifest: Arc<Manifest>,
-    pub(crate) component: Component,
+    pub(crate) code: SharedCode,
     /// The content of the source section.
     pub(crate) source: Option<Arc<[u8]>>,
 }
@@ -167,20 +174,26 @@ impl Runtime {
         let manifest = manifest_of(wasm)?;
         let ModuleParts { code, source } = ModuleParts::split(wasm)?;
         let code_digest = if source.is_some() { Digest::of(code) } else { digest };
-        let component = self.component(self.engine(manifest.kind), code, &code_digest)?;
+        let code = self.shared_code(manifest.kind, &code_digest, || Ok(code.into()))?;
 
-        Ok(Compiled { digest, manifest: Arc::new(manifest), component, source: source.map(Arc::from) })
+        Ok(Compiled { digest, manifest: Arc::new(manifest), code, source: source.map(Arc::from) })
     }
 
-    pub(crate) fn component(
+    /// Returns the code with this digest. `wasm` is called only if it must be compiled.
+    pub(crate) fn shared_code<'a>(
         &self,
-        engine: &Engine,
-        code: &[u8],
+        kind: Kind,
         digest: &Digest,
-    ) -> Result<Component, PluginError> {
-        if let Some(component) = self.cached(engine, digest).or_else(|| self.precompiled(engine, digest)) {
-            return Ok(component);
-        }
+        wasm: impl FnOnce() -> Result<Cow<'a, [u8]>, PluginError>,
+    ) -> Result<SharedCode, PluginError> {
+        let engine = self.engine(kind);
+        self.loaded.get_or_load(kind, *digest, || {
+            let stored = self.cached(engine, digest).or_else(|| self.precompiled(engine, digest));
+            stored.map_or_else(|| self.component(engine, &wasm()?, digest), Ok)
+        })
+    }
+
+    fn component(&self, engine: &Engine, code: &[u8], digest: &Digest) -> Result<Component, PluginError> {
         if let Some(observer) = &self.observer {
             observer.compiling(code.len());
         }

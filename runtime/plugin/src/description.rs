@@ -35,7 +35,7 @@ impl Runtime {
         let compiled = Compiled {
             digest,
             manifest: Arc::new(Manifest::parse(PROVISIONAL)?),
-            component: self.component(self.engine(Description::KIND), code, &digest)?,
+            code: self.shared_code(Description::KIND, &digest, || Ok(code.into()))?,
             source: source.map(Arc::from),
         };
         let plugin =

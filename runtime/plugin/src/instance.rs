@@ -209,8 +209,8 @@ impl Runtime {
         let (pre, wasi) = linker(self.engine(W::KIND))
             .and_then(|mut linker| {
                 W::offer(&mut linker)?;
-                let wasi = wasi::define(&mut linker, &compiled.component)?;
-                Ok((linker.instantiate_pre(&compiled.component)?, wasi))
+                let wasi = wasi::define(&mut linker, &compiled.code.component)?;
+                Ok((linker.instantiate_pre(&compiled.code.component)?, wasi))
             })
             .map_err(|e| PluginError::Incompatible { message: chain(&e) })?;
         W::check(&pre, &manifest)?;

@@ -11,6 +11,7 @@
 //! Higher crates decide which plugins are active and what happens after a failure.
 
 pub mod admission;
+mod bundle;
 mod cache;
 pub mod cloud;
 mod compile;
@@ -22,6 +23,7 @@ mod description;
 mod error;
 mod instance;
 mod limits;
+mod loaded;
 pub mod manifest;
 mod metrics;
 mod nearest;
@@ -37,6 +39,7 @@ mod source;
 mod ticker;
 mod wasi;
 
+pub use bundle::{Bundle, BundledModule};
 pub use compile::{Compiled, Digest, Inspection, inspect, manifest_of};
 pub use compiler::compile_from_stdin;
 pub use error::PluginError;

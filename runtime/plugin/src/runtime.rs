@@ -4,6 +4,7 @@ use crate::cache::Cache;
 use crate::compile::Digest;
 use crate::compiler::Compiler;
 use crate::error::PluginError;
+use crate::loaded::LoadedCode;
 use crate::manifest::Kind;
 use crate::observer::Observer;
 use crate::precompiled::{Precompiled, Selected};
@@ -61,6 +62,7 @@ pub struct Runtime {
     hot: Engine,
     background: Engine,
     pub(crate) cache: Option<Cache>,
+    pub(crate) loaded: LoadedCode,
     compiler: Option<Compiler>,
     precompiled: Option<Selected>,
     pub(crate) ticker: Arc<Ticker>,
@@ -97,6 +99,7 @@ impl Runtime {
             hot,
             background,
             cache,
+            loaded: LoadedCode::default(),
             precompiled,
             compiler: options
                 .compiler

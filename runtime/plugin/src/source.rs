@@ -7,7 +7,7 @@ use wasmparser::{BinaryReader, BinaryReaderError};
 /// The name of the custom section that holds an interpreted program.
 pub const SOURCE_SECTION: &str = "orlop:source";
 
-const HEADER_BYTES: usize = 8;
+pub(crate) const HEADER_BYTES: usize = 8;
 const CUSTOM_SECTION_ID: u8 = 0;
 
 /// The parts of a module. See `orlop:extensions/interpreter`.

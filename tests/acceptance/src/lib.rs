@@ -1,4 +1,4 @@
-//! What several parts of the acceptance tier share. Each directory of `tests/` is one part.
+//! What several parts of the acceptance tier share. Each module of `tests/` is one part.
 #![forbid(unsafe_code)]
 
 /// Defines the bash functions `as_user COMMAND...` and `deploy_with BINARY`, which run without root in the new `$home`.

@@ -19,41 +19,68 @@ fn make<P: BatchPlugin + Send>(args: &[u8]) -> Result<Box<dyn BatchPlugin + Send
 
 macro_rules! builtin {
     ($directory:literal, $plugin:ty) => {
-        (
-            include_str!(concat!("../../../plugins/scheduler/", $directory, "/manifest.json")),
-            make::<$plugin> as Make,
-        )
+        (include_str!(concat!("../../../plugins/", $directory, "/manifest.json")), make::<$plugin> as Make)
     };
 }
 
 fn builtins() -> [(&'static str, Make); 23] {
     [
-        builtin!("scheduling-gates", orlop_plugin_scheduling_gates::SchedulingGates),
-        builtin!("priority-sort", orlop_plugin_priority_sort::PrioritySort),
-        builtin!("node-unschedulable", orlop_plugin_node_unschedulable::NodeUnschedulable),
-        builtin!("node-name", PerNode<orlop_plugin_node_name::NodeName>),
-        builtin!("taint-toleration", orlop_plugin_taint_toleration::TaintToleration),
-        builtin!("node-affinity", orlop_plugin_node_affinity::NodeAffinity),
-        builtin!("node-ports", orlop_plugin_node_ports::NodePorts),
-        builtin!("node-resources-fit", orlop_plugin_node_resources_fit::NodeResourcesFit),
-        builtin!("volume-restrictions", orlop_plugin_volume_restrictions::VolumeRestrictions),
-        builtin!("node-volume-limits", orlop_plugin_node_volume_limits::NodeVolumeLimits),
-        builtin!("volume-binding", orlop_plugin_volume_binding::VolumeBinding),
-        builtin!("volume-zone", orlop_plugin_volume_zone::VolumeZone),
-        builtin!("pod-topology-spread", orlop_plugin_pod_topology_spread::PodTopologySpread),
-        builtin!("inter-pod-affinity", orlop_plugin_inter_pod_affinity::InterPodAffinity),
-        builtin!("dynamic-resources", orlop_plugin_dynamic_resources::DynamicResources),
-        builtin!("default-preemption", orlop_plugin_default_preemption::DefaultPreemption),
         builtin!(
-            "node-resources-balanced-allocation",
-            orlop_plugin_node_resources_balanced_allocation::NodeResourcesBalancedAllocation
+            "scheduler/src/scheduling_gates",
+            orlop_builtin_scheduler::scheduling_gates::SchedulingGates
         ),
-        builtin!("image-locality", orlop_plugin_image_locality::ImageLocality),
-        builtin!("default-binder", orlop_plugin_default_binder::DefaultBinder),
-        builtin!("node-declared-features", orlop_plugin_node_declared_features::NodeDeclaredFeatures),
-        builtin!("gpu-packing", orlop_plugin_gpu_packing::GpuPacking),
-        builtin!("node-load", orlop_plugin_node_load::NodeLoad),
-        builtin!("rebalancer", orlop_plugin_rebalancer::Rebalancer),
+        builtin!("scheduler/src/priority_sort", orlop_builtin_scheduler::priority_sort::PrioritySort),
+        builtin!(
+            "scheduler/src/node_unschedulable",
+            orlop_builtin_scheduler::node_unschedulable::NodeUnschedulable
+        ),
+        builtin!("scheduler/src/node_name", PerNode<orlop_builtin_scheduler::node_name::NodeName>),
+        builtin!(
+            "scheduler/src/taint_toleration",
+            orlop_builtin_scheduler::taint_toleration::TaintToleration
+        ),
+        builtin!("scheduler/src/node_affinity", orlop_builtin_scheduler::node_affinity::NodeAffinity),
+        builtin!("scheduler/src/node_ports", orlop_builtin_scheduler::node_ports::NodePorts),
+        builtin!(
+            "scheduler/src/node_resources_fit",
+            orlop_builtin_scheduler::node_resources_fit::NodeResourcesFit
+        ),
+        builtin!(
+            "scheduler/src/volume_restrictions",
+            orlop_builtin_scheduler::volume_restrictions::VolumeRestrictions
+        ),
+        builtin!(
+            "scheduler/src/node_volume_limits",
+            orlop_builtin_scheduler::node_volume_limits::NodeVolumeLimits
+        ),
+        builtin!("scheduler/src/volume_binding", orlop_builtin_scheduler::volume_binding::VolumeBinding),
+        builtin!("scheduler/src/volume_zone", orlop_builtin_scheduler::volume_zone::VolumeZone),
+        builtin!(
+            "scheduler/src/pod_topology_spread",
+            orlop_builtin_scheduler::pod_topology_spread::PodTopologySpread
+        ),
+        builtin!(
+            "scheduler/src/inter_pod_affinity",
+            orlop_builtin_scheduler::inter_pod_affinity::InterPodAffinity
+        ),
+        builtin!("dynamic-resources", orlop_plugin_dynamic_resources::DynamicResources),
+        builtin!(
+            "scheduler/src/default_preemption",
+            orlop_builtin_scheduler::default_preemption::DefaultPreemption
+        ),
+        builtin!(
+            "scheduler/src/node_resources_balanced_allocation",
+            orlop_builtin_scheduler::node_resources_balanced_allocation::NodeResourcesBalancedAllocation
+        ),
+        builtin!("scheduler/src/image_locality", orlop_builtin_scheduler::image_locality::ImageLocality),
+        builtin!("scheduler/src/default_binder", orlop_builtin_scheduler::default_binder::DefaultBinder),
+        builtin!(
+            "scheduler/src/node_declared_features",
+            orlop_builtin_scheduler::node_declared_features::NodeDeclaredFeatures
+        ),
+        builtin!("scheduler/src/gpu_packing", orlop_builtin_scheduler::gpu_packing::GpuPacking),
+        builtin!("scheduler/src/node_load", orlop_builtin_scheduler::node_load::NodeLoad),
+        builtin!("scheduler/src/rebalancer", orlop_builtin_scheduler::rebalancer::Rebalancer),
     ]
 }
 

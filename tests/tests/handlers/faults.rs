@@ -23,7 +23,8 @@ fn the_examples_pass() -> Result<()> {
 /// Runs a built-in controller that deletes objects or manages data, with one input file.
 fn test_built_in(input: &Path) -> Result<String> {
     let name = input.file_stem().context("the input has no name")?;
-    let source = repository().join("plugins/controllers").join(name).join("manifest.json");
+    let directory = name.to_string_lossy().replace('-', "_");
+    let source = repository().join("plugins/controllers/src").join(directory).join("manifest.json");
     let mut manifest: Value = serde_json::from_slice(&fs::read(source)?)?;
     manifest["controller"].as_object_mut().context("not a controller")?.remove("serviceAccount");
 

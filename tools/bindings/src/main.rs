@@ -1,4 +1,4 @@
-//! Writes `plugins/{sdk,handlers}/src/*/bindings.rs`, one file for each part of a plugin's world.
+//! Writes `plugins/{sdk,handlers,bundle}/src/*/bindings.rs`, one file for each part of a plugin's world.
 //!
 //! The SDK contains the generated code instead of calling the equivalent macro. The macro depends on parsers for
 //! WebAssembly and WIT, which every plugin author and every plugin build would have to compile.
@@ -70,10 +70,16 @@ const HANDLERS: &[Part] = &[
     },
 ];
 
+const BUNDLE: &[Part] = &[Part {
+    module: "interpreter",
+    package: "extensions",
+    items: &["export orlop:extensions/interpreter@1.0.0"],
+}];
+
 fn main() -> Result<()> {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
     let [wit, out] = arguments.as_slice() else { bail!("usage: bindings WIT_DIRECTORY PLUGINS_DIRECTORY") };
-    for (library, parts) in [("sdk", SDK), ("handlers", HANDLERS)] {
+    for (library, parts) in [("sdk", SDK), ("handlers", HANDLERS), ("bundle", BUNDLE)] {
         for part in parts {
             let text = part
                 .generate(Path::new(wit), library)

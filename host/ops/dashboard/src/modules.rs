@@ -6,11 +6,10 @@ use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ResourceRef;
 use orlop_client::authorization::Attributes;
-use orlop_plugin_manager::chunks::{self, ChunkError};
-use orlop_plugin_manager::object::unpack_text;
+use orlop_plugin_set::chunks::{self, ChunkError};
+use orlop_plugin_set::object::{EmbeddedModule, unpack_text};
 use orlop_responses::plugins::PluginModule;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use std::path::PathBuf;
 
 static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
@@ -18,7 +17,7 @@ static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
 /// Where this master keeps the modules that the API does not store.
 #[derive(Clone)]
 pub(crate) struct Modules {
-    builtins: orlop_plugin_manager::Builtins,
+    builtins: orlop_plugin_set::object::Builtins,
     directory: PathBuf,
 }
 
@@ -42,9 +41,12 @@ impl Modules {
     pub(crate) fn find(&self, digest: &str) -> Option<Vec<u8>> {
         let digest =
             digest.strip_prefix("sha256:").filter(|digest| digest.bytes().all(|b| b.is_ascii_hexdigit()))?;
-        let mut builtins = self.builtins.iter().filter_map(|(_, module)| module.unpack().ok());
+        let has_digest = |module: &EmbeddedModule| {
+            module.load().is_ok_and(|module| module.digest().is_ok_and(|found| found.hex() == digest))
+        };
+
         let fetched = std::fs::read(self.directory.join(format!("{digest}.wasm"))).ok();
-        fetched.or_else(|| builtins.find(|module| format!("{:x}", Sha256::digest(module)) == digest))
+        fetched.or_else(|| self.builtins.iter().map(|(_, module)| *module).find(has_digest)?.unpack().ok())
     }
 }
 

@@ -4,13 +4,13 @@ use crate::error::Error;
 use crate::snapshot::ClusterPlugin;
 use orlop_apimachinery::ErrorChain;
 use orlop_plugin::planner::PlannerWorld;
-use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions, manifest_of};
-use orlop_plugin_manager::object::EmbeddedModule;
-use orlop_plugin_manager::planner::WasmPlanner;
-use orlop_plugin_manager::scheduler::wasm::{Supervisor, WasmPlugin, convert_error};
-use orlop_plugin_manager::{access, sections};
+use orlop_plugin::{Compiled, Digest, Kind, Manifest, PluginOptions, Runtime, RuntimeOptions};
+use orlop_plugin_set::object::{self, EmbeddedModule};
+use orlop_plugin_set::{access, sections};
 use orlop_scheduler::framework::{Descriptor, Hooks, PluginError, PluginFactory, SchedulerPlugin};
 use orlop_scheduler::planner::Planner;
+use orlop_scheduler_adapter::planner::WasmPlanner;
+use orlop_scheduler_adapter::wasm::{Supervisor, WasmPlugin, convert_error};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
@@ -23,7 +23,8 @@ const DEADLINE: Duration = Duration::from_secs(20);
 
 /// A module, which is compiled when a profile first uses it.
 struct Module {
-    wasm: Vec<u8>,
+    wasm: object::Module,
+    digest: Digest,
     is_builtin: bool,
     manifest: Manifest,
     compiled: Mutex<Option<Arc<Compiled>>>,
@@ -67,8 +68,8 @@ impl Modules {
             missing: BTreeMap::new(),
             planner: None,
         };
-        let builtins = builtins.into_iter().filter_map(|module| module.unpack().ok());
-        for wasm in builtins.filter(|wasm| manifest_of(wasm).is_ok_and(|m| is_simulated(m.kind))) {
+        let builtins = builtins.into_iter().filter_map(|module| module.load().ok());
+        for wasm in builtins.filter(|wasm| wasm.manifest().is_ok_and(|m| is_simulated(m.kind))) {
             this.add(wasm, "that is built in", true)?;
         }
         Ok(this)
@@ -81,12 +82,14 @@ impl Modules {
     /// If the file is not a scheduler or planner plugin.
     pub fn add_file(&mut self, path: &Path) -> Result<String, Error> {
         let wasm = std::fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
-        self.add(wasm, &path.display().to_string(), false)
+        self.add(object::Module::Bytes(wasm), &path.display().to_string(), false)
     }
 
-    fn add(&mut self, wasm: Vec<u8>, origin: &str, is_builtin: bool) -> Result<String, Error> {
-        let manifest = manifest_of(&wasm).and_then(|manifest| sections::check(&manifest).map(|()| manifest));
-        let manifest = manifest.map_err(|source| Error::Module { plugin: origin.to_owned(), source })?;
+    fn add(&mut self, wasm: object::Module, origin: &str, is_builtin: bool) -> Result<String, Error> {
+        let invalid = |source| Error::Module { plugin: origin.to_owned(), source };
+        let manifest = wasm.manifest().map_err(invalid)?;
+        sections::check(&manifest).map_err(invalid)?;
+        let digest = wasm.digest().map_err(invalid)?;
         if !is_simulated(manifest.kind) {
             return Err(Error::Invalid(format!(
                 "{origin} is not a scheduler plugin or a planner; only those can be simulated"
@@ -99,7 +102,7 @@ impl Modules {
         }
         self.modules.insert(
             name.clone(),
-            Arc::new(Module { wasm, is_builtin, manifest, compiled: Mutex::default() }),
+            Arc::new(Module { wasm, digest, is_builtin, manifest, compiled: Mutex::default() }),
         );
         Ok(name)
     }
@@ -108,9 +111,9 @@ impl Modules {
     pub(crate) fn adopt(&mut self, plugins: &[ClusterPlugin]) -> Result<Vec<String>, Error> {
         let mut other_builds = 0;
         for plugin in plugins {
-            let own = self.modules.get(&plugin.name).map(|module| Digest::of(&module.wasm).to_string());
+            let own = self.modules.get(&plugin.name).map(|module| module.digest.to_string());
             match plugin.module()? {
-                Some(wasm) => _ = self.add(wasm, &plugin.name, false)?,
+                Some(wasm) => _ = self.add(object::Module::Bytes(wasm), &plugin.name, false)?,
                 None if own.as_ref() == Some(&plugin.digest) => {}
                 None if plugin.builtin && own.is_some() => other_builds += 1,
                 None => _ = self.missing.insert(plugin.name.clone(), plugin.digest.clone()),
@@ -240,7 +243,9 @@ impl Modules {
             match &*compiled {
                 Some(compiled) => compiled.clone(),
                 None => compiled
-                    .insert(Arc::new(runtime.compile(&module.wasm).map_err(|e| convert_error(&e))?))
+                    .insert(Arc::new(
+                        module.wasm.compile(runtime, module.digest).map_err(|e| convert_error(&e))?,
+                    ))
                     .clone(),
             }
         };

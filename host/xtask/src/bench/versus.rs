@@ -132,7 +132,7 @@ fn flags(options: &Options) -> Vec<String> {
 
 fn build_orlop() -> Result<PathBuf> {
     prerequisites::wasm_target()?;
-    artifacts::release()?;
+    artifacts::build(Profile::Release)?;
     Ok(artifacts::binary(Profile::Release))
 }
 

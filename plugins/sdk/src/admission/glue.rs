@@ -13,14 +13,26 @@ thread_local! {
     static PLUGIN: RefCell<Option<Box<dyn AdmissionPlugin>>> = const { RefCell::new(None) };
 }
 
+/// Creates the plugin of an instance. A module with several plugins implements this to choose one.
+pub trait Factory {
+    /// See [`AdmissionPlugin::new`].
+    fn create(config: &[u8]) -> Result<Box<dyn AdmissionPlugin>, String>;
+}
+
+impl<P: AdmissionPlugin> Factory for P {
+    fn create(config: &[u8]) -> Result<Box<dyn AdmissionPlugin>, String> {
+        Ok(Box::new(P::new(config)?))
+    }
+}
+
 /// Implements the generated traits for a plugin type.
 pub struct Glue<P>(PhantomData<P>);
 
-impl<P: AdmissionPlugin> lifecycle::Guest for Glue<P> {
+impl<P: Factory> lifecycle::Guest for Glue<P> {
     fn init(config: Vec<u8>) -> Result<(), String> {
         crate::log::install_panic_hook();
-        let plugin = P::new(&config)?;
-        PLUGIN.with_borrow_mut(|slot| *slot = Some(Box::new(plugin)));
+        let plugin = P::create(&config)?;
+        PLUGIN.with_borrow_mut(|slot| *slot = Some(plugin));
         Ok(())
     }
 
@@ -29,7 +41,7 @@ impl<P: AdmissionPlugin> lifecycle::Guest for Glue<P> {
     }
 }
 
-impl<P: AdmissionPlugin> wit::Guest for Glue<P> {
+impl<P: Factory> wit::Guest for Glue<P> {
     fn mutate(requests: Vec<wit::Request>) -> Vec<wit::Verdict> {
         with(|plugin| requests.into_iter().map(|r| decide(r, |r| plugin.mutate(r))).collect())
     }

@@ -10,14 +10,26 @@ thread_local! {
     static PLUGIN: RefCell<Option<Box<dyn Controller>>> = const { RefCell::new(None) };
 }
 
+/// Creates the plugin of an instance. A module with several plugins implements this to choose one.
+pub trait Factory {
+    /// See [`Controller::new`].
+    fn create(config: &[u8]) -> Result<Box<dyn Controller>, String>;
+}
+
+impl<P: Controller> Factory for P {
+    fn create(config: &[u8]) -> Result<Box<dyn Controller>, String> {
+        Ok(Box::new(P::new(config)?))
+    }
+}
+
 /// Implements the generated traits for a plugin type.
 pub struct Glue<P>(PhantomData<P>);
 
-impl<P: Controller> lifecycle::Guest for Glue<P> {
+impl<P: Factory> lifecycle::Guest for Glue<P> {
     fn init(config: Vec<u8>) -> Result<(), String> {
         crate::log::install_panic_hook();
-        let plugin = P::new(&config)?;
-        PLUGIN.with_borrow_mut(|slot| *slot = Some(Box::new(plugin)));
+        let plugin = P::create(&config)?;
+        PLUGIN.with_borrow_mut(|slot| *slot = Some(plugin));
         Ok(())
     }
 
@@ -26,7 +38,7 @@ impl<P: Controller> lifecycle::Guest for Glue<P> {
     }
 }
 
-impl<P: Controller> wit::Guest for Glue<P> {
+impl<P: Factory> wit::Guest for Glue<P> {
     fn reconcile(request: Vec<u8>) -> Result<Vec<u8>, String> {
         with(|plugin| super::serve(plugin, &request))
     }

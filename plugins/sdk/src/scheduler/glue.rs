@@ -17,14 +17,26 @@ thread_local! {
     static PLUGIN: RefCell<Option<Box<dyn BatchPlugin>>> = const { RefCell::new(None) };
 }
 
+/// Creates the plugin of an instance. A module with several plugins implements this to choose one.
+pub trait Factory {
+    /// See [`BatchPlugin::new`].
+    fn create(config: &[u8]) -> Result<Box<dyn BatchPlugin>, String>;
+}
+
+impl<P: BatchPlugin> Factory for P {
+    fn create(config: &[u8]) -> Result<Box<dyn BatchPlugin>, String> {
+        Ok(Box::new(P::new(config)?))
+    }
+}
+
 /// Implements the generated traits for a plugin type.
 pub struct Glue<P>(PhantomData<P>);
 
-impl<P: BatchPlugin> lifecycle::Guest for Glue<P> {
+impl<P: Factory> lifecycle::Guest for Glue<P> {
     fn init(config: Vec<u8>) -> Result<(), String> {
         crate::log::install_panic_hook();
-        let plugin = P::new(&config)?;
-        PLUGIN.with_borrow_mut(|slot| *slot = Some(Box::new(plugin)));
+        let plugin = P::create(&config)?;
+        PLUGIN.with_borrow_mut(|slot| *slot = Some(plugin));
         Ok(())
     }
 
@@ -33,7 +45,7 @@ impl<P: BatchPlugin> lifecycle::Guest for Glue<P> {
     }
 }
 
-impl<P: BatchPlugin> wit::Guest for Glue<P> {
+impl<P: Factory> wit::Guest for Glue<P> {
     fn sync(delta: wit::Delta) -> wit::Synced {
         let synced = with(|plugin| plugin.sync(convert(delta)));
         wit::Synced { checksum: synced.checksum, stale: synced.stale.into_wire() }
@@ -78,13 +90,13 @@ impl<P: BatchPlugin> wit::Guest for Glue<P> {
     }
 }
 
-impl<P: BatchPlugin> overlay::Guest for Glue<P> {
+impl<P: Factory> overlay::Guest for Glue<P> {
     fn filter(class: u32, delta: wit::Delta) -> Vec<u64> {
         with(|plugin| plugin.overlay(class, convert(delta)))
     }
 }
 
-impl<P: BatchPlugin> objects::Guest for Glue<P> {
+impl<P: Factory> objects::Guest for Glue<P> {
     fn update(full: bool, changes: Vec<objects::Change>) -> Vec<u32> {
         let change = |c: objects::Change| ObjectChange {
             watch: c.watch,
@@ -96,7 +108,7 @@ impl<P: BatchPlugin> objects::Guest for Glue<P> {
     }
 }
 
-impl<P: BatchPlugin> queue::Guest for Glue<P> {
+impl<P: Factory> queue::Guest for Glue<P> {
     fn pre_enqueue(pod: Vec<u8>) -> Option<String> {
         with(|plugin| plugin.pre_enqueue(&json(&pod)))
     }
@@ -106,7 +118,7 @@ impl<P: BatchPlugin> queue::Guest for Glue<P> {
     }
 }
 
-impl<P: BatchPlugin> devices::Guest for Glue<P> {
+impl<P: Factory> devices::Guest for Glue<P> {
     fn offer(pod: Vec<u8>, slot: u32) -> Vec<u8> {
         serde_json::to_vec(&with(|plugin| plugin.offer_devices(&json(&pod), slot))).unwrap_or_default()
     }
@@ -121,7 +133,7 @@ impl<P: BatchPlugin> devices::Guest for Glue<P> {
     }
 }
 
-impl<P: BatchPlugin> placing::Guest for Glue<P> {
+impl<P: Factory> placing::Guest for Glue<P> {
     fn reserve(p: placing::Placement) -> Result<(), String> {
         with(|plugin| plugin.reserve(placement(p)))
     }
@@ -153,7 +165,7 @@ impl<P: BatchPlugin> placing::Guest for Glue<P> {
     }
 }
 
-impl<P: BatchPlugin> preemption::Guest for Glue<P> {
+impl<P: Factory> preemption::Guest for Glue<P> {
     fn eligible(pod: Vec<u8>, nodes: u32, terminating: bool) -> Result<u32, String> {
         with(|plugin| plugin.eligible(&json(&pod), nodes, terminating))
     }
@@ -167,7 +179,7 @@ impl<P: BatchPlugin> preemption::Guest for Glue<P> {
     }
 }
 
-impl<P: BatchPlugin> rebalancing::Guest for Glue<P> {
+impl<P: Factory> rebalancing::Guest for Glue<P> {
     fn settings() -> rebalancing::Limits {
         let RebalanceSettings { interval_seconds, min_age_seconds, max_pods, max_evictions, dry_run } =
             with(|plugin| plugin.rebalance_settings());

@@ -85,6 +85,21 @@ fn programs_share_compiled_code_but_not_their_digests() {
 }
 
 #[test]
+fn code_that_is_in_use_is_not_loaded_again() {
+    let seen = Arc::new(Seen::default());
+    let without_cache = RuntimeOptions { observer: Some(seen.clone()), ..RuntimeOptions::default() };
+    let runtime = Runtime::new(&without_cache).unwrap();
+    let compile = |response| runtime.compile(&module(&format!("{}\n{response}", manifest(&[])), "")).unwrap();
+
+    let in_use = [compile("one"), compile("two")];
+    assert_eq!(seen.compilations.load(Ordering::Relaxed), 1);
+
+    drop(in_use);
+    compile("three");
+    assert_eq!(seen.compilations.load(Ordering::Relaxed), 2, "unused code is released");
+}
+
+#[test]
 fn a_syntax_error_rejects_the_module() {
     let fixture = Fixture::new();
     let wasm = with(with(code(""), SOURCE_SECTION, "!plugin.py:3"), "orlop:manifest", &manifest(&[]));

@@ -1,6 +1,6 @@
 //! The CRDs, and who may write them while Orlop is up, down, uninstalled and reinstalled.
 
-use crate::example;
+use crate::attach::example;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::attach::{Cluster, Parts, User};
 use orlop_tests::kubernetes::{JSON, MERGE};

@@ -1,6 +1,6 @@
 //! Orlop as a second scheduler, with only the documented permissions.
 
-use crate::example;
+use crate::attach::example;
 use anyhow::{Result, ensure};
 use orlop_tests::attach::{Cluster, Parts};
 use orlop_tests::eventually;

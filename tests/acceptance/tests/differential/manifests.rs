@@ -1,9 +1,9 @@
 //! Installs projects with kubectl, as their users do: twice client-side, then twice server-side.
 
-use crate::normalize;
-use crate::objects::{Object, Project, group, text};
-use crate::report::Report;
-use crate::servers::{APPLY, Both, Controllers, JSON, Servers};
+use crate::differential::normalize;
+use crate::differential::objects::{Object, Project, group, text};
+use crate::differential::report::Report;
+use crate::differential::servers::{APPLY, Both, Controllers, JSON, Servers};
 use anyhow::{Result, ensure};
 use orlop_tests::{Output, within};
 use serde_json::{Value, json};
@@ -267,7 +267,7 @@ impl Batch<'_> {
                             server.send(
                                 "PATCH",
                                 &object.path(),
-                                crate::servers::MERGE,
+                                crate::differential::servers::MERGE,
                                 &json!({"metadata": {"finalizers": null}}),
                             )?;
                         }

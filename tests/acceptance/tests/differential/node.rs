@@ -8,9 +8,9 @@ mod phases;
 mod scenario;
 mod templates;
 
-use crate::objects::{self, Object};
-use crate::report::Report;
-use crate::servers::{Both, Controllers, FEATURE_GATES, Server, Servers, both};
+use crate::differential::objects::{self, Object};
+use crate::differential::report::Report;
+use crate::differential::servers::{Both, Controllers, FEATURE_GATES, Server, Servers, both};
 use anyhow::{Context, Result, anyhow};
 use orlop_tests::kubernetes::{Kubelet, NODE};
 use orlop_tests::{Driver, Options};
@@ -94,14 +94,14 @@ fn run(nodes: &Both<Node<'_>>, scenarios: &[Scenario]) -> Vec<Result<Both<scenar
 
 #[test]
 fn pod_templates_run_alike() -> Result<()> {
-    let projects = objects::read_projects(&crate::manifests_directory())?;
+    let projects = objects::read_projects(&crate::differential::manifests_directory())?;
     compare(templates::scenarios(&projects))
 }
 
 #[test]
 fn combinations_of_volumes_and_security_contexts_run_alike() -> Result<()> {
-    let first = crate::number("ORLOP_SEED", 0)?;
-    let seeds = first..first + crate::number("ORLOP_PODS", 60)?;
+    let first = crate::differential::number("ORLOP_SEED", 0)?;
+    let seeds = first..first + crate::differential::number("ORLOP_PODS", 60)?;
     compare(seeds.map(combinations::scenario).collect())
 }
 

@@ -1,7 +1,7 @@
 //! Removes from responses what differs between two correct servers: times, random names, allocated numbers.
 
-use crate::objects::{items, text};
-use crate::servers::{Answer, Controllers};
+use crate::differential::objects::{items, text};
+use crate::differential::servers::{Answer, Controllers};
 use regex::Regex;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeSet;

@@ -1,6 +1,6 @@
 //! Objects from manifests, and where they belong in the API.
 
-use crate::servers::{JSON, Server, Servers};
+use crate::differential::servers::{JSON, Server, Servers};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::eventually;
 use serde_json::{Value, json};

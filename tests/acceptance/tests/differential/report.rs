@@ -1,7 +1,7 @@
 //! Finds the differences between two answers, and sorts out the intended ones.
 
-use crate::objects::Object;
-use crate::servers::Both;
+use crate::differential::objects::Object;
+use crate::differential::servers::Both;
 use anyhow::{Result, ensure};
 use regex::{Regex, RegexSet};
 use serde_json::Value;
@@ -23,7 +23,7 @@ pub(crate) struct Report {
 
 impl Report {
     pub(crate) fn new() -> Result<Self> {
-        let text = std::fs::read_to_string(crate::own_file("intended.txt"))?;
+        let text = std::fs::read_to_string(crate::differential::own_file("intended.txt"))?;
         let intended = RegexSet::new(text.lines().filter_map(|line| line.strip_prefix("    ")))?;
         Ok(Self {
             matched: vec![0; intended.len()],

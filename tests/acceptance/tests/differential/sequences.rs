@@ -1,10 +1,10 @@
 //! Seeded sequences of writes to one object, by several field managers and in all the ways that the API offers.
 
-use crate::normalize;
-use crate::objects::{Object, group, text};
-use crate::report::Report;
-use crate::servers::{APPLY, Controllers, JSON, MERGE, Server, Servers};
-use crate::variations::{changeable, replace};
+use crate::differential::normalize;
+use crate::differential::objects::{Object, group, text};
+use crate::differential::report::Report;
+use crate::differential::servers::{APPLY, Controllers, JSON, MERGE, Server, Servers};
+use crate::differential::variations::{changeable, replace};
 use anyhow::Result;
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;

@@ -1,9 +1,9 @@
 //! Changes one field of a valid object at a time, and compares dry runs of creating it and of updating to it.
 
-use crate::normalize;
-use crate::objects::Object;
-use crate::report::Report;
-use crate::servers::{Controllers, JSON, Servers};
+use crate::differential::normalize;
+use crate::differential::objects::Object;
+use crate::differential::report::Report;
+use crate::differential::servers::{Controllers, JSON, Servers};
 use anyhow::Result;
 use serde_json::{Value, json};
 

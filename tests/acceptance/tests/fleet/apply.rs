@@ -1,6 +1,6 @@
 //! `orlop cluster apply` and `down`.
 
-use crate::hosts::Hosts;
+use crate::fleet::hosts::Hosts;
 use anyhow::{Result, ensure};
 use orlop_tests::{Running, eventually};
 use std::fs;

@@ -1,6 +1,6 @@
 //! Clients that write through one address and never retry a request.
 
-use crate::hosts::Hosts;
+use crate::fleet::hosts::Hosts;
 use anyhow::{Context, Result, ensure};
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::fs::{self, File};

@@ -1,8 +1,8 @@
 //! `orlop upgrade`.
 
-use crate::hosts::Hosts;
-use crate::load::under_load;
-use crate::users::{Jobs, check_plugins, install_plugins};
+use crate::fleet::hosts::Hosts;
+use crate::fleet::load::under_load;
+use crate::fleet::users::{Jobs, check_plugins, install_plugins};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{eventually, repository, succeed};
 use std::process::Command;

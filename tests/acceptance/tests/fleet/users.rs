@@ -1,6 +1,6 @@
 //! What the users of the previous release have in a cluster while it is upgraded: plugins and queued jobs.
 
-use crate::hosts::Hosts;
+use crate::fleet::hosts::Hosts;
 use anyhow::{Result, ensure};
 use orlop_tests::{capture, eventually, succeed};
 use std::fs;

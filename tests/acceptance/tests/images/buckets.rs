@@ -22,7 +22,7 @@ fn backups_are_created_pruned_and_verified() -> Result<()> {
     let cluster = Cluster::start()?;
     let at = |name: &str| cluster.dir().join(name);
     ["certs", "minio", "rclone/backups"].into_iter().try_for_each(|name| fs::create_dir_all(at(name)))?;
-    crate::self_signed(&at("certs/public.crt"), &at("certs/private.key"))?;
+    crate::images::self_signed(&at("certs/public.crt"), &at("certs/private.key"))?;
     fs::write(at("backup.key"), "a secret that has more than thirty-two bytes")?;
 
     let mut minio = cluster.command(programs.join("minio"));

@@ -16,8 +16,8 @@ fn a_private_registry_serves_an_unchanged_image_without_get_requests() -> Result
     let cluster = Cluster::start()?;
     let at = |name: &str| cluster.dir().join(name);
     fs::create_dir(at("certs"))?;
-    crate::self_signed(&at("certs/ca.crt"), &at("server.key"))?;
-    crate::self_signed(&at("certs/client.cert"), &at("certs/client.key"))?;
+    crate::images::self_signed(&at("certs/ca.crt"), &at("server.key"))?;
+    crate::images::self_signed(&at("certs/client.cert"), &at("certs/client.key"))?;
     fs::write(at("htpasswd"), HTPASSWD)?;
     let tls = json!({"certificate": at("certs/ca.crt"), "key": at("server.key"), "clientcas": [at("certs/client.cert")]});
     let config = json!({

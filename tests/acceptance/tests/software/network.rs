@@ -1,7 +1,7 @@
 //! Programs that serve or route traffic.
 
-use crate::images::conda_bin;
-use crate::namespace::{Namespace, expect, manifest};
+use crate::software::images::conda_bin;
+use crate::software::namespace::{Namespace, expect, manifest};
 use anyhow::Result;
 use orlop_tests::succeed;
 

@@ -1,6 +1,6 @@
 //! Programs that collect metrics and logs.
 
-use crate::namespace::{Namespace, expect};
+use crate::software::namespace::{Namespace, expect};
 use anyhow::Result;
 
 /// Prometheus discovers and scrapes the API server, the node and a pod, with its ServiceAccount's token and CA.

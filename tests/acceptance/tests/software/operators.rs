@@ -1,6 +1,6 @@
 //! Programs that create objects through the API.
 
-use crate::namespace::{Namespace, expect};
+use crate::software::namespace::{Namespace, expect};
 use anyhow::{Result, ensure};
 
 /// An operator handles the creation, update and deletion of a custom resource, with status, Events, children and a finalizer.

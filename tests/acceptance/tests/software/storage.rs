@@ -1,6 +1,6 @@
 //! Programs that keep data in volumes.
 
-use crate::namespace::{Namespace, expect};
+use crate::software::namespace::{Namespace, expect};
 use anyhow::{Result, ensure};
 use orlop_tests::install::apt;
 use orlop_tests::{artifact, capture, succeed};

@@ -2,7 +2,7 @@
 
 use crate::harness::{Cluster, DEPLOYMENTS, PODS, plugin, resources, value};
 use orlop_apimachinery::Gvr;
-use orlop_plugin_horizontal_pod_autoscaler::HorizontalPodAutoscaler;
+use orlop_builtin_controllers::horizontal_pod_autoscaler::HorizontalPodAutoscaler;
 use orlop_testkit::MemoryApi;
 use serde_json::json;
 
@@ -31,7 +31,10 @@ async fn a_workload_scales_with_its_pod_metrics() {
             "containers": container("usage", used)});
         api.put(&METRICS, usage).unwrap();
     }
-    let spec = plugin::<HorizontalPodAutoscaler>(orlop_plugin_horizontal_pod_autoscaler::MANIFEST, "{}");
+    let spec = plugin::<HorizontalPodAutoscaler>(
+        orlop_builtin_controllers::horizontal_pod_autoscaler::MANIFEST,
+        "{}",
+    );
     let cluster = Cluster::serving(api, vec![spec], false);
     let autoscaler = |name: &str, kind: &str| {
         json!({"metadata": {"name": name, "namespace": "default"}, "spec": {
@@ -112,7 +115,10 @@ async fn adapters_are_queried_and_one_that_hangs_delays_no_other() {
             "scaleTargetRef": {"apiVersion": "apps/v1", "kind": "Deployment", "name": name}});
         api.put(&AUTOSCALERS, json!({"metadata": metadata, "spec": spec})).unwrap();
     }
-    let spec = plugin::<HorizontalPodAutoscaler>(orlop_plugin_horizontal_pod_autoscaler::MANIFEST, "{}");
+    let spec = plugin::<HorizontalPodAutoscaler>(
+        orlop_builtin_controllers::horizontal_pod_autoscaler::MANIFEST,
+        "{}",
+    );
     let cluster = Cluster::serving(api, vec![spec], false);
     let status = |name: &str| value(cluster.api.peek(&AUTOSCALERS, "default", name))["status"].clone();
     for name in ["external", "pods", "object", "namespace"] {

@@ -3,15 +3,15 @@
 use crate::harness::{BUDGETS, Cluster, DEPLOYMENTS, PODS, ROLES, plugin, resources, value};
 use crate::workloads::{deployment, is_rolled_out, workloads};
 use orlop_apimachinery::Gvr;
-use orlop_plugin_clusterrole_aggregation::ClusterRoleAggregation;
-use orlop_plugin_disruption::Disruption;
+use orlop_builtin_controllers::clusterrole_aggregation::ClusterRoleAggregation;
+use orlop_builtin_controllers::disruption::Disruption;
 use orlop_testkit::MemoryApi;
 use serde_json::{Value, json};
 
 #[tokio::test]
 async fn a_budget_follows_the_deployment_whose_pods_it_guards() {
     let mut specs = workloads();
-    specs.push(plugin::<Disruption>(orlop_plugin_disruption::MANIFEST, "{}"));
+    specs.push(plugin::<Disruption>(orlop_builtin_controllers::disruption::MANIFEST, "{}"));
     let cluster = Cluster::start(specs);
     let budget = json!({"apiVersion": "policy/v1", "kind": "PodDisruptionBudget",
         "metadata": {"name": "web", "namespace": "default"},
@@ -41,7 +41,8 @@ async fn a_budget_follows_the_deployment_whose_pods_it_guards() {
 
 #[tokio::test]
 async fn a_role_with_the_label_adds_to_the_aggregated_one() {
-    let spec = plugin::<ClusterRoleAggregation>(orlop_plugin_clusterrole_aggregation::MANIFEST, "{}");
+    let spec =
+        plugin::<ClusterRoleAggregation>(orlop_builtin_controllers::clusterrole_aggregation::MANIFEST, "{}");
     let cluster = Cluster::start(vec![spec]);
     let rule = |resource: &str| json!({"verbs": ["get"], "apiGroups": ["x.io"], "resources": [resource]});
     let whole = json!({"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "ClusterRole", "metadata": {"name": "view"},
@@ -83,8 +84,11 @@ async fn a_budget_reads_the_scale_of_a_custom_resource() {
         let spec = json!({"maxUnavailable": 1, "selector": {"matchLabels": {"app": name}}});
         api.put(&BUDGETS, json!({"metadata": metadata(name), "spec": spec})).unwrap();
     }
-    let cluster =
-        Cluster::serving(api, vec![plugin::<Disruption>(orlop_plugin_disruption::MANIFEST, "{}")], false);
+    let cluster = Cluster::serving(
+        api,
+        vec![plugin::<Disruption>(orlop_builtin_controllers::disruption::MANIFEST, "{}")],
+        false,
+    );
     let status = |name: &str| value(cluster.api.peek(&BUDGETS, "default", name))["status"].clone();
     cluster.until("the scale is expected", || status("db")["expectedPods"] == 3).await;
     for (name, message) in [

@@ -1,8 +1,8 @@
 //! ResourceClaims and device taints.
 
 use crate::harness::{Cluster, plugin};
-use orlop_plugin_device_taint_eviction as eviction;
-use orlop_plugin_resourceclaim as claims;
+use orlop_builtin_controllers::device_taint_eviction as eviction;
+use orlop_builtin_controllers::resourceclaim as claims;
 use orlop_testkit::MemoryApi;
 use serde_json::{Value, json};
 

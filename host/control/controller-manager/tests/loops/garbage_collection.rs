@@ -3,9 +3,9 @@
 use crate::harness::{Cluster, DEPLOYMENTS, EVENTS, PODS, REPLICASETS, plugin, value};
 use crate::workloads::{deployment, is_rolled_out, workloads};
 use orlop_apimachinery::Gvr;
+use orlop_builtin_controllers::garbage_collector::GarbageCollector;
 use orlop_client::{ApiClient, DeleteOptions, Propagation, ResourceRef};
 use orlop_controller_manager::ControllerSpec;
-use orlop_plugin_garbage_collector::GarbageCollector;
 use serde_json::{Value, json};
 
 static CONFIGMAPS: Gvr = Gvr::new("", "v1", "configmaps");
@@ -13,7 +13,7 @@ static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 pub(crate) fn collector() -> ControllerSpec {
-    plugin::<GarbageCollector>(orlop_plugin_garbage_collector::MANIFEST, "{}")
+    plugin::<GarbageCollector>(orlop_builtin_controllers::garbage_collector::MANIFEST, "{}")
 }
 
 async fn delete(cluster: &Cluster, gvr: &Gvr, name: &str, propagation: Option<Propagation>) {

@@ -4,8 +4,8 @@ use crate::harness::{Cluster, plugin, value};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::Gvr;
-use orlop_plugin_certificatesigningrequest_approving::Approver;
-use orlop_plugin_node_ipam::NodeIpam;
+use orlop_builtin_controllers::certificatesigningrequest_approving::Approver;
+use orlop_builtin_controllers::node_ipam::NodeIpam;
 use orlop_testkit::MemoryApi;
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -41,7 +41,7 @@ BMAAAgcwCgYIKoZIzj0EAwIDSQAwRgIhALqpMfCBNrSfRpMOKxwRnwT7ItfeysDu
 async fn concurrent_nodes_each_get_a_cidr() {
     let api = MemoryApi::new();
     api.put(&NODES, json!({"metadata": {"name": "first"}, "spec": {"podCIDR": "10.244.0.0/24"}})).unwrap();
-    let specs = vec![plugin::<NodeIpam>(orlop_plugin_node_ipam::MANIFEST, "{}")];
+    let specs = vec![plugin::<NodeIpam>(orlop_builtin_controllers::node_ipam::MANIFEST, "{}")];
     let cluster = Cluster::over(api, specs, false);
     for i in 0..255 {
         cluster.api.put(&NODES, json!({"metadata": {"name": format!("n{i}")}})).unwrap();
@@ -70,7 +70,7 @@ async fn concurrent_nodes_each_get_a_cidr() {
 
 #[tokio::test]
 async fn a_token_is_for_a_new_node_and_not_for_one_that_exists() {
-    let manifest = orlop_plugin_certificatesigningrequest_approving::MANIFEST;
+    let manifest = orlop_builtin_controllers::certificatesigningrequest_approving::MANIFEST;
     let cluster = Cluster::over(MemoryApi::new(), vec![plugin::<Approver>(manifest, "{}")], false);
     let ask = |name: &str| {
         let spec = json!({
@@ -112,7 +112,7 @@ async fn a_serving_certificate_waits_until_no_other_node_has_its_address() {
     for name in ["joins", "other"] {
         api.put(&NODES, json!({"metadata": {"name": name}, "status": status("192.0.2.7")})).unwrap();
     }
-    let manifest = orlop_plugin_certificatesigningrequest_approving::MANIFEST;
+    let manifest = orlop_builtin_controllers::certificatesigningrequest_approving::MANIFEST;
     let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
     let is_approved =
         || value(cluster.api.peek(&REQUESTS, "", "serving"))["status"]["conditions"][0]["type"] == "Approved";
@@ -134,7 +134,7 @@ async fn a_node_gets_no_serving_certificate_for_an_alias_of_the_api_server() {
         api.put(&Gvr::new("coordination.k8s.io", "v1", "leases"), json!({"metadata": master})).unwrap();
         let status = json!({"addresses": [{"type": "InternalIP", "address": "192.0.2.7"}]});
         api.put(&NODES, json!({"metadata": {"name": "joins"}, "status": status})).unwrap();
-        let manifest = orlop_plugin_certificatesigningrequest_approving::MANIFEST;
+        let manifest = orlop_builtin_controllers::certificatesigningrequest_approving::MANIFEST;
         let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
         cluster
             .until("an Event says why", || {

@@ -4,10 +4,10 @@ use crate::garbage_collection::collector;
 use crate::harness::{Cluster, DEPLOYMENTS, PODS, plugin, value};
 use crate::workloads::{deployment, workloads};
 use orlop_apimachinery::Gvr;
+use orlop_builtin_controllers::namespace::Namespace;
+use orlop_builtin_controllers::root_ca_certificate_publisher::RootCaPublisher;
 use orlop_client::{ApiClient, DeleteOptions, ResourceRef};
 use orlop_controller_manager::ControllerSpec;
-use orlop_plugin_namespace::Namespace;
-use orlop_plugin_root_ca_certificate_publisher::RootCaPublisher;
 use serde_json::json;
 
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
@@ -17,9 +17,9 @@ const CA: &str = "-----BEGIN CERTIFICATE-----\nMA==\n-----END CERTIFICATE-----\n
 
 fn specs() -> Vec<ControllerSpec> {
     vec![
-        plugin::<Namespace>(orlop_plugin_namespace::MANIFEST, "{}"),
+        plugin::<Namespace>(orlop_builtin_controllers::namespace::MANIFEST, "{}"),
         plugin::<RootCaPublisher>(
-            orlop_plugin_root_ca_certificate_publisher::MANIFEST,
+            orlop_builtin_controllers::root_ca_certificate_publisher::MANIFEST,
             &json!({"rootCA": CA}).to_string(),
         ),
     ]

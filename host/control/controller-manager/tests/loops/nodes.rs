@@ -2,9 +2,9 @@
 
 use crate::harness::{Cluster, PODS, plugin, value};
 use orlop_apimachinery::Gvr;
-use orlop_plugin_node_lifecycle::NodeLifecycle;
-use orlop_plugin_pod_garbage_collector::PodGarbageCollector;
-use orlop_plugin_taint_eviction::TaintEviction;
+use orlop_builtin_controllers::node_lifecycle::NodeLifecycle;
+use orlop_builtin_controllers::pod_garbage_collector::PodGarbageCollector;
+use orlop_builtin_controllers::taint_eviction::TaintEviction;
 use orlop_testkit::MemoryApi;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -30,11 +30,11 @@ fn status(beat: u64) -> Value {
 async fn a_silent_node_loses_its_pods_and_comes_back() {
     let cluster = Cluster::start(vec![
         plugin::<NodeLifecycle>(
-            orlop_plugin_node_lifecycle::MANIFEST,
+            orlop_builtin_controllers::node_lifecycle::MANIFEST,
             r#"{"nodeMonitorGracePeriodSeconds": 1}"#,
         ),
-        plugin::<TaintEviction>(orlop_plugin_taint_eviction::MANIFEST, "{}"),
-        plugin::<PodGarbageCollector>(orlop_plugin_pod_garbage_collector::MANIFEST, "{}"),
+        plugin::<TaintEviction>(orlop_builtin_controllers::taint_eviction::MANIFEST, "{}"),
+        plugin::<PodGarbageCollector>(orlop_builtin_controllers::pod_garbage_collector::MANIFEST, "{}"),
     ]);
     for name in ["node-1", "node-2"] {
         cluster.api.put(&NODES, json!({"metadata": {"name": name}, "status": status(0)})).unwrap();

@@ -3,10 +3,10 @@
 use crate::harness::{Cluster, DEPLOYMENTS, PODS, plugin, value};
 use crate::workloads::{deployment, is_rolled_out, workloads};
 use orlop_apimachinery::Gvr;
+use orlop_builtin_controllers::endpoints::Endpoints;
+use orlop_builtin_controllers::endpointslice::EndpointSlice;
+use orlop_builtin_controllers::endpointslice_mirroring::EndpointSliceMirroring;
 use orlop_controller_manager::ControllerSpec;
-use orlop_plugin_endpoints::Endpoints;
-use orlop_plugin_endpointslice::EndpointSlice;
-use orlop_plugin_endpointslice_mirroring::EndpointSliceMirroring;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -17,8 +17,8 @@ static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 fn specs(config: &str) -> Vec<ControllerSpec> {
     let mut specs = workloads();
-    specs.push(plugin::<Endpoints>(orlop_plugin_endpoints::MANIFEST, "{}"));
-    specs.push(plugin::<EndpointSlice>(orlop_plugin_endpointslice::MANIFEST, config));
+    specs.push(plugin::<Endpoints>(orlop_builtin_controllers::endpoints::MANIFEST, "{}"));
+    specs.push(plugin::<EndpointSlice>(orlop_builtin_controllers::endpointslice::MANIFEST, config));
     specs
 }
 
@@ -142,7 +142,10 @@ async fn a_service_without_selector_is_left_alone() {
 #[tokio::test]
 async fn endpoints_that_a_user_wrote_become_slices() {
     let mut specs = specs("{}");
-    specs.push(plugin::<EndpointSliceMirroring>(orlop_plugin_endpointslice_mirroring::MANIFEST, "{}"));
+    specs.push(plugin::<EndpointSliceMirroring>(
+        orlop_builtin_controllers::endpointslice_mirroring::MANIFEST,
+        "{}",
+    ));
     let cluster = Cluster::start(specs);
     cluster.api.put(&SERVICES, service(Value::Null)).unwrap();
     let body = |ip: &str| {

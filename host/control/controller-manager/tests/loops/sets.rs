@@ -2,8 +2,8 @@
 
 use crate::harness::{Cluster, PODS, plugin, value};
 use orlop_apimachinery::{Gvr, Status};
-use orlop_plugin_daemonset::DaemonSet;
-use orlop_plugin_statefulset::StatefulSet;
+use orlop_builtin_controllers::daemonset::DaemonSet;
+use orlop_builtin_controllers::statefulset::StatefulSet;
 use orlop_testkit::Verb;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
@@ -17,8 +17,8 @@ static REVISIONS: Gvr = Gvr::new("apps", "v1", "controllerrevisions");
 
 fn start() -> Cluster {
     Cluster::start(vec![
-        plugin::<DaemonSet>(orlop_plugin_daemonset::MANIFEST, "{}"),
-        plugin::<StatefulSet>(orlop_plugin_statefulset::MANIFEST, "{}"),
+        plugin::<DaemonSet>(orlop_builtin_controllers::daemonset::MANIFEST, "{}"),
+        plugin::<StatefulSet>(orlop_builtin_controllers::statefulset::MANIFEST, "{}"),
     ])
 }
 

@@ -2,12 +2,12 @@
 
 use crate::harness::{Cluster, plugin};
 use orlop_apimachinery::patch::merge_patch;
-use orlop_plugin_ephemeral_volume as ephemeral;
-use orlop_plugin_local_path_provisioner as local_path;
-use orlop_plugin_persistentvolume_attach_detach as attach;
-use orlop_plugin_persistentvolume_binder as binder;
-use orlop_plugin_persistentvolume_expander as expander;
-use orlop_plugin_volumeattributesclass_protection as attributes;
+use orlop_builtin_controllers::ephemeral_volume as ephemeral;
+use orlop_builtin_controllers::local_path_provisioner as local_path;
+use orlop_builtin_controllers::persistentvolume_attach_detach as attach;
+use orlop_builtin_controllers::persistentvolume_binder as binder;
+use orlop_builtin_controllers::persistentvolume_expander as expander;
+use orlop_builtin_controllers::volumeattributesclass_protection as attributes;
 use orlop_testkit::MemoryApi;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;

@@ -1,17 +1,17 @@
 //! Deployments, ReplicaSets and ReplicationControllers.
 
 use crate::harness::{CONTROLLERS, Cluster, DEPLOYMENTS, EVENTS, PODS, REPLICASETS, plugin, value};
+use orlop_builtin_controllers::deployment::Deployment;
+use orlop_builtin_controllers::replicaset::ReplicaSet;
+use orlop_builtin_controllers::replicationcontroller::ReplicationController;
 use orlop_controller_manager::ControllerSpec;
-use orlop_plugin_deployment::Deployment;
-use orlop_plugin_replicaset::ReplicaSet;
-use orlop_plugin_replicationcontroller::ReplicationController;
 use serde_json::{Value, json};
 
 pub(crate) fn workloads() -> Vec<ControllerSpec> {
     vec![
-        plugin::<Deployment>(orlop_plugin_deployment::MANIFEST, "{}"),
-        plugin::<ReplicaSet>(orlop_plugin_replicaset::MANIFEST, "{}"),
-        plugin::<ReplicationController>(orlop_plugin_replicationcontroller::MANIFEST, "{}"),
+        plugin::<Deployment>(orlop_builtin_controllers::deployment::MANIFEST, "{}"),
+        plugin::<ReplicaSet>(orlop_builtin_controllers::replicaset::MANIFEST, "{}"),
+        plugin::<ReplicationController>(orlop_builtin_controllers::replicationcontroller::MANIFEST, "{}"),
     ]
 }
 

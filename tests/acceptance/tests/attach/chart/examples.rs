@@ -2,7 +2,7 @@
 
 use super::release::Release;
 use super::{PODS, load};
-use crate::example;
+use crate::attach::example;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::attach::User;
 use orlop_tests::kubernetes::MERGE;

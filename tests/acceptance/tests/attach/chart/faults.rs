@@ -3,7 +3,7 @@
 use super::examples::{REGISTRY, create_namespace};
 use super::load;
 use super::release::Release;
-use crate::example;
+use crate::attach::example;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::attach::NAMESPACE;
 use orlop_tests::fixture::Guard;

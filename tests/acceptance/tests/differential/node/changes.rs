@@ -2,7 +2,7 @@
 
 use super::observe::{self, until};
 use super::scenario::{HOST, IMAGE, Scenario, Session, WAIT, config_map, probe_command, secret};
-use crate::objects::text;
+use crate::differential::objects::text;
 use anyhow::{Context, Result};
 use orlop_tests::{Running, capture};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Reads what is compared, without what differs between any two runs: addresses, UIDs, times and tokens.
 
 use super::scenario::{HOST, PROBE, Session};
-use crate::objects::{items, text};
+use crate::differential::objects::{items, text};
 use anyhow::Result;
 use orlop_tests::capture;
 use regex::Regex;

@@ -2,7 +2,7 @@
 
 use super::observe::until;
 use super::scenario::{IMAGE, Scenario, Session};
-use crate::servers::{JSON, MERGE};
+use crate::differential::servers::{JSON, MERGE};
 use anyhow::Result;
 use orlop_tests::capture;
 use serde_json::{Value, json};

@@ -1,8 +1,8 @@
 //! One pod on one node, from its creation to its deletion.
 
 use super::{NODE, Node, observe};
-use crate::objects::{items, text};
-use crate::servers::{JSON, MERGE};
+use crate::differential::objects::{items, text};
+use crate::differential::servers::{JSON, MERGE};
 use anyhow::{Result, ensure};
 use orlop_tests::{Output, capture, eventually, succeed};
 use serde_json::{Value, json};

@@ -1,7 +1,7 @@
 //! Turns the pod templates of manifests into pods that run without their images, sources or hosts.
 
 use super::scenario::{HOST, IMAGE, Scenario, WAIT, config_map, probe_command, secret};
-use crate::objects::{Project, items, text};
+use crate::differential::objects::{Project, items, text};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 

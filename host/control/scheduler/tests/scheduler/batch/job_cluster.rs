@@ -223,7 +223,8 @@ impl JobCluster {
             self.pods.values().filter(|pod| pod["metadata"]["labels"]["job"] == name).collect();
         let item = json!({"object": job, "inputs": {"pods": pods}, "failure": self.failures.remove(name)});
         let request = json!({"now": self.now, "items": [item]}).to_string();
-        let response = orlop_sdk::controller::serve(&orlop_plugin_job::Job, request.as_bytes()).unwrap();
+        let response =
+            orlop_sdk::controller::serve(&orlop_builtin_controllers::job::Job, request.as_bytes()).unwrap();
         let plan = serde_json::from_slice::<Value>(&response).unwrap()["plans"][0].take();
         assert_eq!(plan.get("error"), None);
 

@@ -1,7 +1,0 @@
-//! ImageLocality: prefers nodes that already have a pod's images.
-
-mod locality;
-
-pub use locality::ImageLocality;
-
-orlop_sdk::export_scheduler!(ImageLocality);

@@ -1,8 +1,0 @@
-//! NodeAffinity: selects nodes by their labels (`nodeSelector` and `affinity.nodeAffinity`).
-
-mod affinity;
-mod args;
-
-pub use affinity::NodeAffinity;
-
-orlop_sdk::export_scheduler!(NodeAffinity);

@@ -1,7 +1,0 @@
-//! NodeDeclaredFeatures: rejects nodes that do not declare the features that a pod needs.
-
-mod features;
-
-pub use features::NodeDeclaredFeatures;
-
-orlop_sdk::export_scheduler!(NodeDeclaredFeatures);

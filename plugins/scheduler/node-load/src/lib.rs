@@ -1,7 +1,0 @@
-//! NodeLoad: prefers nodes with low measured CPU and memory usage.
-
-mod load;
-
-pub use load::NodeLoad;
-
-orlop_sdk::export_scheduler!(NodeLoad);

@@ -1,7 +1,0 @@
-//! NodePorts: rejects nodes on which a pod's host ports are in use.
-
-mod ports;
-
-pub use ports::NodePorts;
-
-orlop_sdk::export_scheduler!(NodePorts);

@@ -1,9 +1,0 @@
-//! NodeUnschedulable: rejects cordoned nodes, unless the pod tolerates them.
-//!
-//! Nodes are rarely cordoned, so the result is kept precomputed as a bit set.
-
-mod cordon;
-
-pub use cordon::NodeUnschedulable;
-
-orlop_sdk::export_scheduler!(NodeUnschedulable);

@@ -1,8 +1,0 @@
-//! Rebalancer: evicts running pods for which the scheduler finds a clearly better node.
-
-mod args;
-mod policy;
-
-pub use policy::Rebalancer;
-
-orlop_sdk::export_scheduler!(Rebalancer);

@@ -1,0 +1,5 @@
+//! DefaultBinder: delegates binding to the host.
+
+mod binder;
+
+pub use binder::DefaultBinder;

@@ -1,0 +1,5 @@
+//! SchedulingGates: holds back pods that have scheduling gates.
+
+mod gates;
+
+pub use gates::SchedulingGates;

@@ -1,0 +1,5 @@
+//! VolumeZone: rejects nodes outside the zones of a pod's volumes.
+
+mod zone;
+
+pub use zone::VolumeZone;

@@ -1,9 +1,0 @@
-//! VolumeRestrictions: prevents two pods from using an exclusive volume.
-
-mod disk;
-mod restrictions;
-mod uses;
-
-pub use restrictions::VolumeRestrictions;
-
-orlop_sdk::export_scheduler!(VolumeRestrictions);

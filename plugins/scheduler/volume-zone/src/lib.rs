@@ -1,7 +1,0 @@
-//! VolumeZone: rejects nodes outside the zones of a pod's volumes.
-
-mod zone;
-
-pub use zone::VolumeZone;
-
-orlop_sdk::export_scheduler!(VolumeZone);
