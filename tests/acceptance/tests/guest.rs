@@ -1,6 +1,6 @@
 //! The Debian package on booted hosts, with what the other tests' host may lack: systemd, cgroup v2, AppArmor, nftables
 //! and NFS.
 
-mod guest;
 mod server;
+mod vm;
 mod workers;

@@ -202,8 +202,8 @@ mod tests {
     #[test]
     fn this_release_follows_the_previous_one_and_can_be_rolled_back() {
         let data = tempfile::tempdir().unwrap();
-        let previous = v("0.2.1");
-        let written_by_previous = r#"{"version":"0.2.1","dataFormat":1}"#;
+        let previous = v("0.3.0");
+        let written_by_previous = r#"{"version":"0.3.0","dataFormat":1}"#;
         std::fs::write(data.path().join(FILE), written_by_previous).unwrap();
         assert!(Version::own() > previous);
         claim_directory(data.path()).unwrap();

@@ -1,6 +1,6 @@
 //! The life of a server, from the installation of the package to its removal. One test, because each boot takes minutes.
 
-use crate::guest::guest::{Files, Guest, lan, retry};
+use crate::guest::vm::{Files, Guest, lan, retry};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{NetNs, Running, repository, succeed};
 use serde_json::json;

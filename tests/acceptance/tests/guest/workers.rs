@@ -1,6 +1,6 @@
 //! Two guests as workers of a cluster on this host: NFS, OOM scores, a restart of the agent, and both kinds of shutdown.
 
-use crate::guest::guest::{Files, Guest, lan, retry};
+use crate::guest::vm::{Files, Guest, lan, retry};
 use anyhow::{Result, ensure};
 use orlop_tests::Cluster;
 use serde_json::json;
