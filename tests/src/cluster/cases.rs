@@ -14,6 +14,9 @@ use std::{env, fs, thread};
 /// Enough to work while other cases wait, and few enough to leave CPU time for other tests.
 const CONCURRENT_CASES: usize = 3;
 
+/// What is deleted after an exclusive case. The case itself deletes controllers that would create pods again.
+const LEFTOVERS: &str = "pods,services";
+
 /// A name, and a function that gets the cluster with its own default namespace.
 pub type Case = (&'static str, fn(&Cluster) -> Result<()>);
 
@@ -58,19 +61,18 @@ impl Cluster {
         Ok(())
     }
 
-    /// Runs the cases one at a time, and deletes the namespace of each before the next one starts.
+    /// Runs the cases one at a time, and deletes the pods and Services of each before the next one starts.
     ///
     /// # Errors
     /// Stops at the first case that fails, because it has not undone its changes.
     pub fn run_exclusive_cases(&self, cases: &[Case]) -> Result<()> {
-        let cases = selected(cases);
-        for (number, case) in cases.iter().enumerate() {
+        for (number, case) in selected(cases).iter().enumerate() {
             let namespace = format!("exclusive-{number}");
             ensure!(self.passes(case, &namespace), "the case {} failed", case.0);
 
-            if number + 1 < cases.len() {
-                self.kubectl(&["delete", "namespace", &namespace, "--timeout=60s"]).context(case.0)?;
-            }
+            // Deleting the namespace would take five seconds longer.
+            self.kubectl(&["delete", LEFTOVERS, "--all", "--now", "--timeout=60s", "-n", &namespace])
+                .context(case.0)?;
         }
         Ok(())
     }

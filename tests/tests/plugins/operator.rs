@@ -138,8 +138,8 @@ pub(super) fn a_continuous_audit_reports_without_denying_and_ends_with_its_plugi
 
 pub(super) fn selectors_choose_what_is_checked_and_audited(c: &Cluster) -> Result<()> {
     let own = c.namespace();
-    c.apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: shop, labels: {checked: strictly}}")?;
-    for (namespace, name) in [(own, "a"), ("shop", "a"), ("shop", "b")] {
+    c.apply("apiVersion: v1\nkind: Namespace\nmetadata: {name: strict, labels: {checked: strictly}}")?;
+    for (namespace, name) in [(own, "a"), ("strict", "a"), ("strict", "b")] {
         c.kubectl(&["run", name, "--image=none", "--image-pull-policy=Never", "-n", namespace])?;
     }
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::DENY))?;
@@ -152,7 +152,7 @@ pub(super) fn selectors_choose_what_is_checked_and_audited(c: &Cluster) -> Resul
         c,
         &json!({"namespaceSelector": {"matchLabels": {"checked": "strictly"}}, "objectSelector": {"matchLabels": {"run": "a"}}}),
     )?;
-    ensure!(!enters(c, "shop", "run=a")? && enters(c, "shop", "run=b")? && enters(c, own, "run=a")?);
+    ensure!(!enters(c, "strict", "run=a")? && enters(c, "strict", "run=b")? && enters(c, own, "run=a")?);
     c.plugin("audit door", 1, "1 objects: 1 refused")?;
     c.kubectl(&["label", "namespace", own, "checked=strictly"])?;
     eventually("the label to count", || Ok((!enters(c, own, "run=a")?).then_some(())))?;
@@ -160,7 +160,7 @@ pub(super) fn selectors_choose_what_is_checked_and_audited(c: &Cluster) -> Resul
     c.plugin("status door", 1, "spec.objectSelector")?;
 
     delete_door(c)?;
-    c.kubectl(&["delete", "namespace", "shop", "--timeout=60s"]).map(drop)
+    c.kubectl(&["delete", "pods", "--all", "--now", "-n", "strict", "--timeout=60s"]).map(drop)
 }
 
 pub(super) fn a_failing_plugin_reports_a_remedy(c: &Cluster) -> Result<()> {

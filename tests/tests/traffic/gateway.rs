@@ -84,5 +84,6 @@ pub(super) fn routes_match_filter_and_report_errors(c: &Cluster) -> Result<()> {
     let from = json!([{"group": GROUP, "kind": "HTTPRoute", "namespace": "kube-public"}]);
     apply("ReferenceGrant", namespace, json!({"from": from, "to": [{"kind": "Service"}]}))?;
     s.curl("x.y.test:8080", "9001")?;
-    c.wait_for(&["gateway", "it"], "{.status.conditions[*].status} {..attachedRoutes}", "True True 2 1")
+    c.wait_for(&["gateway", "it"], "{.status.conditions[*].status} {..attachedRoutes}", "True True 2 1")?;
+    c.kubectl(&["delete", "gateway", "it"]).map(drop)
 }
