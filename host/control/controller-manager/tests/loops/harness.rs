@@ -10,6 +10,8 @@ use orlop_sdk::controller::{Controller, serve};
 use orlop_testkit::MemoryApi;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 
@@ -103,6 +105,8 @@ pub(crate) struct Cluster {
     cancel: CancellationToken,
     manager_task: JoinHandle<()>,
     node: JoinHandle<()>,
+    /// How far the controllers' clock is ahead of the real one, in milliseconds.
+    skipped: Arc<AtomicI64>,
 }
 
 impl Cluster {
@@ -131,13 +135,20 @@ impl Cluster {
     ) -> Self {
         let cancel = CancellationToken::new();
         let clients = move |_user: &str| -> Arc<dyn ApiClient> { client.clone() };
-        let manager = ControllerManager::new(Arc::new(clients), ManagerOptions::new("test"));
+
+        let skipped = Arc::new(AtomicI64::new(0));
+        let mut options = ManagerOptions::new("test");
+        let real_clock = options.clock;
+        let offset = skipped.clone();
+        options.clock = Arc::new(move || real_clock() + offset.load(Ordering::Relaxed));
+
+        let manager = ControllerManager::new(Arc::new(clients), options);
         for spec in specs {
             manager.apply(spec);
         }
         let manager_task = tokio::spawn(manager.clone().run(cancel.clone()));
         let node = if with_node { tokio::spawn(run_pods(api.clone())) } else { tokio::spawn(async {}) };
-        Self { api, manager, cancel, manager_task, node }
+        Self { api, manager, cancel, manager_task, node, skipped }
     }
 
     /// Stops the manager in an orderly way.
@@ -169,6 +180,28 @@ impl Cluster {
             }
             eprintln!("{:#?}", self.manager.status());
             panic!("{error}");
+        }
+    }
+
+    /// Like [`Self::until`], but the controllers' clock and tokio's run about twenty times as fast.
+    ///
+    /// A paused clock would skip to the timeout of a call while the controller runs on its own thread.
+    pub(crate) async fn fast_forward_until(&self, what: &str, holds: impl FnMut() -> bool) {
+        const STEP_MILLIS: u16 = 200;
+        let fast_forward = async {
+            loop {
+                tokio::time::sleep(Duration::from_millis(10)).await;
+                self.skipped.fetch_add(STEP_MILLIS.into(), Ordering::Relaxed);
+                tokio::time::pause();
+                let advanced = tokio::time::advance(Duration::from_millis(STEP_MILLIS.into()));
+                // The first poll moves the clock, which must not stay paused across an await.
+                let _ = futures::FutureExt::now_or_never(advanced);
+                tokio::time::resume();
+            }
+        };
+        tokio::select! {
+            () = self.until(what, holds) => {}
+            () = fast_forward => {}
         }
     }
 

@@ -116,13 +116,15 @@ async fn a_serving_certificate_waits_until_no_other_node_has_its_address() {
     let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
     let is_approved =
         || value(cluster.api.peek(&REQUESTS, "", "serving"))["status"]["conditions"][0]["type"] == "Approved";
-    cluster.until("an Event says why it waits", || !cluster.events("NotApproved").is_empty()).await;
+    cluster
+        .fast_forward_until("an Event says why it waits", || !cluster.events("NotApproved").is_empty())
+        .await;
     assert!(
         !is_approved()
             && format!("{:?}", cluster.events("NotApproved")).contains("also an address of node other")
     );
     cluster.api.modify(&NODES, "", "other", |node| node["status"] = status("192.0.2.8"));
-    cluster.until("it is approved", is_approved).await;
+    cluster.fast_forward_until("it is approved", is_approved).await;
     cluster.stop().await;
 }
 
@@ -137,7 +139,7 @@ async fn a_node_gets_no_serving_certificate_for_an_alias_of_the_api_server() {
         let manifest = orlop_builtin_controllers::certificatesigningrequest_approving::MANIFEST;
         let cluster = Cluster::over(api, vec![plugin::<Approver>(manifest, "{}")], false);
         cluster
-            .until("an Event says why", || {
+            .fast_forward_until("an Event says why", || {
                 format!("{:?}", cluster.events("NotApproved")).contains("--tls-san")
             })
             .await;

@@ -77,7 +77,7 @@ async fn a_namespace_is_emptied_pods_first() {
     let at = ResourceRef::new(&NAMESPACES, "", "shop");
     cluster.api.delete(at, &DeleteOptions::default()).await.unwrap();
     cluster
-        .until("it says what holds it", || {
+        .fast_forward_until("it says what holds it", || {
             let ns = value(cluster.api.peek(&NAMESPACES, "", "shop"));
             let message = |kind: &str| {
                 let all = ns["status"]["conditions"].as_array().cloned().unwrap_or_default();
