@@ -5,7 +5,7 @@ use crate::pod_topology_spread::counts::Counts;
 use crate::pod_topology_spread::matchers::Matchers;
 use orlop_sdk::scheduler::node_selector::RequiredNodeAffinity;
 use orlop_sdk::scheduler::{
-    Mirror, NO_DOMAIN, Node, Reason, Topology, narrow, pack, set_bit, test_bit, tolerates,
+    Mirror, NO_DOMAIN, Node, Reason, Topology, each_bit, narrow, pack, set_bit, test_bit, tolerates,
 };
 use orlop_sdk::serde_json::Value;
 
@@ -131,23 +131,28 @@ impl Group {
             let keys: Vec<usize> = constraints.all.iter().map(|c| c.key).collect();
             let strict = constraints.strict;
             for constraint in &mut constraints.all {
-                constraint.counts.clear(view.topology.domains(constraint.key));
-                constraint.eligible = vec![0; slots.div_ceil(64)];
-                let pods = view.matchers.pods(constraint.matcher);
                 let domains = view.topology.by_slot(constraint.key);
-                for (slot, domain) in domains.iter().enumerate() {
-                    let shut_out = constraint.spec.honours_affinity
-                        && affine.as_ref().is_some_and(|affine| !test_bit(affine, slot));
-                    if *domain == NO_DOMAIN
-                        || shut_out
-                        || strict && !has_all(&keys, view.topology, slot)
-                        || !tolerated(&constraint.spec, tolerations, view.mirror, slot)
-                    {
-                        continue;
-                    }
-                    set_bit(&mut constraint.eligible, slot, true);
-                    constraint.counts.load(*domain, pods.get(slot).copied().unwrap_or(0));
+                let mut eligible = affine
+                    .clone()
+                    .filter(|_| constraint.spec.honours_affinity)
+                    .unwrap_or_else(|| pack(slots, |_| true));
+                for key in if strict { &keys[..] } else { std::slice::from_ref(&constraint.key) } {
+                    keep_with_domain(&mut eligible, view.topology.by_slot(*key));
                 }
+                if constraint.spec.honours_taints {
+                    eligible = pack(slots, |slot| {
+                        test_bit(&eligible, slot)
+                            && tolerated(&constraint.spec, tolerations, view.mirror, slot)
+                    });
+                }
+
+                let pods = view.matchers.pods(constraint.matcher);
+                constraint.counts.clear(view.topology.domains(constraint.key));
+                each_bit(&eligible, |slot| {
+                    let domain = domains.get(slot).copied().unwrap_or(NO_DOMAIN);
+                    constraint.counts.load(domain, pods.get(slot).copied().unwrap_or(0));
+                });
+                constraint.eligible = eligible;
                 constraint.counts.index();
                 constraint.limit = constraint.limit();
                 constraint.moved.clear();
@@ -263,6 +268,14 @@ impl Group {
 
 fn has_all(keys: &[usize], topology: &Topology, slot: usize) -> bool {
     keys.iter().all(|key| topology.domain(*key, slot).is_some())
+}
+
+/// Removes the slots that have no domain from `set`.
+fn keep_with_domain(set: &mut [u64], domains: &[u32]) {
+    let has_domain = pack(domains.len(), |slot| domains.get(slot).is_some_and(|domain| *domain != NO_DOMAIN));
+    for (at, word) in set.iter_mut().enumerate() {
+        *word &= has_domain.get(at).copied().unwrap_or(0);
+    }
 }
 
 /// Whether the constraint's inclusion policies let a node count.

@@ -63,15 +63,23 @@ impl<'a> Node<'a> {
 
     /// Labels as key and value; column `node.labels`.
     pub fn labels(&self) -> impl Iterator<Item = (&'a str, &'a str)> + use<'a> {
+        self.label_entries().filter_map(|entry| entry.split_once('='))
+    }
+
+    /// Labels as `key=value`.
+    fn label_entries(&self) -> impl Iterator<Item = &'a str> + use<'a> {
         let entries = self.mirror.entries(dictionary::LABELS);
         let numbers = self.mirror.list(column::LABELS, self.slot).iter();
-        numbers.filter_map(move |n| entries.get(usize::try_from(*n).ok()?)?.split_once('='))
+        numbers.filter_map(move |n| Some(entries.get(usize::try_from(*n).ok()?)?.as_str()))
     }
 
     /// The value of a label; column `node.labels`.
     #[must_use]
     pub fn label(&self, key: &str) -> Option<&'a str> {
-        self.labels().find(|(k, _)| *k == key).map(|(_, v)| v)
+        // This runs for every node. One byte rules out most entries, without searching each for its separator.
+        let mut candidates =
+            self.label_entries().filter(|entry| entry.as_bytes().get(key.len()) == Some(&b'='));
+        candidates.find_map(|entry| entry.strip_prefix(key)?.strip_prefix('='))
     }
 
     /// Returns the node's cell in an `s64` column, or 0 if there is none.
