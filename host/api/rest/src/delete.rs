@@ -24,6 +24,9 @@ use orlop_registry::{GarbageCollectionPolicy, Grace};
 use serde_json::Value;
 use std::sync::Arc;
 
+/// 68 years. The end of a longer grace period might not be a valid timestamp.
+const MAX_GRACE_SECONDS: i64 = i32::MAX as i64;
+
 const ATTEMPTS: usize = 16;
 /// How many objects of a collection are deleted concurrently.
 const WORKERS: usize = 16;
@@ -209,7 +212,7 @@ fn plan(
     set_propagation(&mut new, request, strategy.default_garbage_collection_policy())?;
     let seconds = match strategy.grace(old, request.grace) {
         Grace::Immediate => 0,
-        Grace::Seconds(n) => n.max(0),
+        Grace::Seconds(n) => n.clamp(0, MAX_GRACE_SECONDS),
     };
     if deleting {
         let left = old.pointer("/metadata/deletionGracePeriodSeconds").and_then(Value::as_i64).unwrap_or(0);

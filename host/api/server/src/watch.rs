@@ -96,7 +96,7 @@ impl Watcher {
             watching,
             bookmarks,
             next_bookmark: Instant::now() + BOOKMARK_INTERVAL - jitter,
-            until: timeout.map(|t| Instant::now() + t),
+            until: timeout.and_then(|timeout| Instant::now().checked_add(timeout)),
             cancel: watches.tasks.cancel.clone(),
         }
     }

@@ -74,6 +74,19 @@ pub(crate) struct Outcome {
     pub(crate) is_cache_behind: bool,
 }
 
+impl Outcome {
+    pub(crate) fn panicked() -> Self {
+        let message = "the write was aborted by an internal error".to_owned();
+        let failure = Failure {
+            op: "write",
+            resource: "objects".to_owned(),
+            reason: "InternalError".to_owned(),
+            message,
+        };
+        Self { failure: Some(failure), ..Self::default() }
+    }
+}
+
 impl Applier {
     pub(crate) fn new(
         client: Arc<dyn ApiClient>,

@@ -22,6 +22,7 @@ use orlop_polling::TokenBucket;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashSet};
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -464,7 +465,10 @@ impl Controller {
             let failure = Some(apply::failure(Op::Delete, "objects", &error));
             return Outcome { failure, conflict: true, ..Outcome::default() };
         }
-        self.applier.apply(item.object.as_deref(), &plan.writes).await
+
+        // On a master, the API's code runs in this task. Its panic must fail the write, and not lose the key.
+        let applying = self.applier.apply(item.object.as_deref(), &plan.writes);
+        AssertUnwindSafe(applying).catch_unwind().await.unwrap_or_else(|_| Outcome::panicked())
     }
 
     /// Whether the key's lifetime is tied to an object. Fixed keys from the declaration are few and are never dropped.

@@ -15,6 +15,23 @@ fn plain_objects_are_deleted_immediately_and_return_a_status() {
 }
 
 #[test]
+fn the_longest_grace_period_does_not_prevent_a_deletion() {
+    run(async {
+        let f = start().await;
+        let mut bound = pod("p");
+        bound["spec"]["nodeName"] = json!("n");
+        bound["spec"]["terminationGracePeriodSeconds"] = json!(i64::MAX);
+        f.post(PODS, &bound).await.ok();
+
+        let pending = f.delete(&format!("{PODS}/p"), None).await.ok();
+        assert_eq!(pending["metadata"]["deletionGracePeriodSeconds"], i32::MAX);
+
+        let shortened = f.delete(&format!("{PODS}/p?gracePeriodSeconds=5"), None).await.ok();
+        assert_eq!(shortened["metadata"]["deletionGracePeriodSeconds"], 5);
+    });
+}
+
+#[test]
 fn finalizers_hold_an_object_until_the_last_is_gone() {
     run(async {
         let f = start().await;

@@ -109,6 +109,17 @@ fn a_watch_sees_only_its_namespace_or_object() {
 }
 
 #[test]
+fn a_watch_can_have_the_longest_timeout() {
+    run(async {
+        let f = start().await;
+        let mut events = f.watch(&format!("{MAPS}?watch=1&timeoutSeconds={}", i64::MAX), &[]).await;
+
+        f.post(MAPS, &config_map("a", json!({}), "1")).await.ok();
+        assert!(events.next().await.is_some());
+    });
+}
+
+#[test]
 fn a_watch_ends_at_its_timeout_or_immediately_if_too_old() {
     run(async {
         let mut f = start().await;

@@ -273,8 +273,11 @@ async fn a_set_adopts_releases_and_reports_what_it_cannot_create() {
         })
         .await;
 
-    cluster.api.intercept(|call| match call.verb {
+    // The first write panics, which must not keep the key from being retried.
+    let mut has_panicked = false;
+    cluster.api.intercept(move |call| match call.verb {
         orlop_testkit::Verb::Create if call.gvr == PODS => {
+            assert!(std::mem::replace(&mut has_panicked, true), "an internal error");
             Err(orlop_apimachinery::Status::forbidden(&PODS, "", "exceeded quota: q").into())
         }
         _ => Ok(()),
