@@ -11,7 +11,16 @@ use std::path::{self, Path, PathBuf};
 pub(super) fn build(profile: Profile) -> Result<PathBuf> {
     artifacts::build(profile)?;
     let binary = path::absolute(artifacts::binary(profile))?;
-    select(&binary, &link()?, &path::absolute(artifacts::binary(Profile::Release))?)?;
+    select(&binary, &link()?)?;
+
+    // The quick start of 0.3.0 puts `target/release` first on the `PATH`.
+    let release = artifacts::binary(Profile::Release);
+    if matches!(profile, Profile::Dev) && release.exists() {
+        eprintln!(
+            "note: {} is another build; take its directory off your PATH to use this one",
+            release.display()
+        );
+    }
     Ok(binary)
 }
 
@@ -36,14 +45,8 @@ fn link() -> Result<PathBuf> {
     Ok(tools::bin()?.join("orlop"))
 }
 
-/// Points `link` at `binary`, and removes a `release` binary that would hide it: the quick start of 0.3.0 puts
-/// `target/release` first on the `PATH`. That file is a hard link, which cargo restores without compiling.
-fn select(binary: &Path, link: &Path, release: &Path) -> Result<()> {
-    if binary != release && release.exists() {
-        fs::remove_file(release).with_context(|| format!("cannot remove {}", release.display()))?;
-        eprintln!("removed {}, which could hide this build on the PATH", release.display());
-    }
-
+/// Points `link` at `binary`.
+fn select(binary: &Path, link: &Path) -> Result<()> {
     fs::create_dir_all(link.with_file_name(""))?;
     if link.is_symlink() {
         fs::remove_file(link)?;
@@ -59,16 +62,11 @@ mod tests {
     #[test]
     fn the_path_of_the_old_quick_start_finds_the_selected_build() {
         in_namespaces(|| {
-            let [debug, release, link] =
-                ["debug", "release", "tools/bin"].map(|name| Path::new("/run").join(name).join("orlop"));
-            let build = |name| {
-                sh(&format!("mkdir -p /run/{name}; cd /run/{name}; echo echo {name} >orlop; chmod +x orlop"))
-            };
-            build("release");
+            let link = Path::new("/run/tools/bin/orlop");
+            for name in ["debug", "release"] {
+                sh(&format!("mkdir -p /run/{name}; cd /run/{name}; echo echo {name} >orlop; chmod +x orlop"));
+                select(&Path::new("/run").join(name).join("orlop"), link).unwrap();
 
-            for (name, binary) in [("debug", &debug), ("release", &release)] {
-                build(name);
-                select(binary, &link, &release).unwrap();
                 assert_eq!(sh("PATH=/run/release:/run/tools/bin orlop").trim(), name);
                 assert_eq!(sh("PATH=/run/tools/bin orlop").trim(), name);
             }
