@@ -273,11 +273,8 @@ async fn a_set_adopts_releases_and_reports_what_it_cannot_create() {
         })
         .await;
 
-    // The first write panics, which must not keep the key from being retried.
-    let mut has_panicked = false;
-    cluster.api.intercept(move |call| match call.verb {
+    cluster.api.intercept(|call| match call.verb {
         orlop_testkit::Verb::Create if call.gvr == PODS => {
-            assert!(std::mem::replace(&mut has_panicked, true), "an internal error");
             Err(orlop_apimachinery::Status::forbidden(&PODS, "", "exceeded quota: q").into())
         }
         _ => Ok(()),
@@ -302,7 +299,12 @@ async fn a_set_adopts_releases_and_reports_what_it_cannot_create() {
             })
         })
         .await;
-    cluster.api.pass();
+
+    // A write that panics is retried too. The panic removes the interceptor.
+    cluster.api.intercept(|call| {
+        assert!(call.verb != orlop_testkit::Verb::Create || call.gvr != PODS, "an internal error");
+        Ok(())
+    });
     cluster
         .until("it recovers", || {
             status(&cluster)["readyReplicas"] == 4 && status(&cluster)["conditions"].is_null()
