@@ -15,7 +15,6 @@ pub(crate) async fn connect(netns: Option<PathBuf>, port: u16) -> Result<Box<dyn
     let (answer, made) = tokio::sync::oneshot::channel();
     std::thread::Builder::new()
         .name("port-forward".to_owned())
-        .stack_size(64 * 1024)
         .spawn(move || {
             // The caller may have stopped waiting.
             let _ = answer.send(connect_in(netns.as_deref(), port));

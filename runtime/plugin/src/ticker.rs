@@ -41,7 +41,7 @@ impl Ticker {
         });
         let join = {
             let shared = shared.clone();
-            thread::Builder::new().name("plugin-epoch".into()).stack_size(64 << 10).spawn(move || {
+            thread::Builder::new().name("plugin-epoch".into()).spawn(move || {
                 run(&shared, &engines);
             })?
         };
