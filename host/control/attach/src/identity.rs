@@ -7,13 +7,14 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
 use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX};
-use orlop_apimachinery::{Gvr, Object, Reason, Status, UserInfo};
+use orlop_apimachinery::{Gvr, Object, Status, UserInfo};
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
 use orlop_client::https::HttpsClient;
 use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchOptions, WatchStream, WriteOptions,
 };
+use orlop_plugin_set::access::is_authorization_denial;
 use std::sync::{Arc, OnceLock};
 
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
@@ -99,8 +100,7 @@ impl PluginClient {
 
     /// Whether RBAC has denied a granted request in a terminating namespace.
     async fn has_lost_binding(&self, error: &ApiError, verbs: &[&str], at: ResourceRef<'_>) -> bool {
-        error.is(Reason::Forbidden)
-            && error.to_string().contains(" is forbidden: User ")
+        is_authorization_denial(error)
             && !at.namespace.is_empty()
             && self.is_granted(verbs, at).await
             && is_terminating(&self.identities.host, at.namespace).await

@@ -27,10 +27,12 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+mod denial;
 mod reads;
 mod requests;
 mod review;
 
+pub use denial::{is_authorization_denial, quotes_authorization_denial};
 pub use reads::{Denied, Reader};
 pub use requests::Requests;
 pub use review::Reviews;

@@ -5,11 +5,11 @@
 
 mod merge;
 
-use crate::access::{self, Access};
+use crate::access::{self, Access, is_authorization_denial};
 use crate::set::ActivePlugin;
 use merge::SchemaConflict;
 use orlop_apimachinery::json::text;
-use orlop_apimachinery::{Gvr, Object, Reason};
+use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_plugin::Digest;
 use serde_json::{Value, json};
@@ -94,7 +94,7 @@ impl Installation<'_> {
             };
             match result {
                 Err(Cause::Api(error)) if error.is_conflict() => {}
-                Err(Cause::Api(error)) if is_unauthorized(&error) => {
+                Err(Cause::Api(error)) if is_authorization_denial(&error) => {
                     return Err(Cause::HostForbidden { plugin: self.plugin.object.clone(), error });
                 }
                 result => return result,
@@ -114,7 +114,7 @@ impl Installation<'_> {
         self.set_metadata(&mut crd, wanted);
         let at = ResourceRef::new(&CRDS, "", "");
         match self.client.create(at, crd.to_string().into(), &WriteOptions::default()).await {
-            Err(error) if is_unauthorized(&error) => {}
+            Err(error) if is_authorization_denial(&error) => {}
             result => return Ok(result.map(drop)?),
         }
 
@@ -170,11 +170,6 @@ impl Installation<'_> {
         annotations[OWNER] = self.plugin.object.as_str().into();
         annotations[APPLIED] = digest(wanted).into();
     }
-}
-
-/// Whether authorization has denied a request. Only the message distinguishes that from a denial by admission.
-fn is_unauthorized(error: &ApiError) -> bool {
-    error.is(Reason::Forbidden) && error.to_string().contains(" is forbidden: User ")
 }
 
 fn digest(definition: &Value) -> String {

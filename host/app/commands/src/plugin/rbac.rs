@@ -12,6 +12,7 @@ use orlop_attach::identity::grants_group;
 use orlop_attach::installation::DiscoverError;
 use orlop_kubeconfig::api_client;
 use orlop_plugin::{Manifest, manifest_of};
+use orlop_plugin_set::access::quotes_authorization_denial;
 use orlop_plugin_set::object::{PluginSpec, unpack_text};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -124,7 +125,7 @@ pub(super) async fn wait_until_noticed(
 pub(super) fn is_lacking(plugin: &DynamicObject) -> bool {
     let message = field(plugin, "/status/message");
     let lacks_crd_access =
-        field(plugin, "/status/state") == "Refused" && message.contains(" is forbidden: User ");
+        field(plugin, "/status/state") == "Refused" && quotes_authorization_denial(&message);
     lacks_crd_access || message.contains("`orlop plugin rbac")
 }
 
