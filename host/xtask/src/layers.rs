@@ -7,6 +7,7 @@ const LAYERS: &[&[&str]] = &[
         "host/lib/config-schema",
         "host/lib/cron",
         "host/lib/durable",
+        "host/lib/job-conditions",
         "host/lib/polling",
         "host/lib/preflight",
         "host/lib/quota",

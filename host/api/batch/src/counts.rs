@@ -1,6 +1,6 @@
 //! How many pods a `batch/v1` Job has at a time. Admission and the scheduler derive the size of a gang from it.
 
-use crate::condition::TIME_LIMIT_EXCEEDED;
+use crate::condition::{TIME_LIMIT_EXCEEDED, TimedOutPods};
 use orlop_apimachinery::json::{items, list, number, text};
 use serde_json::Value;
 
@@ -52,8 +52,7 @@ impl PodCounts {
 
 fn timed_out(status: &Value) -> i64 {
     let condition = items(&status["conditions"]).find(|it| it["type"] == TIME_LIMIT_EXCEEDED);
-    let count = |it: &Value| text(&it["message"]).strip_prefix("pods: ")?.split(';').next()?.parse().ok();
-    condition.and_then(count).unwrap_or(0)
+    condition.and_then(|it| TimedOutPods::decode(text(&it["message"]))).map_or(0, |pods| pods.count)
 }
 
 /// Counts a list such as `1,3-5`, which the API server has validated.

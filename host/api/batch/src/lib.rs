@@ -3,7 +3,6 @@
 //! Admission writes a [`Submission`] on each queued pod and Job. The scheduler reads no other kind of owner.
 #![forbid(unsafe_code)]
 
-pub mod condition;
 mod counts;
 mod dependency;
 mod job;
@@ -16,6 +15,7 @@ mod usage;
 pub use counts::PodCounts;
 pub use dependency::{After, Dependency, DependencyError, MAX_DEPENDENCIES};
 pub use job::{JobPhase, JobSpec, JobStatus, Outcome, QUEUED_JOBS, QueuedJob, reason};
+pub use orlop_job_conditions as condition;
 pub use queue::{
     BATCH_QUEUES, BatchQueue, Budget, DEFAULT_RETENTION, Homes, Period, Quantities, QueueSpec, QueueStatus,
 };

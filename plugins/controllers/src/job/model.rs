@@ -2,16 +2,13 @@
 
 use crate::job::backoff::finished_at;
 use crate::job::policies::{PodFailurePolicy, SuccessPolicy};
+use orlop_job_conditions::{TERMINATION_OVERDUE, TIME_LIMIT_EXCEEDED};
 use orlop_sdk::controller::{Meta, Object, now_text, parse_time};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 /// The reason of the condition DisruptionTarget on a pod whose gang was evicted and waits again.
 const REQUEUED: &str = "RequeuedByScheduler";
-/// The reason of a condition on a pod that a batch queue stops at its time limit, and the type of one on its Job.
-pub(crate) const TIME_LIMIT_EXCEEDED: &str = "TimeLimitExceeded";
-/// The condition of a queued pod whose node has not reported its end after the grace period.
-const TERMINATION_OVERDUE: &str = "TerminationOverdue";
 /// Keeps a pod until its Job has counted it.
 pub(crate) const FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 /// Label and annotation of the pods of indexed Jobs.

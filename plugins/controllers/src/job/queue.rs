@@ -1,16 +1,14 @@
-//! Decides when a Job in a batch queue may have pods. The conditions are defined in `host/api/batch/src/condition.rs`.
+//! Decides when a Job in a batch queue may have pods.
 
 use crate::job::model::{Condition, Job, Status, time};
 use crate::job::scaling::{self, Change};
 use crate::job::sync::View;
+use orlop_job_conditions::{DEPENDENCIES_MET, PODS_REJECTED, PODS_WITHHELD, QuotaShortage, rejection_cause};
 use orlop_sdk::controller::{Failure, now_text};
 
 /// Admission sets it on every queued Job.
 const JOB_LABEL: &str = "orlop.dev/queued-job";
 const DEPENDENCIES_ANNOTATION: &str = "orlop.dev/dependencies";
-const DEPENDENCIES_MET: &str = "DependenciesMet";
-const PODS_WITHHELD: &str = "PodsWithheld";
-const PODS_REJECTED: &str = "PodsRejected";
 const RESOURCE_QUOTA: &str = "ResourceQuota";
 
 /// The delays after a rejected pod, in milliseconds. The scheduler ends that for a quota as soon as it has room.
@@ -60,9 +58,9 @@ fn is_withheld(job: &Job) -> bool {
 }
 
 fn record_rejection(error: &str, status: &mut Status, now: i64) {
-    // The pod's generated name differs in each attempt.
-    let message = error.split_once("\" is forbidden: ").map_or(error, |(_, cause)| cause);
-    let reason = if message.starts_with("exceeded quota: ") { RESOURCE_QUOTA } else { "FailedCreate" };
+    // The long delay suits only a shortage that the scheduler can read from the condition, and therefore end.
+    let message: String = rejection_cause(error).chars().take(MAX_MESSAGE).collect();
+    let reason = if QuotaShortage::parse(&message).is_some() { RESOURCE_QUOTA } else { "FailedCreate" };
     let since = status.holds(PODS_REJECTED).and_then(|condition| condition.last_transition_time.clone());
 
     status.conditions.retain(|condition| condition.kind != PODS_REJECTED);
@@ -72,7 +70,7 @@ fn record_rejection(error: &str, status: &mut Status, now: i64) {
         last_probe_time: Some(now_text(now)),
         last_transition_time: since.or_else(|| Some(now_text(now))),
         reason: reason.into(),
-        message: message.chars().take(MAX_MESSAGE).collect(),
+        message,
     });
 }
 

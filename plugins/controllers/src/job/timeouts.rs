@@ -3,7 +3,8 @@
 //! A condition records them in the same write that lists them as failed, so the pods may be deleted afterwards.
 
 use crate::job::indexes::Indexes;
-use crate::job::model::{Job, Pod, Spec, Status, TIME_LIMIT_EXCEEDED};
+use crate::job::model::{Job, Pod, Spec, Status};
+use orlop_job_conditions::{TIME_LIMIT_EXCEEDED, TimedOutPods};
 use serde_json::Value;
 
 const SUBMISSION_ANNOTATION: &str = "orlop.dev/submission";
@@ -19,12 +20,10 @@ impl Timeouts {
     pub(crate) fn read(job: &Job) -> Result<Self, String> {
         let Some(condition) = job.status.holds(TIME_LIMIT_EXCEEDED) else { return Ok(Self::default()) };
         let message = &condition.message;
-        let (pods, indexes) = message.split_once("; indexes: ").unwrap_or((message, ""));
 
-        let pods = pods.strip_prefix("pods: ").and_then(|count| count.parse().ok());
-        let pods =
-            pods.ok_or_else(|| format!("cannot read the condition {TIME_LIMIT_EXCEEDED}: {message:?}"))?;
-        Ok(Self { pods, indexes: Indexes::parse(indexes, job.spec.completions.unwrap_or(0)) })
+        let TimedOutPods { count, indexes } = TimedOutPods::decode(message)
+            .ok_or_else(|| format!("cannot read the condition {TIME_LIMIT_EXCEEDED}: {message:?}"))?;
+        Ok(Self { pods: count, indexes: Indexes::parse(indexes, job.spec.completions.unwrap_or(0)) })
     }
 
     /// Adds those of the newly failed pods that have timed out.
@@ -39,11 +38,11 @@ impl Timeouts {
     }
 
     pub(crate) fn write(&self, status: &mut Status, now: i64) {
-        let message = match self.pods {
-            0 => return,
-            pods if self.indexes.is_empty() => format!("pods: {pods}"),
-            pods => format!("pods: {pods}; indexes: {}", self.indexes),
-        };
+        if self.pods == 0 {
+            return;
+        }
+
+        let message = TimedOutPods { count: self.pods, indexes: &self.indexes.to_string() }.encode();
         status.set(TIME_LIMIT_EXCEEDED, true, TIME_LIMIT_EXCEEDED, &message, now);
     }
 

@@ -8,9 +8,10 @@ use super::queues::Block;
 use super::status::timestamp;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{flag, items, list, number, text};
-use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::resources::{ResourceList, pod_limits, pod_requests};
-use orlop_batch::condition::{DEPENDENCIES_MET, PODS_REJECTED, PODS_WITHHELD, TIME_LIMIT_EXCEEDED};
+use orlop_batch::condition::{
+    DEPENDENCIES_MET, PODS_REJECTED, PODS_WITHHELD, QuotaShortage, TIME_LIMIT_EXCEEDED,
+};
 use orlop_batch::{Outcome, PodCounts, Span, Submission, TIME_LIMIT_ANNOTATION};
 use orlop_sdk::planner::Time;
 use serde_json::{Value, json};
@@ -36,25 +37,6 @@ pub(super) fn outcome_of(conditions: &Value) -> Option<Outcome> {
     Some(if is_timed_out { Outcome::TimedOut } else { Outcome::Failed })
 }
 
-/// The ResourceQuota that rejected a pod.
-pub(super) struct Shortage {
-    pub(super) quota: String,
-    /// What the pod needed of the exceeded resources. Unlike the template, it includes defaults and overhead.
-    pub(super) requested: ResourceList,
-}
-
-impl Shortage {
-    fn parse(message: &str) -> Option<Self> {
-        let (quota, amounts) = message.strip_prefix("exceeded quota: ")?.split_once(", requested: ")?;
-        let amount = |entry: &str| {
-            let (name, amount) = entry.split_once('=')?;
-            Some((name.to_owned(), Quantity::parse(amount).ok()?))
-        };
-        let requested = amounts.split_once(", used: ")?.0.split(',').map(amount).collect::<Option<_>>()?;
-        Some(Self { quota: quota.to_owned(), requested })
-    }
-}
-
 /// See the module.
 pub(super) struct Workload {
     resource_version: u64,
@@ -77,7 +59,7 @@ pub(super) struct Workload {
     pub(super) requests: ResourceList,
     limits: ResourceList,
     pub(super) dependencies: Option<Dependencies>,
-    pub(super) shortage: Option<Shortage>,
+    pub(super) shortage: Option<QuotaShortage>,
     /// Whether its controller should try again to create pods.
     pub(super) should_retry: bool,
     /// Whether this version has been patched.
@@ -122,7 +104,7 @@ impl Workload {
             requests: pod_requests(&template["spec"]),
             limits: pod_limits(&template["spec"]),
             dependencies: Dependencies::read(job, conditions).filter(|_| !is_ending),
-            shortage: rejected.and_then(|it| Shortage::parse(text(&it["message"]))),
+            shortage: rejected.and_then(|it| QuotaShortage::parse(text(&it["message"]))),
             should_retry: false,
             is_patched: false,
         }

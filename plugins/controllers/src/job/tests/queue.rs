@@ -106,9 +106,12 @@ fn pods_exist_only_while_the_scheduler_allows_them() {
 
 #[test]
 fn a_rejected_pod_is_reported_and_created_later() {
-    for (cause, reason, seconds) in
-        [("exceeded quota: gpus", "ResourceQuota", 300), ("denied", "FailedCreate", 2)]
-    {
+    let shortage = "exceeded quota: q, requested: pods=1, used: pods=2, limited: pods=2";
+    for (cause, reason, seconds) in [
+        (shortage, "ResourceQuota", 300),
+        ("exceeded quota: says a webhook", "FailedCreate", 2),
+        ("denied", "FailedCreate", 2),
+    ] {
         let mut c = queued(json!({}));
         let message = format!("pods \"pi-x\" is forbidden: {cause}");
         c.failure = json!({"op": "create", "resource": "pods", "message": message});
