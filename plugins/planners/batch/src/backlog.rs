@@ -1,5 +1,6 @@
 //! The waiting groups, by queue and user.
 
+use crate::unfit::Unfit;
 use orlop_sdk::planner::{Amounts, Group, GroupId, Time};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +46,7 @@ pub(crate) struct Backlog {
     /// The groups that replace lost pods of a gang. They are in no line.
     pub(crate) completing: BTreeSet<GroupId>,
     /// The groups that cannot fit, with the reason. They are in no line.
-    pub(crate) unfit: BTreeMap<GroupId, String>,
+    pub(crate) unfit: BTreeMap<GroupId, Unfit>,
 }
 
 impl Backlog {

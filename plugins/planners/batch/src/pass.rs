@@ -17,7 +17,7 @@ use crate::partitions::Partition;
 use crate::planner::View;
 use crate::room::{Obstacle, Room};
 use crate::tree::{CLUSTER, QueueId, UNKNOWN};
-use crate::unfit;
+use crate::unfit::{self, Unfit};
 use orlop_sdk::planner::{Group, GroupId, Host, Question, State, Step, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -67,7 +67,7 @@ pub(crate) struct Pass<'a> {
     pub(crate) holders: Holders,
     pub(crate) started: BTreeSet<GroupId>,
     /// The groups that this pass has found not to fit, with the reason.
-    pub(crate) unfit: BTreeMap<GroupId, String>,
+    pub(crate) unfit: BTreeMap<GroupId, Unfit>,
     /// The groups that start, preempt or have a reservation.
     placed: Vec<&'a Group>,
     considered: BTreeSet<GroupId>,
@@ -128,7 +128,7 @@ impl<'a> Pass<'a> {
     }
 
     /// Returns when the next pass is due, and the groups that cannot fit.
-    pub(crate) fn finish(mut self) -> (Option<Time>, BTreeMap<GroupId, String>) {
+    pub(crate) fn finish(mut self) -> (Option<Time>, BTreeMap<GroupId, Unfit>) {
         self.memory.holders = std::mem::take(&mut self.holders);
         self.memory.arrived.clear();
         (self.wake_at, self.unfit)
@@ -238,8 +238,8 @@ impl<'a> Pass<'a> {
         if !self.considered.insert(group.id) {
             return Outcome::Skipped;
         }
-        if let Some(message) = unfit::by_totals(self.view.cluster, self.view.tree, group) {
-            self.unfit.insert(group.id, message);
+        if let Some(cause) = unfit::by_totals(self.view.cluster, self.view.tree, group) {
+            self.unfit.insert(group.id, cause);
             return Outcome::Skipped;
         }
         if !self.is_allowed(group) {
@@ -372,7 +372,7 @@ impl<'a> Pass<'a> {
         for (&id, answer) in groups.iter().zip(answers) {
             self.memory.note(id).is_checked = answer.possible;
             if !answer.possible {
-                self.unfit.insert(id, unfit::by_host(&answer.message));
+                self.unfit.insert(id, unfit::by_host(answer));
             } else if let Some(group) = cluster.waiting.get(&id) {
                 self.memory.partitions.insert(group, Partition::new(cluster, group, &answer.message));
             }

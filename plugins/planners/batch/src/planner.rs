@@ -109,12 +109,12 @@ impl Planner for BatchPlanner {
         let statuses = if cluster.report { self.reporter.report(&mut pass).await } else { Vec::new() };
         let (wake_at, unfit) = pass.finish();
 
-        for (id, message) in unfit {
+        for (id, cause) in unfit {
             if let Some(group) = cluster.waiting.get(&id) {
                 self.backlog.remove(group);
                 self.memory.partitions.remove(group);
             }
-            self.backlog.unfit.insert(id, message);
+            self.backlog.unfit.insert(id, cause);
         }
         Plan {
             statuses,

@@ -7,7 +7,8 @@ use crate::pass::Pass;
 use crate::planner::View;
 use crate::room::Obstacle;
 use crate::tree::{CLUSTER, UNKNOWN};
-use crate::{budgets, text, unfit};
+use crate::unfit::{self, Unfit};
+use crate::{budgets, text};
 use forecast::Forecast;
 use orlop_sdk::planner::{Cluster, Group, GroupId, MAX_STATUSES, Question, Status, Step, Time};
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +26,7 @@ pub(crate) struct Reporter {
     new: BTreeSet<GroupId>,
     unchecked: BTreeSet<GroupId>,
     /// The groups whose check failed, with the reason. Passes do not read this, since they must not depend on reports.
-    unfit: BTreeMap<GroupId, String>,
+    unfit: BTreeMap<GroupId, Unfit>,
     /// The groups in `unfit` that are due for another check, and whether all are due after these.
     rechecks: BTreeSet<GroupId>,
     is_revised: bool,
@@ -47,7 +48,7 @@ impl Reporter {
     }
 
     /// Checks the groups again that could not fit, and those in `unfit`. They keep their status until a check succeeds.
-    pub(crate) fn reconsider(&mut self, mut unfit: BTreeMap<GroupId, String>) {
+    pub(crate) fn reconsider(&mut self, mut unfit: BTreeMap<GroupId, Unfit>) {
         self.unfit.append(&mut unfit);
         self.is_revised = true;
     }
@@ -94,7 +95,7 @@ impl Reporter {
             let known =
                 [&pass.unfit, &backlog.unfit, &self.unfit].into_iter().find_map(|unfit| unfit.get(&group.id));
             let (reason, message) = match unfit::by_totals(cluster, tree, group).or_else(|| known.cloned()) {
-                Some(message) => (unfit::status_reason(&message), message),
+                Some(Unfit { reason, message }) => (reason, message),
                 None => {
                     let (reason, message, _) = explain(pass, group);
                     (reason, message)
@@ -122,7 +123,7 @@ impl Reporter {
         let questions = groups.iter().map(|&group| Question { step: Step::Check { group }, keep: false });
         for (&group, answer) in groups.iter().zip(pass.host.ask_all(questions.collect()).await) {
             if !answer.possible {
-                self.unfit.insert(group, unfit::by_host(&answer.message));
+                self.unfit.insert(group, unfit::by_host(answer));
                 self.new.insert(group);
             } else if self.unfit.remove(&group).is_some() {
                 self.new.insert(group);

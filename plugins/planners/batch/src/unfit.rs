@@ -2,13 +2,21 @@
 
 use crate::tree::Tree;
 use crate::{budgets, text};
-use orlop_sdk::planner::{CANNOT_FIT, Cluster, Group};
+use orlop_sdk::planner::{Answer, CANNOT_FIT, Cluster, Group, UNQUEUED_PODS};
 
-/// How the host's answer to a `check` begins if the group would fit without the pods that have no queue.
-const UNQUEUED_PODS: &str = "Pods without a queue";
+/// Why a group cannot start, as its status reports it.
+#[derive(Clone)]
+pub(crate) struct Unfit {
+    pub(crate) reason: &'static str,
+    pub(crate) message: String,
+}
 
 /// Returns the reason if the totals alone rule a group out.
-pub(crate) fn by_totals(cluster: &Cluster, tree: &Tree, group: &Group) -> Option<String> {
+pub(crate) fn by_totals(cluster: &Cluster, tree: &Tree, group: &Group) -> Option<Unfit> {
+    exceeded_total(cluster, tree, group).map(|message| Unfit { reason: CANNOT_FIT, message })
+}
+
+fn exceeded_total(cluster: &Cluster, tree: &Tree, group: &Group) -> Option<String> {
     let capacity = &cluster.capacity;
     let show = |resource, amount| text::amount(cluster, resource, amount);
     if let Some(resource) = group.largest.lacking_in(&capacity.largest) {
@@ -53,14 +61,13 @@ pub(crate) fn by_totals(cluster: &Cluster, tree: &Tree, group: &Group) -> Option
 }
 
 /// Returns the reason for a group whose `check` step failed.
-pub(crate) fn by_host(message: &str) -> String {
-    if message.starts_with(UNQUEUED_PODS) {
-        return message.to_owned();
+pub(crate) fn by_host(answer: Answer) -> Unfit {
+    let Answer { reason, message, .. } = answer;
+    if reason == UNQUEUED_PODS {
+        return Unfit { reason: UNQUEUED_PODS, message };
     }
-    format!("The job would not fit even if no other job ran: {message}")
-}
-
-/// Returns the `reason` of the status that has one of these messages.
-pub(crate) fn status_reason(message: &str) -> &'static str {
-    if message.starts_with(UNQUEUED_PODS) { "UnqueuedPods" } else { CANNOT_FIT }
+    Unfit {
+        reason: CANNOT_FIT,
+        message: format!("The job would not fit even if no other job ran: {message}"),
+    }
 }

@@ -18,6 +18,8 @@ pub const MAX_QUESTIONS: usize = 10_000;
 pub const MAX_STATUSES: usize = 10_000;
 /// The reason of a group that cannot start unless the cluster or its queue changes.
 pub const CANNOT_FIT: &str = "CannotFit";
+/// The reason of a group that would fit only if pods without a queue ended.
+pub const UNQUEUED_PODS: &str = "UnqueuedPods";
 
 fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
@@ -332,6 +334,9 @@ pub struct Question {
 pub struct Answer {
     /// Whether the step is possible.
     pub possible: bool,
+    /// [`UNQUEUED_PODS`] if only those keep a `check` from being possible. Otherwise empty.
+    #[serde(skip_serializing_if = "is_default")]
+    pub reason: String,
     /// Why it is not, for the group's user.
     #[serde(skip_serializing_if = "is_default")]
     pub message: String,

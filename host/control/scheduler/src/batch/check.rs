@@ -1,8 +1,8 @@
 //! Answers a planner's `check`: whether a group fits if no other group runs, on which nodes, or what keeps it from fitting.
 
 use super::search::evaluate_pod;
-use super::what_if::{Trial, WhatIf};
-use orlop_sdk::planner::GroupId;
+use super::what_if::{Impossible, Trial, WhatIf};
+use orlop_sdk::planner::{GroupId, UNQUEUED_PODS};
 use std::collections::HashSet;
 use std::time::Instant;
 
@@ -16,7 +16,7 @@ impl Trial<'_> {
         what_if: &mut WhatIf,
         id: GroupId,
         now: Instant,
-    ) -> Result<String, String> {
+    ) -> Result<String, Impossible> {
         // The pods without a queue stay out after a failure, so that many groups that can never fit move them only once.
         if !what_if.absent_unqueued.is_empty() {
             self.check_group(what_if, id, now)?;
@@ -26,11 +26,14 @@ impl Trial<'_> {
         let Err(message) = self.check_group(what_if, id, now) else { return Ok(self.usable_nodes(id, now)) };
         self.remove_unqueued(what_if);
         if what_if.absent_unqueued.is_empty() {
-            return Err(message);
+            return Err(message.into());
         }
 
         self.check_group(what_if, id, now)?;
-        Err(format!("Pods without a queue use capacity that the job needs: {message}"))
+
+        // Planners that were built before answers had a reason recognize the first four words.
+        let message = format!("Pods without a queue use capacity that the job needs: {message}");
+        Err(Impossible { reason: UNQUEUED_PODS, message })
     }
 
     /// Takes the pods without a queue out of the table, except those that stay as long as their node.

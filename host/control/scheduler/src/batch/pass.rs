@@ -4,7 +4,7 @@ use super::SECOND;
 use super::planning::{Budget, Planning};
 use super::reservations::Reservation;
 use super::state::Jobs;
-use super::what_if::{Trial, WhatIf};
+use super::what_if::{Impossible, Trial, WhatIf};
 use crate::class::bit;
 use crate::framework::planner::{PassRecord, Planner, Role};
 use crate::framework::{EventSet, PluginError};
@@ -204,11 +204,15 @@ fn converse(
             let result = match what_if.is_cut_short {
                 // A group must not be told that it can never fit without having been tried.
                 true if matches!(question.step, Step::Check { .. }) => Ok(String::new()),
-                true => Err("the pass has reached its limits".to_owned()),
+                true => Err("the pass has reached its limits".to_owned().into()),
                 false => trial.evaluate_step(what_if, question.step, question.keep, now),
             };
-            answers
-                .push(Answer { possible: result.is_ok(), message: result.unwrap_or_else(|reason| reason) });
+            answers.push(match result {
+                Ok(message) => Answer { possible: true, reason: String::new(), message },
+                Err(Impossible { reason, message }) => {
+                    Answer { possible: false, reason: reason.into(), message }
+                }
+            });
         }
         response = call(planner, &Request { answers, ..Request::default() })?;
     }
@@ -231,7 +235,7 @@ fn validate(
     what_if.explains = true;
     for step in std::mem::take(&mut plan.steps) {
         let id = step.group();
-        if let Err(reason) = trial.evaluate_step(what_if, step, true, now) {
+        if let Err(Impossible { message: reason, .. }) = trial.evaluate_step(what_if, step, true, now) {
             return Err(planner.reject_output(format!("the step for group {id} is not possible: {reason}")));
         }
     }

@@ -12,7 +12,7 @@ use orlop_apimachinery::Object;
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::resources::{self, ResourceList};
 use orlop_batch::{JobPhase, reason};
-use orlop_sdk::planner::{CANNOT_FIT, Time};
+use orlop_sdk::planner::{CANNOT_FIT, Time, UNQUEUED_PODS};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ const CLAIM_TIME: Time = 2 * SECOND;
 /// How long a stalled job leaves its share to others before the planner examines it again.
 const YIELD_TIME: Time = 120 * SECOND;
 /// The planner's reasons that the end of other jobs does not resolve.
-const STALLED: [&str; 5] = [CANNOT_FIT, "AdvanceReservation", "Budget", "QueuePaused", "UnqueuedPods"];
+const STALLED: [&str; 5] = [CANNOT_FIT, "AdvanceReservation", "Budget", "QueuePaused", UNQUEUED_PODS];
 
 struct Quota {
     hard: ResourceList,

@@ -9,7 +9,7 @@ use crate::placement::Placer;
 use crate::pod::Uid;
 use jiff::Timestamp;
 use orlop_batch::{JobPhase, QueueStatus, reason};
-use orlop_sdk::planner::{Amounts, CANNOT_FIT, Time};
+use orlop_sdk::planner::{Amounts, CANNOT_FIT, Time, UNQUEUED_PODS};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
@@ -329,7 +329,7 @@ impl Jobs {
             let cannot_fit = group
                 .status
                 .as_ref()
-                .is_some_and(|status| matches!(&*status.reason, CANNOT_FIT | "UnqueuedPods"));
+                .is_some_and(|status| matches!(&*status.reason, CANNOT_FIT | UNQUEUED_PODS));
             let needs_nodes = group.reserved.is_some()
                 || cannot_fit
                     && self

@@ -47,6 +47,19 @@ impl WhatIf {
     }
 }
 
+/// Why a step is not possible.
+pub(super) struct Impossible {
+    /// The answer's `reason`, which most causes leave empty.
+    pub(super) reason: &'static str,
+    pub(super) message: String,
+}
+
+impl From<String> for Impossible {
+    fn from(message: String) -> Self {
+        Self { reason: "", message }
+    }
+}
+
 /// Tries steps on the table. It cannot change the jobs.
 pub(super) struct Trial<'a> {
     pub(super) jobs: &'a Jobs,
@@ -65,17 +78,19 @@ impl Trial<'_> {
         mut step: Step,
         keep: bool,
         now: Instant,
-    ) -> Result<String, String> {
+    ) -> Result<String, Impossible> {
         let id = step.group();
         let time = what_if.now;
         let group = self.jobs.groups.get(&id).ok_or_else(|| format!("there is no group {id}"))?;
         let is_eviction = matches!(step, Step::Evict { .. });
         if is_eviction && !group.is_running() || !is_eviction && !group.is_startable() {
-            return Err(format!("group {id} is not {}", if is_eviction { "running" } else { "waiting" }));
+            return Err(
+                format!("group {id} is not {}", if is_eviction { "running" } else { "waiting" }).into()
+            );
         }
 
         if what_if.planned.contains(&id) && !matches!(step, Step::Check { .. }) {
-            return Err(format!("the plan already has a step for group {id}"));
+            return Err(format!("the plan already has a step for group {id}").into());
         }
 
         if !matches!(step, Step::Check { .. }) {
@@ -120,7 +135,7 @@ impl Trial<'_> {
                 let is_known =
                     |other: &GroupId| what_if.started.contains_key(other) || self.is_running(*other);
                 if let Some(other) = without.iter().find(|other| !is_known(other)) {
-                    return Err(format!("group {other} is not running"));
+                    return Err(format!("group {other} is not running").into());
                 }
                 let from = if at == UNKNOWN { time } else { at };
                 let timing = Timing { at, until: group.end(at), closed: (from, group.end(from)) };
@@ -130,7 +145,7 @@ impl Trial<'_> {
                 if let Some(other) =
                     victims.iter().find(|other| !self.is_running(**other) || Some(**other) == completes)
                 {
-                    return Err(format!("group {other} cannot be a victim"));
+                    return Err(format!("group {other} cannot be a victim").into());
                 }
                 let end = group.end(time);
                 let timing = Timing { at: time, until: end, closed: (time, end) };

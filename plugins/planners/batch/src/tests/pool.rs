@@ -220,8 +220,11 @@ impl Pool {
                 self.wake_at = plan.wake_at;
                 return;
             }
-            let answer =
-                |question| Answer { possible: self.answer(question), message: "no node fits".to_owned() };
+            let answer = |question| Answer {
+                possible: self.answer(question),
+                message: "no node fits".to_owned(),
+                ..Answer::default()
+            };
             request = Request {
                 answers: response.questions.into_iter().map(answer).collect(),
                 ..Request::default()
