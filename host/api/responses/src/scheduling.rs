@@ -108,6 +108,28 @@ pub struct Diagnosis {
     pub best: Vec<Shortage>,
     /// The rejected nodes that come closest to fitting.
     pub closest: Vec<RejectedNode>,
+    /// What the last attempt found out, besides the results of the filters.
+    #[serde(default)]
+    pub last_failure: Option<AttemptFailure>,
+}
+
+/// Why an attempt to schedule a pod failed after filtering.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(test, derive(ts_rs::TS))]
+#[serde(tag = "cause")]
+pub enum AttemptFailure {
+    /// The pod lost the node that was chosen for it.
+    Rejected {
+        /// The reason.
+        message: String,
+    },
+    /// The nodes where preemption could help have no pods of lower priority.
+    NoVictims,
+    /// Preemption did not free a node for another reason.
+    PreemptionFailed {
+        /// The reasons, without the nodes where preemption cannot help.
+        message: String,
+    },
 }
 
 /// A reason, and the number of nodes that count for it.

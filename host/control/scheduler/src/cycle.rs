@@ -6,6 +6,7 @@ mod hints;
 mod tests;
 
 use crate::class::{Preemption, Unfit};
+use crate::decisions::{AttemptFailure, truncated};
 use crate::error::Failed;
 use crate::framework::EventSet;
 use crate::placement::{
@@ -130,7 +131,7 @@ impl Cycle {
 
         attempt.unwrap_or_else(|failed| {
             self.queue.retry_later(uid, now);
-            placer.status().failed(uid, "SchedulerError", failed.message.into());
+            placer.status().failed(uid, "SchedulerError", failed.message.into(), None);
             Attempt::Postponed
         })
     }
@@ -148,7 +149,7 @@ impl Cycle {
         let wants = if unfit.rejected.is_some() { WaitReason::PreFilter } else { WaitReason::Node };
         let group = self.hints.group(class, unfit.events, wants, placer.pods().priority(uid));
         self.queue.unschedulable(uid, group, now);
-        placer.status().failed(uid, "Unschedulable", unfit.message(preemption).into());
+        placer.status().failed(uid, "Unschedulable", unfit.message(preemption).into(), preemption.failure());
     }
 
     /// Returns the pod of the last attempt, once.
@@ -179,16 +180,15 @@ impl Cycle {
                     let group = self.hints.group(&hint.class, hint.events, WaitReason::Event, i32::MIN);
                     self.queue.unschedulable(uid, group, now);
                 }
-                let message = format!("0/1 nodes are available: 1 {message}.");
-                placer.status().failed(uid, "Unschedulable", message.into());
+                report_rejection(placer, uid, &message);
             }
             (Cause::Preempted, _) => {
                 self.queue.retry_soon(uid, now);
-                placer.status().failed(uid, "Unschedulable", "0/1 nodes are available: 1 preempted.".into());
+                report_rejection(placer, uid, "preempted");
             }
             (Cause::Rejected(_, message) | Cause::Failed(message), _) => {
                 self.queue.retry_later(uid, now);
-                placer.status().failed(uid, "SchedulerError", message.into());
+                placer.status().failed(uid, "SchedulerError", message.into(), None);
             }
             (Cause::Exchanged, _) => self.queue.retry_now(uid),
         }
@@ -256,4 +256,11 @@ impl Cycle {
         }
         Ok(Some(group))
     }
+}
+
+/// Reports that a pod has lost its chosen node. Upstream words that as if it were the only node.
+fn report_rejection(placer: &mut Placer, uid: &Uid, reason: &str) {
+    let message = format!("0/1 nodes are available: 1 {reason}.");
+    let failure = AttemptFailure::Rejected { message: truncated(reason) };
+    placer.status().failed(uid, "Unschedulable", message.into(), Some(failure));
 }

@@ -4,8 +4,8 @@
 //! cluster. Nothing is recorded until [`Decisions::keep`] is called.
 
 pub use orlop_responses::scheduling::{
-    Diagnosis, ExtensionPoint, Nomination, ReasonCount, RejectedNode, Rejection, SchedulingState, Shortage,
-    Wait,
+    AttemptFailure, Diagnosis, ExtensionPoint, Nomination, ReasonCount, RejectedNode, Rejection,
+    SchedulingState, Shortage, Wait,
 };
 
 use crate::pod::Uid;

@@ -7,7 +7,7 @@
 mod candidates;
 
 use crate::action::{Action, PodRef};
-use crate::class::{Preemption, Unfit, bit};
+use crate::class::{NO_VICTIMS, NOT_HELPFUL, Preemption, Unfit, bit};
 use crate::disruption::Allowance;
 use crate::error::Failed;
 use crate::placement::{Binder, OpenClass, Placer, Pod, PodClass, Revision, State};
@@ -20,8 +20,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Instant;
 
-const NO_VICTIMS: &str = "No preemption victims found for incoming pod";
-const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
 /// The minimum number of nodes that are evaluated together.
 const BATCH: usize = 64;
 

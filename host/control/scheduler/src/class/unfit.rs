@@ -1,5 +1,10 @@
 //! Explains why a class fits on no node, with Kubernetes' messages.
 
+use crate::decisions::{AttemptFailure, truncated};
+
+pub(crate) const NO_VICTIMS: &str = "No preemption victims found for incoming pod";
+pub(crate) const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
+
 /// Why a class fits on no node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unfit {
@@ -30,6 +35,24 @@ pub enum Preemption {
     Found,
     /// No node was found. Holds the number of nodes per reason.
     NotFound(Vec<(String, u32)>),
+}
+
+impl Preemption {
+    /// Returns why it has failed, unless it cannot help on any node.
+    pub(crate) fn failure(&self) -> Option<AttemptFailure> {
+        let message = match self {
+            Self::Unavailable | Self::Found => return None,
+            Self::Ineligible(reason) => truncated(reason),
+            Self::NotFound(reasons) => {
+                let relevant = || reasons.iter().filter(|(reason, _)| reason != NOT_HELPFUL);
+                if relevant().all(|(reason, _)| reason == NO_VICTIMS) {
+                    return relevant().next().map(|_| AttemptFailure::NoVictims);
+                }
+                truncated(&histogram(relevant().cloned()))
+            }
+        };
+        Some(AttemptFailure::PreemptionFailed { message })
+    }
 }
 
 impl Unfit {
@@ -73,6 +96,22 @@ fn histogram(reasons: impl Iterator<Item = (String, u32)>) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_failure_omits_the_nodes_where_preemption_cannot_help() {
+        let failure = |reasons: &[&str]| {
+            Preemption::NotFound(reasons.iter().map(|reason| ((*reason).to_owned(), 2)).collect()).failure()
+        };
+
+        assert_eq!(failure(&[NOT_HELPFUL]), None);
+        assert_eq!(failure(&[NO_VICTIMS, NOT_HELPFUL]), Some(AttemptFailure::NoVictims));
+
+        let message = format!("2 Insufficient cpu, 2 {NO_VICTIMS}");
+        assert_eq!(
+            failure(&["Insufficient cpu", NO_VICTIMS, NOT_HELPFUL]),
+            Some(AttemptFailure::PreemptionFailed { message })
+        );
+    }
     use crate::framework::EventSet;
 
     #[test]

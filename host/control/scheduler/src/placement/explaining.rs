@@ -2,7 +2,7 @@
 
 use super::{Binder, GATED, OpenClass, Placer, State};
 use crate::decisions::{
-    Decision, Decisions, ExplainError, Nomination, Question, SchedulingState, Verdicts, truncated,
+    Decision, Decisions, Diagnosis, ExplainError, Nomination, Question, SchedulingState, Verdicts, truncated,
 };
 use crate::error::Failed;
 use crate::pod::Uid;
@@ -72,11 +72,15 @@ impl Placer {
                 }
 
                 let nomination = nomination(self, uid, pod.priority);
+                let last_failure = pod.last_failure.as_deref().cloned();
                 let Some(open) = pod.class.clone().and_then(|class| self.open(class)) else {
                     return SchedulingState::Unknown;
                 };
                 match self.evaluator(&open, now).diagnose(uid) {
-                    Ok(diagnosis) => SchedulingState::Queued { diagnosis, nomination },
+                    Ok(diagnosis) => SchedulingState::Queued {
+                        diagnosis: Diagnosis { last_failure, ..diagnosis },
+                        nomination,
+                    },
                     Err(Failed { plugin, message }) => {
                         SchedulingState::Failing { plugin, message: truncated(&message) }
                     }

@@ -132,6 +132,7 @@ impl Placer {
             priority: facts.priority,
             has_gates: false,
             gated: None,
+            last_failure: None,
             condition: None,
             nominated: None,
             unconfirmed: false,
@@ -178,7 +179,7 @@ impl Placer {
     ) -> Option<WaitingPod> {
         let ParsedPod { class, footprint, scheduler, priority, has_gates, condition, nominated: reported } =
             parsed;
-        let before = self.pods.by_uid.remove(uid);
+        let mut before = self.pods.by_uid.remove(uid);
         let same = match (before.as_ref().and_then(|p| p.class.as_ref()), &class) {
             (Some(old), Some(new)) => old.profile == new.profile && old.key() == new.key(),
             _ => false,
@@ -200,6 +201,7 @@ impl Placer {
             priority,
             has_gates,
             tries: before.as_ref().map(|p| p.tries).unwrap_or_default(),
+            last_failure: before.as_mut().and_then(|p| p.last_failure.take()),
             gated: before.and_then(|p| p.gated),
             condition,
             nominated: nominated.clone(),

@@ -2,6 +2,7 @@
 
 use super::{Nominated, PodClass};
 use crate::action::{Key, PodRef};
+use crate::decisions::AttemptFailure;
 use crate::pod::{ScheduledCondition, Uid};
 use crate::table::{Footprint, Slot};
 use orlop_apimachinery::Object;
@@ -36,6 +37,7 @@ pub(crate) struct Pod {
     pub(crate) has_gates: bool,
     /// The message that was reported for a plugin that keeps the pod out of the queue.
     pub(crate) gated: Option<Arc<str>>,
+    pub(super) last_failure: Option<Box<AttemptFailure>>,
     pub(super) condition: Option<ScheduledCondition>,
     /// `status.nominatedNodeName`, as last read from or written to the API server.
     pub(super) nominated: Option<Arc<str>>,

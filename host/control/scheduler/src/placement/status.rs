@@ -2,7 +2,7 @@
 
 use super::{Events, Placer, PodClass, Pods, State};
 use crate::action::Action;
-use crate::decisions::Decisions;
+use crate::decisions::{AttemptFailure, Decisions};
 use crate::devices::Devices;
 use crate::framework::EventSet;
 use crate::pod::{ScheduledCondition, Uid};
@@ -31,8 +31,15 @@ impl Placer {
 
 impl StatusWriter<'_> {
     /// Reports a failed attempt to schedule a pod.
-    pub(crate) fn failed(&mut self, uid: &Uid, reason: &'static str, message: Arc<str>) {
-        let Some(pod) = self.pods.get(uid) else { return };
+    pub(crate) fn failed(
+        &mut self,
+        uid: &Uid,
+        reason: &'static str,
+        message: Arc<str>,
+        failure: Option<AttemptFailure>,
+    ) {
+        let Some(pod) = self.pods.by_uid.get_mut(uid) else { return };
+        pod.last_failure = failure.map(Box::new);
         pod.tries.failed(&pod.scheduler, reason);
         self.decisions.failed(uid, &message);
         self.actions.push(Action::Event {

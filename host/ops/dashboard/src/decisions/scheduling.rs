@@ -5,7 +5,9 @@ use super::fit;
 use orlop_apimachinery::duration::GoDuration;
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_responses::explanation::{Explanation, PodState};
-use orlop_scheduler::decisions::{Diagnosis, ExtensionPoint, Nomination, SchedulingState, Wait};
+use orlop_scheduler::decisions::{
+    AttemptFailure, Diagnosis, ExtensionPoint, Nomination, SchedulingState, Wait,
+};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -108,10 +110,12 @@ fn queued(
         let fits = format!("The pod fits on {} of {}", diagnosis.feasible, counted(diagnosis.nodes, "node"));
         let undone = view.recorded.last().filter(|decision| decision.node.is_some());
         let error = (scheduled["reason"] == "SchedulerError").then(|| text(scheduled, "/message"));
-        match undone.and_then(|decision| decision.message.as_deref()).or(error) {
+        let failure = match &diagnosis.last_failure {
+            Some(AttemptFailure::Rejected { message }) => Some(message.as_str()),
+            _ => undone.and_then(|decision| decision.message.as_deref()).or(error),
+        };
+        match failure {
             Some(message) => {
-                // Upstream reports a rejection after the choice of a node as if that were the only node.
-                let message = message.strip_prefix("0/1 nodes are available: 1 ").unwrap_or(message);
                 let start = format!("{fits}, but its last attempt failed");
                 explanation.conclude(PodState::Retrying, sentence(&start, message));
             }
@@ -131,23 +135,18 @@ fn queued(
                 .push(format!("Node {node} is nominated for the pod, but does not fit it now."));
         }
         if diagnosis.resolvable > 0 {
-            explanation.details.extend(failed_preemption(text(scheduled, "/message")));
+            explanation.details.extend(diagnosis.last_failure.as_ref().and_then(failed_preemption));
         }
     }
 }
 
-/// Extracts the result of preemption from the condition's message, without the nodes where it cannot help.
-fn failed_preemption(message: &str) -> Option<String> {
-    let (_, result) = message.split_once("preemption: ")?;
-    let result = result.split_once(" nodes are available: ").map_or(result, |(_, reasons)| reasons);
-    let reasons: Vec<&str> =
-        result.split(", ").filter(|it| !it.contains("Preemption is not helpful")).collect();
-    match reasons.as_slice() {
-        [] => None,
-        [only] if only.contains("No preemption victims found") => {
-            Some("Preemption found no pods of lower priority to evict.".to_owned())
+fn failed_preemption(failure: &AttemptFailure) -> Option<String> {
+    match failure {
+        AttemptFailure::Rejected { .. } => None,
+        AttemptFailure::NoVictims => Some("Preemption found no pods of lower priority to evict.".to_owned()),
+        AttemptFailure::PreemptionFailed { message } => {
+            Some(sentence("Preemption did not free a node", message))
         }
-        _ => Some(sentence("Preemption did not free a node", &reasons.join(", "))),
     }
 }
 

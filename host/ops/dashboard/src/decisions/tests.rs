@@ -1,8 +1,8 @@
 use super::explanation::{SchedulerView, of_pod};
 use orlop_responses::decisions::RecordedDecision;
 use orlop_scheduler::decisions::{
-    Diagnosis, ExtensionPoint, Nomination, ReasonCount, RejectedNode, Rejection, SchedulingState, Shortage,
-    Wait,
+    AttemptFailure, Diagnosis, ExtensionPoint, Nomination, ReasonCount, RejectedNode, Rejection,
+    SchedulingState, Shortage, Wait,
 };
 use serde_json::{Value, json};
 
@@ -203,13 +203,8 @@ fn every_scheduling_state_is_explained() {
 
 #[test]
 fn a_pod_that_permit_rejected_is_not_reported_as_fitting() {
-    let state = queued(Diagnosis { nodes: 1, feasible: 1, ..Diagnosis::default() });
-    let undone = RecordedDecision {
-        node: Some("n".to_owned()),
-        message: Some("0/1 nodes are available: 1 the gang is incomplete.".to_owned()),
-        ..RecordedDecision::default()
-    };
-    let why = explain(&pod(json!({}), json!({})), Some(state), &[undone], false);
+    let last_failure = Some(AttemptFailure::Rejected { message: "the gang is incomplete".to_owned() });
+    let why = pending(queued(Diagnosis { nodes: 1, feasible: 1, last_failure, ..Diagnosis::default() }));
     assert_eq!(why["state"], "Retrying");
     assert_eq!(
         why["summary"],
@@ -218,26 +213,33 @@ fn a_pod_that_permit_rejected_is_not_reported_as_fitting() {
 }
 
 #[test]
+fn the_rejection_of_an_older_scheduler_is_quoted() {
+    let mut sent = json!(Diagnosis { nodes: 1, feasible: 1, ..Diagnosis::default() });
+    sent.as_object_mut().unwrap().remove("lastFailure").unwrap();
+    let message = "0/1 nodes are available: 1 the gang is incomplete.";
+    let undone = RecordedDecision {
+        node: Some("n".to_owned()),
+        message: Some(message.to_owned()),
+        ..RecordedDecision::default()
+    };
+
+    let state = queued(serde_json::from_value(sent).unwrap());
+    let why = explain(&pod(json!({}), json!({})), Some(state), &[undone], false);
+    assert_eq!(why["state"], "Retrying");
+    assert!(why["summary"].as_str().unwrap().ends_with(message), "{why}");
+}
+
+#[test]
 fn a_failed_preemption_is_summarized() {
-    let useless = "1 Preemption is not helpful for scheduling";
-    for (result, expected) in [
+    for (failure, expected) in [
+        (AttemptFailure::NoVictims, "Preemption found no pods of lower priority to evict."),
         (
-            format!("0/2 nodes are available: 1 No preemption victims found for incoming pod, {useless}."),
-            "Preemption found no pods of lower priority to evict.",
-        ),
-        (
-            format!("0/2 nodes are available: 1 Insufficient cpu, {useless}."),
+            AttemptFailure::PreemptionFailed { message: "1 Insufficient cpu".to_owned() },
             "Preemption did not free a node: 1 Insufficient cpu.",
         ),
-        (
-            "not eligible due to preemptionPolicy=Never.".to_owned(),
-            "Preemption did not free a node: not eligible due to preemptionPolicy=Never.",
-        ),
     ] {
-        let message = format!("0/2 nodes are available: 2 Insufficient cpu. preemption: {result}");
-        let pod = pod(json!({}), json!({"conditions": [{"type": "PodScheduled", "message": message}]}));
-        let state = queued(lacking(vec![shortage("cpu", 2, 1, 2)]));
-        assert_eq!(explain(&pod, Some(state), &[], false)["details"][1], expected);
+        let diagnosis = Diagnosis { last_failure: Some(failure), ..lacking(vec![shortage("cpu", 2, 1, 2)]) };
+        assert_eq!(pending(queued(diagnosis))["details"][1], expected);
     }
 }
 

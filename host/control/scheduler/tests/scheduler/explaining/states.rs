@@ -4,7 +4,7 @@ use crate::batched::profile;
 use crate::scripted::{Shared, add_node, object, on, pod, put, run, scripted, summarize, ticket, wait};
 use orlop_scheduler::Engine;
 use orlop_scheduler::decisions::{
-    Diagnosis, ExtensionPoint, Nomination, Question, SchedulingState, Shortage, Wait,
+    AttemptFailure, Diagnosis, ExtensionPoint, Nomination, Question, SchedulingState, Shortage, Wait,
 };
 use orlop_scheduler::framework::Hooks;
 use orlop_scheduler::profile::Profile;
@@ -119,6 +119,19 @@ fn a_preemptor_waits_for_its_victims_and_holds_their_capacity() {
     let found = diagnosis(&mut engine, &pod("small", "2", 0), now);
     assert_eq!((found.feasible, found.reserved, found.resolvable), (0, 1, 1));
     assert_eq!(found.best, [shortage("cpu", 2000, 0, 4000)]);
+}
+
+#[test]
+fn the_result_of_preemption_survives_an_update_of_the_pod() {
+    let (mut engine, now) = engine();
+    add_node(&mut engine, "a", "4");
+    put(&mut engine, &on(pod("equal", "3", 0), "a"), now);
+
+    let mut waiting = pod("p", "2", 0);
+    assert_eq!(diagnosis(&mut engine, &waiting, now).last_failure, Some(AttemptFailure::NoVictims));
+
+    waiting["metadata"]["annotations"] = json!({"note": "changed"});
+    assert_eq!(diagnosis(&mut engine, &waiting, now).last_failure, Some(AttemptFailure::NoVictims));
 }
 
 #[test]
