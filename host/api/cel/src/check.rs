@@ -5,7 +5,8 @@
 mod calls;
 mod literals;
 
-use crate::ast::{Assignment, Ast, Bind, Binding, Expr, Fold, FoldKind, Form, NodeId};
+use crate::ast::{Assignment, Ast, Bind, Binding, Call, Expr, Fold, FoldKind, Form, NodeId};
+use crate::functions::find;
 use crate::issue::Issue;
 use crate::program::{Env, Program};
 use crate::solver::Solver;
@@ -23,13 +24,24 @@ pub(crate) struct Checker<'e> {
     /// The variables that the enclosing macros bind.
     scope: Vec<(Box<str>, Type)>,
     used: Vec<bool>,
+    /// The fields of `variables` that the expression uses.
+    composed: BTreeMap<usize, Box<str>>,
     issues: Vec<Issue>,
 }
 
 impl<'e> Checker<'e> {
     pub(crate) fn new(env: &'e Env, ast: Ast) -> Self {
         let (types, used) = (vec![Type::Error; ast.len()], vec![false; env.variables.len()]);
-        Self { env, ast, types, solver: Solver::default(), scope: Vec::new(), used, issues: Vec::new() }
+        Self {
+            env,
+            ast,
+            types,
+            solver: Solver::default(),
+            scope: Vec::new(),
+            used,
+            composed: BTreeMap::new(),
+            issues: Vec::new(),
+        }
     }
 
     /// Checks the whole expression.
@@ -48,7 +60,15 @@ impl<'e> Checker<'e> {
         }
         let constants = self.fold_constants();
         let (variables, used) = (self.env.variables.clone(), self.used);
-        Ok(Program { ast: self.ast, root, types: self.types, constants, variables, used })
+        Ok(Program {
+            ast: self.ast,
+            root,
+            types: self.types,
+            constants,
+            variables,
+            used,
+            composed: self.composed,
+        })
     }
 
     fn report(&mut self, at: u32, message: String) {
@@ -204,16 +224,23 @@ impl<'e> Checker<'e> {
             self.report(at, format!("undefined field '{field}'"));
             return Some((Expr::Broken, Type::Error));
         };
-        let of = composed.get(place).map_or(Type::Error, |(_, of)| of.clone());
+        let found = composed.get(place).map_or(Type::Error, |(_, of)| of.clone());
+        self.composed.insert(place, field.into());
         Some(match form {
             Form::Test => (Expr::Literal(Value::Bool(true)), Type::Bool),
-            Form::Plain => (Expr::Composed(place), of),
+            Form::Plain => (Expr::Composed(place), found),
+            // A variable is always present, so this is `optional.of(variables.x)`.
             Form::Optional => {
-                self.report(
-                    at,
-                    "unsupported optional field selection: variables are always present".to_owned(),
-                );
-                (Expr::Broken, Type::Error)
+                self.ast.put(of, Expr::Composed(place));
+                let call = Call {
+                    name: "optional.of".into(),
+                    is_member: false,
+                    args: vec![of],
+                    function: find("optional.of"),
+                    overloads: vec![0],
+                    pattern: None,
+                };
+                (Expr::Call(call), Type::optional(found))
             }
         })
     }

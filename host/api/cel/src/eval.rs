@@ -8,6 +8,7 @@ mod fold;
 use crate::MAX_LEVELS;
 use crate::ast::{Assignment, Binding, Call, Expr, Form, NodeId, Pair};
 use crate::cost::{self, NEW_LIST, NEW_MAP, NEW_OBJECT};
+use crate::functions::operators::at;
 use crate::functions::{Args, Outcome};
 use crate::names::unescape;
 use crate::pattern::{MATCHERS, Pattern, PatternError};
@@ -130,7 +131,13 @@ impl<'a> Activation<'a> {
                 }
                 self.locals.get(self.base + at).cloned().ok_or_else(Failure::no_overload)
             }
-            Expr::Composed(at) => self.composed(*at),
+            Expr::Composed(at) => self.composed(*at).map_err(|failure| match failure {
+                Failure::Error(why) => Failure::new(format!(
+                    "composited variable {:?} fails to evaluate: {why}",
+                    program.composed(*at)
+                )),
+                Failure::TooExpensive => failure,
+            }),
             Expr::Select { of, field, form } => self.select(program, *of, field, *form),
             Expr::Call(call) => self.call(program, call),
             Expr::Logic { is_or, terms } => self.logic(program, *is_or, terms),
@@ -173,7 +180,7 @@ impl<'a> Activation<'a> {
         value
     }
 
-    fn select(&mut self, program: &'a Program, of: NodeId, field: &str, form: Form) -> Outcome<'a> {
+    fn select(&mut self, program: &'a Program, of: NodeId, field: &'a str, form: Form) -> Outcome<'a> {
         let value = self.eval(program, of)?;
         if form != Form::Test {
             self.charge(1)?;
@@ -185,10 +192,9 @@ impl<'a> Activation<'a> {
             other => (other, false),
         };
         let found = match &value {
-            Value::Map(map) => map.index(&Value::String(field.into())).transpose()?,
+            Value::Map(map) if (was_optional || form != Form::Plain) && map.omits(field) => None,
             Value::Built(built) => built.fields.get(&unescape(field).unwrap_or_default()).cloned(),
-            _ if form == Form::Test => None,
-            _ => return Err(Failure::no_overload()),
+            other => at(other, &Value::String(field.into()))?,
         };
         match (form, found) {
             (Form::Test, found) => Ok(Value::Bool(found.is_some())),
@@ -200,16 +206,24 @@ impl<'a> Activation<'a> {
     }
 
     fn call(&mut self, program: &'a Program, call: &'a Call) -> Outcome<'a> {
-        let function = call.function.ok_or_else(Failure::no_overload)?.function;
+        let entry = call.function.ok_or_else(Failure::no_overload)?;
+        let function = entry.function;
         if let ("or" | "orValue", [optional, other]) = (function.name, call.args.as_slice()) {
             self.charge(1)?;
             return match self.eval(program, *optional)? {
                 Value::Optional(Some(value)) if function.name == "orValue" => Ok((*value).clone()),
                 Value::Optional(None) => self.eval(program, *other),
-                value @ Value::Optional(_) => Ok(value),
-                _ => Err(Failure::no_overload()),
+                // cel-go also returns a receiver that is not an optional.
+                value => Ok(value),
             };
         }
+        // cel-go replaces `x in []` by `false`, so `x` cannot fail.
+        if let ("@in", [_, range]) = (function.name, call.args.as_slice())
+            && matches!(program.ast.expr(*range), Expr::List(items) if items.is_empty())
+        {
+            return Ok(Value::Bool(false));
+        }
+
         let values = call.args.iter().map(|arg| self.eval(program, *arg)).collect::<Result<Vec<_>, _>>()?;
         let pattern = match (&call.pattern, values.get(1)) {
             (None, Some(Value::String(text))) if MATCHERS.contains(&function.name) => {
@@ -221,7 +235,7 @@ impl<'a> Activation<'a> {
         let args = Args { values: &values, pattern, left: Cell::new(self.left) };
         let value = args.charge(cost::call(function.cost_model, &args)).and_then(|()| (function.run)(&args));
         self.left = args.left.get();
-        value
+        value.map_err(|failure| entry.explain(failure, &values))
     }
 
     /// Compiles a pattern once in a run. Unlike upstream, this has a cost, because it can take milliseconds.
@@ -269,11 +283,7 @@ impl<'a> Activation<'a> {
                 .ok_or_else(|| Failure::new(format!("unsupported key type: {}", key.type_name())))?;
             let value = self.eval(program, pair.value)?;
             let value = if pair.is_optional { present(value, "entry")? } else { Some(value) };
-            if let Some(value) = value
-                && out.insert(key, value).is_some()
-            {
-                return Err(Failure::new("Failed with repeated key"));
-            }
+            out.extend(value.map(|value| (key, value)));
         }
         Ok(Value::map(out))
     }

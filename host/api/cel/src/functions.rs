@@ -109,6 +109,30 @@ pub(crate) struct Entry {
     pub(crate) overloads: Vec<Overload>,
 }
 
+impl Entry {
+    /// Completes the error of a call whose arguments have the wrong types, in cel-go's words.
+    pub(crate) fn explain(&self, failure: Failure, args: &[Value<'_>]) -> Failure {
+        if failure != Failure::no_overload() {
+            return failure;
+        }
+
+        let name = self.function.name;
+        let types: Vec<&str> = args.iter().map(Value::type_name).collect();
+        let accepts_first =
+            |overload: &Overload| overload.args.first().map(Type::name) == types.first().copied();
+        match name {
+            "!_" | "@in" | "_[_]" | "_[?_]" => failure,
+            "contains" | "startsWith" | "endsWith" | "matches" | "find" | "findAll" => failure,
+            // cel-go dispatches these on their first argument.
+            _ if name == "size" || name.ends_with('_') => match self.overloads.iter().any(accepts_first) {
+                true => failure,
+                false => Failure::new(format!("{failure}: {name}")),
+            },
+            _ => Failure::new(format!("{failure}: {name}({})", types.join(", "))),
+        }
+    }
+}
+
 impl std::fmt::Debug for Entry {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.function.name)

@@ -7,6 +7,7 @@ use crate::issue::Issues;
 use crate::parser::parse;
 use crate::types::Type;
 use crate::value::Value;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A variable that expressions may use.
@@ -65,6 +66,21 @@ impl Env {
     /// # Errors
     /// Returns all issues found.
     pub fn compile(&self, source: &str) -> Result<Program, Issues> {
+        let compiled = self.compile_as_declared(source);
+        if compiled.is_ok() {
+            return compiled;
+        }
+
+        // Kubernetes declares variables with less precise types, and so accepts more expressions.
+        let erase = |(name, of): &(String, Type)| (name.clone(), of.erased());
+        let composed = self.composed.as_ref().map(|composed| composed.iter().map(erase).collect());
+        if composed == self.composed {
+            return compiled;
+        }
+        Self { composed, ..self.clone() }.compile_as_declared(source)
+    }
+
+    fn compile_as_declared(&self, source: &str) -> Result<Program, Issues> {
         let (ast, root) = parse(source, self.binds).map_err(|issues| Issues::new(source, issues))?;
         Checker::new(self, ast).run(root).map_err(|issues| Issues::new(source, issues))
     }
@@ -82,6 +98,8 @@ pub struct Program {
     pub(crate) variables: Arc<Vec<Variable>>,
     /// Whether each variable is used.
     pub(crate) used: Vec<bool>,
+    /// The names of the fields of `variables` that it uses, by index.
+    pub(crate) composed: BTreeMap<usize, Box<str>>,
 }
 
 impl Program {
@@ -105,6 +123,10 @@ impl Program {
 
     pub(crate) fn constants(&self, id: NodeId) -> Option<&Value<'static>> {
         self.constants.get(id).and_then(Option::as_ref)
+    }
+
+    pub(crate) fn composed(&self, at: usize) -> &str {
+        self.composed.get(&at).map_or("", |name| name)
     }
 
     pub(crate) fn variable(&self, at: usize) -> &str {

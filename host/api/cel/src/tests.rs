@@ -8,6 +8,7 @@ use serde_json::{Value as Json, json};
 
 mod costs;
 mod devices;
+mod dynamic;
 mod errors;
 mod libraries;
 
@@ -220,7 +221,10 @@ fn composed_variables_are_run_once_and_only_when_needed() {
     };
     assert_eq!(run("[7].map(x, variables.sum[1] + x)").0, Ok(json!([19])));
     assert_eq!(run("false && variables.broken == 1").0, Ok(json!(false)));
-    assert_eq!(run("variables.broken").0, Err("division by zero".to_owned()));
+    assert_eq!(
+        run("variables.broken").0,
+        Err("composited variable \"broken\" fails to evaluate: division by zero".to_owned())
+    );
     let (once, twice) =
         (run("variables.sum == [0]").1, run("variables.sum == [0] || variables.sum == [1]").1);
     assert!(twice < once + 20, "{once}, then {twice}");

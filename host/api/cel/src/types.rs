@@ -111,6 +111,16 @@ impl Type {
         .of
     }
 
+    /// Returns the type that Kubernetes gives a field of `variables`: `dyn`, except for scalars, lists and maps.
+    pub(crate) fn erased(&self) -> Self {
+        match self {
+            Self::List(item) => Self::list(item.erased()),
+            Self::Map(of) => Self::map(of.0.erased(), of.1.erased()),
+            Self::Optional(_) | Self::Type(_) | Self::Object(_) | Self::Opaque(_) => Self::Dyn,
+            other => other.clone(),
+        }
+    }
+
     pub(crate) fn is_dyn(&self) -> bool {
         matches!(self, Self::Dyn | Self::Error)
     }

@@ -58,7 +58,7 @@ impl<'a> Activation<'a> {
                     }
                 }
             }
-            _ => return Err(Failure::no_overload()),
+            other => return Err(not_iterable(other, has_two)),
         }
         if let Some(failure) = found.failure {
             return Err(failure);
@@ -167,6 +167,9 @@ impl<'a> Activation<'a> {
             (Binding::OptMap | Binding::OptFlatMap, Value::Optional(None)) => Ok(Value::Optional(None)),
             (Binding::OptMap, Value::Optional(Some(value))) => with(self, (*value).clone()).map(Value::some),
             (Binding::OptFlatMap, Value::Optional(Some(value))) => with(self, (*value).clone()),
+            (Binding::OptMap | Binding::OptFlatMap, other) => {
+                Err(Failure::new(format!("no such overload: hasValue({})", other.type_name())))
+            }
             (Binding::SortBy, Value::List(list)) => {
                 let items = list.to_vec()?;
                 let n = items.len() as u64;
@@ -180,6 +183,23 @@ impl<'a> Activation<'a> {
             _ => Err(Failure::no_overload()),
         }
     }
+}
+
+/// cel-go's error for a macro on a value that is neither a list nor a map. It names the Go type.
+fn not_iterable(range: &Value<'_>, has_two_variables: bool) -> Failure {
+    let name = match range {
+        Value::Null => "types.Null",
+        Value::Bool(_) => "types.Bool",
+        Value::Int(_) => "types.Int",
+        Value::Double(_) => "types.Double",
+        Value::String(_) => "types.String",
+        Value::Optional(_) => "*types.Optional",
+        other => other.type_name(),
+    };
+    Failure::new(match has_two_variables {
+        true => format!("unsupported comprehension range type: {name}"),
+        false => format!("got '{name}', expected iterable type"),
+    })
 }
 
 fn insert<'a>(entries: &mut BTreeMap<Key, Value<'a>>, key: Key, value: Value<'a>) -> Result<(), Failure> {

@@ -23,7 +23,7 @@ pub(super) const ALL: &[Function] = &[
                 "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(Value::Bool(false)),
                 _ => Err(impossible(value, &Type::Bool)),
             },
-            _ => Err(impossible(value, &Type::Bool)),
+            _ => Err(Failure::no_overload()),
         }
     }),
     Function::new("bytes", CostModel::Recode, &["(bytes) -> bytes", "(string) -> bytes"], |args| match one(
@@ -31,7 +31,7 @@ pub(super) const ALL: &[Function] = &[
     )? {
         value @ Value::Bytes(_) => Ok(value.clone()),
         Value::String(text) => Ok(Value::Bytes(text.as_bytes().into())),
-        other => Err(impossible(other, &Type::Bytes)),
+        _ => Err(Failure::no_overload()),
     }),
     Function::new(
         "double",
@@ -84,7 +84,7 @@ pub(super) const ALL: &[Function] = &[
             value @ Value::String(text) => {
                 parse_duration(text).map(Value::Duration).ok_or_else(|| impossible(value, &Type::Duration))
             }
-            other => Err(impossible(other, &Type::Duration)),
+            _ => Err(Failure::no_overload()),
         }
     }),
     Function::new(
@@ -98,7 +98,7 @@ pub(super) const ALL: &[Function] = &[
                 let parsed = parse_timestamp(text).ok_or_else(|| impossible(value, &Type::Timestamp))?;
                 timestamp(Some(parsed))
             }
-            other => Err(impossible(other, &Type::Timestamp)),
+            _ => Err(Failure::no_overload()),
         },
     ),
     Function::new(
@@ -139,7 +139,7 @@ fn integer<'a>(value: &Value<'a>) -> Outcome<'a> {
         Value::Duration(nanos) => Ok(Value::Int(*nanos)),
         Value::Timestamp(timestamp) => Ok(Value::Int(timestamp.as_second())),
         Value::String(text) => text.parse().map(Value::Int).map_err(|_| impossible(value, &Type::Int)),
-        _ => Err(impossible(value, &Type::Int)),
+        _ => Err(Failure::no_overload()),
     }
 }
 
@@ -152,7 +152,7 @@ fn unsigned<'a>(value: &Value<'a>) -> Outcome<'a> {
         Value::Int(number) => checked(u64::try_from(*number).ok()),
         Value::Double(number) => checked(whole(number.trunc()).and_then(|number| u64::try_from(number).ok())),
         Value::String(text) => text.parse().map(Value::Uint).map_err(|_| impossible(value, &Type::Uint)),
-        _ => Err(impossible(value, &Type::Uint)),
+        _ => Err(Failure::no_overload()),
     }
 }
 
@@ -163,7 +163,7 @@ fn double<'a>(value: &Value<'a>) -> Outcome<'a> {
         Value::Int(number) => Ok(Value::Double(*number as f64)),
         Value::Uint(number) => Ok(Value::Double(*number as f64)),
         Value::String(text) => text.parse().map(Value::Double).map_err(|_| impossible(value, &Type::Double)),
-        _ => Err(impossible(value, &Type::Double)),
+        _ => Err(Failure::no_overload()),
     }
 }
 
@@ -186,9 +186,9 @@ pub(crate) fn text(value: &Value<'_>) -> Result<String, Failure> {
         Value::Opaque(opaque) => match &**opaque {
             Opaque::Ip(ip) => ip.to_string(),
             Opaque::Cidr(cidr) => cidr.to_string(),
-            _ => return Err(impossible(value, &Type::String)),
+            _ => return Err(Failure::no_overload()),
         },
-        _ => return Err(impossible(value, &Type::String)),
+        _ => return Err(Failure::no_overload()),
     })
 }
 

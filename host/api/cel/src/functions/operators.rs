@@ -238,19 +238,21 @@ fn is_same(kind: &ListKind, a: &Value<'_>, b: &Value<'_>) -> Result<bool, Failur
     Ok(true)
 }
 
-fn at<'a>(of: &Value<'a>, index: &Value<'a>) -> Result<Option<Value<'a>>, Failure> {
+/// Looks up an item or a field. As in cel-go, a scalar or `null` simply has none, so `null.?x` is not an error.
+pub(crate) fn at<'a>(of: &Value<'a>, index: &Value<'a>) -> Result<Option<Value<'a>>, Failure> {
     match of {
         Value::List(list) => {
+            let unsupported = |what: String| Failure::new(format!("unsupported index {what} in list"));
             let index = match index {
-                Value::Int(index) => Some(i128::from(*index)),
-                Value::Uint(index) => Some(i128::from(*index)),
-                Value::Double(index) => whole(*index),
-                _ => return Err(Failure::no_overload()),
+                Value::Int(index) => i128::from(*index),
+                Value::Uint(index) => i128::from(*index),
+                Value::Double(index) => whole(*index).ok_or_else(|| unsupported(format!("value {index}")))?,
+                other => return Err(unsupported(format!("type '{}'", other.type_name()))),
             };
-            index.and_then(|index| usize::try_from(index).ok()).and_then(|index| list.get(index)).transpose()
+            usize::try_from(index).ok().and_then(|index| list.get(index)).transpose()
         }
         Value::Map(map) => map.index(index).transpose(),
-        _ => Err(Failure::no_overload()),
+        _ => Ok(None),
     }
 }
 

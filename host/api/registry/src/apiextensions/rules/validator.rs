@@ -193,7 +193,7 @@ impl Validator {
                     run.errors.push(invalid(path, &*self.kind, &reason));
                     return Err(Stop);
                 }
-                Err(failure) if failure.to_string() == "no such overload" => Some(format!(
+                Err(failure) if failure.to_string().starts_with("no such overload") => Some(format!(
                     "'{failure}': call arguments did not match a supported operator, function or macro signature for rule: {}",
                     rule.name()
                 )),
