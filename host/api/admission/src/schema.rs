@@ -1,13 +1,15 @@
 //! Decoding, normalization and defaulting with the schemas of built-in types and CRDs.
 
 use orlop_apimachinery::extent::{Extent, MAX_PATH_BYTES, paths_too_long};
+use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::schema::protobuf::ProtobufError;
 use orlop_apimachinery::schema::{DecodeError, Decoded, SchemaSet, TypeId};
-use orlop_apimachinery::{Gvk, Reason, Status};
+use orlop_apimachinery::{Gvk, Object, Reason, Status};
 use orlop_registry::apiextensions::Custom;
 use orlop_registry::apiextensions::custom::structural;
 use orlop_registry::{Resource, schemas};
 use serde_json::Value;
+use std::borrow::Cow;
 use std::sync::Arc;
 
 /// The expected type of a request body.
@@ -43,6 +45,31 @@ pub fn has_protobuf(gvk: &Gvk) -> bool {
 /// Returns the type of a kind for which kube-apiserver has a Go type.
 pub fn go_type(gvk: &Gvk) -> Option<TypeId> {
     of_kind(gvk).filter(|id| schemas().has_protobuf(*id))
+}
+
+/// Returns an object as kube-apiserver encodes it, with the unset fields that Go writes as `null`, zero or `{}`.
+///
+/// # Errors
+/// 500 if the object has malformed metadata.
+pub(crate) fn with_unset_fields(value: Cow<'_, Value>) -> Result<Cow<'_, Value>, Status> {
+    let Some(id) = go_type_of(&value) else { return Ok(value) };
+    let object = Object::from_value(&value).map_err(|e| Status::internal(e.to_string()))?;
+    let encoded = schemas().encode_json(id, &object);
+    if encoded == object.bytes() {
+        return Ok(value);
+    }
+    serde_json::from_slice(&encoded).map(Cow::Owned).map_err(|e| Status::internal(e.to_string()))
+}
+
+/// Returns the Go type that an object names by its `apiVersion` and `kind`.
+pub(crate) fn go_type_of(object: &Value) -> Option<TypeId> {
+    let (group, version) = split_api_version(object.get("apiVersion")?.as_str()?);
+    let kind = object.get("kind")?.as_str()?;
+    go_type(&Gvk {
+        group: group.to_owned().into(),
+        version: version.to_owned().into(),
+        kind: kind.to_owned().into(),
+    })
 }
 
 /// Returns the schema that is used to merge objects of a resource.

@@ -97,7 +97,7 @@ impl Expressions {
             let (source, of_message) = (text(rule, &["expression"]), text(rule, &["messageExpression"]));
             let message_program = Some(of_message).filter(|source| !source.is_empty());
             Ok(Validation {
-                source: source.trim().to_owned(),
+                source: source.to_owned(),
                 program: compile(env, source, &[Type::Bool])?,
                 message: text(rule, &["message"]).trim().to_owned(),
                 // If the message expression does not compile, the static message is used.

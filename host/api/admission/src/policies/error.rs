@@ -33,7 +33,7 @@ pub(crate) struct BudgetExhausted;
 /// A binding whose parameters cannot be resolved.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum ParamsError {
-    #[error("paramKind kind `{0}` not known")]
+    #[error("failed to find resource referenced by paramKind: '{}/{}, Kind={}'", .0.group, .0.version, .0.kind)]
     UnknownKind(Gvk),
     #[error("cannot use namespaced paramRef in policy binding that matches cluster-scoped resources")]
     MissingNamespace,

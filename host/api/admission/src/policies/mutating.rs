@@ -3,7 +3,7 @@
 //! Source: `apiserver/pkg/admission/plugin/policy/mutating`.
 
 use super::compiled::{Expressions, Mutation, Policy};
-use super::error::{EvaluationError, MutationError};
+use super::error::{EvaluationError, MutationError, ParamsError};
 use super::evaluation::{Budget, POLICY_BUDGET};
 use super::subject::Variables;
 use super::{Evaluator, Match};
@@ -62,7 +62,15 @@ impl Evaluator {
                 let params = match params {
                     Ok(params) => params,
                     Err(why) => {
-                        let why = denial(&format!("failed to configure binding: {why}"));
+                        let why = match why {
+                            ParamsError::UnknownKind(_) => {
+                                format!(
+                                    "policy '{}' denied request: failed to configure policy: {why}",
+                                    policy.name
+                                )
+                            }
+                            _ => denial(&format!("failed to configure binding: {why}")),
+                        };
                         denials.extend((!policy.ignores_failure).then_some((why, Reason::Forbidden)));
                         continue;
                     }
@@ -137,14 +145,11 @@ impl Evaluator {
                 Ok(None) => return Ok(Ok(None)),
                 Err(why) => return Ok(Err(why)),
             };
-            let kind = if form.kind() == row.gvk() { Kind::from(&**row) } else { Kind::from(form.kind()) };
-            let patched = match patched(&kind, row, inputs.object(), &output, mutation.is_patch) {
-                Ok(patched) => patched,
+            let patched = match patched(&form.schema(), row, inputs.object(), &output, mutation.is_patch) {
+                Ok(Some(patched)) => patched,
+                Ok(None) => continue,
                 Err(why) => return Ok(Err(why)),
             };
-            if patched == *inputs.object() {
-                continue;
-            }
             drop(inputs);
             let mut object = now.object.take().unwrap_or_default();
             form.take(&self.converter, &mut object, patched).await?;
@@ -182,29 +187,33 @@ fn evaluate(
     output.to_json().map(Some).map_err(MutationError::NotJson)
 }
 
-/// Returns the object with a mutation's output applied.
+/// Returns the object with a mutation's output applied, or `None` if that changes nothing.
 fn patched(
     kind: &Kind,
     row: &Row,
     object: &Value,
     output: &Value,
     is_patch: bool,
-) -> Result<Value, MutationError> {
+) -> Result<Option<Value>, MutationError> {
+    // Expressions and JSON patches also see unset fields, which are not stored.
+    let mut before = object.clone();
+    schema::normalize(kind, &mut before).map_err(MutationError::InvalidResult)?;
+
     let mut patched = object.clone();
     if is_patch {
         match json_patch(&mut patched, output) {
             // A failed `test` operation means that there is nothing to change.
-            Err(PatchError::DoesNotApply(why)) if why.ends_with("test failed") => return Ok(patched),
+            Err(PatchError::DoesNotApply(why)) if why.ends_with("test failed") => return Ok(None),
             other => other.map_err(MutationError::Patch)?,
         }
     } else {
-        patched = merged(kind, row, object, output)?;
+        patched = merged(kind, row, &before, output)?;
     }
     if IDENTITY.iter().any(|path| patched.pointer(path) != object.pointer(path)) {
         return Err(MutationError::IdentityChanged);
     }
     schema::normalize(kind, &mut patched).map_err(MutationError::InvalidResult)?;
-    Ok(patched)
+    Ok((patched != before).then_some(patched))
 }
 
 /// Merges like server-side apply, but leaves `managedFields` unchanged.

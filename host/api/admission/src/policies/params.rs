@@ -5,12 +5,14 @@
 use super::Evaluator;
 use super::binding::ParamRef;
 use super::error::ParamsError;
+use crate::schema::with_unset_fields;
 use crate::target::Target;
 use orlop_apimachinery::Gvk;
 use orlop_cacher::cache::{Filter, Scope};
 use orlop_cacher::selectors::FieldFilter;
 use orlop_registry::{Row, built_in};
 use serde_json::Value;
+use std::borrow::Cow;
 
 impl Evaluator {
     fn row_of(&self, kind: &Gvk) -> Option<Row> {
@@ -28,9 +30,10 @@ impl Evaluator {
         kind: Option<&Gvk>,
         reference: Option<&ParamRef>,
     ) -> Result<Vec<Value>, ParamsError> {
-        let (Some(kind), Some(reference)) = (kind, reference) else { return Ok(vec![Value::Null]) };
-        let row = self.row_of(kind);
-        let row = row.ok_or_else(|| ParamsError::UnknownKind(kind.clone()))?;
+        let Some(kind) = kind else { return Ok(vec![Value::Null]) };
+        let row = self.row_of(kind).ok_or_else(|| ParamsError::UnknownKind(kind.clone()))?;
+        let Some(reference) = reference else { return Ok(vec![Value::Null]) };
+
         let namespace = match (row.namespaced, &*reference.namespace, target.namespace) {
             (true, "", "") => {
                 return Err(ParamsError::MissingNamespace);
@@ -66,6 +69,7 @@ impl Evaluator {
             return Err(ParamsError::NotFound);
         }
         let objects = self.converter.views(&row, &entries).await?;
-        Ok(objects.iter().map(|object| object.to_value()).collect())
+        let shown = objects.iter().map(|object| with_unset_fields(Cow::Owned(object.to_value())));
+        shown.map(|object| Ok(object?.into_owned())).collect()
     }
 }

@@ -2,7 +2,7 @@
 
 use super::Evaluator;
 use crate::context::RequestCx;
-use crate::form::Form;
+use crate::form::{Form, Objects};
 use crate::matching::is_namespace;
 use crate::target::Target;
 use futures::FutureExt;
@@ -66,12 +66,7 @@ impl Evaluator {
         row: &'a Row,
     ) -> Result<Variables<'a>, Status> {
         let form = Form::new(target, row);
-        let object = form.show(&self.converter, request.object.as_ref()).await?;
-        let before = request.old_object.as_ref().map(|old| old.to_value());
-        let old = match form.show(&self.converter, before.as_ref()).await? {
-            Some(Cow::Owned(old)) => Some(old),
-            Some(Cow::Borrowed(_)) | None => None,
-        };
+        let Objects { object, old } = form.show(&self.converter, request).await?;
         let is_namespace = is_namespace(target);
         let namespace = if is_namespace { &request.name } else { &request.namespace };
         let surrounding = if is_namespace || request.namespace.is_empty() {
@@ -91,7 +86,7 @@ impl Evaluator {
             authorizer: &*self.authorizer,
             user: &cx.user,
             object: object.unwrap_or(Cow::Owned(Value::Null)),
-            old: old.or(before).unwrap_or_default(),
+            old: old.unwrap_or_default(),
             namespace: surrounding,
             request: request_of(request, form, row, namespace),
             check,

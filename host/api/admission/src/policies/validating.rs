@@ -4,7 +4,7 @@
 
 use super::binding::{Action, Binding};
 use super::compiled::{Expressions, Policy, Validation};
-use super::error::EvaluationError;
+use super::error::{EvaluationError, ParamsError};
 use super::evaluation::{Budget, POLICY_BUDGET};
 use super::subject::Variables;
 use super::{Evaluator, Match};
@@ -16,7 +16,8 @@ use orlop_apimachinery::{Reason, Status};
 use orlop_cel::{Activation, Value as Cel};
 use orlop_client::admission::AdmissionRequest;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
+use std::collections::hash_map::Entry;
+use std::collections::{BTreeMap, HashMap};
 
 const MAX_MESSAGE: usize = 5 * 1024;
 const MAX_ANNOTATION: usize = 10 * 1024;
@@ -58,6 +59,8 @@ impl Evaluator {
         request: &AdmissionRequest,
     ) -> Result<(), Status> {
         let mut findings = Findings::default();
+        // Policies that match the same version of the resource share their variables.
+        let mut versions = HashMap::new();
         for one in matches {
             let policy = &one.bound.policy;
             let selectors = (&policy.matched.namespaces, &policy.matched.objects);
@@ -65,7 +68,10 @@ impl Evaluator {
             if !selected(&self.cache, selectors, target, request.operation, object, old).await? {
                 continue;
             }
-            let inputs = self.variables(cx, target, request, &one.row).await?;
+            let inputs = match versions.entry(&one.row.gvr) {
+                Entry::Occupied(known) => known.into_mut(),
+                Entry::Vacant(new) => new.insert(self.variables(cx, target, request, &one.row).await?),
+            };
             let mut notes: BTreeMap<&str, Vec<String>> = BTreeMap::new();
             for binding in &one.bound.bindings {
                 if !self.binds(binding, target, request).await? {
@@ -76,14 +82,19 @@ impl Evaluator {
                 let params = match params {
                     Ok(params) => params,
                     Err(_) if policy.ignores_failure => continue,
+                    Err(why @ ParamsError::UnknownKind(_)) => {
+                        let failure = Failure::new(0, format!("failed to configure policy: {why}"));
+                        findings.deny(target, policy, None, &failure);
+                        continue;
+                    }
                     Err(why) => {
                         let failure = Failure::new(0, format!("failed to configure binding: {why}"));
-                        findings.deny(target, policy, binding, &failure);
+                        findings.deny(target, policy, Some(binding), &failure);
                         continue;
                     }
                 };
                 for params in &params {
-                    for failure in evaluate_policy(policy, &inputs, params, &mut notes) {
+                    for failure in evaluate_policy(policy, inputs, params, &mut notes) {
                         findings.follow(cx, target, (policy, binding), &failure);
                     }
                 }
@@ -121,13 +132,14 @@ impl Evaluator {
 }
 
 impl Findings {
-    fn deny(&mut self, target: &Target<'_>, policy: &Policy, binding: &Binding, failure: &Failure) {
+    fn deny(&mut self, target: &Target<'_>, policy: &Policy, binding: Option<&Binding>, failure: &Failure) {
         if self.denied.is_some() {
             return;
         }
+        let binding = binding.map(|binding| format!(" with binding '{}'", binding.name)).unwrap_or_default();
         let why = format!(
-            "ValidatingAdmissionPolicy '{}' with binding '{}' denied request: {}",
-            policy.name, binding.name, failure.message
+            "ValidatingAdmissionPolicy '{}'{binding} denied request: {}",
+            policy.name, failure.message
         );
         let mut status = Status::forbidden(&target.row.gvr, target.name, &why);
         (status.reason, status.code) = match &*failure.reason {
@@ -152,7 +164,7 @@ impl Findings {
     ) {
         for action in &binding.actions {
             match action {
-                Action::Deny => self.deny(target, policy, binding, failure),
+                Action::Deny => self.deny(target, policy, Some(binding), failure),
                 Action::Warn => cx.warn(format!(
                     "Validation failed for ValidatingAdmissionPolicy '{}' with binding '{}': {}",
                     policy.name, binding.name, failure.message
@@ -251,7 +263,7 @@ fn message<'a>(
         }
     }
     Ok(match &*validation.message {
-        "" => format!("failed expression: {}", validation.source),
+        "" => format!("failed expression: {}", validation.source.trim()),
         message => message.to_owned(),
     })
 }

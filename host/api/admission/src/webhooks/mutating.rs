@@ -7,9 +7,9 @@ use super::hook::Hook;
 use super::matching::{Hooks, Match};
 use super::request::{Failure, WebhookCall};
 use crate::context::RequestCx;
-use crate::form::Form;
+use crate::form::{Form, Objects};
 use crate::reinvocation::{Normalize, Reinvocation};
-use crate::schema::{self, Kind};
+use crate::schema;
 use crate::target::Target;
 use orlop_apimachinery::patch::json_patch;
 use orlop_apimachinery::{Reason, Status};
@@ -99,11 +99,10 @@ impl Webhooks {
         one: &Match,
     ) -> Result<Option<Value>, Failure> {
         let form = Form::new(target, &one.row);
-        let old = request.old_object.as_ref().map(|old| old.to_value());
-        let old = form.show(&self.converter, old.as_ref()).await.map_err(Failure::Refused)?;
-        let shown = form.show(&self.converter, request.object.as_ref()).await.map_err(Failure::Refused)?;
+        let Objects { object: shown, old } =
+            form.show(&self.converter, request).await.map_err(Failure::Refused)?;
         let asked = WebhookCall { cx, target, request, is_mutating: true };
-        let answer = self.call_webhook(&asked, one, shown.as_deref(), old.as_deref()).await?;
+        let answer = self.call_webhook(&asked, one, shown.as_deref(), old.as_ref()).await?;
         if answer.patch.is_empty() {
             return Ok(None);
         }
@@ -123,10 +122,12 @@ impl Webhooks {
             let why = "attempted to change the object's kind, name, namespace, uid or resourceVersion";
             return Err(failed(format!("admission webhook {name:?} {why}")));
         }
-        let kind = if form.kind() == one.row.gvk() { Kind::from(&*one.row) } else { Kind::from(form.kind()) };
-        schema::normalize(&kind, &mut patched)
-            .map_err(|e| failed(format!("admission webhook {name:?} returned an invalid object: {e}")))?;
-        if patched == *shown {
+        let mut before = shown.into_owned();
+        for object in [&mut patched, &mut before] {
+            schema::normalize(&form.schema(), object)
+                .map_err(|e| failed(format!("admission webhook {name:?} returned an invalid object: {e}")))?;
+        }
+        if patched == before {
             return Ok(None);
         }
         let mut new = object.clone();

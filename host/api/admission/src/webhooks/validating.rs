@@ -40,19 +40,14 @@ impl Webhooks {
         if self.time_left(cx).is_zero() {
             return Err(out_of_time());
         }
-        let old = request.old_object.as_ref().map(|old| old.to_value());
         let asked = WebhookCall { cx, target, request, is_mutating: false };
         let answers = selected.iter().enumerate().map(|(index, one)| {
-            let (asked, old) = (&asked, old.as_ref());
+            let asked = &asked;
             async move {
                 let form = Form::new(target, &one.row);
                 let asked = async {
-                    let object = form
-                        .show(&self.converter, request.object.as_ref())
-                        .await
-                        .map_err(Failure::Refused)?;
-                    let old = form.show(&self.converter, old).await.map_err(Failure::Refused)?;
-                    self.call_webhook(asked, one, object.as_deref(), old.as_deref()).await
+                    let shown = form.show(&self.converter, request).await.map_err(Failure::Refused)?;
+                    self.call_webhook(asked, one, shown.object.as_deref(), shown.old.as_ref()).await
                 };
                 match asked.await {
                     Ok(_) => Ok(()),

@@ -30,8 +30,8 @@ pub(super) fn all(of: &Value, env: &Env, path: &Path, errors: &mut Vec<Cause>) {
     let mut known = BTreeSet::new();
     for (i, condition) in conditions.iter().enumerate() {
         let (path, name) = (path.index(i), text(condition, &["name"]));
-        let source = text(condition, &["expression"]);
-        if source.trim().is_empty() {
+        let source = text(condition, &["expression"]).trim();
+        if source.is_empty() {
             errors.push(required(&path.child("expression"), ""));
         } else if let Err(reason) = compile(env, source, &[Type::Bool]) {
             errors.push(invalid(&path.child("expression"), source, &reason.to_string()));

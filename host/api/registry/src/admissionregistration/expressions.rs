@@ -31,20 +31,20 @@ fn request() -> Decl {
         Decl::object("kubernetes.GroupVersionResource", fields)
     };
     let user = [
-        ("username", text()),
-        ("uid", text()),
-        ("groups", Decl::list(text())),
-        ("extra", Decl::map(Decl::list(text()))),
+        ("username", text().omitting_empty()),
+        ("uid", text().omitting_empty()),
+        ("groups", Decl::list(text()).omitting_empty()),
+        ("extra", Decl::map(Decl::list(text())).omitting_empty()),
     ];
     let fields = [
         ("kind", kind()),
         ("resource", resource()),
-        ("subResource", text()),
+        ("subResource", text().omitting_empty()),
         ("requestKind", kind()),
         ("requestResource", resource()),
-        ("requestSubResource", text()),
-        ("name", text()),
-        ("namespace", text()),
+        ("requestSubResource", text().omitting_empty()),
+        ("name", text().omitting_empty()),
+        ("namespace", text().omitting_empty()),
         ("operation", text()),
         ("userInfo", Decl::object("kubernetes.UserInfo", user)),
         ("dryRun", Decl::plain(Type::Bool)),
@@ -155,7 +155,8 @@ pub enum CompileError {
 }
 
 fn one_of(types: &[Type]) -> String {
-    let names: Vec<String> = types.iter().map(ToString::to_string).collect();
+    let name = |of: &Type| if *of == Type::Null { "null_type".to_owned() } else { of.to_string() };
+    let names: Vec<String> = types.iter().map(name).collect();
     match names.as_slice() {
         [one] => one.clone(),
         many => format!("one of [{}]", many.join(" ")),

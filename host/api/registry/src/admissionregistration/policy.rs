@@ -6,12 +6,11 @@ use super::expressions::{Given, env};
 use super::{conditions, match_resources};
 use crate::core::pod_spec::placement::label_selector;
 use crate::json::{items, object, set_default, text};
-use orlop_apimachinery::field::{Path, duplicate, forbidden, invalid, not_supported, required};
+use orlop_apimachinery::field::{Path, forbidden, invalid, not_supported, required};
 use orlop_apimachinery::names;
 use orlop_apimachinery::status::Cause;
 use orlop_cel::{Env, Type};
 use serde_json::{Map, Value};
-use std::collections::BTreeSet;
 
 const FAILURE_POLICIES: [&str; 2] = ["Fail", "Ignore"];
 const NOT_FOUND: [&str; 2] = ["Allow", "Deny"];
@@ -104,16 +103,13 @@ fn is_identifier(name: &str) -> bool {
 }
 
 fn variables(spec: &Value, path: &Path, checked: &mut Checked, errors: &mut Vec<Cause>) {
-    let mut known = BTreeSet::new();
     for (i, variable) in items(spec, &["variables"]).iter().enumerate() {
         let (path, name) = (path.index(i), text(variable, &["name"]));
         let here = path.child("name");
-        if name.is_empty() {
+        if name.trim().is_empty() {
             errors.push(required(&here, "name is not specified"));
         } else if !is_identifier(name) {
-            errors.push(invalid(&here, name, "name is not a valid CEL identifier"));
-        } else if !known.insert(name) {
-            errors.push(duplicate(&here, name));
+            errors.push(invalid(&here, name, "must be a valid CEL identifier"));
         }
         let source = text(variable, &["expression"]);
         let of = if source.trim().is_empty() {

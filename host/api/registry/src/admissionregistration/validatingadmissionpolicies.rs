@@ -6,7 +6,7 @@ use super::expressions::compile;
 use super::policy::{self, Checked};
 use crate::json::{items, text};
 use crate::{AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, name_cell};
-use orlop_apimachinery::field::{Path, duplicate, invalid, not_supported, required, too_long, too_many};
+use orlop_apimachinery::field::{Path, duplicate, invalid, not_supported, required, too_many};
 use orlop_apimachinery::names;
 use orlop_apimachinery::status::Cause;
 use orlop_cel::Type;
@@ -101,7 +101,6 @@ impl Strategy for ValidatingAdmissionPolicies {
 }
 
 fn validation(rule: &Value, path: &Path, checked: &Checked, errors: &mut Vec<Cause>) {
-    let has_lines = |text: &str| text.contains(['\n', '\r']);
     let (source, message) = (text(rule, &["expression"]), text(rule, &["message"]));
     if source.trim().is_empty() {
         errors.push(required(&path.child("expression"), "expression is not specified"));
@@ -110,11 +109,9 @@ fn validation(rule: &Value, path: &Path, checked: &Checked, errors: &mut Vec<Cau
     }
     let here = path.child("message");
     if !message.is_empty() && message.trim().is_empty() {
-        errors.push(invalid(&here, message, "message must be non-empty if specified"));
-    } else if has_lines(message.trim()) {
-        errors.push(invalid(&here, message, "message must not contain line breaks"));
-    } else if has_lines(source.trim()) && message.is_empty() {
-        errors.push(required(&here, "message must be specified if expression contains line breaks"));
+        errors.push(invalid(&here, message, "must be non-empty if specified"));
+    } else if message.trim().contains(['\n', '\r']) {
+        errors.push(invalid(&here, message, "must not contain line breaks"));
     }
     let (of_message, here) = (text(rule, &["messageExpression"]), path.child("messageExpression"));
     if !of_message.is_empty() {
@@ -131,19 +128,15 @@ fn validation(rule: &Value, path: &Path, checked: &Checked, errors: &mut Vec<Cau
 }
 
 fn audit_annotation(one: &Value, policy: &str, path: &Path, checked: &Checked, errors: &mut Vec<Cause>) {
-    let (key, here) = (text(one, &["key"]), path.child("key"));
-    if key.is_empty() {
-        errors.push(required(&here, "key is not specified"));
-    } else {
-        let wrong = names::qualified_name(&format!("{policy}/{key}"));
-        errors.extend(wrong.iter().map(|reason| invalid(&here, key, reason)));
-    }
+    let (key, here) = (format!("{policy}/{}", text(one, &["key"])), path.child("key"));
+    errors.extend(names::qualified_name(&key).iter().map(|reason| invalid(&here, &*key, reason)));
+
     let (source, here) = (text(one, &["valueExpression"]), path.child("valueExpression"));
     if source.trim().is_empty() {
         errors.push(required(&here, "valueExpression is not specified"));
     } else if source.trim().len() > MAX_VALUE {
-        errors.push(too_long(&here, MAX_VALUE));
-    } else if let Err(reason) = compile(&checked.env, source, &[Type::String, Type::Null]) {
+        errors.push(required(&here, &format!("must not exceed {MAX_VALUE} bytes in length")));
+    } else if let Err(reason) = compile(&checked.env, source.trim(), &[Type::String, Type::Null]) {
         errors.push(invalid(&here, source, &reason.to_string()));
     }
 }

@@ -266,3 +266,88 @@ fn crd_validation_rules_are_enforced() {
         f.patch(&path, "merge-patch+json", &change(json!({"size": 4}))).await.ok();
     });
 }
+
+const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles";
+
+/// Each expression is true in kube-apiserver 1.34.
+#[test]
+fn a_policy_sees_the_same_fields_as_in_kubernetes() {
+    run(async {
+        let f = start().await;
+        f.post(ROLES, &json!({"metadata": {"name": "parameter"}})).await.ok();
+        let validations = [
+            "object.rules == null && params.rules == null",
+            "oldObject == null ||\n oldObject.rules == null",
+            "oldObject.?metadata.resourceVersion == object.metadata.?resourceVersion",
+            "!has(object.metadata.generateName)",
+            "has(request.__namespace__) && !has(request.subResource)",
+            "request.?subResource.orValue('none') == 'none'",
+        ];
+        let spec = json!({"matchConstraints": rules("rbac.authorization.k8s.io", "roles"),
+            "paramKind": {"apiVersion": "rbac.authorization.k8s.io/v1", "kind": "Role"},
+            "validations": validations.map(|source| json!({"expression": source}))});
+        let binding = json!({"validationActions": ["Deny"],
+            "paramRef": {"name": "parameter", "parameterNotFoundAction": "Deny"}});
+        check(&f, "fields", spec, binding).await;
+
+        let role = format!("{ROLES}/r");
+        f.post(ROLES, &json!({"metadata": {"name": "r", "generateName": ""}})).await.ok();
+        f.patch(&role, "merge-patch+json", &json!({"metadata": {"labels": {"a": "b"}}})).await.ok();
+
+        let rule = json!({"rules": [{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]});
+        let refused = f.patch(&role, "merge-patch+json", &rule).await.refused(422);
+        assert!(refused.ends_with(validations[0]), "{refused}");
+    });
+}
+
+/// Kubernetes fails on such an expression, but policies written for Orlop 0.3.0 rely on it.
+#[test]
+fn an_empty_field_of_the_request_can_be_selected() {
+    run(async {
+        let f = start().await;
+        let spec = json!({"matchConstraints": rules("", "configmaps"),
+            "validations": [{"expression": "request.subResource != ''", "message": "no subresource"}]});
+        check(&f, "p", spec, json!({"validationActions": ["Deny"]})).await;
+        let refused = f.post(MAPS, &config_map("a", json!({}), "1")).await.refused(422);
+        assert!(refused.ends_with("no subresource"), "{refused}");
+    });
+}
+
+#[test]
+fn a_policy_with_an_unknown_kind_of_parameter_denies() {
+    run(async {
+        let f = start().await;
+        let spec = json!({"matchConstraints": rules("", "configmaps"), "validations": [{"expression": "true"}],
+            "paramKind": {"apiVersion": "example.com/v1", "kind": "Limit"}});
+        check(&f, "p", spec, json!({"validationActions": ["Deny"]})).await;
+        assert_eq!(
+            f.post(MAPS, &config_map("a", json!({}), "1")).await.refused(422),
+            "configmaps \"a\" is forbidden: ValidatingAdmissionPolicy 'p' denied request: failed to configure policy: \
+             failed to find resource referenced by paramKind: 'example.com/v1, Kind=Limit'"
+        );
+    });
+}
+
+#[test]
+fn the_unset_fields_that_a_mutation_sees_are_not_a_change() {
+    run(async {
+        let f = start().await;
+        let mut object = deployment("x");
+        object["spec"]["template"]["spec"]["volumes"] = json!([{"name": "v", "projected": {}}]);
+        let made = f.post(DEPLOYMENTS, &object).await.ok();
+
+        let source = "[JSONPatch{op: 'add', path: '/metadata/annotations', \
+            value: {'null': string(object.spec.template.spec.volumes[0].projected.sources == null)}}]";
+        let spec = json!({"matchConstraints": rules("apps", "deployments"), "reinvocationPolicy": "Never",
+            "mutations": [{"patchType": "JSONPatch", "jsonPatch": {"expression": source}}]});
+        put_and_wait(&f, "mutatingadmissionpolicies", "p", spec).await;
+        put_and_wait(&f, "mutatingadmissionpolicybindings", "p", json!({"policyName": "p"})).await;
+
+        let path = format!("{DEPLOYMENTS}/x");
+        let first = f.patch(&path, "merge-patch+json", &json!({})).await.ok();
+        assert_eq!(first["metadata"]["annotations"], json!({"null": "true"}));
+        assert_eq!(first["spec"], made["spec"]);
+        let second = f.patch(&path, "merge-patch+json", &json!({})).await.ok();
+        assert_eq!(second["metadata"]["resourceVersion"], first["metadata"]["resourceVersion"]);
+    });
+}

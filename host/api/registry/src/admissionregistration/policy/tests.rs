@@ -23,9 +23,10 @@ fn rules() -> Value {
 fn validating_policies_are_validated() {
     let policy = |spec: Value| json!({"metadata": {"name": "p.example.com"}, "spec": spec});
     let good = json!({"matchConstraints": rules(), "paramKind": {"apiVersion": "v1", "kind": "ConfigMap"},
-        "variables": [{"name": "n", "expression": "object.spec.replicas"}, {"name": "m", "expression": "variables.n > 1"}],
+        "variables": [{"name": "n", "expression": "object.spec.replicas"}, {"name": "m", "expression": "true"},
+            {"name": "m", "expression": "variables.n > 1"}],
         "matchConditions": [{"name": "c", "expression": "variables.m"}],
-        "validations": [{"expression": "variables.n <= int(params.data.most)", "messageExpression": "'at most ' + params.data.most"}],
+        "validations": [{"expression": "variables.n <=\n int(params.data.most)", "messageExpression": "'at most ' + params.data.most"}],
         "auditAnnotations": [{"key": "k", "valueExpression": "string(variables.n)"}]});
     check("validatingadmissionpolicies", policy(good), &[]);
     check(
@@ -43,9 +44,9 @@ fn validating_policies_are_validated() {
         "validatingadmissionpolicies",
         policy(bad),
         &[
-            "spec.variables[0].name: Invalid value: \"1\": name is not a valid CEL identifier",
+            "spec.variables[0].name: Invalid value: \"1\": must be a valid CEL identifier",
             "spec.validations[0].expression: Invalid value: \"1\": must evaluate to bool but got int",
-            "spec.validations[0].message: Invalid value: \"a\\nb\": message must not contain line breaks",
+            "spec.validations[0].message: Invalid value: \"a\\nb\": must not contain line breaks",
             "spec.validations[0].messageExpression: Invalid value: \"authorizer\": compilation failed: ERROR: <input>:1:1: undeclared reference to 'authorizer' (in container '')\n | authorizer\n | ^",
             "spec.validations[0].reason: Unsupported value: \"Gone\": supported values: \"Forbidden\", \"Invalid\", \"RequestEntityTooLarge\", \"Unauthorized\"",
         ],
