@@ -165,6 +165,12 @@ pub struct Options<'a> {
 pub fn build(project: &Project, options: Options<'_>) -> Result<(), BuildError> {
     check_manifest(project)?;
     check_requirements(project, &project.plan.requires)?;
+    for (path, name) in project.misnamed_files() {
+        eprintln!(
+            "warning: {} is not used as {name}; rename it, or list it under `ignore` in orlop-plugin.json",
+            path.display()
+        );
+    }
 
     let output = project.output();
     fs::create_dir_all(&output).map_err(inaccessible(&output))?;

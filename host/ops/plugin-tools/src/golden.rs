@@ -64,6 +64,7 @@ pub(crate) use rounds::DEFAULT_NOW;
 pub(crate) use scheduler::{Evaluation, SimulatedCluster};
 
 use crate::json_file;
+use crate::project::Format;
 use crate::resources::Resources;
 use crate::workbench::Workbench;
 use orlop_apimachinery::ErrorChain;
@@ -139,8 +140,8 @@ pub fn load_except(
     let mut paths = Vec::new();
     for entry in entries {
         let path = entry.map_err(failed)?.path();
-        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        if [".json", ".yaml", ".yml"].iter().any(|end| name.ends_with(end))
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+        if Format::of(&path).is_some()
             && !name.ends_with(".expected.json")
             && !fs::canonicalize(&path).is_ok_and(|path| excluded.contains(&path))
         {
@@ -157,7 +158,7 @@ pub fn load_except(
 impl Golden {
     fn read(path: PathBuf) -> Result<Self, GoldenError> {
         let text = fs::read(&path).map_err(|source| GoldenError::Io { path: path.clone(), source })?;
-        let input = if path.extension().is_some_and(|e| e == "json") {
+        let input = if Format::of(&path) == Some(Format::Json) {
             json_file::parse(&text).map_err(InputError::Json)
         } else {
             orlop_yaml::from_slice(&text).map_err(InputError::Yaml)

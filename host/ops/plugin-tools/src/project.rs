@@ -26,6 +26,29 @@ use std::path::{Path, PathBuf};
 /// The file that holds a project's CustomResourceDefinitions.
 pub const CRD_FILE: &str = "crd.yaml";
 
+/// The file that holds the configuration for `orlop dev`.
+pub const CONFIG_FILE: &str = "config.yaml";
+/// The file that holds the endpoints for `orlop dev`.
+pub const ENDPOINTS_FILE: &str = "endpoints.yaml";
+
+/// The syntax of a file with objects or test input.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Format {
+    Json,
+    Yaml,
+}
+
+impl Format {
+    /// Recognizes the extensions that kubectl reads, in any case.
+    pub(crate) fn of(path: &Path) -> Option<Self> {
+        match path.extension()?.to_ascii_lowercase().to_str()? {
+            "json" => Some(Self::Json),
+            "yaml" | "yml" => Some(Self::Yaml),
+            _ => None,
+        }
+    }
+}
+
 /// Why a directory cannot be loaded as a plugin project.
 #[derive(Debug, thiserror::Error)]
 pub enum ProjectError {
@@ -223,6 +246,25 @@ impl Project {
         Ok(Self { directory: directory.to_owned(), plan, manifest })
     }
 
+    /// Returns the files that are named almost like an optional file which the project lacks, each with that name.
+    pub(crate) fn misnamed_files(&self) -> Vec<(PathBuf, &'static str)> {
+        let intended = |path: &Path| match path.file_stem()?.to_ascii_lowercase().to_str()? {
+            "crd" | "crds" => Some(CRD_FILE),
+            // A Rego project reads Gatekeeper's Config from a file of any name.
+            "config" if !self.plan.rego => Some(CONFIG_FILE),
+            "endpoint" | "endpoints" => Some(ENDPOINTS_FILE),
+            _ => None,
+        };
+        let is_ignored = |path: &Path| self.plan.ignore.iter().any(|it| self.directory.join(it) == path);
+
+        let files = fs::read_dir(&self.directory).into_iter().flatten().flatten().map(|entry| entry.path());
+        files
+            .filter(|path| Format::of(path).is_some() && !is_ignored(path))
+            .filter_map(|path| intended(&path).map(|name| (path, name)))
+            .filter(|(_, name)| !self.directory.join(name).exists())
+            .collect()
+    }
+
     /// Returns the directory that `orlop plugin build` writes to.
     #[must_use]
     pub fn output(&self) -> PathBuf {
@@ -239,5 +281,24 @@ impl Project {
     #[must_use]
     pub fn tests(&self) -> PathBuf {
         self.directory.join("tests")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_optional_file_with_another_spelling_is_found() {
+        let directory = tempfile::tempdir().unwrap();
+        let plan = r#"{"name": "t", "language": "C", "artifact": "t.wasm", "manifest": "generated",
+            "ignore": ["config.json"]}"#;
+        for name in ["orlop-plugin.json", "CRDs.yml", "crd.py", "config.json", "endpoints.yaml"] {
+            fs::write(directory.path().join(name), plan).unwrap();
+        }
+
+        let project = Project::load(directory.path()).unwrap();
+
+        assert_eq!(project.misnamed_files(), [(directory.path().join("CRDs.yml"), CRD_FILE)]);
     }
 }

@@ -1,6 +1,6 @@
 //! Rego projects: Gatekeeper's ConstraintTemplates and Constraints, and the test suites of its tool gator.
 //!
-//! This module validates the YAML files, and converts them to the program of the interpreter in `plugins/rego`. Only
+//! This module validates their files, and converts them to the program of the interpreter in `plugins/rego`. Only
 //! that interpreter parses and evaluates Rego, in the sandbox.
 
 mod constraint;
@@ -16,7 +16,7 @@ mod template;
 use crate::project::Project;
 use crate::sections;
 use crate::workbench::Workbench;
-use files::Files;
+use files::{Files, Sources};
 use orlop_plugin::PluginError;
 use policies::Policies;
 use serde_json::json;
@@ -29,7 +29,7 @@ use std::path::PathBuf;
 pub enum RegoError {
     #[error("cannot read {}", .path.display())]
     Io { path: PathBuf, source: io::Error },
-    #[error("invalid YAML in {}", .path.display())]
+    #[error("invalid YAML or JSON in {}", .path.display())]
     Yaml { path: PathBuf, source: orlop_yaml::Error },
     #[error("{} is empty; restore it or delete it", .path.display())]
     EmptyFile { path: PathBuf },
@@ -68,7 +68,11 @@ pub(crate) fn assemble(project: &Project, workbench: &Workbench) -> Result<Vec<u
     }
 
     let excluded = [plan.ignore.as_slice(), &["tests".into()]].concat();
-    let documents = Files::scan(&project.directory, &excluded)?.into_policies();
+    let Sources { documents, warnings } = Files::scan(&project.directory, &excluded)?.into_sources()?;
+    for warning in warnings {
+        eprintln!("warning: {warning}");
+    }
+
     let Policies { program, warnings } = Policies::new(&documents)?;
     for warning in warnings {
         eprintln!("warning: {warning}");

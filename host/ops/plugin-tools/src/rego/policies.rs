@@ -73,7 +73,7 @@ impl Policies {
         for Template { kind, compiled, .. } in templates.values() {
             if compiled.constraints.is_empty() {
                 policies.warnings.push(format!(
-                    "{}: {kind} is not enforced, because no YAML file has a Constraint for it",
+                    "{}: {kind} is not enforced, because no file has a Constraint for it",
                     compiled.file
                 ));
             }

@@ -49,7 +49,7 @@ fn directory(objects: &[Value]) -> TempDir {
 }
 
 fn read(objects: &[Value]) -> Result<Policies, RegoError> {
-    Policies::new(&Files::scan(directory(objects).path(), &[])?.into_policies())
+    Policies::new(&Files::scan(directory(objects).path(), &[])?.into_sources()?.documents)
 }
 
 #[test]
@@ -135,6 +135,57 @@ fn an_unreadable_file_is_not_skipped() {
     let directory = directory(&[]);
     std::os::unix::fs::symlink("unmounted", directory.path().join("constraints")).unwrap();
     assert!(matches!(Files::scan(directory.path(), &[]), Err(RegoError::Io { .. })));
+}
+
+/// Returns the names of the objects, and the warnings, for a directory with these files.
+fn scan(files: &[(&str, String)]) -> Result<(Vec<String>, Vec<String>), RegoError> {
+    let directory = directory(&[]);
+    for (name, contents) in files {
+        fs::write(directory.path().join(name), contents).unwrap();
+    }
+    let Sources { documents, warnings } = Files::scan(directory.path(), &[])?.into_sources()?;
+    Ok((documents.iter().map(|document| document.name().to_owned()).collect(), warnings))
+}
+
+#[test]
+fn every_file_that_kubectl_applies_is_read() {
+    let [a, b] = ["a", "b"].map(|name| constraint(name, ""));
+    let list = json!({"kind": "List", "items": [a, {"kind": "CheckList", "items": [b]}]});
+
+    for (name, contents) in [
+        ("c.YAML", format!("{a}\n---\n{b}")),
+        ("c.json", format!("{a:#}\n{b:#}\n")),
+        ("c.Json", format!("\u{feff}{list:#}").replace("  ", "\t").replace('\n', "\r\n")),
+        ("c.yml", list.to_string()),
+    ] {
+        assert_eq!(scan(&[(name, contents)]).unwrap(), (vec!["a".into(), "b".into()], vec![]), "{name}");
+    }
+    for broken in [format!("{a}\n{{"), r#"{"kind": "Check", "kind": "Other"}"#.to_owned()] {
+        assert!(matches!(scan(&[("c.json", broken)]), Err(RegoError::Yaml { .. })));
+    }
+}
+
+#[test]
+fn a_skipped_file_is_named_if_it_may_be_a_policy() {
+    let policy = constraint("a", "").to_string();
+    for (name, contents) in
+        [(".c.yaml", &*policy), ("c.yaml.txt", &policy), ("c", &policy), ("c.json", r#"{"kind": "Check"}"#)]
+    {
+        let (objects, warnings) = scan(&[(name, contents.to_owned())]).unwrap();
+        assert!(
+            objects.is_empty() && warnings.len() == 1 && warnings[0].contains(name),
+            "{name}: {warnings:?}"
+        );
+    }
+
+    for (name, contents) in [
+        ("README.md", &*policy),
+        ("c.yaml~", &policy),
+        (".gitlab-ci.yml", "a: b"),
+        ("orlop-plugin.json", "{}"),
+    ] {
+        assert_eq!(scan(&[(name, contents.to_owned())]).unwrap(), (vec![], vec![]), "{name}");
+    }
 }
 
 #[test]
