@@ -67,7 +67,7 @@ pub fn read<T: DeserializeOwned + Serialize>(
             said("kind")
         )));
     }
-    without_nulls(&mut value);
+    orlop_yaml::remove_nulls(&mut value);
     let object: T = serde_json::from_value(value.clone()).map_err(|e| invalid(e.to_string()))?;
     let known = serde_json::to_value(&object).map_err(|e| invalid(e.to_string()))?;
     let mut unknown = Vec::new();
@@ -80,18 +80,6 @@ pub fn join_errors(errors: &[Cause]) -> String {
     let messages: Vec<String> =
         errors.iter().map(|fault| format!("{}: {}", fault.field, fault.message)).collect();
     messages.join(", ")
-}
-
-/// A null field is treated as absent.
-fn without_nulls(value: &mut Value) {
-    match value {
-        Value::Object(fields) => {
-            fields.retain(|_, value| !value.is_null());
-            fields.values_mut().for_each(without_nulls);
-        }
-        Value::Array(items) => items.iter_mut().for_each(without_nulls),
-        _ => {}
-    }
 }
 
 fn find_unknown(given: &Value, known: &Value, path: &str, found: &mut Vec<String>) {

@@ -343,3 +343,19 @@ fn yaml_is_laid_out_as_kubectl_does() {
 }
 
 mod grammar;
+
+#[test]
+fn an_empty_section_has_no_entries_but_an_empty_scalar_is_an_error() {
+    #[derive(Debug, Default, PartialEq, serde::Deserialize)]
+    #[serde(default, deny_unknown_fields)]
+    struct Section {
+        list: Vec<String>,
+        map: std::collections::BTreeMap<String, Section>,
+        flag: bool,
+    }
+
+    assert_eq!(from_str("list:\n  # - a\nmap:\n"), Ok(Section::default()));
+    assert_eq!(from_str::<Section>("map:\n  a:\n").unwrap().map["a"], Section::default());
+    assert!(from_str::<Section>("flag:\n").is_err());
+    assert!(from_str::<Section>("lits:\n").is_err());
+}

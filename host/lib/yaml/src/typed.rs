@@ -1,6 +1,7 @@
 //! Deserializes documents into Rust types, for configuration files.
 //!
 //! String fields take the text as written, so `user: 1000` and `group: on` need no quotes. A duplicate key is an error.
+//! A list or map whose entries are all commented out is null in YAML, and is read as empty.
 
 use crate::Error;
 use crate::scalar::Scalar;
@@ -166,8 +167,33 @@ impl<'de> de::Deserializer<'de> for Place<'_> {
         value.map_err(|error| self.locate(error))
     }
 
+    fn deserialize_seq<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if !self.is_null()? {
+            return self.deserialize_any(visitor);
+        }
+        let items = de::value::SeqDeserializer::new(std::iter::empty::<Self>());
+        visitor.visit_seq(items).map_err(|error| self.locate(error))
+    }
+
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if !self.is_null()? {
+            return self.deserialize_any(visitor);
+        }
+        let entries = de::value::MapDeserializer::new(std::iter::empty::<(String, Self)>());
+        visitor.visit_map(entries).map_err(|error| self.locate(error))
+    }
+
+    fn deserialize_struct<V: Visitor<'de>>(
+        self,
+        _: &'static str,
+        _: &'static [&'static str],
+        visitor: V,
+    ) -> Result<V::Value, Error> {
+        self.deserialize_map(visitor)
+    }
+
     forward_to_deserialize_any! {
-        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes byte_buf unit unit_struct seq tuple
-        tuple_struct map struct identifier ignored_any
+        bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f32 f64 char bytes byte_buf unit unit_struct tuple
+        tuple_struct identifier ignored_any
     }
 }

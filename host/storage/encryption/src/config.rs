@@ -71,13 +71,16 @@ pub enum RuleError {
 struct File {
     api_version: String,
     kind: String,
+    #[serde(deserialize_with = "required")]
     resources: Vec<Resources>,
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Resources {
+    #[serde(deserialize_with = "required")]
     resources: Vec<String>,
+    #[serde(deserialize_with = "required")]
     providers: Vec<Provider>,
 }
 
@@ -91,6 +94,7 @@ struct Provider {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Secrets {
+    #[serde(deserialize_with = "required")]
     keys: Vec<Secret>,
 }
 
@@ -99,6 +103,11 @@ struct Secrets {
 struct Secret {
     name: String,
     secret: String,
+}
+
+/// An empty section is a missing one, so that commenting out its entries does not turn encryption off.
+fn required<'de, D: serde::Deserializer<'de>, T: Deserialize<'de>>(section: D) -> Result<Vec<T>, D::Error> {
+    Option::deserialize(section)?.ok_or_else(|| serde::de::Error::custom("a required list has no entries"))
 }
 
 /// Returns the store key prefixes of a resource such as `secrets`, `deployments.apps`, `*.apps`, `*.` or `*.*`.

@@ -137,3 +137,9 @@ proptest::proptest! {
         let _ = parse(&resources, &format!("{}{noise}{}", &OLD[..cut], &OLD[cut..]));
     }
 }
+
+#[test]
+fn an_empty_section_does_not_turn_encryption_off() {
+    let file = "apiVersion: apiserver.config.k8s.io/v1\nkind: EncryptionConfiguration\nresources:\n";
+    assert!(matches!(Keys::parse(file.as_bytes()), Err(ConfigError::Syntax { .. })));
+}

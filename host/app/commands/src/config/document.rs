@@ -79,7 +79,7 @@ impl<'de> Visitor<'de> for Document<'_> {
         while let Some((arg, appends)) =
             map.next_key_seed(Key { root: self.root, roles: self.roles, seen: &mut seen })?
         {
-            let words = map.next_value_seed(Setting(arg))?;
+            let Some(words) = map.next_value_seed(Setting(arg))? else { continue };
             let all = self.settings.entry(arg.get_long().unwrap_or_default().to_owned()).or_default();
             if !appends {
                 all.clear();
@@ -155,41 +155,42 @@ impl<'a> Visitor<'_> for Key<'a, '_> {
     }
 }
 
-/// Reads the value of a key, as the words of a command line.
+/// Reads the value of a key, as the words of a command line. A list without entries is `None`, like an absent key.
 struct Setting<'a>(&'a Arg);
 
 impl<'de> DeserializeSeed<'de> for Setting<'_> {
-    type Value = Vec<String>;
+    type Value = Option<Vec<String>>;
 
-    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Vec<String>, D::Error> {
+    fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<Self::Value, D::Error> {
         match self.0.get_action() {
             ArgAction::Append => deserializer.deserialize_any(self),
             ArgAction::SetTrue => {
                 let flag = format!("--{}", self.0.get_long().unwrap_or_default());
-                Ok(Vec::from_iter(bool::deserialize(deserializer)?.then_some(flag)))
+                Ok(Some(Vec::from_iter(bool::deserialize(deserializer)?.then_some(flag))))
             }
-            _ => Ok(vec![Scalar(self.0).deserialize(deserializer)?]),
+            _ => Ok(Some(vec![Scalar(self.0).deserialize(deserializer)?])),
         }
     }
 }
 
 impl<'de> Visitor<'de> for Setting<'_> {
-    type Value = Vec<String>;
+    type Value = Option<Vec<String>>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a string, or a list of strings")
     }
 
-    fn visit_unit<E: de::Error>(self) -> Result<Vec<String>, E> {
-        Err(E::custom("there is no value; remove the key, or write [] for an empty list"))
+    fn visit_unit<E: de::Error>(self) -> Result<Self::Value, E> {
+        Ok(None)
     }
 
-    fn visit_str<E: de::Error>(self, text: &str) -> Result<Vec<String>, E> {
-        Ok(vec![Scalar(self.0).visit_str(text)?])
+    fn visit_str<E: de::Error>(self, text: &str) -> Result<Self::Value, E> {
+        Ok(Some(vec![Scalar(self.0).visit_str(text)?]))
     }
 
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Vec<String>, A::Error> {
-        std::iter::from_fn(|| items.next_element_seed(Scalar(self.0)).transpose()).collect()
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self::Value, A::Error> {
+        let words = std::iter::from_fn(|| items.next_element_seed(Scalar(self.0)).transpose());
+        words.collect::<Result<_, _>>().map(Some)
     }
 }
 

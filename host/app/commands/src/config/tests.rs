@@ -46,11 +46,12 @@ fn drop_ins_replace_or_append_and_flags_win() {
         ("20-b.yml", "tls-san+: [c.example]\nmax-events: 7"),
         ("10-a.yaml", "tls-san+:\n- B.example\nmax-events: 6\ndisable: proxy,dashboard"),
         ("30-empty.yaml", "# Nothing"),
+        ("31-empty-list.yaml", "tls-san:\n  # - d.example"),
         ("40-old.yaml.bak", "not: read"),
         (".50-hidden.yaml", "not: read"),
     ];
     let (_directory, config) = files(main, &drop_ins);
-    assert_eq!(parse(&config).unwrap().files.len(), 4);
+    assert_eq!(parse(&config).unwrap().files.len(), 5);
     let args = server(&config, "");
     assert_eq!((args.node.node_name.as_deref(), args.max_events, args.dedicated), (Some("007"), 7, true));
     assert_eq!(args.tls_san, ["a.example", "b.example", "c.example"]);
@@ -100,7 +101,6 @@ fn a_mistake_is_reported_with_its_position_and_a_remedy() {
         ("dry-run: true", "unknown key `dry-run`"),
         ("dedicated: maybe", ":1:12: dedicated: invalid type"),
         ("log: a\nnode-name: null", ":2:12: node-name: a value cannot be null"),
-        ("log: a\ntls-san:", ":2:9: tls-san: there is no value"),
         ("log: info\n\tnode-name: a", ":2:1: "),
         ("log: a\n---\nlog: b", "more than one document"),
         ("token:secret", ":1:1: expected lines of the form `key: value`, with a space"),
