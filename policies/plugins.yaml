@@ -13,8 +13,8 @@ precedence: object
 userPlugins: true
 
 admission:
-  # The order of admission plugins, by the name in their manifest. The built-in plugins below are enabled even if
-  # you omit them. DenyServiceExternalIPs is also built in, and is enabled only if it is listed.
+  # The order of admission plugins, by the name of their object or manifest. The built-in plugins below are enabled
+  # even if you omit them. DenyServiceExternalIPs is also built in, and is enabled only if it is listed.
   order:
     - NamespaceLifecycle
     - LimitRanger

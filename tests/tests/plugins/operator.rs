@@ -116,6 +116,80 @@ fn the_policy_object_applies_if_the_file_allows_it() -> Result<()> {
     c.plugin("apply door.wasm", 1, "built-in plugins only").map(drop)
 }
 
+fn rejects_host_pods(c: &Cluster) -> Result<bool> {
+    let overrides = r#"--overrides={"spec": {"hostNetwork": true}}"#;
+    let output = c.try_kubectl(&["run", "p", "--image=none", "--dry-run=server", overrides])?;
+    Ok(output.stderr.contains("violates PodSecurity"))
+}
+
+#[test]
+fn the_last_valid_plugin_policy_stays_in_effect() -> Result<()> {
+    const PUBLIC_KEY: &str = "11qYAYKxCrfVS/7TyWQHOg7hcvPapiMlrwIaaPcHURo=";
+    let mut c = Cluster::dev(&["--nodes=1"])?;
+    let path = c.dir().join("policies/plugins.yaml");
+    let trust = |key: &str| {
+        let head = "apiVersion: orlop.dev/v1\nkind: PluginPolicy\nprecedence: object\nplugins:\n";
+        fs::write(&path, format!("{head}signatures: {{keys: [{{name: {key}, publicKey: {PUBLIC_KEY}}}]}}\n"))
+    };
+    let spec = |key: &str| {
+        json!({
+            "plugins": {"pod-security": {"config": {"defaults": {"enforce": "baseline"}}}},
+            "signatures": {"rules": [{"plugins": ["team-*"], "requireSignature": true, "keys": [key]}]},
+        })
+    };
+
+    // The object waits for its key.
+    set(&c, "PluginPolicy", "default", &spec("old"), "Refused")?;
+    trust("old")?;
+    c.wait_for(&["pluginpolicy", "default"], REASON, "InForce")?;
+    ensure!(rejects_host_pods(&c)?);
+
+    // The file waits for the object, even if it was edited while the cluster was stopped.
+    c.stop()?;
+    trust("new")?;
+    c.restart()?;
+    ensure!(rejects_host_pods(&c)?);
+    doctor::reports(|args| c.try_orlop(args), "policy-not-in-force", "does not fit the PluginPolicy")?;
+    c.kubectl(&[
+        "patch",
+        "pluginpolicy",
+        "default",
+        "--type=merge",
+        "-p",
+        &json!({"spec": spec("new")}).to_string(),
+    ])?;
+    c.wait_for(&["pluginpolicy", "default"], "{.status.accepted.signatures.rules[0].keys[0]}", "new")?;
+
+    c.stop()?;
+    fs::write(&path, "typo: [\n")?;
+    c.restart()?;
+    ensure!(rejects_host_pods(&c)?);
+    doctor::reports(|args| c.try_orlop(args), "policy-not-in-force", "plugins.yaml cannot be read")
+}
+
+#[test]
+fn a_plugin_has_two_names_and_others_are_reported() -> Result<()> {
+    let c = Cluster::dev(&["--nodes=1"])?;
+    fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::DENY))?;
+    set(&c, "PluginPolicy", "default", &json!({"admission": {"disabled": ["gate"]}}), "PartlyInForce")?;
+    event(&c, "PartlyInForce", "gate matches no plugin")?;
+
+    c.plugin("apply door.wasm --name gate", 0, "gate")?;
+    c.wait_for(&["pluginpolicy", "default"], REASON, "InForce")?;
+    ensure!(enters(&c, "default", "run=a")?);
+    c.plugin("history Door", 0, "REVISION")?;
+
+    // It would get the settings of the first plugin.
+    fs::write(c.dir().join("namesake.wasm"), admission::plugin("gate", admission::ALLOW))?;
+    c.plugin("apply namesake.wasm --name other", 1, "is taken")?;
+
+    let spec = json!({"plugins": {"multiPoint": {"disabled": [{"name": "node-ports"}]}}});
+    set(&c, "SchedulerProfile", "wide", &spec, "InForce")?;
+    c.wait_for(&["plugin", "node-name"], "{.status.profiles[*]}", "default-scheduler wide")?;
+    c.wait_for(&["plugin", "node-ports"], "{.status.profiles[*]}", "default-scheduler")?;
+    c.plugin("enable NodePorts --profile wide", 0, "enabled in wide").map(drop)
+}
+
 pub(super) fn a_continuous_audit_reports_without_denying_and_ends_with_its_plugin(c: &Cluster) -> Result<()> {
     fs::write(c.dir().join("door.wasm"), admission::plugin("Door", admission::DENY))?;
     c.plugin("apply --audit-only door.wasm", 0, "is active")?;

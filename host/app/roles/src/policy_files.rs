@@ -14,6 +14,8 @@ use std::time::{Duration, Instant};
 static NODES: Gvr = Gvr::new("", "v1", "nodes");
 /// A Node that has registered again gets its annotation back after this time.
 const REPUBLISH_INTERVAL: Duration = Duration::from_secs(60);
+/// How often a problem that persists is logged again.
+const REMINDER_INTERVAL: Duration = Duration::from_secs(60);
 const MAX_PROBLEM_LENGTH: usize = 1000;
 
 #[derive(Clone, Default)]
@@ -54,43 +56,30 @@ impl PolicyFiles {
         (!lines.is_empty()).then(|| lines.join("\n"))
     }
 
-    /// Logs the problems whenever they change, for a process without a Node.
+    /// Logs the problems, for a process without a Node.
     pub(super) async fn log_problems(self) {
-        let mut problems = None;
+        let mut log = ProblemLog::default();
         loop {
             orlop_polling::tick(POLL_INTERVAL).await;
-            self.log_changes(&mut problems);
+            log.update(self.problems());
         }
-    }
-
-    /// Updates `known`, and returns whether it has changed.
-    fn log_changes(&self, known: &mut Option<String>) -> bool {
-        let current = self.problems();
-        if current == *known {
-            return false;
-        }
-
-        for problem in current.iter().flat_map(|all| all.lines()) {
-            tracing::warn!(problem, "a policy file needs attention");
-        }
-        *known = current;
-        true
     }
 
     async fn report(self, client: Arc<dyn ApiClient>, node: String) {
-        let mut problems = None;
+        let mut log = ProblemLog::default();
         // The first write removes what an earlier process has published.
         let mut due = Some(Instant::now());
 
         loop {
             orlop_polling::tick(POLL_INTERVAL).await;
-            if self.log_changes(&mut problems) {
+            if log.update(self.problems()) {
                 due = Some(Instant::now());
             }
             if due.is_none_or(|due| due > Instant::now()) {
                 continue;
             }
 
+            let problems = &log.problems;
             let patch = json!({"metadata": {"annotations": {POLICY_FILE_PROBLEMS: problems}}}).to_string();
             let at = ResourceRef::new(&NODES, "", &node);
             match client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await {
@@ -101,5 +90,28 @@ impl PolicyFiles {
                 }
             }
         }
+    }
+}
+
+/// Logs the problems when they change, and again while they persist.
+#[derive(Default)]
+pub(super) struct ProblemLog {
+    problems: Option<String>,
+    logged: Option<Instant>,
+}
+
+impl ProblemLog {
+    /// Returns whether the problems have changed.
+    pub(super) fn update(&mut self, problems: Option<String>) -> bool {
+        let has_changed = problems != self.problems;
+        self.problems = problems;
+
+        if has_changed || self.logged.is_none_or(|logged| logged.elapsed() >= REMINDER_INTERVAL) {
+            self.logged = Some(Instant::now());
+            for problem in self.problems.iter().flat_map(|all| all.lines()) {
+                tracing::warn!(problem, "a policy file needs attention");
+            }
+        }
+        has_changed
     }
 }

@@ -3,6 +3,7 @@
 use super::settings::ClusterSettings;
 use crate::directories::Layout;
 use crate::flags::{NodeArgs, ServerArgs};
+use crate::policy_files::PolicyFiles;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_apiserver::{ApiServer, Config};
 use orlop_backup::Plan;
@@ -112,28 +113,37 @@ pub(super) fn ranges(
     Ok(())
 }
 
-/// Returns a file in `--policies` that keeps no copy, so that loading it writes nothing.
-fn policy_file(args: &ServerArgs, name: &str) -> PolicyFile {
-    args.policies.as_ref().map(|directory| PolicyFile::new(directory.join(name))).unwrap_or_default()
+/// Returns the policy files that must be valid, as handles that write nothing. A real start can fall back to the last valid
+/// version of a file.
+pub(super) fn policy_files(args: &ServerArgs, layout: &Layout) -> PolicyFiles {
+    let files = PolicyFiles::new(args.policies.as_deref(), layout);
+    let required = |file: &PolicyFile| match file.last_valid() {
+        Ok(Some(_)) if !args.node.dry_run => PolicyFile::default(),
+        _ => file.without_copy(),
+    };
+    PolicyFiles {
+        authorization: required(&files.authorization),
+        plugins: required(&files.plugins),
+        scheduler: PolicyFile::default(),
+    }
 }
 
-pub(super) fn plugin_policy(args: &ServerArgs) -> Result<()> {
-    let file = policy_file(args, "plugins.yaml");
+pub(super) fn plugin_policy(args: &ServerArgs, file: &PolicyFile) -> Result<()> {
     PluginSystem::validate_policy(file.clone()).context("cannot use plugins.yaml")?;
 
-    // A real start falls back to the previous version of the file.
+    // A real start tries the plugins later, together with the PluginPolicy object.
     if args.node.dry_run {
         let precompiled = crate::embedded::get().precompiled;
-        PluginSystem::try_policy(&file, crate::embedded::plugins()?, precompiled)
+        PluginSystem::try_policy(file, crate::embedded::plugins()?, precompiled)
             .context("cannot use plugins.yaml")?;
     }
     Ok(())
 }
 
 /// Returns the API server's settings for authentication, authorization and audit logging, whose files are valid.
-pub(super) fn api_server(args: &ServerArgs) -> Result<Config> {
+pub(super) fn api_server(args: &ServerArgs, policy_file: PolicyFile) -> Result<Config> {
     let config = Config {
-        policy_file: policy_file(args, "authorization.yaml"),
+        policy_file,
         request_header: args.request_header.read()?,
         audit: args.audit.read()?,
         token_file: args.authentication.token_auth_file.clone(),

@@ -6,10 +6,11 @@ use orlop_client::{
     ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, Occurrence, ResourceRef,
     WriteOptions,
 };
+use orlop_scheduler::config::Remark;
 use serde_json::{Value, json};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -23,9 +24,41 @@ pub(crate) enum Acceptance {
     InForce,
     /// The spec is applied, except for the settings that the message lists.
     PartlyInForce(String),
+    /// The same for a SchedulerProfile, whose status also lists these settings in `plugins`.
+    ProfilePartlyInForce(Vec<Remark>),
     /// A file takes precedence over the spec.
     Overridden(String),
     Refused(String),
+}
+
+impl Acceptance {
+    /// Adds to the outcome for the PluginPolicy what is not as that suggests.
+    pub(crate) fn with_remarks(self, remarks: impl IntoIterator<Item = String>) -> Self {
+        remarks.into_iter().fold(self, |acceptance, remark| match acceptance {
+            Self::InForce => Self::PartlyInForce(remark),
+            Self::PartlyInForce(cause) => Self::PartlyInForce(format!("{cause}; {remark}")),
+            Self::ProfilePartlyInForce(_) => acceptance,
+            Self::Overridden(cause) => Self::Overridden(format!("{cause}; {remark}")),
+            Self::Refused(cause) => Self::Refused(format!("{cause}; {remark}")),
+        })
+    }
+}
+
+/// Returns a condition about an object's current spec, which replaces `old`.
+pub(crate) fn condition(
+    object: &Object,
+    old: &Value,
+    kind: &str,
+    status: &str,
+    reason: &str,
+    message: &str,
+) -> Value {
+    let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
+    let since = old["lastTransitionTime"].as_str().filter(|_| old["status"] == status).unwrap_or(&now);
+    json!({
+        "type": kind, "status": status, "reason": reason, "message": message,
+        "lastTransitionTime": since, "observedGeneration": object.meta().generation,
+    })
 }
 
 /// Returns an object's current spec and its last accepted one.
@@ -42,7 +75,8 @@ pub(crate) struct Watched {
     kind: &'static str,
     client: Arc<dyn ApiClient>,
     events: EventRecorder,
-    changed: Arc<Notify>,
+    /// The revision of the cache when [`Self::next`] last returned.
+    revision: AtomicU64,
     cancel: CancellationToken,
 }
 
@@ -55,59 +89,88 @@ impl Watched {
         tasks: &TaskTracker,
         cancel: CancellationToken,
     ) -> Option<Self> {
-        let (gvr, changed) = (Gvr::new("orlop.dev", "v1", resource), Arc::new(Notify::new()));
-        let wake = changed.clone();
+        let gvr = Gvr::new("orlop.dev", "v1", resource);
         let informer = Informer::new(client.clone(), gvr.clone(), ListOptions::default());
-        let (cache, following) =
-            informer.with_handler(Box::new(move |_| wake.notify_one())).start(cancel.clone());
+        let (cache, following) = informer.start(cancel.clone());
         tasks.spawn(following);
         let source = EventSource { component: COMPONENT.to_owned(), host: String::new() };
         let (events, writing) = EventRecorder::new(client.clone(), source);
         tasks.spawn(cancel.clone().run_until_cancelled_owned(writing));
-        cache.synced().await.then_some(Self { cache, gvr, kind, client, events, changed, cancel })
+        let revision = AtomicU64::new(0);
+        cache.synced().await.then_some(Self { cache, gvr, kind, client, events, revision, cancel })
     }
 
     /// Waits for a change or the next poll. Returns `false` at shutdown.
     pub(crate) async fn next(&self) -> bool {
-        self.cancel
-            .run_until_cancelled(tokio::time::timeout_at(
-                orlop_polling::tick(POLL_INTERVAL).deadline(),
-                self.changed.notified(),
-            ))
-            .await
-            .is_some()
+        let moved = self.cache.moved_from(self.revision());
+        let moved = tokio::time::timeout_at(orlop_polling::tick(POLL_INTERVAL).deadline(), moved);
+        let is_running = matches!(self.cancel.run_until_cancelled(moved).await, Some(Ok(true) | Err(_)));
+
+        self.revision.store(self.cache.resource_version(), Ordering::Relaxed);
+        is_running
+    }
+
+    /// A revision of the store that the cache had reached when [`Self::next`] last returned.
+    pub(crate) fn revision(&self) -> u64 {
+        self.revision.load(Ordering::Relaxed)
     }
 
     /// Writes a status and an Event, unless the object already has that status.
     pub(crate) async fn tell(&self, object: &Object, acceptance: &Acceptance) {
+        self.tell_with(object, acceptance, Vec::new()).await;
+    }
+
+    /// Like [`Self::tell`], with further conditions.
+    pub(crate) async fn tell_with(
+        &self,
+        object: &Object,
+        acceptance: &Acceptance,
+        mut conditions: Vec<Value>,
+    ) {
         let (spec, before) = specs(object);
         let (status, reason, message, accepted) = match acceptance {
             Acceptance::InForce => ("True", "InForce", "in force".to_owned(), Some(spec)),
             Acceptance::PartlyInForce(cause) => ("True", "PartlyInForce", cause.clone(), Some(spec)),
+            Acceptance::ProfilePartlyInForce(remarks) => {
+                let messages: Vec<_> = remarks.iter().map(|remark| remark.message.as_str()).collect();
+                ("True", "PartlyInForce", messages.join("; "), Some(spec))
+            }
             Acceptance::Overridden(cause) => ("False", "Overridden", cause.clone(), before),
             Acceptance::Refused(cause) => {
                 ("False", "Refused", format!("{cause}; the previous configuration remains in effect"), before)
             }
         };
-        let (mut value, generation) = (object.to_value(), object.meta().generation);
-        let old = &value["status"]["conditions"][0];
-        if old["observedGeneration"] == generation && old["message"] == message {
+
+        let old = object.value_at("status")["conditions"].clone();
+        conditions.insert(0, condition(object, &old[0], "Accepted", status, reason, &message));
+        if old.as_array() == Some(&conditions) {
             return;
         }
-        let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-        let since = old["lastTransitionTime"].as_str().filter(|_| old["status"] == status).unwrap_or(&now);
-        let condition = json!({
-            "type": "Accepted", "status": status, "reason": reason, "message": message,
-            "lastTransitionTime": since, "observedGeneration": generation,
-        });
-        value["status"] =
-            json!({ "observedGeneration": generation, "conditions": [condition], "accepted": accepted });
+
+        let generation = object.meta().generation;
+        let mut status =
+            json!({ "observedGeneration": generation, "conditions": conditions, "accepted": accepted });
+        if let Acceptance::ProfilePartlyInForce(remarks) = acceptance {
+            status["plugins"] = json!(remarks);
+        }
+        if self.write_status(object, status).await {
+            self.announce(object.name(), reason, message);
+        }
+    }
+
+    /// Returns whether the status was written.
+    pub(crate) async fn write_status(&self, object: &Object, status: Value) -> bool {
+        let mut value = object.to_value();
+        value["status"] = status;
+
         let at = ResourceRef::new(&self.gvr, "", object.name()).subresource("status");
         let options = WriteOptions { field_manager: COMPONENT.to_owned(), ..WriteOptions::default() };
-        match self.client.update(at, value.to_string().into(), &options).await {
-            Ok(_) => self.announce(object.name(), reason, message),
-            Err(error) => tracing::debug!(%error, kind = self.kind, "failed to write a status; will retry"),
-        }
+        let written = self.client.update(at, value.to_string().into(), &options).await;
+        written
+            .inspect_err(
+                |error| tracing::debug!(%error, kind = self.kind, "failed to write a status; will retry"),
+            )
+            .is_ok()
     }
 
     /// Records an Event about the object with this name, which need not exist.

@@ -4,10 +4,14 @@
 //! No request passes admission before its plugins are loaded, and the scheduler and controllers start as soon as theirs
 //! are.
 
+mod evaluation;
+mod last_valid;
 mod preflight;
 mod profiles;
 mod scheduling;
+mod selection;
 mod sources;
+mod verdict;
 
 use crate::acceptance::Watched;
 use crate::environment::Environment;
@@ -131,7 +135,7 @@ pub struct PluginSystem {
 }
 
 impl PluginSystem {
-    /// Loads `plugins.yaml` as [`Self::start`] does.
+    /// Checks `plugins.yaml` on its own.
     ///
     /// # Errors
     /// If the file is unreadable or invalid.
@@ -393,9 +397,11 @@ async fn manage(
 ) {
     let objects = Watched::start(client.clone(), "PluginPolicy", "pluginpolicies", &tasks, cancel.clone());
     let Some(objects) = objects.await else { return };
-    sources.start(&objects).await;
-    tasks.spawn(manager.clone().run(client, cancel));
-    sources.follow(objects, manager.sets(), manager.complete(), || manager.leads_for(Kind::Controller)).await;
+
+    if sources.start(&objects, &manager).await {
+        tasks.spawn(manager.clone().run(client, cancel));
+        sources.follow(objects, &manager).await;
+    }
 }
 
 /// Waits until the object of each running plugin has a status, in which the command line looks up its name.

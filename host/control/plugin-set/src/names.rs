@@ -3,13 +3,16 @@
 //! revision, which this master may not have loaded yet.
 //!
 //! A name comes with the policy's settings for it, including its configuration, so a module's name is checked before it
-//! first runs.
+//! first runs. The policy may also use the name of an object, so a new plugin cannot take that for its manifest, or the
+//! other way round.
 
 use super::object::{EmbeddedModule, StageError};
+use super::policy::{InstalledPlugin, Owners};
 use super::set::PluginSets;
 use crate::object::Builtins;
 use orlop_client::Delta;
 use orlop_controller_manager::Declaration;
+use orlop_plugin::manifest::admission::OptIn;
 use orlop_plugin::{Kind, Manifest};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -49,46 +52,96 @@ impl Names {
     }
 }
 
+/// What the manifest of an embedded plugin declares.
+struct Embedded {
+    kind: Kind,
+    names: Names,
+    opt_in: Option<OptIn>,
+}
+
 /// Tracks which plugin has which names.
 pub struct NameRegistry {
     builtins: Builtins,
-    /// The kinds and names of embedded plugins, by object name.
-    embedded: OnceLock<BTreeMap<&'static str, (Kind, Names)>>,
+    /// By object name.
+    embedded: OnceLock<BTreeMap<&'static str, Embedded>>,
     /// The names in the status of each plugin, by object name.
     recorded: Mutex<BTreeMap<String, Names>>,
+    /// All Plugin objects, by name.
+    objects: Mutex<BTreeMap<String, InstalledPlugin>>,
     sets: PluginSets,
 }
 
 impl NameRegistry {
     /// Creates a registry of the embedded plugins and those in `sets`.
     pub const fn new(builtins: Builtins, sets: PluginSets) -> Self {
-        Self { builtins, embedded: OnceLock::new(), recorded: Mutex::new(BTreeMap::new()), sets }
+        Self {
+            builtins,
+            embedded: OnceLock::new(),
+            recorded: Mutex::new(BTreeMap::new()),
+            objects: Mutex::new(BTreeMap::new()),
+            sets,
+        }
     }
 
     pub fn observe(&self, delta: &Delta) {
         let Some(object) = delta.latest() else { return };
-        match delta.new.as_ref().and_then(|new| Names::from_status(&new.value_at("status"))) {
-            Some(names) => self.recorded.lock().insert(object.name().to_owned(), names),
-            None => self.recorded.lock().remove(object.name()),
+        let name = object.name();
+        let status = delta.new.as_ref().map(|new| new.value_at("status"));
+        match status.as_ref().and_then(Names::from_status) {
+            Some(names) => self.recorded.lock().insert(name.to_owned(), names),
+            None => self.recorded.lock().remove(name),
+        };
+
+        let installed = status.map(|status| InstalledPlugin {
+            object: name.to_owned(),
+            manifest: status["plugin"].as_str().unwrap_or_default().to_owned(),
+            kind: serde_json::from_value(status["kind"].clone()).ok(),
+        });
+        match installed {
+            Some(plugin) => self.objects.lock().insert(name.to_owned(), plugin),
+            None => self.objects.lock().remove(name),
         };
     }
 
-    fn embedded(&self) -> &BTreeMap<&'static str, (Kind, Names)> {
+    /// Returns the plugins that are embedded or have an object. A replaced built-in plugin is listed under both manifests.
+    pub fn installed(&self) -> Vec<InstalledPlugin> {
+        let embedded = self.embedded().iter().map(|(object, Embedded { kind, names, .. })| InstalledPlugin {
+            object: (*object).to_owned(),
+            manifest: names.plugin.clone(),
+            kind: Some(*kind),
+        });
+        embedded.chain(self.objects.lock().values().cloned()).collect()
+    }
+
+    /// Returns whose the contested names are. Both names of an embedded plugin are its own. Earlier releases allowed an
+    /// object to be named like the manifest of another plugin, and that name keeps referring to the other plugin.
+    pub fn owners(&self) -> Owners {
+        let recorded = self.recorded.lock();
+        let contested = (recorded.iter().map(|(object, names)| (names.plugin.as_str(), object.as_str())))
+            .filter(|(name, object)| name != object && recorded.contains_key(*name));
+        let embedded = (self.embedded().iter())
+            .flat_map(|(object, it)| [(*object, *object), (it.names.plugin.as_str(), *object)]);
+        contested.chain(embedded).collect()
+    }
+
+    fn embedded(&self) -> &BTreeMap<&'static str, Embedded> {
         let read = |(object, module): &(&'static str, EmbeddedModule)| {
             let manifest = module.manifest()?;
-            Some((*object, (manifest.kind, Names::of(&manifest))))
+            let opt_in = manifest.admission.as_ref().and_then(|admission| admission.opt_in);
+            Some((*object, Embedded { kind: manifest.kind, names: Names::of(&manifest), opt_in }))
         };
         self.embedded.get_or_init(|| self.builtins.iter().filter_map(read).collect())
     }
 
     /// Returns the object names of the embedded plugins of a kind.
     pub fn embedded_of_kind(&self, kind: Kind) -> impl Iterator<Item = &'static str> {
-        self.embedded().iter().filter(move |(_, (k, _))| *k == kind).map(|(object, _)| *object)
+        self.embedded().iter().filter(move |(_, it)| it.kind == kind).map(|(object, _)| *object)
     }
 
-    /// Returns the names that the embedded plugins have in profiles and policies.
-    pub fn embedded_plugins(&self) -> impl Iterator<Item = &str> {
-        self.embedded().values().map(|(_, names)| names.plugin.as_str())
+    /// Returns how a cluster opts in to an embedded plugin, if it has to, and the plugin's name in policies.
+    pub fn opt_in(&self, object: &str) -> Option<(OptIn, &str)> {
+        let embedded = self.embedded().get(object)?;
+        Some((embedded.opt_in?, &embedded.names.plugin))
     }
 
     /// Checks that a plugin may use these names.
@@ -96,7 +149,7 @@ impl NameRegistry {
     /// # Errors
     /// `NameTaken` if another plugin has one of them.
     pub fn check(&self, object: &str, names: &Names) -> Result<(), StageError> {
-        let embedded = self.embedded().iter().map(|(other, (_, theirs))| (*other, theirs));
+        let embedded = self.embedded().iter().map(|(other, it)| (*other, &it.names));
         let set = self.sets.borrow().clone();
         let candidates = set.candidates.values().map(|c| &c.plugin);
         let users = set.plugins.values().chain(candidates).filter(|other| !other.builtin);
@@ -108,8 +161,18 @@ impl NameRegistry {
         let unloaded = recorded.iter().filter(|(other, _)| is_new && !set.plugins.contains_key(*other));
         let unloaded = unloaded.map(|(other, theirs)| (other.as_str(), theirs));
 
+        let takes_name = recorded.get(object).is_none_or(|own| own.plugin != names.plugin);
+        let is_custom = |object: &str| !self.embedded().contains_key(object);
+        let crossed = |other: &str, theirs: &Names| {
+            if takes_name && names.plugin == other && is_custom(other) {
+                return Some(("name", names.plugin.as_str()));
+            }
+            let takes_object = !recorded.contains_key(object) && theirs.plugin == object;
+            (takes_object && is_custom(object) && is_custom(other)).then_some(("object name", object))
+        };
+
         for (other, theirs) in embedded.chain(users).chain(unloaded).filter(|(other, _)| *other != object) {
-            if let Some((what, name)) = names.shared(theirs) {
+            if let Some((what, name)) = names.shared(theirs).or_else(|| crossed(other, theirs)) {
                 return Err(StageError::NameTaken { what, name: name.to_owned(), object: other.to_owned() });
             }
         }

@@ -1,15 +1,19 @@
-//! `plugins.yaml`: the operator's plugin policy.
+//! The operator's plugin policy: `plugins.yaml`, with the PluginPolicy object merged into it.
 //!
 //! Parsing is strict. An unknown field or invalid value is an error that names it, and the current policy remains in
 //! effect.
 
 pub mod admission;
+mod naming;
 pub mod signature;
+
+pub use naming::{InstalledPlugin, Owners, PluginName};
 
 use super::object::{PluginSpec, StageError};
 use super::set::FailurePolicy;
 use orlop_plugin::{Limits, Manifest, PluginOptions, hinted};
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use signature::SignaturePolicy;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -50,6 +54,12 @@ pub enum PolicyError {
         /// What is wrong with it.
         message: String,
     },
+    /// The file is valid, but not with the object's spec merged into it. The user must fix one of them.
+    #[error("{message}")]
+    Object {
+        /// The field of the spec, and what is wrong with it.
+        message: String,
+    },
 }
 
 /// The policy.
@@ -60,12 +70,28 @@ pub struct PluginPolicy {
     disabled_admission: Vec<String>,
     /// Whether unlisted user admission plugins are called too, after the listed ones and ordered by name.
     user_admission: bool,
-    rules: BTreeMap<String, Rule>,
+    /// The section `plugins` of the file, and then that of the object. They may call a plugin by different names.
+    rules: Vec<BTreeMap<String, Rule>>,
+    /// The configuration of plugins that have none in `rules`, by the name in their manifest.
+    host_config: BTreeMap<String, Value>,
+    owners: Owners,
     ceiling: LimitsSpec,
     user_plugins: bool,
     signatures: SignaturePolicy,
     /// Whether the PluginPolicy object may change it.
     pub allows_object: bool,
+}
+
+/// Everything from which a policy is made.
+#[derive(Clone, Copy)]
+pub struct Parts<'a> {
+    /// The text of `plugins.yaml`.
+    pub file: &'a str,
+    /// The spec of the PluginPolicy object. It is ignored unless the file allows it.
+    pub object: Option<&'a Value>,
+    /// Configuration from the host, by plugin name. The operator's configuration takes precedence.
+    pub host_config: &'a [(String, Value)],
+    pub owners: &'a Owners,
 }
 
 /// Limits as they are written in files and objects.
@@ -86,10 +112,25 @@ pub struct LimitsSpec {
 struct Rule {
     failure_policy: Option<String>,
     limits: LimitsSpec,
-    config: Option<serde_json::Value>,
+    config: Option<Value>,
 }
 
-#[derive(Deserialize)]
+impl Rule {
+    fn merge(&mut self, later: &Self) {
+        self.failure_policy = later.failure_policy.clone().or(self.failure_policy.take());
+        self.limits = LimitsSpec {
+            memory_bytes: later.limits.memory_bytes.or(self.limits.memory_bytes),
+            deadline_milliseconds: later.limits.deadline_milliseconds.or(self.limits.deadline_milliseconds),
+        };
+        match (&mut self.config, &later.config) {
+            (Some(config), Some(later)) => json_patch::merge(config, later),
+            (config @ None, later) => config.clone_from(later),
+            (Some(_), None) => {}
+        }
+    }
+}
+
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct File {
     #[serde(rename = "apiVersion")]
@@ -101,7 +142,7 @@ struct File {
     limits: LimitsSpec,
     #[serde(default = "yes")]
     user_plugins: bool,
-    #[serde(default)]
+    #[serde(default, skip_serializing)]
     plugins: BTreeMap<String, Rule>,
     #[serde(default)]
     signatures: signature::File,
@@ -111,7 +152,7 @@ struct File {
 
 /// Whether the file or the object wins. By default the file does, so users with only API access cannot lift its
 /// restrictions.
-#[derive(Default, Deserialize, PartialEq)]
+#[derive(Default, Serialize, Deserialize, PartialEq)]
 #[serde(rename_all = "lowercase")]
 enum Precedence {
     #[default]
@@ -119,42 +160,59 @@ enum Precedence {
     Object,
 }
 
-/// The spec of the `PluginPolicy` object is invalid. The user must fix the object.
-#[derive(Debug, thiserror::Error)]
-pub enum OverlayError {
-    #[error("spec: {}", hinted(.0.to_string()))]
-    Syntax(serde_json::Error),
-    #[error("spec.{path}: {message}")]
-    Value { path: String, message: String },
-    #[error(transparent)]
-    File(#[from] PolicyError),
-}
-
 const fn yes() -> bool {
     true
 }
 
+impl File {
+    /// Merges the spec of the object into the file. The result has only the object's section `plugins`.
+    fn overlaid(&self, spec: &Value) -> Result<Self, serde_json::Error> {
+        // In a merge patch, an empty section would delete the restrictions of the file.
+        let mut spec = spec.clone();
+        orlop_yaml::remove_nulls(&mut spec);
+
+        let mut whole = serde_json::to_value(self)?;
+        json_patch::merge(&mut whole, &spec);
+        serde_json::from_value(whole)
+    }
+}
+
 impl PluginPolicy {
-    /// Parses and checks a policy.
+    /// Makes the policy from all of its parts.
+    ///
+    /// # Errors
+    /// If the file is invalid, alone or together with the object.
+    pub fn new(parts: Parts<'_>) -> Result<Self, PolicyError> {
+        let file: File = orlop_yaml::from_str(parts.file)
+            .map_err(|e| PolicyError::Syntax { message: hinted(e.to_string()) })?;
+        let spec = parts.object.filter(|_| file.precedence == Precedence::Object);
+        let overlaid = spec.map(|spec| file.overlaid(spec));
+        let mut policy = Self::checked(file, parts.owners)?;
+
+        if let Some(overlaid) = overlaid {
+            let invalid = |message| PolicyError::Object { message };
+            let overlaid =
+                overlaid.map_err(|error| invalid(format!("spec: {}", hinted(error.to_string()))))?;
+            let whole = Self::checked(overlaid, parts.owners).map_err(|error| match error {
+                PolicyError::Value { path, message } => invalid(format!("spec.{path}: {message}")),
+                other => other,
+            })?;
+            policy = Self { rules: [policy.rules, whole.rules].concat(), allows_object: true, ..whole };
+        }
+
+        policy.rules.retain(|rules| !rules.is_empty());
+        for (name, config) in parts.host_config {
+            policy.default_config(name, config);
+        }
+        Ok(policy)
+    }
+
+    /// Makes a policy from a file alone.
     pub fn parse(yaml: &str) -> Result<Self, PolicyError> {
-        let file: File =
-            orlop_yaml::from_str(yaml).map_err(|e| PolicyError::Syntax { message: hinted(e.to_string()) })?;
-        Self::checked(file)
+        Self::new(Parts { file: yaml, object: None, host_config: &[], owners: &Owners::default() })
     }
 
-    /// Merges the spec of a `PluginPolicy` object into a valid policy file and validates the result.
-    pub fn overlaid(yaml: &str, spec: &serde_json::Value) -> Result<Self, OverlayError> {
-        let mut whole =
-            orlop_yaml::from_str(yaml).map_err(|e| PolicyError::Syntax { message: e.to_string() })?;
-        json_patch::merge(&mut whole, spec);
-        let file = serde_json::from_value(whole).map_err(OverlayError::Syntax)?;
-        Self::checked(file).map_err(|error| match error {
-            PolicyError::Value { path, message } => OverlayError::Value { path, message },
-            other => other.into(),
-        })
-    }
-
-    fn checked(file: File) -> Result<Self, PolicyError> {
+    fn checked(file: File, owners: &Owners) -> Result<Self, PolicyError> {
         let wrong = |path: &str, message: String| PolicyError::Value { path: path.to_owned(), message };
         if (file.api_version.as_str(), file.kind.as_str()) != ("orlop.dev/v1", "PluginPolicy") {
             return Err(wrong(
@@ -184,10 +242,12 @@ impl PluginPolicy {
         }
         check_limits("limits", file.limits)?;
         Ok(Self {
-            admission: file.admission.effective_order(),
+            admission: file.admission.effective_order(owners),
             disabled_admission: file.admission.disabled,
             user_admission: file.admission.user_plugins,
-            rules: file.plugins,
+            rules: vec![file.plugins],
+            host_config: BTreeMap::new(),
+            owners: owners.clone(),
             ceiling: file.limits,
             user_plugins: file.user_plugins,
             allows_object: file.precedence == Precedence::Object,
@@ -207,12 +267,25 @@ impl PluginPolicy {
 
     /// Whether both policies give every plugin the same settings and limits.
     pub fn has_same_rules(&self, other: &Self) -> bool {
-        self.rules == other.rules && self.ceiling == other.ceiling
+        self.rules == other.rules && self.host_config == other.host_config && self.ceiling == other.ceiling
     }
 
-    /// Whether both policies specify the same for the plugin with this name.
-    pub fn has_same_settings(&self, other: &Self, name: &str) -> bool {
-        self.rules.get(name) == other.rules.get(name) && self.ceiling == other.ceiling
+    /// Whether both policies specify the same for a plugin.
+    pub fn has_same_settings(&self, other: &Self, plugin: PluginName<'_>) -> bool {
+        self.rule(plugin) == other.rule(plugin) && self.ceiling == other.ceiling
+    }
+
+    /// Merges the settings under both names of a plugin.
+    fn rule(&self, plugin: PluginName<'_>) -> Rule {
+        let mut merged = Rule::default();
+        for rules in &self.rules {
+            for rule in self.owners.names_of(plugin).filter_map(|name| rules.get(name)) {
+                merged.merge(rule);
+            }
+        }
+
+        merged.config = merged.config.or_else(|| self.host_config.get(plugin.manifest).cloned());
+        merged
     }
 
     /// Resolves a plugin's settings. The object overrides the policy's rule, which overrides the manifest. The policy's
@@ -223,10 +296,10 @@ impl PluginPolicy {
         manifest: &Manifest,
         builtin: bool,
         limits: LimitsSpec,
-        config: Option<&serde_json::Value>,
+        config: Option<&Value>,
     ) -> PluginOptions {
-        let rule = self.rules.get(&manifest.name);
-        let ruled = rule.map(|r| r.limits).unwrap_or_default();
+        let rule = self.rule(PluginName { object, manifest: &manifest.name });
+        let ruled = rule.limits;
         let mut wish = PluginOptions::from_manifest(manifest);
         if builtin {
             wish.limits.memory_bytes = wish.limits.memory_bytes.max(BUILT_IN_MEMORY);
@@ -243,7 +316,8 @@ impl PluginPolicy {
             .ceiling
             .deadline_milliseconds
             .map_or(deadline, |limit| deadline.min(Duration::from_millis(limit)));
-        let config = config.or_else(|| rule.and_then(|r| r.config.as_ref()));
+        let ruled_config = rule.config.map(|config| without_empty_sections(config, manifest, builtin));
+        let config = config.or(ruled_config.as_ref());
         PluginOptions {
             name: object.to_owned(),
             config: config.and_then(|c| serde_json::to_vec(c).ok()).unwrap_or_else(|| b"{}".to_vec()),
@@ -256,20 +330,30 @@ impl PluginPolicy {
     pub fn names(&self) -> impl Iterator<Item = (&'static str, &str)> {
         let ordered = self.admission.iter().map(|name| ("admission.order", name.as_str()));
         let disabled = self.disabled_admission.iter().map(|name| ("admission.disabled", name.as_str()));
-        ordered.chain(disabled).chain(self.rules.keys().map(|name| ("plugins", name.as_str())))
+        let configured = self.rules.iter().flat_map(BTreeMap::keys).map(|name| ("plugins", name.as_str()));
+        let signed = self.signatures.names().map(|name| ("signatures.rules", name));
+        ordered.chain(disabled).chain(configured).chain(signed)
     }
 
-    /// Sets a plugin's configuration unless the file has one.
-    pub fn default_config(&mut self, name: &str, config: &serde_json::Value) {
-        self.rules.entry(name.to_owned()).or_default().config.get_or_insert_with(|| config.clone());
+    /// Sets the configuration of a plugin for which the operator has set none.
+    pub fn default_config(&mut self, name: &str, config: &Value) {
+        self.host_config.insert(name.to_owned(), config.clone());
     }
 
     /// Returns the object's failure policy, otherwise the policy's, otherwise `Fail`.
-    pub fn failure_policy(&self, name: &str, reported: Option<FailurePolicy>) -> FailurePolicy {
-        let ruled =
-            || self.rules.get(name).and_then(|r| r.failure_policy.as_deref()).and_then(parse_failure_policy);
+    pub fn failure_policy(&self, plugin: PluginName<'_>, reported: Option<FailurePolicy>) -> FailurePolicy {
+        let ruled = || parse_failure_policy(&self.rule(plugin).failure_policy?);
         reported.or_else(ruled).unwrap_or_default()
     }
+}
+
+/// Removes null fields, unless a custom plugin accepts them: null may mean something to it.
+fn without_empty_sections(config: Value, manifest: &Manifest, builtin: bool) -> Value {
+    let mut pruned = config.clone();
+    orlop_yaml::remove_nulls(&mut pruned);
+
+    let is_accepted = || orlop_config_schema::check(manifest.config_schema.as_ref(), &config).is_ok();
+    if pruned == config || builtin || !is_accepted() { pruned } else { config }
 }
 
 pub fn is_same(a: &PluginOptions, b: &PluginOptions) -> bool {
@@ -307,6 +391,26 @@ mod tests {
     #[test]
     fn the_default_allows_user_plugins() {
         assert!(PluginPolicy::parse(DEFAULT).unwrap().user_plugins);
+    }
+
+    pub(super) fn merged(body: &str, spec: &Value) -> Result<PluginPolicy, PolicyError> {
+        let file = format!("apiVersion: orlop.dev/v1\nkind: PluginPolicy\nprecedence: object\n{body}");
+        let names = [("pod-security", "pod-security"), ("PodSecurity", "pod-security")];
+        let owners = names.into_iter().collect();
+        PluginPolicy::new(Parts { file: &file, object: Some(spec), host_config: &[], owners: &owners })
+    }
+
+    #[test]
+    fn an_empty_section_is_an_absent_one() {
+        let none = serde_json::json!({});
+        for body in ["admission:\n  disabled:\n  order:", "plugins:\nlimits:\nsignatures:\n  keys:"] {
+            assert_eq!(merged(body, &none).unwrap(), merged("", &none).unwrap(), "{body}");
+        }
+
+        let strict = "userPlugins: false\nlimits: {deadlineMilliseconds: 5}\nadmission: {order: [Mine]}";
+        let empty = serde_json::json!({"userPlugins": null, "limits": null, "admission": {"order": null}});
+        assert_eq!(merged(strict, &empty).unwrap(), merged(strict, &none).unwrap());
+        assert!(merged("userPlugins:", &none).is_err());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::health::Health;
 use super::names::Names;
 use super::object::{AuditSpec, PluginSpec, StageError};
 use super::planner::Roles;
-use super::policy::PluginPolicy;
+use super::policy::{PluginName, PluginPolicy};
 use super::scope::Awaited;
 use orlop_apimachinery::Gvr;
 use orlop_plugin::manifest::Permission;
@@ -90,7 +90,8 @@ impl ActivePlugin {
     /// Whether a policy gives it the settings with which it was staged.
     pub fn has_settings(&self, policy: &PluginPolicy) -> bool {
         super::policy::is_same(&self.options, &self.options_under(policy))
-            && policy.failure_policy(self.name(), self.facts.spec.failure_policy()) == self.failure_policy
+            && policy.failure_policy(self.policy_name(), self.facts.spec.failure_policy())
+                == self.failure_policy
     }
 
     /// Checks that a policy allows its source and its signature.
@@ -98,6 +99,12 @@ impl ActivePlugin {
         let Facts { spec, digest, signature, .. } = &*self.facts;
         policy.check_origin(spec)?;
         policy.signatures().check(&self.object, &spec.source, *digest, signature.as_deref())?;
+        policy.signatures().check_by_manifest(
+            self.policy_name(),
+            &spec.source,
+            *digest,
+            signature.as_deref(),
+        )?;
         Ok(())
     }
 
@@ -108,6 +115,11 @@ impl ActivePlugin {
     /// Name in profiles and policies, such as `NodeName`.
     pub fn name(&self) -> &str {
         &self.manifest().name
+    }
+
+    /// Both names by which a policy can refer to it.
+    pub fn policy_name(&self) -> PluginName<'_> {
+        PluginName { object: &self.object, manifest: self.name() }
     }
 
     /// Hooks of a scheduler plugin, as its manifest names them.
@@ -170,7 +182,9 @@ pub struct PluginSet {
     pub candidates: BTreeMap<String, Arc<Candidate>>,
     /// The profile names of plugins that are disabled, or were abandoned before they were ever active.
     pub off: BTreeSet<String>,
-    /// The mandatory admission plugins whose active revision this master does not run, by object name.
+    /// The profile names of those plugins, by object name.
+    pub off_objects: BTreeMap<String, String>,
+    /// The admission plugins that requests wait for, by object name.
     pub awaited: BTreeMap<String, Awaited>,
     /// The object names of the admission plugins that another master's policy enables. They are called here too.
     pub enabled_elsewhere: BTreeSet<String>,

@@ -24,7 +24,7 @@ use orlop_scheduler::framework::{Cost, Hooks, PluginError, PluginFactory, Schedu
 use orlop_scheduler::planner::{Planner, Role};
 use parking_lot::Mutex;
 use serde_json::{Map, Value};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
@@ -139,6 +139,21 @@ impl PluginFactory for ActiveSchedulerPlugins {
 
     fn off(&self) -> Vec<String> {
         self.sets.borrow().off.iter().cloned().collect()
+    }
+
+    fn aliases(&self) -> BTreeMap<String, String> {
+        let set = self.sets.borrow().clone();
+        let newcomers = set.first_candidates_of_kind(Kind::Scheduler).map(|c| &c.plugin);
+        let plugins: Vec<_> = set.of_kind(Kind::Scheduler).chain(newcomers).collect();
+        let mut aliases = set.off_objects.clone();
+        aliases.extend(plugins.iter().map(|plugin| (plugin.object.clone(), plugin.name().to_owned())));
+
+        // The name in a manifest refers to that plugin, unless it is the name of a built-in plugin's object.
+        let is_builtin = |object: &str| set.plugins.get(object).is_some_and(|plugin| plugin.builtin);
+        let is_taken =
+            |name: &str| set.off.contains(name) || plugins.iter().any(|plugin| plugin.name() == name);
+        aliases.retain(|object, _| is_builtin(object) || !is_taken(object));
+        aliases
     }
 
     fn stamp(&self, name: &str) -> Option<String> {

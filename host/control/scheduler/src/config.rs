@@ -13,6 +13,7 @@ mod sorting;
 use crate::framework::Hooks;
 pub use crate::framework::PRIORITY_SORT;
 use crate::queue::Backoff;
+pub use overlay::{Remark, RemarkReason, renamed_file};
 pub(crate) use overlay::{Overlays, Remarks};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -371,7 +372,13 @@ fn resolve(profile: &FileProfile, path: &str, known: &[String]) -> Result<Profil
         let mut given = args.get(name.as_str()).map_or_else(Map::new, |a| (*a).clone());
         given.remove("apiVersion");
         given.remove("kind");
-        PluginSpec { hooks, weight, args: Value::Object(given), name }
+
+        // To a custom plugin, null may mean something else than an empty section.
+        let mut args = Value::Object(given);
+        if DEFAULT_PLUGINS.iter().any(|(default, _)| *default == name) {
+            orlop_yaml::remove_nulls(&mut args);
+        }
+        PluginSpec { hooks, weight, args, name }
     });
     let plugins = plugins.collect();
     let scheduler_name = profile.scheduler_name.clone().unwrap_or_else(|| "default-scheduler".to_owned());

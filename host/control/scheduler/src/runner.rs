@@ -90,10 +90,13 @@ pub struct Scheduler {
 impl Scheduler {
     /// Reads the configuration without starting anything. Plugins that do not exist are omitted until they appear.
     ///
+    /// If the file has changed since it was last valid, this takes that version. The change is then checked like any
+    /// other, by [`Self::plugins_changed`] or [`Self::watch_file`].
+    ///
     /// # Errors
     /// Fails if the configuration is invalid for another reason. The call can be retried once it is fixed.
     pub fn new(options: SchedulerOptions) -> Result<Self, SchedulerError> {
-        let (sources, (config, effective_config)) = options.config_file.load(|text| {
+        let resolve = |text: Option<&str>| {
             let sources = Sources {
                 file: text.map(str::to_owned),
                 overlays: Overlays::default(),
@@ -105,7 +108,13 @@ impl Scheduler {
                 UnusablePlugins::Tolerate,
             );
             resolved.map(|resolved| (sources, resolved))
-        })?;
+        };
+        let previous = options.config_file.replaced_version().and_then(|text| resolve(Some(&text)).ok());
+        let (sources, (config, effective_config)) = match previous {
+            Some(previous) => previous,
+            None => options.config_file.load(resolve)?,
+        };
+
         let (sources, effective_config) =
             (Arc::new(Mutex::new(sources)), watch::Sender::new(effective_config));
         let config = Arc::new(Mutex::new(config));
@@ -138,33 +147,49 @@ impl Scheduler {
         let mut sources = self.sources.lock();
         let mut new = sources.clone();
         new.set_profile(name, spec)?;
-        if new != *sources {
-            let (config, effective_config) =
-                new.resolve(self.options.plugins.as_ref(), UnusablePlugins::Tolerate, faults)?;
-            self.install(config, faults)?;
-            *sources = new;
-            self.effective_config.send_modify(|old| {
-                *old = EffectiveConfig { refusal: old.refusal.take(), ..effective_config }
-            });
+        if new == *sources {
+            return Ok(());
         }
+
+        // A rejected file may be valid together with this spec.
+        let is_rejected = self.effective_config.borrow().refusal.is_some();
+        if is_rejected && let Ok(effective_config) = self.load_file(&mut sources, new.overlays.clone()) {
+            self.effective_config.send_replace(effective_config);
+            return Ok(());
+        }
+
+        let (config, effective_config) =
+            new.resolve(self.options.plugins.as_ref(), UnusablePlugins::Tolerate, faults)?;
+        self.install(config, faults)?;
+        *sources = new;
+        self.effective_config
+            .send_modify(|old| *old = EffectiveConfig { refusal: old.refusal.take(), ..effective_config });
         Ok(())
+    }
+
+    /// Installs the current file with these objects. `sources` changes only if that succeeds.
+    fn load_file(
+        &self,
+        sources: &mut Sources,
+        overlays: Overlays,
+    ) -> Result<EffectiveConfig, SchedulerError> {
+        self.options.config_file.load(|text| {
+            let new = Sources { file: text.map(str::to_owned), overlays, ..sources.clone() };
+            let (config, effective_config) =
+                new.resolve(self.options.plugins.as_ref(), UnusablePlugins::Refuse, UnusablePlugins::Refuse)?;
+
+            let failing = if new == *sources { UnusablePlugins::Tolerate } else { UnusablePlugins::Refuse };
+            self.install(config, failing)?;
+            *sources = new;
+            Ok(effective_config)
+        })
     }
 
     /// Applies the current file, or its last valid version. A changed file is rejected if one of its plugins does not start.
     fn reload_sources(&self) -> Result<(), SchedulerError> {
         let (mut sources, plugins) = (self.sources.lock(), self.options.plugins.as_ref());
-        let taken: Result<_, SchedulerError> = self.options.config_file.load(|text| {
-            let new = Sources { file: text.map(str::to_owned), ..sources.clone() };
-            let (config, effective_config) =
-                new.resolve(plugins, UnusablePlugins::Refuse, UnusablePlugins::Refuse)?;
-
-            let is_accepted = new.file == sources.file;
-            let failing = if is_accepted { UnusablePlugins::Tolerate } else { UnusablePlugins::Refuse };
-            self.install(config, failing)?;
-            *sources = new;
-            Ok(effective_config)
-        });
-        let effective_config = match taken {
+        let overlays = sources.overlays.clone();
+        let effective_config = match self.load_file(&mut sources, overlays) {
             Ok(effective_config) => effective_config,
             Err(error) => {
                 let error = ErrorChain(&error).to_string();

@@ -1,6 +1,9 @@
 //! The sources of the configuration: a file, and objects merged into it.
 
-use crate::config::{ConfigError, DEFAULT_CONFIG, Overlays, Remarks, SchedulerConfig, secondary};
+use crate::config::{
+    ConfigError, DEFAULT_CONFIG, Overlays, Remark, RemarkReason, Remarks, SchedulerConfig, renamed_file,
+    secondary,
+};
 use crate::error::SchedulerError;
 use crate::framework::{Hooks, PluginFactory};
 use crate::plan::UnusablePlugins;
@@ -39,15 +42,21 @@ impl Sources {
         self.overlays.set(name, spec)
     }
 
-    fn merge(&self, known: &[String]) -> Result<(String, Remarks), ConfigError> {
-        let file = self.file.as_deref();
+    fn merge(
+        &self,
+        known: &[String],
+        aliases: &BTreeMap<String, String>,
+    ) -> Result<(String, Remarks), ConfigError> {
+        let overlays = self.overlays.renamed(aliases);
+        let file = self.file.as_deref().map(|text| renamed_file(text, aliases)).transpose()?;
+        let file = file.as_deref();
         let Some(scheduler) = &self.secondary else {
-            return self.overlays.upon(file.unwrap_or(DEFAULT_CONFIG), file.is_some(), known);
+            return overlays.upon(file.unwrap_or(DEFAULT_CONFIG), file.is_some(), known);
         };
 
         // The file's profiles need their names before the merge, which can add more profiles.
         let named = secondary::restrict(scheduler, file)?;
-        let (merged, remarks) = self.overlays.upon(&named, file.is_some(), known)?;
+        let (merged, remarks) = overlays.upon(&named, file.is_some(), known)?;
         Ok((secondary::restrict(scheduler, Some(&merged))?, remarks))
     }
 
@@ -65,7 +74,7 @@ impl Sources {
             off.push(secondary::DYNAMIC_RESOURCES.to_owned());
         }
 
-        let (text, mut remarks) = self.merge(&known)?;
+        let (text, mut remarks) = self.merge(&known, &plugins.aliases())?;
         for (place, plugin) in
             SchedulerConfig::unknown_plugins(&text, &known).iter().filter(|(_, name)| !off.contains(name))
         {
@@ -97,7 +106,12 @@ impl Sources {
         for profile in &config.profiles {
             for (plugin, message) in profile.uncalled(|name, hook| plugins.implements(name, hook)) {
                 tracing::warn!(profile = profile.scheduler_name, "{message}");
-                remarks.entry(profile.scheduler_name.clone()).or_default().insert(message.clone());
+                let remark = Remark {
+                    message: message.clone(),
+                    name: plugin.clone(),
+                    reason: RemarkReason::NotCalled,
+                };
+                remarks.entry(profile.scheduler_name.clone()).or_default().insert(remark);
                 uncalled.entry(plugin).or_default().push(message);
             }
         }

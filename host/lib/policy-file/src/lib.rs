@@ -80,6 +80,12 @@ impl PolicyFile {
         Self { copy: Some(copy), ..Self::new(path) }
     }
 
+    /// Returns a new handle to the same file. Loading it saves nothing.
+    #[must_use]
+    pub fn without_copy(&self) -> Self {
+        Self { path: self.path.clone(), ..Self::default() }
+    }
+
     /// Where the last valid version is saved.
     #[must_use]
     pub fn copy(&self) -> Option<PathBuf> {
@@ -100,8 +106,32 @@ impl PolicyFile {
     where
         E: std::error::Error + From<ReadError> + 'static,
     {
+        self.apply(self.read(), apply)
+    }
+
+    /// Like [`Self::load`], but with the text that was last loaded or rejected. The verdict on a file can change with the
+    /// objects that are merged into it.
+    ///
+    /// # Errors
+    /// As for [`Self::load`].
+    pub fn reapply<T, E>(&self, apply: impl FnOnce(Option<&str>) -> Result<T, E>) -> Result<T, E>
+    where
+        E: std::error::Error + From<ReadError> + 'static,
+    {
+        let loaded = self.state.lock().loaded.clone();
+        self.apply(if loaded == Contents::Unreadable { self.read() } else { Ok(loaded) }, apply)
+    }
+
+    fn apply<T, E>(
+        &self,
+        contents: Result<Contents, ReadError>,
+        apply: impl FnOnce(Option<&str>) -> Result<T, E>,
+    ) -> Result<T, E>
+    where
+        E: std::error::Error + From<ReadError> + 'static,
+    {
         let mut loaded = Contents::Unreadable;
-        let result = self.read().map_err(E::from).and_then(|contents| {
+        let result = contents.map_err(E::from).and_then(|contents| {
             loaded = contents;
             match &loaded {
                 Contents::Present(text) | Contents::Remembered(text) => apply(Some(text)),
@@ -185,6 +215,16 @@ impl PolicyFile {
             return Ok(Some(text.clone()));
         }
         read_text(self.copy.as_deref())
+    }
+
+    /// Returns the last valid version if the file has other contents or is unreadable.
+    #[must_use]
+    pub fn replaced_version(&self) -> Option<String> {
+        let last_valid = self.last_valid().ok()??;
+        match self.read() {
+            Ok(Contents::Present(text) | Contents::Remembered(text)) if text == last_valid => None,
+            _ => Some(last_valid),
+        }
     }
 
     /// The first part of a policy can be valid, and lack its restrictions.

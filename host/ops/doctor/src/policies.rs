@@ -80,8 +80,7 @@ pub(crate) fn files(nodes: &[Value], report: &mut Report) {
         for problem in
             master["metadata"]["annotations"][POLICY_FILE_PROBLEMS].as_str().unwrap_or_default().lines()
         {
-            let remedy =
-                "fix the file on that master; an invalid file has no effect, and fails the next start";
+            let remedy = "fix the file on that master; until then, the last valid version stays in effect";
             report.warning("policy-not-in-force", &subject, problem, remedy);
         }
     }

@@ -12,6 +12,8 @@ use orlop_history::objects::{SCHEDULING_CONTEXT, Source};
 use orlop_history::segment::{RESOURCE, Segment};
 use orlop_history::{History, Millis};
 use orlop_plugin_set::object::unpack_text;
+use orlop_scheduler::config::renamed_file;
+use orlop_scheduler::profile_spec;
 use orlop_scheduler::projection::Projection;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -132,6 +134,7 @@ impl Snapshot {
             let accepted = profile.to_value()["status"]["accepted"].take();
             this.profiles.extend(accepted.is_object().then(|| (profile.name().to_owned(), accepted)));
         }
+        this.replace_object_names(client).await?;
         for Source { api_version, resource, fields, .. } in &SCHEDULING_CONTEXT {
             this.fetch_objects(client, api_version, resource, &ListOptions::default(), fields).await?;
         }
@@ -139,6 +142,26 @@ impl Snapshot {
             this.fetch_batch_queue(client).await?;
         }
         Ok(this)
+    }
+
+    /// Profiles may call a plugin by the name of its object, which a simulation does not have.
+    async fn replace_object_names(&mut self, client: &dyn ApiClient) -> Result<(), Error> {
+        let mut aliases = BTreeMap::new();
+        for plugin in list(client, "orlop.dev/v1", "plugins", &ListOptions::default()).await? {
+            let status = plugin.value_at("status");
+            if status["kind"] == "scheduler" && self.plugins.iter().all(|other| other.name != plugin.name()) {
+                aliases.insert(plugin.name().to_owned(), text(&status["plugin"]).to_owned());
+            }
+        }
+
+        for spec in self.profiles.values_mut() {
+            profile_spec::rename(spec, &aliases);
+        }
+        // A malformed file is reported when it is used.
+        if let Some(Ok(renamed)) = self.scheduler_config.as_deref().map(|file| renamed_file(file, &aliases)) {
+            self.scheduler_config = Some(renamed);
+        }
+        Ok(())
     }
 
     async fn fetch_batch_queue(&mut self, client: &dyn ApiClient) -> Result<(), Error> {

@@ -84,13 +84,16 @@ impl std::fmt::Debug for Policies {
 }
 
 impl Policies {
-    /// Reads `file`, or uses the built-in policies if there is none.
+    /// Reads `file`, or uses the built-in policies if there is none. An invalid file is replaced by its last valid version.
     ///
     /// # Errors
     /// [`PolicyError`]
     pub fn load(file: PolicyFile) -> Result<Self, PolicyError> {
         let policies = Self { active: ArcSwap::default(), file };
-        policies.reload()?;
+        if let Err(error) = policies.reload() {
+            let last_valid = policies.file.last_valid().ok().flatten().and_then(|text| parse(&text).ok());
+            policies.active.store(Arc::new(Grants { policies: last_valid.ok_or(error)?, limit: None }));
+        }
         Ok(policies)
     }
 
@@ -347,6 +350,26 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         policies.reload().unwrap();
         assert!(!may("b"));
+    }
+
+    #[test]
+    fn a_broken_file_is_replaced_by_its_last_valid_version_at_startup() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().join("authorization.yaml");
+        let file = || PolicyFile::with_copy(path.clone(), directory.path().join("copy"));
+        std::fs::write(&path, "typo: [\n").unwrap();
+        assert!(Policies::load(file()).is_err());
+
+        let header = "apiVersion: abac.authorization.kubernetes.io/v1beta1\nkind: Policy\nspec:";
+        std::fs::write(&path, format!("{header} {{user: ann, resource: pods}}\n---\n{header}\n")).unwrap();
+        Policies::load(file()).unwrap();
+        std::fs::write(&path, "typo: [\n").unwrap();
+
+        let restarted = Policies::load(file()).unwrap();
+        let attributes = Attributes { verb: "get", resource: "pods", ..Attributes::default() };
+        let decision = restarted.authorize(&UserInfo::new("ann", Vec::<String>::new()), &attributes);
+        assert!(matches!(decision, Decision::Allow(_)));
+        assert!(restarted.file.problem().unwrap().contains("is rejected"));
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Helpers for reading Plugin objects and their fields through the API.
 
 use anyhow::{Context, Result};
-use kube::api::Api;
+use kube::api::{Api, ListParams, ResourceExt};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::discovery::Scope;
 use kube::error::DiscoveryError;
@@ -55,6 +55,38 @@ pub(super) async fn get(plugins: &Api<DynamicObject>, name: &str) -> Result<Dyna
     found.with_context(|| format!("plugin.orlop.dev/{name} does not exist; see `orlop plugin list`"))
 }
 
+/// Finds a plugin by the name of its object, or else by the name in its manifest.
+pub(super) fn find<'a>(all: &'a [DynamicObject], name: &str) -> Option<&'a DynamicObject> {
+    let mut by_manifest = all.iter().filter(|plugin| field(plugin, "/status/plugin") == name);
+    let by_object = all.iter().find(|plugin| plugin.metadata.name.as_deref() == Some(name));
+
+    // A plugin that was refused for taking the name of another one has that name in its status too.
+    let is_active = |plugin: &&DynamicObject| number(plugin, "/status/activeRevision") > 0;
+    by_object.or_else(|| by_manifest.clone().find(is_active)).or_else(|| by_manifest.next())
+}
+
+/// Replaces the name in a plugin's manifest with that of its object. Any other name is left to the command.
+pub(super) async fn resolve_name(name: &mut String, connection: &ClusterFlags) -> Result<()> {
+    let plugins = api(client(connection).await?, "Plugin", &PLUGINS.resource);
+    let all = match plugins.get_metadata_opt(name).await {
+        Ok(Some(_)) => return Ok(()),
+        Ok(None) => plugins.list(&ListParams::default()).await,
+        Err(error) => Err(error),
+    };
+
+    match all {
+        Ok(all) => {
+            if let Some(plugin) = find(&all.items, name) {
+                *name = plugin.name_any();
+            }
+            Ok(())
+        }
+        // A user may be allowed to read only the log of a plugin.
+        Err(kube::Error::Api(_)) => Ok(()),
+        Err(error) => Err(error).with_context(|| format!("cannot read plugin.orlop.dev/{name}")),
+    }
+}
+
 /// Continues without a part of the output that the user may not read.
 pub(super) fn skip_if_forbidden<T>(result: Result<T>) -> Result<()> {
     let Err(error) = result else { return Ok(()) };
@@ -69,6 +101,11 @@ pub(super) fn skip_if_forbidden<T>(result: Result<T>) -> Result<()> {
 /// Returns the items of a list field, or none if it is absent.
 pub(super) fn items<'o>(object: &'o DynamicObject, pointer: &str) -> &'o [Value] {
     pointer::list(&object.data, pointer)
+}
+
+/// Returns the condition of this type, if the status has it.
+pub(super) fn condition<'o>(object: &'o DynamicObject, kind: &str) -> Option<&'o Value> {
+    items(object, "/status/conditions").iter().find(|condition| condition["type"] == kind)
 }
 
 /// Returns the namespaces to which a Plugin is confined, if it is.

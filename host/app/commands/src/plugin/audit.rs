@@ -102,7 +102,9 @@ async fn module(args: &AuditArgs) -> Result<(Vec<u8>, PluginSpec)> {
     if file.is_file() || args.plugin.contains('/') || args.plugin.contains(".wasm") {
         return Ok((registry::load(file).await?.0, PluginSpec::default()));
     }
-    let object = get(&plugins(&args.connection).await?, &args.plugin).await?;
+    let mut name = args.plugin.clone();
+    super::api::resolve_name(&mut name, &args.connection).await?;
+    let object = get(&plugins(&args.connection).await?, &name).await?;
     let spec = PluginSpec::of(&Object::from_value(&serde_json::to_value(object)?)?)?;
     let Some(wasm) = fetch(&spec, client(&args.connection)).await? else {
         bail!("only the masters have the module of {}; pass a copy of its file instead", args.plugin);

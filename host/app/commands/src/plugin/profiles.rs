@@ -1,6 +1,6 @@
 //! `orlop plugin enable` and `disable`: edit a SchedulerProfile, and wait for the scheduler to accept it.
 
-use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, api, field, items, number, plugins, until};
+use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, api, field, find, items, number, plugins, until};
 use super::cluster::TIMEOUT;
 use super::{ClusterFlags, Verdict, attached, spec};
 use anyhow::{Context, Result, bail, ensure};
@@ -10,8 +10,9 @@ use clap::{Arg, Command};
 use kube::api::{Api, DeleteParams, ListParams, PostParams, Preconditions, ResourceExt};
 use kube::core::DynamicObject;
 use orlop_attach::installation::SCHEDULER_NAME;
-use orlop_scheduler::config::DEFAULT_PLUGINS;
+use orlop_scheduler::config::{DEFAULT_PLUGINS, Remark, RemarkReason};
 use orlop_scheduler::profile_spec;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::ffi::OsStr;
 use std::time::Duration;
@@ -119,8 +120,7 @@ async fn change(
 ) -> Result<Verdict> {
     let plugins = plugins(connection).await?;
     let all = plugins.list(&ListParams::default()).await.context("cannot list the cluster's plugins")?;
-    let found =
-        all.iter().find(|p| p.metadata.name.as_ref() == Some(name) || field(p, "/status/plugin") == *name);
+    let found = find(&all.items, name);
     let plugin =
         found.with_context(|| format!("plugin.orlop.dev/{name} does not exist; see `orlop plugin list`"))?;
     let (object, plugin_name) =
@@ -145,7 +145,16 @@ async fn change(
         "the profile {DEFAULT_PROFILE} belongs to kube-scheduler; Orlop's is {SCHEDULER_NAME}"
     );
 
-    let verdict = edit_and_wait(&plugins, plugin, profile, enables, edit).await?;
+    // The profile may call the plugin by the name of its object.
+    let is_taken = all.iter().any(|other| field(other, "/status/plugin") == *object);
+    let alias = (!is_taken && !plugin_name.is_empty()).then(|| (object.clone(), plugin_name.clone()));
+    let aliases = alias.into_iter().collect();
+    let edit = |spec: &mut Value, name: &str| {
+        profile_spec::rename(spec, &aliases);
+        edit(spec, name);
+    };
+
+    let verdict = edit_and_wait(&plugins, plugin, profile, enables, &edit).await?;
     if matches!(verdict, Verdict::Success) {
         println!("{plugin_name} is {} in {profile}", if enables { "enabled" } else { "disabled" });
     }
@@ -182,17 +191,22 @@ pub(super) async fn edit_and_wait(
         return Ok(Verdict::Failure);
     }
     let is_as_asked = |p: &DynamicObject| items(p, "/status/profiles").contains(&json!(profile)) == enables;
-    let is_overruled = message.split("; ").any(|remark| remark.ends_with(&format!(" {plugin_name}")));
+    let remarks = Vec::<Remark>::deserialize(&observed.data["status"]["plugins"]).unwrap_or_default();
+    let own = || remarks.iter().filter(|remark| remark.name == plugin_name);
+    let is_overruled = own().any(|remark| remark.reason == RemarkReason::Overridden);
     if is_overruled || until(plugins, &plugin.name_any(), LAG, is_as_asked).await?.is_none() {
         eprintln!(
             "error: the server's scheduler.yaml takes precedence for {plugin_name} in {profile}; change it there"
         );
         return Ok(Verdict::Failure);
     }
-    for remark in
-        message.split("; ").filter(|remark| remark.starts_with(&format!("{plugin_name} is not called ")))
-    {
-        eprintln!("warning: {remark}");
+    for remark in own().filter(|remark| remark.reason == RemarkReason::NotCalled) {
+        eprintln!("warning: {}", remark.message);
+    }
+
+    // Releases up to 0.3.0 report only the message.
+    if remarks.is_empty() && field(&observed, "/status/conditions/0/reason") == "PartlyInForce" {
+        eprintln!("warning: {message}");
     }
     Ok(Verdict::Success)
 }

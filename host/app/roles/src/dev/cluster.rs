@@ -5,7 +5,7 @@ use super::{Session, say, watch};
 use crate::cidrs::ServiceCidrs;
 use crate::control_plane::ControlPlane;
 use crate::dns::ClusterDns;
-use crate::policy_files::PolicyFiles;
+use crate::policy_files::{PolicyFiles, ProblemLog};
 use crate::settings::ClusterSettings;
 use crate::storage::{self, Storage};
 use crate::store::Ports;
@@ -237,22 +237,21 @@ fn create_plugin_host(
 
 /// Prints the problems of the policy files whenever they change, and saves them for `orlop doctor`.
 async fn report_problems(policies: PolicyFiles, data: PathBuf) {
-    let mut reported = PolicyProblems::default();
-    reported.write(&data);
+    let mut log = ProblemLog::default();
+    PolicyProblems::default().write(&data);
 
     loop {
         orlop_polling::tick(orlop_policy_file::POLL_INTERVAL).await;
-        let problems: Vec<_> = policies.problems().unwrap_or_default().lines().map(str::to_owned).collect();
-        if problems == reported.problems {
+        let problems = policies.problems();
+        if !log.update(problems.clone()) {
             continue;
         }
 
+        let problems: Vec<_> = problems.unwrap_or_default().lines().map(str::to_owned).collect();
         for problem in &problems {
-            tracing::warn!(problem, "a policy file needs attention");
             say(format!("warning: {problem}"));
         }
-        reported = PolicyProblems { problems };
-        reported.write(&data);
+        PolicyProblems { problems }.write(&data);
     }
 }
 

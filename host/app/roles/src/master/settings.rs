@@ -41,9 +41,11 @@ impl Settings {
     /// nothing on the host, on which the master may be running.
     pub(super) async fn new(mut args: ServerArgs) -> Result<Self> {
         validation::flags(&args)?;
-        validation::plugin_policy(&args)?;
 
         let layout = Layout::planned(&args.node.directories.data_dir)?;
+        let required = validation::policy_files(&args, &layout);
+        validation::plugin_policy(&args, &required.plugins)?;
+
         if let Some((server, token)) = Rejoin::pending(&layout)? {
             args.join = Some(server);
             args.token = Some(token);
@@ -94,7 +96,7 @@ impl Settings {
 
         Ok(Self {
             policies: PolicyFiles::new(args.policies.as_deref(), &layout),
-            api: validation::api_server(&args)?,
+            api: validation::api_server(&args, required.authorization)?,
             encryption: encryption::read(&args.store)?,
             backups: validation::backups(&args, &layout)?,
             kubelet_ca: validation::kubelet_ca(&args)?,

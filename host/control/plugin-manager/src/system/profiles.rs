@@ -29,17 +29,12 @@ pub(super) async fn start(
             manager.set_profiles(effective_config.clone());
             if manager.leads_for(Kind::Scheduler) {
                 for (name, (object, refused)) in &tried {
-                    let remarks: Vec<&str> = effective_config
-                        .remarks
-                        .get(name)
-                        .into_iter()
-                        .flatten()
-                        .map(String::as_str)
-                        .collect();
+                    let remarks: Vec<_> =
+                        effective_config.remarks.get(name).into_iter().flatten().cloned().collect();
                     let acceptance = match refused {
                         Some(reason) => Acceptance::Refused(reason.clone()),
                         None if remarks.is_empty() => Acceptance::InForce,
-                        None => Acceptance::PartlyInForce(remarks.join("; ")),
+                        None => Acceptance::ProfilePartlyInForce(remarks),
                     };
                     objects.tell(object, &acceptance).await;
                 }
@@ -74,9 +69,16 @@ async fn apply(objects: &Watched, scheduler: &Scheduler, before: Tried) -> Tried
             .keys()
             .filter(|name| !all.iter().any(|o| o.name() == *name))
             .for_each(|gone| settle(gone, None));
-        // After a restart, apply the last accepted spec first, because the current one may have been rejected.
-        let new = all.iter().filter(|o| before.get(o.name()).is_none_or(|(old, _)| old.uid() != o.uid()));
-        new.for_each(|object| settle(object.name(), specs(object).1));
+
+        // The current spec may be rejected, and this master may not have seen the accepted one.
+        for object in &all {
+            let accepted = specs(object).1;
+            let old = before.get(object.name()).filter(|(old, _)| old.uid() == object.uid());
+            if old.is_none_or(|(old, _)| specs(old).1 != accepted) {
+                settle(object.name(), accepted);
+            }
+        }
+
         let attempt = |object: Arc<Object>| {
             let refused =
                 scheduler.set_profile(object.name(), Some(&specs(&object).0), UnusablePlugins::Refuse).err();

@@ -65,6 +65,13 @@ async fn start(options: SchedulerOptions, cancel: &CancellationToken) -> Option<
     }
 }
 
+/// Checks a file that has changed since the last run, once the objects are merged into it and before a pod is scheduled.
+async fn load_edited_file(scheduler: Scheduler) {
+    if let Ok(Err(error)) = tokio::task::spawn_blocking(move || scheduler.plugins_changed()).await {
+        tracing::warn!(error = %ErrorChain(&error), "scheduler configuration could not be loaded");
+    }
+}
+
 impl Scheduling {
     /// Schedules whenever this process leads, until `cancel`.
     pub(super) async fn run(self, cancel: CancellationToken) {
@@ -87,11 +94,10 @@ impl Scheduling {
             seed: 0,
             secondary: self.secondary.clone(),
         };
+        let is_edited = self.config_file.replaced_version().is_some();
         let Some(scheduler) = start(options, &cancel).await else { return };
         let _ = self.configured.set(());
         let scheduler = scheduler.explaining_to(self.decisions.clone());
-        self.tasks.spawn(scheduler.clone().watch_file(cancel.clone()));
-        self.tasks.spawn(scheduler::follow(sets, scheduler.clone(), self.monitor.clone(), cancel.clone()));
 
         let client = (self.clients)(PLUGIN_MANAGER);
         let objects =
@@ -100,6 +106,11 @@ impl Scheduling {
         let default_profile = self.secondary.clone().unwrap_or_else(|| "default-scheduler".to_owned());
         self.tasks
             .spawn(profiles::start(objects, scheduler.clone(), self.manager.clone(), default_profile).await);
+        if is_edited {
+            load_edited_file(scheduler.clone()).await;
+        }
+        self.tasks.spawn(scheduler.clone().watch_file(cancel.clone()));
+        self.tasks.spawn(scheduler::follow(sets, scheduler.clone(), self.monitor.clone(), cancel.clone()));
 
         // Release the Lease only after the scheduler has stopped, so that two never run at once.
         let electing = CancellationToken::new();

@@ -1,10 +1,17 @@
-//! The sources of the policy: `plugins.yaml`, the PluginPolicy object merged into it, and configuration from the host.
+//! Follows the sources of the policy: `plugins.yaml`, the PluginPolicy object, and configuration from the host.
+//!
+//! Invariant: a change of any of them either gives a valid policy, or leaves the last valid one in effect.
 
+use super::evaluation::{Evaluated, Evaluation};
+use super::last_valid::LastValid;
 use super::preflight::Preflight;
+use super::verdict::Outcome;
 use crate::acceptance::{Acceptance, Watched, specs};
-use orlop_apimachinery::{ErrorChain, Object};
-use orlop_plugin_set::policy::{DEFAULT, PluginPolicy, PolicyError};
-use orlop_plugin_set::{PluginSet, PluginSets};
+use crate::manager::PluginManager;
+use orlop_apimachinery::Object;
+use orlop_plugin::Kind;
+use orlop_plugin_set::PluginProvider;
+use orlop_plugin_set::policy::{DEFAULT, Owners, PluginPolicy, PolicyError};
 use orlop_policy_file::PolicyFile;
 use serde_json::Value;
 use std::sync::Arc;
@@ -17,37 +24,47 @@ const NAME: &str = "default";
 pub(crate) struct PolicySources {
     file: PolicyFile,
     preflight: Preflight,
-    /// The parts of the policy in effect.
-    parts: Parts,
+    /// `None` until a policy is in effect.
+    last_valid: Option<LastValid>,
+    /// What is on disk.
+    saved: Option<LastValid>,
+    /// `None` before the first evaluation.
+    latest: Option<Latest>,
     /// Configuration from the host, by plugin name. The operator's configuration takes precedence.
     pub(crate) host_config: watch::Sender<Vec<(String, Value)>>,
+    /// No plugin may be loaded under it before [`Self::start`] has returned.
     pub(crate) policy: watch::Sender<Arc<PluginPolicy>>,
 }
 
-#[derive(Clone)]
-struct Parts {
-    /// The contents of the file.
-    text: String,
-    of_file: PluginPolicy,
-    /// The spec of the object.
-    overlay: Option<Value>,
+/// Everything but the file that an evaluation depends on.
+struct Inputs {
+    object_changes: u64,
+    host_config: Vec<(String, Value)>,
+    owners: Owners,
+    leads: bool,
+    /// The generation of the set of plugins, once they are loaded.
+    set: Option<u64>,
 }
 
-impl Parts {
-    fn new(text: Option<&str>, overlay: Option<Value>) -> Result<Self, PolicyError> {
-        let text = text.unwrap_or(DEFAULT);
-        Ok(Self { text: text.to_owned(), of_file: PluginPolicy::parse(text)?, overlay })
-    }
+/// The latest evaluation.
+struct Latest {
+    inputs: Inputs,
+    object: Option<Arc<Object>>,
+    acceptance: Acceptance,
+    file_error: Option<String>,
+}
 
-    fn policy(&self, host_config: &[(String, Value)]) -> PluginPolicy {
-        let overlay = self.overlay.as_ref().filter(|_| self.of_file.allows_object);
-        let overlaid = overlay.and_then(|spec| PluginPolicy::overlaid(&self.text, spec).ok());
+impl Latest {
+    fn is_outdated(&self, inputs: &Inputs) -> bool {
+        let Inputs { object_changes, host_config, owners, leads, set } = &self.inputs;
 
-        let mut policy = overlaid.unwrap_or_else(|| self.of_file.clone());
-        for (name, config) in host_config {
-            policy.default_config(name, config);
-        }
-        policy
+        // A plugin for which a change was refused may have been corrected or deleted.
+        let has_refusal = self.file_error.is_some() || matches!(self.acceptance, Acceptance::Refused(_));
+        has_refusal && *set != inputs.set
+            || *object_changes != inputs.object_changes
+            || *host_config != inputs.host_config
+            || *owners != inputs.owners
+            || *leads != inputs.leads
     }
 }
 
@@ -56,157 +73,156 @@ pub(crate) fn parse(file: &PolicyFile) -> Result<PluginPolicy, PolicyError> {
 }
 
 impl PolicySources {
-    /// Starts with the file, or with its previous version if the built-in plugins only load under that.
+    /// Fails if the file is invalid and has no last valid version.
     pub(crate) fn new(
         file: PolicyFile,
         host_config: Vec<(String, Value)>,
         preflight: Preflight,
     ) -> Result<Self, PolicyError> {
-        let previous = file.last_valid().ok().flatten().and_then(|text| Parts::new(Some(&text), None).ok());
-        let loaded = file.load(|text| {
-            let parts = Parts::new(text, None)?;
-            if let Some(previous) = &previous {
-                preflight.check(
-                    &parts.policy(&host_config),
-                    &previous.policy(&host_config),
-                    &PluginSet::default(),
-                )?;
+        let copy = file.last_valid().ok().flatten().and_then(|text| PluginPolicy::parse(&text).ok());
+        let policy = copy.map_or_else(|| parse(&file.without_copy()), Ok)?;
+
+        Ok(Self {
+            file,
+            preflight,
+            last_valid: None,
+            saved: None,
+            latest: None,
+            host_config: watch::Sender::new(host_config),
+            policy: watch::Sender::new(Arc::new(policy)),
+        })
+    }
+
+    /// Waits until a valid policy is published. Returns `false` at shutdown.
+    pub(crate) async fn start(&mut self, objects: &Watched, manager: &PluginManager) -> bool {
+        loop {
+            let revision = objects.cache.resource_version();
+            self.update(objects, manager).await;
+            if self.last_valid.is_some() {
+                manager.announce_policy(revision);
+                self.save().await;
+                return true;
             }
-            Ok(parts)
+            if !objects.next().await {
+                return false;
+            }
+        }
+    }
+
+    /// Publishes each valid change, and reports on the object.
+    pub(crate) async fn follow(mut self, objects: Watched, manager: &PluginManager) {
+        while objects.next().await {
+            self.update(&objects, manager).await;
+
+            // Writes wait until the published policy reflects this revision of the store.
+            manager.announce_policy(objects.revision());
+            self.save().await;
+            self.report(&objects, manager).await;
+        }
+    }
+
+    async fn update(&mut self, objects: &Watched, manager: &PluginManager) {
+        let is_loaded = *manager.complete().borrow();
+        let running = is_loaded.then(|| manager.sets().borrow().clone());
+        let inputs = Inputs {
+            object_changes: objects.cache.changes(),
+            host_config: self.host_config.borrow().clone(),
+            owners: manager.names().owners(),
+            leads: is_loaded && manager.leads_for(Kind::Controller),
+            set: running.as_ref().map(|set| set.generation),
+        };
+
+        // An edit waits for the plugins that are being loaded, so that it is checked against them.
+        let may_edit = is_loaded || self.last_valid.is_none();
+        let is_new_file = self.latest.is_none() || may_edit && self.file.has_changed();
+        if !is_new_file && !self.latest.as_ref().is_some_and(|latest| latest.is_outdated(&inputs)) {
+            return;
+        }
+
+        let object = objects.cache.get("", NAME);
+        let evaluation = Evaluation {
+            file: self.file.clone(),
+            is_new_file,
+            object: object.clone(),
+            host_config: inputs.host_config.clone(),
+            owners: inputs.owners.clone(),
+            preflight: self.preflight.clone(),
+            running,
+            leads: inputs.leads,
+            last_valid: self.last_valid.clone(),
+        };
+        let evaluated = tokio::task::spawn_blocking(move || evaluation.run()).await;
+        let Evaluated { effective, file_error, acceptance } = evaluated.unwrap_or_else(|error| Evaluated {
+            effective: None,
+            file_error: None,
+            acceptance: Acceptance::Refused(error.to_string()),
         });
 
-        let parts = match (loaded, previous) {
-            (Err(error @ PolicyError::Plugin { .. }), Some(previous)) => {
-                tracing::warn!(%error, "plugin policy rejected; keeping the previous one");
-                previous
-            }
-            (loaded, _) => loaded?,
-        };
-        let policy = watch::Sender::new(Arc::new(parts.policy(&host_config)));
-        Ok(Self { file, preflight, parts, host_config: watch::Sender::new(host_config), policy })
+        if let Some((last_valid, policy)) = effective {
+            self.publish(last_valid, policy);
+        }
+        if let Some(error) = &file_error {
+            self.report_file(objects, error);
+        }
+        self.latest = Some(Latest { inputs, object, acceptance, file_error });
     }
 
-    /// Applies the object before any plugin is loaded.
-    pub(crate) async fn start(&mut self, objects: &Watched) {
-        let Some(object) = objects.cache.get("", NAME) else { return };
-        let (_, accepted) = specs(&object);
-        self.parts.overlay = accepted;
-        self.publish();
-
-        // The spec may have been refused for a custom plugin, which cannot be tried yet.
-        let status = object.value_at("status");
-        if status["observedGeneration"] != object.meta().generation
-            || status["conditions"][0]["reason"] != "Refused"
-        {
-            self.judge(&object, Arc::default()).await;
+    fn publish(&mut self, last_valid: LastValid, policy: PluginPolicy) {
+        if self.last_valid.as_ref().is_some_and(|old| old.versions.file != last_valid.versions.file) {
+            tracing::info!("plugin policy reloaded");
         }
-    }
-
-    /// Applies the object's spec if it is valid.
-    async fn judge(&mut self, object: &Object, set: Arc<PluginSet>) -> Acceptance {
-        if !self.parts.of_file.allows_object {
-            let reason = "the server's plugins.yaml takes precedence; set `precedence: object` in that file to apply this object";
-            return Acceptance::Overridden(reason.to_owned());
-        }
-        let (spec, _) = specs(object);
-        if let Err(error) = PluginPolicy::overlaid(&self.parts.text, &spec) {
-            return Acceptance::Refused(error.to_string());
-        }
-
-        let parts = Parts { overlay: Some(spec), ..self.parts.clone() };
-        let check = self.checker(set);
-        let checked = tokio::task::spawn_blocking(move || check(&parts).map(|()| parts)).await;
-        match checked {
-            Ok(Ok(parts)) => self.parts = parts,
-            Ok(Err(error)) => return Acceptance::Refused(error.to_string()),
-            Err(error) => return Acceptance::Refused(error.to_string()),
-        }
-        self.publish();
-        Acceptance::InForce
-    }
-
-    /// Returns a blocking function that checks the change to other parts.
-    fn checker(&self, set: Arc<PluginSet>) -> impl FnOnce(&Parts) -> Result<(), PolicyError> + use<> {
-        let preflight = self.preflight.clone();
-        let host_config = self.host_config.borrow().clone();
-        let current = self.policy.borrow().clone();
-        move |parts| {
-            let policy = parts.policy(&host_config);
-            if policy == *current { Ok(()) } else { preflight.check(&policy, &current, &set) }
-        }
-    }
-
-    fn publish(&self) {
-        let policy = self.parts.policy(&self.host_config.borrow());
         if policy != **self.policy.borrow() {
             self.policy.send_replace(Arc::new(policy));
         }
+        self.last_valid = Some(last_valid);
     }
 
-    /// Returns why the file is rejected.
-    async fn reload_file(&mut self, set: Arc<PluginSet>) -> Option<PolicyError> {
+    /// A write that fails is retried by the next call.
+    async fn save(&mut self) {
+        if self.last_valid == self.saved {
+            return;
+        }
+        let Some(last_valid) = self.last_valid.clone() else { return };
+
         let file = self.file.clone();
-        let overlay = self.parts.overlay.clone();
-        let check = self.checker(set);
-        let load = move || {
-            file.load(|text| Parts::new(text, overlay).and_then(|parts| check(&parts).map(|()| parts)))
-        };
-
-        match tokio::task::spawn_blocking(load).await.ok()? {
-            Ok(parts) => self.parts = parts,
-            Err(error) => return Some(error),
+        let write = tokio::task::spawn_blocking(move || last_valid.write(&file).map(|()| last_valid));
+        match write.await.unwrap_or_else(|error| Err(error.into())) {
+            Ok(saved) => self.saved = Some(saved),
+            Err(error) => {
+                tracing::warn!(%error, "cannot save the plugin policy for the next start; will retry")
+            }
         }
-        tracing::info!("plugin policy reloaded");
-        None
     }
 
-    /// Publishes each valid change. `leads` returns whether this master writes the object's status.
-    pub(crate) async fn follow(
-        mut self,
-        objects: Watched,
-        sets: PluginSets,
-        is_loaded: watch::Receiver<bool>,
-        leads: impl Fn() -> bool,
-    ) {
-        let mut seen = None;
-        let mut judged = None;
-        let mut file_error = None;
-        let mut generation = 0;
-
-        while objects.next().await {
-            self.publish();
-            if !*is_loaded.borrow() {
-                continue;
-            }
-
-            // A plugin for which a change was refused may have been corrected or deleted.
-            let set = sets.borrow().clone();
-            let has_new_set = std::mem::replace(&mut generation, set.generation) != set.generation;
-            let is_new_file = self.file.has_changed();
-            if is_new_file || has_new_set && matches!(file_error, Some(PolicyError::Plugin { .. })) {
-                file_error = self.reload_file(set.clone()).await;
-                seen = None;
-            }
-            if let Some(error) = file_error.as_ref().filter(|_| is_new_file) {
-                let error = ErrorChain(error).to_string();
-                tracing::warn!(error, "plugin policy rejected; keeping the previous one");
-                objects.announce(NAME, "FileRefused", error);
-            }
-
-            let changes = Some(objects.cache.changes());
-            if std::mem::replace(&mut seen, changes) != changes
-                || has_new_set && matches!(judged, Some((_, Acceptance::Refused(_))))
-            {
-                judged = match objects.cache.get("", NAME) {
-                    Some(object) => Some((object.clone(), self.judge(&object, set).await)),
-                    None => None,
-                };
-                self.parts.overlay.take_if(|_| judged.is_none());
-                self.publish();
-            }
-            if let Some((object, acceptance)) = judged.as_ref().filter(|_| leads()) {
-                objects.tell(object, acceptance).await;
-            }
+    fn report_file(&self, objects: &Watched, error: &str) {
+        if self.latest.as_ref().is_some_and(|latest| latest.file_error.as_deref() == Some(error)) {
+            return;
         }
+
+        if self.last_valid.is_some() {
+            tracing::warn!(error, "plugin policy rejected; keeping the previous one");
+        } else {
+            tracing::error!(
+                error,
+                "this master has no valid plugin policy, and loads no plugins until plugins.yaml is fixed"
+            );
+        }
+        objects.announce(NAME, "FileRefused", error.to_owned());
+    }
+
+    async fn report(&self, objects: &Watched, manager: &PluginManager) {
+        let Some(Latest { inputs, object: Some(object), acceptance, .. }) = &self.latest else { return };
+        let in_effect = self.last_valid.as_ref().and_then(|last_valid| last_valid.versions.object.as_ref());
+        let mut outcome = Outcome { acceptance: acceptance.clone(), in_effect };
+        if !inputs.leads {
+            return outcome.report_as_follower(objects, object, manager.masters()).await;
+        }
+
+        if outcome.acceptance == Acceptance::InForce {
+            let ineffective =
+                self.policy.borrow().ineffective_names(&specs(object).0, &manager.names().installed());
+            outcome.acceptance = outcome.acceptance.with_remarks(ineffective);
+        }
+        outcome.report_as_leader(objects, object, manager.masters()).await;
     }
 }

@@ -3,9 +3,9 @@
 //! A built-in plugin that is on by default stays on unless the policy disables it by name, so a file that was written
 //! before the plugin existed does not switch it off.
 
-use super::PluginPolicy;
+use super::{Owners, PluginName, PluginPolicy};
 use crate::set::FailurePolicy;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// The built-in plugins that are on by default, in Kubernetes' order.
 const DEFAULT_ORDER: [&str; 15] = [
@@ -34,7 +34,7 @@ pub fn is_on_by_default(name: &str) -> bool {
 }
 
 /// The section `admission` of the file.
-#[derive(Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct File {
     pub(super) order: Vec<String>,
@@ -50,10 +50,10 @@ impl Default for File {
 
 impl File {
     /// Returns `order` without `disabled`. Each missing default plugin is inserted after its default predecessor.
-    pub(super) fn effective_order(&self) -> Vec<String> {
+    pub(super) fn effective_order(&self, owners: &Owners) -> Vec<String> {
         let (mut order, mut next) = (self.order.clone(), 0);
         for name in DEFAULT_ORDER {
-            let listed = order.iter().position(|listed| listed == name);
+            let listed = order.iter().position(|listed| owners.refers_to(listed, owners.builtin(name)));
             if listed.is_none() {
                 order.insert(next, name.to_owned());
             }
@@ -65,16 +65,26 @@ impl File {
 }
 
 impl PluginPolicy {
-    /// Whether the admission plugin of this name is called.
-    pub fn calls(&self, name: &str, builtin: bool) -> bool {
-        self.why_uncalled(name, builtin).is_none()
+    /// Whether an admission plugin is called.
+    pub fn calls(&self, plugin: PluginName<'_>, builtin: bool) -> bool {
+        self.why_uncalled(plugin, builtin).is_none()
     }
 
-    /// Why the admission plugin of this name is not called.
-    pub fn why_uncalled(&self, name: &str, builtin: bool) -> Option<&'static str> {
-        if self.disabled_admission.iter().any(|disabled| disabled == name) {
+    /// The place of an admission plugin in the order. The plugins that are unlisted or disabled share the last one.
+    pub fn position(&self, plugin: PluginName<'_>) -> usize {
+        let listed = self.admission.iter().position(|name| self.owners.refers_to(name, plugin));
+        listed.filter(|_| !self.disables(plugin)).unwrap_or(usize::MAX)
+    }
+
+    fn disables(&self, plugin: PluginName<'_>) -> bool {
+        self.disabled_admission.iter().any(|name| self.owners.refers_to(name, plugin))
+    }
+
+    /// Why an admission plugin is not called.
+    pub fn why_uncalled(&self, plugin: PluginName<'_>, builtin: bool) -> Option<&'static str> {
+        if self.disables(plugin) {
             Some(DISABLED)
-        } else if self.admission.iter().any(|listed| listed == name) || self.user_admission && !builtin {
+        } else if self.position(plugin) != usize::MAX || self.user_admission && !builtin {
             None
         } else {
             Some("admission.order of the plugin policy does not list it")
@@ -84,8 +94,9 @@ impl PluginPolicy {
     /// The default plugins that the policy disables or lets requests bypass, each with the reason.
     pub fn risks(&self) -> impl Iterator<Item = (&'static str, &'static str)> {
         DEFAULT_ORDER.into_iter().filter_map(|name| {
-            let ignores = self.failure_policy(name, None) == FailurePolicy::Ignore;
-            Some((name, self.why_uncalled(name, true).or(ignores.then_some(IGNORES_FAILURES))?))
+            let plugin = self.owners.builtin(name);
+            let ignores = self.failure_policy(plugin, None) == FailurePolicy::Ignore;
+            Some((name, self.why_uncalled(plugin, true).or(ignores.then_some(IGNORES_FAILURES))?))
         })
     }
 }
@@ -93,6 +104,10 @@ impl PluginPolicy {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn named(manifest: &str) -> PluginName<'_> {
+        PluginName { object: "object", manifest }
+    }
 
     fn policy(body: &str) -> PluginPolicy {
         PluginPolicy::parse(&format!("apiVersion: orlop.dev/v1\nkind: PluginPolicy\n{body}")).unwrap()
@@ -105,7 +120,10 @@ mod tests {
         for body in [first_release, "userPlugins: false", "admission: {}", "admission: {order: []}"] {
             let policy = policy(body);
             assert_eq!(policy.admission, DEFAULT_ORDER, "{body}");
-            assert!(policy.calls("Mine", false) && !policy.calls("DenyServiceExternalIPs", true), "{body}");
+            assert!(
+                policy.calls(named("Mine"), false) && !policy.calls(named("DenyServiceExternalIPs"), true),
+                "{body}"
+            );
             assert_eq!(policy.risks().count(), 0, "{body}");
         }
         assert_eq!(PluginPolicy::parse(super::super::DEFAULT).unwrap().admission, DEFAULT_ORDER);
@@ -126,7 +144,7 @@ mod tests {
             "admission: {order: [PodSecurity], disabled: [PodSecurity, Mine]}\n\
              plugins: {NodeRestriction: {failurePolicy: Ignore}}",
         );
-        assert!(!policy.calls("PodSecurity", true) && !policy.calls("Mine", false));
+        assert!(!policy.calls(named("PodSecurity"), true) && !policy.calls(named("Mine"), false));
         assert!(!policy.admission.contains(&"PodSecurity".to_owned()));
         let risks: Vec<_> = policy.risks().collect();
         assert_eq!(risks, [("NodeRestriction", IGNORES_FAILURES), ("PodSecurity", DISABLED)]);

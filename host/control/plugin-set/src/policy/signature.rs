@@ -3,13 +3,13 @@
 //! The ed25519 signature covers [`DOMAIN`] followed by the 32 bytes of the decompressed module's SHA-256, as in
 //! `status.activeDigest`. It is stored as the base64 of its 64 bytes.
 
-use super::PolicyError;
+use super::{PluginName, PolicyError};
 use crate::object::Source;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ed25519_dalek::{Signature, VerifyingKey};
 use orlop_plugin::Digest;
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 
 /// The prefix of the signed message.
 pub(crate) const DOMAIN: &[u8] = b"orlop.dev/v1 Plugin sha256\0";
@@ -18,14 +18,14 @@ pub(crate) const DOMAIN: &[u8] = b"orlop.dev/v1 Plugin sha256\0";
 const SPKI: [u8; 12] = [0x30, 0x2a, 0x30, 0x05, 0x06, 0x03, 0x2b, 0x65, 0x70, 0x03, 0x21, 0x00];
 
 /// `signatures`, as written.
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub(super) struct File {
     keys: Vec<KeyFile>,
     rules: Vec<Rule>,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct KeyFile {
     name: String,
@@ -33,10 +33,10 @@ struct KeyFile {
 }
 
 /// A signature rule. The first one that matches the plugin and source applies.
-#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct Rule {
-    /// Names of `Plugin` objects; `*` stands for any text.
+    /// Names of `Plugin` objects, in which `*` stands for any text, or names in manifests.
     #[serde(default)]
     plugins: Vec<String>,
     /// `image`, `file` or `inline`. If empty, all sources match.
@@ -130,6 +130,37 @@ impl SignaturePolicy {
     ) -> Result<Option<String>, SignatureError> {
         let Some(source_kind) = source.kind() else { return Ok(None) };
         let rule = self.rules.iter().find(|r| r.is_for(object, source_kind));
+        self.verify(rule, source_kind, digest, signature)
+    }
+
+    /// Verifies the signature that a rule requires by the name in the manifest. The module supplies that name itself, so
+    /// this is in addition to [`Self::check`], and exempts from nothing.
+    pub fn check_by_manifest(
+        &self,
+        plugin: PluginName<'_>,
+        source: &Source,
+        digest: Digest,
+        signature: Option<&str>,
+    ) -> Result<(), SignatureError> {
+        let Some(source_kind) = source.kind() else { return Ok(()) };
+        let rule = (self.rules.iter().take_while(|rule| !rule.is_for(plugin.object, source_kind)))
+            .filter(|rule| rule.require_signature && rule.has_source(source_kind))
+            .find(|rule| rule.plugins.iter().any(|name| name == plugin.manifest));
+        rule.map_or(Ok(()), |rule| self.verify(Some(rule), source_kind, digest, signature).map(drop))
+    }
+
+    /// Returns the plugin names in the rules, without patterns.
+    pub(super) fn names(&self) -> impl Iterator<Item = &str> {
+        self.rules.iter().flat_map(|rule| &rule.plugins).map(String::as_str).filter(|name| !is_pattern(name))
+    }
+
+    fn verify(
+        &self,
+        rule: Option<&Rule>,
+        source_kind: &'static str,
+        digest: Digest,
+        signature: Option<&str>,
+    ) -> Result<Option<String>, SignatureError> {
         let required = rule.is_some_and(|r| r.require_signature);
         let trusted = |name: &String| rule.is_none_or(|r| r.keys.is_empty() || r.keys.contains(name));
         let Some(signature) = signature.map(str::trim).filter(|s| !s.is_empty()) else {
@@ -157,8 +188,16 @@ impl SignaturePolicy {
 impl Rule {
     fn is_for(&self, object: &str, source: &str) -> bool {
         (self.plugins.is_empty() || self.plugins.iter().any(|p| matches(p, object)))
-            && (self.sources.is_empty() || self.sources.iter().any(|s| s == source))
+            && self.has_source(source)
     }
+
+    fn has_source(&self, source: &str) -> bool {
+        self.sources.is_empty() || self.sources.iter().any(|s| s == source)
+    }
+}
+
+pub(super) fn is_pattern(name: &str) -> bool {
+    name.contains('*')
 }
 
 /// Signs a module's digest in the format that objects and artifacts use.
@@ -257,6 +296,24 @@ mod tests {
         assert_eq!(check("mine", &inline, Some("junk".into())), Ok(None));
         let builtin = Source { builtin: Some("x".into()), ..Source::default() };
         assert_eq!(check("team-x", &builtin, None), Ok(None));
+    }
+
+    #[test]
+    fn the_name_in_a_manifest_requires_a_signature_but_lifts_no_requirement() {
+        let policy = policy(
+            "[{plugins: [Free], requireSignature: false}, {plugins: [Signed, team], requireSignature: true}]",
+        );
+        let digest = Digest::of(b"module");
+        let is_allowed = |object, manifest, signature: Option<&str>| {
+            policy.check(object, &image(), digest, signature).is_ok()
+                && policy
+                    .check_by_manifest(PluginName { object, manifest }, &image(), digest, signature)
+                    .is_ok()
+        };
+
+        assert!(is_allowed("mine", "Free", None) && !is_allowed("team", "Free", None));
+        assert!(!is_allowed("mine", "Signed", None));
+        assert!(is_allowed("mine", "Signed", Some(&sign(&key(1), digest))));
     }
 
     #[test]

@@ -3,14 +3,47 @@
 //! An object extends the profile of the same name, or creates it. If both name a plugin, the file wins.
 
 use super::{ConfigError, File, FileProfile, invalid};
+use crate::profile_spec;
 use orlop_apimachinery::json::items;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 const SAMPLING: &str = "percentageOfNodesToScore";
 
 /// The settings of each profile's object that have no effect.
-pub(crate) type Remarks = BTreeMap<String, BTreeSet<String>>;
+pub(crate) type Remarks = BTreeMap<String, BTreeSet<Remark>>;
+
+/// An entry of a SchedulerProfile's `status.plugins`.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Remark {
+    pub message: String,
+    /// The plugin, or else the field, that it is about.
+    pub name: String,
+    pub reason: RemarkReason,
+}
+
+/// Why a setting of a SchedulerProfile has no effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum RemarkReason {
+    /// The configuration file takes precedence.
+    Overridden,
+    /// No active scheduler plugin has this name.
+    NotActive,
+    /// Another plugin comes first at one of its extension points.
+    NotCalled,
+}
+
+impl Remark {
+    fn overridden(name: &str, message: String) -> Self {
+        Self { message, name: name.to_owned(), reason: RemarkReason::Overridden }
+    }
+
+    fn not_active(name: &str) -> Self {
+        let message = format!("{name} is not an active scheduler plugin");
+        Self { message, name: name.to_owned(), reason: RemarkReason::NotActive }
+    }
+}
 
 /// Specs by the name of their profile.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -23,8 +56,10 @@ impl Overlays {
             self.0.remove(name);
             return Ok(());
         };
+        let mut pruned = spec.clone();
+        orlop_yaml::remove_nulls(&mut pruned);
         let profile: FileProfile =
-            serde_json::from_value(spec.clone()).map_err(|e| invalid("spec", e.to_string()))?;
+            serde_json::from_value(pruned).map_err(|e| invalid("spec", e.to_string()))?;
         if profile.scheduler_name.as_ref().is_some_and(|message| message != name) {
             return Err(invalid("spec.schedulerName", "must match the object's name or be omitted"));
         }
@@ -35,6 +70,15 @@ impl Overlays {
         super::resolve(&profile, "spec", &[&named[..], &defaults].concat())?;
         self.0.insert(name.to_owned(), spec.clone());
         Ok(())
+    }
+
+    /// Returns the specs with the aliases of plugins replaced.
+    pub(crate) fn renamed(&self, aliases: &BTreeMap<String, String>) -> Self {
+        let mut renamed = self.clone();
+        for spec in renamed.0.values_mut() {
+            profile_spec::rename(spec, aliases);
+        }
+        renamed
     }
 
     /// Returns the merged configuration as text. `is_file` is false if `text` is the built-in configuration. `known`
@@ -70,7 +114,22 @@ impl Overlays {
     }
 }
 
-fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTreeSet<String> {
+/// Returns a configuration file with the aliases of plugins replaced.
+///
+/// # Errors
+/// If it is malformed.
+pub fn renamed_file(text: &str, aliases: &BTreeMap<String, String>) -> Result<String, ConfigError> {
+    orlop_yaml::from_str::<File>(text).map_err(ConfigError::Malformed)?;
+    let mut whole: Value = orlop_yaml::from_str(text).map_err(ConfigError::Malformed)?;
+
+    let mut is_renamed = false;
+    for profile in whole.get_mut("profiles").and_then(Value::as_array_mut).into_iter().flatten() {
+        is_renamed |= profile_spec::rename(profile, aliases);
+    }
+    Ok(if is_renamed { whole.to_string() } else { text.to_owned() })
+}
+
+fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTreeSet<Remark> {
     let mut remarks = BTreeSet::new();
     for (point, list, plugin) in choices(spec) {
         let name = name_of(plugin);
@@ -78,9 +137,9 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
         let collides =
             |(_, list, other): (_, &str, _)| name_of(other) == name || name == "*" && list == "enabled";
         if choices(file).any(collides) {
-            remarks.insert(format!("scheduler.yaml takes precedence for {name}"));
+            remarks.insert(Remark::overridden(name, format!("scheduler.yaml takes precedence for {name}")));
         } else if name != "*" && !known.iter().any(|known| known == name) {
-            remarks.insert(format!("{name} is not an active scheduler plugin"));
+            remarks.insert(Remark::not_active(name));
         } else {
             edit(profile, &["plugins", point, list], |plugins| plugins.push(plugin.clone()));
         }
@@ -88,9 +147,12 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
     for args in items(&spec["pluginConfig"]) {
         let name = name_of(args);
         if items(&file["pluginConfig"]).any(|other| name_of(other) == name) {
-            remarks.insert(format!("scheduler.yaml already sets the arguments of {name}"));
+            remarks.insert(Remark::overridden(
+                name,
+                format!("scheduler.yaml already sets the arguments of {name}"),
+            ));
         } else if !known.iter().any(|known| known == name) {
-            remarks.insert(format!("{name} is not an active scheduler plugin"));
+            remarks.insert(Remark::not_active(name));
         } else {
             edit(profile, &["pluginConfig"], |all| {
                 all.retain(|built_in| name_of(built_in) != name);
@@ -99,11 +161,14 @@ fn add(profile: &mut Value, spec: &Value, file: &Value, known: &[String]) -> BTr
         }
     }
 
-    if let Some(percentage) = spec.get(SAMPLING) {
+    if let Some(percentage) = spec.get(SAMPLING).filter(|percentage| !percentage.is_null()) {
         if file[SAMPLING].is_null() {
             profile[SAMPLING] = percentage.clone();
         } else {
-            remarks.insert(format!("scheduler.yaml takes precedence for {SAMPLING}"));
+            remarks.insert(Remark::overridden(
+                SAMPLING,
+                format!("scheduler.yaml takes precedence for {SAMPLING}"),
+            ));
         }
     }
     remarks
@@ -163,6 +228,27 @@ mod tests {
             "{DEFAULT_CONFIG}    plugins: {{multiPoint: {{enabled: [{{name: Mine, weight: 3}}]}}}}\n"
         );
         assert_eq!(seen(Some(&file)), (false, 3, 2, 3));
+    }
+
+    #[test]
+    fn aliases_and_empty_sections_are_accepted_in_files_and_objects() {
+        let known = ["NodeResourcesFit", "Mine", "Yours"].map(str::to_owned);
+        let aliases =
+            [("mine", "Mine"), ("yours", "Yours")].map(|(a, b)| (a.to_owned(), b.to_owned())).into();
+        let file = format!(
+            "{DEFAULT_CONFIG}    plugins: {{filter: , multiPoint: {{disabled: , enabled: [{{name: mine, weight: 3}}]}}}}\n"
+        );
+        let enabled = json!([{"name": "Mine", "weight": 7}, {"name": "yours", "weight": 2}]);
+        let spec =
+            json!({"plugins": {"score": null, "multiPoint": {"enabled": enabled}}, "pluginConfig": null});
+        let mut overlays = Overlays::default();
+        overlays.set("default-scheduler", Some(&spec)).unwrap();
+
+        let file = renamed_file(&file, &aliases).unwrap();
+        let (text, _) = overlays.renamed(&aliases).upon(&file, true, &known).unwrap();
+        let plugins = SchedulerConfig::parse(&text, &known).unwrap().profiles.remove(0).plugins;
+        let weights: Vec<_> = plugins.iter().map(|plugin| (plugin.name.as_str(), plugin.weight)).collect();
+        assert_eq!(weights, [("NodeResourcesFit", 1), ("Mine", 3), ("Yours", 2)]);
     }
 
     #[test]

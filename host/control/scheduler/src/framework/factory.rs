@@ -3,6 +3,7 @@
 use super::planner::{Planner, Role};
 use super::{EXCLUSIVE_HOOKS, Hooks, PluginError, SchedulerPlugin};
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// Creates plugins by name.
 pub trait PluginFactory: Send + Sync + 'static {
@@ -12,6 +13,11 @@ pub trait PluginFactory: Send + Sync + 'static {
     /// Returns the names of known but disabled plugins, which profiles omit.
     fn off(&self) -> Vec<String> {
         Vec::new()
+    }
+
+    /// Returns the other names by which profiles may refer to plugins, each with the name that it stands for.
+    fn aliases(&self) -> BTreeMap<String, String> {
+        BTreeMap::new()
     }
 
     /// Whether the named plugin implements a hook. Called only for exclusive hooks.

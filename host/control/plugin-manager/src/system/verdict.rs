@@ -1,0 +1,98 @@
+//! The status of the PluginPolicy object.
+//!
+//! The leader writes its verdict, and the other masters follow that. Each has its own `plugins.yaml`, so one may be unable
+//! to. It then adds a condition of its own, which the leader repeats in its message.
+
+use crate::acceptance::{self, Acceptance, Watched, specs};
+use orlop_apimachinery::Object;
+use orlop_apimachinery::json::{items, text};
+use orlop_plugin_set::masters::Masters;
+use serde_json::Value;
+
+/// Follows the name of a master in the type of its condition.
+const SUFFIX: &str = "/Accepted";
+
+/// What the status says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Accepted,
+    Overridden,
+    Refused,
+}
+
+impl Verdict {
+    /// Returns the latest verdict, which may be about an earlier spec.
+    pub(super) fn latest(object: &Object) -> Option<Self> {
+        match object.value_at("status")["conditions"][0]["reason"].as_str()? {
+            "Overridden" => Some(Self::Overridden),
+            "Refused" => Some(Self::Refused),
+            _ => Some(Self::Accepted),
+        }
+    }
+
+    /// Returns the verdict on the current spec.
+    pub(super) fn current(object: &Object) -> Option<Self> {
+        Self::latest(object)
+            .filter(|_| object.value_at("status")["observedGeneration"] == object.meta().generation)
+    }
+}
+
+/// What this master has made of the object.
+pub(super) struct Outcome<'a> {
+    pub(super) acceptance: Acceptance,
+    /// The spec that is in effect here.
+    pub(super) in_effect: Option<&'a Value>,
+}
+
+impl Outcome<'_> {
+    /// Describes how this master differs from a status which says that `claimed` is in effect.
+    fn difference(&self, claimed: Option<&Value>) -> Option<String> {
+        (self.in_effect != claimed).then(|| match &self.acceptance {
+            Acceptance::Overridden(_) => "its plugins.yaml takes precedence".to_owned(),
+            Acceptance::Refused(cause) if claimed.is_some() => format!("it keeps an earlier policy: {cause}"),
+            _ => "it applies the object".to_owned(),
+        })
+    }
+
+    pub(super) async fn report_as_leader(self, objects: &Watched, object: &Object, masters: &Masters) {
+        let status = object.value_at("status");
+        let members = masters.others();
+        let of_members: Vec<_> = items(&status["conditions"])
+            .filter_map(|condition| Some((text(&condition["type"]).strip_suffix(SUFFIX)?, condition)))
+            .filter(|(name, _)| members.iter().any(|member| member.name.as_deref() == Some(name)))
+            .collect();
+
+        let is_refused = matches!(self.acceptance, Acceptance::Refused(_));
+        let own = self.difference(specs(object).1.as_ref()).filter(|_| is_refused);
+        let own = own.map(|_| format!("master {} cannot apply status.accepted either", masters.identity()));
+        let current =
+            of_members.iter().filter(|(_, it)| it["observedGeneration"] == object.meta().generation);
+        let others = current
+            .map(|(name, condition)| format!("master {name} differs: {}", text(&condition["message"])));
+
+        let acceptance = self.acceptance.with_remarks(own.into_iter().chain(others));
+        let conditions = of_members.into_iter().map(|(_, condition)| condition.clone()).collect();
+        objects.tell_with(object, &acceptance, conditions).await;
+    }
+
+    pub(super) async fn report_as_follower(self, objects: &Watched, object: &Object, masters: &Masters) {
+        // The leader would remove the condition of a master that has no Lease.
+        let Some(verdict) = Verdict::current(object).filter(|_| masters.is_live()) else { return };
+        let claimed = specs(object).1.filter(|_| verdict != Verdict::Overridden);
+        let difference = self.difference(claimed.as_ref());
+
+        let kind = format!("{}{SUFFIX}", masters.identity());
+        let mut status = object.value_at("status");
+        let (own, mut conditions): (Vec<_>, Vec<_>) =
+            items(&status["conditions"]).cloned().partition(|condition| condition["type"] == kind);
+        let old = own.first().unwrap_or(&Value::Null);
+        let new =
+            difference.map(|message| acceptance::condition(object, old, &kind, "False", "Differs", &message));
+
+        if new.as_ref() != own.first() {
+            conditions.extend(new);
+            status["conditions"] = conditions.into();
+            objects.write_status(object, status).await;
+        }
+    }
+}
