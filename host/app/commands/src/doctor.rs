@@ -1,5 +1,6 @@
 //! `orlop doctor`: diagnoses problems and suggests fixes.
 
+mod attached;
 mod probe;
 
 use super::cluster::read_only_options;
@@ -123,8 +124,11 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
     );
 
     let target = target(args.api.data_dir(), &kubeconfigs).await;
-    if let Ok(Target { client: Some(Ok(client)), .. }) = &target {
-        require_orlop(client, "`orlop doctor`").await?;
+    if let Ok(Target { client: Some(Ok(client)), .. }) = &target
+        && let Err(error) = require_orlop(client, "`orlop doctor`").await
+    {
+        attached::recommend(client).await;
+        return Err(error);
     }
 
     let problem = if is_dev { None } else { settings_problem(args, target.as_ref().ok()) };
@@ -142,7 +146,7 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
     };
 
     for problem in dev_directory.and_then(PolicyProblems::read).unwrap_or_default().problems {
-        let remedy = "fix the file; an invalid file has no effect, and fails the next start";
+        let remedy = "fix the file; until then, the last valid version stays in effect";
         report.add(Severity::Warning, "policy-not-in-force", "the policy files", &problem, remedy);
     }
 

@@ -79,6 +79,7 @@ async fn start(settings: &Settings<'_>, parts: &Parts) -> Result<()> {
         user,
         features: args.features(),
         endpoint: args.endpoint(),
+        has_client_ca: settings.client_ca.is_some(),
     };
     let client: Arc<dyn ApiClient> = Arc::new(https.clone());
 
