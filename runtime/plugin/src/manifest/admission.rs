@@ -33,6 +33,19 @@ pub struct AdmissionManifest {
     /// Additional objects that the host looks up and passes with each request.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub context: Vec<ContextObject>,
+    /// Keeps a built-in plugin from being loaded in every cluster. Any other plugin needs its object anyway.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub opt_in: Option<OptIn>,
+}
+
+/// How a cluster opts in to a built-in plugin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum OptIn {
+    /// The plugin policy lists its name.
+    Policy,
+    /// Its Plugin object is created. From then on, a deleted object comes back unless it was disabled first.
+    Object,
 }
 
 /// When the plugin is called.

@@ -3,46 +3,34 @@
 use super::PluginManager;
 use super::lifecycle::{Action, Event};
 use orlop_plugin::Kind;
+use orlop_plugin::manifest::admission::OptIn;
 use orlop_plugin_set::object::Builtins;
+use orlop_plugin_set::policy::PluginName;
 use tokio::task::JoinSet;
 
-/// An older release that finds the object of an admission plugin that it does not have refuses writes. An unused one
-/// therefore has no object, and does not stand in the way of a rollback.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Loading {
-    Always,
-    /// While the policy lists this name.
-    IfListed(&'static str),
-    /// Once its object has been created. From then on, a deleted object comes back unless it was disabled first.
-    OnceCreated,
-    /// While a Plugin names it as its source. Few clusters need these.
-    OnDemand,
-}
-
-pub(super) fn loading(name: &str) -> Loading {
-    match name {
-        "deny-service-external-ips" => Loading::IfListed("DenyServiceExternalIPs"),
-        "user-identity" => Loading::OnceCreated,
-        _ if name.starts_with("cloud-") || name == "cluster-autoscaler" => Loading::OnDemand,
-        _ => Loading::Always,
-    }
-}
-
-/// Returns the embedded plugins that are not loaded on demand.
+/// Returns the embedded plugins that a cluster has without a Plugin that names them as its source.
 pub(super) fn standing(embedded: Builtins) -> Builtins {
+    // Few clusters use a cloud, so its modules are not even unpacked for their manifests.
+    let is_for_clouds = |name: &str| name.starts_with("cloud-") || name == "cluster-autoscaler";
+
     // This leaks only once per process, and the source table is static too.
-    embedded.iter().copied().filter(|(name, _)| loading(name) != Loading::OnDemand).collect::<Vec<_>>().leak()
+    embedded.iter().copied().filter(|(name, _)| !is_for_clouds(name)).collect::<Vec<_>>().leak()
 }
 
 impl PluginManager {
+    /// An older release that finds the object of an admission plugin that it does not have refuses writes. An unused
+    /// opt-in plugin therefore has no object, and does not stand in the way of a rollback.
     pub(super) fn runs_without_object(&self, name: &str) -> bool {
-        let is_needed = match loading(name) {
-            Loading::Always => true,
-            Loading::IfListed(plugin) => self.policy.borrow().calls(plugin, true),
-            Loading::OnceCreated => self.sets.borrow().plugins.contains_key(name),
-            Loading::OnDemand => false,
-        };
-        is_needed && self.builtins.iter().any(|(builtin, _)| *builtin == name)
+        match self.stager.names.opt_in(name) {
+            None => self.builtins.iter().any(|(builtin, _)| *builtin == name),
+            Some((OptIn::Policy, manifest)) => self.policy.borrow().calls(PluginName { object: name, manifest }, true),
+            Some((OptIn::Object, _)) => self.sets.borrow().plugins.contains_key(name),
+        }
+    }
+
+    /// Whether an embedded plugin is first loaded because of its object.
+    pub(super) fn is_enabled_by_object(&self, name: &str) -> bool {
+        matches!(self.stager.names.opt_in(name), Some((OptIn::Object, _)))
     }
 
     /// Loads the built-in plugins of one kind concurrently.

@@ -5,7 +5,6 @@
 //! exception is a mandatory admission plugin that is active in the cluster.
 
 use super::Runner;
-use crate::manager::builtins::{self, Loading};
 use crate::manager::lifecycle::Lifecycle;
 use orlop_plugin::Kind;
 use orlop_plugin_set::object::{PluginSpec, is_unmodified_builtin};
@@ -30,8 +29,7 @@ impl Runner<'_> {
         self.cache.synced().await;
         self.records.synced().await;
         let mut objects = self.cache.list();
-        objects
-            .retain(|it| !is_unmodified_builtin(it) || builtins::loading(it.name()) == Loading::OnceCreated);
+        objects.retain(|it| !is_unmodified_builtin(it) || manager.is_enabled_by_object(it.name()));
 
         // The built-in plugins that these objects replace stay active if the objects are refused.
         let is_replaced = |name: &&str| {

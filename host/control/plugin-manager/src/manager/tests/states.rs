@@ -133,7 +133,9 @@ async fn a_shadow_does_not_hide_that_a_controller_makes_no_progress() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn user_identity_is_loaded_on_demand_and_survives_a_deletion_until_it_is_disabled() {
-    let module = leak(admission::plugin("UserIdentity", admission::DENY));
+    let mut manifest: Value = serde_json::from_str(&admission::manifest("UserIdentity")).unwrap();
+    manifest["admission"]["optIn"] = json!("object");
+    let module = leak(admission::build(&manifest.to_string(), "", "(i32.const 32)", admission::DENY));
     let builtins = Box::leak(Box::new([(USER_IDENTITY, module)]));
     let cluster =
         Cluster::start_with(used_api(), builtins, Arc::new(orlop_plugin_set::access::GrantsOnly)).await;
