@@ -135,3 +135,27 @@ fn invalid_patches_are_rejected() {
         }
     });
 }
+
+#[test]
+fn a_webhook_sees_unset_fields_and_can_replace_them() {
+    run(async {
+        const ROLES: &str = "/apis/rbac.authorization.k8s.io/v1/namespaces/default/roles";
+
+        let f = start().await;
+        let made = f.post(ROLES, &json!({"metadata": {"name": "r"}})).await.ok();
+        let rules = json!([{"apiGroups": [""], "resources": ["pods"], "verbs": ["get"]}]);
+        let replace = json!([{"op": "replace", "path": "/rules", "value": rules}]);
+        let mock = mock(move |_, request| patch(request, replace.clone())).await;
+        configure(&f, MUTATING, "a", json!([mock.hook("/a", &["UPDATE"], &["roles"])])).await;
+
+        let change = json!({"metadata": {"labels": {"a": "b"}}});
+        let changed = f.patch(&format!("{ROLES}/r"), "merge-patch+json", &change).await.ok();
+        assert_eq!(changed["rules"], rules);
+
+        let asked = mock.asked();
+        for object in [&asked[0]["object"], &asked[0]["oldObject"]] {
+            assert_eq!(object.get("rules"), Some(&Value::Null));
+            assert_eq!(object["metadata"]["resourceVersion"], made["metadata"]["resourceVersion"]);
+        }
+    });
+}
