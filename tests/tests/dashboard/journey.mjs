@@ -202,7 +202,7 @@ async function promotes(page) {
   await page.role("group", "Differences").waitFor();
   await look(page, "plugin");
   const rollout = { paused: false, shadow: null, canary: { percent: 25, minimumSeconds: 3600 } };
-  await kubectl(`patch plugin guard --type=merge -p ${JSON.stringify({ spec: { rollout } })}`);
+  await kubectl(`patch plugin guard --type=merge -p ${JSON.stringify({ spec: { rollout, shadowDigest: null } })}`);
   await page.sees("Canary: revision 2");
   await page.sees("25 %");
   await page.presses("Promote");

@@ -55,7 +55,7 @@ pub(super) fn an_applied_plugin_is_described_copied_and_replaced(c: &Cluster) ->
     ])?;
     apply(c, &door, &["--shadow"])?;
     ensure!(spec(c, "config")? == config, "{}", spec(c, "config")?);
-    ensure!(spec(c, "rollout")? == json!({ "shadow": {}, "paused": true }), "{}", spec(c, "rollout")?);
+    ensure!(spec(c, "rollout")? == json!({ "canary": { "percent": 5 } }), "{}", spec(c, "rollout")?);
 
     // The output of `describe` must stay readable in a terminal.
     let described = c.kubectl(&["describe", "plugin", "door"])?;
@@ -75,7 +75,7 @@ pub(super) fn an_applied_plugin_is_described_copied_and_replaced(c: &Cluster) ->
         |line: &&str| !["uid:", "resourceVersion:"].iter().any(|field| line.trim_start().starts_with(field));
     fs::write(&*copy, text.lines().filter(own).collect::<Vec<_>>().join("\n"))?;
     c.kubectl(&["apply", "-f", &copy])?;
-    c.kubectl(&["patch", "plugin", "door", "--type=merge", "-p", r#"{"spec": {"rollout": null}}"#])?;
+    c.kubectl(&["patch", "plugin", "door", "--type=merge", "-p", r#"{"spec": {"rollout": null, "shadowDigest": null}}"#])?;
     c.wait_for(&["plugin", "door"], "{.status.activeDigest}", &digest).with_context(|| c.log_tail())?;
 
     // With the module in the spec, as a manifest may have it.

@@ -18,6 +18,7 @@ mod inspect;
 mod list;
 mod permissions;
 mod profiles;
+mod promotion;
 mod rbac;
 mod registry;
 mod results;
@@ -97,9 +98,11 @@ pub(crate) enum PluginCommand {
     History(ShowArgs),
     /// Activate a shadow or canary revision for all requests immediately
     ///
-    /// This removes `spec.rollout`, so later updates take effect immediately unless they specify a rollout again.
+    /// Only this revision is promoted. The next update passes through `spec.rollout` again.
     Promote(PromoteArgs),
     /// Roll a plugin back to an earlier revision immediately, or disable it if it has none
+    ///
+    /// The revision stays pinned until `--undo`, `orlop plugin apply`, or the next change of the module or its settings.
     Rollback(RollbackArgs),
     /// Show a plugin's log and Events
     Logs(LogsArgs),
@@ -233,7 +236,7 @@ pub(crate) struct BenchArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RecordArgs {
-    /// Name of the Plugin object
+    /// Name of the Plugin object, or the name in its manifest
     name: String,
     /// File to write; compressed if its name ends in .gz
     #[arg(long, short, value_name = "FILE", value_parser = crate::output::file)]
@@ -309,7 +312,7 @@ pub(crate) struct ApplyArgs {
     /// Remove the confinement, so that the plugin and its grants apply to the whole cluster
     #[arg(long, conflicts_with = "namespaces")]
     all_namespaces: bool,
-    /// Run the plugin in shadow mode until `orlop plugin promote`: its decisions are compared but not used
+    /// Run this module in shadow mode until `orlop plugin promote`, within the budgets of `spec.rollout`: its decisions are compared but not used
     #[arg(long)]
     shadow: bool,
     #[command(flatten)]
@@ -329,7 +332,7 @@ pub(crate) struct WaitArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct PromoteArgs {
-    /// Name of the Plugin object
+    /// Name of the Plugin object, or the name in its manifest
     name: String,
     #[command(flatten)]
     wait: WaitArgs,
@@ -339,7 +342,7 @@ pub(crate) struct PromoteArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct NameArgs {
-    /// Name of the Plugin object
+    /// Name of the Plugin object, or the name in its manifest
     name: String,
     #[command(flatten)]
     connection: ClusterFlags,
@@ -347,7 +350,7 @@ pub(crate) struct NameArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct RollbackArgs {
-    /// Name of the Plugin object
+    /// Name of the Plugin object, or the name in its manifest
     name: String,
     /// Revision number from `orlop plugin history` [default: the active revision during a rollout, otherwise the
     /// previous one]
@@ -364,7 +367,7 @@ pub(crate) struct RollbackArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct LogsArgs {
-    /// Name of the Plugin object
+    /// Name of the Plugin object, or the name in its manifest
     name: String,
     /// Keep streaming new lines
     #[arg(long, short)]
@@ -391,7 +394,32 @@ pub(super) enum Verdict {
 }
 
 /// Runs one command.
-pub(crate) fn run(command: PluginCommand) -> ExitCode {
+impl PluginCommand {
+    /// Returns the argument that names a plugin in the cluster.
+    fn plugin_name(&mut self) -> Option<(&mut String, &ClusterFlags)> {
+        match self {
+            Self::Status(ShowArgs { plugin, .. })
+            | Self::History(ShowArgs { plugin, .. })
+            | Self::Grant(endpoints::GrantArgs { plugin, .. })
+            | Self::Revoke(endpoints::RevokeArgs { plugin, .. })
+            | Self::Delete(delete::DeleteArgs { plugin, .. }) => Some((&mut plugin.name, &plugin.connection)),
+            Self::Record(RecordArgs { name, connection, .. })
+            | Self::Logs(LogsArgs { name, connection, .. })
+            | Self::Promote(PromoteArgs { name, connection, .. })
+            | Self::Rollback(RollbackArgs { name, connection, .. })
+            | Self::Rbac(rbac::RbacArgs { name: Some(name), connection, .. }) => Some((name, connection)),
+            _ => None,
+        }
+    }
+}
+
+pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
+    if let Some((name, connection)) = command.plugin_name()
+        && let Err(error) = block_on(api::resolve_name(name, connection))
+    {
+        return exit_code(Err(error));
+    }
+
     let ended = match command {
         PluginCommand::New(args) => author::new(args),
         PluginCommand::Build(args) if args.supervised => watch::build::run_in_child(args),
@@ -416,7 +444,7 @@ pub(crate) fn run(command: PluginCommand) -> ExitCode {
         PluginCommand::List(args) => block_on(list::list(args)),
         PluginCommand::Delete(args) => block_on(delete::delete(args)),
         PluginCommand::History(args) => block_on(cluster::history(args)),
-        PluginCommand::Promote(args) => block_on(cluster::promote(args)),
+        PluginCommand::Promote(args) => block_on(promotion::promote(args)),
         PluginCommand::Rollback(args) => block_on(cluster::rollback(args)),
     };
     exit_code(ended)

@@ -32,7 +32,7 @@ mod reads;
 mod requests;
 mod review;
 
-pub use denial::{is_authorization_denial, quotes_authorization_denial};
+pub use denial::is_authorization_denial;
 pub use reads::{Denied, Reader};
 pub use requests::Requests;
 pub use review::Reviews;

@@ -30,6 +30,10 @@ pub struct CrdError {
 }
 
 impl CrdError {
+    pub(crate) const fn is_host_forbidden(&self) -> bool {
+        matches!(*self.cause, Cause::HostForbidden { .. })
+    }
+
     pub(crate) const fn is_forbidden(&self) -> bool {
         matches!(*self.cause, Cause::Forbidden { .. } | Cause::HostForbidden { .. })
     }

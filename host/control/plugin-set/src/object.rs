@@ -7,10 +7,10 @@
 //! To roll back, set `spec.revision: <number>`. That `PluginRevision` becomes active immediately, without shadow or
 //! canary, with its recorded module, configuration, limits, grants and failure policy, regardless of the rest of the
 //! spec, except that `spec.namespaces` still restricts it.
-//! `spec.revision: null` (or 0) returns to the spec; a client that changes the source (`apply`) sets it to null
-//! in the same patch. An unknown number is refused with the reason `RevisionNotFound`, and the active revision keeps
-//! running.
+//! `spec.revision: null` (or 0) returns to the spec; see also [`controls`]. An unknown number is refused with the reason
+//! `RevisionNotFound`, and the active revision keeps running.
 
+pub mod controls;
 mod embedded;
 mod module;
 mod source;
@@ -39,12 +39,6 @@ use std::collections::BTreeSet;
 /// `plugins.orlop.dev`
 pub static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
 
-/// Whether objects of this resource control which plugins run.
-pub fn is_of_plugins(gvr: &Gvr) -> bool {
-    gvr.group == "orlop.dev"
-        && ["plugins", "pluginchunks", "pluginrevisions", "pluginpolicies"].contains(&&*gvr.resource)
-}
-
 /// The plugins embedded in the binary, as object name and module.
 pub type Builtins = &'static [(&'static str, EmbeddedModule)];
 
@@ -67,6 +61,13 @@ pub const NOT_SERVED: &str = "NotServed";
 pub const INSTALL_FAILED: &str = "InstallFailed";
 /// The reason for refusing a revision that cannot be rolled out as `spec.rollout` specifies.
 pub const ROLLOUT_IMPOSSIBLE: &str = "RolloutImpossible";
+/// The reason why a Plugin is not Ready if `spec.revision` overrides a later change of its spec.
+pub const PINNED: &str = "Pinned";
+
+/// The condition that is false while a master reports that the plugin's RBAC objects are insufficient.
+pub const ROLES_BOUND: &str = "RolesBound";
+/// The condition that is false if the requested revision has refused its configuration.
+pub const CONFIG_ACCEPTED: &str = "ConfigAccepted";
 
 /// The default of `spec.revisionHistoryLimit`.
 const HISTORY: u64 = 10;
@@ -202,6 +203,24 @@ impl StageError {
         matches!(self, Self::Forbidden { .. } | Self::Prerequisite(_))
     }
 
+    /// Whether the RBAC objects that `orlop plugin grant` writes for `orlop attach` are insufficient.
+    pub const fn lacks_roles(&self) -> bool {
+        match self {
+            Self::Prerequisite(_) => true,
+            Self::Crd(error) => error.is_host_forbidden(),
+            _ => false,
+        }
+    }
+
+    /// Whether the module's schema or its `init` has refused the configuration.
+    pub fn refuses_config(&self) -> bool {
+        matches!(
+            self,
+            Self::Spec(SpecError::Field { path: "config", .. })
+                | Self::Plugin(PluginError::Refused { stage: "init", .. })
+        )
+    }
+
     /// Whether a retry may succeed without a change to the object.
     pub const fn is_retryable(&self) -> bool {
         matches!(
@@ -281,6 +300,9 @@ pub struct PluginSpec {
     /// How a change is rolled out. By default it takes effect immediately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
+    /// While this equals `digest`, a new revision stays in shadow.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub shadow_digest: String,
     /// Pins a `PluginRevision`; see the module documentation.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision: Option<u64>,
@@ -294,7 +316,7 @@ impl PluginSpec {
         Self { source: Source { builtin: Some(name.to_owned()), ..Source::default() }, ..Self::default() }
     }
 
-    /// Parses and validates the spec of an object.
+    /// Parses and validates the spec of an object. Its `rollout` includes a pause or a promotion; see [`controls`].
     ///
     /// # Errors
     /// See [`SpecError`].
@@ -328,6 +350,8 @@ impl PluginSpec {
                 format!("inline is empty, and the object has no annotation {MODULE} with the module");
             return Err(SpecError::Field { path: "source", message });
         }
+
+        controls::apply(&mut spec, object);
         Ok(spec)
     }
 
@@ -373,7 +397,13 @@ impl PluginSpec {
 
     /// Returns the fields that determine what runs, without those that control how it is rolled out.
     pub fn content(&self) -> Self {
-        Self { rollout: None, revision_history_limit: None, enabled: None, ..self.clone() }
+        Self {
+            rollout: None,
+            shadow_digest: String::new(),
+            revision_history_limit: None,
+            enabled: None,
+            ..self.clone()
+        }
     }
 
     /// `limits`, typed.

@@ -165,6 +165,16 @@ impl Rollout {
         Ok(())
     }
 
+    /// Returns the rollout that keeps a candidate in shadow, with the same budgets.
+    pub(crate) fn paused_in_shadow(self) -> Self {
+        Self { shadow: Some(self.shadow.unwrap_or_default()), canary: None, paused: true, ..self }
+    }
+
+    /// Returns the rollout that activates a candidate at once. The latency budget still applies to the active revision.
+    pub(crate) fn without_stages(self) -> Self {
+        Self { shadow: None, canary: None, paused: false, ..self }
+    }
+
     /// The mode after `now`; `None` means active.
     pub fn next(&self, now: Option<Mode>) -> Option<Mode> {
         let canary = || self.canary.as_ref().map(|c| Mode::Canary { percent: c.percent });

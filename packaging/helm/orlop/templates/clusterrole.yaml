@@ -27,7 +27,7 @@ rules:
 
   # Loading plugins
   - {apiGroups: [orlop.dev], resources: [plugins, pluginrevisions], verbs: [get, list, watch, create, delete]}
-  - {apiGroups: [orlop.dev], resources: [plugins/status, pluginrevisions/status], verbs: [patch]}
+  - {apiGroups: [orlop.dev], resources: [plugins, plugins/status, pluginrevisions/status], verbs: [patch]}
   - {apiGroups: [orlop.dev], resources: [plugins/finalizers, pluginpolicies/status], verbs: [update]}
   - {apiGroups: [orlop.dev], resources: [pluginchunks], verbs: [get, list, patch, delete]}
   - {apiGroups: [orlop.dev], resources: [pluginpolicies], verbs: [list, watch]}

@@ -51,10 +51,15 @@ impl PluginWrite<'_> {
         self.check_confinement().await
     }
 
-    /// Whether the spec or the module changes. Garbage collection changes only owner references and finalizers.
+    /// Whether the spec, the module, a promotion or a rollback changes. Garbage collection changes only owner references and finalizers.
     #[must_use]
     pub fn changes_content(&self) -> bool {
-        let fields = ["/spec", "/metadata/annotations/orlop.dev~1module"];
+        let fields = [
+            "/spec",
+            "/metadata/annotations/orlop.dev~1module",
+            "/metadata/annotations/orlop.dev~1promoted",
+            "/metadata/annotations/orlop.dev~1rollback",
+        ];
         self.old.is_none_or(|old| fields.iter().any(|field| old.pointer(field) != self.new.pointer(field)))
     }
 

@@ -179,6 +179,14 @@ fn a_plugin_cannot_be_pinned_to_a_revision_that_escalates() {
         let words = pin(2).await.refused(403);
         assert!(words.contains("Resources:[\"secrets\"], Verbs:[\"list\"]"), "{words}");
         assert_eq!(pin(9).await.refused(404), "pluginrevisions.orlop.dev \"mine-9\" not found");
+
+        // A promotion, and the end of a rollback, put the spec's grants into effect.
+        let granted = json!({"spec": {"grants": grants}}).to_string();
+        f.call(Caller::Admin, "PATCH", &path, &headers[1..], granted).await.ok();
+        for annotation in ["orlop.dev/promoted", "orlop.dev/rollback"] {
+            let patch = json!({"metadata": {"annotations": {annotation: "1/1"}}}).to_string();
+            f.call(Caller::Admin, "PATCH", &path, &headers, patch).await.refused(403);
+        }
         f.bind("", "cluster-admin", "jane").await;
         pin(2).await.ok();
     });

@@ -1,14 +1,15 @@
-//! Plugin objects of a running cluster: apply, history, promote, rollback.
+//! Plugin objects of a running cluster: apply, history, rollback.
 
 use super::api::{
-    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, field, get, is_built_in, items, namespaces, number, plugins,
-    until,
+    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, condition, field, get, is_built_in, items, namespaces, number,
+    plugins, until,
 };
 use super::attached::{self, Liveness};
 use super::inspect::warn;
+use super::promotion::{self, Pause};
 use super::rbac::{self, Revisions};
 use super::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, revise, signature};
-use super::{ApplyArgs, Output, PromoteArgs, RollbackArgs, ShowArgs, Verdict, list, show};
+use super::{ApplyArgs, Output, RollbackArgs, ShowArgs, Verdict, list, show};
 use super::{finalizers, permissions, registry, upload};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
@@ -16,7 +17,8 @@ use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 use kube::core::DynamicObject;
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_manager::activations::{ActiveHistory, Previous};
-use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS};
+use orlop_plugin_set::object::controls::{self, ROLLBACK};
+use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS, ROLLOUT_IMPOSSIBLE};
 use serde_json::{Value, json};
 
 use std::collections::BTreeSet;
@@ -39,7 +41,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         config: args.config.as_deref().map(config).transpose()?,
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
         grants: Vec::new(),
-        shadow: args.shadow,
+        pause: Pause::None,
         audit: args.audit,
         endpoints: args.endpoints.to_change()?,
     };
@@ -48,7 +50,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     {
         bail!("--endpoint must be NAME=URL, with a name that the plugin declares");
     }
-    if settings.shadow && found.manifest.kind == Kind::Cloud {
+    if args.shadow && found.manifest.kind == Kind::Cloud {
         anyhow::bail!(
             "--shadow is not supported for cloud plugins, because their calls change the provider's state"
         );
@@ -74,6 +76,9 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     }
 
     let current = plugins.get_opt(&name).await?;
+    if args.shadow {
+        settings.pause = promotion::pause(&plugins, current.as_ref()).await?;
+    }
     let is_confined = match &settings.confinement {
         Confinement::Keep => current.as_ref().and_then(namespaces).is_some(),
         Confinement::Remove => false,
@@ -115,10 +120,17 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     let wanted = found.digest.to_string();
     let is_expected = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
     let verdict = wait(&plugins, &name, generation, args.wait.timeout, is_expected).await?;
+    if matches!(verdict, Verdict::Failure)
+        && args.shadow
+        && condition(&get(&plugins, &name).await?, "Ready")
+            .is_some_and(|it| it["reason"] == ROLLOUT_IMPOSSIBLE)
+    {
+        eprintln!("note: --shadow is a rollout too; apply the module without it");
+    }
     if matches!(verdict, Verdict::Failure) && kept_config {
         eprintln!("note: the previous version's configuration was kept; replace it with --config");
     }
-    if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Planner && !settings.shadow {
+    if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Planner && !args.shadow {
         // The message says which planner is in use.
         println!("status: {}", show::printable(&field(&get(&plugins, &name).await?, "/status/message")));
     }
@@ -244,7 +256,7 @@ pub(super) async fn settle(
 
 /// Returns the condition that names the masters on which the plugin differs.
 pub(super) fn disagreement(plugin: &DynamicObject) -> Option<&Value> {
-    plugin.data["status"]["conditions"].as_array()?.iter().find(|c| c["type"] == "MastersAgree")
+    condition(plugin, "MastersAgree")
 }
 
 /// Whether the API server calls the plugin, if that is another process.
@@ -267,8 +279,12 @@ fn warn_of_unserved(plugin: &DynamicObject) {
 }
 
 pub(super) async fn patch(plugins: &Api<DynamicObject>, name: &str, spec: Value) -> Result<i64> {
+    merge(plugins, name, json!({ "spec": spec })).await
+}
+
+async fn merge(plugins: &Api<DynamicObject>, name: &str, patch: Value) -> Result<i64> {
     let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
-    let patched = plugins.patch(name, &parameters, &Patch::Merge(json!({ "spec": spec }))).await;
+    let patched = plugins.patch(name, &parameters, &Patch::Merge(patch)).await;
     let patched = patched.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?;
     Ok(patched.metadata.generation.unwrap_or(0))
 }
@@ -417,28 +433,7 @@ pub(super) async fn print_history(
     Ok(Verdict::Success)
 }
 
-pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
-    let plugins = plugins(&args.connection).await?;
-    let plugin = get(&plugins, &args.name).await?;
-    let state = field(&plugin, "/status/state");
-    if !is_in_rollout(&state) {
-        bail!(
-            "plugin.orlop.dev/{} has no shadow or canary revision to promote; its state is {state}",
-            args.name
-        );
-    }
-    let digest = field(&plugin, "/status/activeDigest");
-    let generation = patch(&plugins, &args.name, json!({ "rollout": null })).await?;
-    // Two revisions of the same module differ only in their number, which a new revision gets after a short delay.
-    let candidate = number(&plugin, "/status/candidateRevision");
-    let is_expected = |p: &DynamicObject| match candidate {
-        0 => field(p, "/status/activeDigest") != digest,
-        candidate => number(p, "/status/activeRevision") == candidate,
-    };
-    wait(&plugins, &args.name, generation, args.wait.timeout, is_expected).await
-}
-
-fn is_in_rollout(state: &str) -> bool {
+pub(super) fn is_in_rollout(state: &str) -> bool {
     matches!(state, "Shadow" | "Canary")
 }
 
@@ -449,7 +444,7 @@ fn is_abandoned(plugin: &DynamicObject) -> bool {
 }
 
 /// Whether the leader has yet to load the spec. The state does not tell: it is also Loading while a follower catches up.
-fn is_update_pending(plugin: &DynamicObject) -> bool {
+pub(super) fn is_update_pending(plugin: &DynamicObject) -> bool {
     number(plugin, "/status/observedGeneration") < plugin.metadata.generation.unwrap_or(0)
 }
 
@@ -458,7 +453,9 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     let client = plugins.clone().into_client();
     let plugin = get(&plugins, &args.name).await?;
     if args.undo {
-        let generation = patch(&plugins, &args.name, json!({ "revision": null, "enabled": null })).await?;
+        let metadata = json!({ "annotations": { ROLLBACK: null } });
+        let spec = json!({ "revision": null, "enabled": null });
+        let generation = merge(&plugins, &args.name, json!({ "metadata": metadata, "spec": spec })).await?;
         restore_roles(&plugins, &args, generation).await?;
         return wait(&plugins, &args.name, generation, args.wait.timeout, |_| true).await;
     }
@@ -499,7 +496,10 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
             }
         }
     };
-    let generation = patch(&plugins, &args.name, json!({ "revision": to })).await?;
+
+    let rollback = controls::rollback(to.unsigned_abs(), plugin.metadata.generation.unwrap_or(0));
+    let pin = json!({ "metadata": { "annotations": { ROLLBACK: rollback } }, "spec": { "revision": to } });
+    let generation = merge(&plugins, &args.name, pin).await?;
     if ![active, number(&plugin, "/status/standbyRevision")].contains(&to) {
         restore_roles(&plugins, &args, generation).await?;
     }

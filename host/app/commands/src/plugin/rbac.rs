@@ -1,7 +1,8 @@
 //! Writes and prints the RBAC objects of a plugin in a cluster that `orlop attach` serves.
 
-use super::api::{client, field, get, namespaces, number, plugins, until};
+use super::api::{client, condition, field, get, namespaces, number, plugins, until};
 use super::attached::{NOT_ATTACHED, is_attached};
+use super::promotion::Support;
 use super::{ClusterFlags, Verdict, audit, cluster, format_error, permissions, registry, show, spec};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ResourceExt};
@@ -12,8 +13,7 @@ use orlop_attach::identity::grants_group;
 use orlop_attach::installation::DiscoverError;
 use orlop_kubeconfig::api_client;
 use orlop_plugin::{Manifest, manifest_of};
-use orlop_plugin_set::access::quotes_authorization_denial;
-use orlop_plugin_set::object::{PluginSpec, unpack_text};
+use orlop_plugin_set::object::{FORBIDDEN, PluginSpec, ROLES_BOUND, unpack_text};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -27,7 +27,7 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(35);
 pub(crate) struct RbacArgs {
     /// Name of a Plugin in the cluster; the roles cover its spec and the revisions in use
     #[arg(required_unless_present = "filename", conflicts_with = "filename")]
-    name: Option<String>,
+    pub(super) name: Option<String>,
     /// YAML or JSON file with a Plugin object (`-` for standard input); the roles cover only its spec
     #[arg(long, short, value_name = "FILE")]
     filename: Option<String>,
@@ -40,7 +40,7 @@ pub(crate) struct RbacArgs {
     #[command(flatten)]
     output: super::Output,
     #[command(flatten)]
-    connection: ClusterFlags,
+    pub(super) connection: ClusterFlags,
 }
 
 /// The revisions whose permissions a command writes.
@@ -123,10 +123,11 @@ pub(super) async fn wait_until_noticed(
 
 /// Whether a replica has reported that the RBAC objects are insufficient.
 pub(super) fn is_lacking(plugin: &DynamicObject) -> bool {
-    let message = field(plugin, "/status/message");
-    let lacks_crd_access =
-        field(plugin, "/status/state") == "Refused" && quotes_authorization_denial(&message);
-    lacks_crd_access || message.contains("`orlop plugin rbac")
+    // Releases up to 0.3.0 do not tell these apart from other missing permissions.
+    if Support::of([plugin]) == Support::Missing {
+        return condition(plugin, "Ready").is_some_and(|ready| ready["reason"] == FORBIDDEN);
+    }
+    condition(plugin, ROLES_BOUND).is_some()
 }
 
 async fn host_user(client: &kube::Client) -> Result<String> {

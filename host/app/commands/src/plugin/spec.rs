@@ -2,8 +2,9 @@
 //!
 //! The object is read, changed and written as a whole, so a replaced value leaves nothing behind. Settings that the
 //! user did not specify are kept: limits, grants, the rollout and the configuration. Fields that belong to the previous
-//! version (its digest, signature, source and pinned revision) are never kept.
+//! version (its digest, signature, source, pause, promotion and pinned revision) are never kept.
 
+use super::promotion::{self, Pause};
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -11,6 +12,7 @@ use flate2::Compression;
 use flate2::write::GzEncoder;
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_set::chunks::{self, Chunk};
+use orlop_plugin_set::object::controls::{PROMOTED, ROLLBACK};
 use orlop_plugin_set::object::{MODULE, check_namespaces};
 use orlop_plugin_tools::json_file;
 use serde_json::{Value, json};
@@ -115,7 +117,7 @@ pub(super) struct ApplySettings {
     pub(super) confinement: Confinement,
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
-    pub(super) shadow: bool,
+    pub(super) pause: Pause,
     pub(super) audit: super::audit_flags::AuditFlags,
     pub(super) endpoints: super::endpoints::Change,
     /// Added to the existing grants.
@@ -129,21 +131,26 @@ pub(super) fn revise(
     located: &ResolvedSource,
     settings: &ApplySettings,
 ) {
+    let digest = found.digest.to_string();
+    let is_paused = settings.pause == Pause::Digest || promotion::is_paused(object, &digest);
+
     let annotations = &mut object["metadata"]["annotations"];
+    if let Some(annotations) = annotations.as_object_mut() {
+        annotations.retain(|key, _| ![MODULE, PROMOTED, ROLLBACK].contains(&key.as_str()));
+    }
     if let Some(module) = &located.module {
         annotations[MODULE] = module.as_str().into();
-    } else if let Some(annotations) = annotations.as_object_mut() {
-        annotations.remove(MODULE);
     }
+
     let spec = &mut object["spec"];
     if let Some(spec) = spec.as_object_mut() {
-        for of_the_version_before in ["signature", "revision", "enabled"] {
+        for of_the_version_before in ["signature", "revision", "enabled", "shadowDigest"] {
             spec.remove(of_the_version_before);
         }
     }
     spec["kind"] = found.manifest.kind.as_str().into();
     spec["world"] = found.manifest.world.as_str().into();
-    spec["digest"] = found.digest.to_string().into();
+    spec["digest"] = digest.as_str().into();
     spec["source"] = located.source.clone();
     match &settings.confinement {
         Confinement::Keep => {}
@@ -161,8 +168,10 @@ pub(super) fn revise(
     }
     settings.endpoints.apply(spec);
     settings.audit.apply(spec);
-    if settings.shadow {
-        spec["rollout"] = json!({ "shadow": {}, "paused": true });
+    if settings.pause == Pause::Legacy {
+        spec["rollout"] = promotion::legacy_rollout();
+    } else if is_paused {
+        spec["shadowDigest"] = digest.into();
     }
 }
 
@@ -320,12 +329,13 @@ mod tests {
         let settings = ApplySettings {
             config: Some(config.clone()),
             signature,
-            shadow: true,
+            pause: Pause::Digest,
             ..ApplySettings::default()
         };
         let spec = applied(&mut object, ModuleLocation::File("/a".into()), &settings);
         assert_eq!((spec.config, spec.signature.as_str()), (Some(config), "c2lnbmF0dXJl"));
-        assert_eq!(object["spec"]["rollout"], json!({ "shadow": {}, "paused": true }));
+        assert_eq!(object["spec"]["rollout"], old["spec"]["rollout"]);
+        assert_eq!(json!(spec.rollout.map(|rollout| json!(rollout)["paused"].take())), true);
         assert_eq!(object["spec"]["source"], json!({ "file": "/a" }));
     }
 

@@ -1,11 +1,12 @@
 //! `orlop plugin status`: a one-screen summary of a plugin.
 
-use super::api::{field, get, items, namespaces, plugins, skip_if_forbidden};
+use super::api::{condition, field, get, items, namespaces, plugins, skip_if_forbidden};
 use super::list::without_module;
 use super::{ShowArgs, Verdict, attached, cluster, format_error, permissions, rbac, show};
 use anyhow::Result;
 use orlop_apimachinery::json::pointer::{list, text};
 use orlop_apimachinery::selector::format_label_selector;
+use orlop_plugin_set::object::PINNED;
 use serde_json::{Value, json};
 use std::io::Write;
 
@@ -16,6 +17,7 @@ pub(super) async fn status(ShowArgs { plugin: args, output }: ShowArgs) -> Resul
     let status_field = |path: &str| field(&plugin, &format!("/status/{path}"));
     let mut is_healthy = matches!(&*status_field("state"), "Active" | "Shadow" | "Canary");
     is_healthy &= !items(&plugin, "/status/conditions").iter().any(cluster::is_about_resources);
+    is_healthy &= condition(&plugin, "Ready").is_none_or(|ready| ready["reason"] != PINNED);
     let mut lines = vec![
         ("plugin", status_field("plugin")),
         ("kind", status_field("kind")),
@@ -56,7 +58,7 @@ pub(super) async fn status(ShowArgs { plugin: args, output }: ShowArgs) -> Resul
         );
     }
     is_healthy &= status_field("audit/state") != "Incomplete";
-    lines.extend(super::audit_flags::describe(&plugin.data["status"]));
+    lines.extend(super::audit_flags::describe(&plugin.data));
     if let shadow @ Value::Object(_) = &plugin.data["status"]["shadow"] {
         let [revision, differences, compared, failures] =
             ["revision", "differences", "compared", "failures"].map(|f| &shadow[f]);

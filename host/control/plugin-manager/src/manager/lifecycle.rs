@@ -3,24 +3,35 @@
 //! It performs no I/O, and takes no lock. What it knows of its surroundings is in the event and in the [`Context`]. The only
 //! state that changes without an event is the health of a revision, to which the adapters report their calls.
 //!
+//! Each concern is a type that owns its state. [`Lifecycle`] only routes between them, in `transitions`:
+//!
+//! ```text
+//! object ──► Request ──► Rollout ──► Agreement ──► Revisions ◄── CatchUp, Rollback
+//!            staging     shadow,     leader and    active,       another revision
+//!                        canary      followers     standby       than the spec's
+//! ```
+//!
 //! Invariants:
 //! - Only the leader changes the agreed revision, and only by a decision: failing to load it is none.
 //! - A revision that is refused or abandoned leaves the active one in place.
 //! - The result of a staging that was superseded is discarded.
 
-mod activation;
 mod agreement;
 mod catch_up;
-mod crds;
+pub(super) mod crds;
 pub(super) mod enforcement;
+mod identity;
 mod latency;
+mod pin;
 mod proven;
 mod request;
 mod restart;
+mod revisions;
 mod rollback;
 mod rollout;
-mod status;
-mod summary;
+pub(super) mod status;
+pub(super) mod summary;
+mod transitions;
 
 pub(crate) use summary::Deviation;
 
@@ -85,7 +96,7 @@ pub(super) enum Event {
     /// The built-in plugin has no object.
     Missing,
     /// The previous actions have restored what was active before a restart.
-    Restored(Box<restart::Resumption>),
+    Restored(Box<restart::Restart>),
     /// The result of [`Action::Stage`], or `None` if no source was available.
     Staged {
         serial: u64,
@@ -131,7 +142,7 @@ pub(super) enum Event {
 
 /// Why a revision that is still loaded would decide again.
 pub(super) enum Reuse {
-    Pin { generation: i64, fingerprint: String },
+    Pin(request::Wanted),
     Rollback { failed: Arc<ActivePlugin> },
 }
 
@@ -158,6 +169,12 @@ pub(super) enum Action {
         changes: Changes,
         promotion: Option<rollout::Promotion>,
     },
+    /// Remove the annotation `rollback` from this generation of the object, and with `unpins` also `spec.revision`.
+    EndRollback {
+        generation: i64,
+        rollback: String,
+        unpins: bool,
+    },
     /// Send this event after the results of the earlier actions.
     Then(Box<Event>),
     /// Forget the records and metrics of an object that was replaced.
@@ -175,154 +192,34 @@ pub(super) struct Job {
     pub(super) is_awaited: bool,
 }
 
-/// Each part belongs to the module that defines it.
 #[derive(Default)]
 pub(super) struct Lifecycle {
-    object: ObjectState,
+    object: identity::Identity,
+    /// Whether a version of the object has been seen.
+    is_reconciled: bool,
+    /// The latest valid `spec.namespaces`.
+    namespaces: Option<BTreeSet<String>>,
+    history_limit: usize,
+
     request: request::Request,
-    revisions: Revisions,
+    pin: pin::Pin,
+    rollout: rollout::Rollout,
     agreement: agreement::Agreement,
+    revisions: revisions::Revisions,
     catch_up: catch_up::CatchUp,
     rollback: rollback::Rollback,
-    latency: Option<latency::LatencyWatch>,
+    latency: latency::Latency,
     crd_check: Option<crds::CrdCheck>,
+
     /// The result of the latest transition, without the health of its revisions.
     status: PluginStatus,
     actions: Vec<Action>,
 }
 
-#[derive(Default)]
-struct ObjectState {
-    name: String,
-    /// Whether a built-in plugin has this name, which then always has an active revision.
-    has_builtin: bool,
-    /// Another object with the same name is another plugin.
-    uid: Box<str>,
-    is_reconciled: bool,
-    /// The generation that the status describes, or 0 without an object.
-    generation: i64,
-    /// The name in profiles and policies, or empty while it is unknown.
-    called: String,
-    /// The latest valid `spec.namespaces`.
-    namespaces: Option<BTreeSet<String>>,
-    rollout: orlop_plugin_set::rollout::Rollout,
-    history_limit: usize,
-}
-
-#[derive(Default)]
-struct Revisions {
-    active: Option<Arc<ActivePlugin>>,
-    /// Whether the active revision belongs to a deleted object, and runs only until it can be replaced.
-    is_orphan: bool,
-    /// The previous revision, unless it was abandoned. It can take over immediately.
-    standby: Option<Arc<ActivePlugin>>,
-    /// A staged revision that the leader has not activated.
-    held: Option<Arc<ActivePlugin>>,
-    /// The revision in shadow or canary.
-    candidate: Option<rollout::Rolling>,
-    /// The latest revision that was refused or abandoned.
-    rejected: Option<Rejected>,
-}
-
-struct Rejected {
-    facts: Arc<Facts>,
-    number: u64,
-    /// The stage to record in the `PluginRevision`.
-    stage: &'static str,
-    message: String,
-}
-
-impl Rejected {
-    fn new(plugin: &ActivePlugin, stage: &'static str, message: String) -> Self {
-        Self { facts: plugin.facts.clone(), number: plugin.number(), stage, message }
-    }
-}
-
 impl Lifecycle {
     pub(super) fn new(name: &str, has_builtin: bool) -> Self {
-        Self {
-            object: ObjectState { name: name.to_owned(), has_builtin, ..ObjectState::default() },
-            ..Self::default()
-        }
-    }
-
-    pub(super) fn handle(&mut self, event: Event, cx: &Context<'_>) -> Vec<Action> {
-        match event {
-            Event::Started => self.load_builtin(cx),
-            Event::Observed(version) => self.reconcile(*version, cx),
-            Event::Missing => self.restore_builtin(cx),
-            Event::Restored(resumption) => self.finish_resuming(*resumption, cx),
-            Event::Staged { serial, result } => self.finish_staging(serial, result, cx),
-            Event::Fetched { serial, is_requested, scope } => self.stage_agreed(serial, is_requested, scope),
-            Event::Authorized { plugin, purpose, is_allowed } => self.reuse(&plugin, purpose, is_allowed, cx),
-            Event::CrdsInstalled { promotion: Some(promotion), result } => {
-                self.promote(promotion, result, cx)
-            }
-            Event::CrdsInstalled { promotion: None, result } => self.note_crds(result, cx),
-            Event::Forbidden { plugin, error } => self.ban(&plugin, &error, cx),
-            Event::Audited => self.check_latency(),
-            Event::PolicyChanged { previous } => self.follow_policy(&previous, cx),
-            Event::Tick(observed) => {
-                if !self.contain(cx) {
-                    self.advance(&observed, cx);
-                }
-            }
-            Event::RejectionRecorded { facts, number } => {
-                if let Some(rejected) =
-                    self.revisions.rejected.as_mut().filter(|it| Arc::ptr_eq(&it.facts, &facts))
-                {
-                    rejected.number = number;
-                }
-            }
-            Event::Recorded(observed) => {
-                self.agree(observed, cx);
-                self.start_catching_up(cx);
-                self.check_crds(cx);
-            }
-        }
-
-        self.confine(cx);
-        std::mem::take(&mut self.actions)
-    }
-
-    fn finish_staging(
-        &mut self,
-        serial: u64,
-        result: Option<Result<ActivePlugin, Refusal>>,
-        cx: &Context<'_>,
-    ) {
-        // Another plugin may have taken its name meanwhile.
-        let result = result.map(|result| {
-            let plugin = result?;
-            match cx.names.check(&self.object.name, &plugin.facts.names) {
-                Ok(()) => Ok(plugin),
-                Err(error) => Err(Refusal::of(&plugin, error, super::stage::Stage::Verify)),
-            }
-        });
-
-        if self.request.is_staging(serial) {
-            self.settle(result, cx);
-        } else if self.catch_up.is_loading(serial) {
-            self.finish_catching_up(result, cx);
-        } else if self.rollback.is_searching(serial) {
-            self.finish_search(result.and_then(Result::ok), cx);
-        }
-    }
-
-    fn reuse(&mut self, plugin: &Arc<ActivePlugin>, purpose: Reuse, is_allowed: bool, cx: &Context<'_>) {
-        let is_usable = is_allowed && plugin.has_settings(&cx.policy);
-        match purpose {
-            Reuse::Pin { generation, fingerprint } if is_usable => {
-                self.pin_loaded(plugin, generation, fingerprint, cx)
-            }
-            Reuse::Pin { generation, fingerprint } => {
-                self.pin_recorded(plugin.number(), generation, fingerprint, cx)
-            }
-            Reuse::Rollback { failed } if is_usable => {
-                self.fall_back(Some(&failed), cx.factory.renew(plugin), cx)
-            }
-            Reuse::Rollback { failed } => self.search_fallback(Some(failed), cx),
-        }
+        let object = identity::Identity { name: name.to_owned(), has_builtin, ..Default::default() };
+        Self { object, ..Self::default() }
     }
 
     pub(super) fn uid(&self) -> &str {
@@ -330,19 +227,23 @@ impl Lifecycle {
     }
 
     pub(super) fn observed(&self) -> &Observed {
-        &self.agreement.observed
+        self.agreement.observed()
     }
 
     pub(super) const fn namespaces(&self) -> Option<&BTreeSet<String>> {
-        self.object.namespaces.as_ref()
+        self.namespaces.as_ref()
+    }
+
+    pub(super) fn builtin_spec(&self) -> PluginSpec {
+        self.object.builtin_spec(self.active().map(Arc::as_ref))
     }
 
     pub(super) const fn active(&self) -> Option<&Arc<ActivePlugin>> {
-        self.revisions.active.as_ref()
+        self.revisions.active()
     }
 
     pub(super) fn candidate(&self) -> Option<&Arc<Candidate>> {
-        self.revisions.candidate.as_ref().map(|rolling| &rolling.candidate)
+        self.rollout.candidate()
     }
 
     /// Returns the active revision and the candidate.
@@ -352,16 +253,16 @@ impl Lifecycle {
 
     /// Returns the revisions that decide, or can do so at once.
     pub(super) fn loaded(&self) -> impl Iterator<Item = &Arc<ActivePlugin>> {
-        self.revisions.standby.iter().chain(self.running())
+        self.revisions.standby().into_iter().chain(self.running())
     }
 
     fn newest(&self) -> Option<&Arc<ActivePlugin>> {
-        self.candidate().map(|candidate| &candidate.plugin).or(self.revisions.held.as_ref()).or(self.active())
+        self.candidate().map(|candidate| &candidate.plugin).or(self.agreement.held()).or(self.active())
     }
 
     /// Returns `None` while the kind is unknown.
     pub(super) fn kind(&self) -> Option<Kind> {
-        self.newest().map(|plugin| plugin.manifest().kind).or(self.agreement.observed.kind)
+        self.newest().map(|plugin| plugin.manifest().kind).or(self.observed().kind)
     }
 
     /// Whether masters other than the leader call the plugin. If not, a former leader's breaker never closes again.
@@ -377,21 +278,22 @@ impl Lifecycle {
     /// Returns the name that profiles must omit, because the plugin is disabled, banned or failed its first rollout.
     pub(super) fn name_if_off(&self) -> Option<&str> {
         let is_off =
-            self.request.is_banned || matches!(self.status.state, State::Disabled | State::RolledBack);
+            self.request.is_banned() || matches!(self.status.state, State::Disabled | State::RolledBack);
         (is_off && self.running().next().is_none()).then_some(&self.object.called)
     }
 
     /// Whether work is in progress that sends no notification.
     pub(super) fn is_moving(&self) -> bool {
-        self.revisions.candidate.is_some() || self.is_staging()
+        self.candidate().is_some() || self.is_staging()
     }
 
     /// Whether anything must be checked again soon.
     pub(super) fn is_waiting(&self, now: Instant) -> bool {
         self.request.has_retry()
             || self.rollback.is_pausing(now)
-            || self.is_draining()
-            || self.revisions.held.is_some()
+            || self.revisions.is_draining()
+            || self.agreement.held().is_some()
+            || self.leads() && self.pin.cleanup(self.observed()).is_some()
             || self.is_behind()
     }
 
@@ -399,15 +301,53 @@ impl Lifecycle {
     pub(super) fn needs_audit(&self) -> bool {
         self.loaded().any(|plugin| !plugin.builtin)
             || self.candidate().is_some()
-            || self.object.rollout.has_deadline()
+            || self.rollout.settings().has_deadline()
     }
 
-    /// Whether the standby revision is still finishing calls, which is the case while adapters hold its health.
-    fn is_draining(&self) -> bool {
-        let is_held = |plugin: &Arc<ActivePlugin>| {
-            Arc::strong_count(&plugin.health) > 1 || Arc::strong_count(plugin) > 1
-        };
-        self.revisions.standby.as_ref().is_some_and(is_held)
+    pub(super) const fn is_staging(&self) -> bool {
+        self.request.staging().is_some()
+    }
+
+    /// Whether the object must be reconciled although it has not changed.
+    pub(super) fn is_due(&self, cx: &Context<'_>) -> bool {
+        self.request.is_due(&self.object, cx)
+    }
+
+    pub(super) const fn waits_for_a_name(&self) -> bool {
+        self.request.waits_for_a_name()
+    }
+
+    /// Whether this master has finished staging the current spec, with any result.
+    fn is_settled(&self) -> bool {
+        self.is_reconciled && !self.is_staging() && self.request.generation() == self.observed().generation
+    }
+
+    pub(super) const fn leads(&self) -> bool {
+        self.agreement.leads()
+    }
+
+    pub(super) fn is_agreed(&self, plugin: &ActivePlugin) -> bool {
+        self.agreement.is_agreed(plugin)
+    }
+
+    /// Whether the cluster has an active revision that this master does not run.
+    pub(super) fn is_behind(&self) -> bool {
+        self.agreement.is_ahead_of(self.active(), self.status.state)
+    }
+
+    /// Why this master does not run the agreed revision. `None` if it does, or has not tried yet.
+    fn load_error(&self) -> Option<&catch_up::LoadError> {
+        self.catch_up.error(self.agreement.agreed().number()).filter(|_| self.is_behind())
+    }
+
+    /// Whether the operator has withdrawn the agreed revision.
+    fn is_withdrawn(&self) -> bool {
+        self.load_error().is_some_and(|error| error.withdraws(self.kind() == Some(Kind::Admission)))
+    }
+
+    /// Why the active revision is too slow.
+    pub(super) fn violation(&self) -> Option<&str> {
+        self.latency.violation(self.active()?)
     }
 }
 

@@ -8,6 +8,7 @@ use orlop_gateway::Problem;
 use orlop_plugin::Kind;
 use orlop_plugin_set::comparison::{Example, Numbers};
 use orlop_plugin_set::masters::Master;
+use orlop_plugin_set::object::controls::ROLLBACK;
 use orlop_plugin_set::scope::Scope;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -62,6 +63,22 @@ pub(crate) struct MasterReport {
     /// The endpoints whose latest request from this master failed.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) endpoints: Vec<Problem>,
+    /// Whether it cannot load a revision because the plugin's RBAC objects are insufficient.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) lacks_roles: bool,
+    /// Whether it knows `spec.shadowDigest` and promotions, which releases up to 0.3.0 do not.
+    pub(super) revision_controls: bool,
+}
+
+/// `status.pin`
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PinRecord {
+    pub(super) revision: u64,
+    /// The annotation of the rollback, or `None` if the pin lasts until a user removes it.
+    pub(super) rollback: Option<String>,
+    /// Identifies the fields that the pin has overridden from the start.
+    pub(super) spec_hash: String,
 }
 
 /// Why an active revision must be rolled back.
@@ -115,11 +132,14 @@ impl MasterReport {
 pub(super) struct Observed {
     pub(super) uid: Box<str>,
     pub(super) generation: i64,
-    /// Whether the spec disables the plugin or ignores its failures.
-    pub(super) is_optional: bool,
+    pub(super) is_disabled: bool,
+    pub(super) ignores_failures: bool,
     /// Whether the spec requests an embedded module. Its digest and revision differ between releases.
     pub(super) wants_builtin: bool,
     pub(super) pinned: Option<u64>,
+    /// The value of the annotation [`ROLLBACK`].
+    pub(super) rollback: Option<String>,
+    pub(super) pin: Option<PinRecord>,
     /// Whether the status describes this generation.
     pub(super) is_current: bool,
     /// The status message, if this generation was rolled back.
@@ -131,6 +151,8 @@ pub(super) struct Observed {
     pub(super) standby: u64,
     /// The number of the revision in shadow or canary, or 0.
     pub(super) candidate: u64,
+    /// Whether the status says that all live masters run the active revision.
+    pub(super) is_active: bool,
     pub(super) is_canary: bool,
     pub(super) is_refused: bool,
     /// The most recent report is last.
@@ -182,9 +204,13 @@ impl Observed {
         Ok(Self {
             uid: object.uid().into(),
             generation,
-            is_optional: spec.enabled == false || spec.failure_policy == "Ignore",
+            is_disabled: spec.enabled == false,
+            ignores_failures: spec.failure_policy == "Ignore",
             wants_builtin: pinned.is_none() && spec.source.is_some_and(|source| source.builtin.is_some()),
             pinned,
+            rollback: object.annotation(ROLLBACK),
+            pin: PinRecord::deserialize(&status["pin"]).ok(),
+            is_active: status["state"] == State::Active.as_str(),
             is_current,
             rolled_back: is_rolled_back.then(|| text(&status["message"]).to_owned()),
             kind,

@@ -1,7 +1,8 @@
 //! Reports to users through the `status` of the `Plugin` object and through Events.
 
 use super::lifecycle::Deviation;
-use super::observed::{Agreed, MasterReport};
+use super::observed::{Agreed, MasterReport, PinRecord, RollbackCause};
+use super::revisions::ROLLED_BACK;
 use super::stage::Stage;
 use crate::finalizers::{self, Finalizer};
 use orlop_apimachinery::json::list;
@@ -12,7 +13,10 @@ use orlop_client::{
 };
 use orlop_plugin::Kind;
 use orlop_plugin_set::ActivePlugin;
-use orlop_plugin_set::object::{INSTALL_FAILED, NOT_SERVED, PLUGINS};
+use orlop_plugin_set::comparison::Mode;
+use orlop_plugin_set::object::{
+    CONFIG_ACCEPTED, FORBIDDEN, INSTALL_FAILED, NOT_SERVED, PINNED, PLUGINS, ROLES_BOUND, StageError,
+};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -143,6 +147,13 @@ pub(crate) struct PluginStatus {
     pub(crate) is_outdated: bool,
     /// The most serious way in which masters deviate, and a message that names them.
     pub(crate) deviation: Option<(Deviation, String)>,
+    /// Whether a revision cannot be loaded because the plugin's RBAC objects are insufficient.
+    pub(crate) lacks_roles: bool,
+    /// Whether the requested revision has refused its configuration.
+    pub(crate) refuses_config: bool,
+    pub(crate) pin: Option<PinRecord>,
+    /// Whether the pin keeps changes of the spec from taking effect.
+    pub(crate) is_overridden: bool,
 }
 
 impl PluginStatus {
@@ -151,17 +162,26 @@ impl PluginStatus {
         Self { state: State::Active, reason: "Activated", message, stage: Stage::Active, ..Self::default() }
     }
 
-    pub(super) fn refused(
-        reason: &'static str,
-        error: &str,
-        stage: Stage,
-        active: Option<&ActivePlugin>,
-    ) -> Self {
+    /// For a follower that has staged a revision.
+    pub(super) fn held() -> Self {
+        let message = "waiting for the leader to activate the revision".to_owned();
+        Self { message, stage: Stage::Warm, ..Self::default() }
+    }
+
+    pub(super) fn refused(error: &StageError, stage: Stage, active: Option<&ActivePlugin>) -> Self {
         let message = match active {
             Some(active) => format!("{error}; {} stays active", active.digest()),
-            None => error.to_owned(),
+            None => error.to_string(),
         };
-        Self { state: State::Refused, reason, message, stage, ..Self::default() }
+        Self {
+            state: State::Refused,
+            reason: error.reason(),
+            message,
+            stage,
+            lacks_roles: error.lacks_roles(),
+            refuses_config: error.refuses_config(),
+            ..Self::default()
+        }
     }
 
     pub(super) fn disabled() -> Self {
@@ -176,35 +196,91 @@ impl PluginStatus {
     pub(super) fn rolled_back(
         failed: &ActivePlugin,
         to: &ActivePlugin,
-        reason: &'static str,
-        why: &str,
+        cause: Option<RollbackCause>,
+        failures_elsewhere: u64,
     ) -> Self {
-        let message = format!("{why}; rolled back to {}", to.digest());
+        let reason = if cause.as_ref().is_some_and(|cause| cause.too_slow) { "TooSlow" } else { ROLLED_BACK };
+        let why =
+            cause.map_or_else(|| format!("{} failed repeatedly", failed.digest()), |cause| cause.message);
         Self {
             state: State::RolledBack,
             reason,
-            message,
-            failures: failed.health.report().failures,
+            message: format!("{why}; rolled back to {}", to.digest()),
+            failures: failed.health.report().failures.saturating_add(failures_elsewhere),
             stage: Stage::Active,
             ..Self::default()
         }
     }
 
+    /// Takes over a rollback that the object's status records.
+    pub(super) fn adopt_rollback(&mut self, message: String) {
+        self.state = State::RolledBack;
+        self.reason = ROLLED_BACK;
+        self.message = message;
+    }
+
+    /// Keeps the results of the stages that the revision has passed.
+    pub(super) fn into_active(self, plugin: &ActivePlugin) -> Self {
+        Self { passed: self.passed, shadow: self.shadow, canary: self.canary, ..Self::active(plugin) }
+    }
+
+    pub(super) fn into_candidate(self, plugin: &ActivePlugin, mode: Mode) -> Self {
+        // The metrics of an earlier rollout do not apply to this one.
+        let (state, stage, shadow) = match mode {
+            Mode::Shadow => (State::Shadow, Stage::Shadow, Value::Null),
+            Mode::Canary { .. } => (State::Canary, Stage::Canary, self.shadow),
+        };
+        let message = format!("{} is in {}", plugin.digest(), stage.as_str().to_lowercase());
+        Self { state, reason: stage.as_str(), stage, message, passed: self.passed, shadow, ..Self::default() }
+    }
+
     /// Records that a candidate was abandoned. The active revision keeps running.
-    pub(super) fn abandoned(
+    pub(super) fn into_abandoned(
+        self,
         reason: &'static str,
         why: &str,
-        stage: Stage,
         candidate: &ActivePlugin,
         active: Option<&ActivePlugin>,
     ) -> Self {
+        let Self { stage, mut passed, shadow, canary, .. } = self;
+        passed.retain(|(passed, _)| *passed != stage);
+
         let on = match active {
             Some(active) => format!("{} stays active", active.digest()),
             None => "no revision is active".to_owned(),
         };
         let message = format!("{} was abandoned in {}: {why}; {on}", candidate.digest(), stage.as_str());
         let failures = candidate.health.report().failures;
-        Self { state: State::RolledBack, reason, message, stage, failures, ..Self::default() }
+        Self {
+            state: State::RolledBack,
+            reason,
+            message,
+            stage,
+            failures,
+            passed,
+            shadow,
+            canary,
+            ..Self::default()
+        }
+    }
+
+    /// Notes that a pinned revision runs instead of what the rest of the spec describes.
+    pub(super) fn note_pin(&mut self, pin: Option<&PinRecord>, is_overriding: bool) {
+        self.pin = pin.cloned();
+        self.is_overridden = is_overriding;
+
+        let Some(PinRecord { revision, rollback, .. }) = pin.filter(|_| self.state == State::Active) else {
+            return;
+        };
+        let note = match (is_overriding, rollback) {
+            (true, _) => format!(
+                "but the spec has changed and is not in effect, because spec.revision pins revision {revision}; \
+                 remove that field, or run `orlop plugin rollback --undo`"
+            ),
+            (false, Some(_)) => format!("rolled back to revision {revision} until the spec changes"),
+            (false, None) => format!("pinned to revision {revision} by spec.revision"),
+        };
+        self.message = format!("{}, {note}", self.message);
     }
 
     /// Notes that the plugin is active but part of its manifest has no effect.
@@ -321,8 +397,13 @@ impl PluginStatus {
         json!({ "state": State::Loading.as_str(), "stage": self.stage.as_str(), "message": message })
     }
 
-    fn ready(&self) -> &'static str {
-        if self.state == State::Active { "True" } else { "False" }
+    /// Returns the status and the reason of the condition `Ready`, which is true if the spec is in effect.
+    fn ready(&self, reason: &'static str) -> (&'static str, &'static str) {
+        match self.state {
+            State::Active if self.is_overridden => ("False", PINNED),
+            State::Active => ("True", reason),
+            _ => ("False", reason),
+        }
     }
 }
 
@@ -496,6 +577,7 @@ pub(super) fn status_patch(object: &Object, standing: &PluginStatus) -> Value {
         "standbyRevision": number(standing.standby_revision),
         "endpoints": (!standing.endpoints.is_empty()).then_some(&standing.endpoints),
         "kind": standing.kind,
+        "pin": standing.pin,
         "plugin": standing.plugin,
         "finalizers": finalizers::record(&before["status"]["finalizers"], &standing.finalizers),
         "failures": standing.failures,
@@ -551,7 +633,14 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
         (Stage::Canary, "CanaryPassed"),
     ];
     let reason = if standing.reason.is_empty() { standing.state.as_str() } else { standing.reason };
-    let mut all = vec![("Ready", standing.ready(), reason, standing.message.clone())];
+    let (ready, ready_reason) = standing.ready(reason);
+    let mut all = vec![("Ready", ready, ready_reason, standing.message.clone())];
+    if standing.lacks_roles {
+        all.push((ROLES_BOUND, "False", FORBIDDEN, standing.message.clone()));
+    }
+    if standing.refuses_config {
+        all.push((CONFIG_ACCEPTED, "False", reason, standing.message.clone()));
+    }
     if !standing.unknown.is_empty() {
         all.push(("NamesKnown", "False", "UnknownNames", standing.unknown.clone()));
     }

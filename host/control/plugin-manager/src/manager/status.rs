@@ -2,7 +2,7 @@
 
 use super::PluginManager;
 use super::endpoints;
-use super::lifecycle::{Context, Lifecycle};
+use super::lifecycle::{self, Context, Lifecycle};
 use super::report::{PluginStatus, State};
 use orlop_plugin::Kind;
 use orlop_plugin_set::policy::admission::{IGNORES_FAILURES, is_on_by_default};
@@ -10,7 +10,7 @@ use orlop_plugin_set::{FailurePolicy, PluginProvider};
 
 impl PluginManager {
     pub(super) fn status(&self, name: &str, life: &Lifecycle, cx: &Context<'_>) -> PluginStatus {
-        let mut status = life.status(&self.stager.discovery, cx);
+        let mut status = lifecycle::status::describe(life, &self.stager.discovery, cx);
         let is_embedded = |kind| self.stager.names.embedded_of_kind(kind).any(|embedded| embedded == name);
 
         if life.kind() == Some(Kind::Scheduler) {
@@ -27,7 +27,7 @@ impl PluginManager {
         }
 
         if let Some(active) = life.active().filter(|_| life.kind() == Some(Kind::Admission))
-            && let Some(reason) = cx.policy.why_uncalled(active.name(), active.builtin)
+            && let Some(reason) = cx.policy.why_uncalled(active.policy_name(), active.builtin)
         {
             status.note_uncalled(&format!("the plugin is not called: {reason}"));
         }
@@ -38,7 +38,7 @@ impl PluginManager {
         // A leader whose watch of the Leases lags would take new members for departed ones.
         let may_prune = self.stager.environment.prunes_reports && self.masters().is_live();
         let problems = endpoints::own_problems(&self.stager.endpoints, life, status.leads);
-        life.summarize(&mut status, problems, may_prune, cx);
+        lifecycle::summary::summarize(life, &mut status, problems, may_prune, cx);
 
         if status.leads {
             endpoints::note(&self.stager.endpoints, life, &mut status, cx);
@@ -55,7 +55,7 @@ fn weakening(life: &Lifecycle, status: &PluginStatus, cx: &Context<'_>) -> Optio
     };
 
     let selection = active.facts.spec.selection().unwrap_or_default();
-    (cx.policy.why_uncalled(active.name(), true))
+    (cx.policy.why_uncalled(active.policy_name(), true))
         .or((active.failure_policy == FailurePolicy::Ignore).then_some(IGNORES_FAILURES))
         .or(selection.is_audit_only.then_some("spec.audit.only is set"))
         .or((!selection.is_everything()).then_some("a selector hides requests from it"))

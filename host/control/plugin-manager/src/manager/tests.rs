@@ -2,6 +2,7 @@
 
 mod chunks;
 mod confinement;
+mod controls;
 mod crds;
 mod environments;
 mod identity;

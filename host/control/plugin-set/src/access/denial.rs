@@ -12,8 +12,7 @@ pub fn is_authorization_denial(error: &ApiError) -> bool {
 }
 
 /// Whether a text contains the API server's message for such a denial.
-#[must_use]
-pub fn quotes_authorization_denial(text: &str) -> bool {
+fn quotes_authorization_denial(text: &str) -> bool {
     text.split_once(" is forbidden: User \"").is_some_and(|(_, user)| user.contains("\" cannot "))
 }
 

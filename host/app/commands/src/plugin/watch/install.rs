@@ -6,7 +6,7 @@
 use super::build::Module;
 use super::crds;
 use super::output::Output;
-use crate::plugin::api::{field, items, number};
+use crate::plugin::api::{condition, field, items, number};
 use crate::plugin::endpoints::{self, Change};
 use crate::plugin::profiles::{self, DEFAULT_PROFILE};
 use crate::plugin::spec::{ApplySettings, ModuleLocation, config_file};
@@ -15,7 +15,8 @@ use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ListParams, ResourceExt};
 use orlop_plugin::{Digest, Manifest};
 use orlop_plugin_set::access;
-use orlop_plugin_tools::project::{CRD_FILE, read_crds};
+use orlop_plugin_set::object::CONFIG_ACCEPTED;
+use orlop_plugin_tools::project::{CONFIG_FILE, CRD_FILE, read_crds};
 use orlop_scheduler::profile_spec;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -24,8 +25,6 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio_util::task::AbortOnDropHandle;
-
-const CONFIG_FILE: &str = "config.yaml";
 
 /// What the installations of all projects share.
 pub(super) struct Cluster {
@@ -315,10 +314,10 @@ fn describe(plugin: &DynamicObject) -> String {
     }
 
     let message = field(plugin, "/status/message");
-    if message != "active" {
+    if !message.eq_ignore_ascii_case(&state) {
         line += &format!(": {message}");
     }
-    if state == "Refused" && message.contains("config") {
+    if condition(plugin, CONFIG_ACCEPTED).is_some() {
         line += &format!("; the project's {CONFIG_FILE} sets the configuration");
     }
     line

@@ -3,6 +3,7 @@
 use super::{Context, Lifecycle};
 use crate::manager::observed::Observed;
 use orlop_plugin_set::FailurePolicy;
+use orlop_plugin_set::policy::PluginName;
 use orlop_plugin_set::policy::parse_failure_policy;
 use orlop_plugin_set::scope::Awaited;
 use std::time::Duration;
@@ -13,8 +14,8 @@ pub(in crate::manager) fn is_enabled_elsewhere(observed: &Observed, cx: &Context
     cx.peers(observed).iter().filter_map(|peer| peer.report?.policy.as_ref()).any(|settings| settings.enabled)
 }
 
-/// Returns `None` unless the plugin is mandatory, and this master does not run its active revision. Requests wait for it up to
-/// `timeout`.
+/// Returns `None` unless this master does not run the plugin's active revision, and requests must wait for it, up to `timeout`.
+/// They wait for an optional plugin only once it is reported Active, and therefore not during an ordinary update.
 pub(in crate::manager) fn awaited(
     name: &str,
     observed: &Observed,
@@ -24,38 +25,48 @@ pub(in crate::manager) fn awaited(
 ) -> Option<Awaited> {
     let of_object = life.filter(|life| life.object.uid == observed.uid);
     let leader =
-        of_object.map(|life| &life.agreement).filter(|it| it.leads && cx.role.leads_for(observed.kind));
-    let agreed = leader.map_or(&observed.agreed, |leader| &leader.agreed);
+        of_object.map(|life| &life.agreement).filter(|it| it.leads() && cx.role.leads_for(observed.kind));
+    let agreed = leader.map_or(&observed.agreed, |leader| leader.agreed());
     let number = agreed.number();
 
-    let is_ahead = leader.is_some_and(|leader| leader.decision.is_some());
+    let is_ahead = leader.is_some_and(|leader| leader.is_deciding());
     if number == 0
         || is_ahead
-        || observed.is_optional
-        || life.is_some_and(|life| life.enforces(observed, number))
+        || observed.is_disabled
+        || life.is_some_and(|life| enforces(life, observed, number))
     {
         return None;
     }
 
     // Release 0.2.0 records no scope, so it then comes from another master or from the revision itself.
     let reported = observed.reports.iter().filter_map(|report| report.admission.as_ref());
-    let recorded = of_object.and_then(|life| life.catch_up.recorded_scope.as_ref());
+    let recorded = of_object.and_then(|life| life.catch_up.recorded_scope());
     let scope =
         agreed.scope.as_ref().or_else(|| reported.chain(recorded).find(|scope| scope.revision == number));
 
     let declared = scope.and_then(|scope| parse_failure_policy(scope.failure_policy.as_deref()?));
-    let is_mandatory_here = cx.policy.calls(&observed.plugin, observed.wants_builtin)
-        && cx.policy.failure_policy(&observed.plugin, declared) == FailurePolicy::Fail
-        && !life.is_some_and(Lifecycle::is_withdrawn);
-    let is_mandatory_elsewhere =
-        cx.peers(observed).iter().filter_map(|peer| peer.running(number)).any(|report| {
-            report.policy.as_ref().is_none_or(|settings| settings.enabled && settings.fails_closed)
-        });
-    if !is_mandatory_here && !is_mandatory_elsewhere {
+    let plugin = PluginName { object: name, manifest: &observed.plugin };
+    let is_called_here =
+        cx.policy.calls(plugin, observed.wants_builtin) && !life.is_some_and(Lifecycle::is_withdrawn);
+    let peers = cx.peers(observed);
+    let elsewhere = || {
+        let settings =
+            peers.iter().filter_map(|peer| peer.running(number)).map(|report| report.policy.as_ref());
+        settings.filter(|settings| settings.is_none_or(|settings| settings.enabled))
+    };
+    let is_mandatory = !observed.ignores_failures
+        && (is_called_here && cx.policy.failure_policy(plugin, declared) == FailurePolicy::Fail
+            || elsewhere().any(|settings| settings.is_none_or(|settings| settings.fails_closed)));
+
+    // The state returns to Loading when the leader notices this master.
+    let earlier = cx.set.awaited.get(name);
+    let was_active = earlier.is_some_and(|it| !it.is_mandatory && it.scope.as_ref() == scope);
+    let is_promised = (observed.is_active || was_active) && (is_called_here || elsewhere().next().is_some());
+    if !is_mandatory && !is_promised {
         return None;
     }
 
-    let deadline = cx.set.awaited.get(name).and_then(|earlier| earlier.deadline).unwrap_or(cx.now + timeout);
+    let deadline = earlier.and_then(|earlier| earlier.deadline).unwrap_or(cx.now + timeout);
     Some(Awaited {
         plugin: observed.plugin.clone(),
         message: format!(
@@ -64,17 +75,16 @@ pub(in crate::manager) fn awaited(
         ),
         scope: scope.cloned(),
         deadline: life.and_then(Lifecycle::load_error).is_none().then_some(deadline),
+        is_mandatory,
     })
 }
 
-impl Lifecycle {
-    /// Whether this master runs revision `number`, or its own build of that revision.
-    fn enforces(&self, observed: &Observed, number: u64) -> bool {
-        // After a failure to load the revision, the built-in plugin has its defaults or earlier settings.
-        let is_builtin = (observed.wants_builtin || self.catch_up.builtin_revision == number)
-            && self.load_error().is_none();
-        self.active().is_some_and(|active| {
-            active.number() == number && self.object.uid == observed.uid || active.builtin && is_builtin
-        })
-    }
+/// Whether this master runs revision `number`, or its own build of that revision.
+fn enforces(life: &Lifecycle, observed: &Observed, number: u64) -> bool {
+    // After a failure to load the revision, the built-in plugin has its defaults or earlier settings.
+    let is_builtin =
+        (observed.wants_builtin || life.catch_up.is_builtin(number)) && life.load_error().is_none();
+    life.active().is_some_and(|active| {
+        active.number() == number && life.object.uid == observed.uid || active.builtin && is_builtin
+    })
 }

@@ -1,254 +1,199 @@
-//! Shadow and canary rollouts: starts, promotes and abandons candidates.
+//! The rollout: takes a candidate through shadow and canary, and tells when to activate or abandon it.
 
 mod compatibility;
+mod results;
 
-use super::{Action, Context, Lifecycle, Rejected};
-use crate::manager::observed::{CandidateReport, Observed};
-use crate::manager::report::{PluginStatus, State};
+use super::Context;
+use super::agreement::Agreement;
+use crate::manager::observed::{CandidateReport, MasterReport, Observed};
+use crate::manager::report::PluginStatus;
 use crate::manager::revisions::ROLLED_BACK;
-use crate::manager::stage::Stage;
 use orlop_plugin::Kind;
 use orlop_plugin_set::ActivePlugin;
-use orlop_plugin_set::comparison::{Candidate, Comparison, Mode, Numbers};
-use orlop_plugin_set::crds::{Changes, CrdError};
-use orlop_plugin_set::object::INSTALL_FAILED;
-use orlop_plugin_set::rollout::{Outcome, RolloutError};
-use serde_json::{Value, json};
+use orlop_plugin_set::comparison::{Candidate, Comparison, Mode};
+use orlop_plugin_set::rollout::{Outcome, Rollout as Settings, RolloutError};
+use results::Trial;
 use std::sync::Arc;
 
-/// A candidate, and its health counters when its current mode began.
-pub(super) struct Rolling {
-    pub(super) candidate: Arc<Candidate>,
-    failures_before: u64,
-    /// The generation at that time. Earlier reports of other masters belong to another rollout.
-    pub(super) generation: i64,
+#[derive(Default)]
+pub(super) struct Rollout {
+    state: State,
+    /// Those of the latest spec.
+    settings: Settings,
+}
+
+#[derive(Default)]
+enum State {
+    #[default]
+    Idle,
+    /// The candidate's decisions are only compared.
+    Shadow(Trial),
+    /// The candidate decides a share of the inputs.
+    Canary(Trial),
 }
 
 /// Moves a candidate to the next mode, or without one activates it.
 pub(in crate::manager) struct Promotion {
-    plugin: Arc<ActivePlugin>,
-    next: Option<Mode>,
+    pub(super) plugin: Arc<ActivePlugin>,
+    pub(super) next: Option<Mode>,
 }
 
-impl Rolling {
-    pub(super) fn failures(&self) -> u64 {
-        self.candidate.plugin.health.report().budgeted().saturating_sub(self.failures_before)
+/// How the current mode of a candidate ends.
+pub(super) enum Step {
+    Promote(Promotion),
+    Abandon { plugin: Arc<ActivePlugin>, reason: &'static str, cause: String },
+}
+
+impl Rollout {
+    pub(super) const fn settings(&self) -> &Settings {
+        &self.settings
     }
 
-    /// Returns the metrics and examples for the status.
-    pub(super) fn rollout_metrics(&self, totals: &CandidateReport) -> Value {
-        let candidate = &self.candidate;
-        let numbers = totals.calls;
-        let mut rollout_metrics = rollout_metrics(&numbers);
-        rollout_metrics["revision"] = json!(candidate.plugin.number());
-        rollout_metrics["failures"] = json!(totals.failures);
-        if let Some(object) = candidate.comparison.baseline() {
-            rollout_metrics["comparedWith"] = json!(object);
-        }
-        if candidate.comparison.is_without_active() {
-            rollout_metrics["comparedWith"] = json!("nothing");
-            let left_out = candidate.plugin.left_out();
-            if !left_out.is_empty() {
-                rollout_metrics["notCompared"] = json!(left_out);
-            }
-        }
-        match candidate.mode {
-            Mode::Shadow => {
-                rollout_metrics["compared"] = json!(numbers.compared);
-                rollout_metrics["differences"] = json!(numbers.different);
-                rollout_metrics["dropped"] = json!(numbers.dropped);
-                let by_hook = candidate.comparison.by_hook();
-                if !by_hook.is_empty() {
-                    let each = by_hook.into_iter().map(|(hook, d)| {
-                        let nodes = if d.nodes == 0 { Value::Null } else { json!(d.nodes) };
-                        (hook, json!({ "inputs": d.inputs, "nodes": nodes }))
-                    });
-                    rollout_metrics["differencesAt"] = Value::Object(each.collect());
-                }
-                rollout_metrics["examples"] = json!(totals.examples);
-            }
-            Mode::Canary { percent } => {
-                rollout_metrics["percent"] = json!(percent);
-                rollout_metrics["requests"] = json!(numbers.candidate.count);
-            }
-        }
-        rollout_metrics
+    /// Returns whether the settings have changed.
+    pub(super) fn configure(&mut self, settings: Settings) -> bool {
+        std::mem::replace(&mut self.settings, settings) != self.settings
     }
-}
 
-fn rollout_metrics(numbers: &Numbers) -> Value {
-    #[expect(clippy::cast_possible_truncation, reason = "a call's duration in microseconds fits")]
-    let whole = |micros: f64| micros.round() as i64;
-    let times =
-        |t: &orlop_plugin_set::comparison::Times| json!({ "mean": whole(t.mean), "p99": whole(t.p99) });
-    json!({
-        "seconds": numbers.elapsed.as_secs(),
-        "activeMicroseconds": times(&numbers.active),
-        "candidateMicroseconds": times(&numbers.candidate),
-    })
-}
+    pub(super) fn candidate(&self) -> Option<&Arc<Candidate>> {
+        self.trial().map(Trial::candidate)
+    }
 
-impl Lifecycle {
-    pub(super) fn start_rollout(
-        &mut self,
-        plugin: &Arc<ActivePlugin>,
-        mode: Mode,
+    const fn trial(&self) -> Option<&Trial> {
+        match &self.state {
+            State::Idle => None,
+            State::Shadow(trial) | State::Canary(trial) => Some(trial),
+        }
+    }
+
+    /// Returns the mode in which a new revision starts, or `None` if it needs no rollout.
+    pub(super) fn first_mode(
+        &self,
+        plugin: &ActivePlugin,
+        active: Option<&ActivePlugin>,
         cx: &Context<'_>,
-    ) -> Result<(), RolloutError> {
-        compatibility::check(
-            self.active().map(Arc::as_ref),
-            plugin,
-            self.object.rollout.canary.is_some(),
-            &cx.set,
-        )?;
+    ) -> Result<Option<Mode>, RolloutError> {
+        let Some(mode) = self.settings.next(None) else { return Ok(None) };
+        compatibility::check(active, plugin, self.settings.canary.is_some(), &cx.set)?;
 
         // A canary decides, so a follower keeps it in shadow until the leader has started it.
-        let leads = cx.role.leads_for(Some(plugin.manifest().kind));
-        self.enter(plugin, if leads { mode } else { Mode::Shadow }, cx);
-        Ok(())
+        Ok(Some(if cx.role.leads_for(Some(plugin.manifest().kind)) { mode } else { Mode::Shadow }))
     }
 
-    fn enter(&mut self, plugin: &Arc<ActivePlugin>, mode: Mode, cx: &Context<'_>) {
-        tracing::info!(plugin = self.object.name, revision = plugin.revision, ?mode, "plugin is a candidate");
-        let comparison = match self.active() {
-            Some(_) => Comparison::default().with_candidate_reads(compatibility::descriptor(plugin)),
+    /// Starts a mode, with new metrics.
+    pub(super) fn enter(
+        &mut self,
+        plugin: Arc<ActivePlugin>,
+        mode: Mode,
+        active: Option<&ActivePlugin>,
+        generation: i64,
+        cx: &Context<'_>,
+    ) -> Result<(), RolloutError> {
+        // The canary may have been added to the rollout after the candidate was admitted.
+        if mode != Mode::Shadow {
+            compatibility::check_canary(active, &plugin)?;
+        }
+
+        let comparison = match active {
+            Some(_) => Comparison::default().with_candidate_reads(compatibility::descriptor(&plugin)),
             // A new planner is compared with the planner in use.
             None if plugin.manifest().kind == Kind::Planner => Comparison::default(),
             None => Comparison::without_active(),
         };
-
         let serial = cx.factory.next_serial();
-        self.revisions.candidate = Some(Rolling {
-            candidate: Arc::new(Candidate {
-                plugin: plugin.clone(),
-                mode,
-                comparison: Arc::new(comparison),
-                serial,
-            }),
-            failures_before: plugin.health.report().budgeted(),
-            generation: self.object.generation,
-        });
-        self.revisions.rejected = None;
+        let trial =
+            Trial::new(Candidate { plugin, mode, comparison: Arc::new(comparison), serial }, generation);
 
-        // The metrics of an earlier rollout do not apply to this one.
-        let PluginStatus { passed, shadow, .. } = std::mem::take(&mut self.status);
-        let (state, stage, shadow) = match mode {
-            Mode::Shadow => (State::Shadow, Stage::Shadow, Value::Null),
-            Mode::Canary { .. } => (State::Canary, Stage::Canary, shadow),
+        self.state = match mode {
+            Mode::Shadow => State::Shadow(trial),
+            Mode::Canary { .. } => State::Canary(trial),
         };
-        let message = format!("{} is in {}", plugin.digest(), stage.as_str().to_lowercase());
-        self.status = PluginStatus {
-            state,
-            reason: stage.as_str(),
-            stage,
-            message,
-            passed,
-            shadow,
-            ..PluginStatus::default()
-        };
-        self.actions.push(Action::Publish);
+        Ok(())
     }
 
-    /// Promotes a candidate that has met its minima, and abandons one that has exceeded a budget.
-    pub(super) fn advance(&mut self, latest: &Observed, cx: &Context<'_>) {
-        let Some(Candidate { plugin, mode, .. }) = self.candidate().map(Arc::as_ref) else { return };
-        let plugin = plugin.clone();
-        let mode = *mode;
-
-        // While another revision is staged, the rollout settings belong to that one.
-        if !cx.role.leads_for(Some(plugin.manifest().kind)) {
-            self.follow_rollout(plugin, mode, latest, cx);
-        } else if !self.is_staging() {
-            self.lead_rollout(plugin, mode, cx);
-        }
+    /// Drops the candidate. Returns whether there was one.
+    pub(super) fn end(&mut self) -> bool {
+        !matches!(std::mem::take(&mut self.state), State::Idle)
     }
 
-    fn follow_rollout(&mut self, plugin: Arc<ActivePlugin>, mode: Mode, latest: &Observed, cx: &Context<'_>) {
+    /// Returns the step that the leader has taken.
+    pub(super) fn follow(&self, latest: &Observed) -> Option<Step> {
+        let plugin = self.candidate()?.plugin.clone();
         let number = plugin.number();
         if number == 0 {
-            return;
+            return None;
         }
 
         if latest.agreed.number() == number {
-            self.promote(Promotion { plugin, next: None }, Ok(()), cx);
-        } else if let Some(message) = &latest.rolled_back {
-            self.abandon(&plugin, ROLLED_BACK, message);
-        } else if latest.candidate == number
-            && latest.is_canary
-            && mode == Mode::Shadow
-            && let Some(next) = self.object.rollout.next(Some(mode))
-        {
-            self.promote(Promotion { plugin, next: Some(next) }, Ok(()), cx);
+            return Some(Step::Promote(Promotion { plugin, next: None }));
         }
+        if let Some(cause) = latest.rolled_back.clone() {
+            return Some(Step::Abandon { plugin, reason: ROLLED_BACK, cause });
+        }
+
+        let lags = matches!(self.state, State::Shadow(_)) && latest.candidate == number && latest.is_canary;
+        let next = self.settings.next(Some(Mode::Shadow)).filter(|_| lags)?;
+        Some(Step::Promote(Promotion { plugin, next: Some(next) }))
     }
 
-    fn lead_rollout(&mut self, plugin: Arc<ActivePlugin>, mode: Mode, cx: &Context<'_>) {
-        let Some(rolling) = &self.revisions.candidate else { return };
-        let totals = self.candidate_totals(rolling, cx);
-        let rollout = &self.object.rollout;
-        let mut outcome = rollout.judge(mode, &totals.calls, totals.failures, &totals.last_failure);
-
-        // Only a user, by removing the rollout, promotes a revision that a master has not loaded.
-        if outcome == Outcome::Advance
-            && rollout.next(None).is_some()
-            && let Some(master) = self.master_without_candidate(cx)
-        {
-            outcome = Outcome::Hold(format!("waiting for master {master}"));
-        }
-        if let Outcome::Hold(reason) = outcome {
-            let stage = self.status.stage.as_str().to_lowercase();
-            self.status.message = format!("{} is in {stage}: {reason}", plugin.digest());
-            return;
-        }
-
-        let metrics = rolling.rollout_metrics(&totals);
-        match mode {
-            Mode::Shadow => self.status.shadow = metrics,
-            Mode::Canary { .. } => self.status.canary = metrics,
-        }
-        self.status.passed.push((self.status.stage, totals.calls.elapsed));
-
-        let promotion = Promotion { plugin: plugin.clone(), next: rollout.next(Some(mode)) };
-        if let Outcome::Abandon(reason, cause) = outcome {
-            self.abandon(&plugin, reason, &cause);
-        } else if super::crds::needs_crds_first(&plugin) {
-            self.actions.push(Action::InstallCrds {
-                plugin,
-                changes: Changes::CreateAndUpdate,
-                promotion: Some(promotion),
-            });
-        } else {
-            self.promote(promotion, Ok(()), cx);
-        }
-    }
-
-    pub(super) fn promote(
-        &mut self,
-        Promotion { plugin, next }: Promotion,
-        crds: Result<(), CrdError>,
+    /// Promotes a candidate that has met its minima, and abandons one that has exceeded a budget. Notes its progress in `status`.
+    pub(super) fn lead(
+        &self,
+        agreement: &Agreement,
+        status: &mut PluginStatus,
         cx: &Context<'_>,
-    ) {
-        if let Err(error) = crds {
-            return self.abandon(&plugin, INSTALL_FAILED, &error.to_string());
-        }
-        let Some(mode) = next else { return self.activate(plugin, cx) };
+    ) -> Option<Step> {
+        let trial = self.trial()?;
+        let Candidate { plugin, mode, .. } = &**trial.candidate();
+        let totals = trial.totals(agreement.other_reports(cx));
+        let mut outcome = self.settings.judge(*mode, &totals.calls, totals.failures, &totals.last_failure);
 
-        // The canary may have been added to the rollout after the candidate was admitted.
-        match compatibility::check_canary(self.active().map(Arc::as_ref), &plugin) {
-            Ok(()) => self.enter(&plugin, mode, cx),
-            Err(error) => self.abandon(&plugin, "Incomparable", &error.to_string()),
+        // Only a user promotes a revision that a master has not loaded.
+        let mut peers = cx.peers(agreement.observed()).into_iter();
+        if outcome == Outcome::Advance
+            && self.settings.next(None).is_some()
+            && let Some(peer) = peers.find(|peer| peer.is_live && self.is_missing_in(peer.report, agreement))
+        {
+            outcome = Outcome::Hold(format!("waiting for master {}", peer.name));
+        }
+
+        let plugin = plugin.clone();
+        let step = match outcome {
+            Outcome::Hold(reason) => {
+                let stage = status.stage.as_str().to_lowercase();
+                status.message = format!("{} is in {stage}: {reason}", plugin.digest());
+                return None;
+            }
+            Outcome::Abandon(reason, cause) => Step::Abandon { plugin, reason, cause },
+            Outcome::Advance => Step::Promote(Promotion { plugin, next: self.settings.next(Some(*mode)) }),
+        };
+
+        self.note_metrics(agreement, status, cx);
+        status.passed.push((status.stage, totals.calls.elapsed));
+        Some(step)
+    }
+
+    /// Returns the candidate's results on this master.
+    pub(super) fn report(&self) -> Option<CandidateReport> {
+        self.trial().map(Trial::report)
+    }
+
+    /// Writes the candidate's results on all masters to `status`.
+    pub(super) fn note_metrics(&self, agreement: &Agreement, status: &mut PluginStatus, cx: &Context<'_>) {
+        let metrics = |trial: &Trial| trial.metrics(&trial.totals(agreement.other_reports(cx)));
+        match &self.state {
+            State::Idle => {}
+            State::Shadow(trial) => status.shadow = metrics(trial),
+            State::Canary(trial) => status.canary = metrics(trial),
         }
     }
 
-    fn abandon(&mut self, plugin: &ActivePlugin, reason: &'static str, cause: &str) {
-        tracing::warn!(plugin = self.object.name, digest = %plugin.digest(), reason, cause, "candidate was abandoned");
-        let PluginStatus { stage, mut passed, shadow, canary, .. } = std::mem::take(&mut self.status);
-        passed.retain(|(passed, _)| *passed != stage);
+    /// Whether the master with this report should have loaded the candidate, and has not.
+    pub(super) fn is_missing_in(&self, report: Option<&MasterReport>, agreement: &Agreement) -> bool {
+        let Some(trial) = self.trial() else { return false };
+        let plugin = &trial.candidate().plugin;
 
-        let abandoned = PluginStatus::abandoned(reason, cause, stage, plugin, self.active().map(Arc::as_ref));
-        self.revisions.candidate = None;
-        self.revisions.rejected = Some(Rejected::new(plugin, ROLLED_BACK, abandoned.message.clone()));
-        self.status = PluginStatus { passed, shadow, canary, ..abandoned };
-        self.actions.extend([Action::CountRollback(reason), Action::Publish]);
+        // Only the leader compares a revision with itself, which happens when its plugin policy changes.
+        let is_shared = !plugin.builtin && !agreement.is_agreed(plugin);
+        is_shared && report.is_none_or(|report| !report.is_legacy() && trial.results_in(report).is_none())
     }
 }

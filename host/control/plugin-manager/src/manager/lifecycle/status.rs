@@ -27,146 +27,139 @@ pub(in crate::manager) struct History {
     pub(in crate::manager) limit: usize,
 }
 
-impl Lifecycle {
-    /// Returns the status, combined with the current health, candidate and staging.
-    pub(in crate::manager) fn status(&self, discovery: &Discovery, cx: &Context<'_>) -> PluginStatus {
-        let mut status = self.status.clone();
-        status.leads = self.leads() && cx.role.leads_for(self.kind());
-        status.generation = self.object.generation;
-        status.standby_revision =
-            if self.agreement.agreed.number() > 0 { self.agreement.fallback } else { 0 };
-        status.candidate_revision = self.candidate().map_or(0, |candidate| candidate.plugin.number());
+/// Returns the status, combined with the current health, candidate and staging.
+pub(in crate::manager) fn describe(
+    life: &Lifecycle,
+    discovery: &Discovery,
+    cx: &Context<'_>,
+) -> PluginStatus {
+    let mut status = life.status.clone();
+    status.leads = life.leads() && cx.role.leads_for(life.kind());
+    status.generation = life.request.generation();
+    status.standby_revision =
+        if life.agreement.agreed().number() > 0 { life.agreement.fallback() } else { 0 };
+    status.candidate_revision = life.candidate().map_or(0, |candidate| candidate.plugin.number());
 
-        status.plugin.clone_from(&self.object.called);
-        if let Some(plugin) = self.running().next() {
-            status.kind = plugin.manifest().kind.as_str();
-            plugin.name().clone_into(&mut status.plugin);
-        }
-        if let Some(active) = self.active() {
-            self.note_health(active, &mut status);
-        }
-
-        if let Some(newest) = self.running().last() {
-            status.note_unknown_names(&discovery.ineffective(newest));
-            let unserved = newest.facts.custom.iter().filter(|gvr| discovery.lacks(gvr));
-            status.note_unserved(
-                newest.manifest().kind,
-                &unserved.map(ToString::to_string).collect::<Vec<_>>(),
-            );
-        }
-        self.note_needs(&mut status);
-
-        let deciding = self.running().take(if self.status.state == State::Canary {
-            2
-        } else {
-            self.active().iter().len()
-        });
-        status.finalizers = deciding.flat_map(|plugin| finalizers::declared(plugin.manifest())).collect();
-
-        if let Some(staging) = &self.request.staging {
-            status.stage = staging.progress.stage();
-            if status.state == State::Loading {
-                status.stage.activity().clone_into(&mut status.message);
-            }
-            if self.object.generation == 0 || cx.now >= staging.began + SLOW_STAGING {
-                status.loading = staging.generation;
-            }
-        }
-        status
+    status.plugin.clone_from(&life.object.called);
+    if let Some(plugin) = life.running().next() {
+        status.kind = plugin.manifest().kind.as_str();
+        plugin.name().clone_into(&mut status.plugin);
+    }
+    if let Some(active) = life.active() {
+        note_health(life, active, &mut status);
     }
 
-    fn note_health(&self, active: &ActivePlugin, status: &mut PluginStatus) {
-        let report = active.health.report();
-        let is_admission = active.manifest().admission.is_some();
-        status.failures += report.failures;
-        status.active_digest = active.digest().to_string();
-        status.active_revision = active.number();
-        status.cost = report.cost;
-        status.controller = active.facts.names.controller.clone().filter(|_| !active.builtin);
-        status.makes_no_progress = report.degraded && !report.open && !is_admission;
+    if let Some(newest) = life.running().last() {
+        status.note_unknown_names(&discovery.ineffective(newest));
+        let unserved = newest.facts.custom.iter().filter(|gvr| discovery.lacks(gvr));
+        status.note_unserved(newest.manifest().kind, &unserved.map(ToString::to_string).collect::<Vec<_>>());
+    }
+    note_needs(life, &mut status);
+    status.note_pin(life.pin.record(), life.pin.is_overriding());
 
-        if report.open {
-            return status.suspend(report.last);
-        }
-        if status.state != State::Active {
-            return;
-        }
-        if let Some(violation) = self.violation() {
-            status.message = format!("too slow: {violation}");
-            return;
-        }
+    let deciding =
+        life.running().take(if life.status.state == State::Canary { 2 } else { life.active().iter().len() });
+    status.finalizers = deciding.flat_map(|plugin| finalizers::declared(plugin.manifest())).collect();
 
-        let Some((reason, message)) = report.last else { return };
-        status.message = format!("last failure: {reason}: {message}");
-        let (reason, cause) = match (report.fails_probes, report.degraded) {
-            (true, _) => ("ProbesFail", "it fails on a request and on every probe"),
-            (false, true) if is_admission => ("ContextFails", CONTEXT_FAILS),
-            (false, true) => ("NoProgress", NO_PROGRESS),
-            (false, false) => return,
-        };
-        status.state = State::Degraded;
-        status.reason = reason;
-        status.message = format!("{cause}; {}", status.message);
+    if let Some(staging) = life.request.staging() {
+        status.stage = staging.progress.stage();
+        if status.state == State::Loading {
+            status.stage.activity().clone_into(&mut status.message);
+        }
+        if life.request.generation() == 0 || cx.now >= staging.began + SLOW_STAGING {
+            status.loading = staging.generation;
+        }
+    }
+    status
+}
+
+fn note_health(life: &Lifecycle, active: &ActivePlugin, status: &mut PluginStatus) {
+    let report = active.health.report();
+    let is_admission = active.manifest().admission.is_some();
+    status.failures += report.failures;
+    status.active_digest = active.digest().to_string();
+    status.active_revision = active.number();
+    status.cost = report.cost;
+    status.controller = active.facts.names.controller.clone().filter(|_| !active.builtin);
+    status.makes_no_progress = report.degraded && !report.open && !is_admission;
+
+    if report.open {
+        return status.suspend(report.last);
+    }
+    if status.state != State::Active {
+        return;
+    }
+    if let Some(violation) = life.violation() {
+        status.message = format!("too slow: {violation}");
+        return;
     }
 
-    /// Adds the permissions that the newest revision needs.
-    fn note_needs(&self, status: &mut PluginStatus) {
-        let lacks_permission = [FORBIDDEN, INSTALL_FAILED].contains(&status.reason);
-        let refused = self.revisions.rejected.as_ref().filter(|_| lacks_permission).map(|it| &it.facts);
-        let newest = refused.or(self.running().last().map(|plugin| &plugin.facts));
-        let mut needs = newest.map(|facts| facts.needs.clone()).unwrap_or_default();
+    let Some((reason, message)) = report.last else { return };
+    status.message = format!("last failure: {reason}: {message}");
+    let (reason, cause) = match (report.fails_probes, report.degraded) {
+        (true, _) => ("ProbesFail", "it fails on a request and on every probe"),
+        (false, true) if is_admission => ("ContextFails", CONTEXT_FAILS),
+        (false, true) => ("NoProgress", NO_PROGRESS),
+        (false, false) => return,
+    };
+    status.state = State::Degraded;
+    status.reason = reason;
+    status.message = format!("{cause}; {}", status.message);
+}
 
-        // A plugin whose CRDs are in place needs no permission to install them.
-        let crd_error = self.crd_check.as_ref().and_then(|check| check.error.as_ref());
-        if refused.is_none() && self.candidate().is_none() && crd_error.is_none() {
-            needs.retain(|rule| *rule != access::crd_permission());
-        }
-        status.needs = json!((!needs.is_empty()).then_some(needs));
-        status.crd_error = crd_error.map(ToString::to_string);
+/// Adds the permissions that the newest revision needs.
+fn note_needs(life: &Lifecycle, status: &mut PluginStatus) {
+    let lacks_permission = [FORBIDDEN, INSTALL_FAILED].contains(&status.reason);
+    let refused = life.revisions.rejected().filter(|_| lacks_permission).map(|it| &it.facts);
+    let newest = refused.or(life.running().last().map(|plugin| &plugin.facts));
+    let mut needs = newest.map(|facts| facts.needs.clone()).unwrap_or_default();
+
+    // A plugin whose CRDs are in place needs no permission to install them.
+    let crd_error = life.crd_check.as_ref().and_then(|check| check.error.as_ref());
+    if refused.is_none() && life.candidate().is_none() && crd_error.is_none() {
+        needs.retain(|rule| *rule != access::crd_permission());
     }
+    status.needs = json!((!needs.is_empty()).then_some(needs));
+    status.crd_error = crd_error.map(ToString::to_string);
+}
 
-    /// Returns the loaded revisions that have no `PluginRevision`, oldest first.
-    pub(in crate::manager) fn unrecorded(&self) -> Vec<Arc<ActivePlugin>> {
-        let revisions = &self.revisions;
-        let candidate = self.candidate().map(|candidate| &candidate.plugin);
-        let all = revisions.standby.iter().chain(&revisions.active).chain(&revisions.held).chain(candidate);
-        all.filter(|plugin| plugin.number() == 0).cloned().collect()
+/// Returns the loaded revisions that have no `PluginRevision`, oldest first.
+pub(in crate::manager) fn unrecorded(life: &Lifecycle) -> Vec<Arc<ActivePlugin>> {
+    let candidate = life.candidate().map(|candidate| &candidate.plugin);
+    let all =
+        [life.revisions.standby(), life.active(), life.agreement.held(), candidate].into_iter().flatten();
+    all.filter(|plugin| plugin.number() == 0).cloned().collect()
+}
+
+pub(in crate::manager) fn unrecorded_rejection(life: &Lifecycle) -> Option<Arc<Facts>> {
+    life.revisions.rejected().filter(|rejected| rejected.number == 0).map(|rejected| rejected.facts.clone())
+}
+
+pub(in crate::manager) fn history(life: &Lifecycle) -> History {
+    let agreed = life.agreement.agreed();
+    let mut used: BTreeSet<u64> = life.loaded().map(|plugin| plugin.number()).collect();
+    used.extend([agreed.number(), agreed.history.previous_number()]);
+
+    let mut stages = BTreeMap::new();
+    let mut add = |number: u64, stage: &str, message: &str| {
+        stages.insert(number, json!({ "stage": stage, "message": message }));
+    };
+    if let Some(rejected) = life.revisions.rejected() {
+        add(rejected.number, rejected.stage, &rejected.message);
     }
-
-    pub(in crate::manager) fn unrecorded_rejection(&self) -> Option<Arc<Facts>> {
-        self.revisions
-            .rejected
-            .as_ref()
-            .filter(|rejected| rejected.number == 0)
-            .map(|rejected| rejected.facts.clone())
+    if let Some(standby) = life.revisions.standby() {
+        add(
+            standby.number(),
+            if life.revisions.is_draining() { Stage::Drain } else { Stage::Standby }.as_str(),
+            "",
+        );
     }
-
-    pub(in crate::manager) fn history(&self) -> History {
-        let agreed = &self.agreement.agreed;
-        let mut used: BTreeSet<u64> = self.loaded().map(|plugin| plugin.number()).collect();
-        used.extend([agreed.number(), agreed.history.previous_number()]);
-
-        let mut stages = BTreeMap::new();
-        let mut add = |number: u64, stage: &str, message: &str| {
-            stages.insert(number, json!({ "stage": stage, "message": message }));
-        };
-        if let Some(rejected) = &self.revisions.rejected {
-            add(rejected.number, rejected.stage, &rejected.message);
-        }
-        if let Some(standby) = &self.revisions.standby {
-            add(
-                standby.number(),
-                if self.is_draining() { Stage::Drain } else { Stage::Standby }.as_str(),
-                "",
-            );
-        }
-        if let Some(candidate) = self.candidate() {
-            let stage = if candidate.mode == Mode::Shadow { Stage::Shadow } else { Stage::Canary };
-            add(candidate.plugin.number(), stage.as_str(), "");
-        }
-        add(agreed.number(), Stage::Active.as_str(), "");
-
-        stages.remove(&0);
-        History { stages, used, limit: self.object.history_limit }
+    if let Some(candidate) = life.candidate() {
+        let stage = if candidate.mode == Mode::Shadow { Stage::Shadow } else { Stage::Canary };
+        add(candidate.plugin.number(), stage.as_str(), "");
     }
+    add(agreed.number(), Stage::Active.as_str(), "");
+
+    stages.remove(&0);
+    History { stages, used, limit: life.history_limit }
 }

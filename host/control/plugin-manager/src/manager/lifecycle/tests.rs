@@ -22,9 +22,11 @@ const MASTERS: [&str; 3] = ["a", "b", "c"];
 
 impl Lifecycle {
     pub(in crate::manager) fn end_pause(&mut self) {
-        if self.rollback.search.is_none() {
-            self.rollback.cancel_search();
-        }
+        self.rollback.end_pause();
+    }
+
+    pub(in crate::manager) fn check_latency(&mut self) {
+        self.latency.check(self.revisions.active(), self.rollout.settings());
     }
 }
 
@@ -206,7 +208,7 @@ impl<'s> Simulation<'s> {
         self.send(master, Event::Observed(Box::new(version)));
         self.send(master, Event::Tick(observed.clone()));
 
-        for plugin in self.members[master].life.unrecorded() {
+        for plugin in status::unrecorded(&self.members[master].life) {
             plugin.number.store(self.revisions.record(&plugin.facts.spec), Ordering::Relaxed);
         }
         self.send(master, Event::Recorded(observed));
@@ -216,8 +218,8 @@ impl<'s> Simulation<'s> {
     fn write_status(&mut self, master: usize) {
         let cx = Self::context(self.manager, &self.revisions, self.now, master, self.leader);
         let life = &self.members[master].life;
-        let mut status = life.status(&self.manager.stager.discovery, &cx);
-        life.summarize(&mut status, Vec::new(), false, &cx);
+        let mut status = status::describe(life, &self.manager.stager.discovery, &cx);
+        summary::summarize(life, &mut status, Vec::new(), false, &cx);
 
         let object = orlop_apimachinery::Object::from_value(&self.object).unwrap();
         if status.generation > 0 {
@@ -261,7 +263,7 @@ impl<'s> Simulation<'s> {
 
     fn break_active_revision(&self, master: usize) {
         let life = &self.members[master].life;
-        let Some(active) = life.active().filter(|_| life.agreement.fallback > 0) else { return };
+        let Some(active) = life.active().filter(|_| life.agreement.fallback() > 0) else { return };
         for _ in 0..orlop_plugin_set::health::FAILURES {
             active.health.failed(Instant::now(), &PluginError::Trap { message: "unreachable".into() });
         }
@@ -339,5 +341,26 @@ async fn masters_agree_a_mandatory_policy_is_never_absent_and_a_restart_changes_
             "seed {seed}: {:#}",
             simulation.object
         );
+    }
+}
+
+#[tokio::test]
+async fn a_master_waits_for_an_optional_plugin_only_once_it_is_reported_active() {
+    let runtime = Arc::new(Runtime::new(&RuntimeOptions::default()).unwrap());
+    let policy = Arc::new(PluginPolicy::parse(orlop_plugin_set::policy::DEFAULT).unwrap());
+    let manager = PluginManager::new(runtime, &[], tokio::sync::watch::channel(policy).1);
+
+    let optional = json!({ "failurePolicy": "Ignore" });
+    for (spec, state, is_mandatory) in [
+        (&json!({}), "Loading", Some(true)),
+        (&optional, "Loading", None),
+        (&optional, "Active", Some(false)),
+        (&json!({ "enabled": false }), "Active", None),
+    ] {
+        let status = json!({ "state": state, "activeRevision": 2, "plugin": "Policy" });
+        let member = Member::new(&json!({ "metadata": { "name": NAME }, "spec": spec, "status": status }));
+        let awaited =
+            enforcement::awaited(NAME, &member.observed(), None, Duration::ZERO, &manager.context(None));
+        assert_eq!(awaited.map(|awaited| awaited.is_mandatory), is_mandatory, "{spec} {state}");
     }
 }

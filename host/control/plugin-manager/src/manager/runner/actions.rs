@@ -2,12 +2,17 @@
 
 use super::Runner;
 use crate::manager::jobs::Finished;
-use crate::manager::lifecycle::{Action, Event};
+use crate::manager::lifecycle::{Action, Event, crds};
+use crate::manager::report;
 use crate::manager::stage::{Refusal, Stage};
+use orlop_apimachinery::Object;
+use orlop_client::{PatchType, ResourceRef, WriteOptions};
 use orlop_plugin_set::crds::{Changes, CrdError, Installation};
-use orlop_plugin_set::object::PluginSpec;
+use orlop_plugin_set::object::controls::ROLLBACK;
+use orlop_plugin_set::object::{PLUGINS, PluginSpec};
 use orlop_plugin_set::scope::Scope;
 use orlop_plugin_set::{ActivePlugin, PluginProvider};
+use serde_json::json;
 use std::collections::VecDeque;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -51,6 +56,10 @@ impl Runner<'_> {
             Action::InstallCrds { plugin, changes, promotion } => {
                 Some(Event::CrdsInstalled { promotion, result: self.install_crds(&plugin, changes).await })
             }
+            Action::EndRollback { generation, rollback, unpins } => {
+                self.end_rollback(name, generation, &rollback, unpins).await;
+                None
+            }
             Action::Forget => {
                 self.records.forget(name);
                 self.manager.counts.forget(name);
@@ -81,7 +90,7 @@ impl Runner<'_> {
             plugin.number.store(number, Ordering::Relaxed);
         }
 
-        if self.manager.inspect(&name, |life| life.needs_crds(serial, plugin)) == Some(true)
+        if self.manager.inspect(&name, |life| crds::are_needed(life, serial, plugin)) == Some(true)
             && let Err(error) = self.install_crds(plugin, Changes::CreateAndUpdate).await
         {
             result = Some(Err(Refusal::of(plugin, error.into(), Stage::Warm)));
@@ -106,6 +115,29 @@ impl Runner<'_> {
             scope = Some(Scope::from_record(number, &spec, kept.as_ref().map(|kept| &kept.module)));
         }
         Event::Fetched { serial, is_requested, scope }
+    }
+
+    /// The lifecycle asks again if this fails.
+    async fn end_rollback(&self, name: &str, generation: i64, rollback: &str, unpins: bool) {
+        let is_current = |object: &Object| {
+            object.meta().generation == generation && object.annotation(ROLLBACK).as_deref() == Some(rollback)
+        };
+        let Some(object) = self.cache.get("", name).filter(|object| is_current(object)) else { return };
+
+        let version = object.meta().resource_version.to_string();
+        let mut patch =
+            json!({ "metadata": { "resourceVersion": version, "annotations": { ROLLBACK: null } } });
+        if unpins {
+            patch["spec"] = json!({ "revision": null });
+        }
+
+        let at = ResourceRef::new(&PLUGINS, "", name);
+        let options = WriteOptions { field_manager: report::MANAGER.to_owned(), ..WriteOptions::default() };
+        match self.client.patch(at, PatchType::Merge, patch.to_string().into(), &options).await {
+            Ok(_) => tracing::info!(plugin = name, "the rollback of a plugin has ended"),
+            // The status says that the revision is still pinned.
+            Err(error) => tracing::debug!(plugin = name, %error, "cannot end the rollback of a plugin"),
+        }
     }
 
     async fn install_crds(&self, plugin: &ActivePlugin, changes: Changes) -> Result<(), CrdError> {

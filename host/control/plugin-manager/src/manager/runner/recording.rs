@@ -1,7 +1,7 @@
 //! Keeps the `PluginRevision`s, and the modules on disk, in step with the lifecycles.
 
 use super::Runner;
-use crate::manager::lifecycle::{Event, Lifecycle};
+use crate::manager::lifecycle::{Event, status};
 use orlop_apimachinery::Object;
 use orlop_client::ApiError;
 use std::sync::atomic::Ordering;
@@ -16,7 +16,8 @@ impl Runner<'_> {
         }
         let has_new = numbered?;
 
-        let Some(Some(history)) = self.manager.inspect(name, |life| life.leads().then(|| life.history()))
+        let Some(Some(history)) =
+            self.manager.inspect(name, |life| life.leads().then(|| status::history(life)))
         else {
             return Ok(());
         };
@@ -38,12 +39,12 @@ impl Runner<'_> {
             self.records.recreate(object, &active.facts, active.number()).await?;
         }
 
-        let unrecorded = self.manager.inspect(name, Lifecycle::unrecorded).unwrap_or_default();
+        let unrecorded = self.manager.inspect(name, status::unrecorded).unwrap_or_default();
         for plugin in &unrecorded {
             plugin.number.store(self.records.record(object, &plugin.facts).await?, Ordering::Relaxed);
         }
 
-        let Some(facts) = self.manager.inspect(name, Lifecycle::unrecorded_rejection).flatten() else {
+        let Some(facts) = self.manager.inspect(name, status::unrecorded_rejection).flatten() else {
             return Ok(!unrecorded.is_empty());
         };
         let number = self.records.record(object, &facts).await?;

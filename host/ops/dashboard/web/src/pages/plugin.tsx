@@ -7,6 +7,11 @@ import { EventsOf } from "./summary";
 
 const isTried = ({ status }: Json) => ["Shadow", "Canary"].includes(status?.state);
 
+/** Whether `spec.rollout` is what `apply --shadow` of release 0.3.0 has written, and not the user's setting. */
+const hasLegacyPause = ({ spec: { rollout = {} }, metadata }: Json) =>
+  JSON.stringify([rollout?.shadow, rollout?.paused, Object.keys(rollout ?? {}).length]) === "[{},true,2]" &&
+  metadata.managedFields?.some((it: Json) => it.manager === "orlop-plugin" && it.fieldsV1?.["f:spec"]?.["f:rollout"]);
+
 /** The revision that was active before. A leader of an earlier release leaves the history outdated. */
 const previous = ({ activeHistory = [], activeRevision }: Json) =>
   activeRevision && activeHistory[0] === activeRevision ? activeHistory[1] : undefined;
@@ -28,7 +33,7 @@ export function useRevisions({ metadata }: Json) {
 
 function useChange(plugin: Json) {
   const work = useWork();
-  const change = (spec: Json, done: string) => () =>
+  const change = (spec: Json, done: string, annotations?: Json) => () =>
     work.run(async () => {
       // A click applies to the revision on the screen, not to one that was created since.
       const steps: Json[] = [{ op: "test", path: "/metadata/generation", value: plugin.metadata.generation }];
@@ -36,6 +41,10 @@ function useChange(plugin: Json) {
         if (value !== null) steps.push({ op: "add", path: `/spec/${name}`, value });
         else if (name in plugin.spec) steps.push({ op: "remove", path: `/spec/${name}` });
       }
+      if (annotations && !plugin.metadata.annotations)
+        steps.push({ op: "add", path: "/metadata/annotations", value: {} });
+      for (const [name, value] of Object.entries(annotations ?? {}))
+        steps.push({ op: "add", path: `/metadata/annotations/${name.replace("/", "~1")}`, value });
       await patch(pathOfObject(known("plugins"), plugin), steps, "json");
       tell(done);
     });
@@ -51,18 +60,23 @@ export function PluginActions({ plugin }: { plugin: Json }) {
   const isPending = status.observedGeneration < metadata.generation;
   const keepsActive = isTried(plugin) || isAbandoned || isPending;
   const to = active && keepsActive ? active : revisions?.find((r) => r.number === previous(status))?.number;
+
+  // Removing `shadowDigest` starts a generation.
+  const promotion = { "orlop.dev/promoted": `${metadata.uid}/${metadata.generation + (spec.shadowDigest ? 1 : 0)}` };
+  const promoted = { shadowDigest: null, ...(hasLegacyPause(plugin) && { rollout: null }) };
+  const rollback = { "orlop.dev/rollback": `${to}/${metadata.generation}` };
   return (
     <>
       <Problem error={error} />
       {isTried(plugin) && (
         <button
           class="primary"
-          onClick={change({ rollout: null }, `Revision ${status.candidateRevision} is promoted.`)}>
+          onClick={change(promoted, `Revision ${status.candidateRevision} is promoted.`, promotion)}>
           Promote
         </button>
       )}
       {to ? (
-        <button onClick={change({ revision: to }, `${metadata.name} is rolling back to revision ${to}.`)}>
+        <button onClick={change({ revision: to }, `${metadata.name} is rolling back to revision ${to}.`, rollback)}>
           Roll back to {to}
         </button>
       ) : (

@@ -1,0 +1,40 @@
+//! How a pause, a promotion and a rollback are recorded in a Plugin. Each concerns one revision, and changes no other setting.
+//!
+//! A master of release 0.3.0 must never activate more because of them. It refuses the unknown field of a pause, ignores the
+//! annotation of a promotion, and keeps the pin of a rollback.
+
+use super::PluginSpec;
+use orlop_apimachinery::Object;
+
+/// The annotation that lets one generation skip its shadow and canary stages. See [`promotion`].
+pub const PROMOTED: &str = "orlop.dev/promoted";
+
+/// The annotation with which `spec.revision` lasts only until the module or its settings change. See [`rollback`].
+pub const ROLLBACK: &str = "orlop.dev/rollback";
+
+/// Returns the value of [`PROMOTED`]. It includes the UID because a copy of the object starts at generation 1 again.
+#[must_use]
+pub fn promotion(uid: &str, generation: i64) -> String {
+    format!("{uid}/{generation}")
+}
+
+/// Returns the value of [`ROLLBACK`]. The generation that is rolled back tells two rollbacks to one revision apart.
+#[must_use]
+pub fn rollback(revision: u64, generation: i64) -> String {
+    format!("{revision}/{generation}")
+}
+
+/// Returns the revision that a value of [`ROLLBACK`] names.
+#[must_use]
+pub fn rollback_target(value: &str) -> Option<u64> {
+    value.split_once('/')?.0.parse().ok()
+}
+
+/// Turns `spec.rollout` into the rollout of the object's current generation.
+pub(super) fn apply(spec: &mut PluginSpec, object: &Object) {
+    if !spec.shadow_digest.is_empty() && spec.shadow_digest == spec.digest {
+        spec.rollout = Some(spec.rollout.take().unwrap_or_default().paused_in_shadow());
+    } else if object.annotation(PROMOTED) == Some(promotion(object.uid(), object.meta().generation)) {
+        spec.rollout = spec.rollout.take().map(|rollout| rollout.without_stages());
+    }
+}
