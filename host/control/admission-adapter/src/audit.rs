@@ -20,6 +20,7 @@ mod targets;
 pub use auditor::{AuditedResource, Auditor, Finding};
 pub use supervisor::Supervisor;
 
+use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::user::GROUP_MASTERS;
 use orlop_client::WriteOptions;
 use orlop_client::admission::AdmissionRequest;
@@ -30,6 +31,11 @@ pub const USER: &str = "system:plugin-auditor";
 /// Whether an audit makes this request. A policy for all resources must not deny its own reports.
 pub(super) fn writes_report(request: &AdmissionRequest) -> bool {
     request.user.name == USER && request.user.in_group(GROUP_MASTERS)
+}
+
+/// The user in whose name a stored object is checked.
+pub(super) fn requester() -> UserInfo {
+    UserInfo::new(auditor::REQUESTER, ["system:authenticated"])
 }
 
 fn write_options() -> WriteOptions {

@@ -1,12 +1,11 @@
 //! Delays, and then rejects, the requests that a plugin would check if this master had loaded its active revision.
 
-use super::PluginAdmission;
-use super::chain::{NODES, is_namespace};
+use super::chain::is_namespace;
 use super::failure::{self, Cause};
+use super::{PluginAdmission, audit, matching};
 use orlop_apimachinery::{Gvr, Status};
 use orlop_client::ResourceRef;
 use orlop_client::admission::{AdmissionRequest, Verdict};
-use orlop_plugin::manifest::admission::Rule;
 use orlop_plugin_set::PluginSet;
 use orlop_plugin_set::scope::Scope;
 use orlop_plugin_set::selection::{Confinement, Selection};
@@ -21,6 +20,8 @@ type Filter<'a> = dyn Fn(&str) -> bool + Sync + 'a;
 #[derive(Default)]
 pub(super) struct Rejections {
     verdicts: Vec<(usize, Verdict)>,
+    /// For the requests that are admitted without an optional plugin.
+    warnings: Vec<(usize, String)>,
     /// The latest time until which one of the missing plugins is worth waiting for.
     deadline: Option<Instant>,
 }
@@ -28,6 +29,12 @@ pub(super) struct Rejections {
 impl Rejections {
     /// Replaces the verdicts of the rejected requests.
     pub(super) fn apply(self, mut verdicts: Vec<Verdict>) -> Vec<Verdict> {
+        for (position, warning) in self.warnings {
+            if let Some(verdict) = verdicts.get_mut(position) {
+                verdict.warnings.push(warning);
+            }
+        }
+
         for (position, rejection) in self.verdicts {
             if let Some(verdict) = verdicts.get_mut(position) {
                 *verdict = rejection;
@@ -69,12 +76,17 @@ impl PluginAdmission {
         let mut rejections = Rejections::default();
         for (position, request) in requests.iter().enumerate() {
             for (name, awaited) in &set.awaited {
-                if is_called(name) && self.needs(awaited.scope.as_ref(), request).await {
-                    let message = failure::message(&awaited.plugin, &awaited.message);
+                if !is_called(name) || !self.needs(awaited.scope.as_ref(), request).await {
+                    continue;
+                }
+
+                let message = failure::message(&awaited.plugin, &awaited.message);
+                rejections.deadline = rejections.deadline.max(awaited.deadline);
+                if awaited.is_mandatory {
                     rejections.verdicts.push((position, Verdict::deny(Status::internal(message))));
-                    rejections.deadline = rejections.deadline.max(awaited.deadline);
                     break;
                 }
+                rejections.warnings.push((position, message));
             }
         }
         rejections
@@ -83,24 +95,17 @@ impl PluginAdmission {
     /// Whether the request needs the verdict of a plugin with this scope. Whatever cannot be read counts as a match.
     async fn needs(&self, scope: Option<&Scope>, request: &AdmissionRequest) -> bool {
         let nodes_only = scope.is_some_and(|scope| scope.nodes_only);
-        if failure::is_exempt(nodes_only, request, Cause::Plugin)
-            || nodes_only && !request.user.in_group(NODES)
-        {
+        if failure::is_exempt(nodes_only, request, Cause::Plugin) || audit::writes_report(request) {
             return false;
         }
 
         let Some(scope) = scope else { return true };
-        if !scope.rules.iter().any(|rule| matches(rule, request))
-            || !Confinement::new(scope.namespaces.as_ref()).receives(&request.gvr, &request.namespace)
-        {
-            return false;
-        }
 
-        let Ok(selection) = Selection::new(scope.namespace_selector.as_ref(), scope.object_selector.as_ref())
-        else {
-            return true;
-        };
-        selection.takes_object(request.object.as_ref(), request.old_object.as_deref())
+        let selectors = Selection::new(scope.namespace_selector.as_ref(), scope.object_selector.as_ref());
+        let mut selection = selectors.unwrap_or_default();
+        selection.confinement = Confinement::new(scope.namespaces.as_ref());
+
+        matching::receives(&scope.rules, nodes_only, &selection, request)
             && self.selects_namespace(&selection, request).await
     }
 
@@ -117,10 +122,4 @@ impl PluginAdmission {
             }
         }
     }
-}
-
-fn matches(rule: &Rule, request: &AdmissionRequest) -> bool {
-    let AdmissionRequest { operation, gvr, subresource, namespace, .. } = request;
-    rule.matches(operation.as_str(), &gvr.group, &gvr.resource, subresource)
-        && rule.matches_scope(!namespace.is_empty() && !is_namespace(request))
 }

@@ -1,17 +1,17 @@
 //! The admission chain: the linked active plugins in call order, with their rules.
 
 use super::context::ContextSource;
+use super::matching;
 use super::memo::Memo;
 use super::probe::{KnownGood, own_size};
 use super::resolver::Resolver;
 use super::shares::SharedList;
 use super::trial::Trial;
 use orlop_apimachinery::Gvr;
-use orlop_client::admission::{AdmissionRequest, Operation};
+use orlop_client::admission::{AdmissionRequest, Operation, is_of_plugins};
 use orlop_plugin::admission::{AdmissionWorld, Request};
-use orlop_plugin::manifest::admission::{AdmissionManifest, Filter, Phase, Rule};
+use orlop_plugin::manifest::admission::{AdmissionManifest, Phase, Rule};
 use orlop_plugin::{Kind, Plugin, Runtime};
-use orlop_plugin_set::object::is_of_plugins;
 use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::selection::{Confinement, Selection};
 use orlop_plugin_set::{ActivePlugin, PluginSet};
@@ -63,14 +63,13 @@ impl Chain {
             .map(|c| (c.plugin.object.as_str(), (&c.plugin, true)))
             .collect();
         all.extend(set.of_kind(Kind::Admission).map(|p| (p.object.as_str(), (p, false))));
-        let listed =
-            policy.admission.iter().filter_map(|name| all.values().find(|(plugin, _)| plugin.name() == name));
-        let unlisted = all.values().filter(|(plugin, _)| {
-            (policy.calls(plugin.name(), plugin.builtin) || set.enabled_elsewhere.contains(&plugin.object))
-                && !policy.admission.iter().any(|n| n == plugin.name())
-        });
-        let links: Vec<Arc<Link>> = listed
-            .chain(unlisted)
+        let mut called = Vec::from_iter(all.values().filter(|(plugin, _)| {
+            policy.calls(plugin.policy_name(), plugin.builtin)
+                || set.enabled_elsewhere.contains(&plugin.object)
+        }));
+        called.sort_by_key(|(plugin, _)| policy.position(plugin.policy_name()));
+        let links: Vec<Arc<Link>> = called
+            .into_iter()
             .filter_map(|(plugin, idle)| {
                 let trial = set.candidates.get(&plugin.object).and_then(|candidate| {
                     let link = Link::new(runtime, context, &candidate.plugin, previous)?;
@@ -193,6 +192,11 @@ impl Link {
         !self.idle && !self.selection.is_audit_only
     }
 
+    /// Whether it is one of the plugins that restrict nodes and the control plane in the first place.
+    pub(super) fn confines(&self) -> bool {
+        self.active.builtin || self.manifest().is_some_and(|manifest| manifest.nodes_only)
+    }
+
     /// Whether the plugin or its candidate may match such requests. Scopes are checked later.
     pub(super) fn handles(&self, operation: Operation, gvr: &Gvr, subresource: &str) -> bool {
         let matches = |manifest: &AdmissionManifest| {
@@ -260,38 +264,18 @@ impl Link {
     }
 
     fn rules_for(&self, request: &AdmissionRequest) -> impl Iterator<Item = &Rule> {
-        let AdmissionRequest { operation, gvr, subresource, namespace, .. } = request;
-        let rules = self.manifest().into_iter().flat_map(|manifest| {
-            manifest.rules_for(operation.as_str(), &gvr.group, &gvr.resource, subresource, namespace)
-        });
-        rules.filter(|rule| passes(&rule.filter, request))
+        matching::rules(self.manifest().map_or(&[], |manifest| &manifest.rules), request)
     }
 
     pub(super) fn wants(&self, phase: Phase, request: &AdmissionRequest) -> bool {
         !self.idle
             && self.may_see(&request.gvr)
-            && self.selection.confinement.receives(&request.gvr, &request.namespace)
             && (self.active.builtin || !super::audit::writes_report(request))
-            && self.selection.takes_object(request.object.as_ref(), request.old_object.as_deref())
             && self.manifest().is_some_and(|m| {
                 m.phases.contains(&phase)
-                    && (!m.nodes_only || request.user.in_group(NODES))
-                    && self.rules_for(request).next().is_some()
+                    && matching::receives(&m.rules, m.nodes_only, &self.selection, request)
             })
     }
-}
-
-fn passes(filter: &Filter, request: &AdmissionRequest) -> bool {
-    let namespace = if is_namespace(request) { &request.name } else { &request.namespace };
-    if filter.is_empty() || namespace.is_empty() {
-        return true;
-    }
-
-    let selector = filter.selector().filter(|_| request.subresource.is_empty());
-    filter.matches_namespace(namespace)
-        && selector.is_none_or(|it| {
-            orlop_plugin_set::selection::selects(&it, request.object.as_ref(), request.old_object.as_deref())
-        })
 }
 
 /// The group of all nodes.

@@ -69,10 +69,14 @@ impl Decision {
 
     /// Returns the input of the next call.
     pub(super) fn round(&self) -> Request {
+        self.round_with(self.request.clone())
+    }
+
+    /// Adds the time, the seed and the answers so far to a request.
+    pub(super) fn round_with(&self, mut request: Request) -> Request {
         let answers: Vec<&[u8]> = self.transcript.answers.iter().map(|answer| &answer.json[..]).collect();
         let answers = [b"[", &answers.join(&b',')[..], b"]"].concat();
 
-        let mut request = self.request.clone();
         wire::add_attribute(&mut request, "now", self.transcript.now.to_string().as_bytes());
         wire::add_attribute(&mut request, "seed", json!(self.seed).to_string().as_bytes());
         wire::add_attribute(&mut request, "answers", &answers);

@@ -5,9 +5,8 @@
 
 use super::chain::{self, Link};
 use orlop_apimachinery::Status;
-use orlop_client::admission::{AdmissionRequest, Verdict};
+use orlop_client::admission::{AdmissionRequest, Verdict, is_of_plugins};
 use orlop_plugin_set::FailurePolicy;
-use orlop_plugin_set::object::is_of_plugins;
 use std::fmt::Display;
 
 /// The maximum size of the warning about a skipped plugin, in bytes.
@@ -91,9 +90,8 @@ pub(super) fn apply(
 ) {
     let name = link.active.name();
     let mut message = message(name, error);
-    let confines = link.active.builtin || link.manifest().is_some_and(|manifest| manifest.nodes_only);
     let fails_closed = link.active.failure_policy == FailurePolicy::Fail && !link.fails_open_for(request);
-    if fails_closed && !is_exempt(confines, request, cause) {
+    if fails_closed && !is_exempt(link.confines(), request, cause) {
         verdict.denied = Some(Box::new(Status::internal(message)));
         return;
     }

@@ -14,9 +14,11 @@ mod chain;
 mod context;
 mod decision;
 mod failure;
+mod finalizers;
 mod grounds;
 pub mod hooks;
 mod learned_lists;
+mod matching;
 mod memo;
 mod mutations;
 mod namespaces;
@@ -37,7 +39,7 @@ use context::{ContextSource, Lists};
 use failure::Role;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ApiClient;
-use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, Verdict};
+use orlop_client::admission::{Admission, AdmissionRequest, Grounds, Operation, PolicyVersion, Verdict};
 use orlop_plugin::Runtime;
 use orlop_plugin::manifest::admission::Phase;
 use orlop_plugin_set::policy::PluginPolicy;
@@ -60,6 +62,7 @@ pub struct PluginAdmission {
     runtime: Arc<Runtime>,
     sets: PluginSets,
     policy: watch::Receiver<Arc<PluginPolicy>>,
+    versions: watch::Receiver<PolicyVersion>,
     builtins_loaded: watch::Receiver<bool>,
     users_loaded: watch::Receiver<bool>,
     chain: RwLock<Arc<Chain>>,
@@ -93,6 +96,7 @@ impl PluginAdmission {
             runtime,
             sets: manager.sets(),
             policy,
+            versions: manager.policy_versions(),
             builtins_loaded: manager.builtins_loaded(),
             users_loaded: manager.users_loaded(),
             chain: RwLock::default(),
@@ -298,6 +302,16 @@ impl Admission for PluginAdmission {
         let is_known = *self.users_loaded.borrow() && self.sets.borrow().awaited.is_empty();
         let standing = is_known.then(|| grounds::Snapshot::now(self, operation, gvr, subresource))??;
         Some(Arc::new(standing))
+    }
+
+    fn policy_version(&self) -> Option<PolicyVersion> {
+        // The Plugins are listed after the PluginPolicy.
+        Some(*self.versions.borrow()).filter(|version| version.plugins > 0)
+    }
+
+    async fn catch_up(&self, version: PolicyVersion) {
+        // The sender lives as long as the manager, and the caller has a deadline.
+        let _ = self.versions.clone().wait_for(|current| current.includes(version)).await;
     }
 
     async fn mutate(&self, requests: &mut [AdmissionRequest]) -> Vec<Verdict> {

@@ -3,6 +3,7 @@
 mod audits;
 mod awaited;
 mod candidates;
+mod finalizers;
 mod grounds;
 mod isolation;
 mod lookups;

@@ -7,6 +7,7 @@
 use super::chain::Link;
 use super::context::{ContextSource, Place, Prefetched};
 use super::decision::{Decision, Transcript};
+use super::finalizers::{Input, Removal};
 use super::mutations::{Mutation, Mutations, rebase};
 use super::resolver::QueryContext;
 use super::worker::Case;
@@ -265,7 +266,13 @@ impl Watcher {
         let size = trial.link.request_size(&wired);
         let mut decision = Decision::new(&active.object, &request.uid, wired);
         let answered = play(&self.context, &trial.link, request, &mut decision, transcript, call);
-        let outcome = answered.and_then(|verdict| {
+        let outcome = answered.and_then(|mut verdict| {
+            if let Some(removal) = Removal::new(&trial.link, request) {
+                let rounds = trial.link.resolver.as_ref().map(|_| &decision);
+                let input = Input { phase, context: &decision.request.context, decision: rounds };
+                verdict = removal.review(verdict, input, |other| wire::call(slot, phase, other));
+            }
+
             let mut object = request.object.clone();
             wire::apply(object.as_mut(), verdict.patch())?;
             Ok((wire::denial(request, &verdict)?, object))

@@ -8,6 +8,7 @@ use super::chain::{Chain, Link};
 use super::context::{ContextError, ContextSource, Place, Prefetched};
 use super::decision::Transcript;
 use super::failure::{self, Cause};
+use super::finalizers::{Input, Removal};
 use super::queue::Job;
 use super::shares::is_shared;
 use super::trial::{self, Decided, Shadow, Trial};
@@ -517,7 +518,32 @@ impl Worker {
         }
         let verdicts = self.invoke(link, phase, requests).map_err(CallError::Failed)?;
         let samples = self.take_samples(link);
-        self.apply(link, phase, requests, verdicts, samples, cases).map_err(CallError::Failed)
+
+        let mut reviewed = Vec::with_capacity(verdicts.len());
+        for ((verdict, request), case) in verdicts.into_iter().zip(requests).zip(&*cases) {
+            let input = Input { phase, context: &request.context, decision: None };
+            reviewed.push(self.review_removal(link, &case.request, verdict, input));
+        }
+        self.apply(link, phase, requests, reviewed, samples, cases).map_err(CallError::Failed)
+    }
+
+    /// Returns the verdict to apply, which differs only for the removal of a finalizer.
+    fn review_removal(
+        &mut self,
+        link: &Link,
+        request: &AdmissionRequest,
+        verdict: admission::Verdict,
+        input: Input<'_>,
+    ) -> admission::Verdict {
+        let has_effect = !verdict.is_allowed() || !verdict.patch().is_empty();
+        let Some(removal) = has_effect.then(|| Removal::new(link, request)).flatten() else { return verdict };
+
+        removal.review(verdict, input, |other| {
+            let verdicts = self.invoke(link, input.phase, std::slice::from_ref(other));
+            // No client has sent that request, so it is not measured.
+            self.take_samples(link);
+            verdicts?.pop().ok_or(PluginError::Gone)
+        })
     }
 
     /// Returns the metric samples of the latest call.
@@ -563,8 +589,10 @@ impl Worker {
             }
         }
         for ((case, verdict), (denied, changed)) in cases.iter_mut().zip(verdicts).zip(outcomes) {
+            // A projection can give other updates the key of a removal, whose verdict may not be the plugin's own.
             if let (Some(key), None) = (case.key, &denied)
                 && link.memoizes()
+                && Removal::new(link, &case.request).is_none()
                 && let Some(known) = memo::Known::new(verdict.patch(), &verdict.messages)
             {
                 link.memo.put(key, known);
@@ -606,6 +634,9 @@ fn suspended(link: &Link) -> PluginError {
 fn recall(link: &Link, case: &mut Case) -> bool {
     let Some(known) = case.key.and_then(|key| link.memo.get(&key)) else { return false };
     if let Some(patch) = &known.patch {
+        if Removal::new(link, &case.request).is_some() {
+            return false;
+        }
         let Some(object) = &mut case.request.object else { return false };
         if json_patch::patch(object, patch).is_err() {
             return false;

@@ -16,7 +16,7 @@ use std::time::Instant;
 pub struct Scope {
     /// A leader of release 0.2.0 leaves an outdated scope in the status, which this number reveals.
     pub revision: u64,
-    /// Without those that fail open, and without filters.
+    /// Without those that fail open. Release 0.3.0 records no filters and ignores them, so it rejects more.
     pub rules: Vec<Rule>,
     pub nodes_only: bool,
     pub namespace_selector: Option<Value>,
@@ -57,9 +57,7 @@ impl Scope {
             _ if spec.audit.as_ref().is_some_and(|audit| audit.only) => Vec::new(),
             Some(manifest) => {
                 let mandatory = manifest.rules.iter().filter(|rule| !rule.fails_open);
-                mandatory
-                    .map(|rule| Rule { omit: Default::default(), filter: Default::default(), ..rule.clone() })
-                    .collect()
+                mandatory.map(|rule| Rule { omit: Default::default(), ..rule.clone() }).collect()
             }
             None => vec![Rule::everything()],
         };
@@ -97,7 +95,7 @@ fn as_context(read: &Read) -> ContextObject {
     }
 }
 
-/// A mandatory admission plugin whose active revision this master does not run.
+/// An admission plugin whose active revision or current settings this master does not run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Awaited {
     /// Its name in policies.
@@ -108,4 +106,6 @@ pub struct Awaited {
     pub scope: Option<Scope>,
     /// Requests wait for the plugin until then. `None` if it has failed to load.
     pub deadline: Option<Instant>,
+    /// Whether requests are rejected after the deadline, instead of admitted without the plugin.
+    pub is_mandatory: bool,
 }

@@ -39,7 +39,8 @@ impl AuditFlags {
 }
 
 /// Returns the lines of `orlop plugin status` about the audit.
-pub(super) fn describe(status: &Value) -> Vec<(&'static str, String)> {
+pub(super) fn describe(plugin: &Value) -> Vec<(&'static str, String)> {
+    let status = &plugin["status"];
     let audit = &status["audit"];
     let mut state = text(audit, "/state").to_owned();
     if audit["summary"].is_object() {
@@ -49,8 +50,25 @@ pub(super) fn describe(status: &Value) -> Vec<(&'static str, String)> {
     }
 
     let mut lines = vec![("audit", state), ("", text(audit, "/message").to_owned())];
-    if status["admission"]["rules"].as_array().is_some_and(Vec::is_empty) {
+
+    // The status has no rules that fail open, and the spec may not be in effect yet.
+    let rejects_nothing = status["admission"]["rules"].as_array().is_some_and(Vec::is_empty);
+    if plugin["spec"]["audit"]["only"] == true && rejects_nothing {
         lines.push(("requests", "not checked, because spec.audit.only is set".to_owned()));
     }
     lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn a_plugin_that_only_warns_is_not_said_to_check_nothing() {
+        for (spec, is_unchecked) in [(json!({}), false), (json!({ "audit": { "only": true } }), true)] {
+            let lines = describe(&json!({ "spec": spec, "status": { "admission": { "rules": [] } } }));
+            assert_eq!(lines.iter().any(|(label, _)| *label == "requests"), is_unchecked);
+        }
+    }
 }

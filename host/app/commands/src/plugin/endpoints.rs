@@ -11,23 +11,22 @@ use clap::Args;
 pub(super) use flags::{Change, EndpointFlags};
 use kube::api::{DynamicObject, Patch, PatchParams};
 use orlop_apimachinery::json::text;
+use orlop_plugin_tools::project::ENDPOINTS_FILE;
 use serde_json::{Value, json};
 use std::path::Path;
-
-const PROJECT_FILE: &str = "endpoints.yaml";
 
 #[derive(Args, Debug)]
 pub(crate) struct GrantArgs {
     #[command(flatten)]
     endpoints: EndpointFlags,
     #[command(flatten)]
-    plugin: NameArgs,
+    pub(super) plugin: NameArgs,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct RevokeArgs {
     #[command(flatten)]
-    plugin: NameArgs,
+    pub(super) plugin: NameArgs,
     /// Name of an endpoint, or a registry as in --registry
     #[arg(required = true)]
     endpoint: Vec<String>,
@@ -97,7 +96,7 @@ async fn edit(
 
 /// Reads the endpoints that `orlop dev` grants to a project's plugin.
 pub(super) fn read_project(project: &Path) -> Result<Change> {
-    let file = project.join(PROJECT_FILE);
+    let file = project.join(ENDPOINTS_FILE);
     if !file.exists() {
         return Ok(Change::Keep);
     }
@@ -105,7 +104,7 @@ pub(super) fn read_project(project: &Path) -> Result<Change> {
     let read = || {
         serde_json::from_value::<EndpointFlags>(spec::config_file(&file.to_string_lossy())?)?.parse(project)
     };
-    read().map(Change::Replace).with_context(|| format!("cannot use {PROJECT_FILE}"))
+    read().map(Change::Replace).with_context(|| format!("cannot use {ENDPOINTS_FILE}"))
 }
 
 /// Returns a line for each granted endpoint, and one for each problem.

@@ -8,7 +8,7 @@ use crate::table::{Filter, ReadError, Table, TableFactory};
 use crate::{context, namespaces, waiting, wire, worker};
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use orlop_apimachinery::{Gvr, Object, UserInfo};
+use orlop_apimachinery::{Gvr, Object};
 use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_client::{ApiClient, ApiError, ApiResource};
 use orlop_plugin::admission::{AdmissionWorld, Message, Request, Verdict};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The user of the requests. The gateway charges their queries to this name too, and not to a tenant's namespace.
-const REQUESTER: &str = "orlop:audit";
+pub(super) const REQUESTER: &str = "orlop:audit";
 
 /// A resource whose objects a plugin checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -355,7 +355,7 @@ fn request(resource: &AuditedResource, stored: &Object) -> Option<AdmissionReque
         name: stored.name().to_owned(),
         object: Some(object),
         old_object,
-        user: UserInfo::new(REQUESTER, ["system:authenticated"]),
+        user: super::requester(),
         options: json!({}),
         dry_run: true,
     })

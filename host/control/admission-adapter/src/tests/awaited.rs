@@ -16,7 +16,10 @@ fn large(name: &str, body: &str) -> Vec<u8> {
     })
     .take(1 << 20)
     .collect();
-    let mut wasm = admission::plugin(name, body);
+    let filter = r#""filter": {"excludedNamespaces": ["free-*"],
+        "objectSelector": {"matchExpressions": [{"key": "exempt", "operator": "DoesNotExist"}]}}, "resources""#;
+    let manifest = admission::manifest(name).replace(r#""resources""#, filter);
+    let mut wasm = admission::build(&manifest, "", "(i32.const 32)", body);
     orlop_plugin_fixtures::section(&mut wasm, "noise", &noise);
     wasm
 }
@@ -151,6 +154,24 @@ async fn requests_are_denied_until_the_plugin_is_loaded() {
     eventually("it is loaded", || server.manager.sets().borrow().plugins.contains_key("mine")).await.unwrap();
     assert_eq!(server.ask().await, "pods \"web\" is forbidden: denied by an admission plugin");
     assert!(!server.sees_services());
+    server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn what_the_filters_of_a_missing_plugin_exclude_is_admitted() {
+    let place = Place::new("Fail").await;
+    let server = place.server();
+    server.loaded().await;
+    let labelled = Some(json!({ "metadata": { "labels": { "exempt": "" } } }));
+
+    let mut requests = [
+        create("shop", anybody()),
+        create("free-1", anybody()),
+        AdmissionRequest { object: labelled, ..create("shop", anybody()) },
+    ];
+    let verdicts = server.door.mutate(&mut requests).await;
+
+    assert_eq!(verdicts.iter().map(denied).collect::<Vec<_>>(), [LOADING, "", ""]);
     server.stop().await;
 }
 

@@ -3,6 +3,7 @@
 use super::{CallError, Case, Worker, read};
 use crate::chain::Link;
 use crate::decision::Decision;
+use crate::finalizers::Input;
 use crate::waiting::{Conclusion, Pending, Step};
 use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::PluginError;
@@ -109,7 +110,10 @@ impl Worker {
 
         let is_stored = verdict.is_allowed() && phase == Phase::Validate && !request.dry_run;
         let has_vacancy = decision.transcript.answers.iter().any(|answer| answer.vacancy.is_some());
-        let conclusion = Conclusion { verdict, samples: self.take_samples(link) };
+        let samples = self.take_samples(link);
+
+        let input = Input { phase, context: &decision.request.context, decision: Some(decision) };
+        let conclusion = Conclusion { verdict: self.review_removal(link, request, verdict, input), samples };
         Ok(if is_stored && has_vacancy { Step::Claim(conclusion) } else { Step::Apply(conclusion) })
     }
 
