@@ -7,6 +7,7 @@ mod clients;
 mod events;
 mod properties;
 mod schedule;
+mod tightening;
 mod workload;
 
 use super::disk::Disk;

@@ -75,7 +75,14 @@ pub(super) fn an_applied_plugin_is_described_copied_and_replaced(c: &Cluster) ->
         |line: &&str| !["uid:", "resourceVersion:"].iter().any(|field| line.trim_start().starts_with(field));
     fs::write(&*copy, text.lines().filter(own).collect::<Vec<_>>().join("\n"))?;
     c.kubectl(&["apply", "-f", &copy])?;
-    c.kubectl(&["patch", "plugin", "door", "--type=merge", "-p", r#"{"spec": {"rollout": null, "shadowDigest": null}}"#])?;
+    c.kubectl(&[
+        "patch",
+        "plugin",
+        "door",
+        "--type=merge",
+        "-p",
+        r#"{"spec": {"rollout": null, "shadowDigest": null}}"#,
+    ])?;
     c.wait_for(&["plugin", "door"], "{.status.activeDigest}", &digest).with_context(|| c.log_tail())?;
 
     // With the module in the spec, as a manifest may have it.

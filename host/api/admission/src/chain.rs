@@ -26,7 +26,7 @@ use orlop_apimachinery::managed_fields::FieldSet;
 use orlop_apimachinery::{Object, ObjectMeta, Reason, Status};
 use orlop_auth::authz::Authorizer;
 use orlop_cacher::cache::WatchCache;
-use orlop_client::admission::{Admission, AdmissionRequest, NoAdmission, Operation};
+use orlop_client::admission::{Admission, AdmissionRequest, NoAdmission, Operation, PolicyVersion};
 use orlop_registry::{Context, Guard, Resource};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -113,6 +113,11 @@ impl AdmissionChain {
     /// Returns the current admission plugins.
     pub fn plugins(&self) -> Arc<dyn Admission> {
         (**self.plugins.load()).clone()
+    }
+
+    /// See [`Admission::policy_version`].
+    pub fn policy_version(&self) -> Option<PolicyVersion> {
+        self.plugins.load().policy_version()
     }
 
     /// Starts to apply webhooks and policies. They are off while the server creates its own objects, so that it can always start.

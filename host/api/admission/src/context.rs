@@ -3,6 +3,7 @@
 use orlop_apimachinery::{UserInfo, field};
 use orlop_auth::audit::AuditTrail;
 use orlop_auth::authz::PeerView;
+use orlop_client::admission::PolicyVersion;
 use orlop_registry::Context;
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -33,6 +34,8 @@ pub struct RequestCx {
     pub skips_webhooks: bool,
     /// Set if a list or watch is authorized only for this view of the objects.
     pub peer_view: Option<PeerView>,
+    /// Set while writes follow from a request that was admitted as a whole, under this version.
+    pub policy_version: Mutex<Option<PolicyVersion>>,
 }
 
 impl RequestCx {
@@ -51,6 +54,7 @@ impl RequestCx {
             is_internal: false,
             skips_webhooks: false,
             peer_view: None,
+            policy_version: Mutex::default(),
         }
     }
 
@@ -60,6 +64,7 @@ impl RequestCx {
             skips_webhooks: true,
             is_internal: self.is_internal,
             audit: self.audit.clone(),
+            policy_version: Mutex::new(*self.policy_version.lock()),
             ..Self::new(self.user.clone(), &self.agent)
         }
     }

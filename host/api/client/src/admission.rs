@@ -101,6 +101,30 @@ pub trait Grounds: Send + Sync {
     fn hold(&self) -> bool;
 }
 
+/// The store's revisions up to which admission reflects the objects that configure it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PolicyVersion {
+    /// For the Plugins.
+    pub plugins: u64,
+    /// For the PluginPolicy.
+    pub policy: u64,
+}
+
+impl PolicyVersion {
+    /// Whether it reflects every change that `other` does.
+    #[must_use]
+    pub const fn includes(self, other: Self) -> bool {
+        self.plugins >= other.plugins && self.policy >= other.policy
+    }
+}
+
+/// Whether objects of this resource control which plugins run.
+#[must_use]
+pub fn is_of_plugins(gvr: &Gvr) -> bool {
+    gvr.group == "orlop.dev"
+        && ["plugins", "pluginchunks", "pluginrevisions", "pluginpolicies"].contains(&&*gvr.resource)
+}
+
 /// The set of active admission plugins.
 #[async_trait]
 pub trait Admission: Send + Sync + 'static {
@@ -113,6 +137,14 @@ pub trait Admission: Send + Sync + 'static {
     fn grounds(&self, _operation: Operation, _gvr: &Gvr, _subresource: &str) -> Option<Arc<dyn Grounds>> {
         None
     }
+
+    /// Returns the version that every later call applies at least, or `None` while the plugins are unknown.
+    fn policy_version(&self) -> Option<PolicyVersion> {
+        None
+    }
+
+    /// Waits until [`Self::policy_version`] includes `version`. Cancel-safe.
+    async fn catch_up(&self, _version: PolicyVersion) {}
 
     /// Runs the mutating phase. Plugins run in order, and each sees [`AdmissionRequest::object`] as the previous one
     /// left it. Returns exactly one verdict per request, in order. The object of a denied request is ignored.

@@ -308,7 +308,7 @@ impl Cache {
     }
 
     /// Waits until the cache has another revision, which is a lower one if the store was rolled back.
-    pub(crate) async fn moved_from(&self, revision: u64) -> bool {
+    pub async fn moved_from(&self, revision: u64) -> bool {
         let mut seen = self.revision.clone();
         seen.wait_for(|r| *r != revision).await.is_ok()
     }

@@ -19,7 +19,7 @@ use orlop_apimachinery::{Object, Status};
 use orlop_cacher::cache::Entry;
 use orlop_cacher::status;
 use orlop_client::Propagation;
-use orlop_client::admission::Operation;
+use orlop_client::admission::{Operation, PolicyVersion};
 use orlop_registry::{GarbageCollectionPolicy, Grace};
 use serde_json::Value;
 use std::sync::Arc;
@@ -43,6 +43,15 @@ pub enum Deleted {
     Pending(Arc<Object>),
 }
 
+/// An object whose deletion has passed admission.
+struct Admitted<'a> {
+    object: &'a Arc<Object>,
+    revision: u64,
+    /// Whether it was read from the store and not from the cache.
+    is_fresh: bool,
+    version: PolicyVersion,
+}
+
 impl Writer {
     /// Deletes one object.
     pub async fn delete(
@@ -51,7 +60,17 @@ impl Writer {
         target: &Target<'_>,
         request: &DeleteRequest,
     ) -> Result<Deleted, Status> {
+        self.transactions.fence.repeat(cx, || self.admit_and_delete(cx, target, request)).await
+    }
+
+    async fn admit_and_delete(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        request: &DeleteRequest,
+    ) -> Result<Deleted, Status> {
         let row = target.row;
+        let version = self.transactions.fence.version(cx);
         let mut current = self.cache.require(row)?.get(&target.key());
         let mut fresh = false;
         let mut admitted = false;
@@ -77,7 +96,9 @@ impl Writer {
                     .await?;
                 admitted = true;
             }
-            if let Some(done) = self.delete_once(cx, target, request, &entry, &object, fresh).await? {
+            let revision = entry.object().meta().resource_version;
+            let admitted = Admitted { object: &object, revision, is_fresh: fresh, version };
+            if let Some(done) = self.delete_once(cx, target, request, admitted).await? {
                 return Ok(done);
             }
             current = self.cache.read_from_store(row, target.namespace, target.name).await?;
@@ -92,17 +113,14 @@ impl Writer {
         cx: &RequestCx,
         target: &Target<'_>,
         request: &DeleteRequest,
-        entry: &Arc<Entry>,
-        object: &Arc<Object>,
-        fresh: bool,
+        Admitted { object, revision, is_fresh, version }: Admitted<'_>,
     ) -> Result<Option<Deleted>, Status> {
         let row = target.row;
-        let revision = entry.object().meta().resource_version;
         let old = object.to_value();
         let pending = plan(cx, target, request, &old)?;
         let Some(new) = pending else {
             if !request.dry_run {
-                match self.transactions.remove(target, revision, &old).await? {
+                match self.transactions.remove(target, revision, &old, Some(version)).await? {
                     Removal::Done => self.hooks.of(row).after_delete(row, &old),
                     Removal::Lost => return Ok(None),
                 }
@@ -110,7 +128,7 @@ impl Writer {
             return Ok(Some(Deleted::Gone(object.clone())));
         };
         if new == old || request.dry_run {
-            if !fresh {
+            if !is_fresh {
                 return Ok(None);
             }
             return Ok(Some(Deleted::Pending(object.clone())));
@@ -121,7 +139,7 @@ impl Writer {
         drop(old);
         let mut new = new;
         metadata::of(&mut new)?.remove("resourceVersion");
-        match self.transactions.put_charged(target, &new, revision, consumption).await? {
+        match self.transactions.put_charged(target, &new, revision, consumption, Some(version)).await? {
             Some(stored) => Ok(Some(Deleted::Pending(stored))),
             None => Ok(None),
         }

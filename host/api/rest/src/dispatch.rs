@@ -15,6 +15,7 @@ use crate::builtin::services::ServiceHooks;
 use crate::builtin::services::allocator::ServiceAllocator;
 use crate::decode::{self, Format};
 use crate::hooks::HookTable;
+use crate::policy_fence::{FenceHooks, PolicyFence};
 use crate::read::{ComputedResource, Reader};
 use crate::scale::ScaleInput;
 use crate::transaction::Transactions;
@@ -114,6 +115,8 @@ impl Rest {
             (Gvr::new("", "v1", "services"), Box::new(services)),
             (Gvr::new("batch", "v1", "jobs"), Box::new(JobHooks)),
             (Gvr::new(resource_claims::GROUP, "v1", "resourceclaims"), Box::new(claims)),
+            (Gvr::new("orlop.dev", "v1", "plugins"), Box::new(FenceHooks::Plugin)),
+            (Gvr::new("orlop.dev", "v1", "pluginpolicies"), Box::new(FenceHooks::PluginPolicy)),
         ]));
         let transactions = Arc::new(Transactions {
             store,
@@ -121,6 +124,7 @@ impl Rest {
             converter: converter.clone(),
             quotas: quotas.clone(),
             hooks: hooks.clone(),
+            fence: PolicyFence::new(admission.clone()),
         });
         let writer = Arc::new(Writer {
             cache: cache.clone(),
@@ -148,6 +152,17 @@ impl Rest {
     /// # Errors
     /// 400, 403, 404, 405, 409, 413, 415, 422, 429 or 503 with upstream's message.
     pub async fn write(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        write: Write<'_>,
+        query: &WriteQuery,
+    ) -> Result<Outcome, Status> {
+        let fence = &self.writer.transactions.fence;
+        fence.repeat(cx, || fence.pinned(cx, || self.route(cx, target, write, query))).await
+    }
+
+    async fn route(
         &self,
         cx: &RequestCx,
         target: &Target<'_>,

@@ -18,3 +18,4 @@ pub mod transaction;
 pub mod write;
 
 mod hooks;
+mod policy_fence;

@@ -1,15 +1,17 @@
 //! The store transaction of every write: put or delete one object if its revision is unchanged.
 //!
 //! The same transaction claims the object's allocations and updates the ResourceQuotas of its namespace. If another master changed
-//! a quota first, the transaction fails and the write is charged again.
+//! a quota first, the transaction fails and the write is charged again. It also fails if the admission plugins have changed.
 
 use crate::hooks::HookTable;
+use crate::policy_fence::PolicyFence;
 use orlop_admission::conversion::Converter;
 use orlop_admission::quota::{self, Charge, Expected, Quotas};
 use orlop_admission::target::Target;
 use orlop_apimachinery::{Object, Status};
 use orlop_cacher::cache::{Draft, Entry, WatchCache};
 use orlop_cacher::{status, storage};
+use orlop_client::admission::PolicyVersion;
 use orlop_registry::Row;
 use orlop_registry::quota::Consumption;
 use orlop_store::{Compare, Op, OpResult, Operand, Relation, Span, Store, Txn, TxnResult};
@@ -30,13 +32,21 @@ pub enum Removal {
     Lost,
 }
 
-/// The conditions and writes that accompany the write of a Service or a ResourceClaim.
+/// The conditions and writes that accompany the write of an object.
 #[derive(Debug, Default)]
 pub struct Claims {
     pub compares: Vec<Compare>,
     pub ops: Vec<Op>,
     /// The quota usage that the write adds.
     pub(crate) consumption: Option<Consumption>,
+}
+
+/// How the store treats a transaction.
+#[derive(Clone, Copy)]
+struct Terms {
+    /// The version of the plugins that admitted the write, unless it bypasses admission.
+    admitted: Option<PolicyVersion>,
+    is_urgent: bool,
 }
 
 /// How many times a write is charged against quotas before giving up.
@@ -49,6 +59,7 @@ pub struct Transactions {
     pub(crate) converter: Arc<Converter>,
     pub(crate) quotas: Arc<Quotas>,
     pub(crate) hooks: Arc<HookTable>,
+    pub(crate) fence: PolicyFence,
 }
 
 impl Transactions {
@@ -78,6 +89,7 @@ impl Transactions {
         draft: Draft,
         revision: u64,
         claims: Claims,
+        admitted: Option<PolicyVersion>,
     ) -> Result<Commit, Status> {
         let row = target.row;
         let prefix = row.storage().ok_or_else(status::method_not_allowed)?;
@@ -96,7 +108,8 @@ impl Transactions {
         let is_status = target.subresource.is_some_and(|subresource| subresource.name == "status");
         let is_vital = row.strategy.is_vital() || is_status && row.strategy.has_vital_status();
         let is_urgent = is_vital || announced.draft().is_being_deleted();
-        let result = self.transact(target, claims.consumption.as_ref(), txn, is_urgent).await?;
+        let terms = Terms { admitted, is_urgent };
+        let result = self.transact(target, claims.consumption.as_ref(), txn, terms).await?;
         if result.succeeded {
             if let Some(on_created) = on_created {
                 on_created();
@@ -122,7 +135,7 @@ impl Transactions {
         object: &Value,
         revision: u64,
     ) -> Result<Option<Arc<Object>>, Status> {
-        self.put_charged(target, object, revision, None).await
+        self.put_charged(target, object, revision, None, None).await
     }
 
     /// Like [`Self::put_raw`], for a write that changes the usage of quotas.
@@ -132,9 +145,11 @@ impl Transactions {
         object: &Value,
         revision: u64,
         consumption: Option<Consumption>,
+        admitted: Option<PolicyVersion>,
     ) -> Result<Option<Arc<Object>>, Status> {
         let draft = self.draft(target.row, object).await?;
-        match self.commit(target, draft, revision, Claims { consumption, ..Claims::default() }).await? {
+        let claims = Claims { consumption, ..Claims::default() };
+        match self.commit(target, draft, revision, claims, admitted).await? {
             Commit::Done(entry) => self.converter.view(target.row, &entry).await.map(Some),
             Commit::Lost(_) | Commit::Taken => Ok(None),
         }
@@ -146,6 +161,7 @@ impl Transactions {
         target: &Target<'_>,
         revision: u64,
         object: &Value,
+        admitted: Option<PolicyVersion>,
     ) -> Result<Removal, Status> {
         let row = target.row;
         let prefix = row.storage().ok_or_else(status::method_not_allowed)?;
@@ -155,15 +171,23 @@ impl Transactions {
         let txn =
             Txn { compares: vec![Compare::ModRevision { key, revision }], success, failure: Vec::new() };
         let consumption = self.quotas.consumption(target, false, Some(object), None);
-        let result = self.transact(target, consumption.as_ref(), txn, false).await?;
+        let terms = Terms { admitted, is_urgent: false };
+        let result = self.transact(target, consumption.as_ref(), txn, terms).await?;
         Ok(if result.succeeded { Removal::Done } else { Removal::Lost })
     }
 
-    async fn run(&self, target: &Target<'_>, txn: Txn, is_urgent: bool) -> Result<TxnResult, Status> {
+    async fn run(&self, target: &Target<'_>, mut txn: Txn, terms: Terms) -> Result<TxnResult, Status> {
+        let guarded = terms.admitted.filter(|version| self.fence.guard(target, *version, &mut txn));
+
         let ended = crate::metrics::stored(target, &txn);
-        let done = if is_urgent { self.store.urgent_txn(txn).await } else { self.store.txn(txn).await };
+        let done = if terms.is_urgent { self.store.urgent_txn(txn).await } else { self.store.txn(txn).await };
         ended(done.is_err());
-        done.map_err(|e| status::from_store(&e))
+
+        let mut result = done.map_err(|e| status::from_store(&e))?;
+        if let Some(version) = guarded {
+            self.fence.check(version, &mut result)?;
+        }
+        Ok(result)
     }
 
     /// Runs the transaction of a write, including the changes to quota usage.
@@ -175,11 +199,11 @@ impl Transactions {
         target: &Target<'_>,
         consumption: Option<&Consumption>,
         txn: Txn,
-        is_urgent: bool,
+        terms: Terms,
     ) -> Result<TxnResult, Status> {
-        let Some(consumption) = consumption else { return self.run(target, txn, is_urgent).await };
+        let Some(consumption) = consumption else { return self.run(target, txn, terms).await };
         let commit = |charges: &[Charge]| {
-            let running = self.run(target, charged(&txn, charges), is_urgent);
+            let running = self.run(target, charged(&txn, charges), terms);
             async { running.await.map(|result| result.succeeded.then_some((result.revision, result))) }
         };
         if let Some(mut result) = Box::pin(self.quotas.pipeline(target, consumption, commit)).await? {
@@ -189,7 +213,7 @@ impl Transactions {
         let lock = self.quotas.lock_namespace(target.namespace).await?;
         for _ in 0..QUOTA_ATTEMPTS {
             let writes = self.quotas.charge(target, consumption)?;
-            let mut result = self.run(target, charged(&txn, &writes), is_urgent).await?;
+            let mut result = self.run(target, charged(&txn, &writes), terms).await?;
             if result.succeeded {
                 if !writes.is_empty() {
                     lock.written(result.revision);

@@ -94,6 +94,7 @@ impl Writer {
         let name = metadata::text(&object, "name").to_owned();
         let named = Target { name: &name, ..*target };
         let write = WriteRequest { change: Change::Create, before: None, query };
+        let version = self.transactions.fence.version(cx);
         let mut object = self.admission.admit(cx, &named, &write, DesiredObject { object, kind }).await?;
         // As upstream, a denial by admission comes first.
         if has_version {
@@ -127,7 +128,7 @@ impl Writer {
             claims.consumption = consumption.clone();
             let draft = self.transactions.draft(row, &object).await?;
             let admitted = Admitted::new(row, object, &draft);
-            match self.transactions.commit(&named, draft, 0, claims).await? {
+            match self.transactions.commit(&named, draft, 0, claims, Some(version)).await? {
                 // Another master allocated the value first. Its Service will reach the cache shortly.
                 Commit::Taken if attempt < NAME_ATTEMPTS => {
                     self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
@@ -179,7 +180,7 @@ impl Writer {
         if now.and_then(|now| now.custom.clone()).is_some_and(|custom| !custom.terminating) {
             return Ok(());
         }
-        self.transactions.remove(target, stored.meta().resource_version, &stored.to_value()).await?;
+        self.transactions.remove(target, stored.meta().resource_version, &stored.to_value(), None).await?;
         Err(status::definition_terminating(&row.gvr))
     }
 
@@ -328,6 +329,7 @@ impl Writer {
         }
         metadata::carry_over(&mut new, &old)?;
         let write = WriteRequest { change: Change::Update(part, &old), before: Some(&old_object), query };
+        let version = self.transactions.fence.version(cx);
         let mut new = self.admission.admit(cx, target, &write, DesiredObject { object: new, kind }).await?;
         match self.update_owners(cx, target, query, kind, &old, &mut new).await {
             // The cached object may be stale.
@@ -367,7 +369,7 @@ impl Writer {
         if self.is_released(row, &new) {
             // Deleting a quota needs the lock too.
             drop(lock);
-            return match self.transactions.remove(target, revision, &old).await? {
+            return match self.transactions.remove(target, revision, &old, Some(version)).await? {
                 Removal::Done => {
                     hooks.after_delete(row, &old);
                     let object = Object::from_value(&with_revision(new, revision));
@@ -382,7 +384,7 @@ impl Writer {
         claims.consumption = consumption;
         let draft = self.transactions.draft(row, &new).await?;
         drop((old, new));
-        match self.transactions.commit(target, draft, revision, claims).await? {
+        match self.transactions.commit(target, draft, revision, claims, Some(version)).await? {
             Commit::Taken => {
                 self.cache.wait_current().await.map_err(|e| status::from_store(&e))?;
                 Ok(Attempt::Refresh)

@@ -26,6 +26,7 @@ mod loopback;
 mod nodes;
 mod patches;
 mod policies;
+mod policy_fence;
 mod protobuf;
 mod proxy;
 mod queues;

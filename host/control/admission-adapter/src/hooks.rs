@@ -139,7 +139,7 @@ impl AdmissionHooks {
     /// Whether this process rejects the requests of a hook, because it has not loaded its plugin.
     #[must_use]
     pub fn is_awaited(&self, hook: &Hook) -> bool {
-        self.sets.borrow().awaited.contains_key(&hook.plugin)
+        self.sets.borrow().awaited.get(&hook.plugin).is_some_and(|awaited| awaited.is_mandatory)
     }
 
     /// A plugin is Loading until all of its hooks are reported here.

@@ -21,6 +21,7 @@ mod lifecycle;
 mod metrics;
 mod observed;
 mod publication;
+mod reconfiguration;
 mod report;
 mod revisions;
 mod runner;
@@ -37,6 +38,7 @@ use leadership::Leadership;
 use lifecycle::{Action, Context, Event, Lifecycle, Records};
 use metrics::Counts;
 use observed::Observed;
+use orlop_client::admission::PolicyVersion;
 use orlop_plugin::{Kind, Runtime};
 use orlop_plugin_set::access::{Access, PluginAuthorizer};
 use orlop_plugin_set::masters::Masters;
@@ -46,6 +48,7 @@ use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::{PluginProvider, PluginSet, PluginSets};
 use orlop_scheduler::EffectiveConfig;
 use parking_lot::Mutex;
+use reconfiguration::Reconfiguration;
 use stage::{RevisionFactory, Stager, StagingLimits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -66,7 +69,10 @@ pub struct PluginManager {
     plugins: Mutex<BTreeMap<String, Lifecycle>>,
     /// The latest version of each object. Lock it after `plugins`.
     observed: Mutex<BTreeMap<String, Arc<Observed>>>,
+    /// Lock it after `plugins`.
+    reconfiguration: Mutex<Reconfiguration>,
     sets: watch::Sender<Arc<PluginSet>>,
+    versions: watch::Sender<PolicyVersion>,
     startup: Startup,
     /// Wakes the runner.
     changed: Arc<Notify>,
@@ -118,6 +124,7 @@ impl PluginManager {
         let changed = Arc::<Notify>::default();
         let embedded = environment.select_builtins(builtins);
         let builtins = builtins::standing(embedded);
+        let reconfiguration = Mutex::new(Reconfiguration::new(policy.borrow().clone()));
 
         Self {
             leadership: Leadership::new(identity, environment.leases.clone()),
@@ -138,7 +145,9 @@ impl PluginManager {
             policy,
             plugins: Mutex::default(),
             observed: Mutex::default(),
+            reconfiguration,
             sets,
+            versions: watch::Sender::default(),
             startup: Startup {
                 builtins_loaded: watch::Sender::new(false),
                 users_loaded: watch::Sender::new(false),
@@ -166,6 +175,10 @@ impl PluginManager {
     /// Returns the authorizer for the `spec.grants` of plugins.
     pub(crate) fn authorizer(&self) -> PluginAuthorizer {
         PluginAuthorizer::new(self.sets(), self.stager.discovery.clone())
+    }
+
+    pub(crate) fn names(&self) -> &NameRegistry {
+        &self.stager.names
     }
 
     pub(crate) fn endpoints(&self) -> Arc<Endpoints> {
@@ -245,6 +258,10 @@ impl PluginProvider for PluginManager {
 
     fn complete(&self) -> watch::Receiver<bool> {
         self.startup.complete.subscribe()
+    }
+
+    fn policy_versions(&self) -> watch::Receiver<PolicyVersion> {
+        self.versions.subscribe()
     }
 
     fn masters(&self) -> &Masters {

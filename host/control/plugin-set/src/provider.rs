@@ -2,6 +2,7 @@
 
 use crate::masters::Masters;
 use crate::set::PluginSets;
+use orlop_client::admission::PolicyVersion;
 use orlop_plugin::Kind;
 use tokio::sync::watch;
 
@@ -18,6 +19,9 @@ pub trait PluginProvider: Send + Sync {
 
     /// Turns true when all plugins that existed at startup have been staged.
     fn complete(&self) -> watch::Receiver<bool>;
+
+    /// Advances after the set and the policy have come to reflect a change of their objects.
+    fn policy_versions(&self) -> watch::Receiver<PolicyVersion>;
 
     /// The members of the control plane.
     fn masters(&self) -> &Masters;

@@ -1,6 +1,7 @@
 //! One client on each master, which writes objects and rows, and keeps trying to create a forbidden pod.
 
 use super::MASTERS;
+use super::tightening::Layer;
 use anyhow::{Context, Result, bail};
 use k8s_openapi::api::core::v1::{ConfigMap, Pod};
 use kube::api::{Api, PostParams};
@@ -18,6 +19,8 @@ use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 const INTERVAL: Duration = Duration::from_millis(400);
+/// A master that returns catches up within a fraction of a second.
+const SHORT_INTERVAL: Duration = Duration::from_millis(50);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the cluster has confirmed.
@@ -30,22 +33,39 @@ pub(super) struct Acknowledged {
     last_write: [Option<Instant>; MASTERS as usize],
 }
 
+/// The master that receives pods which a change is about to forbid.
+struct Probe {
+    master: u8,
+    layer: Layer,
+    is_denied: bool,
+}
+
 pub(super) struct Clients {
     acknowledged: Arc<Mutex<Acknowledged>>,
+    probe: Arc<Mutex<Option<Probe>>>,
     threads: Vec<JoinHandle<Result<()>>>,
     cancel: CancellationToken,
 }
 
 impl Clients {
     pub(super) fn start(machines: &Machines, database: Ipv4Addr) -> Result<Self> {
-        let mut clients =
-            Self { acknowledged: Arc::default(), threads: Vec::new(), cancel: CancellationToken::new() };
+        let mut clients = Self {
+            acknowledged: Arc::default(),
+            probe: Arc::default(),
+            threads: Vec::new(),
+            cancel: CancellationToken::new(),
+        };
         let _ = orlop_pki::crypto_provider().install_default();
 
         for master in 0..MASTERS {
             let netns = File::open(machines.lan().netns(master))?;
             let kubeconfig = Kubeconfig::read_from(machines.data(master).join("admin.kubeconfig"))?;
-            let client = Client { master, database, acknowledged: clients.acknowledged.clone() };
+            let client = Client {
+                master,
+                database,
+                acknowledged: clients.acknowledged.clone(),
+                probe: clients.probe.clone(),
+            };
             let cancel = clients.cancel.clone();
 
             clients.threads.push(std::thread::spawn(move || {
@@ -60,6 +80,16 @@ impl Clients {
     /// Returns whether a master has accepted a write that was sent after `time`.
     pub(super) fn has_written_since(&self, master: u8, time: Instant) -> bool {
         self.acknowledged.lock().last_write[usize::from(master)].is_some_and(|sent| sent > time)
+    }
+
+    /// Starts or stops sending one master the pods that a layer is about to forbid.
+    pub(super) fn try_pods(&self, target: Option<(u8, Layer)>) {
+        *self.probe.lock() = target.map(|(master, layer)| Probe { master, layer, is_denied: false });
+    }
+
+    /// Whether the master has denied one of those pods.
+    pub(super) fn is_denied(&self) -> bool {
+        self.probe.lock().as_ref().is_some_and(|probe| probe.is_denied)
     }
 
     /// Fails if a client has seen a forbidden pod admitted.
@@ -82,6 +112,7 @@ struct Client {
     master: u8,
     database: Ipv4Addr,
     acknowledged: Arc<Mutex<Acknowledged>>,
+    probe: Arc<Mutex<Option<Probe>>>,
 }
 
 impl Client {
@@ -107,7 +138,21 @@ impl Client {
             }
             Ok(())
         };
-        tokio::try_join!(objects, rows).map(drop)
+        tokio::try_join!(objects, rows, self.run_probe(&api)).map(drop)
+    }
+
+    /// A request has no timeout here, so that it can outlast the fault.
+    async fn run_probe(&self, api: &kube::Client) -> Result<()> {
+        loop {
+            tokio::time::sleep(SHORT_INTERVAL).await;
+            let layer = self.probe.lock().as_ref().filter(|it| it.master == self.master).map(|it| it.layer);
+            let Some(layer) = layer else { continue };
+
+            let is_denied = layer.try_pod(api).await.is_err_and(|error| layer.is_denial(&error));
+            if let Some(probe) = self.probe.lock().as_mut().filter(|probe| probe.layer == layer) {
+                probe.is_denied |= is_denied;
+            }
+        }
     }
 
     async fn write(&self, api: &kube::Client, name: &str) -> Result<()> {

@@ -1,8 +1,11 @@
 //! Carries out the steps of a schedule.
 
 use super::schedule::{Fault, Operation, Step};
+use super::tightening::Layer;
 use super::{Cluster, MASTERS, workload};
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use orlop_tests::{Running, eventually};
 use std::time::{Duration, Instant};
 
@@ -14,16 +17,26 @@ impl Cluster {
         let healthy: Vec<u8> = (0..MASTERS).filter(|master| *master != step.node).collect();
         let via = healthy[step.number % healthy.len()];
 
+        if let Operation::Tighten(layer) = step.operation {
+            self.clients.try_pods(Some((step.node, layer)));
+        }
+
         let stall = self.inject(step, via)?;
         std::thread::sleep(NOTICE_TIME);
         self.accepts_writes(&healthy)?;
 
-        self.operate(step, via)?;
+        let tightened = self.operate(step, via)?;
         drop(stall);
         self.heal(step, via)?;
 
         // The next fault may take another master, so this one must be back.
-        self.accepts_writes(&Vec::from_iter(0..MASTERS))
+        self.accepts_writes(&Vec::from_iter(0..MASTERS))?;
+
+        if let Some((revision, layer)) = tightened {
+            self.nothing_is_stored_since(revision, layer, via)?;
+            self.clients.try_pods(None);
+        }
+        Ok(())
     }
 
     fn accepts_writes(&self, masters: &[u8]) -> Result<()> {
@@ -42,6 +55,7 @@ impl Cluster {
                 self.succeed(node, &["reset", "--keep-images"])?;
             }
             Fault::Partition => self.machines.lan().plug(node, false)?,
+            Fault::Pause => self.signal(node, Signal::SIGSTOP)?,
             Fault::FullDisk => disk.fill()?,
             Fault::SlowDisk => return disk.slow_down().map(Some),
             Fault::Drain => {
@@ -64,6 +78,7 @@ impl Cluster {
         match fault {
             Fault::Kill | Fault::PowerLoss => self.machines.restart(&[node])?,
             Fault::Partition => self.machines.lan().plug(node, true)?,
+            Fault::Pause => self.signal(node, Signal::SIGCONT)?,
             Fault::FullDisk => self.disks[usize::from(node)].free()?,
             Fault::SlowDisk => {}
             Fault::Drain => self.kubectl(via, &["uncordon", &name])?,
@@ -91,9 +106,16 @@ impl Cluster {
         self.machines.wait_for(via, &["node", &name], "{.metadata.name}", &name)
     }
 
-    /// An operation is repeated, as by its user, if it meets a change of the leader.
-    fn operate(&self, Step { operation, number, .. }: Step, via: u8) -> Result<()> {
-        match operation {
+    fn signal(&self, node: u8, signal: Signal) -> Result<()> {
+        let pid = self.machines.pid(node).context("the node is not running")?;
+        Ok(kill(Pid::from_raw(pid.try_into()?), signal)?)
+    }
+
+    /// An operation is repeated, as by its user, if it meets a change of the leader. If it tightens a layer, this returns
+    /// the store's revision at which that was reported.
+    fn operate(&self, Step { operation, number, .. }: Step, via: u8) -> Result<Option<(u64, Layer)>> {
+        let result = match operation {
+            Operation::Tighten(layer) => return Ok(Some((self.tighten(layer, via)?, layer))),
             Operation::ReloadPlugin => retry(|| workload::apply_policy(&self.machines, via, number)),
             Operation::EditPolicy => {
                 let policy = format!(
@@ -114,10 +136,11 @@ impl Cluster {
                 );
                 Ok(())
             }),
-        }
+        };
+        result.map(|()| None)
     }
 
-    fn kubectl(&self, via: u8, args: &[&str]) -> Result<()> {
+    pub(super) fn kubectl(&self, via: u8, args: &[&str]) -> Result<()> {
         retry(|| self.machines.kubectl(via, args).map(drop))
     }
 
@@ -130,7 +153,7 @@ impl Cluster {
     }
 }
 
-fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+pub(super) fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
     let mut last = None;
     let result =
         eventually("a command to succeed", || Ok(attempt().map_err(|error| last = Some(error)).ok()));

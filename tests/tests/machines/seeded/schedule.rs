@@ -1,8 +1,9 @@
 //! What a seed does to the cluster.
 
-use super::NODES;
+use super::tightening::Layer;
+use super::{MASTERS, NODES};
 use rand::rngs::StdRng;
-use rand::seq::IndexedRandom;
+use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
 const STEPS: usize = 6;
@@ -14,6 +15,8 @@ pub(super) enum Fault {
     /// Its containers die too.
     PowerLoss,
     Partition,
+    /// Its process is stopped, and later continues where it was.
+    Pause,
     FullDisk,
     SlowDisk,
     Drain,
@@ -29,6 +32,7 @@ pub(super) enum Operation {
     ReloadPlugin,
     EditPolicy,
     Backup,
+    Tighten(Layer),
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -55,5 +59,14 @@ pub(super) fn of(seed: u64) -> Vec<Step> {
             number,
         })
     };
-    (1..=STEPS).filter_map(&mut step).collect()
+    let mut steps: Vec<Step> = (1..=STEPS).filter_map(&mut step).collect();
+
+    // In every schedule, a master misses a stricter Plugin and a stricter PluginPolicy.
+    let mut layers = [Layer::Plugin, Layer::PluginPolicy];
+    layers.shuffle(&mut rng);
+    for (fault, layer) in [Partition, Pause].into_iter().zip(layers) {
+        let node = rng.random_range(0..MASTERS);
+        steps.push(Step { node, fault, operation: Operation::Tighten(layer), number: steps.len() + 1 });
+    }
+    steps
 }

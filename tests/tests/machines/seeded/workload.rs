@@ -1,5 +1,6 @@
 //! What the cluster runs: a database, a Deployment behind a Service, and a mandatory policy.
 
+use super::tightening;
 use anyhow::Result;
 use orlop_plugin_fixtures::admission;
 use orlop_tests::{Machines, binary, succeed};
@@ -77,6 +78,7 @@ pub(super) fn install(machines: &Machines) -> Result<Ipv4Addr> {
     let selector = r#"--patch={"spec": {"objectSelector": {"matchLabels": {"forbidden": "true"}}}}"#;
     machines.kubectl(0, &["patch", "plugin/door", "--type=merge", selector])?;
     machines.apply(0, MANIFEST)?;
+    machines.kubectl(0, &["create", "namespace", tightening::NAMESPACE])?;
 
     machines.wait_for(0, &["plugin", "door"], "{.status.masters[*].state}", "Active Active Active")?;
     machines.wait_for(0, &["deployment", "web"], "{.status.readyReplicas}", &WEB_REPLICAS.to_string())?;

@@ -120,12 +120,14 @@ impl Writer {
         template: &Template,
     ) -> Result<Option<Written>, Status> {
         let now = cx.timestamp();
+        let version = Some(self.transactions.fence.version(cx));
         for _ in 0..NAME_ATTEMPTS {
             let Some((name, draft)) = template.instantiate(&now).filter(|_| template.grounds.hold()) else {
                 break;
             };
             let named = Target { name: &name, ..*target };
-            if let Commit::Done(entry) = self.transactions.commit(&named, draft, 0, Claims::default()).await?
+            if let Commit::Done(entry) =
+                self.transactions.commit(&named, draft, 0, Claims::default(), version).await?
             {
                 template.annotations.iter().for_each(|(key, value)| cx.annotate(key, value));
                 return Ok(Some(Written { object: entry.object().clone(), created: true }));

@@ -9,7 +9,7 @@ use kube::api::{Api, DeleteParams, DynamicObject, ListParams, Preconditions, Res
 #[derive(clap::Args, Debug)]
 pub(crate) struct DeleteArgs {
     #[command(flatten)]
-    plugin: NameArgs,
+    pub(super) plugin: NameArgs,
     /// What to do if objects have the plugin's finalizers: `remove` them without the plugin's cleanup, or `keep` them
     /// [default: list the objects, and delete nothing]
     #[arg(long, value_name = "ACTION")]

@@ -195,12 +195,11 @@ async fn disabling_the_plugin_admits_requests_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_optional_plugin_is_not_awaited() {
+async fn requests_are_admitted_without_an_optional_plugin_that_cannot_be_loaded() {
     let place = Place::new("Ignore").await;
     let server = place.server();
     server.loaded().await;
     assert_eq!(server.ask().await, "");
-    assert!(!server.sees_services());
     server.stop().await;
 }
 

@@ -23,7 +23,9 @@ impl PluginManager {
     pub(super) fn runs_without_object(&self, name: &str) -> bool {
         match self.stager.names.opt_in(name) {
             None => self.builtins.iter().any(|(builtin, _)| *builtin == name),
-            Some((OptIn::Policy, manifest)) => self.policy.borrow().calls(PluginName { object: name, manifest }, true),
+            Some((OptIn::Policy, manifest)) => {
+                self.policy.borrow().calls(PluginName { object: name, manifest }, true)
+            }
             Some((OptIn::Object, _)) => self.sets.borrow().plugins.contains_key(name),
         }
     }

@@ -8,6 +8,7 @@ use orlop_plugin::Kind;
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase, Rule};
 use orlop_plugin_set::comparison::Mode;
 use orlop_plugin_set::object::PluginSpec;
+use orlop_plugin_set::policy::PluginName;
 use orlop_plugin_set::scope::Scope;
 use orlop_plugin_set::{ActivePlugin, FailurePolicy};
 
@@ -25,13 +26,13 @@ impl HookProvider for PluginManager {
         all.sort_by_key(|(name, observed)| {
             let active = entries.get(name).and_then(Lifecycle::active);
             let plugin = active.map_or(observed.plugin.as_str(), |active| active.name());
-            policy.admission.iter().position(|listed| listed == plugin).unwrap_or(usize::MAX)
+            policy.position(PluginName { object: name, manifest: plugin })
         });
 
         let mut hooks = Vec::new();
         for (name, observed) in all {
             let entry = entries.get(&name);
-            let fails_closed = awaited.contains_key(&name);
+            let fails_closed = awaited.get(&name).is_some_and(|awaited| awaited.is_mandatory);
             let is_active = observed.kind == Some(Kind::Admission) && observed.agreed.number() > 0;
             let is_missing = entry.is_none_or(|entry| entry.active().is_none() || entry.is_behind());
 
@@ -86,7 +87,7 @@ impl PluginManager {
                 rules.iter().map(|rule| Rule { omit: Default::default(), ..rule.clone() }).collect();
         }
 
-        let is_enabled = self.policy.borrow().calls(plugin.name(), plugin.builtin);
+        let is_enabled = self.policy.borrow().calls(plugin.policy_name(), plugin.builtin);
         let is_called = is_enabled || self.sets.borrow().enabled_elsewhere.contains(&plugin.object);
         is_called.then(|| Hook::new(&plugin.object, scope, phases))
     }

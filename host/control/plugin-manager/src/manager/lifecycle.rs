@@ -335,6 +335,17 @@ impl Lifecycle {
         self.agreement.is_ahead_of(self.active(), self.status.state)
     }
 
+    /// Whether the active revision must be loaded again for the settings of `policy`, because the spec, which gets those,
+    /// requests another revision that was refused, rolled back or is in its rollout.
+    pub(super) fn needs_settings(&self, policy: &PluginPolicy) -> bool {
+        self.active().is_some_and(|active| {
+            self.is_agreed(active)
+                && !self.request.is_for(active)
+                && self.catch_up.error(active.number()).is_none()
+                && !active.has_settings(policy)
+        })
+    }
+
     /// Why this master does not run the agreed revision. `None` if it does, or has not tried yet.
     fn load_error(&self) -> Option<&catch_up::LoadError> {
         self.catch_up.error(self.agreement.agreed().number()).filter(|_| self.is_behind())

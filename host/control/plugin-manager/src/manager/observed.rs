@@ -8,6 +8,7 @@ use orlop_gateway::Problem;
 use orlop_plugin::Kind;
 use orlop_plugin_set::comparison::{Example, Numbers};
 use orlop_plugin_set::masters::Master;
+use orlop_plugin_set::object::PluginSpec;
 use orlop_plugin_set::object::controls::ROLLBACK;
 use orlop_plugin_set::scope::Scope;
 use serde::{Deserialize, Serialize};
@@ -136,6 +137,8 @@ pub(super) struct Observed {
     pub(super) ignores_failures: bool,
     /// Whether the spec requests an embedded module. Its digest and revision differ between releases.
     pub(super) wants_builtin: bool,
+    /// The spec, if it does.
+    pub(super) builtin_spec: Option<PluginSpec>,
     pub(super) pinned: Option<u64>,
     /// The value of the annotation [`ROLLBACK`].
     pub(super) rollback: Option<String>,
@@ -185,6 +188,7 @@ impl Observed {
         let Fields { spec, status } = object.parse()?;
         let spec = spec.unwrap_or_default();
         let pinned = spec.revision.as_u64().filter(|number| *number > 0);
+        let wants_builtin = pinned.is_none() && spec.source.is_some_and(|source| source.builtin.is_some());
         let generation = object.meta().generation;
         let is_current = number(&status["observedGeneration"]) == generation;
         let is_rolled_back = is_current && status["state"] == State::RolledBack.as_str();
@@ -206,7 +210,8 @@ impl Observed {
             generation,
             is_disabled: spec.enabled == false,
             ignores_failures: spec.failure_policy == "Ignore",
-            wants_builtin: pinned.is_none() && spec.source.is_some_and(|source| source.builtin.is_some()),
+            wants_builtin,
+            builtin_spec: wants_builtin.then(|| PluginSpec::of(object).ok()).flatten(),
             pinned,
             rollback: object.annotation(ROLLBACK),
             pin: PinRecord::deserialize(&status["pin"]).ok(),

@@ -3,7 +3,7 @@
 use super::PluginManager;
 use super::lifecycle::{Lifecycle, enforcement};
 use super::observed::Observed;
-use orlop_client::Delta;
+use orlop_client::{Cache, Delta};
 use orlop_plugin::Kind;
 use orlop_plugin_set::PluginSet;
 use orlop_plugin_set::planner::Roles;
@@ -37,9 +37,26 @@ impl PluginManager {
         self.publish_if_outdated();
     }
 
+    /// Tells admission how far [`Self::observe`] has got, until the informer stops.
+    pub(super) async fn announce_plugins(&self, cache: Cache) {
+        let mut revision = 0;
+        while cache.moved_from(revision).await {
+            revision = cache.resource_version();
+            self.versions.send_modify(|version| version.plugins = revision);
+        }
+    }
+
+    /// Tells admission that the published policy reflects the PluginPolicy at this revision of the store.
+    pub(crate) fn announce_policy(&self, revision: u64) {
+        if self.versions.borrow().policy != revision {
+            self.publish_if_outdated();
+            self.versions.send_modify(|version| version.policy = revision);
+        }
+    }
+
     /// Publishes a set if the enforcement has changed, or a planner was suspended or has recovered.
     pub(super) fn publish_if_outdated(&self) {
-        let Enforcement { awaited, enabled_elsewhere } = self.enforcement(&self.plugins.lock());
+        let Enforcement { awaited, enabled_elsewhere } = self.requirements(&self.plugins.lock());
         let set = self.sets.borrow().clone();
         if awaited != set.awaited
             || enabled_elsewhere != set.enabled_elsewhere
@@ -55,12 +72,13 @@ impl PluginManager {
             self.changed.notify_one();
         }
 
-        let Enforcement { awaited, enabled_elsewhere } = self.enforcement(&all);
+        let Enforcement { awaited, enabled_elsewhere } = self.requirements(&all);
         let mut set = PluginSet { awaited, enabled_elsewhere, ..PluginSet::default() };
         for (name, life) in all.iter() {
             set.plugins.extend(life.active().map(|active| (name.clone(), active.clone())));
             set.candidates.extend(life.candidate().map(|candidate| (name.clone(), candidate.clone())));
             set.off.extend(life.name_if_off().map(str::to_owned));
+            set.off_objects.extend(life.name_if_off().map(|off| (name.clone(), off.to_owned())));
         }
         // An active plugin takes precedence over a disabled one with the same name.
         set.off.retain(|name| set.plugins.values().all(|plugin| plugin.name() != name));
@@ -72,6 +90,15 @@ impl PluginManager {
         self.sets.send_modify(|published| {
             *published = Arc::new(PluginSet { generation: published.generation + 1, ..set })
         });
+    }
+
+    /// Adds the plugins that are getting new settings to [`Self::enforcement`].
+    fn requirements(&self, plugins: &BTreeMap<String, Lifecycle>) -> Enforcement {
+        let mut result = self.enforcement(plugins);
+        for (name, awaited) in self.reconfigured(plugins, LOAD_TIMEOUT) {
+            result.awaited.entry(name).or_insert(awaited);
+        }
+        result
     }
 
     pub(super) fn enforcement(&self, plugins: &BTreeMap<String, Lifecycle>) -> Enforcement {

@@ -8,6 +8,7 @@ mod start;
 use super::jobs::Finished;
 use super::lifecycle::{Event, Lifecycle, Version};
 use super::observed::Observed;
+use super::reconfiguration::Reconfiguration;
 use super::report::{self, PluginStatus, Reporter};
 use super::revisions::RevisionStore;
 use super::{PluginManager, confinement};
@@ -68,6 +69,7 @@ impl PluginManager {
             ))
         };
         let (cache, following) = informer.start(cancel.clone());
+        let announcing = self.announce_plugins(cache.clone());
 
         self.stager.client.get_or_init(|| client.clone());
         let discovering = self.stager.discovery.follow(client.clone(), &self.changed, cancel.clone());
@@ -94,6 +96,7 @@ impl PluginManager {
         };
         tokio::select! {
             () = following => {}
+            () = announcing => {}
             () = recording => {}
             () = collecting => {}
             () = discovering => {}
@@ -111,6 +114,7 @@ impl Runner<'_> {
         let manager = self.manager;
         let mut policies = manager.policy.clone();
         let mut policy = policies.borrow().clone();
+        *manager.reconfiguration.lock() = Reconfiguration::new(policy.clone());
         self.start().await;
         self.warn_of_policy();
 
@@ -135,6 +139,7 @@ impl Runner<'_> {
                     let Ok(()) = changed else { return };
                     let previous = std::mem::replace(&mut policy, policies.borrow_and_update().clone());
                     self.follow_policy(&previous).await;
+                    manager.begin_reconfiguration(policy.clone());
                 }
                 Some(Ok(finished)) = self.stagings.join_next(), if !is_audit_due => self.finish(finished).await,
                 _ = audits.tick(), if any(Lifecycle::needs_audit) => self.audit().await,
@@ -162,6 +167,8 @@ impl Runner<'_> {
         for name in names {
             self.reconcile(&name).await;
         }
+        manager.settle_reconfiguration();
+        manager.publish_if_outdated();
 
         let mut is_complete = self.uncreated.is_empty();
         for name in self.names() {

@@ -13,6 +13,7 @@ use orlop_plugin_set::health::Health;
 use orlop_plugin_set::manifest_names;
 use orlop_plugin_set::names::{NameRegistry, Names};
 use orlop_plugin_set::object::{FetchError, Fetched, Module, PluginSpec, SpecError, StageError, pack};
+use orlop_plugin_set::policy::PluginName;
 use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::sections;
 use orlop_plugin_set::{ActivePlugin, Facts};
@@ -359,7 +360,8 @@ impl Stager {
         let declared = manifest.clone();
         let configured = options.clone();
         blocking(move || check_config(&declared, &configured)).await?;
-        let failure_policy = policy.failure_policy(&manifest.name, spec.failure_policy());
+        let failure_policy = policy
+            .failure_policy(PluginName { object: &object, manifest: &manifest.name }, spec.failure_policy());
 
         let outbound = self.endpoints.outbound(&object, &manifest);
 
@@ -436,6 +438,8 @@ fn verify(
     }
     let signed_by = policy.signatures().check(object, &spec.source, digest, signature.as_deref())?;
     let manifest = module.manifest()?;
+    let name = PluginName { object, manifest: &manifest.name };
+    policy.signatures().check_by_manifest(name, &spec.source, digest, signature.as_deref())?;
     sections::check(&manifest)?;
     manifest.config_schema.as_ref().map_or(Ok(()), orlop_config_schema::check_schema)?;
     for (path, text, is) in [

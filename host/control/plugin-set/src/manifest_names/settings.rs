@@ -1,8 +1,8 @@
 //! Finds manifest settings that are valid, but that the host never reads or that can match nothing.
 
 use super::{Found, rows_of};
-use crate::object::is_of_plugins;
 use orlop_apimachinery::Selector;
+use orlop_client::admission::is_of_plugins;
 use orlop_controller_manager::Declaration;
 use orlop_controller_manager::declaration::{Input, InputRule, KeyRule};
 use orlop_plugin::manifest::admission::{ContextObject, Rule};

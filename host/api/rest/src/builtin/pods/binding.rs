@@ -207,6 +207,17 @@ impl Bindings {
         binding: &Binding<'_>,
         query: &WriteQuery,
     ) -> Result<Status, Status> {
+        self.transactions.fence.repeat(cx, || self.admit_and_bind(cx, target, binding, query)).await
+    }
+
+    async fn admit_and_bind(
+        &self,
+        cx: &RequestCx,
+        target: &Target<'_>,
+        binding: &Binding<'_>,
+        query: &WriteQuery,
+    ) -> Result<Status, Status> {
+        let version = Some(self.transactions.fence.version(cx));
         let admitted = self.admission.admit_binding(cx, target, || binding.body(target), query).await?;
         let admitted = admitted.as_ref().map(|body| Binding::read(target, body)).transpose()?;
         let binding = admitted.as_ref().unwrap_or(binding);
@@ -249,7 +260,7 @@ impl Bindings {
                 return Ok(bound());
             }
             let draft = draft.map_err(|e| status::from_storage(&e))?;
-            match self.transactions.commit(target, draft, revision, Claims::default()).await? {
+            match self.transactions.commit(target, draft, revision, Claims::default(), version).await? {
                 Commit::Done(_) => return Ok(bound()),
                 Commit::Lost(_) if binding.version.is_some() => return Err(modified(target)),
                 Commit::Taken => {}

@@ -19,6 +19,8 @@ pub(super) struct Agreement {
     leads: bool,
     /// The cluster's active revision.
     agreed: Agreed,
+    /// The revisions that the status may name as active before it has caught up with this leader.
+    unconfirmed: Vec<u64>,
     /// The number of the `PluginRevision` to roll back to if there is no standby, as after a restart.
     fallback: u64,
 }
@@ -77,6 +79,13 @@ impl Agreement {
         matches!(self.state, State::Deciding(_))
     }
 
+    /// Whether this master's view counts instead of the status. A leader that was cut off can learn of its successor's
+    /// decision before it learns that it has lost its Lease.
+    pub(super) fn overrides(&self, observed: &Observed) -> bool {
+        let number = observed.agreed.number();
+        self.leads && (number == self.agreed.number() || self.unconfirmed.contains(&number))
+    }
+
     pub(super) fn is_agreed(&self, plugin: &ActivePlugin) -> bool {
         plugin.number() > 0 && plugin.number() == self.agreed.number()
     }
@@ -104,13 +113,16 @@ impl Agreement {
     /// Returns whether it took over the decisions in the status. A leader is ahead of the status, but a new leader starts from
     /// its predecessor's decisions.
     pub(super) fn refresh(&mut self, observed: Arc<Observed>, leads: bool) -> bool {
-        let adopts = !(leads && self.leads);
+        let adopts = !(leads && self.overrides(&observed));
         if adopts {
             self.agreed = observed.agreed.clone();
             self.fallback = observed.standby;
         }
-        if !leads {
+        if !leads || adopts && self.leads {
             self.retract();
+        }
+        if self.agreed.number() == observed.agreed.number() {
+            self.unconfirmed.clear();
         }
 
         self.observed = observed;
@@ -163,6 +175,7 @@ impl Agreement {
 
     /// Records that no revision is active.
     pub(super) fn record_stop(&mut self) {
+        self.leave_agreed();
         self.agreed.history.push(0);
         self.agreed.digest.clear();
         self.agreed.scope = None;
@@ -188,6 +201,7 @@ impl Agreement {
         let is_pinned = self.observed.pinned == Some(number);
         if is_new {
             let Some(decision) = decision else { return false };
+            self.leave_agreed();
             let history = &mut self.agreed.history;
             match decision {
                 _ if is_pinned => history.return_to(number),
@@ -202,5 +216,11 @@ impl Agreement {
         self.agreed.digest = active.digest().to_string();
         self.agreed.scope = Scope::from_plugin(active);
         is_new && is_pinned
+    }
+
+    fn leave_agreed(&mut self) {
+        if !self.unconfirmed.contains(&self.agreed.number()) {
+            self.unconfirmed.push(self.agreed.number());
+        }
     }
 }

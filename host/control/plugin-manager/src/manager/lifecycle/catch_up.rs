@@ -1,6 +1,7 @@
 //! Loads the cluster's active revision from its `PluginRevision` on a master that does not run it.
 //!
 //! That is how followers roll back, and how a master recovers whose source is missing or has other content.
+//! It also gives the active revision the settings of a new policy while the spec requests another revision.
 
 use super::{Action, Context, Job};
 use crate::manager::stage::Source;

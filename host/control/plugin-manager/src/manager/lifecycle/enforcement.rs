@@ -1,5 +1,6 @@
 //! Determines which admission plugins the cluster enforces although this master would not.
 
+use super::request::fingerprint;
 use super::{Context, Lifecycle};
 use crate::manager::observed::Observed;
 use orlop_plugin_set::FailurePolicy;
@@ -24,8 +25,9 @@ pub(in crate::manager) fn awaited(
     cx: &Context<'_>,
 ) -> Option<Awaited> {
     let of_object = life.filter(|life| life.object.uid == observed.uid);
-    let leader =
-        of_object.map(|life| &life.agreement).filter(|it| it.leads() && cx.role.leads_for(observed.kind));
+    let leader = of_object
+        .map(|life| &life.agreement)
+        .filter(|it| it.overrides(observed) && cx.role.leads_for(observed.kind));
     let agreed = leader.map_or(&observed.agreed, |leader| leader.agreed());
     let number = agreed.number();
 
@@ -82,9 +84,16 @@ pub(in crate::manager) fn awaited(
 /// Whether this master runs revision `number`, or its own build of that revision.
 fn enforces(life: &Lifecycle, observed: &Observed, number: u64) -> bool {
     // After a failure to load the revision, the built-in plugin has its defaults or earlier settings.
-    let is_builtin =
-        (observed.wants_builtin || life.catch_up.is_builtin(number)) && life.load_error().is_none();
+    let is_builtin = (has_own_build(life, observed, number) || life.catch_up.is_builtin(number))
+        && life.load_error().is_none();
     life.active().is_some_and(|active| {
         active.number() == number && life.object.uid == observed.uid || active.builtin && is_builtin
     })
+}
+
+/// Whether this master has staged the settings that the spec has for a built-in plugin, and they are past their rollout here.
+fn has_own_build(life: &Lifecycle, observed: &Observed, number: u64) -> bool {
+    let Some(spec) = &observed.builtin_spec else { return false };
+    let is_staged = !life.is_staging() && life.request.fingerprint() == Some(&fingerprint(spec));
+    is_staged && life.candidate().is_none_or(|candidate| candidate.plugin.number() != number)
 }

@@ -4,6 +4,7 @@ use super::identity::Identity;
 use super::{Action, Context, Job};
 use crate::manager::stage::{Progress, Refusal, Source};
 use orlop_plugin::Digest;
+use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::names::Names;
 use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, NOT_SERVED, PluginSpec, StageError};
 use std::mem::take;
@@ -24,6 +25,8 @@ pub(super) struct Request {
     state: State,
     /// The generation that has a result, or 0 without an object.
     generation: i64,
+    /// The number of the revision that the latest spec was known to equal.
+    record: Option<u64>,
     retry: Option<Retry>,
     obstacle: Option<Obstacle>,
 }
@@ -119,6 +122,10 @@ impl Request {
         }
     }
 
+    pub(super) fn is_for(&self, plugin: &ActivePlugin) -> bool {
+        self.record == Some(plugin.number())
+    }
+
     pub(super) const fn has_retry(&self) -> bool {
         self.retry.is_some()
     }
@@ -178,6 +185,7 @@ impl Request {
             mode,
         };
         self.state = State::Staging(wanted.fingerprint, staging);
+        self.record = source.record();
 
         let is_awaited = matches!(mode, StagingMode::Restore(_));
         Action::Stage(Job { serial, sources: vec![source], progress, is_awaited })
@@ -216,6 +224,7 @@ impl Request {
     /// Answers a generation without staging it. Without a fingerprint, the next spec is staged in any case.
     pub(super) fn answer(&mut self, fingerprint: Option<String>, generation: i64) {
         self.state = fingerprint.map_or(State::Due, State::Answered);
+        self.record = None;
         self.generation = generation;
     }
 

@@ -176,13 +176,14 @@ impl<'s> Simulation<'s> {
                 ..(*self.template.facts).clone()
             };
             let plugin = self.manager.renew(&self.template);
-            Ok(ActivePlugin {
+            let plugin = ActivePlugin {
                 revision: job.serial,
                 builtin: false,
                 facts: Arc::new(facts),
                 number: AtomicU64::new(number),
                 ..plugin
-            })
+            };
+            Ok(ActivePlugin { options: plugin.options_under(&self.manager.policy.borrow()), ..plugin })
         });
         Event::Staged { serial: job.serial, result }
     }

@@ -255,6 +255,9 @@ impl Lifecycle {
             self.request.repeat(cx.now);
         }
         self.catch_up.cancel();
+        if !self.is_behind() {
+            self.catch_up.forget_error();
+        }
 
         // The audit after a change of the policy does not see a revision that is still being staged.
         if let Some(Search { failed }) = self.rollback.finish(cx.now) {
@@ -546,10 +549,9 @@ impl Lifecycle {
 
     fn start_catching_up(&mut self, cx: &Context<'_>) {
         let is_promoted = self.candidate().is_some_and(|candidate| self.is_agreed(&candidate.plugin));
-        if self.is_behind()
-            && self.is_settled()
-            && (self.leads() || self.observed().is_current && !is_promoted)
-        {
+        let is_behind = self.is_behind() && (self.leads() || self.observed().is_current && !is_promoted);
+        let needs_settings = self.needs_settings(&cx.policy) && !self.is_due(cx);
+        if self.is_settled() && (is_behind || needs_settings) {
             let needs_scope = self.agreement.agreed().scope.is_none() && self.kind() == Some(Kind::Admission);
             self.actions.extend(self.catch_up.start(basis(self), needs_scope, cx));
         }
@@ -557,7 +559,8 @@ impl Lifecycle {
 
     /// Activates the agreed revision, unless the cluster has moved on.
     fn finish_catching_up(&mut self, result: Staged, cx: &Context<'_>) {
-        let finished = self.catch_up.finish(&basis(self)).filter(|_| self.is_behind());
+        let is_needed = self.is_behind() || self.needs_settings(&cx.policy);
+        let finished = self.catch_up.finish(&basis(self)).filter(|_| is_needed);
         let Some((is_requested, result)) = finished.zip(result) else { return };
         let number = self.agreement.agreed().number();
 

@@ -74,9 +74,10 @@ impl Runner<'_> {
     /// Warns about dangerous rules, and about plugin names in the policy that are misspelt or not installed yet.
     pub(super) fn warn_of_policy(&self) {
         let policy = self.manager.policy.borrow().clone();
+        let installed = self.manager.names().installed();
         let plugins = self.manager.plugins.lock();
         let mut known: BTreeSet<&str> = plugins.values().flat_map(|life| life.names()).collect();
-        known.extend(self.manager.stager.names.embedded_plugins());
+        known.extend(installed.iter().flat_map(|plugin| [plugin.object.as_str(), plugin.manifest.as_str()]));
 
         // The order always has the default plugins, even where they are not enabled.
         let is_implied = |place: &str, name: &str| place == "admission.order" && is_on_by_default(name);

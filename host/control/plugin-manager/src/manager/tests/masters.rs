@@ -86,6 +86,17 @@ impl Cluster {
         verdicts[0].denied.as_ref().map(|status| status.message.clone()).unwrap_or_default()
     }
 
+    /// Needs a runtime with one thread, so that the runner cannot react before the announcement.
+    async fn tighten_the_policy(&self, deadline: u64) {
+        self.set_policy(&format!("limits: {{deadlineMilliseconds: {deadline}}}"));
+        self.manager.announce_policy(deadline);
+
+        let mut sets = self.manager.sets();
+        assert!(sets.borrow().awaited["mine"].is_mandatory);
+        let set = sets.wait_for(|set| !set.awaited.contains_key("mine")).await.unwrap().clone();
+        assert_eq!(set.plugins["mine"].options.deadline, Duration::from_millis(deadline));
+    }
+
     async fn until_enabled_elsewhere(&self, expected: bool) {
         let is_enabled = || self.manager.sets().borrow().enabled_elsewhere.contains("mine");
         eventually("the master has the other's report", || is_enabled() == expected).await.unwrap();
@@ -295,4 +306,44 @@ async fn the_scope_of_a_missing_plugin_is_known_while_release_0_2_0_leads() {
     assert_eq!(third.ask("default").await, "");
     assert!(third.ask("unknown").await.contains("has not loaded the active revision"));
     third.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_obeys_its_successor_before_it_sees_that_it_has_lost_the_lease() {
+    let first = leader().await;
+    first.put("mine", &admission::plugin("Mine", admission::ALLOW));
+    first.active_revision("mine", 1).await;
+
+    let activate = |plugin: &mut Value| {
+        plugin["spec"] = json!({ "source": { "file": "/only/on/the/successor.wasm" } });
+        plugin["status"]["activeRevision"] = json!(2);
+        plugin["status"]["activeHistory"] = json!([2, 1, 0]);
+    };
+    first.api.modify(&PLUGINS, "", "mine", activate).unwrap();
+
+    first.await_message("mine", "cannot be fetched").await;
+    assert!(first.ask("shop").await.contains("has not loaded the active revision 2"));
+    assert_eq!(first.status("mine", "activeRevision"), 2);
+    first.stop().await;
+}
+
+#[tokio::test]
+async fn requests_wait_until_the_active_revision_has_the_settings_of_a_new_policy() {
+    let first = leader().await;
+    first.put("mine", &admission::plugin("Mine", admission::ALLOW));
+    first.active_revision("mine", 1).await;
+    first.tighten_the_policy(50).await;
+
+    first.put("mine", &admission::refusing("Mine"));
+    first.until("mine", "Refused").await;
+    first.tighten_the_policy(40).await;
+
+    let source = inline(&admission::plugin("Mine", admission::DENY));
+    first.apply("mine", json!({ "source": source, "rollout": { "shadow": {}, "paused": true } }));
+    first.until("mine", "Shadow").await;
+    first.tighten_the_policy(30).await;
+
+    first.until("mine", "Shadow").await;
+    assert_eq!(first.status("mine", "activeRevision"), 1);
+    first.stop().await;
 }
