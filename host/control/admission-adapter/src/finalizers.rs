@@ -21,6 +21,9 @@ use std::sync::Arc;
 /// The API server changes these fields of the metadata in any update.
 const SERVER_FIELDS: [&str; 3] = ["generation", "managedFields", "resourceVersion"];
 
+/// `kubectl apply` and `kubectl replace` record the new finalizers in this annotation.
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+
 /// The key of the audit annotation, which has the plugin's name as its prefix.
 const ANNOTATION: &str = "finalizer-removal";
 
@@ -170,7 +173,10 @@ fn finalizers<'v>(request: &AdmissionRequest, object: &'v Value) -> &'v [Value] 
 fn other_fields(request: &AdmissionRequest, object: &Value) -> Value {
     let mut object = object.clone();
     if let Some(Value::Object(metadata)) = object.get_mut("metadata") {
-        metadata.retain(|name, _| !SERVER_FIELDS.contains(&name.as_str()));
+        if let Some(Value::Object(annotations)) = metadata.get_mut("annotations") {
+            annotations.remove(LAST_APPLIED);
+        }
+        metadata.retain(|name, value| !SERVER_FIELDS.contains(&name.as_str()) && *value != json!({}));
     }
     if let Some(Value::Object(section)) = object.get_mut(section(request)) {
         section.remove("finalizers");

@@ -55,7 +55,11 @@ async fn only_a_pure_removal_is_spared_and_it_is_not_memoized() {
     assert_eq!(denied(&verdict), "");
     assert_eq!(verdict.audit_annotations, [("policy/finalizer-removal".into(), "denial ignored".into())]);
 
+    let applied = json!({ "kubectl.kubernetes.io/last-applied-configuration": "{}" });
+    assert_eq!(denied(&fixture.validate(removal(|pod| pod["metadata"]["annotations"] = applied)).await), "");
+
     for request in [
+        removal(|pod| pod["metadata"]["annotations"] = json!({ "a": "b" })),
         removal(|pod| pod["metadata"]["labels"] = json!({ "a": "b" })),
         removal(|pod| pod["status"] = json!({ "phase": "Failed" })),
         removal(|pod| pod["metadata"]["finalizers"] = json!(["a.org/keep"])),

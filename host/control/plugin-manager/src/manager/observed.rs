@@ -80,6 +80,8 @@ pub(crate) struct PinRecord {
     pub(super) rollback: Option<String>,
     /// Identifies the fields that the pin has overridden from the start.
     pub(super) spec_hash: String,
+    /// The same for only the module and the configuration.
+    pub(super) module_hash: String,
 }
 
 /// Why an active revision must be rolled back.

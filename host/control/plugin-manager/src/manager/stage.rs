@@ -97,9 +97,19 @@ struct ProgressState {
     stage: Stage,
     since: Option<Instant>,
     passed: Vec<(Stage, Duration)>,
+    is_superseded: bool,
 }
 
 impl Progress {
+    /// Has the staging stop before its next expensive stage, so that it does not delay its successor.
+    pub(super) fn supersede(&self) {
+        self.0.lock().is_superseded = true;
+    }
+
+    fn check_needed(&self) -> Result<(), FetchError> {
+        if self.0.lock().is_superseded { Err(FetchError::Superseded) } else { Ok(()) }
+    }
+
     fn enter(&self, stage: Stage) {
         let mut state = self.0.lock();
         let now = Instant::now();
@@ -302,6 +312,7 @@ impl Stager {
         progress.enter(Stage::Fetch);
         policy.check_origin(&spec)?;
         let _room = self.room.enter(&spec).await;
+        progress.check_needed().map_err(StageError::Fetch)?;
         let (Fetched { module, signature }, keeper) = match kept {
             Some(kept) => (kept, None),
             None => (self.fetch(&spec).await?, Some(self.modules.clone())),
@@ -330,6 +341,7 @@ impl Stager {
             })
         });
 
+        progress.check_needed().map_err(StageError::Fetch)?;
         self.names.check(&object, &facts.names)?;
         let given = match &spec.grants {
             Some(grants) => grants.clone(),

@@ -15,10 +15,13 @@ use orlop_plugin_set::policy::{DEFAULT, Owners, PluginPolicy, PolicyError};
 use orlop_policy_file::PolicyFile;
 use serde_json::Value;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::watch;
 
 /// The name of the only PluginPolicy object.
 const NAME: &str = "default";
+/// How long one round waits for the plugins to follow a new policy before it is reported. The next round waits again.
+const APPLY_WAIT: Duration = Duration::from_millis(250);
 
 /// Combines the sources and publishes the policy.
 pub(crate) struct PolicySources {
@@ -219,6 +222,11 @@ impl PolicySources {
         }
 
         if outcome.acceptance == Acceptance::InForce {
+            let policy = self.policy.borrow().clone();
+            if tokio::time::timeout(APPLY_WAIT, manager.applied(&policy)).await.is_err() {
+                return;
+            }
+
             let ineffective =
                 self.policy.borrow().ineffective_names(&specs(object).0, &manager.names().installed());
             outcome.acceptance = outcome.acceptance.with_remarks(ineffective);

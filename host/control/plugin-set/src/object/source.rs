@@ -56,7 +56,9 @@ impl Source {
         if given + usize::from(chunks.is_some()) != 1 {
             return Err(SpecError::Field {
                 path: "source",
-                message: "exactly one of inline, chunks, file, image and builtin must be set".to_owned(),
+                message: "exactly one of inline, chunks, file, image and builtin must be set; to remove the source and \
+                          the digest that `orlop plugin apply` has set, use `kubectl replace`"
+                    .to_owned(),
             });
         }
 
@@ -149,6 +151,8 @@ pub enum FetchError {
     Aborted(#[source] tokio::task::JoinError),
     #[error("staging was aborted by an internal error")]
     Panicked,
+    #[error("staging was aborted for a newer spec")]
+    Superseded,
 }
 
 /// A module could not be read or decoded.

@@ -85,7 +85,11 @@ impl PluginPolicy {
             }
         }
         for name in spec["plugins"].as_object().into_iter().flat_map(|rules| rules.keys()) {
-            find("plugins", name, &|_| None);
+            find("plugins", name, &|plugin| {
+                let is_overridden = plugin.manifest != *name && spec["plugins"][&plugin.manifest].is_object();
+                is_overridden
+                    .then(|| format!("is the same plugin as {}, which overrides it", plugin.manifest))
+            });
         }
         for (index, rule) in items(&spec["signatures"]["rules"]).enumerate() {
             let names = items(&rule["plugins"]).filter_map(Value::as_str);
@@ -151,7 +155,7 @@ mod tests {
         });
         let spec = json!({
             "admission": {"disabled": ["Mine", "pod-security"]},
-            "plugins": {"Podsecurity": {}, "my-rule": {}},
+            "plugins": {"Mine": {}, "Podsecurity": {}, "my-rule": {}},
             "signatures": {"rules": [{"plugins": ["team-*", "Mine", "my-rule"], "requireSignature": false}]},
         });
 
@@ -160,6 +164,7 @@ mod tests {
             [
                 "spec.admission.disabled: Mine is not an admission plugin",
                 "spec.plugins: Podsecurity matches no plugin; did you mean `PodSecurity`?",
+                "spec.plugins: my-rule is the same plugin as Mine, which overrides it",
                 "spec.signatures.rules[0].plugins: Mine can be exempted only by its object's name, my-rule",
             ]
         );

@@ -68,6 +68,8 @@ pub(in crate::manager) fn awaited(
         return None;
     }
 
+    // Each revision gets its own time to load.
+    let earlier = earlier.filter(|earlier| earlier.scope.as_ref() == scope);
     let deadline = earlier.and_then(|earlier| earlier.deadline).unwrap_or(cx.now + timeout);
     Some(Awaited {
         plugin: observed.plugin.clone(),

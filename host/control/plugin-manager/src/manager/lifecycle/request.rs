@@ -175,6 +175,10 @@ impl Request {
         mode: StagingMode,
         cx: &Context<'_>,
     ) -> Action {
+        if let Some(earlier) = self.staging() {
+            earlier.progress.supersede();
+        }
+
         let serial = cx.factory.next_serial();
         let progress = Arc::<Progress>::default();
         let staging = Staging {

@@ -90,13 +90,17 @@ async fn a_promotion_and_a_pause_do_not_reach_the_next_version() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rollback_lasts_until_the_module_or_its_settings_change() {
+async fn a_rollback_lasts_until_a_change_may_correct_what_it_has_rejected() {
     let cluster = Cluster::with_two_revisions().await;
     cluster.roll_back().await;
 
     cluster.merge(&json!({ "spec": version(2) }));
     cluster.merge(&json!({ "spec": { "namespaces": ["shop"], "revisionHistoryLimit": 5 } }));
     cluster.until_ready("True", "Activated").await;
+    assert_eq!(cluster.status("mine", "activeRevision"), 1);
+
+    cluster.merge(&json!({ "spec": { "failurePolicy": "Ignore" } }));
+    cluster.until_ready("False", "Pinned").await;
     assert_eq!(cluster.status("mine", "activeRevision"), 1);
 
     // The change is made while no master runs.
@@ -113,6 +117,14 @@ async fn a_rollback_lasts_until_the_module_or_its_settings_change() {
     // A second rollback to that revision rejects the newer spec.
     cluster.roll_back().await;
     cluster.until_ready("True", "Activated").await;
+
+    // The module and the configuration are no longer those that were rejected.
+    cluster.merge(&json!({ "spec": version(1) }));
+    cluster.active_revision("mine", 4).await;
+    cluster.roll_back().await;
+    cluster.merge(&json!({ "spec": { "failurePolicy": "Fail" } }));
+    cluster.active_revision("mine", 5).await;
+    cluster.roll_back().await;
 
     // Release 0.3.0 undoes a rollback without removing the annotation.
     cluster.merge(&json!({ "spec": { "revision": null } }));

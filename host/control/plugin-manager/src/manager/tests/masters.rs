@@ -347,3 +347,19 @@ async fn requests_wait_until_the_active_revision_has_the_settings_of_a_new_polic
     assert_eq!(first.status("mine", "activeRevision"), 1);
     first.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_policy_is_applied_only_once_the_plugins_that_it_allows_again_are_active() {
+    let first = leader().await;
+    first.put("mine", &admission::plugin("Mine", admission::DENY));
+    first.active_revision("mine", 1).await;
+    first.set_policy("userPlugins: false");
+    first.until("mine", "Refused").await;
+
+    first.set_policy("userPlugins: true");
+    let policy = first.manager.policy.borrow().clone();
+    first.manager.applied(&policy).await;
+    assert_eq!(first.status("mine", "activeRevision"), 1);
+    assert!(first.ask("shop").await.contains(DENIED));
+    first.stop().await;
+}
