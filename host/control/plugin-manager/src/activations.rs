@@ -59,6 +59,11 @@ impl ActiveHistory {
         self.0.first().copied().unwrap_or(NONE)
     }
 
+    /// The number of the revision that was active last, if none is now.
+    pub(crate) fn stopped(&self) -> Option<u64> {
+        if let [NONE, number, ..] = self.0.as_slice() { Some(*number) } else { None }
+    }
+
     /// Returns the target of a rollback.
     #[must_use]
     pub fn previous(&self) -> Previous {

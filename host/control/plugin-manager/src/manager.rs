@@ -71,8 +71,6 @@ pub struct PluginManager {
     observed: Mutex<BTreeMap<String, Arc<Observed>>>,
     /// Lock it after `plugins`.
     reconfiguration: Mutex<Reconfiguration>,
-    /// The latest policy whose reconfiguration is complete.
-    applied_policy: watch::Sender<Option<Arc<PluginPolicy>>>,
     sets: watch::Sender<Arc<PluginSet>>,
     versions: watch::Sender<PolicyVersion>,
     startup: Startup,
@@ -148,7 +146,6 @@ impl PluginManager {
             plugins: Mutex::default(),
             observed: Mutex::default(),
             reconfiguration,
-            applied_policy: watch::Sender::default(),
             sets,
             versions: watch::Sender::default(),
             startup: Startup {

@@ -80,8 +80,8 @@ pub(crate) struct PinRecord {
     pub(super) rollback: Option<String>,
     /// Identifies the fields that the pin has overridden from the start.
     pub(super) spec_hash: String,
-    /// The same for only the module and the configuration.
-    pub(super) module_hash: String,
+    /// The fields in which that spec differed from the revision, each with its hash.
+    pub(super) reverted: Vec<(String, String)>,
 }
 
 /// Why an active revision must be rolled back.

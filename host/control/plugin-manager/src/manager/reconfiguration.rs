@@ -1,14 +1,15 @@
 //! Tracks the admission plugins that a change of the plugin policy has not reached yet.
 //!
 //! A new policy is published at once, but a plugin gets its new settings only when it has been staged again. Requests wait
-//! for it in between. A plugin that the previous policy had stopped has no known scope, so the policy's status waits instead.
+//! for it in between.
 
 use super::PluginManager;
-use super::lifecycle::Lifecycle;
+use super::lifecycle::{Lifecycle, enforcement};
 use orlop_plugin::Kind;
 use orlop_plugin_set::policy::{PluginName, PluginPolicy};
 use orlop_plugin_set::scope::{Awaited, Scope};
 use orlop_plugin_set::{FailurePolicy, PluginProvider};
+use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,13 +20,11 @@ pub(super) struct Reconfiguration {
     /// The plugins that are being staged for it, by object name. One that has refused its settings, or whose rollout
     /// decides about them, is not worth waiting for.
     pending: BTreeSet<String>,
-    /// The admission plugins without an active revision that are being staged for it.
-    restarting: BTreeSet<String>,
 }
 
 impl Reconfiguration {
     pub(super) const fn new(policy: Arc<PluginPolicy>) -> Self {
-        Self { followed: policy, pending: BTreeSet::new(), restarting: BTreeSet::new() }
+        Self { followed: policy, pending: BTreeSet::new() }
     }
 }
 
@@ -34,12 +33,7 @@ impl PluginManager {
     pub(super) fn begin_reconfiguration(&self, policy: Arc<PluginPolicy>) {
         let plugins = self.plugins.lock();
         let pending = self.lacking_settings(&plugins, &policy);
-
-        let is_stopped =
-            |life: &Lifecycle| life.active().is_none() && life.kind().is_none_or(|it| it == Kind::Admission);
-        let restarting =
-            plugins.iter().filter(|(_, life)| is_stopped(life)).map(|(name, _)| name.clone()).collect();
-        *self.reconfiguration.lock() = Reconfiguration { followed: policy, pending, restarting };
+        *self.reconfiguration.lock() = Reconfiguration { followed: policy, pending };
     }
 
     /// Stops waiting for the plugins whose staging has ended.
@@ -47,27 +41,22 @@ impl PluginManager {
         let plugins = self.plugins.lock();
         let policy = self.policy.borrow().clone();
         let is_loading = |life: &Lifecycle| life.is_staging() || life.needs_settings(&policy);
-
-        let Reconfiguration { followed, pending, restarting } = &mut *self.reconfiguration.lock();
-        pending.retain(|name| plugins.get(name).is_some_and(is_loading));
-
-        // The other masters wait for a revision once the status names it.
-        let is_unreported =
-            |life: &Lifecycle| life.active().is_some() && life.observed().agreed.number() == 0;
-        restarting
-            .retain(|name| plugins.get(name).is_some_and(|life| life.is_staging() || is_unreported(life)));
-
-        if pending.is_empty() && restarting.is_empty() {
-            self.applied_policy.send_replace(Some(followed.clone()));
-        }
+        self.reconfiguration.lock().pending.retain(|name| plugins.get(name).is_some_and(is_loading));
     }
 
-    /// Waits until the admission plugins decide under `policy`. Cancel-safe.
-    pub(crate) async fn applied(&self, policy: &Arc<PluginPolicy>) {
-        let is_applied =
-            |applied: &Option<Arc<PluginPolicy>>| applied.as_ref().is_some_and(|it| Arc::ptr_eq(it, policy));
-        // This cannot fail, because `self` has the sender.
-        let _ = self.applied_policy.subscribe().wait_for(is_applied).await;
+    /// Compares each plugin with `policy`, and describes those that neither decide under it nor are waited for. `spec` is that
+    /// of the PluginPolicy.
+    pub(crate) fn deviations(&self, policy: &Arc<PluginPolicy>, spec: &Value) -> Vec<String> {
+        let plugins = self.plugins.lock();
+        let reconfiguration = self.reconfiguration.lock();
+        let is_followed = Arc::ptr_eq(&reconfiguration.followed, policy);
+
+        let describe = |(name, life): (&String, &Lifecycle)| {
+            let is_pending = !is_followed || reconfiguration.pending.contains(name);
+            let deviation = enforcement::deviation(life, policy, spec, is_pending)?;
+            Some(format!("the plugin {name} {deviation}"))
+        };
+        plugins.iter().filter_map(describe).collect()
     }
 
     /// Returns the admission plugins that are about to get the settings of a new policy.

@@ -15,13 +15,10 @@ use orlop_plugin_set::policy::{DEFAULT, Owners, PluginPolicy, PolicyError};
 use orlop_policy_file::PolicyFile;
 use serde_json::Value;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
 
 /// The name of the only PluginPolicy object.
 const NAME: &str = "default";
-/// How long one round waits for the plugins to follow a new policy before it is reported. The next round waits again.
-const APPLY_WAIT: Duration = Duration::from_millis(250);
 
 /// Combines the sources and publishes the policy.
 pub(crate) struct PolicySources {
@@ -223,13 +220,10 @@ impl PolicySources {
 
         if outcome.acceptance == Acceptance::InForce {
             let policy = self.policy.borrow().clone();
-            if tokio::time::timeout(APPLY_WAIT, manager.applied(&policy)).await.is_err() {
-                return;
-            }
-
-            let ineffective =
-                self.policy.borrow().ineffective_names(&specs(object).0, &manager.names().installed());
-            outcome.acceptance = outcome.acceptance.with_remarks(ineffective);
+            let (spec, _) = specs(object);
+            let mut remarks = policy.ineffective_names(&spec, &manager.names().installed());
+            remarks.extend(manager.deviations(&policy, &spec));
+            outcome.acceptance = outcome.acceptance.with_remarks(remarks);
         }
         outcome.report_as_leader(objects, object, manager.masters()).await;
     }

@@ -3,10 +3,11 @@
 use super::request::fingerprint;
 use super::{Context, Lifecycle};
 use crate::manager::observed::Observed;
+use orlop_plugin::Kind;
 use orlop_plugin_set::FailurePolicy;
-use orlop_plugin_set::policy::PluginName;
-use orlop_plugin_set::policy::parse_failure_policy;
+use orlop_plugin_set::policy::{PluginName, PluginPolicy, parse_failure_policy};
 use orlop_plugin_set::scope::Awaited;
+use serde_json::Value;
 use std::time::Duration;
 
 /// Whether another master's policy enables the plugin. This does not depend on the local policy, so that a change of it leaves
@@ -81,6 +82,40 @@ pub(in crate::manager) fn awaited(
         deadline: life.and_then(Lifecycle::load_error).is_none().then_some(deadline),
         is_mandatory,
     })
+}
+
+/// Describes how a plugin deviates from `policy`, whose object has this `spec`. While the plugin `is_pending`, requests wait for
+/// its new settings.
+pub(in crate::manager) fn deviation(
+    life: &Lifecycle,
+    policy: &PluginPolicy,
+    spec: &Value,
+    is_pending: bool,
+) -> Option<&'static str> {
+    let name = life.object.policy_name();
+    let is_configured =
+        [name.object, name.manifest].iter().any(|name| !spec["plugins"][name]["config"].is_null());
+    if is_configured && life.active().is_some_and(|active| active.facts.spec.config.is_some()) {
+        return Some("has its own spec.config, which replaces the policy's");
+    }
+
+    // The kind of a stopped plugin is unknown.
+    if life.kind().is_some_and(|kind| kind != Kind::Admission)
+        || !policy.calls(name, life.observed().wants_builtin)
+    {
+        return None;
+    }
+
+    // The other masters wait for a revision only once the status names it.
+    let reported = &life.observed().agreed;
+    if reported.history.stopped().is_some() || reported.number() > 0 && life.active().is_none() {
+        let is_banned = life.request.is_banned() && life.request.is_answered() && !is_pending;
+        return (!life.observed().is_disabled && !is_banned)
+            .then_some("was stopped, and is not active again");
+    }
+
+    let is_awaited = is_pending && life.rollout.settings().next(None).is_none();
+    (!is_awaited && !life.active()?.has_settings(policy)).then_some("still has its previous settings")
 }
 
 /// Whether this master runs revision `number`, or its own build of that revision.

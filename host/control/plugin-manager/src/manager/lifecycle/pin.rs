@@ -1,13 +1,16 @@
 //! The pin: whether the spec has changed since `spec.revision` was set, and what follows from that.
 //!
-//! A rollback ends with a change that may correct what it has rejected. Any other pin lasts, and the status says that the
+//! A rollback ends when something that it has reverted changes. Any other pin lasts, and the status says that the
 //! changes are not in effect.
 
 use super::identity::Identity;
 use super::request::fingerprint;
 use super::{Action, Context};
 use crate::manager::observed::{Observed, PinRecord};
+use orlop_plugin::Digest;
 use orlop_plugin_set::object::{PluginSpec, controls};
+use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
 #[derive(Default)]
 pub(super) enum Pin {
@@ -41,25 +44,25 @@ impl Pin {
             PluginSpec { revision: None, namespaces: None, endpoints: Vec::new(), ..spec.clone() };
         let rollback =
             observed.rollback.clone().filter(|value| controls::rollback_target(value) == Some(revision));
-        let module_hash = fingerprint(&with_module_of(spec, PluginSpec::default()));
-        let current = PinRecord { revision, rollback, spec_hash: fingerprint(&overridden), module_hash };
+        let spec_hash = fingerprint(&overridden);
 
         let mut known = observed.pin.as_ref().filter(|_| !leads).into_iter().chain(self.record());
-        let first = known.find(|first| first.revision == revision && first.rollback == current.rollback);
-        let first = first.unwrap_or(&current).clone();
+        let first = known.find(|first| first.revision == revision && first.rollback == rollback).cloned();
+        let first = first.unwrap_or_else(|| PinRecord {
+            revision,
+            rollback,
+            spec_hash: spec_hash.clone(),
+            reverted: reverted_fields(&overridden, revision, object, cx),
+        });
 
-        // Another edit must not bring back a module or a configuration that the rollback has rejected.
-        let has_pinned_module = || {
-            let recorded = object.recorded_spec(revision, cx);
-            recorded
-                .is_some_and(|recorded| object.is_recorded_as(revision, &with_module_of(spec, recorded), cx))
+        // Another edit must not bring back what the rollback has rejected.
+        let is_corrected = || {
+            let fields = json!(overridden.content());
+            first.reverted.is_empty() || first.reverted.iter().any(|(name, was)| hash(&fields[name]) != *was)
         };
-
-        *self = if first == current {
+        *self = if first.spec_hash == spec_hash {
             Self::Current(first)
-        } else if first.rollback.is_some()
-            && (first.module_hash != current.module_hash || has_pinned_module())
-        {
+        } else if first.rollback.is_some() && is_corrected() {
             Self::Ended(first)
         } else if object.is_recorded_as(revision, spec, cx) {
             Self::Current(first)
@@ -93,12 +96,32 @@ impl Pin {
     }
 }
 
-/// Returns `settings` with the module and the configuration of `spec`.
-fn with_module_of(spec: &PluginSpec, settings: PluginSpec) -> PluginSpec {
-    PluginSpec {
-        source: spec.source.clone(),
-        digest: spec.digest.clone(),
-        config: spec.config.clone(),
-        ..settings
-    }
+/// Returns the fields in which `spec` differs from a revision, each with its hash.
+fn reverted_fields(
+    spec: &PluginSpec,
+    revision: u64,
+    object: &Identity,
+    cx: &Context<'_>,
+) -> Vec<(String, String)> {
+    let recorded = object.recorded_spec(revision, cx).unwrap_or_default();
+    let with_source =
+        PluginSpec { source: spec.source.clone(), digest: spec.digest.clone(), ..recorded.clone() };
+    let has_same_module = object.is_recorded_as(revision, &with_source, cx);
+
+    let recorded = json!(PluginSpec { namespaces: None, endpoints: Vec::new(), ..recorded });
+    let fields = json!(spec.content());
+    let names: BTreeSet<&String> =
+        [&fields, &recorded].into_iter().flat_map(Value::as_object).flat_map(Map::keys).collect();
+
+    let is_reverted = |name: &&String| match name.as_str() {
+        "source" => !has_same_module,
+        // A revision always has these, and adding them to a spec changes nothing.
+        "digest" | "signature" | "kind" | "world" if fields[*name].is_null() => false,
+        _ => fields[*name] != recorded[*name],
+    };
+    names.into_iter().filter(is_reverted).map(|name| (name.clone(), hash(&fields[name]))).collect()
+}
+
+fn hash(value: &Value) -> String {
+    Digest::of(value.to_string().as_bytes()).hex()
 }

@@ -126,6 +126,10 @@ impl Request {
         self.record == Some(plugin.number())
     }
 
+    pub(super) const fn is_answered(&self) -> bool {
+        matches!(self.state, State::Answered(_))
+    }
+
     pub(super) const fn has_retry(&self) -> bool {
         self.retry.is_some()
     }

@@ -186,8 +186,14 @@ impl Lifecycle {
         let current = self.active().filter(|_| !self.is_behind()).map(|active| active.number());
         let number = current.unwrap_or_else(|| self.agreement.agreed().number());
         let record = self.object.is_recorded_as(number, &spec, cx).then_some(number);
-        let mode =
-            if current.is_none() && record.is_some() { StagingMode::Immediate } else { StagingMode::Rollout };
+
+        // So has one that was stopped, if the spec shows that it has the same module.
+        let is_exact = !spec.source.is_fetched() || !spec.digest.is_empty();
+        let stopped = self.agreement.agreed().history.stopped();
+        let resumes = is_exact && stopped.is_some_and(|number| self.object.is_recorded_as(number, &spec, cx));
+
+        let is_proven = current.is_none() && (record.is_some() || resumes);
+        let mode = if is_proven { StagingMode::Immediate } else { StagingMode::Rollout };
         self.stage(wanted, Source::Spec { spec: Box::new(spec), record }, mode, cx);
     }
 

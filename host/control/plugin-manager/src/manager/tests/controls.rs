@@ -90,7 +90,7 @@ async fn a_promotion_and_a_pause_do_not_reach_the_next_version() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_rollback_lasts_until_a_change_may_correct_what_it_has_rejected() {
+async fn a_rollback_lasts_until_something_that_it_has_reverted_changes() {
     let cluster = Cluster::with_two_revisions().await;
     cluster.roll_back().await;
 
@@ -99,7 +99,8 @@ async fn a_rollback_lasts_until_a_change_may_correct_what_it_has_rejected() {
     cluster.until_ready("True", "Activated").await;
     assert_eq!(cluster.status("mine", "activeRevision"), 1);
 
-    cluster.merge(&json!({ "spec": { "failurePolicy": "Ignore" } }));
+    let digest = Digest::of(&module(admission::ALLOW)).to_string();
+    cluster.merge(&json!({ "spec": { "failurePolicy": "Ignore", "digest": digest } }));
     cluster.until_ready("False", "Pinned").await;
     assert_eq!(cluster.status("mine", "activeRevision"), 1);
 
@@ -118,10 +119,12 @@ async fn a_rollback_lasts_until_a_change_may_correct_what_it_has_rejected() {
     cluster.roll_back().await;
     cluster.until_ready("True", "Activated").await;
 
-    // The module and the configuration are no longer those that were rejected.
+    // This time, the rollback reverts only settings.
     cluster.merge(&json!({ "spec": version(1) }));
     cluster.active_revision("mine", 4).await;
     cluster.roll_back().await;
+    cluster.merge(&json!({ "spec": { "limits": { "deadlineMilliseconds": 90 } } }));
+    cluster.until_ready("False", "Pinned").await;
     cluster.merge(&json!({ "spec": { "failurePolicy": "Fail" } }));
     cluster.active_revision("mine", 5).await;
     cluster.roll_back().await;

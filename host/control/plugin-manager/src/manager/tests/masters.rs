@@ -348,18 +348,33 @@ async fn requests_wait_until_the_active_revision_has_the_settings_of_a_new_polic
     first.stop().await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_policy_is_applied_only_once_the_plugins_that_it_allows_again_are_active() {
+#[tokio::test]
+async fn a_policy_reports_the_plugins_that_do_not_decide_under_it() {
     let first = leader().await;
-    first.put("mine", &admission::plugin("Mine", admission::DENY));
+    let mut spec = json!({ "source": inline(&admission::plugin("Mine", admission::DENY)), "config": {} });
+    first.apply("mine", spec.clone());
     first.active_revision("mine", 1).await;
-    first.set_policy("userPlugins: false");
-    first.until("mine", "Refused").await;
+    spec["rollout"] = json!({ "shadow": { "minimumRequests": 500 } });
+    first.apply("mine", spec);
 
+    let deviations = |spec: Value| {
+        let policy = first.manager.policy.borrow().clone();
+        first.manager.deviations(&policy, &spec).concat()
+    };
+    assert!(deviations(json!({ "plugins": { "Mine": { "config": {} } } })).contains("its own spec.config"));
+
+    first.set_policy("userPlugins: false");
+    let is_stopped = || first.status("mine", "activeRevision").is_null() && deviations(json!({})).is_empty();
+    eventually("the plugin is stopped", is_stopped).await.unwrap();
+
+    // The revision has passed its rollout before.
     first.set_policy("userPlugins: true");
-    let policy = first.manager.policy.borrow().clone();
-    first.manager.applied(&policy).await;
-    assert_eq!(first.status("mine", "activeRevision"), 1);
+    assert_eq!(deviations(json!({})), "the plugin mine was stopped, and is not active again");
+    eventually("the policy is in force", || deviations(json!({})).is_empty()).await.unwrap();
     assert!(first.ask("shop").await.contains(DENIED));
+
+    first.set_policy("limits: {deadlineMilliseconds: 50}");
+    first.until("mine", "Shadow").await;
+    assert_eq!(deviations(json!({})), "the plugin mine still has its previous settings");
     first.stop().await;
 }
