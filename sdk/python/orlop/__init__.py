@@ -9,9 +9,10 @@ from ._metrics import Counter, Gauge
 from ._nodes import Node, Taint
 from ._objects import Object, Resource, containers, decode_data, encode_data, pod_spec
 from ._plugin import Plugin
+from ._pods import Pod
 from ._queries import Image
-from ._scheduler import Pod, SchedulerContext
 from ._values import format_time, parse_duration, parse_quantity, parse_time
+from ._watches import SchedulerContext
 
 __all__ = [
     "APIError",

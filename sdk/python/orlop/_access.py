@@ -1,8 +1,10 @@
 """What the handlers of a plugin declare that they read and write, and the permissions that follow."""
 
 from collections.abc import Mapping, Sequence
+from functools import cached_property
 from typing import Any, TypedDict
 
+from ._fields import Fields
 from ._objects import Json, Resource, compact, locate
 
 _VERBS = {
@@ -12,6 +14,7 @@ _VERBS = {
     "patches": ("patch",),
     "deletes": ("delete",),
 }
+_IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace", "metadata.resourceVersion", "metadata.uid")
 
 
 class Uses(TypedDict, total=False):
@@ -70,6 +73,12 @@ class Access:
                 raise ValueError(f"all `reads` of {reads[0].kind} must have the same `within`")
             entries.append(compact(entry | {"namespace": reads[0].namespace}))
         return entries
+
+    @cached_property
+    def fields(self) -> dict[tuple[str, str], Fields]:
+        """What queries return of the resources that are declared with `only`."""
+        reads = [read for read in self.merged_reads() if "fields" in read]
+        return {(read["apiVersion"], read["resource"]): Fields("only", [*read["fields"], *_IDENTITY]) for read in reads}
 
     def queries(self) -> Json:
         if any(read.namespace for read in self.resources["reads"]):

@@ -29,8 +29,8 @@ class User(NamedTuple):
 class AdmissionContext(Reader):
     """One request. It is allowed unless a handler calls `deny`."""
 
-    def __init__(self, request: Any, attributes: Json) -> None:
-        super().__init__(request.namespace, attributes.get("now", 0))
+    def __init__(self, access: Access, request: Any, attributes: Json) -> None:
+        super().__init__(access, request.namespace, attributes.get("now", 0))
         self.operation = _OPERATIONS[request.operation]
         self.name: str = request.name
         self.subresource: str = request.subresource
@@ -112,7 +112,7 @@ class Admission:
             return "allow", b"", []
 
         attributes = json.loads(request.attributes)
-        ctx = AdmissionContext(request, attributes)
+        ctx = AdmissionContext(self._access, request, attributes)
         round = Round(attributes.get("answers") or [])
         round.run(lambda: _handle(handlers, phase, request, ctx))
 

@@ -20,7 +20,7 @@ class Context(Reader):
     """One run of a handler. A write takes effect at once, and returns the stored object or raises `APIError`."""
 
     def __init__(self, access: Access, run: Run, item: Any, status: Json) -> None:
-        super().__init__(item.key.namespace, item.now)
+        super().__init__(access, item.key.namespace, item.now)
         self.children = [Object(json.loads(child)) for child in item.children]
         """The children that exist."""
         self.status = status
@@ -34,7 +34,6 @@ class Context(Reader):
         if last := item.failure:
             self.failure = {"op": last.op, "resource": last.plural, "reason": last.reason, "message": last.message}
 
-        self._access = access
         self._run = run
         self._has_object = bool(item.object)
         self._conditions: dict[str, Json] = {}

@@ -30,16 +30,20 @@ class APIError(Error):
         self.message = message
 
 
-def describe(error: BaseException) -> str:
-    """Returns the message, with the innermost line of the author's code if the error is unexpected."""
+def describe(error: BaseException, handler: object = None) -> str:
+    """Returns the message, with the innermost line of the author's code if the error is unexpected.
+
+    Any error is unexpected if it fails a `handler`, whose first line stands in if it has already returned.
+    """
     name = type(error).__name__
-    if isinstance(error, Error):
+    if isinstance(error, Error) and not handler:
         # The host treats an empty message as success.
         return _output.printable(str(error)) or name
     if isinstance(error, SyntaxError) and error.filename:
         return f"{name}: {error.msg} at {error.filename}:{error.lineno}"
 
-    place = ""
+    code = getattr(handler, "__code__", None)
+    place = f" at {code.co_filename}:{code.co_firstlineno}" if code else ""
     for frame, line in traceback.walk_tb(error.__traceback__):
         if not frame.f_code.co_filename.startswith(_LIBRARIES):
             place = f" at {frame.f_code.co_filename}:{line}"

@@ -7,10 +7,11 @@ import random
 from collections.abc import Callable
 from typing import Any
 
-from . import _output
+from . import _output, _randomness
 from ._admission import Admission
 from ._controller import Controller
 from ._errors import report
+from ._evaluation import Evaluation
 from ._objects import Json
 from ._plugin import Plugin
 from ._scheduler import Scheduler
@@ -40,6 +41,7 @@ class Exports:
 
     def load(self) -> None:
         _output.capture()
+        _randomness.install()
         random.seed(os.urandom(32))
 
         plugin = getattr(importlib.import_module("plugin"), "plugin", None)
@@ -76,8 +78,11 @@ class Exports:
     def paths(self, number: int) -> list[list[str]]:
         return self._scheduler.paths(number)
 
+    def latest(self) -> Evaluation:
+        return Evaluation.latest or Evaluation()
+
     def release(self, number: int) -> None:
-        self._scheduler.classes.pop(number, None)
+        self._scheduler.release(number)
 
     def filter(self, number: int, rows: list[int]) -> list[int]:
         return self._scheduler.filter(number, self._scheduler.nodes.select(rows))

@@ -2,9 +2,11 @@
 
 import json
 from collections import Counter, defaultdict
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
+from ._fields import UndeclaredError
+from ._pods import PlacedPod, Pod, PodFields, require_resources
 from ._reads import NodeLabels, Reads
 
 _RESOURCES = ("cpu", "memory", "ephemeral-storage", "pods")
@@ -16,12 +18,15 @@ _REQUESTED_COLUMN = 5
 _NAME_COLUMN = 32
 _UNSCHEDULABLE_COLUMN = 33
 _TAINTS_COLUMN = 34
+_LABELS_COLUMN = 64
+_PODS_COLUMN = 68
 _EXTENDED_COLUMN = 256
 
 _NAMES = 1
 _LABELS = 2
 _TAINT_SETS = 3
 _EXTENDED_NAMES = 7
+_PLACED_PODS = 8
 
 
 class Taint(NamedTuple):
@@ -33,7 +38,7 @@ class Taint(NamedTuple):
 class Node:
     """Resources are in milli-CPU, bytes or units, and 0 if absent. They require `resources=True`."""
 
-    __slots__ = ("_allocatable", "_name", "_requested", "_taints", "_unschedulable", "labels")
+    __slots__ = ("_allocatable", "_name", "_pods", "_requested", "_taints", "_unschedulable", "labels")
 
     def __init__(self, name: str, labels: Mapping[str, str], taints: list[Taint], unschedulable: bool) -> None:
         self._name = name
@@ -42,6 +47,7 @@ class Node:
         self._unschedulable = unschedulable
         self._allocatable: Counter[str] | None = None
         self._requested: Counter[str] | None = None
+        self._pods: tuple[Pod, ...] | None = None
 
     def __hash__(self) -> int:
         # A cache with the node as its key would hide what later calls read.
@@ -74,11 +80,13 @@ class Node:
         Reads.current.paths.add(("node", "requested"))
         return require_resources(self._requested)
 
-
-def require_resources(amounts: Counter[str] | None) -> Mapping[str, int]:
-    if amounts is None:
-        raise ValueError("resources are not declared: add `resources=True`")
-    return amounts
+    @property
+    def pods(self) -> Sequence[Pod]:
+        """The pods on the node, including those that are not bound yet. Requires `placed_pod_fields`."""
+        Reads.current.paths.add(("node", "pods"))
+        if self._pods is None:
+            raise UndeclaredError("`node.pods` is not declared: add `placed_pod_fields`")
+        return self._pods
 
 
 _PARSERS: dict[int, Callable[[str], object]] = {
@@ -88,7 +96,8 @@ _PARSERS: dict[int, Callable[[str], object]] = {
 
 
 class NodeTable:
-    def __init__(self) -> None:
+    def __init__(self, placed: PodFields) -> None:
+        self._parsers = _PARSERS | {_PLACED_PODS: lambda text: PlacedPod(placed.parse(text), placed)}
         self._slots: list[Node | None] = []
         self._dictionaries: defaultdict[int, list[Any]] = defaultdict(list)
 
@@ -107,27 +116,32 @@ class NodeTable:
     def decode(self, delta: Any) -> list[Node | None]:
         """Keeps the new dictionary entries, and returns the rows without storing them."""
         for added in delta.dictionaries:
-            entries = map(_PARSERS.get(added.dictionary, str), added.entries)
+            entries = map(self._parsers.get(added.dictionary, str), added.entries)
             self._dictionaries[added.dictionary][added.first : added.first + len(added.entries)] = entries
 
         columns = {column.column: column.values for column in (*delta.s64_columns, *delta.u32_columns)}
+        lists = {column.column: column for column in delta.list_columns}
         return [
-            self._node(columns, delta.list_columns[0], i) if delta.live[i // 64] >> (i % 64) & 1 else None
+            self._node(columns, lists, i) if delta.live[i // 64] >> (i % 64) & 1 else None
             for i in range(len(delta.rows))
         ]
 
-    def _node(self, columns: dict[int, list[int]], labels: Any, i: int) -> Node:
-        entries = labels.values[labels.offsets[i] : labels.offsets[i + 1]]
+    def _node(self, columns: dict[int, list[int]], lists: dict[int, Any], i: int) -> Node:
         node = Node(
             self._dictionaries[_NAMES][columns[_NAME_COLUMN][i]],
-            dict(map(self._dictionaries[_LABELS].__getitem__, entries)),
+            dict(self._entries(_LABELS, lists[_LABELS_COLUMN], i)),
             self._dictionaries[_TAINT_SETS][columns[_TAINTS_COLUMN][i]],
             bool(columns[_UNSCHEDULABLE_COLUMN][i]),
         )
         if _ALLOCATABLE_COLUMN in columns:
             node._allocatable = self._amounts(columns, _ALLOCATABLE_COLUMN, _EXTENDED_COLUMN, i)
             node._requested = self._amounts(columns, _REQUESTED_COLUMN, _EXTENDED_COLUMN + 1, i)
+        if _PODS_COLUMN in lists:
+            node._pods = tuple(self._entries(_PLACED_PODS, lists[_PODS_COLUMN], i))
         return node
+
+    def _entries(self, dictionary: int, column: Any, i: int) -> Iterator[Any]:
+        return map(self._dictionaries[dictionary].__getitem__, column.values[column.offsets[i] : column.offsets[i + 1]])
 
     def _amounts(self, columns: dict[int, list[int]], first: int, first_extended: int, i: int) -> Counter[str]:
         amounts = {name: columns[first + k][i] for k, name in enumerate(_RESOURCES)}

@@ -6,6 +6,7 @@ from collections.abc import Mapping
 from datetime import datetime
 from typing import Any, Self, cast
 
+from ._fields import Fields, Partial, declared, peek
 from ._values import parse_time
 
 Json = dict[str, Any]
@@ -57,6 +58,22 @@ class Object(dict[str, Any]):
         return self.at("metadata", "deletionTimestamp") is not None
 
 
+class PartialObject(Partial, Object):
+    """An object with only its declared fields."""
+
+    def at(self, *path: str, default: Any = None) -> Any:
+        value = peek(self, path)
+        if value is not None:
+            return value
+        self._fields.check(*path)
+        return self._fields.default(path, default)
+
+
+def received(values: Json, fields: Fields | None) -> Object:
+    """Wraps an object from the host, which has all fields unless some are declared."""
+    return PartialObject(values, fields) if fields else Object(values)
+
+
 class Resource:
     """A kind of object. Call it to build one: `kinds.ConfigMap("settings", data={"a": "b"})`."""
 
@@ -96,7 +113,7 @@ class Resource:
         return self._replace(indexes=self.indexes + paths)
 
     def only(self, *paths: str) -> Self:
-        """In `reads`: receives only these fields of each object, and its identity."""
+        """In `reads`: receives only these fields of each object, and its identity. Reading another is an error."""
         return self._replace(fields=self.fields + paths)
 
     def within(self, namespace: str) -> Self:
@@ -167,12 +184,16 @@ def pod_spec(obj: Mapping[str, Any]) -> Json:
     """Returns the pod spec of a Pod, a CronJob, or a workload with `spec.template`."""
     spec: Json = obj.get("spec", {})
     for template in ("jobTemplate", "template"):
-        if template in spec:
-            spec = spec[template].get("spec", {})
+        fields = declared(spec)
+        if template in (fields.keys if fields else spec):
+            spec = spec.get(template, {}).get("spec", {})
     return spec
 
 
 def containers(obj: Mapping[str, Any]) -> list[Json]:
-    """Returns the init, regular and ephemeral containers of a Pod or a workload."""
+    """Returns the init, regular and ephemeral containers of a Pod or a workload, as far as they are declared."""
     spec = pod_spec(obj)
-    return [item for field in ("initContainers", "containers", "ephemeralContainers") for item in spec.get(field) or []]
+    keys = ["initContainers", "containers", "ephemeralContainers"]
+    if fields := declared(spec):
+        keys = [key for key in keys if key in fields.keys] or ["containers"]
+    return [item for key in keys for item in spec.get(key) or []]

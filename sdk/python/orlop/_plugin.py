@@ -207,7 +207,7 @@ class Plugin(Generic[Config]):
     ) -> Any:
         """Calls `handler(pod, node, ctx)` for the pods that `when` selects. It returns 0 to 100, where 100 is best.
 
-        With `normalize`, it returns any non-negative integer, and the host scales it. `reverse` prefers the lowest.
+        With `normalize`, it returns any non-negative number, and the host scales it. `reverse` prefers the lowest.
         """
         scheduler = self._as(Scheduler)
         scheduler.declare(**inputs)

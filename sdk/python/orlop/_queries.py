@@ -4,7 +4,8 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import NamedTuple
 
-from ._objects import Object, Resource, Selector, format_selector, locate
+from ._access import Access
+from ._objects import Object, Resource, Selector, format_selector, locate, received
 from ._rounds import ask
 from ._values import to_json
 
@@ -16,7 +17,8 @@ class Image(NamedTuple):
 
 
 class Reader:
-    def __init__(self, namespace: str, now: int) -> None:
+    def __init__(self, access: Access, namespace: str, now: int) -> None:
+        self._access = access
         self.namespace = namespace
         """The namespace of the object, which is the default for reads and writes."""
         self.now = datetime.fromtimestamp(now / 1000, UTC)
@@ -25,7 +27,7 @@ class Reader:
         """Returns an object of a resource in `reads`, or None if it does not exist."""
         namespace = self._require_namespace(resource, namespace)
         found = ask("get", locate(resource, namespace=namespace, name=name), namespace, name)
-        return None if found is None else Object(found)
+        return None if found is None else received(found, self._access.fields.get(resource.key))
 
     def list(
         self,
@@ -42,7 +44,8 @@ class Reader:
         if index:
             path, value = index
             query["index"] = {"path": path, "value": value if isinstance(value, str) else to_json(value).decode()}
-        return [Object(found) for found in ask("list", query, namespace)]
+        fields = self._access.fields.get(resource.key)
+        return [received(found, fields) for found in ask("list", query, namespace)]
 
     def image(self, reference: str, *, public_keys: Sequence[str] = ()) -> Image:
         """Resolves an image to its digest, and checks its signature against PEM keys. Requires `images=True`."""

@@ -3,6 +3,8 @@
 from collections.abc import Callable
 from typing import Any
 
+from ._fields import Fields, declared
+
 Path = tuple[object, ...]
 
 _get = dict.get
@@ -11,12 +13,18 @@ _get = dict.get
 class Traced(dict[str, Any]):
     """A part of a pod. It records the keys that are looked up, and any other use reads all of it."""
 
-    def __init__(self, fields: dict[str, Any], path: Path) -> None:
-        super().__init__(fields)
+    _fields: Fields | None = None
+
+    def __init__(self, values: dict[str, Any], path: Path) -> None:
+        super().__init__(values)
+        self._fields = declared(values)
         self._path = path
         self._recorded: set[object] = set()
 
     def _record(self, key: Any) -> None:
+        if self._fields and not dict.__contains__(self, key):
+            self._fields.check(key)
+
         self._recorded.add(key)
         path = (*self._path, key)
         value = _get(self, key)
@@ -41,11 +49,13 @@ class Traced(dict[str, Any]):
     def get(self, key: str, default: Any = None, /) -> Any:
         if key not in self._recorded:
             self._record(key)
+        if self._fields:
+            default = self._fields.default((key,), default)
         return _get(self, key, default)
 
     def setdefault(self, key: str, default: Any = None, /) -> Any:
         if key not in self:
-            self[key] = default
+            self[key] = self.get(key, default)
         return self[key]
 
 

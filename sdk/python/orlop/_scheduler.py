@@ -1,17 +1,20 @@
 """Evaluates per-node rules for the scheduler's batched calls."""
 
-import json
-from collections import Counter
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
+from decimal import Decimal
 from functools import cached_property
-from typing import Any, NamedTuple, TypedDict
+from numbers import Real
+from typing import Any, NamedTuple, NoReturn, TypedDict, TypeVar
 
 from . import _output
 from ._access import Access
-from ._errors import describe
-from ._nodes import COLUMNS, RESOURCE_COLUMNS, Node, NodeTable, require_resources
-from ._objects import Json, Object, Resource, compact
-from ._reads import Reads, Traced
+from ._errors import Error, describe
+from ._evaluation import Evaluation
+from ._nodes import COLUMNS, RESOURCE_COLUMNS, Node, NodeTable
+from ._objects import Json, Resource, compact
+from ._pods import PendingFields, PendingPod, Pod, PodFields
+from ._reads import Reads
+from ._watches import SchedulerContext, Watch
 
 _SKIP_FILTER = 1
 _SKIP_SCORE = 2
@@ -22,89 +25,88 @@ class Inputs(TypedDict, total=False):
     """What a scheduling rule reads."""
 
     pod_fields: Sequence[str]
-    """The default is `metadata.labels` and `metadata.annotations`."""
+    """What it reads of the pending pod, besides the name, namespace, labels and annotations."""
+    placed_pod_fields: Sequence[str]
+    """Allows `node.pods`, and lists what it reads of those pods, besides the namespace."""
     resources: bool
     """Whether it reads `pod.requests`, `node.allocatable` or `node.requested`."""
     reads: Sequence[Resource]
 
 
-class Pod(Traced, Object):
-    """A pending pod. It has only its namespace and the declared `pod_fields`."""
-
-    _requests: Counter[str] | None = None
-
-    @cached_property
-    def labels(self) -> dict[str, str]:
-        return super().labels
-
-    @cached_property
-    def annotations(self) -> dict[str, str]:
-        return super().annotations
-
-    @property
-    def requests(self) -> Mapping[str, int]:
-        """The pod's effective requests, in the units of `Node`. Requires `resources=True`."""
-        Reads.current.paths.add(("pod", "computed", "requests"))
-        return require_resources(self._requests)
-
-
-class _Watch:
-    def __init__(self, namespace: str) -> None:
-        self.namespace = namespace
-        self.objects: dict[tuple[str, str], Object] = {}
-
-
-class SchedulerContext:
-    """The objects of the resources in `reads`. Do not change them."""
-
-    def __init__(self, watches: dict[tuple[str, str], _Watch], pod: Pod) -> None:
-        self._watches = watches
-        self._pod = pod
-
-    def get(self, resource: Resource, name: str, *, namespace: str = "") -> Object | None:
-        """Returns an object. The default namespace is that of `within`, or else the pod's."""
-        watch = self._watch(resource)
-        if watch.namespace and namespace not in ("", watch.namespace):
-            raise ValueError(f"{resource.kind} is only watched in the namespace {watch.namespace}")
-        namespace = "" if resource.cluster_scoped else namespace or watch.namespace or self._pod.namespace
-        return watch.objects.get((namespace, name))
-
-    def list(self, resource: Resource) -> list[Object]:
-        """Returns all watched objects, sorted by namespace and name."""
-        objects = self._watch(resource).objects
-        return [objects[key] for key in sorted(objects)]
-
-    def _watch(self, resource: Resource) -> _Watch:
-        if watch := self._watches.get(resource.key):
-            return watch
-        raise ValueError(f"{resource.api_version} {resource.kind} is not declared: add it to `reads`")
-
-
 Filter = Callable[[Pod, Node, SchedulerContext], str | None]
 Score = Callable[[Pod, Node, SchedulerContext], float]
 When = Callable[[Pod], object] | None
+_Rule = TypeVar("_Rule", Filter, Score)
 
 
 class _PodClass(NamedTuple):
-    pod: Pod
+    text: bytes
+    pod: PendingPod
     ctx: SchedulerContext
     filters: list[Filter]
+    scorer: Score | None
     reads: Reads
 
-    def rejection(self, node: Node | None) -> str | None:
+    def rejection(self, node: Node | None, evaluation: Evaluation) -> str | None:
         if node is None:
             return "node(s) no longer exist"
-        try:
-            for handler in self.filters:
+
+        for handler in self.filters:
+            try:
                 reason = handler(self.pod, node, self.ctx)
+                if evaluation.violation:
+                    raise evaluation.violation
                 if reason is None:
                     continue
                 if not isinstance(reason, str) or not reason:
-                    raise TypeError(f"{handler.__name__} must return a reason to reject the node, or None")
+                    raise TypeError(f"a filter must return a reason to reject the node, or None, not {reason!r}")
                 return reason
-        except Exception as error:
-            return describe(error)
+            except BaseException as error:
+                is_deliberate = isinstance(error, Error) and not evaluation.violation
+                return describe(error) if is_deliberate else evaluation.fail(error, handler)
         return None
+
+    def score(self, node: Node | None, evaluation: Evaluation) -> float | None:
+        """Returns None after a failure."""
+        if node is None or self.scorer is None:
+            return 0
+
+        try:
+            score = self.scorer(self.pod, node, self.ctx)
+            if evaluation.violation:
+                raise evaluation.violation
+            if not isinstance(score, (int, float, Decimal, Real)) or score != score:
+                raise TypeError(f"the score {score!r} is not a number")
+            return score
+        except BaseException as error:
+            evaluation.fail(error, self.scorer)
+            return None
+
+    def has_memo(self) -> bool:
+        return self.pod._has_memo() or self.ctx._has_memo()
+
+
+def _select(handler: _Rule, when: When, pod: Pod, evaluation: Evaluation) -> _Rule | None:
+    """Returns the handler if it applies. If `when` fails, so does this handler for each node, but no other."""
+    try:
+        applies = when is None or bool(when(pod))
+        if evaluation.violation:
+            raise evaluation.violation
+        return handler if applies else None
+    except BaseException as error:
+        cause = evaluation.cause(error)
+        traceback = cause.__traceback__
+
+    def failing(pod: Pod, node: Node, ctx: SchedulerContext) -> NoReturn:
+        raise cause.with_traceback(traceback)
+
+    return failing
+
+
+def _paths(option: str, paths: Sequence[str]) -> Sequence[str]:
+    if isinstance(paths, str):
+        raise TypeError(f"`{option}` must be a list of paths")
+    return paths
 
 
 class Scheduler:
@@ -113,21 +115,27 @@ class Scheduler:
         self.scorer: Score | None = None
         self.score_when: When = None
         self.normalize: str | None = None
-        self.nodes = NodeTable()
-        self.classes: dict[int, _PodClass] = {}
 
         self._access = access
+        self._classes: dict[int, _PodClass] = {}
+        self._outdated: set[int] = set()
         self._resources = False
-        self._pod_fields = {"metadata.namespace"}
+        self._pod_fields = {"metadata.namespace", "metadata.labels", "metadata.annotations"}
+        self._placed_pod_fields: set[str] = set()
+        self._has_clamped = False
 
     def declare(
         self,
-        pod_fields: Sequence[str] = ("metadata.labels", "metadata.annotations"),
+        pod_fields: Sequence[str] = (),
+        placed_pod_fields: Sequence[str] | None = None,
         resources: bool = False,
         reads: Sequence[Resource] = (),
     ) -> None:
-        self._pod_fields.update(pod_fields, ["computed.requests"] if resources else [])
+        self._pod_fields.update(_paths("pod_fields", pod_fields), ["computed.requests"] if resources else [])
+        if placed_pod_fields is not None:
+            self._placed_pod_fields.update(_paths("placed_pod_fields", placed_pod_fields), ["metadata.namespace"])
         self._resources |= resources
+
         self._access.declare(reads=reads)
         for resource in reads:
             self._access.permit(resource, "list", "watch")
@@ -135,75 +143,108 @@ class Scheduler:
     def manifest(self) -> Json:
         if self._access.endpoints:
             raise ValueError("scheduling rules cannot use endpoints: let a controller copy the data to a ConfigMap")
-        hooks = {"filter": self.filters, "score": self.scorer, "overlay": self.filters and self._resources}
+
+        hooks = {"filter": self.filters, "score": self.scorer, "overlay": self.filters and self._sees_placed_pods}
+        columns = COLUMNS + (RESOURCE_COLUMNS if self._resources else [])
         section = {
             "hooks": [*compact(hooks)],
-            "columns": COLUMNS + (RESOURCE_COLUMNS if self._resources else []),
+            "columns": columns + (["node.pods"] if self._placed_pod_fields else []),
             "podFields": sorted(self._pod_fields),
+            "placedPodFields": sorted(self._placed_pod_fields),
             "watches": self._access.merged_reads(),
             "normalize": self.normalize,
         }
         return {"kind": "scheduler", "world": "orlop:scheduler/scheduler-full@2.0.0", "scheduler": compact(section)}
 
+    @property
+    def _sees_placed_pods(self) -> bool:
+        """Whether preemption can change the result of a filter."""
+        return self._resources or bool(self._placed_pod_fields)
+
     @cached_property
-    def _watches(self) -> dict[tuple[str, str], _Watch]:
-        reads = self._access.merged_reads()
-        return {(read["apiVersion"], read["resource"]): _Watch(read.get("namespace", "")) for read in reads}
+    def nodes(self) -> NodeTable:
+        return NodeTable(PodFields("placed_pod_fields", self._placed_pod_fields))
+
+    @cached_property
+    def _pending_fields(self) -> PendingFields:
+        return PendingFields(self._pod_fields)
+
+    @cached_property
+    def _watches(self) -> dict[tuple[str, str], Watch]:
+        reads = enumerate(self._access.merged_reads())
+        return {(read["apiVersion"], read["resource"]): Watch(number, read) for number, read in reads}
 
     def update(self, full: bool, changes: list[Any]) -> list[int]:
         watches = list(self._watches.values())
         if full:
             for watch in watches:
-                watch.objects.clear()
-
+                watch.clear()
         for change in changes:
-            objects = watches[change.watch].objects
-            if change.object:
-                objects[change.namespace, change.name] = Object(json.loads(change.object))
-            else:
-                objects.pop((change.namespace, change.name), None)
+            watches[change.watch].apply(change)
+
+        self._outdated.update(number for number, pod_class in self._classes.items() if pod_class.has_memo())
         return [_ALL_CLASSES]
 
-    def prepare(self, number: int, fields: bytes) -> Json:
-        untraced = Object(json.loads(fields))
-        pod = Pod(untraced, ("pod",))
-        if self._resources:
-            pod._requests = Counter(untraced.at("computed", "requests"))
+    def prepare(self, number: int, text: bytes) -> Json:
+        pod_class = self._classes[number] = self._new_class(text, Reads(), Evaluation())
+        flags = (0 if pod_class.filters else _SKIP_FILTER) | (0 if pod_class.scorer else _SKIP_SCORE)
+        return {"flags": flags, "message": ""}
 
-        reads = Reads()
+    def _new_class(self, text: bytes, reads: Reads, evaluation: Evaluation) -> _PodClass:
         reads.enter()
-        filters = [handler for handler, when in self.filters if when is None or when(pod)]
-        scores = self.scorer and (self.score_when is None or self.score_when(pod))
-        self.classes[number] = _PodClass(pod, SchedulerContext(self._watches, pod), filters, reads)
-        return {"flags": (0 if filters else _SKIP_FILTER) | (0 if scores else _SKIP_SCORE), "message": ""}
+        pod = PendingPod(text, self._pending_fields, self._resources)
+        filters = [rule for handler, when in self.filters if (rule := _select(handler, when, pod, evaluation))]
+        scorer = _select(self.scorer, self.score_when, pod, evaluation) if self.scorer else None
+        return _PodClass(text, pod, SchedulerContext(self._watches, pod), filters, scorer, reads)
+
+    def release(self, number: int) -> None:
+        self._classes.pop(number, None)
+        self._outdated.discard(number)
 
     def paths(self, number: int) -> list[list[str]]:
-        return [[_output.printable(str(key)) for key in path] for path in self.classes[number].reads.paths]
+        return [[_output.printable(str(key)) for key in path] for path in self._classes[number].reads.paths]
 
-    def _enter(self, number: int) -> _PodClass:
-        self.classes[number].reads.enter()
-        return self.classes[number]
+    def _evaluate(
+        self, number: int, nodes: list[Node | None], rule: Callable[..., Any]
+    ) -> tuple[list[Any], Evaluation]:
+        """Calls a method of the class for each node."""
+        evaluation = Evaluation()
+        pod_class = self._classes[number]
+        if number in self._outdated:
+            self._outdated.remove(number)
+            pod_class = self._classes[number] = self._new_class(pod_class.text, pod_class.reads, evaluation)
+        pod_class.reads.enter()
+
+        results = []
+        for position, node in enumerate(nodes):
+            evaluation.position = position
+            results.append(rule(pod_class, node, evaluation))
+
+        # A memo hides the lookups of later nodes, so each result can depend on any object.
+        if self._watches and pod_class.has_memo():
+            watches = range(len(self._watches))
+            evaluation.lookups = {(position, watch, "", "") for position in range(len(nodes)) for watch in watches}
+        return results, evaluation
 
     def filter(self, number: int, nodes: list[Node | None]) -> list[int]:
-        rejection = self._enter(number).rejection
+        reasons, _ = self._evaluate(number, nodes, _PodClass.rejection)
         words = [0] * ((len(nodes) + 63) // 64)
-        for i, node in enumerate(nodes):
-            if rejection(node) is None:
+        for i, reason in enumerate(reasons):
+            if reason is None:
                 words[i // 64] |= 1 << (i % 64)
         return words
 
     def explain(self, number: int, rows: list[int]) -> Json:
-        rejection = self._enter(number).rejection
+        reasons, _ = self._evaluate(number, self.nodes.select(rows), _PodClass.rejection)
         texts: dict[str, int] = {}
         offsets = [0]
         refs = []
-        for node in self.nodes.select(rows):
-            if text := rejection(node):
+        for text in reasons:
+            if text:
                 refs.append(texts.setdefault(text, len(texts)))
             offsets.append(len(refs))
 
-        # Preemption can help only if the rules see the pods' requests.
-        code = 0 if self._resources else 1
+        code = 0 if self._sees_placed_pods else 1
         return {
             "reasons": [{"text": _output.printable(text), "code": code} for text in texts],
             "offsets": offsets,
@@ -211,18 +252,19 @@ class Scheduler:
         }
 
     def score(self, number: int, rows: list[int]) -> list[int]:
-        pod, ctx, _, _ = self._enter(number)
+        scores, evaluation = self._evaluate(number, self.nodes.select(rows), _PodClass.score)
         limit = 2**53 if self.normalize else 100
-        scores = []
-        failure = ""
-        for node in self.nodes.select(rows):
-            try:
-                score = self.scorer(pod, node, ctx) if node and self.scorer else 0
-                scores.append(int(min(max(score, 0), limit)))
-            except Exception as error:
-                # The node gets the worst score.
-                scores.append(limit if self.normalize == "reverse" else 0)
-                failure = failure or describe(error)
 
-        _output.log(_output.ERROR, failure)
-        return scores
+        # A host without `evaluations` uses the integers, even after a failure.
+        worst = limit if self.normalize == "reverse" else 0
+        evaluation.scores = [float(worst if score is None else self._clamp(score, limit)) for score in scores]
+        return [int(score) for score in evaluation.scores]
+
+    def _clamp(self, score: float, limit: int) -> float:
+        if 0 <= score <= limit:
+            return score
+
+        if not self._has_clamped:
+            self._has_clamped = True
+            _output.log(_output.WARNING, f"the score {score} is outside the range 0 to {limit}, and was clamped")
+        return 0 if score < 0 else limit

@@ -1,5 +1,6 @@
 // What the handlers of a plugin declare that they read and write, and the permissions that follow.
 
+import { type Fields, only } from "./fields";
 import { type AnyResource, locate } from "./objects";
 import { compact, type Json, unique } from "./values";
 
@@ -12,6 +13,15 @@ const VERBS = {
   deletes: ["delete"],
 };
 type Use = keyof typeof VERBS;
+
+const IDENTITY = [
+  "apiVersion",
+  "kind",
+  "metadata.name",
+  "metadata.namespace",
+  "metadata.resourceVersion",
+  "metadata.uid",
+];
 
 /** What a handler uses. Each key allows the corresponding method of its context. */
 export type Uses = { [use in Use]?: readonly AnyResource[] } & { images?: boolean };
@@ -45,6 +55,7 @@ export class Access {
     deletes: [],
   };
   private images = false;
+  private fields?: Map<string, Fields | undefined>;
 
   declare(uses: Uses): void {
     this.images ||= uses.images ?? false;
@@ -77,6 +88,14 @@ export class Access {
       const fields = reads.every((read) => read.fields.length) && unique(reads.flatMap((read) => read.fields));
       return compact(locate(reads[0], { indexes, fields, namespace }));
     });
+  }
+
+  /** Makes it an error to read a field of a query's result that `only` has left out. */
+  guard<T>(resource: AnyResource, obj: T): T {
+    this.fields ??= new Map(
+      this.mergedReads().map((read) => [`${read.apiVersion}/${read.resource}`, only(read, IDENTITY)]),
+    );
+    return this.fields.get(resource.key)?.guard(obj) ?? obj;
   }
 
   queries(): Json {

@@ -54,11 +54,12 @@ export class AdmissionContext<T = Json> extends Reader {
   private parsedOld?: ApiObject<T>;
 
   constructor(
+    access: Access,
     private readonly request: Request,
     private readonly draft: Draft,
     attributes: Json,
   ) {
-    super(request.namespace, attributes.now ?? 0);
+    super(access, request.namespace, attributes.now ?? 0);
     this.operation = OPERATIONS[request.operation - 1];
     this.name = request.name;
     this.subresource = request.subresource;
@@ -118,7 +119,7 @@ export class Admission {
 
     const attributes = fromJson(request.attributes);
     const draft: Draft = { denials: [], warnings: [], patch: [] };
-    const ctx = new AdmissionContext(request, draft, attributes);
+    const ctx = new AdmissionContext(this.access, request, draft, attributes);
     const { query, error } = run(attributes.answers, () => {
       const obj = request.object.length ? fromJson(request.object) : (ctx.old ?? {});
       for (const { handler } of rules) {

@@ -37,13 +37,13 @@ export class Context extends Reader {
   readonly failure?: { op: string; resource: string; reason: string; message: string };
 
   constructor(
-    private readonly access: Access,
+    access: Access,
     private readonly steps: Steps,
     private readonly draft: Draft,
     private readonly input: Json,
     status: Json,
   ) {
-    super(input.key.namespace, Number(input.now));
+    super(access, input.key.namespace, Number(input.now));
     this.children = input.children.map(fromJson);
     this.status = status;
     this.memo = input.memo ? fromJson(input.memo) : {};

@@ -33,11 +33,17 @@ function frames(error: unknown): string[] {
   return [...stack.matchAll(/<input>:(\d+)/g)].map((match) => places[Number(match[1]) - 1]).filter(Boolean);
 }
 
-/** Returns the message, with the innermost line of the author's code if the error is unexpected. */
-export function describe(error: unknown): string {
-  const [place] = frames(error);
-  const message =
-    error instanceof PluginError ? error.message : String(error).slice(0, 1000) + (place ? ` at ${place}` : "");
+/** Returns the innermost line of the author's code that is running. */
+export const currentPlace = () => frames(new Error())[0] ?? "";
+
+/**
+ * Returns the message, with the innermost line of the author's code if the error is unexpected.
+ * Any error is unexpected if it fails a rule, whose place stands in if it has already returned.
+ */
+export function describe(error: unknown, rule?: string): string {
+  const [place = rule] = frames(error);
+  const isExpected = error instanceof PluginError && rule === undefined;
+  const message = isExpected ? error.message : String(error).slice(0, 1000) + (place ? ` at ${place}` : "");
   // The host treats an empty message as success.
   return message.toWellFormed() || "Error";
 }

@@ -3,17 +3,20 @@
 import { Admission, type Request } from "./admission";
 import { Controller } from "./controller";
 import { report, setPlaces } from "./errors";
+import { Evaluation, guardRandomness } from "./evaluation";
 import type { Delta } from "./nodes";
 import { emit, type Host, installConsole } from "./output";
 import { Plugin } from "./plugin";
-import { type Change, Scheduler } from "./scheduler";
+import { Scheduler } from "./scheduler";
 import { type HostSteps, Steps } from "./steps";
 import { fromJson, type Json, mapValues, stringify } from "./values";
+import type { Change } from "./watches";
 
 /** `evaluate` runs the author's module. It is deferred, so that its errors are reported with their place. */
 export function start(evaluate: () => Json, host: Host & { steps: HostSteps }, places: string[]) {
   setPlaces(places);
   installConsole();
+  guardRandomness();
 
   let plugin: Plugin;
   const scheduler = () => plugin.as(Scheduler);
@@ -36,7 +39,8 @@ export function start(evaluate: () => Json, host: Host & { steps: HostSteps }, p
     },
     update: (full: boolean, changes: Change[]) => scheduler().update(full, changes),
     prepare: (number: number, pod: Uint8Array) => scheduler().prepare(number, pod),
-    paths: (number: number) => scheduler().paths(number),
+    paths: (number: number) => scheduler().classes.get(number)!.paths(),
+    latest: () => (Evaluation.latest ?? new Evaluation()).toRecord(),
     release: (number: number) => scheduler().classes.delete(number),
     filter: (number: number, rows: number[]) => scheduler().filter(number, scheduler().nodes.select(rows)),
     overlay: (number: number, delta: Delta) => scheduler().filter(number, scheduler().nodes.decode(delta)),

@@ -17,6 +17,7 @@ export {
   Resource,
 } from "./objects";
 export { Plugin } from "./plugin";
-export type { Pod, SchedulerContext } from "./scheduler";
+export type { Pod } from "./pods";
 export { schema } from "./schema";
 export { formatTime, parseDuration, parseQuantity, parseTime, sha256 } from "./values";
+export type { SchedulerContext } from "./watches";

@@ -1,5 +1,10 @@
 // Decodes the scheduler's node table. The numbers of columns and dictionaries are those of `scheduler.wit`.
 
+import { type Amounts, withZeros } from "./amounts";
+import { violation } from "./evaluation";
+import { type Pod, undeclaredResources } from "./pods";
+import type { Json } from "./values";
+
 const RESOURCES = ["cpu", "memory", "ephemeral-storage", "pods"];
 export const COLUMNS = ["node.name", "node.labels", "node.taints", "node.unschedulable"];
 export const RESOURCE_COLUMNS = [
@@ -7,8 +12,17 @@ export const RESOURCE_COLUMNS = [
   "extended",
 ];
 
-const COLUMN = { allocatable: 1, requested: 5, name: 32, unschedulable: 33, taints: 34, extended: 256 };
-const DICTIONARY = { names: 1, labels: 2, taintSets: 3, extendedNames: 7 };
+const COLUMN = {
+  allocatable: 1,
+  requested: 5,
+  name: 32,
+  unschedulable: 33,
+  taints: 34,
+  labels: 64,
+  pods: 68,
+  extended: 256,
+};
+const DICTIONARY = { names: 1, labels: 2, taintSets: 3, extendedNames: 7, placedPods: 8 };
 
 interface Column {
   column: number;
@@ -35,9 +49,6 @@ export interface Taint {
   effect: "NoSchedule" | "PreferNoSchedule" | "NoExecute";
 }
 
-/** Milli-CPU, bytes or units by resource name, and 0 for any other name. Requires `resources: true`. */
-export type Amounts = Readonly<Record<string, number>>;
-
 export interface Node {
   readonly name: string;
   readonly labels: Readonly<Record<string, string>>;
@@ -46,22 +57,30 @@ export interface Node {
   readonly allocatable: Amounts;
   /** The sum of the requests of the pods on the node. */
   readonly requested: Amounts;
+  /** The pods on the node, including those that are not bound yet. Requires `placedPodFields`. */
+  readonly pods: readonly Pod[];
 }
 
-/** Returns a prototype that computes the amount of every absent resource. */
-function fallback(amount: () => number): Amounts {
-  const isResource = (key: string | symbol) => typeof key === "string" && key !== "toJSON" && !(key in {});
-  return new Proxy({}, { get: (target, key) => (isResource(key) ? amount() : Reflect.get(target, key)) });
+/** The prototype of nodes, for what they do not have. */
+const UNAVAILABLE = {};
+
+function refuse(keys: string[], error: (key: string) => Error): void {
+  for (const key of keys) {
+    const get = () => {
+      throw error(key);
+    };
+    Object.defineProperty(UNAVAILABLE, key, { get });
+  }
 }
 
-const ZEROS = fallback(() => 0);
-export const UNDECLARED = fallback(() => {
-  throw new Error("resources are not declared: add `resources: true`");
-});
+refuse(["allocatable", "requested"], undeclaredResources);
+refuse(["pods"], () => violation("`node.pods` is not declared: add `placedPodFields`"));
+refuse(["metadata", "annotations", "spec", "status"], (key) =>
+  violation(`a node has no \`${key}\`: for its object, use \`ctx.get(kinds.Node, node.name)\``),
+);
 
-export const withZeros = (amounts: Record<string, number>): Amounts => Object.setPrototypeOf(amounts, ZEROS);
-
-function parseEntry(dictionary: number, text: string): unknown {
+function parseEntry(dictionary: number, text: string, decodePod: (values: Json) => Pod): unknown {
+  if (dictionary === DICTIONARY.placedPods) return decodePod(JSON.parse(text));
   if (dictionary === DICTIONARY.labels) return text.split(/=(.*)/s, 2);
   if (dictionary === DICTIONARY.taintSets) return JSON.parse(text).map((taint: object) => ({ value: "", ...taint }));
   return text;
@@ -70,6 +89,8 @@ function parseEntry(dictionary: number, text: string): unknown {
 export class NodeTable {
   private slots: (Node | undefined)[] = [];
   private dictionaries: Record<number, any[]> = {};
+
+  constructor(private readonly decodePod: (values: Json) => Pod) {}
 
   select(rows: number[]): (Node | undefined)[] {
     return rows.length ? rows.map((row) => this.slots[row]) : this.slots;
@@ -90,27 +111,34 @@ export class NodeTable {
     const { dictionaries } = this;
     for (const { dictionary, first, entries } of delta.dictionaries) {
       dictionaries[dictionary] ??= [];
-      for (const [i, text] of entries.entries()) dictionaries[dictionary][first + i] = parseEntry(dictionary, text);
+      for (const [i, text] of entries.entries())
+        dictionaries[dictionary][first + i] = parseEntry(dictionary, text, this.decodePod);
     }
 
     const columns = Object.fromEntries([...delta.s64Columns, ...delta.u32Columns].map((c) => [c.column, c.values]));
-    const [labels] = delta.listColumns;
+    const [labels, pods] = [COLUMN.labels, COLUMN.pods].map((n) => delta.listColumns.find((c) => c.column === n));
     return delta.rows.map((_, i) => {
-      const entries = labels.values.slice(labels.offsets[i], labels.offsets[i + 1]);
-      return {
+      const node: Json = {
         name: dictionaries[DICTIONARY.names]?.[columns[COLUMN.name][i]] ?? "",
-        labels: Object.fromEntries(entries.map((entry) => dictionaries[DICTIONARY.labels][entry])),
+        labels: Object.fromEntries(this.entries(DICTIONARY.labels, labels!, i)),
         taints: dictionaries[DICTIONARY.taintSets]?.[columns[COLUMN.taints][i]] ?? [],
         unschedulable: columns[COLUMN.unschedulable][i] === 1,
-        allocatable: this.amounts(columns, COLUMN.allocatable, COLUMN.extended, i),
-        requested: this.amounts(columns, COLUMN.requested, COLUMN.extended + 1, i),
       };
+      if (columns[COLUMN.allocatable]) {
+        node.allocatable = this.amounts(columns, COLUMN.allocatable, COLUMN.extended, i);
+        node.requested = this.amounts(columns, COLUMN.requested, COLUMN.extended + 1, i);
+      }
+      if (pods) node.pods = this.entries(DICTIONARY.placedPods, pods, i);
+      return Object.setPrototypeOf(node, UNAVAILABLE);
     });
   }
 
-  private amounts(columns: Record<number, number[]>, first: number, firstExtended: number, i: number): Amounts {
-    if (!columns[first]) return UNDECLARED;
+  private entries(dictionary: number, { values, offsets }: Delta["listColumns"][number], i: number): any[] {
+    const entries = this.dictionaries[dictionary];
+    return Array.from(values.slice(offsets[i], offsets[i + 1]), (entry) => entries[entry]);
+  }
 
+  private amounts(columns: Record<number, number[]>, first: number, firstExtended: number, i: number): Amounts {
     const amounts: Record<string, number> = {};
     for (let k = 0; k < RESOURCES.length; k++) amounts[RESOURCES[k]] = columns[first + k][i];
 

@@ -1,5 +1,6 @@
 // Resources and their objects.
 
+import { Fields } from "./fields";
 import { compact, type Json, mapValues, toBytes, toText } from "./values";
 
 interface Metadata extends Json {
@@ -59,7 +60,7 @@ export class Resource<T = Json> {
     return this.replace({ indexes: [...this.indexes, ...paths] });
   }
 
-  /** In `reads`: receives only these fields of each object, and its identity. */
+  /** In `reads`: receives only these fields of each object, and its identity. Reading another is an error. */
   only(...paths: string[]): Resource<T> {
     return this.replace({ fields: [...this.fields, ...paths] });
   }
@@ -122,11 +123,18 @@ export function encodeData(data: Record<string, string | Uint8Array>): Record<st
 
 /** Returns the pod spec of a Pod, a CronJob, or a workload with `spec.template`. */
 export function podSpec(obj: Json): Json {
-  const spec = obj.spec?.jobTemplate?.spec ?? obj.spec ?? {};
-  return spec.template?.spec ?? spec;
+  let spec = obj.spec ?? {};
+  for (const key of ["jobTemplate", "template"]) {
+    if (Fields.of(spec)?.has(key) ?? spec[key]?.spec) spec = spec[key]?.spec ?? {};
+  }
+  return spec;
 }
 
-/** Returns the init, regular and ephemeral containers of a Pod or a workload. */
+/** Returns the init, regular and ephemeral containers of a Pod or a workload, as far as they are declared. */
 export function containers(obj: Json): Container[] {
-  return ["initContainers", "containers", "ephemeralContainers"].flatMap((field) => podSpec(obj)[field] ?? []);
+  const spec = podSpec(obj);
+  const keys = ["initContainers", "containers", "ephemeralContainers"].filter(
+    (key) => Fields.of(spec)?.has(key) ?? true,
+  );
+  return (keys.length ? keys : ["containers"]).flatMap((key) => spec[key] ?? []);
 }

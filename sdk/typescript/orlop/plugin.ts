@@ -3,11 +3,12 @@
 import { Access, type Uses } from "./access";
 import { Admission, type Admit, type Operation, OPERATIONS, type Phase } from "./admission";
 import { Controller, type Duration, type Finalize, type Reconcile, type Tick, toMilliseconds } from "./controller";
-import { NOT_ASYNC } from "./errors";
+import { currentPlace, NOT_ASYNC } from "./errors";
 import { Endpoint } from "./https";
 import { type AnyResource, formatSelector, Resource, type Selector } from "./objects";
 import { observe } from "./output";
-import { type Filter, type RuleOptions, Scheduler, type Score, type ScoreOptions } from "./scheduler";
+import type { Filter, Score } from "./rules";
+import { type RuleOptions, Scheduler, type ScoreOptions } from "./scheduler";
 import { type Fields, type Schema, schema } from "./schema";
 import { checkOptions, compact, type Json } from "./values";
 
@@ -28,7 +29,7 @@ type Declaration<Options, Handler> = [handler: Handler] | [options: Options, han
 type Kind = Controller | Admission | Scheduler;
 
 const USES = ["reads", "images", "applies", "creates", "patches", "deletes"];
-const RULE_OPTIONS = ["when", "podFields", "resources", "reads"];
+const RULE_OPTIONS = ["when", "podFields", "placedPodFields", "resources", "reads"];
 
 /** A controller, an admission plugin or a scheduler plugin, depending on its handlers. Make it the default export. */
 export class Plugin<Config = unknown> {
@@ -117,14 +118,14 @@ export class Plugin<Config = unknown> {
   filter(...rest: Declaration<RuleOptions, Filter>): void {
     const rule = this.declare(rest, ...RULE_OPTIONS);
     this.as(Scheduler).declare(rule);
-    this.as(Scheduler).filters.push(rule);
+    this.as(Scheduler).filters.push({ ...rule, place: currentPlace() });
   }
 
   /** Calls the handler for a pod and a node. It returns 0 to 100, where 100 is best. */
   score(...rest: Declaration<ScoreOptions, Score>): void {
     const scheduler = this.as(Scheduler);
     if (scheduler.scorer) throw new Error("the plugin already has a score handler");
-    scheduler.scorer = this.declare(rest, ...RULE_OPTIONS, "normalize");
+    scheduler.scorer = { ...this.declare(rest, ...RULE_OPTIONS, "normalize"), place: currentPlace() };
     scheduler.declare(scheduler.scorer);
   }
 

@@ -1,5 +1,6 @@
 // What controllers and admission handlers can read.
 
+import type { Access } from "./access";
 import { type AnyResource, type ApiObject, formatSelector, locate, type Resource, type Selector } from "./objects";
 import { ask } from "./rounds";
 import { checkOptions } from "./values";
@@ -17,7 +18,11 @@ export class Reader {
   readonly namespace: string;
   readonly now: Date;
 
-  constructor(namespace: string, now: number) {
+  constructor(
+    protected readonly access: Access,
+    namespace: string,
+    now: number,
+  ) {
     this.namespace = namespace;
     this.now = new Date(now);
   }
@@ -26,7 +31,10 @@ export class Reader {
   get<T>(resource: Resource<T>, name: string, options: { namespace?: string } = {}): ApiObject<T> | undefined {
     checkOptions(options, "namespace");
     const namespace = this.requireNamespace(resource, options.namespace);
-    return ask({ get: locate(resource, { namespace, name }) }, namespace, name) ?? undefined;
+    return this.access.guard(
+      resource,
+      ask({ get: locate(resource, { namespace, name }) }, namespace, name) ?? undefined,
+    );
   }
 
   /** Returns objects of a resource in `reads`. */
@@ -35,7 +43,7 @@ export class Reader {
     const namespace = options.allNamespaces ? "" : this.requireNamespace(resource, options.namespace);
     const index = options.index ? { path: options.index[0], value: options.index[1].toString() } : null;
     const list = locate(resource, { namespace, labelSelector: formatSelector(options.labels), index });
-    return [...ask({ list }, namespace)];
+    return this.access.guard(resource, [...ask({ list }, namespace)]);
   }
 
   /** Resolves an image to its digest, and checks its signature against PEM keys. Requires `images: true`. */

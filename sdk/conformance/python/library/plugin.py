@@ -23,7 +23,7 @@ class Settings:
 plugin = Plugin(config=Settings, deadline=30)
 
 
-@plugin.reconcile(kinds.ConfigMap)
+@plugin.reconcile(kinds.ConfigMap, reads=[kinds.Service.only("spec.ports[].port")])
 def check(obj: Object, ctx: Context) -> None:
     logging.getLogger(__name__).info("checking %s", obj.name)
     match obj.name:
@@ -35,6 +35,10 @@ def check(obj: Object, ctx: Context) -> None:
             ctx.delete(obj)
         case "undeclared-status":
             ctx.status["ready"] = True
+        case "declared-read":
+            ctx.memo["result"] = [[found.kind, found.name, found["spec"]] for found in ctx.list(kinds.Service)]
+        case "undeclared-read":
+            ctx.memo["result"] = [found.labels.get("app") for found in ctx.list(kinds.Service)]
         case "not-json":
             ctx.memo["result"] = b""
         case name:

@@ -15,9 +15,12 @@ export const checks: Record<string, () => unknown> = {
     new Date(summer.toLocaleString("en-US", { timeZone })).getHours(),
     new Date().toLocaleString("en-US", { timeZone: "America/Argentina/Buenos_Aires", timeZoneName: "longOffset" }),
     new Date(),
+    new Date(performance.timeOrigin + performance.now()),
   ],
   binary: () => encodeData(decodeData(kinds.Secret.build("keys", { data: { der: "MIL/AO+7v8Mo", bom: "77u/QQ==" } }))),
   locale: () => summer.toLocaleDateString("de-DE"),
+  collation: () => "a10".localeCompare("a9", "en", { numeric: true }),
+  grouping: () => (1234).toLocaleString("en-US"),
   text: () => [
     new URL("../ü?a=1 2", "https://bücher.example/x/y/").href,
     new TextEncoder().encode("é🌍").toHex(),

@@ -14,11 +14,13 @@ import orlop_library
 from componentize_py_types import Err
 from orlop_importer import Finder, Root
 from wit_world.exports import orlop_admission_plugin as admission
+from wit_world.exports.evaluations import Evaluation, Failure, Lookup
 from wit_world.exports.handler import Condition, Outcome
 from wit_world.exports.orlop_scheduler_plugin import Explanation, Prepared, Reason, Synced
 from wit_world.imports import log, metrics, steps
 
 from orlop._exports import Exports
+from orlop._output import printable
 
 
 def _open(data: bytes, name: str) -> Path:
@@ -107,6 +109,14 @@ class OrlopSchedulerPlugin:
 class Reads:
     def paths(self, number: int) -> Any:
         return _sdk.call("paths", number)
+
+
+class Evaluations:
+    def latest(self) -> Any:
+        found = _sdk.latest()
+        failures = [Failure(*failure) for failure in found.failures]
+        lookups = [Lookup(at, watch, printable(space), printable(name)) for at, watch, space, name in found.lookups]
+        return Evaluation(found.scores, failures, lookups, found.needs_name)
 
 
 class Overlay:

@@ -5,7 +5,9 @@ import importlib
 import io
 import marshal
 import os
+from collections.abc import Callable
 from pathlib import Path
+from typing import NoReturn
 from zipfile import ZIP_DEFLATED, ZipFile, ZipInfo
 
 # These need a screen, a terminal or a package installer.
@@ -16,6 +18,9 @@ _PRELOADED = """
     _strptime ast base64 contextlib copy dataclasses datetime decimal encodings.ascii encodings.cp437 hashlib hmac
     importlib.resources inspect ipaddress json logging random secrets string traceback typing urllib.parse uuid zoneinfo
 """
+
+# The C library invents the results of these.
+_INVENTED = "_socket.gethostname os.times time.process_time time.process_time_ns"
 
 
 def archive() -> bytes:
@@ -40,7 +45,18 @@ def archive() -> bytes:
     return buffer.getvalue()
 
 
+def _unavailable(name: str) -> Callable[[], NoReturn]:
+    def refuse() -> NoReturn:
+        raise OSError(f"{name}() is not available in a plugin")
+
+    return refuse
+
+
 def preload() -> None:
+    for name in _INVENTED.split():
+        module, _, function = name.partition(".")
+        setattr(importlib.import_module(module), function, _unavailable(function))
+
     for name in _PRELOADED.split():
         importlib.import_module(name)
 

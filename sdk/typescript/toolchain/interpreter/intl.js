@@ -22,9 +22,10 @@ const DATE = { year: "numeric", month: "numeric", day: "numeric" };
 const TIME = { hour: "numeric", minute: "numeric", second: "numeric" };
 const FIXED = { locale: "en-US", calendar: "gregory", numberingSystem: "latn" };
 
+const isEnglish = (locales) => /^en(-US)?$/i.test([locales].flat()[0] ?? "en");
+
 function check(locales, options) {
-  const [locale = "en"] = [locales].flat();
-  if (!/^en(-US)?$/i.test(locale)) throw new RangeError(`the locale ${locale} is not supported: use en-US`);
+  if (!isEnglish(locales)) throw new RangeError(`the locale ${locales} is not supported: use en-US`);
 
   for (const [name, value] of Object.entries(options)) {
     const isKnown = ["timeZone", "hour12"].includes(name) || (name === "hourCycle" && ["h12", "h23"].includes(value));
@@ -88,3 +89,16 @@ const localize = (defaults, unless) =>
 Date.prototype.toLocaleString = localize({ ...DATE, ...TIME });
 Date.prototype.toLocaleDateString = localize(DATE, ["weekday", ...Object.keys(DATE)]);
 Date.prototype.toLocaleTimeString = localize(TIME, Object.keys(TIME));
+
+// The engine's own methods ignore their locales and options.
+function refuseArguments(prototype, name, isHonoured) {
+  const method = prototype[name];
+  prototype[name] = function (...values) {
+    if (!isHonoured(...values)) throw new RangeError(`${name} does not support this locale or these options`);
+    return method.apply(this, values);
+  };
+}
+for (const { prototype } of [Number, BigInt]) {
+  refuseArguments(prototype, "toLocaleString", (locales, options) => !locales && !options);
+}
+refuseArguments(String.prototype, "localeCompare", (_, locales, options) => isEnglish(locales) && !options);

@@ -32,6 +32,7 @@ export const description = forward("describe");
 export const lifecycle = { ...forward("init"), selfTest() {} };
 export const handler = forward("reconcile");
 export const reads = forward("paths");
+export const evaluations = forward("latest");
 export const objects = forward("update");
 export const overlay = { filter: (number, delta) => sdk.overlay(number, delta) };
 

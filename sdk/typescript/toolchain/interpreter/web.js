@@ -35,7 +35,10 @@ const unavailable = (name, advice) => () => {
 Object.assign(globalThis, {
   self: globalThis,
   crypto: { getRandomValues, randomUUID },
+  // The engine's own clock counts from a time during the build.
+  performance: { timeOrigin: 0, now: () => Date.now() },
   fetch: unavailable("fetch", "plugin.endpoint()"),
   setTimeout: unavailable("setTimeout", "ctx.requeue()"),
   setInterval: unavailable("setInterval", "plugin.timer()"),
+  queueMicrotask: unavailable("queueMicrotask", "a direct call"),
 });

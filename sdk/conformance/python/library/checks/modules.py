@@ -69,3 +69,9 @@ def failure() -> object:
     import json
 
     return json.loads("{")
+
+
+def hostname() -> object:
+    import socket
+
+    return socket.gethostname()

@@ -1,4 +1,7 @@
 config: {windows: [{length: 1h, day: Sun}, {length: 90s}]}
+objects:
+  v1/services:
+    - {metadata: {name: web, namespace: a, labels: {app: web}}, spec: {ports: [{name: http, port: 80}]}}
 requests:
   - {title: config, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: config, namespace: a}}}
   - {title: quantities, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: quantities, namespace: a}}}
@@ -13,3 +16,6 @@ requests:
   - {title: packages, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: packages, namespace: a}}}
   - {title: failure, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: failure, namespace: a}}}
   - {title: unavailable, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: unavailable, namespace: a}}}
+  - {title: declared-read, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: declared-read, namespace: a}}}
+  - {title: undeclared-read, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: undeclared-read, namespace: a}}}
+  - {title: hostname, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: hostname, namespace: a}}}

@@ -1,4 +1,7 @@
 config: {windows: [{length: 1h, day: Sun}, {length: 90s}]}
+objects:
+  v1/services:
+    - {metadata: {name: web, namespace: a, labels: {app: web}}, spec: {ports: [{name: http, port: 80}]}}
 requests:
   - {title: config, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: config, namespace: a}}}
   - {title: quantities, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: quantities, namespace: a}}}
@@ -16,3 +19,7 @@ requests:
   - {title: misspelt, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: misspelt, namespace: a}}}
   - {title: locale, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: locale, namespace: a}}}
   - {title: binary, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: binary, namespace: a}}}
+  - {title: declared-read, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: declared-read, namespace: a}}}
+  - {title: undeclared-read, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: undeclared-read, namespace: a}}}
+  - {title: collation, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: collation, namespace: a}}}
+  - {title: grouping, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: grouping, namespace: a}}}
