@@ -8,6 +8,7 @@ mod hostile;
 mod modules;
 mod operator;
 mod reloads;
+mod replacement;
 mod rollout;
 mod scheduling;
 mod staying;

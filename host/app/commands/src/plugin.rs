@@ -21,6 +21,7 @@ mod profiles;
 mod promotion;
 mod rbac;
 mod registry;
+mod replacement;
 mod results;
 mod show;
 mod spec;
@@ -60,6 +61,9 @@ pub(crate) enum PluginCommand {
     /// Compare the decisions of two versions of a plugin on a recording or on golden tests
     Diff(DiffArgs),
     /// Install or update a plugin, and wait until it is active, rejected, or in a shadow or canary rollout
+    ///
+    /// A module replaces a built-in plugin only if its manifest has the same kind and name, such as `NodeAffinity`. Any
+    /// other module is rejected under the name of a built-in plugin.
     Apply(ApplyArgs),
     /// Enable a scheduler plugin in a scheduler profile
     Enable(profiles::EnableArgs),
@@ -88,7 +92,7 @@ pub(crate) enum PluginCommand {
         #[command(flatten)]
         output: Output,
     },
-    /// List the plugins in the cluster, custom plugins first
+    /// List the plugins in the cluster, custom plugins first, and show which of them replace a built-in plugin
     List(list::ListArgs),
     /// Delete a plugin and its revisions, and remove it from the scheduler profiles
     ///
@@ -138,7 +142,8 @@ impl From<KindArg> for Kind {
 
 #[derive(Args, Debug)]
 pub(crate) struct NewArgs {
-    /// Name of the plugin and its directory, such as `disk-type`
+    /// Name of the plugin and its directory, such as `disk-type`; if a built-in plugin has this name, the manifest gets
+    /// the prefix `custom-`
     name: String,
     /// Kind of plugin
     #[arg(long, required_unless_present_any = ["example", "lang"])]

@@ -9,7 +9,7 @@
 //! ```
 //!
 //! A built-in plugin is active without an object; one is created so that users can see it. An object with a built-in
-//! plugin's name and another source replaces it, and deleting that object restores it.
+//! plugin's name and another source replaces it if the module is a replacement. Deleting that object restores it.
 
 mod builtins;
 mod confinement;
@@ -22,6 +22,7 @@ mod metrics;
 mod observed;
 mod publication;
 mod reconfiguration;
+mod replacement;
 mod report;
 mod revisions;
 mod runner;
@@ -133,6 +134,7 @@ impl PluginManager {
                 builtins: embedded,
                 endpoints: Arc::default(),
                 names: NameRegistry::new(builtins, sets.subscribe()),
+                replaceable: replacement::Replaceable::new(embedded),
                 access,
                 discovery: Arc::default(),
                 client: std::sync::OnceLock::new(),

@@ -4,6 +4,7 @@
 //! - [`object`], [`chunks`]: the `Plugin` object and its module, and large modules that are stored in the API
 //! - [`policy`]: the operator's plugin policy
 //! - [`names`]: the names of a plugin, which must be unique
+//! - [`replacement`]: which module may replace a built-in plugin
 //! - [`masters`], [`scope`]: the other masters, and the requests that a master without a plugin must reject
 //! - [`access`], [`audit`]: the identity and permissions of plugins
 //! - [`discovery`], [`crds`]: the resources that the API serves, and those that a plugin adds
@@ -42,6 +43,7 @@ pub mod planner;
 pub mod policy;
 mod provider;
 pub mod record;
+pub mod replacement;
 pub mod rollout;
 pub mod scope;
 pub mod sections;

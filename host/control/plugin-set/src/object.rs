@@ -20,6 +20,7 @@ use super::chunks::ChunkError;
 use super::crds::CrdError;
 use super::policy::signature::SignatureError;
 use super::policy::{LimitsSpec, check_limits, parse_failure_policy};
+use super::replacement::{NAME_CONFLICT, NameConflict};
 use super::rollout::{Rollout, RolloutError};
 use super::selection::Selection;
 use super::set::FailurePolicy;
@@ -167,6 +168,9 @@ pub enum StageError {
         /// The plugin that has it.
         object: String,
     },
+    /// The object has the name of a built-in plugin, for which the module is not a replacement.
+    #[error(transparent)]
+    NameConflict(#[from] NameConflict),
     /// The code is refused.
     #[error(transparent)]
     Plugin(#[from] PluginError),
@@ -190,6 +194,7 @@ impl StageError {
             Self::RevisionNotFound { .. } => "RevisionNotFound",
             Self::Rollout(_) => ROLLOUT_IMPOSSIBLE,
             Self::UserPluginsDisabled | Self::NameTaken { .. } => "NotAllowed",
+            Self::NameConflict(_) => NAME_CONFLICT,
             Self::Plugin(error) => error.reason(),
         }
     }

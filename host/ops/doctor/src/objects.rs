@@ -43,6 +43,7 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
             (text(plugin, "/metadata/name"), text(plugin, "/status/state"), text(plugin, "/status/message"));
         let (subject, status) = (format!("plugin {name}"), format!("`orlop plugin status {name}`"));
         plugin_masters(plugin, &subject, report);
+        plugin_replacement(plugin, &subject, report);
 
         if let Some(cause) = condition(plugin, "EndpointsReady")["message"].as_str() {
             let remedy = format!("check the server, its Secret and the grant; {status} lists the endpoints");
@@ -121,6 +122,19 @@ pub(crate) fn plugin_chunks(plugins: &[Value], stored: &[&str], report: &mut Rep
             "upload the module again with `orlop plugin apply`",
         );
     }
+}
+
+/// Reports a plugin that runs in place of a built-in one.
+fn plugin_replacement(plugin: &Value, subject: &str, report: &mut Report) {
+    let replaces = condition(plugin, "ReplacesBuiltin");
+    let restore =
+        format!("`orlop plugin delete {}` restores the built-in plugin", text(plugin, "/metadata/name"));
+    let (code, remedy) = match text(replaces, "/reason") {
+        "" => return,
+        "NameConflict" => ("plugin-name-conflict", format!("{restore}; then apply yours under another name")),
+        _ => ("plugin-replaces-builtin", format!("unless that is intended, {restore}")),
+    };
+    report.warning(code, subject, text(replaces, "/message"), &remedy);
 }
 
 /// Reports the masters on which a plugin differs.
@@ -478,6 +492,18 @@ mod tests {
 
         assert_eq!(report.findings.len(), 1);
         assert!(report.findings[0].cause.contains("master m2"));
+    }
+
+    #[test]
+    fn a_replaced_built_in_plugin_is_reported() {
+        for (reason, code) in
+            [("Replacement", "plugin-replaces-builtin"), ("NameConflict", "plugin-name-conflict")]
+        {
+            let replaces = json!({"type": "ReplacesBuiltin", "status": "True", "reason": reason});
+            let mut report = Report::default();
+            plugins(&[json!({"status": {"state": "Active", "conditions": [replaces]}})], &mut report);
+            assert!(report.has(code), "{reason}");
+        }
     }
 
     #[test]

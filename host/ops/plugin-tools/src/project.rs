@@ -3,6 +3,7 @@
 //! `orlop-plugin.json` specifies how the plugin is built, and the author may edit it:
 //!
 //! - `name`: the name of the module that `orlop plugin build` produces
+//! - `manifestName`: the name in a generated manifest, if it is not `name`
 //! - `language`: a display name
 //! - `requires`: the required tools, each with `shell`, a command that succeeds if the tool is installed, and
 //!   `install`, the instructions to show otherwise
@@ -82,6 +83,9 @@ pub enum ProjectError {
     /// The project has a `manifest.json` that would have no effect.
     #[error("{} is not used, because orlop-plugin.json has \"manifest\": \"generated\"; remove one of the two", .0.display())]
     UnusedManifest(PathBuf),
+    /// The project has a `manifestName` that would have no effect.
+    #[error("manifestName in orlop-plugin.json is only for generated manifests; remove it, and set `name` in {}", .0.display())]
+    UnusedManifestName(PathBuf),
     /// The file of CRDs is not YAML.
     #[error("cannot use {CRD_FILE}")]
     Yaml(#[source] orlop_yaml::Error),
@@ -134,6 +138,8 @@ pub enum ManifestOrigin {
 pub struct BuildPlan {
     /// The module's name.
     pub name: String,
+    /// The name in a generated manifest, if it is not that of the module.
+    pub manifest_name: Option<String>,
     /// The language's display name.
     pub language: String,
     /// The required tools.
@@ -239,6 +245,9 @@ impl Project {
         let plan = BuildPlan::load(directory)?;
         let path = directory.join("manifest.json");
         let manifest = match plan.manifest {
+            ManifestOrigin::File if plan.manifest_name.is_some() => {
+                return Err(ProjectError::UnusedManifestName(path));
+            }
             ManifestOrigin::File => Some(ManifestFile::load(path)?),
             ManifestOrigin::Generated if path.exists() => return Err(ProjectError::UnusedManifest(path)),
             ManifestOrigin::Generated => None,

@@ -95,6 +95,8 @@ pub struct New {
     pub parent: PathBuf,
     /// The directory of the Rust SDK. If `None`, the SDK embedded in this binary is copied to `sdk` in the project.
     pub sdk: Option<PathBuf>,
+    /// The names of the built-in plugins and their objects, which the plugin must not get.
+    pub reserved: Vec<String>,
 }
 
 /// Returns the kinds of plugin that have a template, by language.
@@ -126,9 +128,9 @@ impl New {
     /// [`TemplateError`]. Nothing is written if the template is missing or the directory exists.
     pub fn make(&self) -> Result<(PathBuf, Vec<String>), TemplateError> {
         check_name(&self.name)?;
-        let files = match &self.origin {
-            Origin::Template { language, kind } => self.template(language, *kind)?,
-            Origin::Example(name) => self.example(name)?,
+        let files = match self.alternative_name()? {
+            Some(name) => self.files_of_plugin(name)?,
+            None => self.files()?,
         };
         let is_rust = files.contains_key("Cargo.toml");
 
@@ -159,6 +161,51 @@ impl New {
         }
         written.sort();
         Ok((directory, written))
+    }
+
+    /// Returns the name that the plugin gets instead of the project's, if that would conflict with a built-in plugin.
+    ///
+    /// # Errors
+    /// If there is no such template or example.
+    pub fn alternative_name(&self) -> Result<Option<String>, TemplateError> {
+        let files = self.files()?;
+        let written = files.get("manifest.json").and_then(|text| orlop_plugin::Manifest::parse(text).ok());
+        let name = written.map_or_else(|| self.name.clone(), |manifest| manifest.name);
+
+        // `NodeAffinity` and `node-affinity` get the same Plugin object.
+        let letters = |name: &str| name.replace('-', "").to_ascii_lowercase();
+        let is_reserved = self.reserved.iter().any(|reserved| letters(reserved) == letters(&name));
+        Ok(is_reserved.then(|| format!("custom-{}", self.name)))
+    }
+
+    fn files(&self) -> Result<Files, TemplateError> {
+        match &self.origin {
+            Origin::Template { language, kind } => self.template(language, *kind),
+            Origin::Example(name) => self.example(name),
+        }
+    }
+
+    /// Returns the files for a plugin with another name. The module keeps the project's name, on which scripts rely.
+    fn files_of_plugin(&self, name: String) -> Result<Files, TemplateError> {
+        let plugin = Self { name, ..self.clone() };
+        let mut files = plugin.files()?;
+
+        let field = |field: &str, name: &str| format!("\"{field}\": \"{name}\"");
+        let mut names = field("name", &self.name);
+        if !files.contains_key("manifest.json") {
+            names = format!("{names},\n  {}", field("manifestName", &plugin.name));
+        }
+
+        let module = |name: &str| format!("target/orlop/{name}.wasm");
+        for (path, from, to) in [
+            ("orlop-plugin.json", field("name", &plugin.name), names),
+            ("README.md", module(&plugin.name), module(&self.name)),
+        ] {
+            if let Some(text) = files.get_mut(path) {
+                *text = String::from_utf8_lossy(text).replace(&from, &to).into_bytes();
+            }
+        }
+        Ok(files)
     }
 
     fn template(&self, language: &str, kind: Kind) -> Result<Files, TemplateError> {
@@ -324,6 +371,30 @@ mod tests {
             origin: Origin::Template { language: language.into(), kind },
             parent: parent.into(),
             sdk,
+            reserved: ["node-affinity", "NodeAffinity", "job-controller"].map(str::to_owned).into(),
+        }
+    }
+
+    #[test]
+    fn a_plugin_does_not_get_the_name_of_a_built_in_one() {
+        for (name, language, kind, expected) in [
+            ("node-affinity", "python", Kind::Scheduler, "custom-node-affinity"),
+            ("node-affinity", "rego", Kind::Admission, "custom-node-affinity"),
+            ("node-affinity", "rust", Kind::Scheduler, "CustomNodeAffinity"),
+            ("node-affinity", "rust", Kind::Controller, "node-affinity-controller"),
+            ("job", "c", Kind::Controller, "custom-job-controller"),
+            ("job", "go", Kind::Controller, "job"),
+        ] {
+            let parent = tempfile::tempdir().unwrap();
+            new(name, language, kind, parent.path()).make().unwrap();
+            let project = Project::load(&parent.path().join(name)).unwrap();
+
+            let module = format!("target/orlop/{name}.wasm");
+            assert!(project.module().ends_with(&module), "{language}");
+            assert!(fs::read_to_string(project.directory.join("README.md")).unwrap().contains(&module));
+
+            let written = project.manifest.map(|manifest| manifest.parsed.name);
+            assert_eq!(written.or(project.plan.manifest_name).unwrap_or(project.plan.name), expected);
         }
     }
 

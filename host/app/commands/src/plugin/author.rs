@@ -2,7 +2,9 @@
 
 use super::inspect::load;
 use super::results::{Status, indented};
-use super::{BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, show};
+use super::{
+    BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, replacement, show,
+};
 use anyhow::{Context, Result, bail};
 use orlop_plugin::{Compiled, Kind};
 use orlop_plugin_set::record::{self, Outcome};
@@ -48,8 +50,16 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
             Origin::Template { language: template_language(args.lang, kind, args.raw)?, kind }
         }
     };
-    let new = New { name: args.name, origin, parent: args.parent, sdk };
+    let new =
+        New { name: args.name, origin, parent: args.parent, sdk, reserved: replacement::reserved_names() };
     let (directory, files) = new.make()?;
+    if let Some(name) = new.alternative_name()? {
+        eprintln!(
+            "note: a built-in plugin has the name {}, so yours is called {name}; to replace the built-in plugin \
+             instead, see \"Replacing a built-in plugin\" in the manual's page \"Running plugins\"",
+            new.name
+        );
+    }
     for file in files {
         writeln!(stdout(), "{}", directory.join(file).display())?;
     }

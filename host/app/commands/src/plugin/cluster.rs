@@ -10,7 +10,7 @@ use super::promotion::{self, Pause};
 use super::rbac::{self, Revisions};
 use super::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, revise, signature};
 use super::{ApplyArgs, Output, RollbackArgs, ShowArgs, Verdict, list, show};
-use super::{finalizers, permissions, registry, upload};
+use super::{finalizers, permissions, registry, replacement, upload};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 
@@ -69,6 +69,10 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         Some(name) => name,
         None => object_name(&plugins, &found.manifest.name).await?,
     };
+    if let Some(conflict) = replacement::conflict(&plugins, &name, &found.manifest).await? {
+        eprintln!("error: {conflict}");
+        return Ok(Verdict::Failure);
+    }
 
     let client = plugins.clone().into_client();
     if attached::is_attached(&client).await? {
@@ -162,6 +166,9 @@ pub(super) async fn wait(
 ) -> Result<Verdict> {
     let plugin = settle(plugins, name, generation, timeout, &is_expected).await?;
     let message = show::printable(&field(&plugin, "/status/message"));
+    if let Some(replaces) = replacement::describe(&plugin) {
+        eprintln!("warning: plugin.orlop.dev/{name} {replaces}; `orlop plugin delete {name}` undoes that");
+    }
 
     match field(&plugin, "/status/state").as_str() {
         "Active" => {

@@ -96,7 +96,8 @@ pub(super) async fn remove(plugins: &Api<DynamicObject>, plugin: DynamicObject) 
         );
     }
     // A profile that names a missing plugin is rejected, so the profiles are changed first.
-    if !is_recreated && owns_profile_entries(plugins, &plugin).await? {
+    let keeps_name = is_recreated && !super::replacement::has_conflict(&plugin);
+    if !keeps_name && owns_profile_entries(plugins, &plugin).await? {
         let client = plugins.clone().into_client();
         for profile in profiles::remove_everywhere(client, &field(&plugin, "/status/plugin")).await? {
             changes.push(format!("removed from the profile {profile}"));

@@ -1,7 +1,7 @@
 //! `orlop plugin list`.
 
 use super::api::{field, is_built_in, plugins};
-use super::{ClusterFlags, Verdict, show};
+use super::{ClusterFlags, Verdict, replacement, show};
 use anyhow::{Context, Result};
 use kube::api::ListParams;
 use kube::core::DynamicObject;
@@ -56,7 +56,11 @@ fn row(plugin: &DynamicObject) -> [String; 5] {
     let status = |name: &str| field(plugin, &format!("/status/{name}"));
     let kind =
         Some(status("kind")).filter(|kind| !kind.is_empty()).unwrap_or_else(|| field(plugin, "/spec/kind"));
-    [name(plugin), kind, status("state"), status("failures"), status("message")]
+    let message = match replacement::describe(plugin) {
+        Some(replaces) => format!("{replaces}; {}", status("message")),
+        None => status("message"),
+    };
+    [name(plugin), kind, status("state"), status("failures"), message]
 }
 
 /// Returns the objects as `kubectl get` prints them, without the megabytes of their modules.

@@ -31,6 +31,7 @@ pub(super) async fn status(ShowArgs { plugin: args, output }: ShowArgs) -> Resul
         let condition = items(&plugin, "/status/conditions").iter().find(|c| c["type"] == kind);
         lines.extend(condition.map(|condition| (label, text(condition, "/message").to_owned())));
     }
+    lines.extend(super::replacement::describe(&plugin).map(|replaces| ("warning", replaces)));
     if let Some(condition) = cluster::disagreement(&plugin) {
         is_healthy = false;
         let masters = text(condition, "/message");

@@ -44,6 +44,7 @@ impl PluginManager {
         let sources: Vec<Located> = sources.into_iter().map(locate).collect();
         let request = Request {
             object: name.to_owned(),
+            established: self.established(name, &uid, records),
             uid,
             policy: self.policy.borrow().clone(),
             current_namespaces,

@@ -159,6 +159,11 @@ impl RevisionStore {
         Some((spec_of, kept))
     }
 
+    /// Returns the digest of the module of a revision of the `Plugin` with this UID.
+    pub(super) fn digest(&self, plugin: &str, uid: &str, number: u64) -> Option<String> {
+        digest_of(self.owned(plugin, uid).get(&number)?)
+    }
+
     /// Whether any revision refers to this module, regardless of its owner.
     pub(super) fn refers_to(&self, digest: &str) -> bool {
         let made = self.made.lock().values().any(|o| digest_of(o).as_deref() == Some(digest));

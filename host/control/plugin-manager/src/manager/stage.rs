@@ -1,5 +1,6 @@
 //! The stages that a revision passes before activation: fetch, verify, compile, link, self-test and warm.
 
+use super::replacement::{Established, Replaceable};
 use super::{Builtins, confinement};
 use crate::endpoints::{self, Endpoints};
 use crate::environment::{Environment, Revision};
@@ -200,6 +201,7 @@ impl RevisionFactory {
 pub(super) struct Request {
     pub(super) object: String,
     pub(super) uid: Box<str>,
+    pub(super) established: Established,
     pub(super) policy: Arc<PluginPolicy>,
     /// The `spec.namespaces` of the `Plugin`, which may differ from those of a recorded `spec`.
     pub(super) current_namespaces: Option<BTreeSet<String>>,
@@ -228,6 +230,7 @@ pub(super) struct Stager {
     pub(super) builtins: Builtins,
     pub(super) endpoints: Arc<Endpoints>,
     pub(super) names: NameRegistry,
+    pub(super) replaceable: Replaceable,
     pub(super) access: Arc<dyn Access>,
     pub(super) discovery: Arc<Discovery>,
     /// Set when the manager starts to read `Plugin` objects.
@@ -303,7 +306,7 @@ impl Stager {
 
     async fn pass(
         &self,
-        Request { object, uid, policy, current_namespaces, revision, health, metrics }: Request,
+        Request { object, uid, established, policy, current_namespaces, revision, health, metrics }: Request,
         spec: PluginSpec,
         kept: Option<Fetched>,
         progress: &Arc<Progress>,
@@ -343,6 +346,7 @@ impl Stager {
 
         progress.check_needed().map_err(StageError::Fetch)?;
         self.names.check(&object, &facts.names)?;
+        self.replaceable.check(&object, &spec, &manifest, facts.digest, &established)?;
         let given = match &spec.grants {
             Some(grants) => grants.clone(),
             None if spec.is_builtin() => manifest.permissions.clone(),

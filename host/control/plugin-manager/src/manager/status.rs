@@ -34,6 +34,7 @@ impl PluginManager {
         if is_embedded(Kind::Admission) && is_on_by_default(&status.plugin) {
             status.weakened = weakening(life, &status, cx).map(str::to_owned);
         }
+        status.replaces = life.active().and_then(|active| self.stager.replaceable.describe(active));
 
         // A leader whose watch of the Leases lags would take new members for departed ones.
         let may_prune = self.stager.environment.prunes_reports && self.masters().is_live();

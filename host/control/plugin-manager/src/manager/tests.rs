@@ -11,6 +11,7 @@ mod modules;
 mod newcomers;
 mod outbound;
 mod planners;
+mod replacements;
 mod reporting;
 mod rollback;
 mod rollouts;

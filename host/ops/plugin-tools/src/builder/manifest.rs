@@ -29,11 +29,13 @@ pub(super) fn generate(project: &Project, workbench: &Workbench, wasm: &[u8]) ->
     let mut fields: Map<String, Value> = serde_json::from_str(&described)
         .map_err(|error| BuildError::Describe(PluginError::bad_output(error.to_string())))?;
 
-    let name = json!(project.plan.name);
+    let name = json!(project.plan.manifest_name.as_ref().unwrap_or(&project.plan.name));
     if let Some(Value::Object(controller)) = fields.get_mut("controller") {
         controller.entry("name").or_insert_with(|| name.clone());
     }
-    fields.entry("name").or_insert(name);
+    if project.plan.manifest_name.is_some() || !fields.contains_key("name") {
+        fields.insert("name".to_owned(), name);
+    }
     if !crds.is_empty()
         && let Value::Array(declared) = fields.entry("customResourceDefinitions").or_insert(json!([]))
     {

@@ -10,7 +10,7 @@ use crate::plugin::api::{condition, field, items, number};
 use crate::plugin::endpoints::{self, Change};
 use crate::plugin::profiles::{self, DEFAULT_PROFILE};
 use crate::plugin::spec::{ApplySettings, ModuleLocation, config_file};
-use crate::plugin::{Verdict, cluster, delete};
+use crate::plugin::{Verdict, cluster, delete, replacement};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ListParams, ResourceExt};
 use orlop_plugin::{Digest, Manifest};
@@ -184,6 +184,9 @@ impl<'a> Installation<'a> {
         let plugins = &self.cluster.plugins;
         let writing = self.cluster.writing.lock().await;
         let name = cluster::object_name(plugins, &inspection.manifest.name).await?;
+        if let Some(conflict) = replacement::conflict(plugins, &name, &inspection.manifest).await? {
+            return Err(conflict.into());
+        }
         let existing = self.claim(&name, &inspection.manifest).await?;
 
         let file = self.cluster.modules_of(self.project).join(format!("{}.wasm", inspection.digest.hex()));

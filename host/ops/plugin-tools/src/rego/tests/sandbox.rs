@@ -79,7 +79,9 @@ fn a_new_project_passes_its_tests_until_its_policy_changes() {
     let parent = tempfile::tempdir().unwrap();
     let origin = Origin::Template { language: "rego".into(), kind: Kind::Admission };
     let (project, _) =
-        New { name: "a".into(), origin, parent: parent.path().into(), sdk: None }.make().unwrap();
+        New { name: "a".into(), origin, parent: parent.path().into(), sdk: None, reserved: Vec::new() }
+            .make()
+            .unwrap();
     let edit = |from, to| {
         let file = project.join("template.yaml");
         fs::write(&file, fs::read_to_string(&file).unwrap().replace(from, to)).unwrap();
