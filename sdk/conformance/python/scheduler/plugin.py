@@ -35,9 +35,37 @@ def capacity(pod: Pod, node: Node, ctx: SchedulerContext) -> str | None:
     return None
 
 
+@plugin.filter(when=lambda pod: "limit" in pod.annotations, placed_pod_fields=["metadata.labels.app"])
+def limit(pod: Pod, node: Node, ctx: SchedulerContext) -> str | None:
+    app = (pod.namespace, pod.labels.get("app"))
+    if sum((other.namespace, other.labels.get("app")) == app for other in node.pods) >= int(pod.annotations["limit"]):
+        return "node(s) had enough pods of this app"
+    return None
+
+
+@plugin.filter(when=lambda pod: "pinned" in pod.annotations, pod_fields=["spec.hostname"])
+def pinned(pod: Pod, node: Node, ctx: SchedulerContext) -> str | None:
+    if node.name != (pod.at("spec", "hostname") or pod.name):
+        return "node(s) had another name"
+    return None
+
+
+@plugin.filter(when=lambda pod: "mistake" in pod.annotations)
+def undeclared(pod: Pod, node: Node, ctx: SchedulerContext) -> None:
+    match pod.annotations["mistake"]:
+        case "pending":
+            pod.at("spec", "priorityClassName")
+        case "placed":
+            for other in node.pods:
+                other.labels.get("team")
+        case "watched":
+            for table in ctx.list(kinds.ConfigMap):
+                table.at("metadata", "labels", "team")
+
+
 @plugin.score(when=lambda pod: pod.namespace != "batch", reads=[kinds.ConfigMap.within("kube-system").only("data")])
 def rating(pod: Pod, node: Node, ctx: SchedulerContext) -> float:
     ratings = ctx.get(kinds.ConfigMap, "ratings")
     if ratings is None:
         return len(ctx.list(kinds.ConfigMap))
-    return int(ratings["data"].get(node.labels.get(plugin.config.label), "1"))
+    return float(ratings["data"].get(node.labels.get(plugin.config.label), "1"))

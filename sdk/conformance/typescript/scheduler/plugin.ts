@@ -21,6 +21,28 @@ plugin.filter({ resources: true }, (pod, node) => {
   }
 });
 
+const limit = (pod: Pod) => pod.metadata.annotations?.limit;
+
+plugin.filter({ when: limit, placedPodFields: ["metadata.labels.app"] }, (pod, node) => {
+  const { namespace, labels } = pod.metadata;
+  const same = node.pods.filter(
+    ({ metadata }) => metadata.namespace === namespace && metadata.labels?.app === labels?.app,
+  );
+  if (same.length >= Number(limit(pod))) return "node(s) had enough pods of this app";
+});
+
+plugin.filter({ when: (pod) => pod.metadata.annotations?.pinned, podFields: ["spec.hostname"] }, (pod, node) => {
+  if (node.name !== (pod.spec?.hostname ?? pod.metadata.name)) return "node(s) had another name";
+});
+
+const mistake = (pod: Pod) => pod.metadata.annotations?.mistake;
+
+plugin.filter({ when: mistake }, (pod, node, ctx) => {
+  if (mistake(pod) === "pending") void pod.spec?.priorityClassName;
+  if (mistake(pod) === "placed") node.pods.map((other) => other.metadata.labels?.team);
+  if (mistake(pod) === "watched") ctx.list(kinds.ConfigMap).map((table) => table.metadata.labels?.team);
+});
+
 const reads = [kinds.ConfigMap.within("kube-system").only("data")];
 
 plugin.score({ when: (pod) => pod.metadata.namespace !== "batch", reads }, (_, node, ctx) => {
