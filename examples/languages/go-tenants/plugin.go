@@ -8,11 +8,9 @@ import (
 	"orlop.dev/sdk/orlop"
 )
 
-const tenantField = "metadata.labels.tenant"
-
 func init() {
 	orlop.Describe(orlop.Info{Name: "Tenants", Description: "Pods of different tenants never share a node."})
-	orlop.Filter(separate).When(hasTenant).PodFields(tenantField).PlacedPodFields(tenantField)
+	orlop.Filter(separate).When(hasTenant).PlacedPodFields("metadata.labels.tenant")
 }
 
 func main() {}

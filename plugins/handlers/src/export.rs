@@ -85,7 +85,8 @@ macro_rules! export_scheduler {
             Scheduler,
             ServeScheduler,
             sdk::scheduler,
-            $crate::sdk::scheduler::glue::Glue<$crate::export::Batch<Declared>>
+            $crate::sdk::scheduler::glue::Glue<$crate::export::Batch<Declared>>,
+            evaluations
         );
     };
 }
@@ -93,7 +94,7 @@ macro_rules! export_scheduler {
 #[doc(hidden)]
 #[macro_export]
 macro_rules! export_kind {
-    ($declare:ident, $kind:ident, $instance:ident, $($world:ident)::+, $glue:ty) => {
+    ($declare:ident, $kind:ident, $instance:ident, $($world:ident)::+, $glue:ty $(, $extension:ident)?) => {
         // Native builds have no exports, but still check and use the function.
         const _: fn() = || $declare(&mut <$crate::$kind<_> as $crate::export::Kind>::empty());
 
@@ -119,6 +120,7 @@ macro_rules! export_kind {
             $crate::$($world)::+::bindings::export!(Exported with_types_in $crate::$($world)::+::bindings);
             $crate::sdk::lifecycle::bindings::export!(Exported with_types_in $crate::sdk::lifecycle::bindings);
             $crate::extensions::bindings::export!(Described with_types_in $crate::extensions::bindings);
+            $($crate::$extension::bindings::export!(Described with_types_in $crate::$extension::bindings);)?
         }
     };
 }

@@ -16,12 +16,16 @@ mod config;
 mod controller;
 mod error;
 #[doc(hidden)]
+pub mod evaluations;
+#[doc(hidden)]
 pub mod export;
 #[doc(hidden)]
 pub mod extensions;
+mod fields;
 mod https;
 pub mod kinds;
 mod metrics;
+mod misuse;
 mod object;
 mod plugin;
 mod random;
@@ -48,6 +52,6 @@ pub use plugin::Plugin;
 pub use random::{random_bytes, random_text};
 pub use reader::{Image, List, Reader};
 pub use resource::Resource;
-pub use scheduler::{Node, NodeRule, Normalization, Pod, Scheduler, SchedulerContext};
+pub use scheduler::{Accessors, Node, NodeRule, Normalization, Pod, Scheduler, SchedulerContext};
 pub use serde_json::{Value, json};
 pub use values::{format_time, parse_duration, parse_quantity};

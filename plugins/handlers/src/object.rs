@@ -1,5 +1,6 @@
 //! Untyped objects.
 
+use crate::fields::{Declared, descend};
 use crate::{Error, Result};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use jiff::Timestamp;
@@ -7,33 +8,61 @@ use orlop_sdk::apimachinery::json::{items, text};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
+use std::fmt;
 use std::ops::{Deref, DerefMut};
+use std::sync::Arc;
 
 const CONTAINER_LISTS: [&str; 3] = ["initContainers", "containers", "ephemeralContainers"];
 const POD_TEMPLATES: [&str; 2] = ["/spec/jobTemplate/spec/template/spec", "/spec/template/spec"];
 
 /// An API object: its JSON, with shortcuts. Read and assign other fields as in `object["spec"]["replicas"]`.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+///
+/// If it has only its declared fields, the handler fails when a shortcut or [`Self::at`] reads another. Indexing gives null.
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(transparent)]
 #[must_use]
-pub struct Object(Value);
+pub struct Object(Value, #[serde(skip)] Option<Arc<Declared>>);
 
 impl Object {
+    pub(crate) fn with_declared(self, declared: Option<Arc<Declared>>) -> Self {
+        Self(self.0, declared)
+    }
+
+    #[track_caller]
+    pub(crate) fn require(&self, path: &[&str]) {
+        if let Some(declared) = &self.1 {
+            declared.require(path);
+        }
+    }
+
+    /// Returns a nested field, or null.
+    #[track_caller]
+    pub fn at(&self, path: &[&str]) -> &Value {
+        let value = descend(self, path);
+        if value.is_null() {
+            self.require(path);
+        }
+        value
+    }
+
     /// Converts the object to your own type.
     pub fn parse<T: DeserializeOwned>(&self) -> Result<T> {
         serde_path_to_error::deserialize(&self.0).map_err(|error| {
-            Error::new(format!("cannot decode the {} {}: {error}", self.kind(), self.name()))
+            let name = text(&self["metadata"]["name"]);
+            Error::new(format!("cannot decode the {} {name}: {error}", text(&self["kind"])))
         })
     }
 
     /// Such as `Pod`.
+    #[track_caller]
     pub fn kind(&self) -> &str {
-        text(&self["kind"])
+        text(self.at(&["kind"]))
     }
 
     /// `metadata.name`
+    #[track_caller]
     pub fn name(&self) -> &str {
-        text(&self["metadata"]["name"])
+        text(self.at(&["metadata", "name"]))
     }
 
     /// Empty for a cluster-scoped object.
@@ -42,44 +71,58 @@ impl Object {
     }
 
     /// `metadata.uid`
+    #[track_caller]
     pub fn uid(&self) -> &str {
-        text(&self["metadata"]["uid"])
+        text(self.at(&["metadata", "uid"]))
     }
 
     /// Returns the value of a label.
+    #[track_caller]
     pub fn label(&self, key: &str) -> Option<&str> {
-        self["metadata"]["labels"][key].as_str()
+        self.at(&["metadata", "labels", key]).as_str()
     }
 
     /// Returns the value of an annotation.
+    #[track_caller]
     pub fn annotation(&self, key: &str) -> Option<&str> {
-        self["metadata"]["annotations"][key].as_str()
+        self.at(&["metadata", "annotations", key]).as_str()
     }
 
     /// `metadata.creationTimestamp`
+    #[track_caller]
     pub fn created(&self) -> Result<Timestamp> {
-        let created = text(&self["metadata"]["creationTimestamp"]).parse();
+        let created = text(self.at(&["metadata", "creationTimestamp"])).parse();
         created.map_err(|_| Error::new(format!("{} has no valid creationTimestamp", self.name())))
     }
 
     /// Whether the object is being deleted.
+    #[track_caller]
     pub fn is_deleting(&self) -> bool {
-        !self["metadata"]["deletionTimestamp"].is_null()
+        !self.at(&["metadata", "deletionTimestamp"]).is_null()
     }
 
     /// Decodes an entry of a Secret's `data`.
+    #[track_caller]
     pub fn secret_data(&self, key: &str) -> Option<Vec<u8>> {
-        BASE64_STANDARD.decode(self["data"][key].as_str()?).ok()
+        BASE64_STANDARD.decode(self.at(&["data", key]).as_str()?).ok()
     }
 
     /// Returns the pod spec of a Pod, a CronJob, or a workload with `spec.template`.
+    #[track_caller]
     pub fn pod_spec(&self) -> &Value {
+        self.require(&["spec"]);
         self.pointer(self.pod_spec_pointer()).unwrap_or(&Value::Null)
     }
 
-    /// Returns the init, regular and ephemeral containers of a Pod or a workload.
+    /// Returns the init, regular and ephemeral containers of a Pod or a workload, as far as they are declared.
+    #[track_caller]
     pub fn containers(&self) -> impl Iterator<Item = &Value> {
-        CONTAINER_LISTS.iter().flat_map(|list| items(&self.pod_spec()[list]))
+        let spec = self.pod_spec();
+        if CONTAINER_LISTS.iter().all(|list| spec[list].is_null()) {
+            let path = Vec::from_iter(self.pod_spec_pointer().split('/').skip(1).chain(["containers"]));
+            self.require(&path);
+        }
+        CONTAINER_LISTS.iter().flat_map(|list| items(&spec[*list]))
     }
 
     /// Like [`Self::containers`], for changing them.
@@ -146,7 +189,21 @@ impl Object {
 
 impl From<Value> for Object {
     fn from(value: Value) -> Self {
-        Self(value)
+        Self(value, None)
+    }
+}
+
+impl PartialEq for Object {
+    fn eq(&self, other: &Self) -> bool {
+        self.0 == other.0
+    }
+}
+
+impl Eq for Object {}
+
+impl fmt::Debug for Object {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Object").field(&self.0).finish()
     }
 }
 

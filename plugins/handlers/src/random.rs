@@ -1,17 +1,29 @@
 //! Secure random numbers.
 
-use crate::Result;
+use crate::scheduler::evaluation;
+use crate::{Result, misuse};
 
 const BASE32: &[u8; 32] = b"abcdefghijklmnopqrstuvwxyz234567";
 
 /// Returns cryptographically secure bytes. They are equal in all rounds of a decision, and fixed in golden tests.
+///
+/// A scheduling rule that calls this fails.
+#[track_caller]
 pub fn random_bytes(length: usize) -> Result<Vec<u8>> {
+    if evaluation::is_running() {
+        return Err(misuse::fail(
+            "a scheduling rule cannot use random numbers, because the host reuses its results: \
+             hash the pod's and the node's name instead",
+        ));
+    }
+
     let mut bytes = vec![0; length];
     fill(&mut bytes)?;
     Ok(bytes)
 }
 
 /// Like [`random_bytes`], but returns lower-case letters and digits. Each has 5 bits of entropy.
+#[track_caller]
 pub fn random_text(length: usize) -> Result<String> {
     let letter = |byte| char::from(BASE32[usize::from(byte) % BASE32.len()]);
     Ok(random_bytes(length)?.into_iter().map(letter).collect())

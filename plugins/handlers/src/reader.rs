@@ -1,15 +1,19 @@
 //! What controllers and admission handlers can read.
 
+use crate::access::Access;
+use crate::fields::Declared;
 use crate::round::{Output, Round};
 use crate::{Error, Level, Object, Resource, Result};
 use jiff::Timestamp;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::sync::Arc;
 
 /// The methods that [`Context`](crate::Context) and [`AdmissionContext`](crate::AdmissionContext) share.
 pub struct Reader {
     namespace: String,
     now: Timestamp,
+    reads: Vec<Resource>,
     pub(crate) round: Round,
 }
 
@@ -24,8 +28,12 @@ pub struct Image {
 }
 
 impl Reader {
-    pub(crate) fn new(namespace: &str, now: Timestamp, round: Round) -> Self {
-        Self { namespace: namespace.to_owned(), now, round }
+    pub(crate) fn new(namespace: &str, now: Timestamp, round: Round, access: &Access) -> Self {
+        Self { namespace: namespace.to_owned(), now, reads: access.reads.clone(), round }
+    }
+
+    fn declared(&self, resource: &Resource) -> Option<Arc<Declared>> {
+        Declared::by_reads(&self.reads, resource, &["apiVersion", "kind", "metadata.uid"])
     }
 
     /// The namespace of the object, which is the default for reads and writes.
@@ -53,7 +61,9 @@ impl Reader {
     #[track_caller]
     pub fn get_in(&self, resource: Resource, namespace: &str, name: &str) -> Result<Option<Object>> {
         let namespace = self.namespace_of(&resource, namespace)?;
-        self.round.ask(json!({ "get": resource.locate(json!({ "namespace": namespace, "name": name })) }))
+        let query = json!({ "get": resource.locate(json!({ "namespace": namespace, "name": name })) });
+        let found: Option<Object> = self.round.ask(query)?;
+        Ok(found.map(|object| object.with_declared(self.declared(&resource))))
     }
 
     /// Selects objects of a resource in `reads`. Finish with [`List::items`].
@@ -120,6 +130,10 @@ impl<'a> List<'a> {
         };
         let conditions =
             json!({ "namespace": namespace, "labelSelector": self.selector, "index": self.index });
-        self.reader.round.ask(json!({ "list": self.resource.locate(conditions) }))
+        let found: Vec<Object> =
+            self.reader.round.ask(json!({ "list": self.resource.locate(conditions) }))?;
+
+        let declared = self.reader.declared(&self.resource);
+        Ok(found.into_iter().map(|object| object.with_declared(declared.clone())).collect())
     }
 }

@@ -2,7 +2,7 @@
 //! error that ends the round.
 
 use crate::steps::{self, StepError};
-use crate::{Error, Rejection, Result, extensions};
+use crate::{Error, Rejection, Result, extensions, misuse};
 use orlop_sdk::log::{self, Level};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -84,6 +84,7 @@ impl Round {
     }
 
     pub(crate) fn ask<T: DeserializeOwned>(&self, query: Value) -> Result<T> {
+        misuse::check()?;
         if self.interruption.get().is_some() {
             return Err(Error::new(ENDED));
         }
@@ -107,6 +108,7 @@ impl Round {
     }
 
     pub(crate) fn finish<T>(self, result: Result<T>) -> Result<T, Interruption> {
+        let result = misuse::take().map_or(result, |misuse| Err(misuse.into_error()));
         if let Some(interruption) = self.interruption.into_inner() {
             return Err(interruption);
         }
@@ -124,6 +126,8 @@ impl Round {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::fields::Declared;
+    use crate::{Object, kinds};
     use serde_json::json;
 
     fn post(url: &str) -> Value {
@@ -141,6 +145,23 @@ mod tests {
         assert!(round.ask::<u8>(post("/a")).is_err());
         assert!(round.ask::<u8>(post("/b")).is_err());
         assert!(matches!(round.finish(Ok(())), Err(Interruption::Query(query)) if query == post("/a")));
+    }
+
+    #[test]
+    fn an_undeclared_read_fails_the_handler_and_its_later_requests() {
+        let declared = Declared::by_reads(&[kinds::POD.only(&["spec.nodeName"])], &kinds::POD, &[]);
+        let pod = Object::from(json!({ "metadata": { "name": "a" } })).with_declared(declared);
+        let round = answered("/a");
+
+        assert!(pod.at(&["spec", "nodeName"]).is_null());
+        assert_eq!(misuse::check(), Ok(()));
+
+        assert!(!pod.is_deleting());
+        assert!(round.ask::<u8>(post("/a")).is_err());
+        let Err(Interruption::Error(error)) = round.finish(Ok(())) else { panic!("the handler succeeded") };
+        let expected =
+            format!("`metadata.deletionTimestamp` is not declared: add it to `only` at {}:", file!());
+        assert!(error.to_string().starts_with(&expected), "{error}");
     }
 
     #[test]

@@ -1,9 +1,15 @@
 //! The declarations of per-node scheduling rules.
 
+mod accessors;
+mod clock;
+pub(crate) mod evaluation;
 pub(crate) mod reads;
 pub(crate) mod serve;
+#[cfg(test)]
+mod tests;
 mod views;
 
+pub use accessors::Accessors;
 pub use views::{Node, Pod, SchedulerContext};
 
 use crate::export::{Kind, ServeScheduler};
@@ -13,8 +19,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::panic::Location;
 
 const COLUMNS: [&str; 4] = ["node.name", "node.labels", "node.taints", "node.unschedulable"];
+const DEFAULT_POD_FIELDS: [&str; 3] = ["metadata.annotations", "metadata.labels", "metadata.namespace"];
 /// In the order of their columns.
 const STANDARD_RESOURCES: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];
 
@@ -22,12 +30,13 @@ type Handler<C, T> = fn(&Pod, &Node, &SchedulerContext<C>) -> Result<T>;
 
 /// Scheduling rules whose configuration has the type `C`.
 ///
-/// The host caches the results of a handler, so they must depend only on its arguments.
+/// The host reuses the results of a handler, so they must depend only on its arguments. Do not keep what it has read in a
+/// static: the host calls it again only after a change to what it has read in that call.
 pub struct Scheduler<C = ()> {
     plugin: Plugin,
     inputs: Inputs,
-    filters: Vec<Rule<C, ()>>,
-    scorer: Option<Rule<C, i64>>,
+    filters: Vec<Rule<Handler<C, ()>>>,
+    scorer: Option<Rule<ScoreHandler<C>>>,
     normalization: Option<Normalization>,
 }
 deref_to_plugin!(Scheduler);
@@ -43,10 +52,11 @@ pub enum Normalization {
     PreferLowest,
 }
 
-/// The optional data about nodes.
+/// The optional data about pods and nodes.
 #[derive(Default)]
 struct Inputs {
     has_resources: bool,
+    added_pod_fields: BTreeSet<&'static str>,
     placed_pod_fields: BTreeSet<&'static str>,
 }
 
@@ -54,6 +64,13 @@ impl Inputs {
     /// Whether preemption can change the result of a filter.
     fn has_placed_pods(&self) -> bool {
         self.has_resources || !self.placed_pod_fields.is_empty()
+    }
+
+    fn pod_fields(&self) -> BTreeSet<&'static str> {
+        let mut fields = self.added_pod_fields.clone();
+        fields.extend(DEFAULT_POD_FIELDS);
+        fields.extend(self.has_resources.then_some("computed.requests"));
+        fields
     }
 
     fn columns(&self) -> Vec<String> {
@@ -70,43 +87,81 @@ impl Inputs {
     }
 }
 
-struct Rule<C, T> {
-    handler: Handler<C, T>,
-    pods: PodSelection,
-}
-
-struct PodSelection {
+struct Rule<H> {
+    handler: H,
     when: fn(&Pod) -> bool,
-    fields: &'static [&'static str],
+    declaration: &'static Location<'static>,
 }
 
-const ALL_PODS: PodSelection =
-    PodSelection { when: |_| true, fields: &["metadata.labels", "metadata.annotations"] };
+impl<H> Rule<H> {
+    #[track_caller]
+    const fn new(handler: H) -> Self {
+        Self { handler, when: |_| true, declaration: Location::caller() }
+    }
+}
+
+/// Each has its own methods, because a generic result would keep a closure's `parse()?` from being inferred.
+enum ScoreHandler<C> {
+    Integer(Handler<C, i64>),
+    Fraction(Handler<C, f64>),
+}
 
 impl<C> Scheduler<C> {
     /// Calls `handler` for a pod and each node. An error rejects the node, and is the reason that the user sees.
+    ///
+    /// Reading something undeclared is a failure, to which the plugin's failure policy applies.
+    #[track_caller]
     pub fn filter(&mut self, handler: Handler<C, ()>) -> NodeRule<'_> {
-        let rule = self.filters.push_mut(Rule { handler, pods: ALL_PODS });
-        NodeRule { plugin: &mut self.plugin, inputs: &mut self.inputs, pods: &mut rule.pods }
+        let rule = self.filters.push_mut(Rule::new(handler));
+        NodeRule { plugin: &mut self.plugin, inputs: &mut self.inputs, when: &mut rule.when }
     }
 
-    /// Like [`Self::filter`], but `handler` returns 0 to 100, where 100 is best. An error gives the worst score.
+    /// Like [`Self::filter`], but `handler` returns 0 to 100, where 100 is best. An error is a failure, and gives the
+    /// node the worst score.
+    #[track_caller]
     pub fn score(&mut self, handler: Handler<C, i64>) -> NodeRule<'_> {
-        if self.scorer.is_some() {
-            self.plugin.errors.push("the plugin already has a score handler".to_owned());
-        }
-        let rule = self.scorer.insert(Rule { handler, pods: ALL_PODS });
-        NodeRule { plugin: &mut self.plugin, inputs: &mut self.inputs, pods: &mut rule.pods }
+        self.declare_score(None, ScoreHandler::Integer(handler))
+    }
+
+    /// Like [`Self::score`], with fractions.
+    #[track_caller]
+    pub fn score_f64(&mut self, handler: Handler<C, f64>) -> NodeRule<'_> {
+        self.declare_score(None, ScoreHandler::Fraction(handler))
     }
 
     /// Like [`Self::score`], but `handler` returns any non-negative number.
+    #[track_caller]
     pub fn score_normalized(
         &mut self,
         normalization: Normalization,
         handler: Handler<C, i64>,
     ) -> NodeRule<'_> {
-        self.normalization = Some(normalization);
-        self.score(handler)
+        self.declare_score(Some(normalization), ScoreHandler::Integer(handler))
+    }
+
+    /// Like [`Self::score_normalized`], with fractions.
+    #[track_caller]
+    pub fn score_normalized_f64(
+        &mut self,
+        normalization: Normalization,
+        handler: Handler<C, f64>,
+    ) -> NodeRule<'_> {
+        self.declare_score(Some(normalization), ScoreHandler::Fraction(handler))
+    }
+
+    #[track_caller]
+    fn declare_score(
+        &mut self,
+        normalization: Option<Normalization>,
+        handler: ScoreHandler<C>,
+    ) -> NodeRule<'_> {
+        if self.scorer.is_some() {
+            self.plugin.errors.push("the plugin already has a score handler".to_owned());
+        }
+
+        self.normalization = normalization;
+        let rule = self.scorer.insert(Rule::new(handler));
+        NodeRule { plugin: &mut self.plugin, inputs: &mut self.inputs, when: &mut rule.when }
     }
 }
 
@@ -137,15 +192,11 @@ impl<C: DeserializeOwned + 'static> Kind for Scheduler<C> {
             self.scorer.is_some().then_some("score"),
             (has_filters && self.inputs.has_placed_pods()).then_some("overlay"),
         ];
-        let mut pod_fields = BTreeSet::from(["metadata.namespace"]);
-        pod_fields.extend(self.filters.iter().flat_map(|rule| rule.pods.fields));
-        pod_fields.extend(self.scorer.iter().flat_map(|rule| rule.pods.fields));
-        pod_fields.extend(self.inputs.has_resources.then_some("computed.requests"));
 
         let section = json!({
             "hooks": Vec::from_iter(hooks.into_iter().flatten()),
             "columns": self.inputs.columns(),
-            "podFields": pod_fields,
+            "podFields": self.inputs.pod_fields(),
             "placedPodFields": self.inputs.placed_pod_fields,
             "watches": self.access.merged_reads()?,
             "normalize": self.normalization,
@@ -162,25 +213,25 @@ impl<C: DeserializeOwned + 'static> Kind for Scheduler<C> {
 pub struct NodeRule<'a> {
     plugin: &'a mut Plugin,
     inputs: &'a mut Inputs,
-    pods: &'a mut PodSelection,
+    when: &'a mut fn(&Pod) -> bool,
 }
 
 impl NodeRule<'_> {
     /// Skips the handler for other pods, which saves a call for each node.
     pub fn when(self, selects: fn(&Pod) -> bool) -> Self {
-        self.pods.when = selects;
+        *self.when = selects;
         self
     }
 
-    /// Replaces the default, which is `metadata.labels` and `metadata.annotations`. Pods that are equal in these fields
-    /// share their results.
+    /// Adds fields to the [`Pod`]. Pods that are equal in its fields share their results.
     pub fn pod_fields(self, paths: &'static [&'static str]) -> Self {
-        self.pods.fields = paths;
+        self.inputs.added_pod_fields.extend(paths);
         self
     }
 
-    /// Allows [`Node::pods`], and selects the fields of those pods.
+    /// Allows [`Node::pods`], whose pods have their namespace and these fields.
     pub fn placed_pod_fields(self, paths: &[&'static str]) -> Self {
+        self.inputs.placed_pod_fields.insert("metadata.namespace");
         self.inputs.placed_pod_fields.extend(paths);
         self
     }

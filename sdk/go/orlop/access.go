@@ -18,6 +18,14 @@ type read struct {
 	Fields    []string `json:"fields,omitempty"`
 }
 
+// declared returns the fields that the host sends, given those that it adds to the name and the namespace.
+func (r read) declared(identity ...string) *fieldSet {
+	if len(r.Fields) == 0 {
+		return nil
+	}
+	return newFieldSet("Only", slices.Concat(r.Fields, identity, []string{"metadata.name", "metadata.namespace"}))
+}
+
 // use is the name of the method that declares a write.
 type use string
 

@@ -11,6 +11,7 @@ func exportDescribe() unsafe.Pointer { return respondResult(generateManifest()) 
 
 //go:wasmexport orlop:types/lifecycle@1.0.0#init
 func exportInit(at, length uint32) unsafe.Pointer {
+	scheduler.start()
 	return respondResult(nil, protect(func() error { return configure(lift[byte](list{at, length})) }))
 }
 

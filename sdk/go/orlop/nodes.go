@@ -34,6 +34,8 @@ type Taint struct {
 }
 
 // Node is a candidate for a pod. Do not change it.
+//
+// Nodes share their results only if the project's source uses neither Name nor Labels, so prefer [Node.Label].
 type Node struct {
 	Name          string
 	Labels        map[string]string
@@ -43,6 +45,12 @@ type Node struct {
 	allocatable amounts
 	requested   amounts
 	pods        []Object
+}
+
+// Label returns the value of a label.
+func (n *Node) Label(key string) string {
+	recordRead("node", "labels", key)
+	return n.Labels[key]
 }
 
 // Allocatable returns milli-CPU, bytes or units, and 0 if the node lacks the resource. It requires [NodeRule.Resources].
@@ -57,7 +65,7 @@ func (n *Node) Requested(resource string) int64 {
 	return n.requested.of(resource)
 }
 
-// Pods returns the pods on the node. It requires [NodeRule.PlacedPodFields].
+// Pods returns the pods on the node, including those that are not bound yet. It requires [NodeRule.PlacedPodFields].
 func (n *Node) Pods() []Object {
 	if n.pods == nil {
 		panic("placed pods are not declared: add PlacedPodFields")
@@ -118,6 +126,9 @@ func (t *nodeTable) selectRows(rows []uint32) []*Node {
 
 func (t *nodeTable) sync(d *delta) {
 	if d.full {
+		for _, pod := range t.pods {
+			scheduler.placedPod.forget(pod)
+		}
 		*t = nodeTable{}
 	}
 
@@ -140,7 +151,7 @@ func (t *nodeTable) decode(d *delta) []*Node {
 		case taintDictionary:
 			t.taints = extend(t.taints, added, parseEntry[[]Taint])
 		case podDictionary:
-			t.pods = extend(t.pods, added, parseEntry[Object])
+			t.pods = extend(t.pods, added, parsePlacedPod)
 		}
 	}
 
@@ -159,6 +170,8 @@ func extend[T any](entries []T, added dictionary, parse func(string) T) []T {
 }
 
 func parseEntry[T any](text string) T { return mustDecode[T]([]byte(text)) }
+
+func parsePlacedPod(text string) Object { return scheduler.placedPod.track(parseEntry[Object](text)) }
 
 func (t *nodeTable) node(d *delta, i int) *Node {
 	labels := d.lists[labelsColumn].cell(i)

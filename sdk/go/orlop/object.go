@@ -8,6 +8,7 @@ import (
 // Object is an untyped API object, or a part of one. Decoded numbers are of type json.Number.
 //
 // The getters take a path of keys. They return the zero value if the field is absent, and panic if it has another type.
+// They also panic if the object has only its declared fields, and the path is not among them.
 type Object map[string]any
 
 // ToObject returns a deep copy of a struct or a map.
@@ -16,6 +17,7 @@ func ToObject(value any) Object { return mustDecode[Object](mustEncode(value)) }
 // Into copies the object into a pointer to a struct.
 func (o Object) Into(target any) error {
 	o.recordRead()
+	o.requireName(target)
 	return decode(mustEncode(o), target)
 }
 
@@ -24,8 +26,12 @@ func (o Object) At(path ...string) any {
 	o.recordRead(path...)
 
 	var value any = o
-	for _, key := range path {
-		value = asObject(value)[key]
+	for i, key := range path {
+		parent := asObject(value)
+		if value = parent[key]; value == nil {
+			partialObjects[parent.address()].require(path[i:])
+			return nil
+		}
 	}
 	return value
 }
@@ -63,7 +69,7 @@ func (o Object) Set(value any, path ...string) Object {
 		return o
 	}
 
-	inner := o.Map(path[0])
+	inner := asObject(o[path[0]])
 	if inner == nil {
 		inner = Object{}
 	}
@@ -83,7 +89,11 @@ func (o Object) Append(item any, path ...string) {
 // Remove deletes a field, if it exists.
 func (o Object) Remove(path ...string) {
 	last := len(path) - 1
-	delete(o.Map(path[:last]...), path[last])
+	o.recordRead(path[:last]...)
+	for _, key := range path[:last] {
+		o = asObject(o[key])
+	}
+	delete(o, path[last])
 }
 
 // Kind returns the object's kind.
@@ -137,10 +147,17 @@ func (o Object) PodSpec() Object {
 	return spec
 }
 
-// Containers returns the init, regular and ephemeral containers of a Pod or a workload.
+// Containers returns the init, regular and ephemeral containers of a Pod or a workload, as far as they are declared.
 func (o Object) Containers() []Object {
 	spec := o.PodSpec()
-	return slices.Concat(spec.Items("initContainers"), spec.Items("containers"), spec.Items("ephemeralContainers"))
+	items := func(key string) []Object { return each(as[[]any](spec[key]), asObject) }
+	if all := slices.Concat(items("initContainers"), items("containers"), items("ephemeralContainers")); all != nil {
+		return all
+	}
+
+	// Fails if they are not declared.
+	spec.At("containers")
+	return nil
 }
 
 // Header has the fields that all objects share. Embed it in your own types.

@@ -65,7 +65,21 @@ func GetIn[T any](ctx Source, resource Resource, namespace, name string) (found 
 	if err := ask("get", query, &found); err != nil {
 		return nil, err
 	}
+	if found != nil {
+		trackResults(resource, *found)
+	}
 	return found, nil
+}
+
+// trackResults makes the getters of untyped results check their paths until the handler ends.
+func trackResults[T any](resource Resource, results ...T) {
+	objects, isUntyped := any(results).([]Object)
+	if i := plugin.readIndex(resource); isUntyped && i >= 0 {
+		fields := plugin.reads[i].declared("apiVersion", "kind", "metadata.uid")
+		for _, obj := range objects {
+			fields.track(obj)
+		}
+	}
 }
 
 // List is like [Reader.List], and decodes each object into a T.
@@ -88,6 +102,7 @@ func List[T any](ctx Source, resource Resource, options ...ListOption) (found []
 	if err := ask("list", query, &found); err != nil {
 		return nil, err
 	}
+	trackResults(resource, found...)
 	return found, nil
 }
 

@@ -61,6 +61,7 @@ func (r *round) run(handler func() error) {
 	current = r
 	err := protect(handler)
 	current = nil
+	clear(partialObjects)
 
 	if r.query != nil || r.err == errInterrupted {
 		output = outputBuffer{}

@@ -2,12 +2,16 @@ package orlop
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
-	"maps"
+	"math"
+	"path"
+	"reflect"
+	"runtime"
 	"slices"
 )
 
-// Pod is a pending pod. It has only its namespace and the declared [NodeRule.PodFields].
+// Pod is a pending pod. It has its name, namespace, labels and annotations, and the declared [NodeRule.PodFields].
 type Pod struct {
 	Object
 	requests amounts
@@ -19,7 +23,8 @@ func (p *Pod) Requests(resource string) int64 {
 	return p.requests.of(resource)
 }
 
-// SchedulerContext has the objects of the resources in [NodeRule.Reads]. Do not change them.
+// SchedulerContext has the objects of the resources in [NodeRule.Reads]. Do not change them, and do not keep them
+// between calls: the host calls a rule again only after a change to what it has looked up in that call.
 type SchedulerContext struct{ pod *Pod }
 
 // Get returns an object, or nil. The namespace is that of [Resource.Within], or else the pod's.
@@ -41,16 +46,15 @@ func (c *SchedulerContext) GetIn(resource Resource, namespace, name string) Obje
 			key.namespace = c.pod.Namespace()
 		}
 	}
-	return scheduler.objects[watch][key]
+	latest.recordLookup(watch, key)
+	return scheduler.watches[watch].objects[key]
 }
 
 // List returns all watched objects, sorted by namespace and name.
 func (c *SchedulerContext) List(resource Resource) []Object {
-	objects := scheduler.objects[mustFindWatch(resource)]
-	keys := slices.SortedFunc(maps.Keys(objects), func(a, b objectKey) int {
-		return cmp.Or(cmp.Compare(a.namespace, b.namespace), cmp.Compare(a.name, b.name))
-	})
-	return each(keys, func(key objectKey) Object { return objects[key] })
+	watch := mustFindWatch(resource)
+	latest.recordLookup(watch, objectKey{})
+	return slices.Clone(scheduler.watches[watch].list())
 }
 
 func mustFindWatch(resource Resource) int {
@@ -63,26 +67,44 @@ func mustFindWatch(resource Resource) int {
 
 // NodeRule is the declaration of a [Filter] or [Score] handler.
 type NodeRule struct {
-	filter    func(*SchedulerContext, *Pod, *Node) error
-	score     func(*SchedulerContext, *Pod, *Node) (int64, error)
-	when      func(*Pod) bool
-	podFields []string
+	filter func(*SchedulerContext, *Pod, *Node) error
+	score  func(*SchedulerContext, *Pod, *Node) (float64, error)
+	when   func(*Pod) bool
 }
 
 // Filter calls handler for a pod and each node. An error rejects the node, and is the reason that the user sees.
 //
-// The host caches the result, so it must depend only on the arguments and the configuration.
+// A panic is a failure, to which the plugin's failure policy applies. The host reuses the result, so it must depend only
+// on the arguments, the configuration and the time.
 func Filter(handler func(*SchedulerContext, *Pod, *Node) error) *NodeRule {
 	return scheduler.declare(&NodeRule{filter: handler})
 }
 
-// Score is like [Filter], but the handler returns 0 to 100, where 100 is best. An error gives the node the worst score.
-func Score(handler func(*SchedulerContext, *Pod, *Node) (int64, error)) *NodeRule {
+// Score is like [Filter], but the handler returns 0 to 100, where 100 is best. An error is a failure, and gives the node
+// the worst score.
+func Score[N int | int64 | float64](handler func(*SchedulerContext, *Pod, *Node) (N, error)) *NodeRule {
 	if scheduler.scorer != nil {
 		invalid("the plugin already has a score handler")
 	}
-	scheduler.scorer = scheduler.declare(&NodeRule{score: handler})
+
+	score := func(ctx *SchedulerContext, pod *Pod, node *Node) (float64, error) {
+		score, err := handler(ctx, pod, node)
+		if err == nil && math.IsNaN(float64(score)) {
+			err = errors.New("the score is NaN")
+		}
+		if err != nil {
+			return 0, fmt.Errorf("%w, in the score at %s", err, sourceLine(handler))
+		}
+		return float64(score), nil
+	}
+	scheduler.scorer = scheduler.declare(&NodeRule{score: score})
 	return scheduler.scorer
+}
+
+func sourceLine(handler any) string {
+	entry := reflect.ValueOf(handler).Pointer()
+	file, line := runtime.FuncForPC(entry).FileLine(entry)
+	return fmt.Sprintf("%s:%d", path.Base(file), line)
 }
 
 // When skips the handler for other pods, which saves a call for each node.
@@ -91,23 +113,22 @@ func (r *NodeRule) When(selects func(*Pod) bool) *NodeRule {
 	return r
 }
 
-// PodFields replaces the default, which is metadata.labels and metadata.annotations. Pods that are equal in these
-// fields share their results.
+// PodFields adds fields to the [Pod]. Pods that are equal in its fields share their results.
 func (r *NodeRule) PodFields(paths ...string) *NodeRule {
-	r.podFields = paths
+	scheduler.podFields = union(scheduler.podFields, paths)
 	return r
 }
 
-// PlacedPodFields allows [Node.Pods], and selects the fields of those pods.
+// PlacedPodFields allows [Node.Pods]. Those pods have their namespace and these fields.
 func (r *NodeRule) PlacedPodFields(paths ...string) *NodeRule {
-	scheduler.placedPodFields = union(scheduler.placedPodFields, paths)
+	scheduler.placedPodFields = union(append(scheduler.placedPodFields, "metadata.namespace"), paths)
 	return r
 }
 
 // Resources allows [Pod.Requests], [Node.Allocatable] and [Node.Requested].
 func (r *NodeRule) Resources() *NodeRule {
 	scheduler.hasResources = true
-	return r
+	return r.PodFields("computed.requests")
 }
 
 // Reads watches resources for [SchedulerContext].

@@ -2,7 +2,7 @@ package orlop
 
 import (
 	"errors"
-	"reflect"
+	"fmt"
 	"slices"
 	"unsafe"
 )
@@ -20,16 +20,24 @@ const (
 
 var errEmptySlot = errors.New("node(s) no longer exist")
 
-type objectKey struct{ namespace, name string }
+const podFieldsOption = "PodFields"
 
 // podClass is all pods that are equal in the declared fields.
 type podClass struct {
 	ctx     *SchedulerContext
 	pod     *Pod
-	filters []*NodeRule
+	filters []selectedRule
+	// Like selectedRule.failure.
+	scoreFailure error
 	// That of the pod's map.
 	address unsafe.Pointer
 	reads   [][]string
+}
+
+type selectedRule struct {
+	*NodeRule
+	// The failure of its When, which is then the rule's for each node.
+	failure error
 }
 
 // schedulerHandlers evaluates per-node rules for the scheduler's batched calls.
@@ -38,20 +46,33 @@ type schedulerHandlers struct {
 	scorer          *NodeRule
 	normalization   Normalization
 	hasResources    bool
+	podFields       []string
 	placedPodFields []string
 
-	nodes   nodeTable
-	classes map[uint32]*podClass
-	// By position in the manifest's watches.
-	objects map[int]map[objectKey]Object
+	pendingPod, placedPod *fieldSet
+	nodes                 nodeTable
+	classes               map[uint32]*podClass
+	// In the order of the manifest.
+	watches    []*watch
+	hasClamped bool
 }
 
-var scheduler = schedulerHandlers{classes: map[uint32]*podClass{}, objects: map[int]map[objectKey]Object{}}
+var scheduler schedulerHandlers
 
 func (s *schedulerHandlers) declare(rule *NodeRule) *NodeRule {
 	setKind(s)
 	s.rules = append(s.rules, rule)
-	return rule.PodFields("metadata.labels", "metadata.annotations")
+	return rule.PodFields("metadata.annotations", "metadata.labels", "metadata.namespace")
+}
+
+// start follows the declarations, and precedes the scheduler's calls.
+func (s *schedulerHandlers) start() {
+	s.pendingPod = newFieldSet(podFieldsOption, s.podFields)
+	s.placedPod = newFieldSet("PlacedPodFields", s.placedPodFields)
+	s.classes = map[uint32]*podClass{}
+	s.watches = each(plugin.reads, func(r read) *watch {
+		return &watch{fields: r.declared(), objects: map[objectKey]Object{}}
+	})
 }
 
 // seesPlacedPods reports whether preemption can change the result of a filter.
@@ -62,6 +83,10 @@ func (s *schedulerHandlers) seesPlacedPods() bool {
 func (s *schedulerHandlers) describe(m *manifest) {
 	if len(plugin.endpoints) > 0 {
 		invalid("scheduling rules cannot use endpoints: let a controller copy the data to a ConfigMap")
+	}
+	if drawsRandomNumbers {
+		invalid("scheduling rules cannot use crypto/rand or the global generator of math/rand, because the host reuses" +
+			" their results: hash the pod's and the node's name instead")
 	}
 
 	var hooks []string
@@ -76,19 +101,14 @@ func (s *schedulerHandlers) describe(m *manifest) {
 	}
 
 	columns := []string{"node.name", "node.labels", "node.taints", "node.unschedulable"}
-	podFields := []string{"metadata.namespace"}
 	if s.hasResources {
 		for _, name := range standardResources {
 			columns = append(columns, "allocatable."+name, "requested."+name)
 		}
 		columns = append(columns, "extended")
-		podFields = append(podFields, "computed.requests")
 	}
 	if len(s.placedPodFields) > 0 {
 		columns = append(columns, "node.pods")
-	}
-	for _, rule := range s.rules {
-		podFields = union(podFields, rule.podFields)
 	}
 
 	m.Kind = "scheduler"
@@ -100,23 +120,13 @@ func (s *schedulerHandlers) describe(m *manifest) {
 		PlacedPodFields []string      `json:"placedPodFields,omitempty"`
 		Watches         []read        `json:"watches,omitempty"`
 		Normalize       Normalization `json:"normalize,omitempty"`
-	}{hooks, columns, podFields, s.placedPodFields, plugin.reads, s.normalization}
-}
-
-// store applies a change of a watched object. data is empty if it was deleted.
-func (s *schedulerHandlers) store(watch int, key objectKey, data []byte) {
-	if len(data) == 0 {
-		delete(s.objects[watch], key)
-		return
-	}
-	if s.objects[watch] == nil {
-		s.objects[watch] = map[objectKey]Object{}
-	}
-	s.objects[watch][key] = mustDecode[Object](data)
+	}{hooks, columns, s.podFields, s.placedPodFields, plugin.reads, s.normalization}
 }
 
 func (s *schedulerHandlers) prepare(number uint32, fields []byte) (flags uint32) {
-	pod := &Pod{Object: mustDecode[Object](fields)}
+	s.release(number)
+
+	pod := &Pod{Object: s.pendingPod.track(mustDecode[Object](fields))}
 	if s.hasResources {
 		pod.requests = amounts{}
 		for name, amount := range pod.Map("computed", "requests") {
@@ -124,44 +134,66 @@ func (s *schedulerHandlers) prepare(number uint32, fields []byte) (flags uint32)
 		}
 	}
 
-	class := &podClass{ctx: &SchedulerContext{pod}, pod: pod, address: reflect.ValueOf(pod.Object).UnsafePointer()}
-	evaluated = class
+	class := &podClass{ctx: &SchedulerContext{pod}, pod: pod, address: pod.address()}
+	s.classes[number] = class
+	latest.begin(class)
 
 	flags = skipFilter | skipScore
 	for _, rule := range s.rules {
+		isSelected := true
+		failure := protect(func() error {
+			isSelected = rule.when == nil || rule.when(pod)
+			return nil
+		})
+
 		switch {
-		case rule.when != nil && !rule.when(pod):
+		case !isSelected:
 		case rule.filter != nil:
-			class.filters = append(class.filters, rule)
+			class.filters = append(class.filters, selectedRule{rule, failure})
 			flags &^= skipFilter
 		default:
+			class.scoreFailure = failure
 			flags &^= skipScore
 		}
 	}
-	s.classes[number] = class
 	return flags
 }
 
-func (c *podClass) rejection(node *Node) error {
+func (s *schedulerHandlers) release(number uint32) {
+	if class := s.classes[number]; class != nil {
+		s.pendingPod.forget(class.pod.Object)
+		delete(s.classes, number)
+	}
+}
+
+func (c *podClass) rejection(position int, node *Node) (reason error) {
 	if node == nil {
 		return errEmptySlot
 	}
 
-	evaluated = c
-	return protect(func() error {
+	failure := latest.run(position, func() error {
 		for _, rule := range c.filters {
-			if err := rule.filter(c.ctx, c.pod, node); err != nil {
-				return err
+			if rule.failure != nil {
+				return rule.failure
+			}
+			if reason = rule.filter(c.ctx, c.pod, node); reason != nil {
+				break
 			}
 		}
 		return nil
 	})
+	if failure != nil {
+		return failure
+	}
+	return reason
 }
 
 func (c *podClass) filter(nodes []*Node) []uint64 {
+	latest.begin(c)
+
 	feasible := make([]uint64, (len(nodes)+63)/64)
 	for i, node := range nodes {
-		if c.rejection(node) == nil {
+		if c.rejection(i, node) == nil {
 			feasible[i/64] |= 1 << (i % 64)
 		}
 	}
@@ -174,10 +206,12 @@ type explanation struct {
 }
 
 func (c *podClass) explain(nodes []*Node) explanation {
+	latest.begin(c)
+
 	result := explanation{offsets: []uint32{0}}
 	positions := map[string]uint32{}
-	for _, node := range nodes {
-		if err := c.rejection(node); err != nil {
+	for i, node := range nodes {
+		if err := c.rejection(i, node); err != nil {
 			reason := errorText(err)
 			if _, isKnown := positions[reason]; !isKnown {
 				positions[reason] = uint32(len(result.reasons))
@@ -190,32 +224,39 @@ func (c *podClass) explain(nodes []*Node) explanation {
 	return result
 }
 
-func (s *schedulerHandlers) score(class *podClass, nodes []*Node, limit int64) []int64 {
-	evaluated = class
+func (s *schedulerHandlers) score(class *podClass, nodes []*Node, limit float64) []float64 {
+	latest.begin(class)
 
-	var worst int64
-	if s.normalization == PreferLowest {
-		worst = limit
-	}
-
-	var failure error
-	scores := each(nodes, func(node *Node) (score int64) {
+	latest.scores = make([]float64, len(nodes))
+	for i, node := range nodes {
 		if node == nil {
-			return 0
+			continue
 		}
-		err := protect(func() (err error) {
-			score, err = s.scorer.score(class.ctx, class.pod, node)
+		latest.run(i, func() error {
+			if class.scoreFailure != nil {
+				return class.scoreFailure
+			}
+			score, err := s.scorer.score(class.ctx, class.pod, node)
+			latest.scores[i] = s.clamp(score, limit)
 			return err
 		})
-		if err != nil {
-			failure = err
-			return worst
-		}
-		return min(max(score, 0), limit)
-	})
+	}
 
-	if failure != nil {
-		output.log(levelError, errorText(failure))
+	// A host that does not call `latest` must not prefer the nodes that failed.
+	scores := slices.Clone(latest.scores)
+	if s.normalization == PreferLowest {
+		for _, failure := range latest.failures {
+			scores[failure.position] = limit
+		}
 	}
 	return scores
+}
+
+func (s *schedulerHandlers) clamp(score, limit float64) float64 {
+	clamped := min(max(score, 0), limit)
+	if clamped != score && !s.hasClamped {
+		s.hasClamped = true
+		output.log(levelWarn, fmt.Sprintf("the score %v is outside the range 0 to %.0f, and was clamped", score, limit))
+	}
+	return clamped
 }

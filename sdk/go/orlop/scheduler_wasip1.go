@@ -42,6 +42,22 @@ type (
 	}
 )
 
+// The records of orlop:extensions/evaluations.
+type (
+	witFailure struct {
+		position uint32
+		message  list
+	}
+	witLookup struct {
+		position, watch uint32
+		namespace, name list
+	}
+	witEvaluation struct {
+		scores, failures, lookups list
+		needsName                 bool
+	}
+)
+
 const (
 	allClasses       = 0
 	codeUnresolvable = 1
@@ -107,26 +123,31 @@ func exportOverlay(
 //go:wasmexport orlop:scheduler/objects@2.0.0#update
 func exportUpdate(full, at, length uint32) unsafe.Pointer {
 	if full != 0 {
-		clear(scheduler.objects)
+		for _, watch := range scheduler.watches {
+			watch.clear()
+		}
 	}
 	for _, change := range lift[witChange](list{at, length}) {
 		key := objectKey{liftText(change.namespace), liftText(change.name)}
-		scheduler.store(int(change.watch), key, lift[byte](change.object))
+		scheduler.watches[change.watch].store(key, lift[byte](change.object))
 	}
 	return respond(lower([]uint32{allClasses}))
 }
 
 //go:wasmexport orlop:scheduler/plugin@2.0.0#prepare
 func exportPrepare(class, at, length uint32) unsafe.Pointer {
-	var prepared witPrepared
-	err := protect(func() error {
-		prepared.flags = scheduler.prepare(class, lift[byte](list{at, length}))
-		return nil
+	return respond(witPrepared{flags: scheduler.prepare(class, lift[byte](list{at, length}))})
+}
+
+//go:wasmexport orlop:extensions/evaluations@1.0.0#latest
+func exportLatest() unsafe.Pointer {
+	failures := each(latest.failures, func(f nodeFailure) witFailure {
+		return witFailure{f.position, lowerText(f.message)}
 	})
-	if err != nil {
-		return respondResult(nil, err)
-	}
-	return respond(prepared)
+	lookups := each(latest.lookups, func(l lookup) witLookup {
+		return witLookup{l.position, l.watch, lowerText(l.key.namespace), lowerText(l.key.name)}
+	})
+	return respond(witEvaluation{lower(latest.scores), lower(failures), lower(lookups), latest.needsName})
 }
 
 //go:wasmexport orlop:extensions/reads@1.0.0#paths
@@ -138,7 +159,7 @@ func exportPaths(class uint32) unsafe.Pointer {
 }
 
 //go:wasmexport orlop:scheduler/plugin@2.0.0#release
-func exportRelease(class uint32) { delete(scheduler.classes, class) }
+func exportRelease(class uint32) { scheduler.release(class) }
 
 //go:wasmexport orlop:scheduler/plugin@2.0.0#filter
 func exportFilter(class, at, length uint32) unsafe.Pointer {
@@ -148,12 +169,13 @@ func exportFilter(class, at, length uint32) unsafe.Pointer {
 //go:wasmexport orlop:scheduler/plugin@2.0.0#score
 func exportScore(class, at, length uint32) unsafe.Pointer {
 	scores := scheduler.score(scheduler.classes[class], liftRows(at, length), maxScore)
-	return respond(lower(each(scores, func(score int64) byte { return byte(score) })))
+	return respond(lower(each(scores, func(score float64) byte { return byte(score) })))
 }
 
 //go:wasmexport orlop:scheduler/plugin@2.0.0#score-raw
 func exportScoreRaw(class, at, length uint32) unsafe.Pointer {
-	return respond(lower(scheduler.score(scheduler.classes[class], liftRows(at, length), maxRawScore)))
+	scores := scheduler.score(scheduler.classes[class], liftRows(at, length), maxRawScore)
+	return respond(lower(each(scores, func(score float64) int64 { return int64(score) })))
 }
 
 // The world requires this export, but the manifest never selects it.

@@ -64,6 +64,11 @@ const HANDLERS: &[Part] = &[
         ],
     },
     Part {
+        module: "evaluations",
+        package: "extensions",
+        items: &["export orlop:extensions/evaluations@1.0.0"],
+    },
+    Part {
         module: "steps",
         package: "handler",
         items: &["import orlop:handler/steps@1.0.0", "export orlop:handler/handler@1.0.0"],

@@ -243,9 +243,9 @@ fn run(project: &Project, commands: &[Vec<String>], artifact: &str) -> Result<Ve
         let shown = words.join(" ");
         let mut command = Command::new(program);
         command.args(arguments).current_dir(&project.directory).stdin(Stdio::null()).stdout(io::stderr());
-        if golang::tracing::is_complete(&project.directory) {
+        if let Some(tags) = golang::tracing::tags(&project.directory) {
             let flags = std::env::var("GOFLAGS").unwrap_or_default();
-            command.env("GOFLAGS", format!("{} {flags}", golang::tracing::FLAG));
+            command.env("GOFLAGS", format!("-tags={tags} {flags}"));
         }
         let status =
             command.status().map_err(|source| BuildError::Spawn { command: shown.clone(), source })?;

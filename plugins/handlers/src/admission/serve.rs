@@ -4,7 +4,7 @@ use super::diff::diff;
 use super::{Admission, Rule};
 use crate::export::{Decision, Phase, Verdict};
 use crate::round::{Answer, Interruption, Round};
-use crate::{Object, Operation, Reader, Resource, Result};
+use crate::{Object, Operation, Reader, Resource, Result, misuse};
 use jiff::Timestamp;
 use orlop_sdk::admission::{Request, UserInfo};
 use orlop_sdk::apimachinery::Status;
@@ -39,7 +39,10 @@ pub struct AdmissionContext<'a, C = ()> {
 impl<C> AdmissionContext<'_, C> {
     /// Rejects the request. The handler continues, and the client receives all messages.
     pub fn deny(&mut self, message: impl Into<String>) {
-        self.denials.push(message.into());
+        // The handler has already failed, and the denial may be due to a missing value.
+        if misuse::check().is_ok() {
+            self.denials.push(message.into());
+        }
     }
 
     /// Shows a warning to the client.
@@ -94,7 +97,12 @@ impl<C> Admission<C> {
             dry_run: request.dry_run,
             user: &user,
             old: old.as_ref(),
-            reader: Reader::new(&request.namespace, Timestamp::from_millisecond(now)?, Round::new(answers)),
+            reader: Reader::new(
+                &request.namespace,
+                Timestamp::from_millisecond(now)?,
+                Round::new(answers),
+                &self.access,
+            ),
             denials: Vec::new(),
             warnings: Vec::new(),
         };

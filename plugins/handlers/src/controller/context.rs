@@ -2,7 +2,7 @@
 
 use crate::access::{Access, Use};
 use crate::steps::{self, Condition, Propagation, Target, Verb};
-use crate::{Error, Object, Reader, Resource, Result};
+use crate::{Error, Object, Reader, Resource, Result, misuse};
 use jiff::Timestamp;
 use orlop_sdk::controller::Failure;
 use serde_json::{Value, json};
@@ -149,6 +149,7 @@ impl<'a, C> Context<'a, C> {
 
     #[track_caller]
     fn record(&self, is_warning: bool, reason: &str, message: &str) -> Result {
+        misuse::check()?;
         if self.object.is_null() {
             return Err(Error::located("a timer has no object to record an Event about"));
         }
@@ -157,6 +158,7 @@ impl<'a, C> Context<'a, C> {
 
     #[track_caller]
     fn target(&self, how: Use, object: &Object, subresource: &str) -> Result<Target> {
+        misuse::check()?;
         let resource = self.access.find(how, object, subresource)?;
         Ok(Target {
             api_version: resource.api_version.to_owned(),

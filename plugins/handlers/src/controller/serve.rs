@@ -52,7 +52,7 @@ impl<C> Controller<C> {
                 reason: it.reason,
                 message: it.message,
             }),
-            reader: Reader::new(&key.namespace, now, Round::with_steps()),
+            reader: Reader::new(&key.namespace, now, Round::with_steps(), &self.access),
             access: &self.access,
             conditions: Vec::new(),
             requeue_after: None,
@@ -61,13 +61,14 @@ impl<C> Controller<C> {
         let result = handler(&mut ctx).and_then(|children| self.check_children(children));
 
         let Context { reader, status, conditions, memo, requeue_after, .. } = ctx;
+        let result = reader.round.finish(result);
         let status = changed_fields(&object["status"], status);
         if (status.is_some() || !conditions.is_empty()) && !primary.is_some_and(|primary| primary.has_status)
         {
             return Err(Error::new("status and conditions require `reconcile(..).status()`"));
         }
 
-        let mut outcome = match reader.round.finish(result) {
+        let mut outcome = match result {
             Ok(children) => Outcome { children, requeue_after, ..Outcome::new(None) },
             Err(Interruption::Error(error)) => Outcome::new(Some(error)),
             Err(Interruption::Query(_)) => Outcome::new(None),

@@ -1,7 +1,9 @@
 //! Implements the generated traits of controllers, admission plugins and the description.
 
 use super::{Decision, Export, Kind, Phase, ServeAdmission, ServeController, Verdict};
+use crate::evaluations::bindings::exports::orlop::extensions::evaluations;
 use crate::extensions::bindings::exports::orlop::extensions::{description, reads};
+use crate::scheduler::evaluation::{self, Failure, Lookup};
 use crate::steps::bindings::exports::orlop::handler::handler::{self, Input, Outcome};
 use crate::{Error, Operation, Result};
 use orlop_sdk::admission::Request;
@@ -29,6 +31,26 @@ impl<E: Export> description::Guest for Glue<E> {
 impl<E: Export> reads::Guest for Glue<E> {
     fn paths(class: u32) -> Vec<Vec<String>> {
         crate::scheduler::reads::paths(class)
+    }
+}
+
+impl<E: Export> evaluations::Guest for Glue<E> {
+    fn latest() -> evaluations::Evaluation {
+        let failure = |Failure { position, message }| evaluations::Failure { position, message };
+        let lookup = |Lookup { position, watch, namespace, name }| evaluations::Lookup {
+            position,
+            watch,
+            namespace,
+            name,
+        };
+
+        let latest = evaluation::latest();
+        evaluations::Evaluation {
+            scores: latest.scores,
+            failures: latest.failures.into_iter().map(failure).collect(),
+            lookups: latest.lookups.into_iter().map(lookup).collect(),
+            needs_name: latest.needs_name,
+        }
     }
 }
 

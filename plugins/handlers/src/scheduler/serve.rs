@@ -1,171 +1,272 @@
-//! Runs scheduling rules through the per-node API of `orlop-sdk`.
+//! Evaluates per-node rules for the scheduler's batched calls.
 
-use super::{Node, Normalization, Pod, Rule, Scheduler, SchedulerContext, reads};
+use super::views::{View, Watch};
+use super::{Node, Normalization, Pod, Scheduler, SchedulerContext, ScoreHandler, evaluation, reads};
 use crate::access::distinct;
 use crate::export::{Export, Kind, ServeScheduler};
-use crate::{Resource, Result};
+use crate::fields::{Declared, POD_FIELDS};
+use crate::{Error, Object, Result};
 use orlop_sdk::log::{self, Level};
 use orlop_sdk::scheduler::{
-    self as sdk, BatchPlugin, Delta, Explanation, NodePlugin, ObjectChange, Objects, PerNode, Preparation,
-    Prepared, Reason, Stale, Synced,
+    self as sdk, Asked, BatchPlugin, Delta, Explanation, Mirror, ObjectChange, Objects, Prepared, Reason,
+    Stale, Synced,
 };
 use serde_json::Value;
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
+use std::collections::HashMap;
 use std::marker::PhantomData;
+use std::sync::Arc;
 
-const MAX_SCORE: i64 = 100;
-const MAX_RAW_SCORE: i64 = 1 << 53;
-
-thread_local! {
-    /// `PerNode` lends its objects only during an update, so the rules would have to copy them all on each change.
-    static OBJECTS: RefCell<Objects> = RefCell::default();
-}
+const MAX_SCORE: f64 = 100.0;
+const MAX_RAW_SCORE: f64 = 9_007_199_254_740_992.0;
 
 /// All pods that are equal in the declared fields.
 pub struct PodClass {
     pod: Pod,
-    /// For each filter, whether it selects these pods.
-    is_selected: Vec<bool>,
-    has_logged: Cell<bool>,
+    /// The result of each filter's `when`. Its failure is the rule's for each node.
+    is_filtered: Vec<Result<bool>>,
+    is_scored: Result<bool>,
+}
+
+/// One pod and one node of a call.
+pub struct Candidate<'a> {
+    position: u32,
+    class: &'a PodClass,
+    node: sdk::Node<'a>,
+    objects: &'a Objects,
 }
 
 /// The rules, without the type of their configuration.
 pub trait Rules {
-    fn prepare(&self, pod: &Value) -> Preparation<PodClass>;
-    fn filter(&self, class: &PodClass, node: &sdk::Node<'_>) -> Result<(), Reason>;
-    fn score(&self, class: &PodClass, node: &sdk::Node<'_>) -> i64;
+    fn prepare(&self, pod: &Value) -> PodClass;
+    fn filter(&self, candidate: &Candidate<'_>) -> Result<(), Reason>;
+    fn score(&self, candidate: &Candidate<'_>) -> f64;
 }
 
 pub(super) struct Configured<C> {
     rules: Scheduler<C>,
     config: C,
-    watches: Vec<Resource>,
+    pod_fields: Arc<Declared>,
+    view: View,
+    watches: Vec<Watch>,
+    has_clamped: Cell<bool>,
 }
 
 impl<C> Configured<C> {
     pub(super) fn new(rules: Scheduler<C>, config: C) -> Self {
-        Self { watches: distinct(&rules.access.reads), rules, config }
+        let reads = &rules.access.reads;
+        let watch = |resource| Watch { resource, declared: Declared::by_reads(reads, &resource, &[]) };
+        let placed = &rules.inputs.placed_pod_fields;
+
+        Self {
+            pod_fields: Declared::new(POD_FIELDS, rules.inputs.pod_fields()),
+            view: View {
+                has_resources: rules.inputs.has_resources,
+                placed_pods: (!placed.is_empty())
+                    .then(|| Declared::new("placed_pod_fields", placed.iter().copied())),
+            },
+            watches: distinct(reads).into_iter().map(watch).collect(),
+            has_clamped: Cell::new(false),
+            rules,
+            config,
+        }
     }
 
-    fn call<T>(&self, rule: &Rule<C, T>, pod: &Pod, row: &sdk::Node<'_>) -> Result<T> {
-        OBJECTS.with_borrow(|objects| {
-            let ctx = SchedulerContext { config: &self.config, pod, watches: &self.watches, objects };
-            (rule.handler)(pod, &Node { row: *row, inputs: &self.rules.inputs }, &ctx)
-        })
+    fn evaluate<T>(
+        &self,
+        candidate: &Candidate<'_>,
+        handlers: impl FnOnce(&Pod, &Node, &SchedulerContext<C>) -> Result<T>,
+    ) -> Result<T> {
+        let pod = &candidate.class.pod;
+        let node = Node { row: candidate.node, view: &self.view };
+        let ctx = SchedulerContext {
+            config: &self.config,
+            pod,
+            watches: &self.watches,
+            objects: candidate.objects,
+        };
+        evaluation::run(candidate.position, || handlers(pod, &node, &ctx))
+    }
+
+    fn clamp(&self, score: f64) -> f64 {
+        let limit = if self.rules.normalization.is_some() { MAX_RAW_SCORE } else { MAX_SCORE };
+        if !(0.0..=limit).contains(&score) && !self.has_clamped.replace(true) {
+            let message = format!("the score {score} is outside the range 0 to {limit}, and was clamped");
+            log::write(Level::Warn, &message);
+        }
+        score.clamp(0.0, limit)
     }
 }
 
 impl<C> Rules for Configured<C> {
-    fn prepare(&self, pod: &Value) -> Preparation<PodClass> {
-        let pod = Pod { object: pod.clone().into(), has_resources: self.rules.inputs.has_resources };
-        let is_selected: Vec<bool> = self.rules.filters.iter().map(|rule| (rule.pods.when)(&pod)).collect();
-        let is_filtered = is_selected.contains(&true);
-        let is_scored = self.rules.scorer.as_ref().is_some_and(|rule| (rule.pods.when)(&pod));
+    fn prepare(&self, pod: &Value) -> PodClass {
+        let pod = Pod {
+            object: Object::from(pod.clone()).with_declared(Some(self.pod_fields.clone())),
+            has_resources: self.view.has_resources,
+        };
 
-        let class = PodClass { pod, is_selected, has_logged: Cell::new(false) };
-        match (is_filtered, is_scored) {
-            (true, true) => Preparation::Ask(class),
-            (true, false) => Preparation::FilterOnly(class),
-            (false, true) => Preparation::ScoreOnly(class),
-            (false, false) => Preparation::Skip,
+        let selects = |when: fn(&Pod) -> bool| evaluation::run_unreported(0, || Ok(when(&pod)));
+        PodClass {
+            is_filtered: self.rules.filters.iter().map(|rule| selects(rule.when)).collect(),
+            is_scored: self.rules.scorer.as_ref().map_or(Ok(false), |rule| selects(rule.when)),
+            pod,
         }
     }
 
-    fn filter(&self, class: &PodClass, node: &sdk::Node<'_>) -> Result<(), Reason> {
-        let reason = if self.rules.inputs.has_placed_pods() { Reason::new } else { Reason::unresolvable };
-        let mut selected =
-            self.rules.filters.iter().zip(&class.is_selected).filter(|(_, is_selected)| **is_selected);
-        selected.try_for_each(|(rule, _)| self.call(rule, &class.pod, node)).map_err(reason)
-    }
-
-    fn score(&self, class: &PodClass, node: &sdk::Node<'_>) -> i64 {
-        let Some(rule) = &self.rules.scorer else { return 0 };
-        let normalization = self.rules.normalization;
-        let limit = if normalization.is_some() { MAX_RAW_SCORE } else { MAX_SCORE };
-
-        match self.call(rule, &class.pod, node) {
-            Ok(score) => score.clamp(0, limit),
-            Err(error) => {
-                if !class.has_logged.replace(true) {
-                    log::write(Level::Error, &error.to_string());
+    fn filter(&self, candidate: &Candidate<'_>) -> Result<(), Reason> {
+        let verdict = self.evaluate(candidate, |pod, node, ctx| {
+            for (rule, is_selected) in self.rules.filters.iter().zip(&candidate.class.is_filtered) {
+                // A filter's own error is a rejection, not a failure.
+                if is_selected.clone()?
+                    && let Err(reason) = (rule.handler)(pod, node, ctx)
+                {
+                    return Ok(Err(reason));
                 }
-                if normalization == Some(Normalization::PreferLowest) { limit } else { 0 }
             }
-        }
+            Ok(Ok(()))
+        });
+
+        let reason = if self.rules.inputs.has_placed_pods() { Reason::new } else { Reason::unresolvable };
+        verdict.flatten().map_err(reason)
+    }
+
+    fn score(&self, candidate: &Candidate<'_>) -> f64 {
+        let Some(rule) = &self.rules.scorer else { return 0.0 };
+        let score = self.evaluate(candidate, |pod, node, ctx| {
+            candidate.class.is_scored.clone()?;
+
+            let score = match rule.handler {
+                ScoreHandler::Integer(handler) => handler(pod, node, ctx).map(|score| score as f64),
+                ScoreHandler::Fraction(handler) => handler(pod, node, ctx),
+            };
+            let error = match score {
+                Ok(score) if score.is_nan() => Error::new("the score is NaN"),
+                Ok(score) => return Ok(score),
+                Err(error) => error,
+            };
+            Err(Error::new(format!("{error}, in the score declared at {}", rule.declaration)))
+        });
+
+        // A host that does not call `latest` must not prefer a node that failed.
+        let is_reversed = self.rules.normalization == Some(Normalization::PreferLowest);
+        score.map_or(if is_reversed { MAX_RAW_SCORE } else { 0.0 }, |score| self.clamp(score))
     }
 }
 
-struct Started<E>(ServeScheduler, PhantomData<E>);
+/// The rules of a plugin, with its copy of the nodes and the watched objects.
+pub struct Batch<E> {
+    rules: ServeScheduler,
+    mirror: Mirror,
+    objects: Objects,
+    classes: HashMap<u32, PodClass>,
+    export: PhantomData<E>,
+}
 
-impl<E: Export<Instance = ServeScheduler>> NodePlugin for Started<E> {
-    type Prepared = PodClass;
-
-    fn new(args: &[u8]) -> Result<Self, String> {
-        Ok(Self(E::declare().start(args)?, PhantomData))
-    }
-
-    fn prepare(&self, pod: &Value) -> Result<Preparation<PodClass>, String> {
-        Ok(self.0.prepare(pod))
-    }
-
-    fn filter(&self, class: &PodClass, node: &sdk::Node<'_>) -> Result<(), Reason> {
-        self.0.filter(class, node)
-    }
-
-    fn score(&self, class: &PodClass, node: &sdk::Node<'_>) -> i64 {
-        self.0.score(class, node)
+/// Starts a call, and returns a function that must receive each of its rows in order. That yields nothing for an empty
+/// slot.
+fn candidates<'a>(
+    number: u32,
+    classes: &'a HashMap<u32, PodClass>,
+    mirror: &'a Mirror,
+    objects: &'a Objects,
+) -> impl FnMut(usize) -> Option<Candidate<'a>> {
+    evaluation::begin(number);
+    let class = classes.get(&number);
+    let mut positions = 0..;
+    move |slot| {
+        let position = positions.next()?;
+        let class = class.filter(|_| mirror.is_live(slot))?;
+        Some(Candidate { position, class, node: sdk::Node::new(mirror, slot), objects })
     }
 }
 
-/// A [`PerNode`] that keeps the watched objects where the rules can read them.
-pub struct Batch<E: Export<Instance = ServeScheduler>>(PerNode<Started<E>>);
+impl<E> Batch<E> {
+    fn scores<T>(&self, class: u32, rows: &[u32], truncate: fn(f64) -> T) -> Vec<T> {
+        let mut candidate = candidates(class, &self.classes, &self.mirror, &self.objects);
+        let scores = Asked::new(rows, self.mirror.slots())
+            .map(|slot| candidate(slot).map_or(0.0, |it| self.rules.score(&it)));
+
+        let integers = scores.iter().copied().map(truncate).collect();
+        evaluation::record_scores(scores);
+        integers
+    }
+}
 
 impl<E: Export<Instance = ServeScheduler>> BatchPlugin for Batch<E> {
     fn new(args: &[u8]) -> Result<Self, String> {
-        PerNode::new(args).map(Self)
+        Ok(Self {
+            rules: E::declare().start(args)?,
+            mirror: Mirror::default(),
+            objects: Objects::default(),
+            classes: HashMap::new(),
+            export: PhantomData,
+        })
     }
 
     fn objects(&mut self, full: bool, changes: Vec<ObjectChange>) -> Stale {
-        OBJECTS.with_borrow_mut(|objects| objects.apply(full, changes));
+        self.objects.apply(full, changes);
         Stale::Everything
     }
 
     fn sync(&mut self, delta: Delta) -> Synced {
-        self.0.sync(delta)
+        self.mirror.apply(delta);
+        Synced::rows(self.mirror.checksum())
     }
 
-    fn prepare(&mut self, class: u32, pod: &Value) -> Result<Prepared, String> {
-        reads::enter(class);
-        self.0.prepare(class, pod)
+    fn prepare(&mut self, number: u32, pod: &Value) -> Result<Prepared, String> {
+        evaluation::begin(number);
+        let class = self.rules.prepare(pod);
+
+        let prepared = Prepared {
+            skip_filter: class.is_filtered.iter().all(|is_selected| *is_selected == Ok(false)),
+            skip_score: class.is_scored == Ok(false),
+            ..Prepared::default()
+        };
+        self.classes.insert(number, class);
+        Ok(prepared)
     }
 
     fn release(&mut self, class: u32) {
         reads::forget(class);
-        self.0.release(class);
+        self.classes.remove(&class);
     }
 
     fn filter(&mut self, class: u32, rows: &[u32]) -> Vec<u64> {
-        reads::enter(class);
-        self.0.filter(class, rows)
+        let mut candidate = candidates(class, &self.classes, &self.mirror, &self.objects);
+        Asked::new(rows, self.mirror.slots())
+            .mask(|slot| candidate(slot).is_some_and(|it| self.rules.filter(&it).is_ok()))
     }
 
     fn overlay(&mut self, class: u32, delta: Delta) -> Vec<u64> {
-        reads::enter(class);
-        self.0.overlay(class, delta)
+        evaluation::begin(class);
+        let class = self.classes.get(&class);
+
+        let mut positions = 0..;
+        self.mirror.overlay(delta, |mirror, slot| {
+            let (Some(position), Some(class)) = (positions.next(), class) else { return false };
+            let candidate =
+                Candidate { position, class, node: sdk::Node::new(mirror, slot), objects: &self.objects };
+            mirror.is_live(slot) && self.rules.filter(&candidate).is_ok()
+        })
     }
 
     fn explain(&mut self, class: u32, rows: &[u32]) -> Explanation {
-        reads::enter(class);
-        self.0.explain(class, rows)
+        let mut candidate = candidates(class, &self.classes, &self.mirror, &self.objects);
+        let mut explanation = Explanation::default();
+        for slot in rows {
+            if let Some(Err(reason)) = candidate(*slot as usize).map(|it| self.rules.filter(&it)) {
+                explanation.because(reason);
+            }
+            explanation.end_row();
+        }
+        explanation
     }
 
     fn score(&mut self, class: u32, rows: &[u32]) -> Vec<u8> {
-        reads::enter(class);
-        self.0.score(class, rows)
+        self.scores(class, rows, |score| score as u8)
     }
 
     fn score_raw(&mut self, class: u32, rows: &[u32]) -> Vec<i64> {
-        reads::enter(class);
-        self.0.score_raw(class, rows)
+        self.scores(class, rows, |score| score as i64)
     }
 }

@@ -1,6 +1,6 @@
 //! The scheduler plugin of the conformance suite.
 
-use orlop_handlers::{Node, Pod, Result, Scheduler, SchedulerContext, bail, kinds};
+use orlop_handlers::{Accessors, Node, Pod, Result, Scheduler, SchedulerContext, bail, kinds};
 use serde::Deserialize;
 
 #[derive(Deserialize)]
@@ -21,7 +21,13 @@ fn declare(plugin: &mut Scheduler<Settings>) {
     plugin.filter(zone).when(|pod| pod.annotation("zone").is_some());
     plugin.filter(capacity).resources();
     plugin
-        .score(rating)
+        .filter(limit)
+        .when(|pod| pod.annotation("limit").is_some())
+        .placed_pod_fields(&["metadata.labels.app"]);
+    plugin.filter(pinned).when(|pod| pod.annotation("pinned").is_some()).pod_fields(&["spec.hostname"]);
+    plugin.filter(undeclared).when(|pod| pod.annotation("mistake").is_some());
+    plugin
+        .score_f64(rating)
         .when(|pod| pod.namespace() != "batch")
         .reads(&[kinds::CONFIG_MAP.within("kube-system").only(&["data"])]);
 }
@@ -54,9 +60,37 @@ fn capacity(pod: &Pod, node: &Node, _: &SchedulerContext<Settings>) -> Result {
     Ok(())
 }
 
-fn rating(_: &Pod, node: &Node, ctx: &SchedulerContext<Settings>) -> Result<i64> {
+fn limit(pod: &Pod, node: &Node, _: &SchedulerContext<Settings>) -> Result {
+    let app = (pod.namespace(), pod.label("app"));
+    let count = node.pods()?.filter(|other| (other.namespace(), other.label("app")) == app).count();
+    if count >= pod.annotation("limit").unwrap_or_default().parse()? {
+        bail!("node(s) had enough pods of this app");
+    }
+    Ok(())
+}
+
+fn pinned(pod: &Pod, node: &Node, _: &SchedulerContext<Settings>) -> Result {
+    if node.name() != pod.at(&["spec", "hostname"]).as_str().unwrap_or_else(|| pod.name()) {
+        bail!("node(s) had another name");
+    }
+    Ok(())
+}
+
+fn undeclared(pod: &Pod, node: &Node, ctx: &SchedulerContext<Settings>) -> Result {
+    match pod.annotation("mistake") {
+        Some("pending") => _ = pod.at(&["spec", "priorityClassName"]),
+        Some("placed") => node.pods()?.for_each(|other| _ = other.label("team")),
+        Some("watched") => {
+            ctx.list(kinds::CONFIG_MAP)?.for_each(|table| _ = table.at(&["metadata", "labels"]))
+        }
+        _ => {}
+    }
+    Ok(())
+}
+
+fn rating(_: &Pod, node: &Node, ctx: &SchedulerContext<Settings>) -> Result<f64> {
     let Some(ratings) = ctx.get(kinds::CONFIG_MAP, "ratings")? else {
-        return Ok(ctx.list(kinds::CONFIG_MAP)?.count().try_into()?);
+        return Ok(u32::try_from(ctx.list(kinds::CONFIG_MAP)?.count())?.into());
     };
     Ok(ctx.config.zone_of(node).and_then(|zone| ratings["data"][zone].as_str()).unwrap_or("1").parse()?)
 }

@@ -36,5 +36,5 @@ func hasLevel(ctx *orlop.SchedulerContext, pod *orlop.Pod, node *orlop.Node) err
 }
 
 func level(ctx *orlop.SchedulerContext, pod *orlop.Pod, node *orlop.Node) (int64, error) {
-	return strconv.ParseInt(cmp.Or(node.Labels[key], "0"), 10, 64)
+	return strconv.ParseInt(cmp.Or(node.Label(key), "0"), 10, 64)
 }
