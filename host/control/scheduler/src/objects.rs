@@ -1,11 +1,16 @@
 //! The objects that plugins watch. Plugins with the same watch share one copy, and each reads a change log at its own
 //! pace.
 
+mod placements;
+
+pub(crate) use placements::PlacementChange;
+
 use crate::framework::{ObjectChange, Watch};
 use crate::isolation::{Input, Isolation, Kind, Owner, Screened, Subject};
 use crate::projection::Projection;
 use orlop_apimachinery::json::{items, text};
 use orlop_apimachinery::{Object, raw};
+use placements::Placements;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
@@ -54,6 +59,10 @@ impl WatchKey {
         self.is_tenant(object.namespace()).then(|| Owner::Namespace(object.namespace().into()))
     }
 
+    pub(crate) fn is_of_pods(&self) -> bool {
+        self.api_version == "v1" && self.resource == "pods"
+    }
+
     /// Whether its objects in this namespace are not the operator's.
     pub(crate) fn is_tenant(&self, namespace: &str) -> bool {
         self.namespace.is_empty() && !matches!(namespace, "" | "kube-system")
@@ -78,19 +87,68 @@ impl Feed {
 #[derive(Debug, Default)]
 pub struct WatchedObjects {
     feeds: HashMap<WatchKey, Feed>,
+    /// For each watch of pods.
+    placements: BTreeMap<WatchKey, Placements>,
     version: u64,
 }
 
 impl WatchedObjects {
     /// Records that an object was added, updated or deleted. Plugins receive it before their next call.
     pub fn change(&mut self, watch: &WatchKey, namespace: &str, name: &str, object: Option<Arc<Object>>) {
+        let key: Key = (namespace.into(), name.into());
+        let object = match self.placements.get_mut(watch) {
+            Some(placements) => placements.deliver(&key, object),
+            None => object,
+        };
+        self.show(watch, key, object);
+    }
+
+    /// Whether a plugin watches pods.
+    pub(crate) fn has_pod_watch(&self) -> bool {
+        !self.placements.is_empty()
+    }
+
+    /// Shows a change of a pod's placement in all watches of pods.
+    pub(crate) fn place(&mut self, pod: &Arc<Object>, change: PlacementChange<'_>) {
+        if !self.has_pod_watch() {
+            return;
+        }
+
+        let key: Key = (pod.namespace().into(), pod.name().into());
+        let mut changed = Vec::new();
+        for (watch, placements) in self.placements.iter_mut().filter(|(_, it)| it.concerns(&key, change)) {
+            let shown = self.feeds.get(watch).and_then(|feed| feed.objects.get(&key));
+            let object = placements.place(&key, pod, change, shown);
+            if shown.map(Arc::as_ptr) != object.as_ref().map(Arc::as_ptr) {
+                changed.push((watch.clone(), object));
+            }
+        }
+
+        for (watch, object) in changed {
+            self.show(&watch, key.clone(), object);
+        }
+    }
+
+    /// Records whether the API server lets a watch's user read its objects. Only then does it show placements.
+    pub(crate) fn set_permitted(&mut self, watch: &WatchKey, is_permitted: bool) {
+        let Some(placements) = self.placements_of(watch) else { return };
+        for (key, object) in placements.set_permitted(is_permitted) {
+            self.show(watch, key, object);
+        }
+    }
+
+    fn placements_of(&mut self, watch: &WatchKey) -> Option<&mut Placements> {
+        let new = Placements::of(watch)?;
+        Some(self.placements.entry(watch.clone()).or_insert(new))
+    }
+
+    fn show(&mut self, watch: &WatchKey, key: Key, object: Option<Arc<Object>>) {
         if !self.feeds.contains_key(watch) {
             // Continue the positions, so that an old cursor is not valid in the new log.
             let base = self.version + 1;
             self.feeds.insert(watch.clone(), Feed { base, ..Feed::default() });
         }
         let Some(feed) = self.feeds.get_mut(watch) else { return };
-        let key: Key = (namespace.into(), name.into());
         match object {
             Some(object) => _ = feed.objects.insert(key.clone(), object),
             None => _ = feed.objects.remove(&key),
@@ -106,6 +164,9 @@ impl WatchedObjects {
 
     /// Forgets the objects of a watch.
     pub fn forget(&mut self, watch: &WatchKey) {
+        if let Some(placements) = self.placements.get_mut(watch) {
+            placements.restart();
+        }
         self.feeds.remove(watch);
         self.version += 1;
     }
@@ -113,6 +174,10 @@ impl WatchedObjects {
     /// Drops all other watches. A watch that is added again starts empty.
     pub fn retain(&mut self, watched: &BTreeSet<WatchKey>) {
         self.feeds.retain(|key, _| watched.contains(key));
+        self.placements.retain(|key, _| watched.contains(key));
+        for watch in watched {
+            self.placements_of(watch);
+        }
         self.version += 1;
     }
 }

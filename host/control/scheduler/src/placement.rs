@@ -11,6 +11,7 @@
 //! assumption.
 
 mod binder;
+mod clock;
 mod diagnosis;
 mod evaluator;
 mod events;
@@ -43,6 +44,8 @@ use crate::action::Action;
 use crate::decisions::Decisions;
 use crate::devices::{DeviceRequests, Devices};
 use crate::disruption::Budgets;
+use crate::framework::EventSet;
+use crate::objects::PlacementChange;
 use crate::pod::Uid;
 use crate::profile::Profile;
 use crate::surroundings::Surroundings;
@@ -135,7 +138,19 @@ impl Placer {
     pub(crate) fn shift(&mut self, uid: &Uid, slot: Slot, sign: i64) {
         if let Some(pod) = self.pods.get(uid).filter(|_| self.table.is_live(slot)) {
             self.table.shift(slot, &pod.footprint, sign, self.reads_usage());
+            shift_watched(&mut self.table, pod, slot, sign);
         }
+    }
+
+    /// Returns the event that a placement or its end is for the plugins that watch pods.
+    pub(crate) fn watch_event(&self) -> EventSet {
+        if self.table.objects().has_pod_watch() { EventSet::OBJECTS } else { EventSet::NONE }
+    }
+
+    /// Records the events of an assumed pod.
+    fn note_assumed(&mut self) {
+        self.events.note(EventSet::POD_ADD);
+        self.events.note_deferred(self.watch_event());
     }
 
     /// Requests an API operation.
@@ -149,6 +164,15 @@ impl Placer {
         self.plugins().report_isolated(&mut actions);
         self.drop_foreign_reports(&mut actions);
         actions
+    }
+}
+
+/// The part of [`Placer::shift`] for the plugins that watch pods.
+fn shift_watched(table: &mut NodeTable, pod: &Pod, slot: Slot, sign: i64) {
+    if table.objects().has_pod_watch()
+        && let Some(node) = table.name(slot).cloned()
+    {
+        table.objects_mut().place(&pod.object, PlacementChange::Shifted(&node, sign));
     }
 }
 

@@ -54,6 +54,8 @@ pub struct SchedulerOptions {
     pub client: Arc<dyn ApiClient>,
     /// The API server, as the user that a plugin names.
     pub clients: Clients,
+    /// The API server, as a user that may watch CustomResourceDefinitions.
+    pub definitions: Arc<dyn ApiClient>,
     /// The factory for plugins.
     pub plugins: Arc<dyn PluginFactory>,
     /// A `KubeSchedulerConfiguration` file; see [`Scheduler::watch_file`].
@@ -273,8 +275,14 @@ impl Scheduler {
         tracker.spawn(run_pods);
         tracker.spawn(run_nodes);
         let is_secondary = self.options.secondary.is_some();
-        let informers =
-            Informers::new(self.clients(), inbox.clone(), tracker.clone(), inner.clone(), is_secondary);
+        let informers = Informers::new(
+            self.clients(),
+            self.options.definitions.clone(),
+            inbox.clone(),
+            tracker.clone(),
+            inner.clone(),
+            is_secondary,
+        );
         informers.follow_surroundings();
         informers.follow(watched);
         let synced = tokio::select! {

@@ -28,6 +28,8 @@ use std::time::{Duration, Instant};
 /// After the last event, the simulation continues until no job has started or moved for this long. It is above every
 /// timeout of the scheduler.
 const QUIET_PERIOD: Millis = HOUR;
+/// The same, while pods wait and a plugin reads the clock. It covers a rule about weekdays.
+const CLOCK_QUIET_PERIOD: Millis = 7 * DAY;
 /// After the last event, the simulation continues for this long at most.
 const MAX_SETTLING: Millis = 30 * DAY;
 /// With a planner, it continues for this long after the last event, so that any budget is renewed.
@@ -117,10 +119,10 @@ struct Cluster<'a> {
 }
 
 /// Runs a simulation to its end.
-pub(crate) fn run(setup: Setup<'_>, engine: Engine, failure: FirstFailure) -> Result<Outcome, Error> {
+pub(crate) fn run(setup: Setup<'_>, mut engine: Engine, failure: FirstFailure) -> Result<Outcome, Error> {
     let mut cluster = Cluster {
         meter: Meter::new(setup.workload, setup.rounds_up_fractions, setup.keeps_placements),
-        objects: Objects::new(&engine),
+        objects: Objects::new(&mut engine),
         setup,
         engine,
         failure,
@@ -136,8 +138,7 @@ pub(crate) fn run(setup: Setup<'_>, engine: Engine, failure: FirstFailure) -> Re
         nodes: Vec::new(),
         node_numbers: HashMap::new(),
     };
-    let unix_millis = cluster.epoch();
-    cluster.engine.batch_mut().set_clock(cluster.origin, unix_millis);
+    cluster.set_clock();
     // Statuses are needed only for the jobs that never start.
     let interval =
         cluster.setup.workload.horizon.map_or(QUIET_PERIOD, |end| (end / 100).clamp(SECOND, QUIET_PERIOD));
@@ -163,6 +164,10 @@ impl Cluster<'_> {
         self.setup.workload.epoch.unwrap_or(EPOCH)
     }
 
+    fn set_clock(&mut self) {
+        self.engine.set_clock(self.instant(), self.epoch().saturating_add_unsigned(self.now));
+    }
+
     fn note_event(&mut self) {
         (self.last_event, self.idle_wakeups) = (self.now, 0);
     }
@@ -181,8 +186,9 @@ impl Cluster<'_> {
             .and_then(|at| Millis::try_from((at - self.origin).as_micros().div_ceil(1000)).ok());
         // Pods are left in the queue only if plugins kept retrying them.
         let wakeup = if self.engine.queue().has_active() { Some(self.now + SECOND) } else { wakeup };
-        let settled =
-            (self.last_progress.max(self.last_event) + QUIET_PERIOD).min(self.last_event + MAX_SETTLING);
+        let waits_for_clock = !self.engine.queue().is_empty() && self.engine.next_clock_expiry().is_some();
+        let quiet = if waits_for_clock { CLOCK_QUIET_PERIOD } else { QUIET_PERIOD };
+        let settled = (self.last_progress.max(self.last_event) + quiet).min(self.last_event + MAX_SETTLING);
         // Time limits, budgets and advance reservations are timers of the engine, and can be far ahead.
         let has_timers = self.setup.queued != Queued::None || self.objects.has_reservations;
         let (settled, pause) = match has_timers && !self.jobs.is_empty() {
@@ -201,6 +207,7 @@ impl Cluster<'_> {
 
     /// Processes the events and arrivals of the current time, and schedules.
     fn step(&mut self) -> Result<(), Error> {
+        self.set_clock();
         self.idle_wakeups = self.idle_wakeups.saturating_add(1);
         while let Some(Reverse((time, event))) = self.events.peek().copied()
             && time <= self.now

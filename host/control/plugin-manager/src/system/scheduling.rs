@@ -84,6 +84,7 @@ impl Scheduling {
         let options = SchedulerOptions {
             client: self.client.clone(),
             clients: self.clients.clone(),
+            definitions: (self.clients)(PLUGIN_MANAGER),
             plugins: Arc::new(ActiveSchedulerPlugins::new(
                 self.runtime.clone(),
                 sets.clone(),

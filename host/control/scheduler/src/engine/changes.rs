@@ -72,7 +72,8 @@ impl Engine {
             }
 
             self.placer.release(uid, slot);
-            self.placer.events_mut().note(EventSet::POD_DELETE.or(EventSet::POD_LEFT));
+            let events = EventSet::POD_DELETE.or(EventSet::POD_LEFT).or(self.placer.watch_event());
+            self.placer.events_mut().note(events);
             self.abandon(uid, now);
         }
 
@@ -233,8 +234,23 @@ impl Engine {
 
     /// Tells all parts that the profiles were replaced, and retries all unplaced pods.
     fn profiles_changed(&mut self, moves: &Moves, backoff: Backoff, now: Instant) {
+        self.resend_clock(now);
         self.binder.move_records(moves);
         self.cycle.profiles_changed(backoff);
+        self.reclassify_unplaced(now);
+    }
+
+    /// Classifies the pods again if a plugin has asked for their names. Returns whether one has.
+    pub(super) fn renew_classes(&mut self, now: Instant) -> bool {
+        let is_outdated = self.placer.has_outdated_classes();
+        if is_outdated {
+            self.placer.renew_classes();
+            self.reclassify_unplaced(now);
+        }
+        is_outdated
+    }
+
+    fn reclassify_unplaced(&mut self, now: Instant) {
         self.batch.replan();
         self.preemptor.profiles_changed();
         self.rebalancing.profiles_changed(&mut self.placer, now);

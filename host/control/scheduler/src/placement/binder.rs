@@ -12,7 +12,8 @@ mod waits;
 pub(crate) use undo::Returned;
 
 use super::{OpenClass, Placer, PodClass, State};
-use crate::framework::{Decision, EventSet, Hooks, Placement, PluginError, SchedulerPlugin, Verdict};
+use crate::framework::{Decision, Hooks, Placement, PluginError, SchedulerPlugin, Verdict};
+use crate::objects::PlacementChange;
 use crate::pod::Uid;
 use crate::profile::{CallError, ClassDef};
 use crate::table::Slot;
@@ -207,6 +208,7 @@ impl Binder {
         pod.state = State::Assumed(slot);
         let priority = pod.priority;
         placer.table.add_pod_at(slot, &pod.footprint);
+        placer.table.objects_mut().place(&pod.object, PlacementChange::Assumed(&node));
         placer.pods.track_on_node(uid, slot, priority);
         placer.track_usage(uid, now);
         placer.status().remove_nomination(uid);
@@ -214,7 +216,7 @@ impl Binder {
         let plugins =
             placer.profiles.get(open.class.profile).map_or_else(Vec::new, |profile| profile.placing(open.id));
         if plugins.is_empty() && !is_in_gang {
-            placer.events.note(EventSet::POD_ADD);
+            placer.note_assumed();
             self.send_binding(placer, uid, node);
         } else {
             self.place(placer, assignment, plugins, node, now);
@@ -264,7 +266,7 @@ impl Binder {
         let deadline = record.deadline();
         let number = record.base.pod;
         if cause.is_none() {
-            placer.events.note(EventSet::POD_ADD);
+            placer.note_assumed();
             record.parked = true;
             record.mark = placer.events.mark();
             if deadline.is_some() {

@@ -6,6 +6,8 @@ use crate::framework::EventSet;
 #[derive(Debug, Default)]
 pub(crate) struct Events {
     noted: EventSet,
+    /// Processed together with `noted`.
+    deferred: EventSet,
     /// For each kind of event, the value of `notes` when it last occurred.
     last: [u64; 32],
     notes: u64,
@@ -14,11 +16,21 @@ pub(crate) struct Events {
 impl Events {
     /// Records events.
     pub(crate) fn note(&mut self, events: EventSet) {
+        self.noted = self.noted.or(events);
+        self.count(events);
+    }
+
+    /// Records events that the scheduling queue need not process before the pending ones.
+    pub(crate) fn note_deferred(&mut self, events: EventSet) {
+        self.deferred = self.deferred.or(events);
+        self.count(events);
+    }
+
+    fn count(&mut self, events: EventSet) {
         if events.is_empty() {
             return;
         }
 
-        self.noted = self.noted.or(events);
         self.notes += 1;
         for (bit, last) in self.last.iter_mut().enumerate() {
             if events.0 >> bit & 1 == 1 {
@@ -43,6 +55,7 @@ impl Events {
     }
 
     pub(crate) const fn take_pending(&mut self) -> EventSet {
-        std::mem::replace(&mut self.noted, EventSet::NONE)
+        let deferred = std::mem::replace(&mut self.deferred, EventSet::NONE);
+        std::mem::replace(&mut self.noted, EventSet::NONE).or(deferred)
     }
 }

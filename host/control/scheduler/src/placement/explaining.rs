@@ -1,6 +1,6 @@
 //! Records decisions, and answers queries about pods without side effects.
 
-use super::{Binder, GATED, OpenClass, Placer, State};
+use super::{Binder, GATED, OpenClass, Placer, State, shift_watched};
 use crate::decisions::{
     Decision, Decisions, Diagnosis, ExplainError, Nomination, Question, SchedulingState, Verdicts, truncated,
 };
@@ -113,9 +113,11 @@ impl Placer {
         };
 
         own.inspect(|slot| table.remove_pod(*slot, &pod.footprint));
+        own.inspect(|slot| shift_watched(table, pod, *slot, -1));
         own.filter(|_| reads_usage).inspect(|slot| table.add_unmeasured(*slot, &pod.footprint, -1));
         let answer = profile.evaluate(id, table, now).and_then(|()| profile.answer(id, question, table, now));
         own.inspect(|slot| table.add_pod_at(*slot, &pod.footprint));
+        own.inspect(|slot| shift_watched(table, pod, *slot, 1));
         own.filter(|_| reads_usage).inspect(|slot| table.add_unmeasured(*slot, &pod.footprint, 1));
         answer.map_err(ExplainError::Plugin)
     }

@@ -5,11 +5,11 @@
 use super::{Binder, Events, Placer, PodClass, Pods};
 use crate::action::Action;
 use crate::error::Failed;
-use crate::framework::{Hooks, RebalanceSettings};
+use crate::framework::{EventSet, Hooks, RebalanceSettings};
 use crate::isolation::Subject;
 use crate::objects::WatchKey;
 use crate::pod::Uid;
-use crate::profile::{Blocked, CallError, Fits, Profile};
+use crate::profile::{Blocked, CallError, Fits, Profile, Prospect, Rejections};
 use crate::queue::SortKey;
 use crate::table::NodeTable;
 use orlop_apimachinery::{Object, raw};
@@ -68,6 +68,12 @@ impl Plugins<'_> {
         self.table.objects_mut().forget(watch);
     }
 
+    /// Records whether the API server lets a watch's user read its objects. If so, a watch of pods also shows the
+    /// scheduler's placements. Call [`Engine::objects_changed`](crate::Engine::objects_changed) afterwards.
+    pub fn watch_permitted(&mut self, watch: &WatchKey, is_permitted: bool) {
+        self.table.objects_mut().set_permitted(watch, is_permitted);
+    }
+
     /// Sends the changes of watched objects to the plugins.
     pub(crate) fn sync_objects(&mut self, now: Instant) {
         for profile in self.profiles.iter_mut() {
@@ -106,6 +112,34 @@ impl Plugins<'_> {
     /// Returns whether such pods fit any node, or `None` if a plugin fails.
     pub(crate) fn fits_now(&mut self, class: &PodClass, now: Instant) -> Option<Fits> {
         self.profiles.get_mut(class.profile)?.fits_now(&class.def, self.table, now).ok()
+    }
+
+    /// See [`Profile::rejections`].
+    pub(crate) fn rejections(&self, class: &PodClass) -> Option<Rejections> {
+        self.profiles.get(class.profile)?.rejections(&class.def, self.table)
+    }
+
+    /// See [`Profile::recheck`].
+    pub(crate) fn recheck(
+        &mut self,
+        class: &PodClass,
+        rejections: &mut Rejections,
+        noted: EventSet,
+        now: Instant,
+    ) -> Option<Prospect> {
+        self.profiles.get_mut(class.profile)?.recheck(&class.def, rejections, noted, self.table, now)
+    }
+
+    /// See [`Profile::may_help_preemption`].
+    pub(crate) fn may_help_preemption(
+        &self,
+        class: &PodClass,
+        before: &Rejections,
+        after: &Rejections,
+        noted: EventSet,
+    ) -> bool {
+        let profile = self.profiles.get(class.profile);
+        profile.is_some_and(|profile| profile.may_help_preemption(before, after, noted, self.table))
     }
 
     /// Returns the plugin that preempts for such pods.

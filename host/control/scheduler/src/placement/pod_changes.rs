@@ -3,6 +3,7 @@
 use super::{ParsedPod, Placer, Pod, PodClass, State};
 use crate::action::Key;
 use crate::framework::EventSet;
+use crate::objects::PlacementChange;
 use crate::pod::{PodFacts, Uid};
 use crate::profile::Profile;
 use crate::table::{Footprint, Slot};
@@ -66,6 +67,7 @@ impl Placer {
         pod.condition = None;
         pod.nominated = None;
         pod.unconfirmed = false;
+        self.table.objects_mut().place(object, PlacementChange::Updated);
         self.status().remove_nomination(uid);
         true
     }
@@ -83,7 +85,8 @@ impl Placer {
         if let Some(slot) = pod.slot() {
             self.table.remove_pod(slot, &pod.footprint);
             self.pods.untrack_on_node(uid, slot, pod.priority);
-            self.events.note(EventSet::POD_DELETE.or(EventSet::POD_LEFT));
+            self.table.objects_mut().place(&pod.object, PlacementChange::Released);
+            self.events.note(EventSet::POD_DELETE.or(EventSet::POD_LEFT).or(self.watch_event()));
         }
         Some(pod)
     }
@@ -119,6 +122,7 @@ impl Placer {
             }
         };
         self.pods.track_on_node(uid, slot, facts.priority);
+        self.table.objects_mut().place(object, PlacementChange::Updated);
         let has_moved = at.is_none_or(|(before, _)| before != slot);
 
         let pod = Pod {
@@ -149,6 +153,7 @@ impl Placer {
 
         pod.object = object.clone();
         pod.class = None;
+        self.table.objects_mut().place(object, PlacementChange::Updated);
         Some(slot)
     }
 
@@ -219,6 +224,7 @@ impl Placer {
         let Some(pod) = self.pods.get(uid) else { return };
         let priority = pod.priority;
         self.table.remove_pod(slot, &pod.footprint);
+        self.table.objects_mut().place(&pod.object, PlacementChange::Released);
         self.pods.untrack_on_node(uid, slot, priority);
         self.usage.remove(uid, &mut self.table);
     }

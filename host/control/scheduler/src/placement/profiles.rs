@@ -3,7 +3,7 @@
 use super::siblings::Siblings;
 use super::unread::UnreadFields;
 use super::{Placer, State, reads};
-use crate::objects::WatchKey;
+use crate::objects::{PlacementChange, WatchKey};
 use crate::profile::{Plan, Planned, Profile};
 use std::collections::{BTreeSet, HashMap, HashSet};
 
@@ -36,6 +36,20 @@ impl Placer {
         self.profiles.iter().flat_map(|p| p.watches().cloned()).collect()
     }
 
+    /// Whether a plugin has begun to read a pod field that the classes lack.
+    pub(crate) fn has_outdated_classes(&self) -> bool {
+        self.profiles.iter().any(Profile::has_outdated_definitions)
+    }
+
+    /// Adapts the pod parser to that field. All unplaced pods must then be classified again.
+    pub(crate) fn renew_classes(&mut self) {
+        let mut profiles = std::mem::take(&mut self.profiles);
+        for profile in &mut profiles {
+            profile.take_outdated_definitions();
+        }
+        self.set_profiles(profiles);
+    }
+
     /// Replaces all profiles, and passes their plugins' placed-pod fields, watches and need for measurements to the table.
     pub(crate) fn set_profiles(&mut self, profiles: Vec<Profile>) {
         self.profiles = profiles;
@@ -46,6 +60,7 @@ impl Placer {
 
         let watches = self.watches();
         self.table.objects_mut().retain(&watches);
+        self.show_assumed_pods();
         self.usage.set_enabled(self.profiles.iter().any(Profile::reads_usage), &mut self.table);
 
         self.siblings = Siblings::of(&self.profiles);
@@ -58,6 +73,17 @@ impl Placer {
         let fields = self.profiles.iter().flat_map(Profile::placed_pod_fields).map(str::to_owned).collect();
         if self.table.placed_mut().read(fields) {
             self.reaccount(|_| true);
+        }
+    }
+
+    /// A new watch of pods does not list the bindings that are still to come.
+    fn show_assumed_pods(&mut self) {
+        for pod in self.pods.by_uid.values() {
+            if let State::Assumed(slot) = pod.state
+                && let Some(node) = self.table.name(slot).cloned()
+            {
+                self.table.objects_mut().place(&pod.object, PlacementChange::Assumed(&node));
+            }
         }
     }
 

@@ -75,6 +75,11 @@ pub(crate) struct Batch {
     pub(crate) planners: Vec<(Role, Option<Box<dyn Planner>>)>,
     /// Watches that restarted, whose previous objects must be dropped.
     pub(crate) begun: Vec<Arc<WatchKey>>,
+    /// Whether the API server lets the users of these watches read their objects.
+    pub(crate) permitted: HashMap<Arc<WatchKey>, bool>,
+    /// The number of [`Hold`]s. Unlike the rest, it stays when the batch is taken.
+    holds: usize,
+    is_hold_ended: bool,
     /// The latest measurements of all nodes.
     pub(crate) usage: Option<Measurements>,
     /// The results of actions.
@@ -96,11 +101,18 @@ impl Batch {
             && self.batch_objects.is_empty()
             && self.planners.is_empty()
             && self.begun.is_empty()
+            && self.permitted.is_empty()
+            && !self.is_hold_ended
             && self.usage.is_none()
             && self.reports.is_empty()
             && self.profiles.is_none()
             && self.questions.is_empty()
             && !self.stop
+    }
+
+    /// Whether no pod may be scheduled until a later batch.
+    pub(crate) const fn is_held(&self) -> bool {
+        self.holds > 0
     }
 
     /// Returns the changed nodes, with `None` for deleted ones.
@@ -132,6 +144,18 @@ impl Batch {
     /// Returns the changed pods, with `None` for deleted ones.
     pub(crate) fn pods(&mut self) -> Vec<(Key, Option<Arc<Object>>)> {
         std::mem::take(&mut self.pods).order
+    }
+}
+
+/// Pauses scheduling until it is dropped. Changes are still applied.
+pub(crate) struct Hold(Arc<Inbox>);
+
+impl Drop for Hold {
+    fn drop(&mut self) {
+        self.0.put(|b| {
+            b.holds -= 1;
+            b.is_hold_ended = true;
+        });
     }
 }
 
@@ -180,8 +204,18 @@ impl Inbox {
     pub(crate) fn begun(&self, watch: &Arc<WatchKey>) {
         self.put(|b| {
             b.watched.remove(watch);
+            b.permitted.remove(watch);
             b.begun.push(watch.clone());
         });
+    }
+
+    pub(crate) fn permitted(&self, watch: &Arc<WatchKey>, is_permitted: bool) {
+        self.put(|b| _ = b.permitted.insert(watch.clone(), is_permitted));
+    }
+
+    pub(crate) fn hold(self: &Arc<Self>) -> Hold {
+        self.put(|b| b.holds += 1);
+        Hold(self.clone())
     }
 
     pub(crate) fn watched(&self, watch: &Arc<WatchKey>, object: &Object, state: Option<Arc<Object>>) {
@@ -232,6 +266,7 @@ impl Inbox {
                 None => self.filled.wait(&mut batch),
             }
         }
-        std::mem::take(&mut *batch)
+        let next = Batch { holds: batch.holds, ..Batch::default() };
+        std::mem::replace(&mut *batch, next)
     }
 }

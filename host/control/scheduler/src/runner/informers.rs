@@ -1,5 +1,7 @@
 //! Informers for the objects that plugins watch, that affect computed pod fields, or that belong to the batch queue. Plugins
-//! with the same watch share an informer. A resource that is not served counts as empty and is retried periodically.
+//! with the same watch share an informer. A resource that is not served counts as empty until it is.
+
+mod watch;
 
 use super::Clients;
 use super::binding::PODS;
@@ -8,14 +10,15 @@ use crate::batch::BatchKind;
 use crate::objects::WatchKey;
 use crate::surroundings::Surrounding;
 use orlop_apimachinery::{Gvr, Reason};
-use orlop_client::{ApiClient, Delta, Informer, ListOptions};
+use orlop_client::{ApiClient, ApiError, Delta, Informer, ListOptions};
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::watch::{Receiver, Sender, channel};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
+use watch::PluginWatch;
 
 /// How long to wait for the initial lists. After that, plugins work with the objects that have arrived.
 const SYNC_TIMEOUT: Duration = Duration::from_secs(10);
@@ -25,13 +28,14 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 struct Running {
     cancel: CancellationToken,
     /// Whether the initial list has arrived or the resource is not served.
-    settled: watch::Receiver<bool>,
+    settled: Receiver<bool>,
 }
 
 /// See the module.
 #[derive(Clone)]
 pub(crate) struct Informers {
     clients: Clients,
+    definitions: Arc<dyn ApiClient>,
     inbox: Arc<Inbox>,
     tracker: TaskTracker,
     cancel: CancellationToken,
@@ -43,13 +47,14 @@ pub(crate) struct Informers {
 impl Informers {
     pub(crate) fn new(
         clients: Clients,
+        definitions: Arc<dyn ApiClient>,
         inbox: Arc<Inbox>,
         tracker: TaskTracker,
         cancel: CancellationToken,
         is_secondary: bool,
     ) -> Self {
         let (watched, surroundings) = (Arc::default(), Arc::default());
-        Self { clients, inbox, tracker, cancel, watched, surroundings, is_secondary }
+        Self { clients, definitions, inbox, tracker, cancel, watched, surroundings, is_secondary }
     }
 
     /// Starts watching namespaces, Services and controllers.
@@ -66,7 +71,7 @@ impl Informers {
                     inbox.surrounding(kind, object, delta.new.clone());
                 }
             };
-            let running = self.start("", kind.gvr(), options, handler);
+            let running = self.start(kind.gvr(), options, handler);
             self.surroundings.lock().push(running);
         }
     }
@@ -86,7 +91,7 @@ impl Informers {
                 let inbox = this.inbox.clone();
                 let options =
                     if kind == BatchKind::EndedPod { ended.clone() } else { ListOptions::default() };
-                let mut running = this.start("", kind.gvr().clone(), options, move |delta: &Delta| {
+                let mut running = this.start(kind.gvr().clone(), options, move |delta: &Delta| {
                     if let Some(object) = delta.latest() {
                         inbox.batch_object(kind, object, delta.new.clone());
                     }
@@ -122,28 +127,39 @@ impl Informers {
             if running.contains_key(&key) {
                 continue;
             }
-            let gvr = Gvr::from_api_version(&key.api_version, &key.resource);
-            let options = ListOptions {
-                namespace: key.namespace.clone(),
-                label_selector: key.label_selector.clone(),
-                ..ListOptions::default()
-            };
-            let (inbox, watch) = (self.inbox.clone(), Arc::new(key.clone()));
-            inbox.begun(&watch);
-            let handler = move |delta: &Delta| {
-                if let Some(object) = delta.latest() {
-                    inbox.watched(&watch, object, delta.new.clone());
-                }
-            };
-            let started = self.start(&key.user, gvr, options, handler);
-            running.insert(key, started);
+            running.insert(key.clone(), self.start_watch(Arc::new(key)));
         }
+    }
+
+    fn start_watch(&self, key: Arc<WatchKey>) -> Running {
+        let cancel = self.cancel.child_token();
+        let (sender, settled) = channel(false);
+        self.inbox.begun(&key);
+        if key.user.is_empty() && self.is_unreadable(&Gvr::from_api_version(&key.api_version, &key.resource))
+        {
+            sender.send_replace(true);
+            return Running { cancel, settled };
+        }
+
+        let watch = PluginWatch {
+            client: (self.clients)(&key.user),
+            key,
+            definitions: self.definitions.clone(),
+            inbox: self.inbox.clone(),
+            settled: sender,
+        };
+        self.tracker.spawn(cancel.clone().run_until_cancelled_owned(watch.run(self.inbox.hold())));
+        Running { cancel, settled }
+    }
+
+    /// A secondary scheduler has no permission to read devices. Built-in plugins see none.
+    fn is_unreadable(&self, gvr: &Gvr) -> bool {
+        self.is_secondary && gvr.group == Surrounding::ResourceClaim.gvr().group
     }
 
     /// Waits for all initial lists, up to a timeout.
     pub(crate) async fn settled(&self) {
-        let mut all: Vec<watch::Receiver<bool>> =
-            self.watched.lock().values().map(|r| r.settled.clone()).collect();
+        let mut all: Vec<Receiver<bool>> = self.watched.lock().values().map(|r| r.settled.clone()).collect();
         all.extend(self.surroundings.lock().iter().map(|r| r.settled.clone()));
         let wait = async {
             for mut settled in all {
@@ -157,16 +173,14 @@ impl Informers {
 
     fn start(
         &self,
-        user: &str,
         gvr: Gvr,
         options: ListOptions,
         handler: impl Fn(&Delta) + Send + Sync + 'static,
     ) -> Running {
-        let client = (self.clients)(user);
+        let client = (self.clients)("");
         let cancel = self.cancel.child_token();
-        let (sender, settled) = watch::channel(false);
-        if self.is_secondary && user.is_empty() && gvr.group == Surrounding::ResourceClaim.gvr().group {
-            // The scheduler has no permission to read devices. Built-in plugins see none.
+        let (sender, settled) = channel(false);
+        if self.is_unreadable(&gvr) {
             sender.send_replace(true);
             return Running { cancel, settled };
         }
@@ -189,19 +203,8 @@ impl Informers {
 }
 
 /// Returns once a request for the resource gives any result other than "not served".
-async fn until_served(
-    client: &dyn ApiClient,
-    gvr: &Gvr,
-    options: &ListOptions,
-    settled: &watch::Sender<bool>,
-) {
-    // No object has this name, so the objects are not transferred twice.
-    let probe = ListOptions {
-        field_selector: "metadata.name=-".to_owned(),
-        resource_version: Some(0),
-        ..options.clone()
-    };
-    while let Err(error) = client.list(gvr, &probe).await
+async fn until_served(client: &dyn ApiClient, gvr: &Gvr, options: &ListOptions, settled: &Sender<bool>) {
+    while let Err(error) = probe(client, gvr, options).await
         && error.is(Reason::NotFound)
     {
         if !settled.send_replace(true) {
@@ -209,4 +212,15 @@ async fn until_served(
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+}
+
+/// Asks whether a resource can be listed.
+async fn probe(client: &dyn ApiClient, gvr: &Gvr, options: &ListOptions) -> Result<(), ApiError> {
+    // No object has this name, so the objects are not transferred twice.
+    let options = ListOptions {
+        field_selector: "metadata.name=-".to_owned(),
+        resource_version: Some(0),
+        ..options.clone()
+    };
+    client.list(gvr, &options).await.map(drop)
 }

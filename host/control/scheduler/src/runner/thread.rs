@@ -31,6 +31,7 @@ pub(super) fn drive(
             return;
         }
 
+        let is_held = batch.is_held();
         apply_batch(engine, &mut fairness, batch);
         fairness.begin_round(engine, Instant::now());
         if *reads_usage.borrow() != engine.reads_usage() {
@@ -45,7 +46,7 @@ pub(super) fn drive(
             if now >= end {
                 break;
             }
-            if engine.in_flight() >= MAX_IN_FLIGHT || !engine.cycle(now) {
+            if is_held || engine.in_flight() >= MAX_IN_FLIGHT || !engine.cycle(now) {
                 idle = true;
                 break;
             }
@@ -65,8 +66,8 @@ pub(super) fn drive(
             return;
         }
 
-        // A completed binding wakes a paused engine. Otherwise, sleep only if the queue is empty now.
-        let paused = engine.in_flight() >= MAX_IN_FLIGHT;
+        // A completed binding or the end of a hold wakes a paused engine. Otherwise, sleep only if the queue is empty now.
+        let paused = is_held || engine.in_flight() >= MAX_IN_FLIGHT;
         until = match (idle, paused) {
             _ if fairness.has_backlog() => Some(Instant::now()),
             (false, _) if !inbox.has_pending() => Some(Instant::now()),
@@ -80,7 +81,7 @@ pub(super) fn drive(
 fn apply_batch(engine: &mut Engine, fairness: &mut Fairness, mut batch: Batch) {
     let now = Instant::now();
     fairness.advance(now);
-    engine.batch_mut().set_clock(now, jiff::Timestamp::now().as_millisecond());
+    engine.set_clock(now, jiff::Timestamp::now().as_millisecond());
 
     for (role, planner) in std::mem::take(&mut batch.planners) {
         engine.batch_mut().set_planner(role, planner);
@@ -104,12 +105,20 @@ fn apply_batch(engine: &mut Engine, fairness: &mut Fairness, mut batch: Batch) {
         }
     }
 
+    let has_watch_news = !batch.begun.is_empty() || !batch.permitted.is_empty();
     for watch in std::mem::take(&mut batch.begun) {
         fairness.forget_watch(&watch);
         engine.plugins().watch_begun(&watch);
     }
 
     fairness.submit_watched(engine, batch.watched(), now);
+    for (watch, is_permitted) in batch.permitted.drain() {
+        engine.plugins().watch_permitted(&watch, is_permitted);
+    }
+    if has_watch_news {
+        engine.objects_changed(now);
+    }
+
     for ((_, name), object) in batch.nodes() {
         engine.node(&name, object.as_deref());
     }

@@ -7,7 +7,7 @@ mod failures;
 mod fitting;
 mod gangs;
 mod job_cluster;
-mod lab;
+pub(crate) mod lab;
 mod partitions;
 mod progress;
 mod properties;

@@ -46,6 +46,7 @@ impl Live {
                 asked.lock().unwrap().insert(user.to_owned());
                 clients.client()
             }),
+            definitions: api.client(),
             plugins,
             config_file: config_file.map(orlop_policy_file::PolicyFile::new).unwrap_or_default(),
             seed: 1,

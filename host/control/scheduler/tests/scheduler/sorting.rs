@@ -47,6 +47,7 @@ fn start(file: PathBuf) -> Result<Scheduler, String> {
     let scheduler = Scheduler::new(SchedulerOptions {
         client: api.client(),
         clients: Arc::new(move |_: &str| clients.client()),
+        definitions: api.client(),
         plugins: Arc::new(WithSorter(Shared::default())),
         config_file: orlop_policy_file::PolicyFile::new(file),
         seed: 1,

@@ -45,7 +45,11 @@ pub(super) fn to_object(value: &Value) -> Result<Arc<Object>, Error> {
 }
 
 impl Objects {
-    pub(super) fn new(engine: &Engine) -> Self {
+    pub(super) fn new(engine: &mut Engine) -> Self {
+        for watch in engine.watches() {
+            engine.plugins().watch_permitted(&watch, true);
+        }
+
         let selector =
             |watch: &WatchKey| Selector::parse(&watch.label_selector).unwrap_or_else(|_| Selector::nothing());
         let watches = engine.watches().into_iter().map(|watch| (watch.clone(), selector(&watch))).collect();

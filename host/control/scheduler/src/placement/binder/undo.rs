@@ -67,7 +67,7 @@ impl Binder {
 
         // A pod that did not get past Permit cannot have caused another pod's rejection.
         if record.is_none_or(|record| record.parked) {
-            placer.events.note(EventSet::POD_DELETE);
+            placer.events.note(EventSet::POD_DELETE.or(placer.watch_event()));
         }
         Some(Returned { cause, hint })
     }

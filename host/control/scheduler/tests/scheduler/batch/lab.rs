@@ -19,8 +19,8 @@ use std::time::{Duration, Instant};
 
 pub(super) const GPU: &str = "nvidia.com/gpu";
 pub(super) const SECOND: i64 = 1000;
-pub(super) const MINUTE: i64 = 60 * SECOND;
-pub(super) const HOUR: i64 = 60 * MINUTE;
+pub(crate) const MINUTE: i64 = 60 * SECOND;
+pub(crate) const HOUR: i64 = 60 * MINUTE;
 /// 2026-03-02T22:00:00Z, so that tests cross midnight.
 pub(super) const START: i64 = 1_772_488_800_000;
 
@@ -56,7 +56,7 @@ pub(super) fn builtin() -> Box<dyn Planner> {
 }
 
 #[derive(Clone, Debug)]
-pub(super) struct Spec {
+pub(crate) struct Spec {
     pub(super) queue: String,
     pub(super) user: String,
     pub(super) pods: u32,
@@ -69,7 +69,7 @@ pub(super) struct Spec {
 }
 
 /// A job in the queue `main` that runs exactly until its time limit.
-pub(super) fn job(pods: u32, gpus: i64, run_time: i64) -> Spec {
+pub(crate) fn job(pods: u32, gpus: i64, run_time: i64) -> Spec {
     let (queue, user) = ("main".to_owned(), "ada".to_owned());
     Spec {
         queue,
@@ -114,8 +114,8 @@ pub(super) struct Run {
     pub(super) is_deleted: bool,
 }
 
-pub(super) struct Lab {
-    pub(super) engine: Engine,
+pub(crate) struct Lab {
+    pub(crate) engine: Engine,
     origin: Instant,
     pub(super) now: i64,
     more_plugins: Box<dyn Fn() -> Vec<Enabled>>,
@@ -145,7 +145,7 @@ impl Lab {
         Self::with_plugins(nodes, Vec::new)
     }
 
-    pub(super) fn with_plugins(nodes: usize, more_plugins: impl Fn() -> Vec<Enabled> + 'static) -> Self {
+    pub(crate) fn with_plugins(nodes: usize, more_plugins: impl Fn() -> Vec<Enabled> + 'static) -> Self {
         let mut lab = Self {
             engine: Engine::new(Vec::new(), Backoff::default(), 0),
             origin: Instant::now(),
@@ -171,7 +171,7 @@ impl Lab {
         lab
     }
 
-    pub(super) fn instant(&self) -> Instant {
+    pub(crate) fn instant(&self) -> Instant {
         self.origin + Duration::from_millis((self.now - START) as u64)
     }
 
@@ -235,7 +235,7 @@ impl Lab {
         days.filter_map(|day| day["hours"][GPU].as_f64()).sum()
     }
 
-    pub(super) fn submit(&mut self, name: &str, spec: Spec) {
+    pub(crate) fn submit(&mut self, name: &str, spec: Spec) {
         let pods = spec.pods;
         let job = Job { spec, starts: Vec::new(), end: None, result: None, evicted_pods: 0, disturbed: 0 };
         self.jobs.insert(name.to_owned(), job);
@@ -306,7 +306,7 @@ impl Lab {
     }
 
     /// Returns the nodes of a job's bound pods, sorted.
-    pub(super) fn nodes_of(&self, job: &str) -> Vec<&str> {
+    pub(crate) fn nodes_of(&self, job: &str) -> Vec<&str> {
         let pods = self.pods.values().filter(|pod| pod.job == job);
         let mut nodes: Vec<&str> = pods.filter_map(|pod| Some(pod.bound.as_ref()?.0.as_str())).collect();
         nodes.sort_unstable();
@@ -367,7 +367,7 @@ impl Lab {
         }
     }
 
-    pub(super) fn pass(&mut self, time: i64) {
+    pub(crate) fn pass(&mut self, time: i64) {
         self.pass_checking(time, |_| {});
     }
 
