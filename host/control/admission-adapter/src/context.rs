@@ -5,6 +5,7 @@ use super::namespaces;
 use super::shares::{Growth, Usage};
 use super::table::{Spawner, TableFactory};
 use bytes::Bytes;
+use futures::FutureExt;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::admission::AdmissionRequest;
 use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, ResourceRef};
@@ -152,12 +153,20 @@ pub(super) struct ContextSource {
 
 /// The versions of the caches behind some context objects.
 pub(super) struct Seen {
-    caches: Vec<(Cache, u64)>,
+    caches: Vec<(Gvr, Cache, u64)>,
     lookups: u64,
 }
 
 fn gvr(context: &ContextObject) -> Gvr {
     Gvr::from_api_version(&context.api_version, &context.resource)
+}
+
+/// Whether lookups may use a cache. The watch of a custom resource ends with its CRD, and the informer notices a new one
+/// only after a pause, in which its cache would be wrongly empty.
+fn is_usable(gvr: &Gvr, cache: &Cache) -> bool {
+    cache.resource_version() > 0
+        && (cache.watching().now_or_never().is_some()
+            || orlop_registry::find(&gvr.group, &gvr.version, &gvr.resource).is_some())
 }
 
 impl ContextSource {
@@ -255,8 +264,9 @@ impl ContextSource {
         let lookups = self.lookups.load(Ordering::Acquire);
         let caches = self.caches.lock();
         let seen = declared.map(|context| {
-            let cache = &caches.get(&gvr(context)).filter(|f| f.cache.resource_version() > 0)?.cache;
-            Some((cache.clone(), cache.changes()))
+            let gvr = gvr(context);
+            let cache = &caches.get(&gvr).filter(|f| is_usable(&gvr, &f.cache))?.cache;
+            Some((gvr, cache.clone(), cache.changes()))
         });
         Some(Seen { caches: seen.collect::<Option<_>>()?, lookups })
     }
@@ -265,7 +275,10 @@ impl ContextSource {
     /// data.
     pub(super) fn matches_snapshot(&self, seen: &Seen) -> bool {
         seen.lookups == self.lookups.load(Ordering::Acquire)
-            && seen.caches.iter().all(|(cache, changes)| cache.changes() == *changes)
+            && seen
+                .caches
+                .iter()
+                .all(|(gvr, cache, changes)| cache.changes() == *changes && is_usable(gvr, cache))
     }
 
     /// Looks up the context of `request` for the active revisions and for the canaries that decide it. Other candidates
@@ -352,8 +365,7 @@ impl ContextSource {
             return Ok(Bytes::from_static(b"null"));
         }
         let gvr = gvr(context);
-        let cache =
-            self.caches.lock().get(&gvr).map(|f| f.cache.clone()).filter(|c| c.resource_version() > 0);
+        let cache = self.caches.lock().get(&gvr).map(|f| f.cache.clone()).filter(|c| is_usable(&gvr, c));
         let is_of_namespace = request.gvr.group.is_empty() && request.gvr.resource == "namespaces";
         let namespace = if context.cluster_scoped {
             ""
@@ -490,6 +502,26 @@ mod tests {
         assert_eq!(array(&items, whole.len()).as_ref(), Some(&whole));
         assert_eq!(array(&items, whole.len() - 1), None);
         assert_eq!(array(&[], 1000).unwrap().as_ref(), b"[]");
+    }
+
+    #[tokio::test]
+    async fn the_cache_of_a_custom_resource_is_not_used_while_its_crd_is_gone() {
+        let api = orlop_testkit::MemoryApi::new();
+        let source =
+            ContextSource::new(api.client(), TaskTracker::new(), CancellationToken::new(), Handle::current());
+        let context = json!({ "name": "bookings", "apiVersion": "example.org/v1", "resource": "bookings" });
+        let context: ContextObject = serde_json::from_value(context).unwrap();
+        let seen = || source.seen([&context].into_iter());
+
+        api.put(&gvr(&context), json!({ "metadata": { "name": "red" } })).unwrap();
+        source.keep(HashSet::from([gvr(&context)]), &HashSet::new());
+        orlop_testkit::eventually("the cache is used", || seen().is_some()).await.unwrap();
+        let before = seen().unwrap();
+
+        api.intercept(|_| Err(Status::failure(Reason::NotFound, "not served").into()));
+        api.disconnect();
+        orlop_testkit::eventually("the cache is bypassed", || seen().is_none()).await.unwrap();
+        assert!(!source.matches_snapshot(&before));
     }
 
     #[tokio::test]
