@@ -1,6 +1,7 @@
 //! The templates of each language, built with its own compiler. The Rust templates are also tested in `author`.
 
 mod conformance;
+mod live;
 mod reuse;
 
 use anyhow::{Context, Result, ensure};
