@@ -84,7 +84,7 @@ impl Cycle {
         self.queue.update(uid, sort, gate, now);
 
         if pod.has_new_class && gate.is_none() {
-            self.changed_class(uid, &pod.class, pod.priority, now);
+            self.changed_class(placer, uid, &pod.class, pod.priority, now);
         }
     }
 
@@ -130,6 +130,11 @@ impl Cycle {
         });
 
         attempt.unwrap_or_else(|failed| {
+            if placer.has_outdated_classes() {
+                self.queue.retry_now(uid);
+                return Attempt::Postponed;
+            }
+
             self.queue.retry_later(uid, now);
             placer.status().failed(uid, "SchedulerError", failed.message.into(), None);
             Attempt::Postponed
@@ -148,6 +153,7 @@ impl Cycle {
     ) {
         let wants = if unfit.rejected.is_some() { WaitReason::PreFilter } else { WaitReason::Node };
         let group = self.hints.group(class, unfit.events, wants, placer.pods().priority(uid));
+        self.hints.attempted(placer, group, preemption);
         self.queue.unschedulable(uid, group, now);
         placer.status().failed(uid, "Unschedulable", unfit.message(preemption).into(), preemption.failure());
     }
@@ -196,10 +202,18 @@ impl Cycle {
 
     /// Handles a waiting pod whose class changed. It is retried if that may help; otherwise it waits for the same
     /// events in its new class.
-    fn changed_class(&mut self, uid: &Uid, class: &PodClass, priority: i32, now: Instant) {
+    fn changed_class(
+        &mut self,
+        placer: &mut Placer,
+        uid: &Uid,
+        class: &PodClass,
+        priority: i32,
+        now: Instant,
+    ) {
         let Some(group) = self.queue.group_of(uid) else { return };
+        let may_preempt = self.hints.has_failed_search(placer, group);
         match self.hints.waits_for(group) {
-            Some((events, wants)) if !events.intersects(EventSet::POD_UPDATE) => {
+            Some((events, wants)) if !events.intersects(EventSet::POD_UPDATE) && !may_preempt => {
                 let group = self.hints.group(class, events, wants, priority);
                 self.queue.regroup(uid, group);
             }

@@ -5,8 +5,10 @@
 //! them sequentially.
 
 mod call;
+mod clock;
 mod cost;
 mod descriptor;
+mod details;
 mod error;
 mod evaluation;
 mod events;
@@ -17,11 +19,15 @@ mod parts;
 mod placing;
 pub mod planner;
 mod rebalancing;
+mod result_cache;
 mod supervised;
 
 pub use call::{Call, DeferredCall, Effect, Reply, Subject};
+pub use clock::is_same_minute;
+pub(crate) use clock::until_next_minute;
 pub use cost::Cost;
 pub use descriptor::{Descriptor, DescriptorError, Normalize, PodDependency, Watch};
+pub use details::{Details, ExactScore};
 pub use error::PluginError;
 pub use evaluation::{CandidatePods, Choice, Explanation, Prepared, Reason, Rows};
 pub use events::EventSet;
@@ -31,9 +37,10 @@ pub use hooks::{Hooks, PRIORITY_SORT};
 pub use mirror::{Column, Delta, DictionaryDelta, ListColumn, ObjectChange, Stale, Synced};
 pub use placing::{Binder, Decision, Placement, Verdict};
 pub use rebalancing::{Proposal, RebalanceSettings};
+pub use result_cache::{Recalled, ResultCache};
 pub use supervised::Supervised;
 
-/// A scheduler plugin, configured. After an error other than `Refused` the scheduler calls
+/// A scheduler plugin, configured. After an error other than `Refused` and `NeedsName` the scheduler calls
 /// [`SchedulerPlugin::reset`] before anything else, then sends a full delta.
 ///
 /// The calls on the mirror and on classes are methods. All other hooks are variants of [`Call`]. No method has a default,

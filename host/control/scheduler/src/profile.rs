@@ -6,6 +6,7 @@
 //! called for any pod during a back-off of 1 s to 60 s, so that a slow failure is not paid for by every pod.
 
 mod choice;
+mod clock;
 mod evaluate;
 mod exchange;
 mod explain;
@@ -13,11 +14,14 @@ mod gates;
 mod hooks;
 mod loaded;
 mod overlay;
+mod pod_name;
 mod probe;
 mod quarantine;
 mod recovery;
+mod rejections;
 mod sample;
 mod search;
+mod stale_rows;
 mod verdicts;
 
 use crate::class::{Answers, Class};
@@ -31,6 +35,9 @@ pub use exchange::{Plan, Planned};
 pub(crate) use gates::{Blocked, CallError, Fits};
 use loaded::Loaded;
 pub(crate) use overlay::{FilterResult, Row};
+pub use pod_name::POD_NAME;
+pub use probe::probe_fields;
+pub(crate) use rejections::{Prospect, Rejections};
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -71,6 +78,8 @@ pub struct Profile {
     orders: Vec<(Hooks, Vec<usize>)>,
     /// All fields that any plugin reads.
     projection: Projection,
+    /// Whether `projection` has grown since pods were defined.
+    has_outdated_definitions: bool,
     by_key: HashMap<Arc<[u8]>, u32>,
     classes: HashMap<u32, Class>,
     /// Every definition that a pod holds.
@@ -99,12 +108,10 @@ impl Profile {
     }
 
     fn of(name: String, plugins: Vec<Loaded>) -> Self {
-        let fields = plugins.iter().flat_map(|p| p.descriptor.pod_fields.iter().map(String::as_str));
-        // An isolated object holds back only the pods of its namespace.
-        let has_watches = plugins.iter().any(|p| !p.descriptor.watches.is_empty());
         Self {
             name,
-            projection: Projection::new(fields.chain(has_watches.then_some("metadata.namespace"))),
+            projection: projection_of(&plugins),
+            has_outdated_definitions: false,
             judges: plugins.iter().map(|p| p.judges().then(|| p.descriptor.name.as_str().into())).collect(),
             plugins,
             orders: Vec::new(),
@@ -255,6 +262,14 @@ impl Profile {
     pub(crate) const fn any_event() -> EventSet {
         EventSet::ALL
     }
+}
+
+/// Returns the pod fields that tell classes apart.
+fn projection_of(plugins: &[Loaded]) -> Projection {
+    let fields = plugins.iter().flat_map(|p| p.descriptor.pod_fields.iter().map(String::as_str));
+    // An isolated object holds back only the pods of its namespace.
+    let has_watches = plugins.iter().any(|p| !p.descriptor.watches.is_empty());
+    Projection::new(fields.chain(has_watches.then_some("metadata.namespace")))
 }
 
 /// Builds the reason for a class that a plugin refuses to evaluate.

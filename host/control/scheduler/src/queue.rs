@@ -80,7 +80,8 @@ enum Place {
     },
     Unschedulable {
         group: Group,
-        since: Instant,
+        /// When it is retried without an event.
+        until: Instant,
         sequence: u64,
     },
     Gated {
@@ -123,7 +124,7 @@ pub struct Queue {
     /// The origin from which seconds are counted.
     origin: Option<Instant>,
     groups: HashMap<Group, BTreeSet<(u64, Uid)>>,
-    by_age: BTreeMap<(Instant, u64), Uid>,
+    by_deadline: BTreeMap<(Instant, u64), Uid>,
     gated: usize,
     sequence: u64,
 }
@@ -156,7 +157,7 @@ impl Queue {
     #[must_use]
     pub fn depths(&self) -> [usize; 4] {
         let deferred: usize = self.deferred.values().map(BTreeMap::len).sum();
-        [self.active.len() + deferred, self.waiting.len(), self.by_age.len(), self.gated]
+        [self.active.len() + deferred, self.waiting.len(), self.by_deadline.len(), self.gated]
     }
 
     /// Whether the pod is known to the queue.
@@ -274,7 +275,7 @@ impl Queue {
     /// The pod fits nowhere until its group is woken.
     pub fn unschedulable(&mut self, uid: &Uid, group: Group, now: Instant) {
         let sequence = self.end_attempt(uid, now);
-        self.put(uid, Place::Unschedulable { group, since: now, sequence });
+        self.put(uid, Place::Unschedulable { group, until: now + self.backoff.unschedulable, sequence });
     }
 
     /// Retries a rejected pod, because an event that may help it occurred during its attempt.
@@ -309,8 +310,8 @@ impl Queue {
     /// Moves an unschedulable pod to another group.
     pub fn regroup(&mut self, uid: &Uid, group: Group) {
         let place = self.entries.get(uid).map(|e| e.place.clone());
-        if let Some(Place::Unschedulable { since, sequence, .. }) = place {
-            self.put(uid, Place::Unschedulable { group, since, sequence });
+        if let Some(Place::Unschedulable { until, sequence, .. }) = place {
+            self.put(uid, Place::Unschedulable { group, until, sequence });
         }
     }
 
@@ -338,12 +339,24 @@ impl Queue {
         }
     }
 
+    /// Retries each unschedulable pod of the group when its backoff ends. It can still be woken before that.
+    pub fn wake_after_backoff(&mut self, group: Group) {
+        for (sequence, uid) in self.groups.get(&group).cloned().unwrap_or_default() {
+            if let Some(entry) = self.entries.get(&uid)
+                && let Place::Unschedulable { until, .. } = entry.place
+            {
+                let until = until.min(entry.since + self.backoff.after(entry.attempts));
+                self.put(&uid, Place::Unschedulable { group, until, sequence });
+            }
+        }
+    }
+
     /// Returns when [`Queue::pop`] may next return a pod even if nothing is added.
     #[must_use]
     pub fn next_wakeup(&self) -> Option<Instant> {
         let waiting = self.waiting.keys().next().map(|(at, _)| *at);
-        let oldest = self.by_age.keys().next().map(|(since, _)| *since + self.backoff.unschedulable);
-        waiting.into_iter().chain(oldest).min()
+        let unschedulable = self.by_deadline.keys().next().map(|(until, _)| *until);
+        waiting.into_iter().chain(unschedulable).min()
     }
 
     /// Whether a pod is active now.
@@ -360,8 +373,8 @@ impl Queue {
             let uid = uid.clone();
             self.activate(&uid);
         }
-        while let Some((&(since, _), uid)) = self.by_age.first_key_value()
-            && since + self.backoff.unschedulable <= now
+        while let Some((&(until, _), uid)) = self.by_deadline.first_key_value()
+            && until <= now
         {
             let uid = uid.clone();
             self.retry(&uid, true, now);
@@ -410,9 +423,9 @@ impl Queue {
                     self.early.insert(key, uid.clone());
                 }
             }
-            Place::Unschedulable { group, since, sequence } => {
+            Place::Unschedulable { group, until, sequence } => {
                 self.groups.entry(group).or_default().insert((sequence, uid.clone()));
-                self.by_age.insert((since, sequence), uid.clone());
+                self.by_deadline.insert((until, sequence), uid.clone());
             }
             Place::Gated { group, sequence } => {
                 self.groups.entry(group).or_default().insert((sequence, uid.clone()));
@@ -437,8 +450,8 @@ impl Queue {
                     self.early.remove(&key);
                 }
             }
-            Place::Unschedulable { group, since, sequence } => {
-                self.by_age.remove(&(since, sequence));
+            Place::Unschedulable { group, until, sequence } => {
+                self.by_deadline.remove(&(until, sequence));
                 self.leave(group, sequence, uid);
             }
             Place::Gated { group, sequence } => {

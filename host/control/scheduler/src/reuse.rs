@@ -6,23 +6,28 @@
 //! Invariant: every result equals that of calling the plugin.
 
 mod cache;
+mod details;
+mod lookups;
 mod nodes;
 mod reads;
 #[cfg(test)]
 mod tests;
+mod waiting;
 
 pub use reads::{Path, describe};
 
 use crate::class::{bit, put_bit};
 use crate::framework::{
-    Call, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reason, Reply, Rows,
-    SchedulerPlugin, Stale, Supervised, Synced,
+    Call, Delta, Descriptor, Details, Explanation, ObjectChange, PluginError, Prepared, Reason, Reply,
+    ResultCache, Rows, SchedulerPlugin, Stale, Supervised, Synced,
 };
 use crate::table::Slot;
 use cache::{Cache, Hook, Outcome};
+use lookups::Key;
 use reads::Reads;
 use serde_json::Value;
 use std::collections::HashMap;
+use waiting::Waiting;
 
 /// A rule that still reads something new after this many calls is assumed to read everything.
 const MAX_ROUNDS: usize = 6;
@@ -31,12 +36,39 @@ const MAX_ROUNDS: usize = 6;
 pub trait Traced: SchedulerPlugin {
     /// Returns what `prepare` and all later calls for a class have read.
     fn reads(&mut self, class: u32) -> Result<Vec<Path>, PluginError>;
+
+    /// Takes the lookups of the latest `prepare`, `filter`, `score`, `score_raw`, `explain` or `overlay`. Returns `None`
+    /// if the plugin never reports them.
+    fn take_lookups(&mut self) -> Option<Vec<Lookup>> {
+        None
+    }
+}
+
+/// A result depends on a watched object, or on its absence.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Lookup {
+    /// An index into the rows of the call, or 0 for `prepare`.
+    pub position: u32,
+    /// An index into [`Descriptor::watches`].
+    pub watch: u32,
+    /// The object's namespace.
+    pub namespace: String,
+    /// Empty if the rule has listed the watch.
+    pub name: String,
+}
+
+impl Lookup {
+    fn key(&self) -> Key {
+        Key::new(self.watch, &self.namespace, &self.name)
+    }
 }
 
 struct Class {
     pod: Value,
     /// `None` until the class is first evaluated.
     reads: Option<Reads>,
+    /// What `prepare` has looked up. All results depend on it.
+    keys: Vec<Key>,
 }
 
 /// A plugin behind a cache of its results.
@@ -44,12 +76,24 @@ pub struct Reusing<P> {
     plugin: P,
     classes: HashMap<u32, Class>,
     cache: Cache,
+    waiting: Waiting,
+    /// Otherwise any result may depend on any watched object.
+    reports_lookups: bool,
+    /// Those of the latest call, unless that went straight to the plugin.
+    details: Option<Details>,
 }
 
 impl<P: Traced> Reusing<P> {
     /// The plugin must not have been called yet.
     pub fn new(plugin: P) -> Self {
-        Self { plugin, classes: HashMap::new(), cache: Cache::default() }
+        Self {
+            plugin,
+            classes: HashMap::new(),
+            cache: Cache::default(),
+            waiting: Waiting::default(),
+            reports_lookups: false,
+            details: None,
+        }
     }
 
     /// Returns the outcome for each row. The plugin is called for one node of each group that has none yet.
@@ -65,32 +109,56 @@ impl<P: Traced> Reusing<P> {
         self.cache.trim();
         let reads = class.reads.get_or_insert_with(|| self.cache.widest_match(&class.pod));
         let mut rounds = 0;
-        loop {
-            let missing = match self.cache.look_up(reads, &class.pod, hook, &rows) {
-                Ok(outcomes) => return Ok(outcomes),
+        let mut failure = None;
+        let outcomes = loop {
+            let missing = match self.cache.look_up(reads, &reads.pod_key(&class.pod), hook, &rows) {
+                Ok(outcomes) => break outcomes,
                 Err(missing) => missing,
             };
 
             let outcomes = call(&mut self.plugin, &mut self.cache, hook, number, &missing)?;
+            failure = failure.or_else(|| self.plugin.details()?.failure.clone());
+            let keys = take_keys(&mut self.plugin, &class.keys, missing.len())?;
             reads.extend(self.plugin.reads(number)?);
             rounds += 1;
             if rounds == MAX_ROUNDS {
                 *reads = Reads::everything();
             }
-            self.cache.store(reads, &class.pod, hook, missing.into_iter().zip(outcomes));
-        }
+            self.cache.store(reads, &class.pod, hook, missing.into_iter().zip(outcomes).zip(keys));
+        };
+        self.restore_details(hook, number, &rows, outcomes, failure)
     }
 }
 
+/// Returns the keys on which each position of the latest call depends.
+fn take_keys(
+    plugin: &mut impl Traced,
+    prepared: &[Key],
+    positions: usize,
+) -> Result<Vec<Vec<Key>>, PluginError> {
+    let mut keys = vec![prepared.to_vec(); positions];
+    for lookup in plugin.take_lookups().unwrap_or_default() {
+        let Some(keys) = keys.get_mut(lookup.position as usize) else {
+            let message = format!("a lookup for the position {} of {positions} nodes", lookup.position);
+            return Err(plugin.reject_output(message));
+        };
+        keys.push(lookup.key());
+    }
+    Ok(keys)
+}
+
 fn call(
-    plugin: &mut impl SchedulerPlugin,
+    plugin: &mut impl Traced,
     cache: &mut Cache,
     hook: Hook,
     class: u32,
     slots: &[Slot],
 ) -> Result<Vec<Outcome>, PluginError> {
+    // A call that has failed or was repeated leaves its lookups behind.
+    plugin.take_lookups();
+
     let rows = Rows::Some(slots);
-    let outcomes: Vec<_> = match hook {
+    let mut outcomes: Vec<_> = match hook {
         Hook::Filter => {
             let mask = plugin.filter(class, rows)?;
             (0..slots.len()).map(|at| bit(&mask, at).into()).collect()
@@ -106,6 +174,9 @@ fn call(
     if outcomes.len() != slots.len() {
         return Err(plugin.reject_output(format!("{} scores for {} nodes", outcomes.len(), slots.len())));
     }
+    if let Some(details) = plugin.details() {
+        details::pack(hook, details, &mut outcomes);
+    }
     Ok(outcomes)
 }
 
@@ -116,6 +187,23 @@ impl<P: Traced> Supervised for Reusing<P> {
 
     fn wrapped_mut(&mut self) -> Option<&mut dyn Supervised> {
         Some(&mut self.plugin)
+    }
+
+    fn set_time(&mut self, unix_millis: u64) -> bool {
+        let has_expired = self.plugin.set_time(unix_millis);
+        if has_expired {
+            self.cache.clear_results();
+        }
+        has_expired
+    }
+
+    fn result_cache(&mut self) -> Option<&mut dyn ResultCache> {
+        // Filling it takes one more class than older modules expect.
+        self.reports_lookups.then_some(self)
+    }
+
+    fn details(&self) -> Option<&Details> {
+        self.details.as_ref().or_else(|| self.plugin.details())
     }
 
     fn is_observed(&self) -> bool {
@@ -140,10 +228,19 @@ impl<P: Traced> SchedulerPlugin for Reusing<P> {
     }
 
     fn prepare(&mut self, class: u32, pod: &[u8]) -> Result<Prepared, PluginError> {
-        let prepared = self.plugin.prepare(class, pod)?;
+        self.details = None;
+        self.plugin.take_lookups();
+        let mut prepared = self.plugin.prepare(class, pod)?;
+        let lookups = self.plugin.take_lookups();
+        self.reports_lookups = lookups.is_some();
+        let keys: Vec<_> = lookups.iter().flatten().map(Lookup::key).collect();
+        if self.reports_lookups {
+            prepared.reads_objects = !keys.is_empty();
+        }
+
         let pod = serde_json::from_slice(pod)
             .map_err(|error| PluginError::Refused { message: format!("cannot parse the pod: {error}") })?;
-        self.classes.insert(class, Class { pod, reads: None });
+        self.classes.insert(class, Class { pod, reads: None, keys });
         Ok(prepared)
     }
 
@@ -194,13 +291,25 @@ impl<P: Traced> SchedulerPlugin for Reusing<P> {
     }
 
     fn overlay(&mut self, class: u32, delta: &Delta) -> Result<Vec<u64>, PluginError> {
+        self.details = None;
         self.cache.add_dictionaries(delta);
-        self.plugin.overlay(class, delta)
+        self.plugin.take_lookups();
+        let mask = self.plugin.overlay(class, delta)?;
+
+        // The results are not cached, but a failed preemption is retried when they may have changed.
+        let keys = take_keys(&mut self.plugin, &[], delta.rows.len())?;
+        self.cache.add_lookups(delta.rows.iter().copied().zip(keys));
+        Ok(mask)
     }
 
     fn objects(&mut self, full: bool, changes: &[ObjectChange]) -> Result<Stale, PluginError> {
+        let stale = self.plugin.objects(full, changes)?;
+        if self.reports_lookups && !full {
+            return Ok(self.cache.change_objects(changes));
+        }
+
         self.cache.clear_results();
-        self.plugin.objects(full, changes)
+        Ok(if self.reports_lookups { Stale::Everything } else { stale })
     }
 
     fn call(&mut self, call: Call<'_>) -> Result<Reply, PluginError> {

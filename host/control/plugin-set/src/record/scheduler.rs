@@ -3,8 +3,8 @@
 use super::call::{Call, Failure, Outcome};
 use super::wire::{bits, text, unpack_bits};
 use orlop_scheduler::framework::{
-    Binder, Call as Hook, Decision, Explanation, PluginError, Prepared, Reason, RebalanceSettings, Reply,
-    Rows, SchedulerPlugin, Stale, Synced, Verdict,
+    Binder, Call as Hook, Decision, Details, Explanation, PluginError, Prepared, Reason, RebalanceSettings,
+    Reply, Rows, SchedulerPlugin, Stale, Synced, Verdict,
 };
 use serde_json::{Value, json};
 
@@ -14,16 +14,26 @@ pub fn perform(plugin: &mut dyn SchedulerPlugin, call: &Call) -> Outcome {
     match call {
         Call::Reset => of(plugin.reset(), |()| Value::Null),
         Call::Sync { delta } => of(plugin.sync(&delta.into()), synced),
-        Call::Prepare { class, pod } => of(plugin.prepare(*class, pod.as_bytes()), prepared),
+        Call::Prepare { class, pod } => {
+            evaluated(of(plugin.prepare(*class, pod.as_bytes()), prepared), plugin.details())
+        }
         Call::Release { class } => of(plugin.release(*class), |()| Value::Null),
-        Call::Filter { class, rows: r } => of(plugin.filter(*class, rows(r)), mask),
-        Call::Score { class, rows: r } => of(plugin.score(*class, rows(r)), numbers),
-        Call::ScoreRaw { class, rows: r } => of(plugin.score_raw(*class, rows(r)), numbers),
+        Call::Filter { class, rows: r } => {
+            evaluated(of(plugin.filter(*class, rows(r)), mask), plugin.details())
+        }
+        Call::Score { class, rows: r } => {
+            evaluated(of(plugin.score(*class, rows(r)), numbers), plugin.details())
+        }
+        Call::ScoreRaw { class, rows: r } => {
+            evaluated(of(plugin.score_raw(*class, rows(r)), numbers), plugin.details())
+        }
         Call::Normalize { class, feasible, raw } => {
             of(plugin.normalize(*class, &unpack_bits(feasible), raw), numbers)
         }
         Call::Explain { class, rows } => of(plugin.explain(*class, rows), explanation),
-        Call::Overlay { class, delta } => of(plugin.overlay(*class, &delta.into()), mask),
+        Call::Overlay { class, delta } => {
+            evaluated(of(plugin.overlay(*class, &delta.into()), mask), plugin.details())
+        }
         Call::Objects { full, changes } => {
             let changes: Vec<_> = changes.iter().map(Into::into).collect();
             of(plugin.objects(*full, &changes), |s| stale(&s))
@@ -124,9 +134,26 @@ pub fn failure_of(error: &PluginError) -> Failure {
         PluginError::Deadline => "Deadline",
         PluginError::MemoryLimit => "MemoryLimit",
         PluginError::BadOutput { .. } => "BadOutput",
+        PluginError::RuleFailed { .. } => "RuleFailed",
+        PluginError::NeedsName => "NeedsName",
         PluginError::Refused { .. } => "Refused",
     };
     Failure { reason: reason.to_owned(), message: error.to_string() }
+}
+
+/// Adds a rule's details to the outcome of its call: a failure for any node is the outcome, and scores get their fractions.
+pub(crate) fn evaluated(outcome: Outcome, details: Option<&Details>) -> Outcome {
+    let (Outcome::Answer(answer), Some(details)) = (&outcome, details) else { return outcome };
+    if let Some(message) = details.failure.clone() {
+        return Outcome::Failure(failure_of(&PluginError::RuleFailed { message }));
+    }
+
+    let Some(integers) = answer.as_array().filter(|_| !details.scores.is_empty()) else { return outcome };
+    // Whole numbers are written as in earlier recordings.
+    let scores = integers.iter().zip(&details.scores).map(|(integer, exact)| {
+        exact.value().filter(|value| value.fract() != 0.0).map_or_else(|| integer.clone(), Value::from)
+    });
+    Outcome::Answer(scores.collect())
 }
 
 /// Converts the result of a trait method to an outcome.
@@ -153,7 +180,7 @@ pub(crate) fn stale(stale: &Stale) -> Value {
     match stale {
         Stale::Nothing => json!([]),
         Stale::Classes(classes) => json!(classes),
-        Stale::Everything => json!([0]),
+        Stale::Rows(_) | Stale::Everything => json!([0]),
     }
 }
 

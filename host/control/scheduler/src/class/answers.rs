@@ -2,7 +2,7 @@
 
 use super::row_cache::{RowCache, RowResult};
 use super::{BLOCK, MAX_NODE_SCORE, bit, put_bit};
-use crate::framework::{Normalize, Prepared, Rows};
+use crate::framework::{ExactScore, Normalize, Prepared, Rows};
 use crate::table::Slot;
 use std::borrow::Cow;
 
@@ -22,6 +22,8 @@ pub(crate) struct Answers {
     pub(crate) round: u64,
     /// The round of watched objects with which the class was prepared.
     pub(crate) objects_round: u64,
+    /// How far the plugin's log of stale rows was read.
+    pub(crate) stale_rows: u64,
     pub(crate) prepared: Prepared,
     /// Whether `mask` applies.
     pub(crate) filters: bool,
@@ -30,6 +32,8 @@ pub(crate) struct Answers {
     bytes: Vec<u8>,
     /// Empty if all raw scores are 0.
     raw: Vec<i64>,
+    /// Whether `raw` has the bits of [`ExactScore`]s, even without normalization.
+    pub(crate) is_exact: bool,
     pub(crate) normalize: Normalize,
     /// 0 if the plugin does not score this class.
     pub(crate) weight: i64,
@@ -108,7 +112,7 @@ impl Answers {
     pub(crate) fn row_result(&self, slot: Slot) -> RowResult {
         let at = slot as usize;
         let score = match self.normalize {
-            Normalize::None => self.bytes.get(at).copied().map_or(0, i64::from),
+            Normalize::None if !self.is_exact => self.bytes.get(at).copied().map_or(0, i64::from),
             _ => self.raw.get(at).copied().unwrap_or(0),
         };
         RowResult { passes: bit(&self.mask, at), score }
@@ -129,7 +133,10 @@ impl Answers {
         if self.weight == 0 {
             return;
         }
-        if self.normalize == Normalize::None {
+        if self.is_exact {
+            let scores: Vec<_> = row_results.iter().map(|it| ExactScore::from_bits(it.score)).collect();
+            self.put_exact(Rows::Some(rows), &scores);
+        } else if self.normalize == Normalize::None {
             let bytes = row_results.iter().map(|row_result| u8::try_from(row_result.score).unwrap_or(0));
             self.put_bytes(Rows::Some(rows), bytes.collect());
         } else {
@@ -202,10 +209,29 @@ impl Answers {
         }
     }
 
+    /// Stores scores with their fractions. The adapter has checked their range.
+    pub(crate) fn put_exact(&mut self, rows: Rows<'_>, scores: &[ExactScore]) {
+        if self.normalize == Normalize::None {
+            let points = scores.iter().map(|score| score.points(Normalize::None, ExactScore::default()));
+            self.put_bytes(rows, points.collect());
+        }
+        self.put_raw(rows, scores.iter().map(|score| score.to_bits()).collect());
+    }
+
+    /// Whether its exact scores order the nodes that have the same total.
+    pub(super) const fn breaks_ties(&self) -> bool {
+        self.is_exact && self.weight != 0 && !self.raw.is_empty()
+    }
+
+    /// Returns a number that is higher for a better exact score.
+    pub(super) fn rank(&self, slot: Slot) -> i64 {
+        ExactScore::from_bits(self.raw.get(slot as usize).copied().unwrap_or(0)).rank(self.normalize)
+    }
+
     /// Stores raw scores.
     pub(crate) fn put_raw(&mut self, rows: Rows<'_>, values: Vec<i64>) {
         let bits = values.iter().fold(0, |bits, raw| bits | raw);
-        if self.is_scaled() {
+        if self.is_scaled() && !self.is_exact {
             self.mark_range(rows, &values, bits < 0, |raw| *raw < 0);
         }
         // Custom normalization may depend on more than these numbers, so even unchanged ones trigger it.
@@ -324,12 +350,15 @@ impl Answers {
         } else {
             for slot in rows {
                 let raw = self.raw.get(*slot as usize).copied().unwrap_or(0);
-                self.put_byte(*slot, self.turn(self.share(raw)));
+                self.put_byte(*slot, self.points(raw));
             }
         }
     }
 
     fn scaled(&self, slots: usize) -> Vec<u8> {
+        if self.is_exact && !self.raw.is_empty() {
+            return self.raw.iter().map(|raw| self.points(*raw)).collect();
+        }
         if self.top == 0 {
             return vec![self.turn(0); slots];
         }
@@ -340,6 +369,13 @@ impl Answers {
             return self.raw.iter().map(|raw| self.turn(share(raw))).collect();
         }
         self.raw.iter().map(|raw| self.turn(self.share(*raw))).collect()
+    }
+
+    fn points(&self, raw: i64) -> u8 {
+        if self.is_exact {
+            return ExactScore::from_bits(raw).points(self.normalize, ExactScore::from_bits(self.top));
+        }
+        self.turn(self.share(raw))
     }
 
     fn share(&self, raw: i64) -> u8 {

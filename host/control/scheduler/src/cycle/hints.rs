@@ -3,15 +3,42 @@
 //! Pods that wait for an event are grouped by class and by the events that may help them. Events are collected as they
 //! arrive and processed together before the next pod is scheduled.
 
+use crate::class::Preemption;
 use crate::framework::EventSet;
 use crate::placement::{Placer, PodClass};
-use crate::profile::Fits;
+use crate::profile::{Fits, Prospect, Rejections};
 use crate::queue::{Group, Queue};
 use std::collections::{BTreeMap, HashMap};
 use std::time::Instant;
 
 /// The number of placements for which hint processing is postponed while other pods are active.
 const MAX_POSTPONED: u32 = 64;
+
+/// On a node that changed or lost a pod, or at a later time, preemption may now succeed.
+const NODE_CHANGES: EventSet = EventSet::NODE_ADD
+    .or(EventSet::NODE_ALLOCATABLE)
+    .or(EventSet::NODE_LABELS)
+    .or(EventSet::NODE_TAINTS)
+    .or(EventSet::POD_LEFT)
+    .or(EventSet::CLOCK);
+
+/// When a group is retried because of events.
+enum Retry {
+    No,
+    /// Only preemption could help. Some events never stop, so the backoff limits the number of searches.
+    AfterBackoff,
+    Now,
+}
+
+/// The state of a group's search for victims.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Search {
+    /// None has failed.
+    None,
+    Failed,
+    /// It has failed, and each pod is retried when its backoff ends.
+    Due,
+}
 
 /// What a group waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -37,6 +64,11 @@ struct Info {
     wants: WaitReason,
     /// The highest priority among its pods.
     priority: i32,
+    /// As of the last attempt or check.
+    rejections: Option<Rejections>,
+    /// The events since then.
+    unchecked: EventSet,
+    search: Search,
 }
 
 /// See the module.
@@ -64,10 +96,34 @@ impl Hints {
             Group(self.next)
         });
 
-        let fresh = || Info { class: class.clone(), first: events, events, wants, priority };
+        let fresh = || Info {
+            class: class.clone(),
+            first: events,
+            events,
+            wants,
+            priority,
+            rejections: None,
+            unchecked: EventSet::NONE,
+            search: Search::None,
+        };
         let info = self.groups.entry(group).or_insert_with(fresh);
         info.priority = info.priority.max(priority);
         group
+    }
+
+    /// Records the result of an attempt for a pod that joins a group.
+    pub(super) fn attempted(&mut self, placer: &mut Placer, group: Group, preemption: &Preemption) {
+        let Some(info) = self.groups.get_mut(&group) else { return };
+        info.rejections = placer.plugins().rejections(&info.class);
+        info.unchecked = EventSet::NONE;
+        if matches!(preemption, Preemption::NotFound(_)) {
+            info.search = Search::Failed;
+        }
+    }
+
+    /// Whether preemption has failed for a pod of the group, although there are pods with a lower priority.
+    pub(super) fn has_failed_search(&self, placer: &mut Placer, group: Group) -> bool {
+        self.groups.get(&group).is_some_and(|info| info.has_failed_search(placer))
     }
 
     /// What the pods of a group wait for.
@@ -109,44 +165,102 @@ impl Hints {
         let groups: Vec<Group> = self.groups.keys().copied().collect();
 
         for group in groups {
-            if !queue.has_group(group) {
+            let Some(info) = self.groups.get_mut(&group).filter(|_| queue.has_group(group)) else {
                 self.forget(group);
-            } else if self.helps(placer, group, noted, now) {
-                queue.wake(group, now);
-                self.forget(group);
+                continue;
+            };
+
+            match info.retry(placer, noted, now) {
+                Retry::AfterBackoff if info.search == Search::Failed => {
+                    info.search = Search::Due;
+                    queue.wake_after_backoff(group);
+                }
+                Retry::No | Retry::AfterBackoff => {}
+                Retry::Now => {
+                    queue.wake(group, now);
+                    self.forget(group);
+                }
             }
         }
     }
+}
 
-    fn helps(&mut self, placer: &mut Placer, group: Group, noted: EventSet, now: Instant) -> bool {
-        let Some(info) = self.groups.get_mut(&group) else { return false };
-        if !info.events.intersects(noted) {
-            return false;
+impl Info {
+    const fn awaits(&self, noted: EventSet) -> bool {
+        self.events.or(EventSet::CLOCK).intersects(noted)
+    }
+
+    /// Whether the cluster has pods that these could evict.
+    fn can_preempt(&self, placer: &mut Placer) -> bool {
+        placer.pods().has_lower_than(self.priority) && placer.plugins().post_filter(&self.class).is_some()
+    }
+
+    fn has_failed_search(&self, placer: &mut Placer) -> bool {
+        self.search != Search::None && self.can_preempt(placer)
+    }
+
+    fn retry(&mut self, placer: &mut Placer, noted: EventSet, now: Instant) -> Retry {
+        match self.wants {
+            WaitReason::Node | WaitReason::PreFilter => self.retry_unfit(placer, noted, now),
+            _ if !self.awaits(noted) => Retry::No,
+            // If the plugin fails, the pods are woken and the failure is reported when they are tried.
+            WaitReason::Gate if matches!(placer.plugins().gate(&self.class, true, now), Ok(Some(_))) => {
+                Retry::No
+            }
+            WaitReason::Gate | WaitReason::Event => Retry::Now,
+        }
+    }
+
+    fn retry_unfit(&mut self, placer: &mut Placer, noted: EventSet, now: Instant) -> Retry {
+        // A node counts for the first filter that rejects it, but any of them can make preemption fail.
+        let is_awaited = self.awaits(noted);
+        let has_failed_search = self.has_failed_search(placer);
+        let concerns_search = self.rejections.as_ref().is_some_and(|it| it.events().intersects(noted));
+        self.unchecked = self.unchecked.or(noted);
+        if !(is_awaited || has_failed_search && concerns_search) {
+            return Retry::No;
         }
 
-        match info.wants {
-            WaitReason::Event => true,
-            // If the plugin fails, the pods are woken and the failure is reported when they are tried.
-            WaitReason::Gate => placer.plugins().gate(&info.class, true, now).map_or(true, |b| b.is_none()),
-            WaitReason::Node | WaitReason::PreFilter => {
-                let nodes = EventSet::NODE_ADD
-                    .or(EventSet::NODE_ALLOCATABLE)
-                    .or(EventSet::NODE_LABELS)
-                    .or(EventSet::NODE_TAINTS)
-                    .or(EventSet::POD_LEFT);
-                let lower = placer.pods().has_lower_than(info.priority);
-                match placer.plugins().fits_now(&info.class, now) {
-                    // The reported reason is outdated, and preemption has not been tried yet.
-                    Some(Fits::Nowhere(_)) if info.wants == WaitReason::PreFilter => true,
-                    Some(Fits::Nowhere(events) | Fits::Rejected(events)) => {
-                        info.events = info.events.or(events);
-                        // On a node that changed or lost a pod, preemption may now succeed.
-                        noted.intersects(nodes)
-                            && lower
-                            && placer.plugins().post_filter(&info.class).is_some()
-                    }
-                    _ => true,
-                }
+        if is_awaited && noted.intersects(NODE_CHANGES) && self.can_preempt(placer) {
+            return Retry::Now;
+        }
+
+        match self.check(placer, now) {
+            Prospect::Node if is_awaited => Retry::Now,
+            Prospect::Node | Prospect::Preemption if has_failed_search => Retry::AfterBackoff,
+            _ => Retry::No,
+        }
+    }
+
+    /// Finds out what the unchecked events have changed, if possible without evaluating the class.
+    fn check(&mut self, placer: &mut Placer, now: Instant) -> Prospect {
+        let noted = std::mem::take(&mut self.unchecked);
+        let mut plugins = placer.plugins();
+        if !noted.intersects(EventSet::NODE_ADD.or(EventSet::PROFILE).or(EventSet::CLOCK))
+            && let Some(rejections) = &mut self.rejections
+            && let Some(prospect) = plugins.recheck(&self.class, rejections, noted, now)
+        {
+            if prospect != Prospect::Unchanged {
+                self.events = self.events.or(rejections.events());
+            }
+            return prospect;
+        }
+
+        match plugins.fits_now(&self.class, now) {
+            // The reported reason is outdated, and preemption has not been tried yet.
+            Some(Fits::Nowhere(_)) if self.wants == WaitReason::PreFilter => Prospect::Node,
+            Some(Fits::Nowhere(events) | Fits::Rejected(events)) => {
+                self.events = self.events.or(events);
+                let before = std::mem::replace(&mut self.rejections, plugins.rejections(&self.class));
+                let may_help = self.rejections.as_ref().is_some_and(|after| {
+                    before
+                        .is_none_or(|before| plugins.may_help_preemption(&self.class, &before, after, noted))
+                });
+                if may_help { Prospect::Preemption } else { Prospect::Unchanged }
+            }
+            _ => {
+                self.unchecked = noted;
+                Prospect::Node
             }
         }
     }

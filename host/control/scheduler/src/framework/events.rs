@@ -36,6 +36,8 @@ impl EventSet {
     pub const POD_LEFT: Self = Self(1 << 12);
     /// A node's measured usage changed.
     pub const NODE_USAGE: Self = Self(1 << 13);
+    /// Results that depend on the clock have expired. It concerns every waiting pod, so manifests have no name for it.
+    pub const CLOCK: Self = Self(1 << 20);
     /// Every event.
     pub const ALL: Self = Self(u32::MAX);
 
@@ -43,6 +45,16 @@ impl EventSet {
     #[must_use]
     pub const fn or(self, other: Self) -> Self {
         Self(self.0 | other.0)
+    }
+
+    /// Returns the intersection.
+    pub(crate) const fn and(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+
+    /// Returns the difference.
+    pub(crate) const fn without(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
     }
 
     /// Whether the sets share an event.

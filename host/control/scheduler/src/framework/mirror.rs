@@ -54,7 +54,7 @@ pub struct Delta {
     pub list_columns: Vec<ListColumn>,
 }
 
-/// The classes whose results may have changed for any row.
+/// The results that may have changed although the rows have not.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Stale {
     /// No class.
@@ -62,6 +62,8 @@ pub enum Stale {
     Nothing,
     /// These classes.
     Classes(Vec<u32>),
+    /// These rows of all classes. Only the host's cache reports them.
+    Rows(Vec<u32>),
     /// All classes.
     Everything,
 }
@@ -85,7 +87,7 @@ impl Stale {
         match self {
             Self::Nothing => false,
             Self::Classes(classes) => classes.contains(&class),
-            Self::Everything => true,
+            Self::Rows(_) | Self::Everything => true,
         }
     }
 }

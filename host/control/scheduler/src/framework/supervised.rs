@@ -1,6 +1,6 @@
 //! The host's side of a plugin: its identity, its health and its observers. No method runs a hook.
 
-use super::{Choice, Cost, PluginError};
+use super::{Choice, Cost, Details, PluginError, ResultCache};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -39,9 +39,35 @@ pub trait Supervised {
         self.wrapped_mut().is_some_and(Supervised::needs_full_sync)
     }
 
+    /// Sets the time that the following calls see, in milliseconds since 1970. Returns `true` if the plugin has read the
+    /// clock in another minute. The caller must then drop all its results, and prepare its classes again.
+    fn set_time(&mut self, unix_millis: u64) -> bool {
+        self.wrapped_mut().is_some_and(|plugin| plugin.set_time(unix_millis))
+    }
+
+    /// Whether the plugin has read the clock in the current minute.
+    fn has_read_clock(&self) -> bool {
+        self.wrapped().is_some_and(Supervised::has_read_clock)
+    }
+
+    /// Describes the latest call. It is always `None` for a plugin that reports no details.
+    fn details(&self) -> Option<&Details> {
+        self.wrapped().and_then(Supervised::details)
+    }
+
+    /// Whether a call has ended with [`PluginError::NeedsName`] since this was last asked, even if a wrapper hid that.
+    fn take_name_request(&mut self) -> bool {
+        self.wrapped_mut().is_some_and(Supervised::take_name_request)
+    }
+
     /// Whether the plugin must receive every change and call immediately, because they are being compared or recorded.
     fn is_observed(&self) -> bool {
         self.wrapped().is_some()
+    }
+
+    /// Returns the host's cache of its results. This is not forwarded, because a wrapper may change the results.
+    fn result_cache(&mut self) -> Option<&mut dyn ResultCache> {
+        None
     }
 
     /// Provides the node names for the rows of the next delta, for wrappers that report nodes to users.

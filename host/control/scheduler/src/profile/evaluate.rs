@@ -3,10 +3,11 @@
 use super::loaded::Loaded;
 use super::recovery::must_repeat;
 use super::sample::Sampler;
+use super::stale_rows::union;
 use super::{Failed, Profile, refusal};
 use crate::class::{Answers, Class, MAX_NODE_SCORE, RowResult, bit, put_bit};
 use crate::columns::ColumnSet;
-use crate::framework::{Normalize, PluginError, Prepared, Rows, SchedulerPlugin};
+use crate::framework::{ExactScore, Normalize, PluginError, Prepared, Rows, SchedulerPlugin};
 use crate::table::{NodeTable, Slot};
 use std::time::Instant;
 
@@ -35,6 +36,23 @@ impl Profile {
     }
 
     fn update(&mut self, id: u32, may_sample: bool, table: &NodeTable, now: Instant) -> Result<(), Failed> {
+        for _ in 0..MAX_PASSES {
+            let result = self.update_with_recovery(id, may_sample, table, now);
+            if !self.provide_name(id)? {
+                return result;
+            }
+        }
+        // The pod has no name, so the failure policy applies.
+        self.update_with_recovery(id, may_sample, table, now)
+    }
+
+    fn update_with_recovery(
+        &mut self,
+        id: u32,
+        may_sample: bool,
+        table: &NodeTable,
+        now: Instant,
+    ) -> Result<(), Failed> {
         let Self { plugins, classes, sampler, .. } = self;
         let mut sampler = sampler.as_mut().filter(|it| may_sample && it.size(table.nodes()) < table.nodes());
         let Some(class) = classes.get_mut(&id) else { return Ok(()) };
@@ -65,6 +83,23 @@ enum PendingCall {
 }
 
 impl PendingCall {
+    /// Adds the rows whose results depend on a watched object that has changed, and returns them.
+    fn add_stale_rows(&mut self, loaded: &Loaded, answers: &mut Answers, table: &NodeTable) -> Vec<Slot> {
+        if !answers.is_called() || answers.stale_rows == loaded.stale_rows.head() {
+            return Vec::new();
+        }
+
+        answers.memory.clear();
+        let stale = loaded.stale_rows.since(answers.stale_rows, table);
+        *self = match (std::mem::replace(self, Self::All), &stale) {
+            (Self::Nothing, Some(stale)) if stale.is_empty() => Self::Nothing,
+            (Self::Nothing, Some(stale)) => Self::Rows(stale.clone()),
+            (Self::Rows(rows), Some(stale)) => Self::Rows(union(rows, stale.iter().copied())),
+            _ => Self::All,
+        };
+        stale.unwrap_or_default()
+    }
+
     /// Leaves the call to [`Sampler::select`].
     fn defer(self, answers: &mut Answers, slots: usize) -> Self {
         match self {
@@ -108,6 +143,7 @@ fn update_results(
     let changed = if is_new { None } else { table.changed_since(class.cursor, columns) };
     let everything = changed.is_none();
     let changed = changed.unwrap_or_default();
+    let mut touched: Vec<Slot> = changed.iter().map(|(slot, _)| *slot).collect();
     let mut asks: Vec<PendingCall> = Vec::with_capacity(plugins.len());
     let mut replaced = class.sample.take().is_some() || sampler.is_some() || class.has_invalid_totals();
     for (loaded, answers) in plugins.iter_mut().zip(&mut class.answers) {
@@ -126,6 +162,7 @@ fn update_results(
             _ => PendingCall::Rows(rows),
         };
         let ready = loaded.quarantine.check(&class.key, now).and_then(|()| loaded.sync_objects(table, now));
+        touched = union(touched, ask.add_stale_rows(loaded, answers, table));
         let introduced = ready.and_then(|_| {
             let standing = Validity::of(loaded, answers);
             if standing.known && !standing.stale && loaded.may_lag(table) {
@@ -167,6 +204,7 @@ fn update_results(
         loaded.stale.remove(&answers.number);
         answers.round = loaded.round;
         answers.objects_round = loaded.objects_round;
+        answers.stale_rows = loaded.stale_rows.head();
         if let Err(error) = introduced {
             replaced |= answers.generation != 0;
             apply_failure_policy(loaded, answers, &class.key, &error, table, now)?;
@@ -182,11 +220,10 @@ fn update_results(
         return Ok(());
     }
     let asks_all = asks.iter().any(|ask| matches!(ask, PendingCall::All));
-    if !everything && changed.is_empty() && !replaced && !asks_all {
+    if !everything && touched.is_empty() && !replaced && !asks_all {
         class.cursor = table.head();
         return Ok(());
     }
-    let touched: Vec<Slot> = changed.iter().map(|(slot, _)| *slot).collect();
     if everything || replaced {
         class.invalidate_totals();
     } else {
@@ -334,6 +371,7 @@ fn prepare_with(loaded: &mut Loaded, fields: Vec<u8>, answers: &mut Answers) -> 
     (answers.round, answers.objects_round) = (loaded.round, loaded.objects_round);
     answers.filters = loaded.filters() && !prepared.skip_filter;
     answers.normalize = loaded.normalize();
+    answers.is_exact = !answers.normalize.is_own() && loaded.enabled.plugin.details().is_some();
     if loaded.scores() && prepared.skip_score {
         let is_reversed = answers.normalize == Normalize::Reverse;
         answers.everywhere = if is_reversed { MAX_NODE_SCORE * loaded.enabled.weight } else { 0 };
@@ -395,10 +433,20 @@ pub(super) fn question(
         answers.invalidate_normalization();
     } else if answers.normalize == Normalize::None {
         let bytes = plugin.score(id, rows)?;
-        answers.put_bytes(rows, check_count(plugin.as_mut(), bytes, asked)?);
+        let bytes = check_count(plugin.as_mut(), bytes, asked)?;
+        if answers.is_exact {
+            answers.put_exact(rows, &ExactScore::of_call(plugin.details(), &bytes));
+        } else {
+            answers.put_bytes(rows, bytes);
+        }
     } else {
         let raw = plugin.score_raw(id, rows)?;
-        answers.put_raw(rows, check_count(plugin.as_mut(), raw, asked)?);
+        let raw = check_count(plugin.as_mut(), raw, asked)?;
+        if answers.is_exact {
+            answers.put_exact(rows, &ExactScore::of_call(plugin.details(), &raw));
+        } else {
+            answers.put_raw(rows, raw);
+        }
     }
     Ok(())
 }

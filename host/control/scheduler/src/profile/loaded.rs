@@ -3,6 +3,7 @@
 use super::Enabled;
 use super::quarantine::{Quarantine, backoff};
 use super::search::Symptom;
+use super::stale_rows::StaleRows;
 use crate::class::Answers;
 use crate::columns::ColumnSet;
 use crate::framework::{Delta, Descriptor, Hooks, Normalize, PluginError, SchedulerPlugin, Stale};
@@ -60,6 +61,7 @@ pub(crate) struct Loaded {
     pub(super) round: u64,
     /// The classes whose results must all be recomputed.
     pub(super) stale: HashSet<u32>,
+    pub(super) stale_rows: StaleRows,
     pub(super) objects: SyncState,
     /// Counts the updates of watched objects that it received.
     pub(super) objects_round: u64,
@@ -90,6 +92,7 @@ impl Loaded {
             generation: 1,
             round: 0,
             stale: HashSet::new(),
+            stale_rows: StaleRows::default(),
             objects_round: 0,
             needs_reset: false,
             skipped: Skipped::default(),
@@ -126,7 +129,7 @@ impl Loaded {
 
     /// Records a failure of the plugin as a whole. It is not called during a backoff, and then restarts with no state.
     pub(super) fn fail(&mut self, error: &PluginError, now: Instant) {
-        if matches!(error, PluginError::Refused { .. }) || self.resting.is_some() {
+        if error.keeps_instance() || self.resting.is_some() {
             return;
         }
         self.needs_reset = true;
@@ -344,6 +347,7 @@ impl Loaded {
         match stale {
             Stale::Nothing => {}
             Stale::Classes(classes) => self.stale.extend(classes),
+            Stale::Rows(rows) => self.stale_rows.extend(&rows),
             Stale::Everything => self.round += 1,
         }
         // A plugin that lists classes that were never opened must not exhaust memory.

@@ -2,9 +2,10 @@
 //!
 //! Invariant: a result is stored only under reads that cover everything that its call has read.
 
+use super::lookups::{Key, Lookups, NO_LOOKUPS, SetId};
 use super::nodes::{Cell, Nodes, Selection};
 use super::reads::Reads;
-use crate::framework::{Delta, Reason};
+use crate::framework::{Delta, ObjectChange, Reason, Stale};
 use crate::table::Slot;
 use serde_json::Value;
 use std::collections::{HashMap, HashSet};
@@ -30,8 +31,41 @@ pub(super) type Outcome = i64;
 /// Negative scores are invalid, so [`Cache::store`] may change this one to another.
 const UNKNOWN: Outcome = i64::MIN;
 
-/// Outcomes by hook and group.
-type Entry = [Vec<Outcome>; 4];
+/// The results of one hook, by group.
+#[derive(Default)]
+struct Results {
+    outcomes: Vec<Outcome>,
+    /// Empty if no result has looked up an object.
+    sets: Vec<SetId>,
+}
+
+impl Results {
+    fn put(&mut self, group: usize, outcome: Outcome, set: SetId) {
+        if let Some(cell) = self.outcomes.get_mut(group) {
+            *cell = outcome.max(UNKNOWN + 1);
+        }
+
+        if set != NO_LOOKUPS {
+            self.sets.resize(self.outcomes.len(), NO_LOOKUPS);
+        }
+        if let Some(cell) = self.sets.get_mut(group) {
+            *cell = set;
+        }
+    }
+
+    /// Returns the outcome for a slot of a group, and records what it depends on.
+    fn get(&self, group: usize, slot: Slot, lookups: &mut Lookups) -> Outcome {
+        let is_current = self.sets.get(group).is_none_or(|set| lookups.depend(slot, *set));
+        self.outcomes.get(group).copied().filter(|_| is_current).unwrap_or(UNKNOWN)
+    }
+
+    const fn bytes(&self) -> usize {
+        self.outcomes.capacity() * size_of::<Outcome>() + self.sets.capacity() * size_of::<SetId>()
+    }
+}
+
+/// By hook.
+type Entry = [Results; 4];
 
 const EMPTY_SLOT: usize = usize::MAX;
 
@@ -80,9 +114,7 @@ impl Partition {
 }
 
 fn size(key: &str, entry: &Entry) -> usize {
-    ENTRY_BYTES
-        + key.len()
-        + entry.iter().map(|outcomes| outcomes.capacity() * size_of::<Outcome>()).sum::<usize>()
+    ENTRY_BYTES + key.len() + entry.iter().map(Results::bytes).sum::<usize>()
 }
 
 #[derive(Default)]
@@ -94,6 +126,7 @@ pub(super) struct Cache {
     reasons: Vec<Arc<[Reason]>>,
     reason_numbers: HashMap<Arc<[Reason]>, Outcome>,
     reason_bytes: usize,
+    lookups: Lookups,
 }
 
 impl Cache {
@@ -130,8 +163,23 @@ impl Cache {
         self.reason_bytes = 0;
     }
 
+    /// Outdates the results that have looked up these objects, and returns their rows.
+    pub(super) fn change_objects(&mut self, changes: &[ObjectChange]) -> Stale {
+        self.lookups.change(changes)
+    }
+
+    /// Records the lookups of results that are not stored.
+    pub(super) fn add_lookups(&mut self, rows: impl Iterator<Item = (Slot, Vec<Key>)>) {
+        self.trim();
+        for (slot, keys) in rows {
+            let set = self.lookups.intern(keys);
+            self.lookups.depend(slot, set);
+        }
+    }
+
     pub(super) fn bytes(&self) -> usize {
-        self.reason_bytes + self.partitions.iter().map(|partition| partition.bytes).sum::<usize>()
+        let results: usize = self.partitions.iter().map(|partition| partition.bytes).sum();
+        results + self.reason_bytes + self.lookups.bytes()
     }
 
     /// Enforces the limits. Call it between evaluations.
@@ -140,6 +188,10 @@ impl Cache {
         let max_groups = 2 * self.nodes.slots() + 64;
         self.partitions.retain(|partition| partition.signatures.len() <= max_groups);
 
+        if self.lookups.bytes() > MAX_BYTES / 2 {
+            self.lookups = Lookups::default();
+            self.clear_results();
+        }
         if self.reason_bytes > MAX_BYTES / 4 {
             self.clear_results();
         }
@@ -162,19 +214,19 @@ impl Cache {
     pub(super) fn look_up(
         &mut self,
         reads: &Reads,
-        pod: &Value,
+        pod_key: &str,
         hook: Hook,
         rows: &[Slot],
     ) -> Result<Vec<Outcome>, Vec<Slot>> {
         let partition = partition(&mut self.partitions, reads, &self.nodes);
         let groups: Vec<_> = rows.iter().map(|slot| partition.group(&self.nodes, *slot)).collect();
 
-        let known = partition.entries.get(&reads.pod_key(pod)).map_or(&[][..], |entry| &entry[hook as usize]);
-        let outcome = |group: &usize| match *group {
+        let known = partition.entries.get(pod_key).map(|entry| &entry[hook as usize]);
+        let outcome = |(slot, group): (&Slot, &usize)| match *group {
             EMPTY_SLOT => 0,
-            group => known.get(group).copied().unwrap_or(UNKNOWN),
+            group => known.map_or(UNKNOWN, |known| known.get(group, *slot, &mut self.lookups)),
         };
-        let outcomes: Vec<_> = groups.iter().map(outcome).collect();
+        let outcomes: Vec<_> = rows.iter().zip(&groups).map(outcome).collect();
         if !outcomes.contains(&UNKNOWN) {
             return Ok(outcomes);
         }
@@ -183,8 +235,8 @@ impl Cache {
         let mut previous = EMPTY_SLOT;
         let mut is_first =
             |group: usize| std::mem::replace(&mut previous, group) != group && seen.insert(group);
-        let unknown = rows.iter().zip(&groups).filter(|(_, group)| outcome(group) == UNKNOWN);
-        Err(unknown.filter(|(_, group)| is_first(**group)).map(|(slot, _)| *slot).collect())
+        let unknown = rows.iter().zip(groups).zip(outcomes).filter(|(_, outcome)| *outcome == UNKNOWN);
+        Err(unknown.filter(|((_, group), _)| is_first(*group)).map(|((slot, _), _)| *slot).collect())
     }
 
     pub(super) fn store(
@@ -192,7 +244,7 @@ impl Cache {
         reads: &Reads,
         pod: &Value,
         hook: Hook,
-        outcomes: impl Iterator<Item = (Slot, Outcome)>,
+        results: impl Iterator<Item = ((Slot, Outcome), Vec<Key>)>,
     ) {
         let partition = partition(&mut self.partitions, reads, &self.nodes);
         let (key, mut entry) = partition.entries.remove_entry(&reads.pod_key(pod)).map_or_else(
@@ -203,14 +255,13 @@ impl Cache {
             },
         );
 
-        let outcomes: Vec<_> =
-            outcomes.map(|(slot, outcome)| (partition.group(&self.nodes, slot), outcome)).collect();
+        let results: Vec<_> = results
+            .map(|((slot, outcome), keys)| (partition.group(&self.nodes, slot), outcome, keys))
+            .collect();
         let known = &mut entry[hook as usize];
-        known.resize(partition.signatures.len(), UNKNOWN);
-        for (group, outcome) in outcomes {
-            if let Some(cell) = known.get_mut(group) {
-                *cell = outcome.max(UNKNOWN + 1);
-            }
+        known.outcomes.resize(partition.signatures.len(), UNKNOWN);
+        for (group, outcome, keys) in results {
+            known.put(group, outcome, self.lookups.intern(keys));
         }
 
         partition.bytes += size(&key, &entry);

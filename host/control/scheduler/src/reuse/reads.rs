@@ -32,6 +32,13 @@ impl Reads {
         }
     }
 
+    /// Whether evicting pods can change a value that was read.
+    pub(super) fn covers_placed_pods(&self) -> bool {
+        let is_of_node =
+            |name: &str| matches!(name, "name" | "labels" | "taints" | "unschedulable" | "allocatable");
+        !self.node.iter().all(|path| path.first().is_some_and(|name| is_of_node(name)))
+    }
+
     /// Orders sets of reads by how much they cover, approximately.
     pub(super) fn width(&self) -> usize {
         let width =
