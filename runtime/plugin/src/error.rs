@@ -45,6 +45,12 @@ pub enum PluginError {
         /// What was wrong.
         message: String,
     },
+    /// A scheduling rule reported an exception or an invalid value for a node. The instance remains usable.
+    #[error("{message}")]
+    RuleFailed {
+        /// The error, with the author's file and line if they are known.
+        message: String,
+    },
     /// A controller's plan reported an error, or one of its writes failed. The key is retried.
     #[error("{message}")]
     PlanFailed {
@@ -95,6 +101,7 @@ impl PluginError {
             Self::MemoryLimit { .. } | Self::InputTooLarge { .. } => "MemoryLimit",
             Self::Denied { .. } => "Denied",
             Self::BadOutput { .. } => "BadOutput",
+            Self::RuleFailed { .. } => "RuleFailed",
             Self::PlanFailed { .. } => "PlanFailed",
             Self::Undecided { .. } => "Undecided",
             Self::Incompatible { .. } => "Incompatible",

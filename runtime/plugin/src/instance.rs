@@ -1,5 +1,6 @@
 //! Linked plugins and their instances: deadlines, limits, logging and failure handling.
 
+use crate::clocks::ClockMode;
 use crate::compile::{Compiled, Digest, chain};
 use crate::crash::{CrashReport, cut};
 use crate::deadline::Deadline;
@@ -16,7 +17,7 @@ use crate::wasi::{self, Stop, Wasi};
 use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use wasmtime::component::{ComponentNamedList, InstancePre, Lift, Linker, Lower, TypedFunc};
 use wasmtime::{Trap, UpdateDeadline};
@@ -129,6 +130,16 @@ impl HostState {
         if let Some(deadline) = &mut self.deadline {
             deadline.exclude_wait(waited);
         }
+        if let Some(wasi) = &mut self.wasi {
+            wasi.clocks.resume();
+        }
+    }
+
+    /// See [`Observer::ignored`].
+    pub(crate) fn report_ignored(&self, message: &str) {
+        if let Some(observer) = &self.observer {
+            observer.ignored(&self.plugin, message);
+        }
     }
 
     /// Bytes of linear memory that the instance holds.
@@ -183,8 +194,9 @@ pub struct Plugin<W> {
     ticker: Arc<Ticker>,
     fuel_per_millisecond: Option<u64>,
     observer: Option<Arc<dyn Observer>>,
-    /// `None` if the plugin does not import WASI; otherwise, whether it has a real clock.
-    wasi: Option<bool>,
+    /// `None` if the plugin does not import WASI.
+    wasi: Option<ClockMode>,
+    clock_reads: Arc<AtomicU64>,
     predictable_random: bool,
     has_used_random: AtomicBool,
     ignored: Mutex<HashSet<String>>,
@@ -224,7 +236,8 @@ impl Runtime {
             ticker: self.ticker.clone(),
             fuel_per_millisecond: self.fuel_per_millisecond,
             observer: self.observer.clone(),
-            wasi: wasi.then(|| compiled.manifest.wasi.time),
+            wasi: wasi.then(|| ClockMode::of(&compiled.manifest, self.predictable_random)),
+            clock_reads: Arc::default(),
             predictable_random: self.predictable_random,
             has_used_random: AtomicBool::new(false),
             ignored: Mutex::default(),
@@ -277,10 +290,23 @@ impl<W: World> Plugin<W> {
         self.has_used_random.load(Ordering::Acquire)
     }
 
+    /// The number of calls that have read the wall clock, on all instances. Their results may not hold at another time.
+    #[must_use]
+    pub fn clock_reads(&self) -> u64 {
+        self.clock_reads.load(Ordering::Acquire)
+    }
+
     /// Adds an error that the host observed to the plugin's log.
     pub fn log_error(&self, message: &str) {
         if let Some(observer) = &self.observer {
             observer.log(&self.name, 0, cut(message, MAX_LOG_BYTES));
+        }
+    }
+
+    /// Adds a warning from the host to the plugin's log.
+    pub fn log_warning(&self, message: &str) {
+        if let Some(observer) = &self.observer {
+            observer.log(&self.name, 1, cut(message, MAX_LOG_BYTES));
         }
     }
 
@@ -311,6 +337,8 @@ impl<W: World> Plugin<W> {
     /// Creates an instance and loads its program. Calls `init` only if there is a configuration.
     pub(crate) fn start(&self, config: Option<&[u8]>) -> Result<Instance<W>, PluginError> {
         let random = Random::new(self.predictable_random.then_some(self.digest));
+        // Without a configuration, the program only generates its manifest, which must not depend on the time.
+        let mode = self.wasi.map(|mode| if config.is_some() { mode } else { ClockMode::BUILD });
         let state = HostState {
             limiter: Limiter::new(self.options.limits),
             plugin: self.name.clone(),
@@ -318,7 +346,7 @@ impl<W: World> Plugin<W> {
             crash: CrashReport::default(),
             samples: Samples::new(self.manifest.clone()),
             observer: self.observer.clone(),
-            wasi: self.wasi.map(|time| Box::new(Wasi::new(random, time))),
+            wasi: mode.map(|mode| Box::new(Wasi::new(random, mode))),
             next_seed: None,
             https: None,
             run: None,
@@ -357,7 +385,16 @@ impl<W: World> Plugin<W> {
 
         drop(running);
         clock.stop(&store, deadline);
-        Ok(Instance { store, world, self_test, gone: false, deadline: self.options.deadline, clock })
+        let clock_reads = self.clock_reads.clone();
+        Ok(Instance {
+            store,
+            world,
+            self_test,
+            gone: false,
+            deadline: self.options.deadline,
+            clock,
+            clock_reads,
+        })
     }
 
     /// Creates an instance and runs its self-test.
@@ -400,6 +437,8 @@ pub struct Instance<W> {
     gone: bool,
     deadline: Duration,
     clock: Clock,
+    /// See [`Plugin::clock_reads`].
+    clock_reads: Arc<AtomicU64>,
 }
 
 /// Enforces deadlines, in time or in fuel.
@@ -415,6 +454,10 @@ impl Clock {
     }
 
     fn start(&self, store: &mut Store, deadline: Duration) {
+        if let Some(wasi) = &mut store.data_mut().wasi {
+            wasi.clocks.begin_call(deadline);
+        }
+
         store.set_epoch_deadline(Ticker::ticks(deadline));
         let Some(fuel) = self.fuel(deadline) else {
             store.data_mut().deadline = Some(Deadline::from_now(deadline));
@@ -467,6 +510,10 @@ impl<W: World> Instance<W> {
         let answer = f(&self.world, &mut self.store);
         wasi::flush(self.store.data_mut());
         self.clock.stop(&self.store, deadline);
+        if self.time_read().is_some() {
+            self.clock_reads.fetch_add(1, Ordering::AcqRel);
+        }
+
         answer.map_err(|error| {
             self.gone = true;
             classify(&self.store, deadline, &error)
@@ -486,6 +533,22 @@ impl<W: World> Instance<W> {
         let checked = check(&self.world, answer);
         self.gone = checked.is_err();
         checked
+    }
+
+    /// Sets the wall clock of the following calls, in milliseconds since the Unix epoch. With `None`, it is the host's
+    /// clock in a cluster, and a fixed time in tests.
+    pub fn set_time(&mut self, unix_millis: Option<u64>) {
+        if let Some(wasi) = &mut self.store.data_mut().wasi {
+            wasi.clocks.set_time(unix_millis);
+        }
+    }
+
+    pub(crate) fn has_clock(&self) -> bool {
+        self.store.data().wasi.is_some()
+    }
+
+    fn time_read(&self) -> Option<u64> {
+        self.store.data().wasi.as_ref()?.clocks.time_read()
     }
 
     pub(crate) const fn world_mut(&mut self) -> &mut W {
@@ -541,6 +604,8 @@ pub struct Slot<W> {
     instance: Option<Instance<W>>,
     next_seed: Option<Seed>,
     last_seed: Option<Seed>,
+    next_time: Option<u64>,
+    last_time: Option<u64>,
     next_round: Round,
     /// How long the latest call of a handler waited for its steps.
     pub(crate) suspended: Duration,
@@ -555,6 +620,8 @@ impl<W: World> Slot<W> {
             instance: None,
             next_seed: None,
             last_seed: None,
+            next_time: None,
+            last_time: None,
             next_round: Round::default(),
             suspended: Duration::ZERO,
         }
@@ -585,6 +652,21 @@ impl<W: World> Slot<W> {
     /// discarded.
     pub const fn repeat_seed(&mut self, seed: Option<Seed>) {
         self.next_seed = seed;
+    }
+
+    /// The time of the latest [`Slot::call`] in milliseconds since the Unix epoch, if it read the wall clock.
+    #[must_use]
+    pub const fn last_time(&self) -> Option<u64> {
+        self.last_time
+    }
+
+    /// Sets the wall clock of the next [`Slot::call`], unless its input has a time. See [`Instance::set_time`].
+    pub const fn set_next_time(&mut self, unix_millis: Option<u64>) {
+        self.next_time = unix_millis;
+    }
+
+    pub(crate) fn has_clock(&self) -> bool {
+        self.plugin.wasi.is_some()
     }
 
     /// The plugin.
@@ -620,15 +702,17 @@ impl<W: World> Slot<W> {
     ) -> Result<T, PluginError> {
         let round = std::mem::take(&mut self.next_round);
         let next_seed = round.seed().or(self.next_seed.take());
+        let time = round.now().or(self.next_time.take());
         self.last_seed = None;
+        self.last_time = None;
         let (instance, _) = self.instance()?;
         instance.store.data_mut().next_seed = next_seed;
-        if let Some(wasi) = &mut instance.store.data_mut().wasi {
-            wasi.now = round.now();
-        }
+        instance.set_time(time);
         let result = instance.call(f).and_then(check);
 
+        let time_read = instance.time_read();
         self.last_seed = instance.store.data().wasi.as_ref().and_then(|wasi| wasi.random.seed());
+        self.last_time = time_read;
         if self.last_seed.is_some() {
             self.plugin.has_used_random.store(true, Ordering::Release);
         }
@@ -652,6 +736,7 @@ impl<W: World> Slot<W> {
                 digest: plugin.digest,
                 config,
                 seed: self.last_seed,
+                now: self.last_time,
                 call: asked(),
             });
         }

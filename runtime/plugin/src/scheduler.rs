@@ -10,12 +10,14 @@
 mod calls;
 mod check;
 mod devices;
+mod evaluations;
 mod placing;
 mod reads;
 mod rebalancing;
 mod world;
 
 pub use calls::prepared;
+pub use evaluations::{Evaluation, Failure, Lookup};
 pub use placing::bind;
 pub use world::SchedulerWorld;
 pub use world::v2::exports::orlop::scheduler::objects::Change;

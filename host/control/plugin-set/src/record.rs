@@ -13,7 +13,7 @@ mod wire;
 pub use call::{Call, Failure, Outcome, Requests};
 pub use file::{Reader, RecordingError, open, write_entry, write_header};
 pub use scheduler::{consent, failure_of, perform, rebalance_settings};
-pub(crate) use scheduler::{explanation, mask, numbers, prepared, reply, stale, synced};
+pub(crate) use scheduler::{evaluated, explanation, mask, numbers, prepared, reply, stale, synced};
 pub use wire::{
     AdmissionRequest, CandidatePods, Delta, Dictionary, ListColumn, ObjectChange, Placement, Proposal,
     S64Column, U32Column, bits, unpack_bits,
@@ -58,6 +58,7 @@ impl Header {
 /// Every other line.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
+#[expect(clippy::large_enum_variant, reason = "nearly every entry is a call")]
 pub enum Entry {
     /// An instance began.
     #[serde(rename_all = "camelCase")]
@@ -81,6 +82,10 @@ pub enum Entry {
         /// The seed of a controller or admission call that used random numbers.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         seed: Option<Seed>,
+        /// The time in milliseconds since 1970: of an admission or controller call that read the clock, and of a scheduler
+        /// plugin's calls from this one on.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        now: Option<u64>,
     },
     /// The host fell behind and dropped this many calls. Later entries belong to other instances.
     Dropped(u64),

@@ -11,6 +11,9 @@ use serde_json::Value;
 pub trait Sink: Send {
     /// Records a call. Returns `false` if the recording has ended.
     fn put(&mut self, call: Call, outcome: Outcome) -> bool;
+
+    /// Receives the time of the following calls, in milliseconds since 1970.
+    fn set_time(&mut self, _unix_millis: u64) {}
 }
 
 /// A plugin and its sink. After the recording ends, it costs one comparison per call.
@@ -37,7 +40,17 @@ impl Tap {
                 Ok(answer) => Outcome::Answer(value(answer.clone())),
                 Err(error) => Outcome::Failure(failure_of(error)),
             };
-            if !sink.put(call(), outcome) {
+            let call = call();
+            let has_details = matches!(
+                call,
+                Call::Prepare { .. }
+                    | Call::Filter { .. }
+                    | Call::Score { .. }
+                    | Call::ScoreRaw { .. }
+                    | Call::Overlay { .. }
+            );
+            let details = self.inner.details().filter(|_| has_details);
+            if !sink.put(call, record::evaluated(outcome, details)) {
                 self.sink = None;
             }
         }
@@ -63,6 +76,13 @@ impl Supervised for Tap {
 
     fn wrapped_mut(&mut self) -> Option<&mut dyn Supervised> {
         Some(self.inner.as_mut())
+    }
+
+    fn set_time(&mut self, unix_millis: u64) -> bool {
+        if let Some(sink) = &mut self.sink {
+            sink.set_time(unix_millis);
+        }
+        self.inner.set_time(unix_millis)
     }
 }
 

@@ -103,6 +103,10 @@ impl Supervisor for Record {
         self.health.blame(Instant::now());
     }
 
+    fn probes(&self) -> bool {
+        true
+    }
+
     fn admits(&self) -> bool {
         self.health.admits(Instant::now())
     }

@@ -62,7 +62,7 @@ fn or_rejected(prepared: Result<Prepared, PluginError>) -> Result<Prepared, Plug
     }
 }
 
-fn bit(words: &[u64], at: usize) -> bool {
+pub(super) fn bit(words: &[u64], at: usize) -> bool {
     words.get(at / 64).is_some_and(|word| word >> (at % 64) & 1 == 1)
 }
 

@@ -44,7 +44,7 @@ pub(crate) fn widen(active: &Descriptor, candidate: &Descriptor) -> Descriptor {
 }
 
 /// The part of the shared calls that one revision declared. A field is `None` if nothing needs to be removed.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(crate) struct View {
     columns: Option<ColumnSet>,
     pod: Option<Projection>,
@@ -68,6 +68,11 @@ impl View {
             placed_pod: narrower(&own.placed_pod_fields, &shared.placed_pod_fields, &[]),
             objects: own.watches.iter().zip(&shared.watches).map(watch).collect(),
         }
+    }
+
+    /// Changes the pod fields that the revision receives.
+    pub(crate) fn set_pod_fields(&mut self, own: &[String]) {
+        self.pod = Some(Projection::new(own.iter().map(String::as_str)));
     }
 
     /// Whether the revision's mirror has all shared columns, so that the scheduler can verify its checksum.

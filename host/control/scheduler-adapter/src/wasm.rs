@@ -4,21 +4,27 @@
 //! discarded. Only successful calls about pods reset a plugin's health, so a plugin that starts and syncs correctly but
 //! traps on every pod never looks healthy.
 
+mod clock;
 mod convert;
+mod evaluations;
+mod failure_log;
+mod probe;
 mod skip_cache;
 #[cfg(test)]
 mod tests;
 
+use clock::Clock;
 pub use convert::convert_error;
 use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta, with_proposal};
+use evaluations::{Hook, Rule};
 use orlop_plugin::scheduler::{SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError, WorldRef};
 use orlop_plugin_set::ignored;
 use orlop_scheduler::framework::{
-    Binder, Call, Cost, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reason, Reply,
-    Rows, SchedulerPlugin, Stale, Supervised, Synced,
+    Binder, Call, Cost, Delta, Descriptor, Details, Explanation, ObjectChange, PluginError, Prepared, Reason,
+    Reply, Rows, SchedulerPlugin, Stale, Supervised, Synced,
 };
-use orlop_scheduler::reuse::{Path, Reusing, Traced, describe};
+use orlop_scheduler::reuse::{Lookup, Path, Reusing, Traced, describe};
 use skip_cache::SkipCache;
 use std::time::{Duration, Instant};
 
@@ -33,6 +39,11 @@ pub trait Supervisor: Send {
 
     /// The last failure was the plugin's own, not that of one pod.
     fn blame(&self) {}
+
+    /// Whether a rule that fails on every node is probed, and fails as a whole if it does so for an ordinary pod too.
+    fn probes(&self) -> bool {
+        false
+    }
 
     /// Whether the plugin may be called now. After `true`, the outcome is reported to [`Self::ended`].
     fn admits(&self) -> bool;
@@ -77,6 +88,9 @@ pub struct WasmPlugin {
     /// Why there is no instance.
     failure: String,
     silent: SkipCache,
+    /// Set if the plugin reports its evaluations.
+    rule: Option<Rule>,
+    clock: Clock,
     required: bool,
     supervisor: Box<dyn Supervisor>,
     longest_call: Duration,
@@ -121,10 +135,12 @@ impl WasmPlugin {
         let failure = "the plugin has not been started".to_owned();
         Ok(Self {
             descriptor,
+            rule: plugin.reports_evaluations().then(Rule::default),
             plugin,
             instance: None,
             failure,
             silent,
+            clock: Clock::default(),
             required,
             supervisor,
             longest_call: Duration::ZERO,
@@ -173,6 +189,7 @@ impl WasmPlugin {
         let Some(instance) = &mut self.instance else {
             return Err(PluginError::Trap { message: self.failure.clone() });
         };
+        instance.set_time(self.clock.now());
         let began = Instant::now();
         let answer = f(instance);
         let took = began.elapsed();
@@ -207,19 +224,35 @@ impl WasmPlugin {
         Ok(answer)
     }
 
-    /// Like [`Self::answer`], but skips the call for zero rows, because an empty list means all rows on the wire.
+    /// Like [`Self::answer`], but whether a rule has succeeded is known only from its report.
+    fn evaluate<R>(
+        &mut self,
+        f: impl FnOnce(&mut Instance<SchedulerWorld>) -> Result<R, RuntimeError>,
+    ) -> Result<R, PluginError> {
+        if self.rule.is_some() { self.invoke(f) } else { self.answer(f) }
+    }
+
+    /// Forgets the report of the latest call.
+    fn begin_evaluation(&mut self) {
+        if let Some(rule) = &mut self.rule {
+            rule.begin_call();
+        }
+    }
+
+    /// Like [`Self::evaluate`], but skips the call for zero rows, because an empty list means all rows on the wire.
     fn about<R: Default>(
         &mut self,
         asked: Rows<'_>,
         f: impl FnOnce(&mut Instance<SchedulerWorld>, &[u32]) -> Result<R, RuntimeError>,
     ) -> Result<R, PluginError> {
+        self.begin_evaluation();
         self.cost.evaluations += match asked {
             Rows::All => self.slots.into(),
             Rows::Some(rows) => rows.len() as u64,
         };
         match asked {
             Rows::Some([]) => Ok(R::default()),
-            asked => self.answer(|instance| f(instance, rows(asked))),
+            asked => self.evaluate(|instance| f(instance, rows(asked))),
         }
     }
 }
@@ -239,6 +272,26 @@ impl Supervised for WasmPlugin {
 
     fn admits(&self) -> bool {
         self.supervisor.admits()
+    }
+
+    fn set_time(&mut self, unix_millis: u64) -> bool {
+        let has_expired = self.clock.set(unix_millis, self.plugin.clock_reads());
+        if has_expired {
+            self.silent.forget_results();
+        }
+        has_expired
+    }
+
+    fn has_read_clock(&self) -> bool {
+        self.clock.was_read(self.plugin.clock_reads())
+    }
+
+    fn details(&self) -> Option<&Details> {
+        self.rule.as_ref().map(|rule| &rule.details)
+    }
+
+    fn take_name_request(&mut self) -> bool {
+        self.rule.as_mut().is_some_and(|rule| std::mem::take(&mut rule.needs_name))
     }
 
     fn reject_output(&mut self, message: String) -> PluginError {
@@ -264,6 +317,10 @@ impl Traced for WasmPlugin {
         self.cost.add_reads(paths.iter().filter_map(|path| describe(path)));
         Ok(paths)
     }
+
+    fn take_lookups(&mut self) -> Option<Vec<Lookup>> {
+        self.rule.as_mut().map(|rule| std::mem::take(&mut rule.lookups))
+    }
 }
 
 impl SchedulerPlugin for WasmPlugin {
@@ -274,6 +331,9 @@ impl SchedulerPlugin for WasmPlugin {
     fn reset(&mut self) -> Result<(), PluginError> {
         self.instance = None;
         self.silent.clear();
+        if let Some(rule) = &mut self.rule {
+            rule.restart();
+        }
         self.instance = Some(self.plugin.instantiate().map_err(|error| self.fail(&error))?);
         self.weigh();
         Ok(())
@@ -288,17 +348,26 @@ impl SchedulerPlugin for WasmPlugin {
         }
 
         self.slots = delta.slots;
+        if let Some(rule) = &mut self.rule {
+            rule.probe.sync(delta);
+        }
         Ok(Synced { checksum: synced.checksum, stale: stale(synced.stale) })
     }
 
     fn prepare(&mut self, class: u32, pod: &[u8]) -> Result<Prepared, PluginError> {
         self.count_pod();
+        self.begin_evaluation();
         if self.instance.is_some()
             && let Some(known) = self.silent.answer(class, pod)
         {
             return Ok(known);
         }
-        let answer = refused(self.invoke(|i| i.prepare(class, pod))?)?;
+        let answer = self.invoke(|i| i.prepare(class, pod))?;
+        if let Some(failed) = self.complete_prepare(class, pod, answer.as_ref().map_or(0, |it| it.flags))? {
+            return Ok(failed);
+        }
+
+        let answer = refused(answer)?;
         let has = |flag: u32| answer.flags & flag != 0;
         if has(prepared::SKIP_FILTER) || has(prepared::REJECTED) {
             self.supervisor.ended(Ok(()));
@@ -317,19 +386,25 @@ impl SchedulerPlugin for WasmPlugin {
     }
 
     fn release(&mut self, class: u32) -> Result<(), PluginError> {
+        if let Some(rule) = &mut self.rule {
+            rule.release(class);
+        }
         if self.silent.release(class) { Ok(()) } else { self.invoke(|i| i.release(class)) }
     }
 
     fn filter(&mut self, class: u32, asked: Rows<'_>) -> Result<Vec<u64>, PluginError> {
-        self.about(asked, |i, rows| i.filter(class, rows))
+        let mask = self.about(asked, |i, rows| i.filter(class, rows))?;
+        self.complete_mask(class, asked, mask)
     }
 
     fn score(&mut self, class: u32, asked: Rows<'_>) -> Result<Vec<u8>, PluginError> {
-        self.about(asked, |i, rows| i.score(class, rows))
+        let scores = self.about(asked, |i, rows| i.score(class, rows))?;
+        self.complete_scores(Hook::Score, class, asked, scores)
     }
 
     fn score_raw(&mut self, class: u32, asked: Rows<'_>) -> Result<Vec<i64>, PluginError> {
-        self.about(asked, |i, rows| i.score_raw(class, rows))
+        let scores = self.about(asked, |i, rows| i.score_raw(class, rows))?;
+        self.complete_scores(Hook::RawScore, class, asked, scores)
     }
 
     fn normalize(&mut self, class: u32, feasible: &[u64], raw: &[i64]) -> Result<Vec<u8>, PluginError> {
@@ -337,19 +412,24 @@ impl SchedulerPlugin for WasmPlugin {
     }
 
     fn explain(&mut self, class: u32, rows: &[u32]) -> Result<Explanation, PluginError> {
+        self.begin_evaluation();
         if rows.is_empty() {
             return Ok(Explanation { offsets: vec![0], ..Explanation::default() });
         }
-        let answer = self.answer(|i| i.explain(class, rows))?;
+        let answer = self.evaluate(|i| i.explain(class, rows))?;
         let reasons = answer.reasons.into_iter().map(|r| Reason { text: r.text, unresolvable: r.code == 1 });
-        Ok(Explanation { reasons: reasons.collect(), offsets: answer.offsets, refs: answer.refs })
+        let explanation =
+            Explanation { reasons: reasons.collect(), offsets: answer.offsets, refs: answer.refs };
+        self.complete_explanation(class, rows.len(), explanation)
     }
 
     fn overlay(&mut self, class: u32, delta: &Delta) -> Result<Vec<u64>, PluginError> {
+        self.begin_evaluation();
         if delta.rows.is_empty() {
             return Ok(Vec::new());
         }
-        self.answer(|i| with_delta(delta, |delta| i.overlay(class, delta)))
+        let mask = self.evaluate(|i| with_delta(delta, |delta| i.overlay(class, delta)))?;
+        self.complete_mask(class, Rows::Some(&delta.rows), mask)
     }
 
     fn objects(&mut self, full: bool, changes: &[ObjectChange]) -> Result<Stale, PluginError> {

@@ -257,10 +257,14 @@ impl Class {
         }
     }
 
-    /// Returns the best node, or `None` if no node fits. `draw` breaks ties.
+    /// Returns the best node, or `None` if no node fits. Exact scores break ties, and then `draw`.
     #[must_use]
     pub fn choose(&self, draw: u64) -> Option<Slot> {
         let best = self.blocks.iter().filter(|(_, n)| *n > 0).map(|(total, _)| *total).max()?;
+        if self.answers.iter().any(Answers::breaks_ties) {
+            return choice::draw_among(self, self.with_total(best), draw);
+        }
+
         let of_best = |(total, n): &(i64, u32)| if *n > 0 && *total == best { u64::from(*n) } else { 0 };
         let equals: u64 = self.blocks.iter().map(of_best).sum();
         let mut left = draw % equals.max(1);
@@ -283,6 +287,26 @@ impl Class {
             }
         }
         None
+    }
+
+    /// Returns the feasible nodes that have the highest total, which is `best`.
+    fn with_total(&self, best: i64) -> Vec<Slot> {
+        let blocks = (0_u32..).zip(&self.blocks).filter(|(_, (total, n))| *n > 0 && *total == best);
+        let slots = blocks.flat_map(|(block, _)| block * 64..(block + 1) * 64);
+        slots
+            .filter(|slot| bit(&self.feasible, *slot as usize) && self.totals[*slot as usize] == best)
+            .collect()
+    }
+
+    /// Keeps those of equally scored nodes whose exact scores are best. A plugin with a higher weight decides first.
+    pub fn break_ties(&self, slots: &mut Vec<Slot>) {
+        let mut exact: Vec<_> = self.answers.iter().filter(|answers| answers.breaks_ties()).collect();
+        exact.sort_by_key(|answers| std::cmp::Reverse(answers.weight));
+
+        for answers in exact {
+            let best = slots.iter().map(|slot| answers.rank(*slot)).max();
+            slots.retain(|slot| Some(answers.rank(*slot)) == best);
+        }
     }
 
     /// Returns up to `count` of the highest-scoring nodes, best first. Only blocks that contain one are read.

@@ -4,6 +4,7 @@
 //! one part, to the parts that it concerns. One thread owns it. It reads no clock and does no I/O, so tests can drive it.
 
 mod changes;
+mod clock;
 mod results;
 mod round;
 
@@ -23,6 +24,7 @@ use crate::profile::Profile;
 use crate::queue::{Backoff, Queue};
 use crate::rebalancing::Rebalancing;
 use crate::table::NodeTable;
+use clock::Clock;
 use orlop_batch::JobStatus;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -36,6 +38,7 @@ pub struct Engine {
     batch: Batch,
     preemptor: Preemptor,
     rebalancing: Rebalancing,
+    clock: Clock,
 }
 
 impl Engine {
@@ -51,6 +54,7 @@ impl Engine {
             batch: Batch::default(),
             preemptor: Preemptor::default(),
             rebalancing,
+            clock: Clock::default(),
         }
     }
 
@@ -150,7 +154,8 @@ impl Engine {
         let uid: Uid = question.uid.as_str().into();
         let held = |placer: &Placer| self.batch.wait_message(placer, &uid);
         let state = self.placer.scheduling_state(&self.binder, &uid, held, now);
-        Answer { state, verdicts: (question.limit > 0).then(|| self.placer.replay(question, now)) }
+        let verdicts = (question.limit > 0).then(|| self.placer.replay(question, now));
+        if self.renew_classes(now) { self.answer(question, now) } else { Answer { state, verdicts } }
     }
 
     /// Returns the plugins that have made a slow call since this was last asked. A search would restart them, so those

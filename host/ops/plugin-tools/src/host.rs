@@ -120,6 +120,7 @@ mod tests {
     use crate::golden::{self, Golden};
     use crate::workbench::Workbench;
     use orlop_plugin::scheduler::{bind, prepared};
+    use orlop_plugin_fixtures::rule::{FAILURE, Rule};
     use orlop_plugin_fixtures::scheduler::{self as fixture, OPTIONAL, list, parts, words};
     use orlop_scheduler::framework::Delta;
     use serde_json::json;
@@ -140,6 +141,34 @@ mod tests {
             manifest[name] = value.clone();
         }
         Manifest::parse(manifest.to_string().as_bytes()).unwrap()
+    }
+
+    /// Returns the output of a golden test with two pods.
+    fn test_rule(rule: Rule) -> Value {
+        let named = |names: &[&str]| -> Value {
+            names.iter().map(|it| json!({ "metadata": { "name": it } })).collect()
+        };
+        let tests = golden(&json!({ "nodes": named(&["a", "b", "c"]), "pods": named(&["b", "a"]) }));
+
+        let workbench = Workbench::deterministic(HOST, None).unwrap();
+        tests[0].run(&workbench, &workbench.load(&rule.build()).unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_golden_test_shows_the_failure_of_a_rule_for_one_node() {
+        let scores = [0.5, f64::NAN, 0.1];
+        let output = test_rule(Rule { hooks: &["score"], normalize: "reverse", scores, ..Rule::default() });
+
+        assert_eq!(output["pods"][0]["fits"], json!({ "a": 0, "b": 0, "c": 80 }));
+        assert_eq!(golden::unexpected_failures(&output, None)[0].message, format!("rule failed: {FAILURE}"));
+    }
+
+    #[test]
+    fn a_golden_test_provides_the_name_on_demand() {
+        let output = test_rule(Rule { reads_name: true, ..Rule::default() });
+
+        assert_eq!(output["pods"][0]["fits"], json!({ "b": true }));
+        assert_eq!(output["pods"][1]["fits"], json!({ "a": true }));
     }
 
     #[test]
@@ -238,6 +267,55 @@ mod tests {
                 which its manifest does not request in permissions" });
             assert_eq!(run("secrets"), json!({ "failure": refused }), "{hook}");
         }
+    }
+
+    /// A plugin that skips every pod before 2026.
+    fn skips_until_2026(workbench: &Workbench) -> Compiled {
+        let skips = parts(&[0, prepared::SKIP_FILTER | prepared::SKIP_SCORE], &[(0, &[])]);
+        let prepare = fixture::until(1_767_225_600, &skips, &parts(&[0, 0], &[(0, &[])]));
+        let bodies = [("plugin.prepare", &*prepare), ("plugin.filter", &*list(1, &[1, 0, 0, 0, 0, 0, 0, 0]))];
+        let manifest = fixture::manifest(r#"{"hooks": ["filter"]}"#);
+        workbench.load(&fixture::build(&manifest, &OPTIONAL, &bodies)).unwrap()
+    }
+
+    #[test]
+    fn a_golden_test_sets_the_time_of_a_scheduler_plugin() {
+        let workbench = Workbench::deterministic(HOST, None).unwrap();
+        let plugin = skips_until_2026(&workbench);
+        let is_skipped = |mut input: Value| {
+            input["nodes"] = json!([{ "metadata": { "name": "a" } }]);
+            input["pods"] = json!([{ "metadata": { "name": "p" } }]);
+            let out = golden(&input)[0].run(&workbench, &plugin);
+            let out = out.map_err(|error| orlop_apimachinery::ErrorChain(&error).to_string())?;
+            Ok::<_, String>(out["pods"][0].get("skips").is_some())
+        };
+
+        assert_eq!(is_skipped(json!({})), Ok(true));
+        assert_eq!(is_skipped(json!({ "now": "2025-12-31T23:59:59Z" })), Ok(true));
+        assert_eq!(is_skipped(json!({ "now": "2026-01-01T00:00:00Z" })), Ok(false));
+        assert!(is_skipped(json!({ "now": "noon" })).unwrap_err().contains("a time, such as"));
+    }
+
+    #[test]
+    fn a_replay_sets_the_recorded_time() {
+        use orlop_plugin_set::record::{Call, Entry};
+
+        let workbench = Workbench::deterministic(HOST, None).unwrap();
+        let plugin = skips_until_2026(&workbench);
+        let call = Call::Prepare { class: 1, pod: "{}".to_owned() };
+        let mut guest = workbench.open(&plugin, &Value::Null).unwrap();
+        guest.set_time(Some(1_767_225_600_000));
+        let outcome = guest.perform(&call);
+
+        let is_same = |now| {
+            let opened = Entry::Opened { instance: 0, digest: String::new(), config: json!({}) };
+            let called =
+                Entry::Called { instance: 0, call: call.clone(), outcome: outcome.clone(), seed: None, now };
+            crate::replay::replay(&workbench, &plugin, [opened, called].into_iter().map(Ok))
+                .unwrap()
+                .is_same()
+        };
+        assert!(is_same(Some(1_767_225_600_000)) && !is_same(None));
     }
 
     #[test]

@@ -1,5 +1,6 @@
 //! The exports of a scheduler plugin: `plugin` in either major version, and the optional interfaces of 2.0.
 
+use super::Evaluation;
 use crate::compile::chain;
 use crate::error::PluginError;
 use crate::instance::{HostState, Store, World, exported};
@@ -34,6 +35,7 @@ const PLUGIN_1: &str = "orlop:scheduler/plugin@1.0.0";
 const PLUGIN_2: &str = "orlop:scheduler/plugin@2.0.0";
 
 pub(super) const READS: &str = "orlop:extensions/reads@1.0.0";
+pub(super) const EVALUATIONS: &str = "orlop:extensions/evaluations@1.0.0";
 
 type ReadPaths = TypedFunc<(u32,), (Vec<Vec<String>>,)>;
 
@@ -54,6 +56,9 @@ pub struct SchedulerWorld {
     pub(super) rebalancing: Option<rebalancing::Guest>,
     pub(super) devices: Option<devices::Guest>,
     pub(super) reads: Option<ReadPaths>,
+    pub(super) evaluations: Option<TypedFunc<(), (Evaluation,)>>,
+    /// The number of watches in the manifest.
+    pub(super) watches: usize,
     /// The number of slots in the node table at the last `sync`.
     pub(super) slots: usize,
     /// Classes that are prepared and not released.
@@ -127,7 +132,7 @@ impl World for SchedulerWorld {
     fn new(
         store: &mut Store,
         instance: &wasmtime::component::Instance,
-        _manifest: &Manifest,
+        manifest: &Manifest,
     ) -> wasmtime::Result<Self> {
         /// Looks up the exports of an optional interface.
         macro_rules! find {
@@ -154,6 +159,10 @@ impl World for SchedulerWorld {
             rebalancing: find!(pre, rebalancing),
             devices: find!(pre, devices),
             reads: exports(&pre, READS).then(|| exported(store, instance, READS, "paths")).transpose()?,
+            evaluations: exports(&pre, EVALUATIONS)
+                .then(|| exported(store, instance, EVALUATIONS, "latest"))
+                .transpose()?,
+            watches: manifest.scheduler.as_ref().map_or(0, |section| section.watches.len()),
             slots: 0,
             classes: HashSet::new(),
         })

@@ -9,8 +9,8 @@ mod routing;
 use super::{Open, SyncState, entries, implied_mask, implied_scores, or_rejected};
 use orlop_plugin_set::comparison::Comparison;
 use orlop_scheduler::framework::{
-    Call, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reply, Rows, SchedulerPlugin,
-    Stale, Supervised, Synced,
+    Call, Delta, Descriptor, Details, Explanation, ObjectChange, PluginError, Prepared, Reply, Rows,
+    SchedulerPlugin, Stale, Supervised, Synced,
 };
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -45,6 +45,10 @@ pub(crate) struct Canary {
     since: u64,
     /// The expected checksum of the next delta, if there is no active revision to provide it.
     expected: Option<u64>,
+    /// Those of the revision that has decided the latest call.
+    details: Details,
+    /// The time, for a candidate that is opened later.
+    now: Option<u64>,
 }
 
 impl Canary {
@@ -71,6 +75,8 @@ impl Canary {
             newest: 0,
             since: 0,
             expected: None,
+            details: Details::default(),
+            now: None,
         }
     }
 
@@ -104,7 +110,7 @@ impl Canary {
         question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
     ) -> Option<Result<T, PluginError>> {
         match question(self.candidate.as_mut()?.as_mut()) {
-            Err(error) if !matches!(error, PluginError::Refused { .. }) => {
+            Err(error) if !error.keeps_instance() => {
                 self.lose();
                 None
             }
@@ -121,6 +127,8 @@ impl Canary {
         faulty: impl FnOnce(&T) -> Option<String>,
         question: impl Fn(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
     ) -> Result<T, PluginError> {
+        self.details = Details::default();
+        let mut details = None;
         let mut left_out = None;
         if let Some(class) = self.classes.get(&id) {
             let began = Instant::now();
@@ -131,6 +139,7 @@ impl Canary {
                 Some(Some(answer)) => Some(Ok(answer)),
                 Some(None) => self.try_candidate(|plugin| {
                     let answer = question(plugin)?;
+                    details = plugin.details().cloned();
                     match faulty(&answer) {
                         None => Ok(answer),
                         Some(violation) => Err(plugin.reject_output(violation)),
@@ -139,6 +148,7 @@ impl Canary {
             };
             if let Some(Ok(answer)) = answer {
                 self.comparison.candidate.add(began.elapsed());
+                self.details = details.unwrap_or_default();
                 return Ok(answer);
             }
         }
@@ -148,6 +158,7 @@ impl Canary {
         let began = Instant::now();
         let answer = question(self.active.as_mut());
         self.comparison.time_active(began.elapsed());
+        self.details = self.active.details().cloned().unwrap_or_default();
         answer
     }
 
@@ -212,14 +223,35 @@ impl Supervised for Canary {
         PluginError::Refused { message: format!("its canary returned {message}") }
     }
 
+    fn details(&self) -> Option<&Details> {
+        let of_candidate = self.candidate.as_ref().and_then(|candidate| candidate.details());
+        self.active.details().or(of_candidate).map(|_| &self.details)
+    }
+
+    fn take_name_request(&mut self) -> bool {
+        self.candidate.as_mut().is_some_and(|it| it.take_name_request()) | self.active.take_name_request()
+    }
+
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {
         self.expected = self.comparison.is_without_active().then(checksum);
+    }
+
+    fn set_time(&mut self, unix_millis: u64) -> bool {
+        self.now = Some(unix_millis);
+        self.candidate.as_mut().is_some_and(|it| it.set_time(unix_millis)) | self.active.set_time(unix_millis)
+    }
+
+    fn has_read_clock(&self) -> bool {
+        self.candidate.as_ref().is_some_and(|it| it.has_read_clock()) || self.active.has_read_clock()
     }
 
     fn needs_full_sync(&mut self) -> bool {
         let mut resumes = false;
         if self.sync_state.backoff_passed() {
             self.candidate = (self.open)().ok().filter(|plugin| plugin.admits());
+            if let Some((candidate, now)) = self.candidate.as_mut().zip(self.now) {
+                candidate.set_time(now);
+            }
             resumes = self.candidate.is_some();
             self.sync_state = match &self.candidate {
                 Some(candidate) => SyncState::resumed(candidate.descriptor()),

@@ -5,7 +5,7 @@ mod choice;
 use super::{Open, bit, entries, implied_mask, implied_scores, or_rejected};
 use orlop_plugin_set::comparison::{Comparison, Example};
 use orlop_scheduler::framework::{
-    Delta, Hooks, Normalize, ObjectChange, PluginError, Prepared, Rows, SchedulerPlugin, Stale,
+    Delta, ExactScore, Hooks, Normalize, ObjectChange, PluginError, Prepared, Rows, SchedulerPlugin, Stale,
 };
 use std::collections::HashMap;
 use std::fmt::Debug;
@@ -38,6 +38,8 @@ pub(super) struct Follower {
     comparison: Arc<Comparison>,
     /// Signals the scheduling thread that the candidate is out of sync.
     lost: Arc<AtomicBool>,
+    /// Signals that the candidate has asked for the names of pods.
+    needs_name: Arc<AtomicBool>,
     classes: HashMap<u32, Class>,
     slots: usize,
     live: Vec<u64>,
@@ -46,12 +48,18 @@ pub(super) struct Follower {
 }
 
 impl Follower {
-    pub(super) fn new(open: Open, comparison: Arc<Comparison>, lost: Arc<AtomicBool>) -> Self {
+    pub(super) fn new(
+        open: Open,
+        comparison: Arc<Comparison>,
+        lost: Arc<AtomicBool>,
+        needs_name: Arc<AtomicBool>,
+    ) -> Self {
         Self {
             open,
             plugin: None,
             comparison,
             lost,
+            needs_name,
             classes: HashMap::new(),
             slots: 0,
             live: Vec::new(),
@@ -68,12 +76,32 @@ impl Follower {
         self.lost.store(self.plugin.is_none(), Ordering::Release);
     }
 
+    /// Sets the time of the active revision's call. If the candidate's results have expired, its classes are prepared
+    /// again.
+    pub(super) fn set_time(&mut self, now: Option<u64>) {
+        if !self.plugin.as_mut().zip(now).is_some_and(|(plugin, now)| plugin.set_time(now)) {
+            return;
+        }
+
+        let classes: Vec<_> = self.classes.iter().map(|(id, class)| (*id, class.pod.clone())).collect();
+        for (id, pod) in classes {
+            self.release(id);
+            self.prepare(id, &pod, None);
+        }
+    }
+
     /// Calls the candidate unless it is out of sync.
     fn ask<T>(
         &mut self,
         question: impl FnOnce(&mut dyn SchedulerPlugin) -> Result<T, PluginError>,
     ) -> Answer<T> {
-        let answer = answer_of_owned(question(self.plugin.as_mut()?.as_mut()));
+        let answer = question(self.plugin.as_mut()?.as_mut());
+        if matches!(answer, Err(PluginError::NeedsName)) {
+            self.needs_name.store(true, Ordering::Release);
+            return None;
+        }
+
+        let answer = answer_of_owned(answer);
         if answer.is_none() {
             self.plugin = None;
             self.lost.store(true, Ordering::Release);
@@ -177,12 +205,15 @@ impl Follower {
         }
         if declared.0.has(Hooks::SCORE) && active.skip_score && active.rejected.is_none() {
             match declared.1 {
-                Normalize::None => {
-                    self.score(id, None, &vec![0; slots], Duration::ZERO, |p, rows| p.score(id, rows));
+                Normalize::None | Normalize::Default | Normalize::Reverse => {
+                    let zeros = vec![ExactScore::default(); slots];
+                    self.score(id, None, &zeros, Duration::ZERO, |p, rows| exact_scores(p, id, rows));
                 }
                 // These scores need the feasible set, so they are computed at node selection.
                 Normalize::WholeSet => {}
-                _ => self.score(id, None, &vec![0; slots], Duration::ZERO, |p, rows| p.score_raw(id, rows)),
+                Normalize::Custom => {
+                    self.score(id, None, &vec![0; slots], Duration::ZERO, |p, rows| p.score_raw(id, rows))
+                }
             }
         }
     }
@@ -341,6 +372,20 @@ impl Follower {
             }
         });
     }
+}
+
+/// Returns the scores of a plugin that does not normalize them itself.
+pub(super) fn exact_scores(
+    plugin: &mut dyn SchedulerPlugin,
+    class: u32,
+    rows: Rows<'_>,
+) -> Result<Vec<ExactScore>, PluginError> {
+    if plugin.descriptor().normalize == Normalize::None {
+        let scores = plugin.score(class, rows)?;
+        return Ok(ExactScore::of_call(plugin.details(), &scores));
+    }
+    let scores = plugin.score_raw(class, rows)?;
+    Ok(ExactScore::of_call(plugin.details(), &scores))
 }
 
 fn answer_of_owned<T>(answer: Result<T, PluginError>) -> Answer<T> {

@@ -3,14 +3,15 @@
 //! Nothing waits for the candidate. If it falls behind it is out of sync, and the calls that are not compared are
 //! counted.
 
-use super::follower::{Follower, answer_of};
+use super::follower::{Follower, answer_of, exact_scores};
 use super::{Open, SyncState};
 use crate::views::{self, View};
 use orlop_plugin_set::comparison::Comparison;
 use orlop_scheduler::framework::{
-    Call, Choice, Delta, Descriptor, Explanation, ObjectChange, PluginError, Prepared, Reply, Rows,
-    SchedulerPlugin, Stale, Subject, Supervised, Synced,
+    Call, Choice, Delta, Descriptor, ExactScore, Explanation, ObjectChange, PluginError, Prepared, Reply,
+    Rows, SchedulerPlugin, Stale, Subject, Supervised, Synced,
 };
+use orlop_scheduler::profile::POD_NAME;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -41,6 +42,11 @@ pub(crate) struct Shadow {
     waiting: Arc<AtomicUsize>,
     /// Set by the follower.
     lost: Arc<AtomicBool>,
+    /// Also set by the follower.
+    needs_name: Arc<AtomicBool>,
+    /// The pod fields that each revision has declared or asked for.
+    active_fields: Vec<String>,
+    candidate_fields: Vec<String>,
     over: Arc<AtomicBool>,
     sync_state: SyncState,
     /// The open classes, which are prepared again after a restart.
@@ -53,6 +59,8 @@ pub(crate) struct Shadow {
     chosen: Option<Instant>,
     /// The expected checksum of the next delta, if there is no active revision to provide it.
     expected: Option<u64>,
+    /// The time of the active revision. Each task has it, because the candidate runs later.
+    now: Option<u64>,
 }
 
 impl Shadow {
@@ -69,6 +77,9 @@ impl Shadow {
         let mut this = Self {
             active_view: View::new(active.descriptor(), &descriptor),
             candidate_view: Arc::new(View::new(candidate, &descriptor)),
+            needs_name: Arc::default(),
+            active_fields: active.descriptor().pod_fields.clone(),
+            candidate_fields: candidate.pod_fields.clone(),
             descriptor,
             active,
             comparison: comparison.clone(),
@@ -82,8 +93,9 @@ impl Shadow {
             since: 0,
             chosen: None,
             expected: None,
+            now: None,
         };
-        let follower = Follower::new(open, comparison, lost);
+        let follower = Follower::new(open, comparison, lost, this.needs_name.clone());
         thread::Builder::new()
             .name("scheduler-shadow".to_owned())
             .spawn(move || serve(follower, &inbox, &waiting, &over))?;
@@ -92,6 +104,12 @@ impl Shadow {
     }
 
     fn send(&mut self, weight: usize, task: impl FnOnce(&mut Follower) + Send + 'static) {
+        let now = self.now;
+        let task = move |follower: &mut Follower| {
+            follower.set_time(now);
+            task(follower);
+        };
+
         let before = self.waiting.fetch_add(weight, Ordering::AcqRel);
         let fits = before == 0 || before + weight <= WEIGHT;
         if !fits || self.tasks.try_send((weight, Box::new(task))).is_err() {
@@ -99,6 +117,21 @@ impl Shadow {
             self.comparison.dropped();
             self.sync_state = SyncState::Lost(Instant::now());
         }
+    }
+
+    /// Compares the active revision's latest scores with the candidate's, including their fractions.
+    fn compare_scores<T: Copy + Into<i64>>(
+        &mut self,
+        class: u32,
+        asked: Rows<'_>,
+        scores: &[T],
+        took: Duration,
+    ) {
+        let rows = owned(asked);
+        let scores = ExactScore::of_call(self.active.details(), scores);
+        self.send(128 + 12 * scores.len(), move |follower| {
+            follower.score(class, rows.as_deref(), &scores, took, |p, rows| exact_scores(p, class, rows));
+        });
     }
 
     /// Whether the candidate is in sync. If not, a call that would be compared is counted as dropped.
@@ -180,6 +213,31 @@ impl Supervised for Shadow {
     fn expects(&mut self, checksum: &dyn Fn() -> u64) {
         let is_unreported = self.comparison.is_without_active() || !self.active_view.has_all_columns();
         self.expected = is_unreported.then(checksum);
+    }
+
+    fn set_time(&mut self, unix_millis: u64) -> bool {
+        self.now = Some(unix_millis);
+        self.active.set_time(unix_millis)
+    }
+
+    fn take_name_request(&mut self) -> bool {
+        let of_active = self.active.take_name_request();
+        let of_candidate = self.needs_name.swap(false, Ordering::AcqRel);
+        if !of_active && !of_candidate {
+            return false;
+        }
+
+        for (fields, asks) in
+            [(&mut self.active_fields, of_active), (&mut self.candidate_fields, of_candidate)]
+        {
+            if asks && !fields.iter().any(|field| field == POD_NAME) {
+                fields.push(POD_NAME.to_owned());
+            }
+        }
+        // The revision that has not asked must not get the name, which could change its results.
+        self.active_view.set_pod_fields(&self.active_fields);
+        Arc::make_mut(&mut self.candidate_view).set_pod_fields(&self.candidate_fields);
+        true
     }
 
     fn follows_choices(&mut self) -> bool {
@@ -290,10 +348,7 @@ impl SchedulerPlugin for Shadow {
         if let Ok(scores) = &answer
             && self.follows(true)
         {
-            let (rows, scores) = (owned(asked), scores.clone());
-            self.send(128 + 5 * scores.len(), move |follower| {
-                follower.score(class, rows.as_deref(), &scores, took, |p, rows| p.score(class, rows));
-            });
+            self.compare_scores(class, asked, scores, took);
         }
         answer
     }
@@ -303,10 +358,14 @@ impl SchedulerPlugin for Shadow {
         if let Ok(scores) = &answer
             && self.follows(true)
         {
-            let (rows, scores) = (owned(asked), scores.clone());
-            self.send(128 + 12 * scores.len(), move |follower| {
-                follower.score(class, rows.as_deref(), &scores, took, |p, rows| p.score_raw(class, rows));
-            });
+            if self.descriptor.normalize.is_own() {
+                let (rows, scores) = (owned(asked), scores.clone());
+                self.send(128 + 12 * scores.len(), move |follower| {
+                    follower.score(class, rows.as_deref(), &scores, took, |p, rows| p.score_raw(class, rows));
+                });
+            } else {
+                self.compare_scores(class, asked, scores, took);
+            }
         }
         answer
     }

@@ -16,6 +16,7 @@ pub fn convert_error(error: &orlop_plugin::PluginError) -> PluginError {
         E::MemoryLimit { .. } => PluginError::MemoryLimit,
         E::BadOutput { message } => PluginError::BadOutput { message: message.clone() },
         E::Trap { message } => PluginError::Trap { message: message.clone() },
+        E::RuleFailed { message } => PluginError::RuleFailed { message: message.clone() },
         E::Gone | E::PlanFailed { .. } | E::Undecided { .. } => {
             PluginError::Trap { message: error.to_string() }
         }

@@ -22,6 +22,12 @@ pub(crate) fn best_of(class: &Class, slots: impl Iterator<Item = Slot>, draw: u6
             _ => best = vec![slot],
         }
     }
+    draw_among(class, best, draw)
+}
+
+/// Returns one of the nodes that have the same total.
+pub(super) fn draw_among(class: &Class, mut best: Vec<Slot>, draw: u64) -> Option<Slot> {
+    class.break_ties(&mut best);
     let at = usize::try_from(draw % best.len().max(1) as u64).unwrap_or(0);
     best.get(at).copied()
 }

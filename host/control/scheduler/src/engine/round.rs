@@ -42,10 +42,12 @@ impl Engine {
     /// Makes a planning pass if one is due. Otherwise it schedules the next pod, or if none is ready, takes one step of
     /// rebalancing. Returns `false` if there was nothing to do.
     pub fn cycle(&mut self, now: Instant) -> bool {
+        self.advance_clock(now);
         self.binder.expire(&self.placer, now);
         self.settle(now);
 
-        self.plan(now) || self.schedule(now) || self.rebalancing.step(&mut self.placer, now)
+        let has_worked = self.plan(now) || self.schedule(now) || self.rebalancing.step(&mut self.placer, now);
+        self.renew_classes(now) || has_worked
     }
 
     /// Returns when there may next be work even if no change arrives.
@@ -56,6 +58,7 @@ impl Engine {
             self.binder.next_deadline(),
             self.batch.next_wakeup(&self.placer),
             self.rebalancing.next_wakeup(),
+            self.next_clock_expiry(),
         ];
         times.into_iter().flatten().min()
     }

@@ -21,6 +21,15 @@ pub enum PluginError {
         /// What was wrong with it.
         message: String,
     },
+    /// A rule has failed on every node, also for an ordinary pod. The instance is discarded.
+    #[error("rule failed: {message}")]
+    RuleFailed {
+        /// The error, with the author's file and line if they are known.
+        message: String,
+    },
+    /// The plugin has read the pod's name, which it was not given. This is no failure: the call is repeated with the name.
+    #[error("plugin needs the pod's name")]
+    NeedsName,
     /// The plugin returned its own error: invalid arguments, or a pod that it cannot evaluate.
     #[error("{message}")]
     Refused {
@@ -30,6 +39,12 @@ pub enum PluginError {
 }
 
 impl PluginError {
+    /// Whether the instance is still usable.
+    #[must_use]
+    pub const fn keeps_instance(&self) -> bool {
+        matches!(self, Self::Refused { .. } | Self::NeedsName)
+    }
+
     /// Whether the plugin ran out of time or memory.
     pub(crate) const fn is_exhaustion(&self) -> bool {
         matches!(self, Self::Deadline | Self::MemoryLimit)

@@ -25,11 +25,16 @@ impl Loaded {
     /// input is the cause, only that class is affected.
     pub(super) fn fail_on(&mut self, class: &[u8], error: &PluginError, table: &NodeTable, now: Instant) {
         let is_known = self.is_resting() || self.quarantine.check(class, now).is_err();
-        if matches!(error, PluginError::Refused { .. }) || is_known {
+        if error.keeps_instance() || is_known {
             return;
         }
 
         self.needs_reset = true;
+        if matches!(error, PluginError::RuleFailed { .. }) {
+            // The adapter has already probed the rule.
+            self.recover(Symptom::AnyPod, error, table, now);
+            return;
+        }
         if self.probed.is_none_or(|at| now >= at + PROBE_VALIDITY) {
             if self.probe(table).is_err() {
                 self.recover(Symptom::AnyPod, error, table, now);
@@ -54,7 +59,7 @@ impl Loaded {
         table: &NodeTable,
         now: Instant,
     ) -> bool {
-        if matches!(error, PluginError::Refused { .. }) || self.is_resting() {
+        if error.keeps_instance() || self.is_resting() {
             return false;
         }
 

@@ -100,6 +100,7 @@ impl Set {
         for pod in list(&input, "pods").map_err(|e| test.invalid(e))?.iter().take(MAX_PODS) {
             let facts = self.stage.facts(pod);
             if let Evaluation::Open(id, prepared) = self.stage.evaluate(&facts)
+                && self.stage.take_failures().is_empty()
                 && !out.iter().any(|known| known.id == id)
             {
                 let rejected = !prepared["rejected"].is_null();

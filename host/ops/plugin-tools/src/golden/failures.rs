@@ -54,6 +54,7 @@ fn of_pod(pod: &Value) -> Option<&str> {
     let faults = [
         PluginError::Trap { message: String::new() },
         PluginError::BadOutput { message: String::new() },
+        PluginError::RuleFailed { message: String::new() },
         PluginError::Deadline,
         PluginError::MemoryLimit,
     ];

@@ -25,14 +25,30 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Captures the result of `prepare`.
+/// What the calls about a pod have returned, besides the results that the profile keeps.
+#[derive(Default)]
+struct Outcomes {
+    prepare: Option<Outcome>,
+    /// The first failure of each hook that has failed only for some nodes.
+    failures: BTreeMap<&'static str, Failure>,
+}
+
+/// Captures the [`Outcomes`].
 #[derive(Clone, Default)]
-struct Prepared(Arc<Mutex<Option<Outcome>>>);
+struct Prepared(Arc<Mutex<Outcomes>>);
 
 impl Sink for Prepared {
     fn put(&mut self, call: Call, outcome: Outcome) -> bool {
-        if matches!(call, Call::Prepare { .. }) {
-            *self.0.lock() = Some(outcome);
+        let mut outcomes = self.0.lock();
+        match (call, outcome) {
+            (Call::Prepare { .. }, outcome) => {
+                *outcomes = Outcomes { prepare: Some(outcome), ..Outcomes::default() }
+            }
+            (call, Outcome::Failure(failure)) if failure.reason == "RuleFailed" => {
+                let hook = if matches!(call, Call::Filter { .. }) { "filter" } else { "score" };
+                outcomes.failures.entry(hook).or_insert(failure);
+            }
+            _ => {}
         }
         true
     }
@@ -67,10 +83,14 @@ impl SimulatedCluster {
     }
 
     fn build(
-        plugin: Box<dyn SchedulerPlugin>,
+        mut plugin: Box<dyn SchedulerPlugin>,
         prepared: Prepared,
         input: &Value,
     ) -> Result<Self, InputError> {
+        if let Some(now) = super::time(input)? {
+            plugin.set_time(now);
+        }
+
         let profile = Profile::new("default-scheduler".to_owned(), vec![Enabled::new(plugin)]);
         let mut table = NodeTable::new();
         table.placed_mut().read(profile.placed_pod_fields().map(str::to_owned).collect());
@@ -194,17 +214,25 @@ impl SimulatedCluster {
 
     /// Opens the class of a pod and evaluates it.
     pub(crate) fn evaluate(&mut self, pod: &PodFacts) -> Evaluation {
-        *self.prepared.0.lock() = None;
+        *self.prepared.0.lock() = Outcomes::default();
         let def = self.profile.define(&pod.value);
         let class = self.profile.open(&def);
         if let Err(failed) = self.profile.evaluate(class, &self.table, Instant::now()) {
+            if self.profile.take_outdated_definitions() {
+                return self.evaluate(pod);
+            }
             return Evaluation::Failed(failed.message);
         }
-        match self.prepared.0.lock().take() {
+        match self.prepared.0.lock().prepare.take() {
             Some(Outcome::Answer(answer)) => Evaluation::Open(class, answer),
             Some(Outcome::Failure(Failure { message, .. })) => Evaluation::Failed(message),
             None => Evaluation::Open(class, Value::Null),
         }
+    }
+
+    /// Returns the hooks that have failed for some nodes in the last evaluation.
+    pub(crate) fn take_failures(&mut self) -> BTreeMap<&'static str, Failure> {
+        std::mem::take(&mut self.prepared.0.lock().failures)
     }
 
     /// Returns all of the plugin's decisions about a pod, and places the pod if `place` is set.
@@ -222,6 +250,9 @@ impl SimulatedCluster {
         match self.evaluate(pod) {
             Evaluation::Failed(message) => _ = out.insert("failure".to_owned(), message.into()),
             Evaluation::Open(class, prepared) => {
+                out.extend(
+                    self.take_failures().iter().map(|(hook, error)| ((*hook).to_owned(), failure(error))),
+                );
                 let skips: Vec<&str> = [("skipFilter", "filter"), ("skipScore", "score")]
                     .into_iter()
                     .filter(|(field, _)| prepared[field] == true)
@@ -292,7 +323,7 @@ impl SimulatedCluster {
         out.insert("rejected".to_owned(), Value::Object(rejected));
     }
 
-    /// Returns the best node. Ties go to the first name in alphabetical order.
+    /// Returns the best node. Ties of the exact scores go to the first name in alphabetical order.
     fn best(&self, class: u32) -> Option<Slot> {
         let open = self.profile.class(class)?;
         let fits = |slot: &Slot| {
@@ -300,7 +331,9 @@ impl SimulatedCluster {
         };
         let slots = self.slots();
         let best = slots.values().filter(|s| fits(s)).map(|s| open.total(*s)).max()?;
-        slots.values().copied().find(|s| fits(s) && open.total(*s) == best)
+        let mut equals = slots.values().copied().filter(|s| fits(s) && open.total(*s) == best).collect();
+        open.break_ties(&mut equals);
+        equals.first().copied()
     }
 
     fn place(&mut self, pod: &PodFacts, fields: String, slot: Slot, class: u32) -> Value {

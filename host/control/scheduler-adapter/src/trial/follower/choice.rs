@@ -1,21 +1,25 @@
 //! Determines which node a pod would have got if the candidate had been active.
 
-use super::Follower;
+use super::{Follower, exact_scores};
 use crate::trial::{bit, implied_mask, implied_scores};
 use orlop_plugin_set::comparison::Example;
-use orlop_scheduler::framework::{Choice, Normalize, Rows};
+use orlop_scheduler::framework::{Choice, ExactScore, Normalize, Rows};
 
 impl Follower {
     /// Compares the chosen node with the candidate's choice. Equally good nodes count as the same.
     pub(in crate::trial) fn choose(&mut self, choice: &Choice) {
         let Some(feasible) = self.feasible(choice) else { return };
-        let Some(scores) = self.scores(choice, &feasible) else { return };
+        let Some(ranks) = self.ranks(choice, &feasible) else { return };
+        let scores: Vec<u8> = ranks.iter().map(|(score, _)| *score).collect();
         if let Some(score) = on_feasible(&scores, &feasible).find(|score| *score > 100) {
             return self
                 .tell::<()>(|plugin| Err(plugin.reject_output(format!("a score of {score}, above 100"))));
         }
         let score = |slot: usize| scores.get(slot).copied().map_or(0, i64::from);
-        let total = |slot: usize| choice.totals.get(slot).copied().unwrap_or(0) + choice.weight * score(slot);
+        let total = |slot: usize| {
+            let total = choice.totals.get(slot).copied().unwrap_or(0) + choice.weight * score(slot);
+            (total, ranks.get(slot).map_or(0, |(_, rank)| *rank))
+        };
         let fits = (0..self.slots).filter(|slot| bit(&feasible, *slot));
         let best = fits
             .map(|slot| (total(slot), slot))
@@ -59,13 +63,29 @@ impl Follower {
         )
     }
 
-    /// Returns the candidate's scores from 0 to 100, or an empty list if they do not apply.
-    fn scores(&mut self, choice: &Choice, feasible: &[u64]) -> Option<Vec<u8>> {
+    /// Returns the candidate's scores from 0 to 100, each with its rank among nodes with the same total. The list is
+    /// empty if they do not apply.
+    fn ranks(&mut self, choice: &Choice, feasible: &[u64]) -> Option<Vec<(u8, i64)>> {
         let class = choice.class;
         let prepared = &self.classes.get(&class)?.prepared;
         if choice.weight == 0 || implied_scores::<u8>(prepared, 0).is_some() {
             return Some(Vec::new());
         }
+
+        let plugin = self.plugin.as_ref()?;
+        let normalize = plugin.descriptor().normalize;
+        if plugin.details().is_none() || normalize.is_own() {
+            return Some(self.scores(class, feasible)?.into_iter().map(|score| (score, 0)).collect());
+        }
+
+        let scores = self.ask(|plugin| exact_scores(plugin, class, Rows::All))?.ok()?;
+        let top = on_feasible(&scores, feasible).map(ExactScore::to_bits).max().unwrap_or(0);
+        let top = ExactScore::from_bits(top);
+        Some(scores.iter().map(|score| (score.points(normalize, top), score.rank(normalize))).collect())
+    }
+
+    /// Returns the scores of a candidate that has only integers.
+    fn scores(&mut self, class: u32, feasible: &[u64]) -> Option<Vec<u8>> {
         let normalize = self.plugin.as_ref()?.descriptor().normalize;
         if normalize == Normalize::None {
             return self.ask(|plugin| plugin.score(class, Rows::All))?.ok();
