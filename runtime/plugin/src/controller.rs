@@ -7,7 +7,7 @@ use crate::error::PluginError;
 use crate::instance::{Slot, Store, World};
 use crate::manifest::{Kind, Manifest};
 use crate::observer::ObservedCall;
-use crate::reserved_key;
+use crate::{reserved_key, round};
 use orlop_queries::steps::{Perform, RecordedStep, Reply, Step};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -69,6 +69,10 @@ impl Slot<ControllerWorld> {
     /// See [`Self::reconcile`].
     pub fn reconcile_with(&mut self, request: &[u8], perform: Perform) -> Result<Vec<u8>, PluginError> {
         self.begin_round(request)?;
+        if self.has_clock() {
+            self.set_next_time(round::time_at(request, &["now"]));
+        }
+
         let renamed = reserved_key::rename(request);
         let is_recorded = self.is_observed();
         let mut recorded = None;

@@ -13,6 +13,7 @@
 pub mod admission;
 mod bundle;
 mod cache;
+mod clocks;
 pub mod cloud;
 mod compile;
 mod compiler;

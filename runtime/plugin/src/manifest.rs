@@ -256,7 +256,7 @@ impl RequestedLimits {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct RequestedWasi {
-    /// Enables real clocks. By default the clocks are frozen, so the same calls return the same results.
+    /// Makes the wall clock run during a call, and gives tests the host's clocks. By default a call has one time.
     #[serde(default)]
     pub time: bool,
 }

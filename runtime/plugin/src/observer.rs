@@ -51,6 +51,8 @@ pub struct Exchange<'a> {
     pub config: &'a [u8],
     /// The seed of the call, if it used random numbers.
     pub seed: Option<Seed>,
+    /// The time of the call in milliseconds since the Unix epoch, if it read the wall clock.
+    pub now: Option<u64>,
     /// The call.
     pub call: ObservedCall<'a>,
 }

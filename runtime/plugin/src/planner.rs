@@ -3,7 +3,7 @@
 use crate::error::PluginError;
 use crate::instance::{Instance, Store, World};
 use crate::manifest::{Kind, Manifest};
-use crate::reserved_key;
+use crate::{reserved_key, round};
 
 mod bindings {
     #![allow(missing_docs, unreachable_pub, reason = "generated")]
@@ -31,6 +31,13 @@ impl Instance<PlannerWorld> {
     /// # Errors
     /// See [`Instance::call`]. Returns [`PluginError::BadOutput`] if the plugin returns an error.
     pub fn exchange(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
+        // Only the first request of a pass has the time.
+        if self.has_clock()
+            && let Some(now) = round::time_at(request, &["changes", "now"])
+        {
+            self.set_time(Some(now));
+        }
+
         self.call_checked(
             |world, store| {
                 world.0.orlop_planner_passes().call_exchange(store, &reserved_key::rename(request))

@@ -50,8 +50,8 @@ pub struct RuntimeOptions {
     /// If set, deadlines are measured in fuel at this rate instead of in time, so a call has the same outcome on every
     /// host. This slows code down and is meant for tests and replay.
     pub fuel_per_millisecond: Option<u64>,
-    /// Gives every instance the same random numbers, which anyone who has the module can compute. Only for tests and
-    /// simulations.
+    /// Gives every instance the same random numbers, which anyone who has the module can compute, and clocks that do
+    /// not depend on the host's. Only for tests and simulations.
     pub predictable_random: bool,
     /// Receives logs and calls.
     pub observer: Option<Arc<dyn Observer>>,

@@ -1,17 +1,17 @@
-//! A stub WASI for toolchains that require it. All imports exist, but almost none does anything.
+//! A minimal WASI for toolchains that require it. All imports exist, and each gives a true answer or an error.
 //!
 //! There are no files, network, environment or arguments. stdout and stderr go to the plugin's log. Random numbers
-//! come from [`Random`]. Clocks are frozen unless the manifest declares `"wasi": {"time": true}`. Exiting
-//! traps. No function ever blocks.
+//! come from [`Random`], and time from [`Clocks`]. Exiting traps.
 //!
-//! A few functions are implemented by name. All others are stubbed by their result type: an error if they can return
-//! one, otherwise nothing, 0 or an empty list. This covers every interface of every 0.2.x without a copy of its
-//! definition; see `docs/internals/rationale/wasi.md`.
+//! A few functions are implemented by name. All others return an error if their result type has a suitable one, and
+//! otherwise end the call. This covers every interface of every 0.2.x without a copy of its definition; see
+//! `docs/internals/rationale/wasi.md`.
 
+use crate::clocks::{ClockMode, Clocks, MONOTONIC_RESOLUTION, Sleep};
 use crate::instance::HostState;
 use crate::random::Random;
 use std::fmt;
-use std::time::{Instant, SystemTime};
+use std::time::Duration;
 use wasmtime::StoreContextMut;
 use wasmtime::component::types::{ComponentItem, Type};
 use wasmtime::component::{Component, Linker, Resource, ResourceAny, ResourceType, Val};
@@ -19,8 +19,6 @@ use wasmtime::component::{Component, Linker, Resource, ResourceAny, ResourceType
 /// Imports from this module are served by the WASI preview 1 adapter.
 pub(crate) const PREVIEW_1: &str = "wasi_snapshot_preview1";
 
-/// The time that a plugin without a clock sees: 2000-01-01T00:00:00Z, in seconds.
-const FROZEN_TIME: u64 = 946_684_800;
 /// The maximum number of random bytes per call.
 const MAX_RANDOM: u64 = 64 << 10;
 /// The write capacity that a stream reports.
@@ -30,7 +28,7 @@ const MAX_LINE: usize = 4096;
 const STDOUT: u32 = 1;
 const STDERR: u32 = 2;
 
-/// A placeholder for every WASI resource. Only output streams are distinguished, by their number.
+/// A placeholder for every WASI resource. Only output streams and timers are distinguished, by their number.
 struct Handle;
 
 /// The reason why a WASI call terminates the instance.
@@ -55,15 +53,14 @@ impl std::error::Error for Stop {}
 /// The WASI state of an instance.
 pub(crate) struct Wasi {
     pub(crate) random: Random,
-    /// The wall-clock time of the current call, if its input has one.
-    pub(crate) now: Option<std::time::Duration>,
-    begun: Option<Instant>,
+    pub(crate) clocks: Clocks,
     lines: [Vec<u8>; 2],
+    has_skipped_sleep: bool,
 }
 
 impl Wasi {
-    pub(crate) fn new(random: Random, time: bool) -> Self {
-        Self { random, now: None, begun: time.then(Instant::now), lines: [Vec::new(), Vec::new()] }
+    pub(crate) fn new(random: Random, mode: ClockMode) -> Self {
+        Self { random, clocks: Clocks::new(mode), lines: [Vec::new(), Vec::new()], has_skipped_sleep: false }
     }
 
     fn draw(&mut self) -> Result<[u8; 32], Stop> {
@@ -86,18 +83,11 @@ impl Wasi {
         Ok(Val::List(bytes))
     }
 
-    fn wall_clock(&self) -> Val {
-        let since = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
-        let (seconds, nanoseconds) = match self.begun {
-            Some(_) => (since.as_secs(), since.subsec_nanos()),
-            None => self.now.map_or((FROZEN_TIME, 0), |now| (now.as_secs(), now.subsec_nanos())),
-        };
-        record(seconds, nanoseconds)
-    }
-
-    fn monotonic_clock(&self) -> u64 {
-        let passed = self.begun.map(|begun| begun.elapsed().as_nanos()).unwrap_or_default();
-        u64::try_from(passed).unwrap_or(u64::MAX)
+    /// Creates a timer that is due at `start` plus the nanoseconds of the only argument.
+    fn subscribe(&mut self, start: Duration, arguments: &[Val]) -> Result<Answer, Stop> {
+        let [Val::U64(nanoseconds)] = arguments else { return Ok(Answer::Unknown) };
+        let timer = self.clocks.add_timer(start.saturating_add(Duration::from_nanos(*nanoseconds)));
+        timer.map(Answer::Handle).ok_or_else(|| Stop::Denied("too many timers at once".into()))
     }
 
     /// Buffers output and returns the complete lines.
@@ -127,11 +117,39 @@ fn text(line: &mut Vec<u8>) -> String {
     String::from_utf8_lossy(&std::mem::take(line)).into_owned()
 }
 
-fn record(seconds: u64, nanoseconds: u32) -> Val {
+fn datetime(time: Duration) -> Val {
     Val::Record(vec![
-        ("seconds".to_owned(), Val::U64(seconds)),
-        ("nanoseconds".to_owned(), Val::U32(nanoseconds)),
+        ("seconds".to_owned(), Val::U64(time.as_secs())),
+        ("nanoseconds".to_owned(), Val::U32(time.subsec_nanos())),
     ])
+}
+
+fn nanoseconds(time: Duration) -> Val {
+    Val::U64(u64::try_from(time.as_nanos()).unwrap_or(u64::MAX))
+}
+
+/// Waits for the first of the pollables, and returns the positions of those that are then ready.
+///
+/// A sleep that is too long is reported and skipped. It is not a failure, because released plugins have such sleeps.
+fn poll(state: &mut HostState, pollables: &[u32]) -> Vec<Val> {
+    let Some(wasi) = state.wasi.as_mut() else { return Vec::new() };
+    let remaining = wasi.clocks.remaining(pollables);
+    let shortest = remaining.iter().copied().min().unwrap_or_default();
+
+    match wasi.clocks.sleep(shortest) {
+        Sleep::Done(blocked) => state.exclude_wait(blocked),
+        Sleep::Skipped { wanted, limit } => {
+            if !std::mem::replace(&mut wasi.has_skipped_sleep, true) {
+                state.report_ignored(&format!(
+                    "ignored: a sleep of {wanted:.0?}, because a call can sleep for {limit:.0?} in total; \
+                     return instead, and requeue in a controller"
+                ));
+            }
+        }
+    }
+
+    let ready = (0_u32..).zip(remaining).filter(|(_, remaining)| *remaining == shortest);
+    ready.map(|(position, _)| Val::U32(position)).collect()
 }
 
 fn said(state: &mut HostState, stream: u32, line: &str) {
@@ -172,7 +190,12 @@ pub(crate) fn define(linker: &mut Linker<HostState>, component: &Component) -> w
         for (name, export) in interface.exports(&engine) {
             match export.ty {
                 ComponentItem::Resource(_) => {
-                    instance.resource(name, ResourceType::host::<Handle>(), |_, _| Ok(()))?;
+                    instance.resource(name, ResourceType::host::<Handle>(), |mut store, number| {
+                        if let Some(wasi) = &mut store.data_mut().wasi {
+                            wasi.clocks.remove_timer(number);
+                        }
+                        Ok(())
+                    })?;
                 }
                 ComponentItem::ComponentFunc(function) => {
                     let path = import.split('@').next().unwrap_or_default().to_owned();
@@ -205,14 +228,15 @@ fn call(
     }
     let answer = known(store.data_mut(), function, arguments, &handles).map_err(wasmtime::Error::new)?;
     match (answer, result) {
-        (Answer::Nothing, _) | (Answer::Unknown, None) => Ok(None),
+        (Answer::Nothing, _) => Ok(None),
         (Answer::Value(value), _) => Ok(Some(value)),
         (Answer::Handle(number), _) => handle(&mut store, number).map(Some),
+        // A resource says nothing by itself, and its methods fail.
         (Answer::Unknown, Some(Type::Own(_))) => handle(&mut store, 0).map(Some),
-        (Answer::Unknown, Some(result)) => {
+        (Answer::Unknown, result) => {
             let (path, name) = function;
             let denied = || Stop::Denied(format!("a plugin may not call {path}#{name}"));
-            by_type(result).map(Some).ok_or_else(|| wasmtime::Error::new(denied()))
+            result.and_then(error_of).map(Some).ok_or_else(|| wasmtime::Error::new(denied()))
         }
     }
 }
@@ -247,7 +271,7 @@ enum Answer {
     Unknown,
 }
 
-/// Implements the functions that are not stubbed by type.
+/// Implements the functions that do not fail.
 fn known(
     state: &mut HostState,
     (interface, name): (&str, &str),
@@ -262,10 +286,23 @@ fn known(
             let well = !matches!(arguments.first(), Some(Val::Result(Err(_)) | Val::U8(1..)));
             return Err(Stop::Exit(format!("exited {}", if well { "normally" } else { "with a failure" })));
         }
-        ("wasi:clocks/wall-clock", "now") => wasi.wall_clock(),
-        ("wasi:clocks/wall-clock", "resolution") => record(0, 1_000_000),
-        ("wasi:clocks/monotonic-clock", "now") => Val::U64(wasi.monotonic_clock()),
-        ("wasi:clocks/monotonic-clock", "resolution") => Val::U64(1_000_000),
+        ("wasi:cli/environment", "get-environment" | "get-arguments")
+        | ("wasi:filesystem/preopens", "get-directories") => Val::List(Vec::new()),
+        ("wasi:cli/environment", "initial-cwd")
+        | ("wasi:cli/terminal-stdin", "get-terminal-stdin")
+        | ("wasi:cli/terminal-stdout", "get-terminal-stdout")
+        | ("wasi:cli/terminal-stderr", "get-terminal-stderr") => Val::Option(None),
+        ("wasi:clocks/wall-clock", "now") => datetime(wasi.clocks.wall()),
+        ("wasi:clocks/wall-clock", "resolution") => datetime(Duration::from_millis(1)),
+        ("wasi:clocks/monotonic-clock", "now") => nanoseconds(wasi.clocks.monotonic()),
+        ("wasi:clocks/monotonic-clock", "resolution") => nanoseconds(MONOTONIC_RESOLUTION),
+        ("wasi:clocks/monotonic-clock", "subscribe-instant") => {
+            return wasi.subscribe(Duration::ZERO, arguments);
+        }
+        ("wasi:clocks/monotonic-clock", "subscribe-duration") => {
+            let now = wasi.clocks.monotonic();
+            return wasi.subscribe(now, arguments);
+        }
         ("wasi:random/random", "get-random-bytes")
         | ("wasi:random/insecure", "get-insecure-random-bytes") => match arguments.first() {
             Some(Val::U64(count)) => wasi.draw_bytes(*count)?,
@@ -273,9 +310,14 @@ fn known(
         },
         ("wasi:random/random", _) | ("wasi:random/insecure", _) => wasi.draw_u64()?,
         ("wasi:random/insecure-seed", _) => Val::Tuple(vec![wasi.draw_u64()?, wasi.draw_u64()?]),
-        ("wasi:io/poll", "poll") => Val::List((0_u32..).take(handles.len()).map(Val::U32).collect()),
-        ("wasi:io/poll", "[method]pollable.ready") => Val::Bool(true),
-        ("wasi:io/poll", "[method]pollable.block") => return Ok(Answer::Nothing),
+        ("wasi:io/poll", "poll") => Val::List(poll(state, handles)),
+        ("wasi:io/poll", "[method]pollable.ready") => {
+            Val::Bool(wasi.clocks.remaining(handles).iter().all(Duration::is_zero))
+        }
+        ("wasi:io/poll", "[method]pollable.block") => {
+            poll(state, handles);
+            return Ok(Answer::Nothing);
+        }
         ("wasi:io/streams", "[method]output-stream.check-write") => {
             Val::Result(Ok(Some(Box::new(Val::U64(STREAM_CAPACITY)))))
         }
@@ -303,33 +345,21 @@ fn known(
 const ERRORS: [&str; 7] =
     ["access-denied", "access", "not-permitted", "not-supported", "unsupported", "closed", "no-entry"];
 
-/// Returns the stub result for a type: its error case if it has one, otherwise an empty value.
-fn by_type(result: &Type) -> Option<Val> {
-    Some(match result {
-        Type::Result(result) => {
-            let error = match result.err() {
-                None => None,
-                Some(Type::Enum(cases)) => {
-                    let name = ERRORS.iter().find(|e| cases.names().any(|case| case == **e))?;
-                    Some(Box::new(Val::Enum((*name).to_owned())))
-                }
-                Some(Type::Variant(cases)) => {
-                    let plain = |e: &&&str| cases.cases().any(|c| c.name == **e && c.ty.is_none());
-                    let name = ERRORS.iter().find(|e| plain(e))?;
-                    Some(Box::new(Val::Variant((*name).to_owned(), None)))
-                }
-                Some(_) => return None,
-            };
-            Val::Result(Err(error))
+/// Returns the error case of a result type, if it has one that means "not available".
+fn error_of(result: &Type) -> Option<Val> {
+    let Type::Result(result) = result else { return None };
+    let error = match result.err() {
+        None => None,
+        Some(Type::Enum(cases)) => {
+            let name = ERRORS.iter().find(|e| cases.names().any(|case| case == **e))?;
+            Some(Box::new(Val::Enum((*name).to_owned())))
         }
-        Type::List(_) => Val::List(Vec::new()),
-        Type::Option(_) => Val::Option(None),
-        Type::Bool => Val::Bool(false),
-        Type::String => Val::String(String::new()),
-        Type::U8 => Val::U8(0),
-        Type::U16 => Val::U16(0),
-        Type::U32 => Val::U32(0),
-        Type::U64 => Val::U64(0),
-        _ => return None,
-    })
+        Some(Type::Variant(cases)) => {
+            let plain = |e: &&&str| cases.cases().any(|c| c.name == **e && c.ty.is_none());
+            let name = ERRORS.iter().find(|e| plain(e))?;
+            Some(Box::new(Val::Variant((*name).to_owned(), None)))
+        }
+        Some(_) => return None,
+    };
+    Some(Val::Result(Err(error)))
 }

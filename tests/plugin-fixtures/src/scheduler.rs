@@ -63,6 +63,18 @@ pub fn parts(numbers: &[u32], lists: &[(usize, &[u8])]) -> String {
     body
 }
 
+/// A function body that runs `before` until this many seconds after 1970 on WASI's wall clock, and then `after`.
+pub fn until(seconds: u64, before: &str, after: &str) -> String {
+    format!(
+        "(call $wall_clock (i32.const 4096))
+        (if (result i32) (i64.lt_u (i64.load (i32.const 4096)) (i64.const {seconds}))
+            (then {before}) (else {after}))"
+    )
+}
+
+const WALL_CLOCK_WIT: &str = "package wasi:clocks@0.2.0;
+    interface wall-clock { record datetime { seconds: u64, nanoseconds: u32 } now: func() -> datetime; }";
+
 /// Encodes numbers as bytes.
 pub fn words(numbers: &[u32]) -> Vec<u8> {
     numbers.iter().flat_map(|n| n.to_le_bytes()).collect()
@@ -100,8 +112,16 @@ pub fn build(manifest: &str, interfaces: &[&str], bodies: &[(&str, &str)]) -> Ve
             "(func (export \"{package}#{name}\") (param {parameters}) {result} {body})\n"
         ));
     }
+    let (clock_import, clock_interface) = match functions.contains("$wall_clock") {
+        true => (
+            r#"(import "wasi:clocks/wall-clock@0.2.0" "now" (func $wall_clock (param i32)))"#,
+            "import wasi:clocks/wall-clock@0.2.0;",
+        ),
+        false => ("", ""),
+    };
     let text = format!(
         r#"(module
+            {clock_import}
             (memory (export "memory") 4)
             (global $next (mut i32) (i32.const 16384))
             (func (export "cabi_realloc") (param i32 i32 i32 i32) (result i32)
@@ -117,10 +137,11 @@ pub fn build(manifest: &str, interfaces: &[&str], bodies: &[(&str, &str)]) -> Ve
     );
     let exports: String = interfaces.iter().map(|i| format!("export orlop:scheduler/{i}@2.0.0;")).collect();
     let world = format!(
-        "package test:fixture;\nworld fixture {{ include orlop:scheduler/scheduler@2.0.0; {exports} }}"
+        "package test:fixture;\nworld fixture {{ include orlop:scheduler/scheduler@2.0.0; {clock_interface} {exports} }}"
     );
     let mut resolve = Resolve::default();
     resolve.push_path(repository().join("wit/scheduler")).unwrap();
+    resolve.push_str("clocks.wit", WALL_CLOCK_WIT).unwrap();
     let package = resolve.push_str("fixture.wit", &world).unwrap();
     let world = resolve.select_world(&[package], Some("fixture")).unwrap();
     module(&text, &(resolve, world), manifest)

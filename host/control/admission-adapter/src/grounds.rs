@@ -15,7 +15,8 @@ pub(super) struct Snapshot {
     set: Arc<PluginSet>,
     policy: Arc<PluginPolicy>,
     seen: Seen,
-    links: Vec<Weak<Link>>,
+    /// Each plugin, and how many of its calls had read the clock. A verdict of such a call is not reused.
+    links: Vec<(Weak<Link>, u64)>,
     sets: PluginSets,
     policies: watch::Receiver<Arc<PluginPolicy>>,
     context: Arc<ContextSource>,
@@ -48,7 +49,7 @@ impl Snapshot {
                     && link.trial.is_none()
                     && link.selection.is_everything()
             })?;
-            links.push(Arc::downgrade(link));
+            links.push((Arc::downgrade(link), link.plugin.clock_reads()));
             declared.extend(manifest.context.iter().filter(|c| c.is_for(&gvr.resource, subresource)));
         }
         let context = admission.context.clone();
@@ -70,7 +71,10 @@ impl Grounds for Snapshot {
     fn hold(&self) -> bool {
         Arc::ptr_eq(&self.sets.borrow(), &self.set)
             && Arc::ptr_eq(&self.policies.borrow(), &self.policy)
-            && self.links.iter().all(|link| link.upgrade().is_some_and(|link| link.memoizes()))
+            && self.links.iter().all(|(link, clock_reads)| {
+                link.upgrade()
+                    .is_some_and(|link| link.memoizes() && link.plugin.clock_reads() == *clock_reads)
+            })
             && self.context.matches_snapshot(&self.seen)
     }
 }

@@ -98,7 +98,7 @@ pub(super) struct Decided {
     pub(super) denied: Option<Status>,
     pub(super) object: Option<Value>,
     pub(super) took: Option<Duration>,
-    /// Set if the active revision has `queries`.
+    /// Set if the active revision has `queries`, or has read the clock.
     pub(super) transcript: Option<Transcript>,
     /// Released when this is dropped.
     pub(super) _permit: BacklogPermit,
@@ -255,7 +255,9 @@ impl Watcher {
             });
 
         let mut duration = Duration::ZERO;
+        let now = transcript.as_ref().and_then(|transcript| u64::try_from(transcript.now).ok());
         let call = |wired: &Request| {
+            slot.set_next_time(now);
             let began = Instant::now();
             let verdict = wire::call(slot, phase, wired);
             duration = began.elapsed();

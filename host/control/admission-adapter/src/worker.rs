@@ -518,6 +518,7 @@ impl Worker {
         }
         let verdicts = self.invoke(link, phase, requests).map_err(CallError::Failed)?;
         let samples = self.take_samples(link);
+        self.note_clock_read(link, cases);
 
         let mut reviewed = Vec::with_capacity(verdicts.len());
         for ((verdict, request), case) in verdicts.into_iter().zip(requests).zip(&*cases) {
@@ -525,6 +526,19 @@ impl Worker {
             reviewed.push(self.review_removal(link, &case.request, verdict, input));
         }
         self.apply(link, phase, requests, reviewed, samples, cases).map_err(CallError::Failed)
+    }
+
+    /// If the latest call has read the clock, its verdicts are not cached, and a shadow gets the same time.
+    fn note_clock_read(&self, link: &Link, cases: &mut [&mut Case]) {
+        let time = self.slots.get(&link.active.revision).and_then(|(slot, _)| slot.last_time());
+        let Some(now) = time.and_then(|time| i64::try_from(time).ok()) else { return };
+
+        for case in cases {
+            case.key = None;
+            if link.trial.as_ref().is_some_and(|trial| trial.is_shadow()) {
+                case.transcript = Some(Transcript { now, answers: Vec::new() });
+            }
+        }
     }
 
     /// Returns the verdict to apply, which differs only for the removal of a finalizer.

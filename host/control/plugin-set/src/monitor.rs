@@ -153,7 +153,7 @@ impl Observer for Monitor {
             ),
         };
         for recording in self.listening_to(exchange.plugin) {
-            recording.put(&exchange.digest.to_string(), exchange.config, &call, &outcome, exchange.seed);
+            recording.put(exchange, &call, &outcome);
         }
     }
 }

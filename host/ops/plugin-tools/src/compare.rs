@@ -167,7 +167,9 @@ pub fn over_recording(
                 after.open(instance, &config);
                 names.insert(instance, Names::default());
             }
-            Entry::Called { instance, call, outcome, seed } => {
+            Entry::Called { instance, call, outcome, seed, now } => {
+                before.set_time(instance, now);
+                after.set_time(instance, now);
                 before.repeat_seed(instance, seed);
                 after.repeat_seed(instance, seed);
                 let (a, b) =

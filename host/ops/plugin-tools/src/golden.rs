@@ -273,11 +273,22 @@ impl Golden {
     }
 }
 
+/// Returns the input's `now`, which is in RFC 3339, in milliseconds since 1970.
+fn time(input: &Value) -> Result<Option<u64>, InputError> {
+    let parse = |now: &Value| {
+        let time = now.as_str().and_then(|text| text.parse::<jiff::Timestamp>().ok());
+        time.and_then(|time| u64::try_from(time.as_millisecond()).ok())
+            .ok_or_else(|| InputError::mismatch("now", "a time, such as 2026-03-02T09:00:00Z"))
+    };
+    input.get("now").map(parse).transpose()
+}
+
 /// Rejects unknown fields, because a misspelled field would silently test nothing.
 fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
     let known: &[&str] = match kind {
         Kind::Scheduler => &[
             "config",
+            "now",
             "nodes",
             "placed",
             "objects",
@@ -296,7 +307,7 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
         Kind::Controller => &["config", "now", "requests", "objects", "changes", "https", "images"],
         Kind::Admission => &["config", "requests", "now", "objects", "https", "images"],
         Kind::Planner => &["config", "now", "nodes", "queues", "reservations", "usage", "running", "waiting"],
-        Kind::Cloud => &["config", "endpoints", "requests"],
+        Kind::Cloud => &["config", "now", "endpoints", "requests"],
     };
     let of_requests: &[&str] = match kind {
         Kind::Scheduler | Kind::Planner => return check_names(input, "the input", known),

@@ -103,6 +103,13 @@ impl<'w> Guests<'w> {
         }
     }
 
+    /// Gives an instance's next call the time of the recorded one.
+    pub(crate) fn set_time(&mut self, instance: u64, now: Option<u64>) {
+        if let Some(Ok(Player::Guest(guest))) = self.guests.get_mut(&instance) {
+            guest.set_time(now);
+        }
+    }
+
     /// Makes a recorded call, or returns `None` if a planner's different decision has made it meaningless.
     pub(crate) fn perform(&mut self, instance: u64, call: &Call, recorded: &Outcome) -> Option<Outcome> {
         Some(match self.guests.get_mut(&instance) {
@@ -147,7 +154,8 @@ pub fn replay(
                 }
                 replay.not_opened.extend(guests.open(instance, &config));
             }
-            Entry::Called { instance, call, outcome, seed } => {
+            Entry::Called { instance, call, outcome, seed, now } => {
+                guests.set_time(instance, now);
                 guests.repeat_seed(instance, seed);
                 let Some(replayed) = guests.perform(instance, &call, &outcome) else {
                     replay.skipped += 1;

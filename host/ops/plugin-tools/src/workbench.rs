@@ -435,6 +435,16 @@ impl Guest {
         }
     }
 
+    /// Sets the time of the next call, in milliseconds since 1970. A scheduler plugin keeps it until the next one is set.
+    pub(crate) fn set_time(&mut self, now: Option<u64>) {
+        match (self, now) {
+            (Self::Scheduler(plugin), Some(now)) => _ = plugin.set_time(now),
+            (Self::Scheduler(_), None) => {}
+            (Self::Admission(slot), now) => slot.set_next_time(now),
+            (Self::Controller(slot), now) => slot.set_next_time(now),
+        }
+    }
+
     /// Makes a recorded call.
     pub fn perform(&mut self, call: &Call) -> Outcome {
         let failed = |e: PluginError| Outcome::Failure(failure(&e));

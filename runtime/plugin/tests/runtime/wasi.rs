@@ -5,7 +5,7 @@ use orlop_plugin::{Observer, PluginError, PluginOptions, Runtime, RuntimeOptions
 use orlop_plugin_fixtures::admission;
 use orlop_plugin_fixtures::command::command;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 #[derive(Debug, Default)]
 struct Log(Mutex<Vec<(u32, String)>>);
@@ -110,23 +110,47 @@ fn predictable_random_numbers_are_those_that_existing_golden_files_contain() {
     assert_eq!(draw(&mut slot, &log), block(1)[..32]);
 }
 
+/// Logs the wall clock (0) or the monotonic clock (1).
+fn log_clock(clock: u32) -> String {
+    format!(
+        "(if (call $clock_time_get (i32.const {clock}) (i64.const 1) (i32.const 4096)) (then unreachable))
+        (call $hex (i32.const 4096) (i32.const 8))"
+    )
+}
+
+fn parse_time(line: &str) -> Duration {
+    Duration::from_nanos(u64::from_str_radix(line, 16).unwrap().swap_bytes())
+}
+
 #[test]
-fn clocks_are_frozen_unless_the_manifest_requests_time() {
-    let body = "(if (call $clock_time_get (i32.const 0) (i64.const 1) (i32.const 4096)) (then unreachable))
-        (i64.store (i32.const 4096) (i64.div_u (i64.load (i32.const 4096)) (i64.const 1000000000)))
-        (call $hex (i32.const 4096) (i32.const 8))";
-    let seconds = |line: &str| {
-        let bytes = (0..8).map(|i| u8::from_str_radix(&line[i * 2..i * 2 + 2], 16).unwrap());
-        u64::from_le_bytes(bytes.collect::<Vec<_>>().try_into().unwrap())
-    };
-    let (reported, end) = run(&manifest(), body);
-    end.unwrap();
-    assert_eq!(seconds(&reported[1].1), 946_684_800);
+fn the_wall_clock_is_real_in_a_cluster_and_fixed_in_tests() {
     let with_time = manifest().replacen('{', r#"{"wasi": {"time": true}, "#, 1);
-    let (reported, end) = run(&with_time, body);
-    end.unwrap();
-    let now = std::time::UNIX_EPOCH.elapsed().unwrap().as_secs();
-    assert!(now.abs_diff(seconds(&reported[1].1)) < 600, "{reported:?}");
+    for (manifest, is_test) in [(manifest(), false), (with_time, true)] {
+        let (mut slot, log) = open(&manifest, &log_clock(0), is_test);
+        let before = std::time::UNIX_EPOCH.elapsed().unwrap();
+        assert!(parse_time(&draw(&mut slot, &log)).as_millis() >= before.as_millis(), "{manifest}");
+    }
+
+    let (mut slot, log) = open(&manifest(), &log_clock(0), true);
+    assert_eq!(parse_time(&draw(&mut slot, &log)).as_secs(), 946_684_800);
+}
+
+#[test]
+fn a_read_of_the_wall_clock_is_noticed_and_can_be_repeated() {
+    let (mut slot, log) = open(&manifest(), &log_clock(0), false);
+    let first = draw(&mut slot, &log);
+    let time = slot.last_time().unwrap();
+    assert_eq!(parse_time(&first), Duration::from_millis(time));
+
+    slot.clear();
+    slot.set_next_time(Some(1500));
+    assert_eq!(parse_time(&draw(&mut slot, &log)), Duration::from_millis(1500));
+    assert!(parse_time(&draw(&mut slot, &log)) >= parse_time(&first));
+    assert_eq!(slot.plugin().clock_reads(), 3);
+
+    let (mut slot, log) = open(&manifest(), &log_clock(1), false);
+    assert!(parse_time(&draw(&mut slot, &log)) < parse_time(&draw(&mut slot, &log)));
+    assert_eq!((slot.last_time(), slot.plugin().clock_reads()), (None, 0));
 }
 
 #[test]
@@ -142,16 +166,38 @@ fn there_are_no_files_no_environment_and_no_arguments() {
     run(&manifest(), body).1.unwrap();
 }
 
+/// Sleeps, and logs the monotonic clock.
+fn sleep(duration: Duration) -> String {
+    format!(
+        "(i64.store (i32.const 4200) (i64.const 7))
+        (i32.store (i32.const 4216) (i32.const 1))
+        (i64.store (i32.const 4224) (i64.const {}))
+        (if (call $poll (i32.const 4200) (i32.const 5000) (i32.const 1) (i32.const 6000)) (then unreachable))
+        {}",
+        duration.as_nanos(),
+        log_clock(1)
+    )
+}
+
 #[test]
-fn sleeping_returns_immediately() {
-    // One subscription to the clock, in an hour.
-    let body = "(i64.store (i32.const 4096) (i64.const 7))
-        (i32.store (i32.const 4112) (i32.const 1))
-        (i64.store (i32.const 4120) (i64.const 3600000000000))
-        (if (call $poll (i32.const 4096) (i32.const 5000) (i32.const 1) (i32.const 6000)) (then unreachable))";
-    let begun = Instant::now();
-    run(&manifest(), body).1.unwrap();
-    assert!(begun.elapsed() < Duration::from_secs(60), "{:?}", begun.elapsed());
+fn a_sleep_within_the_deadline_takes_its_time() {
+    for (is_test, duration) in [(false, Duration::from_millis(2)), (true, Duration::from_secs(9))] {
+        let (mut slot, log) = open(&manifest(), &sleep(duration), is_test);
+        assert!(parse_time(&draw(&mut slot, &log)) >= duration);
+        assert_eq!(*log.0.lock().unwrap(), []);
+    }
+}
+
+#[test]
+fn a_longer_sleep_is_skipped_and_reported_once() {
+    let hour = Duration::from_secs(3600);
+    let (mut slot, log) = open(&manifest(), &sleep(hour), false);
+    draw(&mut slot, &log);
+    assert!(parse_time(&draw(&mut slot, &log)) < hour);
+
+    let lines = log.0.lock().unwrap();
+    let expected = "ignored: a sleep of 3600s, because a call can sleep for 10s in total";
+    assert!(matches!(&lines[..], [(1, line)] if line.starts_with(expected)), "{lines:?}");
 }
 
 #[test]

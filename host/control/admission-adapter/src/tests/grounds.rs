@@ -52,3 +52,26 @@ async fn verdicts_that_used_random_numbers_are_never_reused() {
     assert!(!before.hold() && grounds().is_none());
     cancel.cancel();
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_the_verdicts_of_calls_that_read_the_clock_are_not_reused() {
+    let mut manifest: serde_json::Value = serde_json::from_str(&admission::manifest("It")).unwrap();
+    manifest["admission"]["memoize"] = true.into();
+    // Like a garbage collector, it reads the clock only in some calls: here, in the first of an instance.
+    let body = "(if (i64.eqz (i64.load (i32.const 4096)))
+        (then (drop (call $clock_time_get (i32.const 0) (i64.const 1) (i32.const 4096)))))";
+    let wasm = orlop_plugin_fixtures::command::command(&manifest.to_string(), body);
+    let (door, _policy, cancel) = door(wasm, &with("It", "{}")).await;
+    let grounds = || door.grounds(Operation::Create, &Gvr::new("", "v1", "pods"), "").unwrap();
+    let before = grounds();
+
+    for _ in 0..100 {
+        assert_eq!(denied(&door.mutate(&mut [create("shop", anybody())]).await[0]), "");
+    }
+    let chain = door.chain();
+    let link = &chain.links()[0];
+    assert!(link.plugin.clock_reads() > 0);
+    assert_eq!(link.active.health.calls(), link.plugin.clock_reads() + 1);
+    assert!(!before.hold() && grounds().hold());
+    cancel.cancel();
+}

@@ -109,7 +109,8 @@ mod tests {
     fn entries(instance: u64) -> [String; 2] {
         let config = json!({"instance": 7, "other": 0});
         let call = Call::Reconcile { request: String::new() };
-        let called = Entry::Called { instance, call, outcome: Outcome::Answer(config.clone()), seed: None };
+        let called =
+            Entry::Called { instance, call, outcome: Outcome::Answer(config.clone()), seed: None, now: None };
         let opened = Entry::Opened { instance, digest: String::new(), config };
         [opened, called].map(|entry| serde_json::to_string(&entry).unwrap())
     }

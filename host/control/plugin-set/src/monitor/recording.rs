@@ -3,8 +3,8 @@
 use crate::record::{self, Call, Entry, Header, Outcome};
 use crate::tap::Sink;
 use bytes::Bytes;
-use orlop_plugin::Seed;
 use orlop_plugin::admission::Verdict;
+use orlop_plugin::{Exchange, Seed};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -114,14 +114,21 @@ impl State {
     }
 
     /// Writes a call; the last one closes the recording.
-    fn call(&mut self, instance: u64, call: Call, outcome: Outcome, seed: Option<Seed>) -> bool {
+    fn call(
+        &mut self,
+        instance: u64,
+        call: Call,
+        outcome: Outcome,
+        seed: Option<Seed>,
+        now: Option<u64>,
+    ) -> bool {
         if self.left == 0 {
             return false;
         }
         if self.dropped > 0 && self.write(&Entry::Dropped(self.dropped)) {
             self.dropped = 0;
         }
-        let written = self.dropped == 0 && self.write(&Entry::Called { instance, call, outcome, seed });
+        let written = self.dropped == 0 && self.write(&Entry::Called { instance, call, outcome, seed, now });
         if !written {
             self.dropped += 1;
             return false;
@@ -146,18 +153,20 @@ impl Recording {
     /// Returns the sink for a fresh instance of a stateful plugin.
     pub(super) fn instance(&self, digest: &str, config: &[u8]) -> Option<InstanceSink> {
         let instance = self.state.lock().open(digest, config)?;
-        Some(InstanceSink { instance, over: self.over.clone(), until: self.until, state: self.state.clone() })
+        Some(InstanceSink {
+            instance,
+            over: self.over.clone(),
+            until: self.until,
+            state: self.state.clone(),
+            now: None,
+        })
     }
 
     /// Records a call of a stateless plugin.
-    pub(super) fn put(
-        &self,
-        digest: &str,
-        config: &[u8],
-        call: &Call,
-        outcome: &Outcome,
-        seed: Option<Seed>,
-    ) {
+    pub(super) fn put(&self, exchange: &Exchange<'_>, call: &Call, outcome: &Outcome) {
+        let digest = &exchange.digest.to_string();
+        let config = exchange.config;
+
         let mut state = self.state.lock();
         let key = (digest.to_owned(), config.to_vec());
         let instance = match state.known.get(&key) {
@@ -168,7 +177,7 @@ impl Recording {
                 instance
             }
         };
-        state.call(instance, call.clone(), outcome.clone(), seed);
+        state.call(instance, call.clone(), outcome.clone(), exchange.seed, exchange.now);
     }
 }
 
@@ -178,13 +187,19 @@ pub(super) struct InstanceSink {
     over: Arc<AtomicBool>,
     until: Instant,
     state: Arc<Mutex<State>>,
+    /// The time, if it was set after the latest call.
+    now: Option<u64>,
 }
 
 impl Sink for InstanceSink {
     fn put(&mut self, call: Call, outcome: Outcome) -> bool {
         !self.over.load(Ordering::Relaxed)
             && Instant::now() < self.until
-            && self.state.lock().call(self.instance, call, outcome, None)
+            && self.state.lock().call(self.instance, call, outcome, None, self.now.take())
+    }
+
+    fn set_time(&mut self, unix_millis: u64) {
+        self.now = Some(unix_millis);
     }
 }
 

@@ -10,7 +10,14 @@ fn runtime() -> tokio::runtime::Runtime {
 fn reconcile(monitor: &Monitor, plugin: &str, answer: &[u8]) {
     if monitor.listens(plugin) {
         let call = ObservedCall::Reconcile(br#"{"items":[]}"#, Ok(answer));
-        monitor.exchanged(&Exchange { plugin, digest: Digest::of(b"x"), config: b"{}", seed: None, call });
+        monitor.exchanged(&Exchange {
+            plugin,
+            digest: Digest::of(b"x"),
+            config: b"{}",
+            seed: None,
+            now: None,
+            call,
+        });
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of a candidate beside an active revision, both scripted.
 
+mod clock;
 mod left_out;
 mod newcomer;
 mod player;

@@ -32,6 +32,11 @@ impl SkipCache {
         self.cached_classes.clear();
     }
 
+    /// Drops the results, which have expired. Their classes must still be released.
+    pub(super) fn forget_results(&mut self) {
+        self.known.clear();
+    }
+
     /// Returns the cached result for a class, if any.
     pub(super) fn answer(&mut self, class: u32, pod: &[u8]) -> Option<Prepared> {
         let known = self.known.get(pod)?.clone();

@@ -179,3 +179,18 @@ fn the_longest_call_is_reported_once() {
     assert!(!plugin.take_longest_call().is_zero());
     assert!(plugin.take_longest_call().is_zero());
 }
+
+#[test]
+fn a_cached_skip_that_has_read_the_clock_expires_with_its_minute() {
+    let skips = fixture::parts(&[0, prepared::SKIP_FILTER | prepared::SKIP_SCORE], &[(0, &[])]);
+    let prepare = fixture::until(30, &skips, &fixture::parts(&[0, 0], &[(0, &[])]));
+    let (mut plugin, _) = open(&fixture(r#"{"hooks": ["filter"]}"#, &[("plugin.prepare", &prepare)]));
+
+    assert!(!plugin.set_time(10_000) && !plugin.has_read_clock());
+    assert!(plugin.prepare(1, b"{}").unwrap().skip_filter && plugin.has_read_clock());
+    assert!(!plugin.set_time(59_999));
+    assert!(plugin.prepare(2, b"{}").unwrap().skip_filter);
+
+    assert!(plugin.set_time(60_000) && !plugin.has_read_clock());
+    assert!(!plugin.prepare(3, b"{}").unwrap().skip_filter);
+}

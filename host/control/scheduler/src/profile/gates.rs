@@ -6,8 +6,8 @@ use crate::framework::{EventSet, Hooks, PluginError, PodDependency, SchedulerPlu
 use crate::queue::SortKey;
 use crate::table::NodeTable;
 use parking_lot::Mutex;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 /// Cached plugin results for a class definition, which live as long as the definition.
@@ -16,9 +16,17 @@ pub(crate) struct Known {
     /// Each plugin's projection of the pod.
     fields: Mutex<Vec<Option<Arc<[u8]>>>>,
     gate: Mutex<Option<Option<Arc<Blocked>>>>,
-    sort: OnceLock<SortKey>,
+    sort: Mutex<Option<SortKey>>,
     /// Whether the caller of the engine found an attempt to schedule such a pod slow.
     pub(crate) is_slow: AtomicBool,
+}
+
+impl Known {
+    /// Forgets the gate and the sort key. Pods that are in the queue keep their position.
+    pub(super) fn forget_results(&self) {
+        *self.gate.lock() = None;
+        *self.sort.lock() = None;
+    }
 }
 
 /// Why a pod may not be scheduled yet.
@@ -189,12 +197,12 @@ impl Profile {
     ) -> SortKey {
         let by_priority = || SortKey::from([-i64::from(priority)]);
         let Some(plugin) = self.with_hook(Hooks::QUEUE_SORT).next() else { return by_priority() };
-        if let Some(known) = def.known.sort.get() {
+        if let Some(known) = &*def.known.sort.lock() {
             return known.clone();
         }
         let pod = self.fields_of(plugin, def);
         match self.call(plugin, def, table, false, now, |p| p.sort_key(&pod)) {
-            Ok(key) => def.known.sort.get_or_init(|| key.into()).clone(),
+            Ok(key) => def.known.sort.lock().insert(key.into()).clone(),
             Err(_) => by_priority(),
         }
     }

@@ -43,7 +43,7 @@
         (if (i32.eqz (global.get $quiet)) (then (call $read_wall_clock)))
         (i64.store align=1 (local.get $to) (global.get $wall_time)))
       (else
-        ;; Go treats a monotonic clock that returns 0 as broken, so a frozen clock returns 1.
+        ;; Go treats a monotonic clock that returns 0 as broken, so this one starts at 1.
         (if (i32.eqz (global.get $quiet))
           (then (global.set $monotonic_time (i64.add (call $monotonic) (i64.const 1)))))
         (i64.store align=1 (local.get $to) (global.get $monotonic_time))))
@@ -130,7 +130,7 @@
   (func (export "fd_close") (param $fd i32) (result i32) (call $standard (local.get $fd)))
 
   ;; Never blocks: every subscription (48 bytes) gets its event (32 bytes) immediately. File subscriptions get an
-  ;; error.
+  ;; error. Go checks its timers against the monotonic clock, so it polls until they are due.
   (func (export "poll_oneoff") (param $in i32) (param $out i32) (param $count i32) (param $events i32) (result i32)
     (local $type i32)
     (i32.store (local.get $events) (local.get $count))

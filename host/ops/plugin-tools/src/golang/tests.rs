@@ -130,12 +130,12 @@ fn the_adapter_works_before_the_module_can_allocate_and_output_is_logged() {
 }
 
 #[test]
-fn clocks_are_frozen_but_readable() {
+fn clocks_are_readable() {
     let (answer, _) = run(
         "(call $must (i32.eqz (call $clock (i32.const 0) (i64.const 0) (i32.const 2048))))
-        (call $must (i64.eq (i64.load (i32.const 2048)) (i64.const 946684800000000000)))
+        (call $must (i64.gt_u (i64.load (i32.const 2048)) (i64.const 1700000000000000000)))
         (call $must (i32.eqz (call $clock (i32.const 1) (i64.const 0) (i32.const 2048))))
-        (call $must (i64.eq (i64.load (i32.const 2048)) (i64.const 1)))",
+        (call $must (i64.gt_u (i64.load (i32.const 2048)) (i64.const 1)))",
         "",
     );
     answer.unwrap();

@@ -33,7 +33,11 @@ pub(super) fn run(
     let mut out = Vec::new();
     for (index, request) in list(input, "requests")?.iter().enumerate() {
         let mut rounds = Rounds::new(plugin.manifest(), Fixtures::new(input, request, &resources), decisions);
-        let mut result = through_phases(manifest, request, |call| rounds.decide(&mut guest, call))
+        let decide = |call: &Call| {
+            guest.set_time(input["now"].as_u64());
+            rounds.decide(&mut guest, call)
+        };
+        let mut result = through_phases(manifest, request, decide)
             .map_err(|error| InputError::Request { index, source: Box::new(error) })?;
         rounds.report(&mut result);
 

@@ -70,6 +70,7 @@ pub(super) fn run(
             Ok(instance) => instance,
             Err(error) => return Ok(failed(error)),
         };
+        instance.set_time(super::time(input)?);
         let (sent, seen) = channel();
         let script = Script { responses: Vec::from(responses).into_iter(), sent };
         let answer = instance.perform(request.to_string().as_bytes(), Box::new(script)).and_then(|answer| {

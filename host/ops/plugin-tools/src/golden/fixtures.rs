@@ -30,10 +30,11 @@ pub(crate) fn prepare(
 
     match manifest.kind {
         Kind::Controller => prepare_scope("", input, &["https", "images"])?,
-        Kind::Admission => prepare_scope("", input, &["now", "objects", "https", "images"])?,
+        Kind::Admission => prepare_scope("", input, &["objects", "https", "images"])?,
         _ => return Ok(()),
     }
-    if manifest.queries.is_some() && input.get("now").is_some_and(|now| !now.is_u64()) {
+    let checks_time = manifest.queries.is_some() || manifest.kind == Kind::Admission;
+    if checks_time && input.get("now").is_some_and(|now| !now.is_u64()) {
         return Err(InputError::mismatch("now", "milliseconds since the Unix epoch"));
     }
 

@@ -252,6 +252,7 @@ fn replay_detects_a_changed_response() {
         call: call.clone(),
         outcome: outcome.clone(),
         seed: None,
+        now: None,
     };
     let same = [opened.clone(), called(&outcome), called(&outcome)];
     let result = replay(&workbench, &plugin, same.into_iter().map(Ok)).unwrap();

@@ -217,6 +217,7 @@ mod tests {
         let opened = Entry::Opened { instance: 0, digest: String::new(), config: json!({}) };
         let calls = recording().map(|(request, response)| Entry::Called {
             seed: None,
+            now: None,
             instance: 0,
             call: Call::Exchange { request: request.to_string() },
             outcome: Outcome::Answer(response),

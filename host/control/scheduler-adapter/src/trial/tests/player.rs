@@ -23,6 +23,8 @@ pub(super) struct Part {
     /// The last pod that was prepared.
     pub(super) pod: Vec<u8>,
     pub(super) started: u32,
+    /// The latest time that was set.
+    pub(super) now: u64,
     /// The duration of every call.
     pub(super) pause: Duration,
 }
@@ -61,7 +63,12 @@ impl Player {
     }
 }
 
-impl Supervised for Player {}
+impl Supervised for Player {
+    fn set_time(&mut self, unix_millis: u64) -> bool {
+        self.part.lock().now = unix_millis;
+        false
+    }
+}
 
 impl SchedulerPlugin for Player {
     fn descriptor(&self) -> &Descriptor {

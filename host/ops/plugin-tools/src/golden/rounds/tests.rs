@@ -275,7 +275,7 @@ fn rounds_are_measured_and_replayed() {
         tests[0].decisions(&workbench, &plugin).unwrap().remove(0).into_iter().zip(responses)
     {
         let outcome = Outcome::Answer(json!({ "plans": [yaml(response)] }));
-        entries.push(Entry::Called { instance: 1, call, outcome, seed: None });
+        entries.push(Entry::Called { instance: 1, call, outcome, seed: None, now: None });
     }
     let replayed = replay(&workbench, &plugin, entries.into_iter().map(Ok)).unwrap();
     assert!(replayed.is_same() && replayed.calls() == 2, "{replayed:?}");
