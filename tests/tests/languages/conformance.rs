@@ -9,6 +9,9 @@ use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+/// Parts of the errors for the scheduler's `crash.yaml`: of a pending pod, a placed pod and a watched object.
+const UNDECLARED: [&str; 3] = ["spec.priorityclassname", "metadata.labels.team", "only"];
+
 /// Creates a project without its template's tests.
 fn new(language: &str, kind: &str) -> Result<Project> {
     let project = Project::new("conformance", kind, language)?;
@@ -77,12 +80,17 @@ fn check_kind(language: &str, kind: &str, source: &str) -> Result<()> {
 
     if kind == "scheduler" {
         super::reuse::check(&project)?;
-    } else {
-        fs::rename(project.path("crash.yaml"), project.path("tests/crash.yaml"))?;
-        project.plugin(&["test", "--update", "--accept-failures"])?;
-        let result = fs::read_to_string(project.path("tests/crash.expected.json"))?;
-        ensure!(result.contains("crash") && result.contains(&format!("{source}:")), "{result}");
     }
+
+    fs::rename(project.path("crash.yaml"), project.path("tests/crash.yaml"))?;
+    project.plugin(&["test", "--update", "--accept-failures"])?;
+    let result = fs::read_to_string(project.path("tests/crash.expected.json"))?;
+    let causes: &[&str] = if kind == "scheduler" { &UNDECLARED } else { &["crash"] };
+    ensure!(
+        causes.iter().all(|cause| result.to_lowercase().contains(cause))
+            && result.contains(&format!("{source}:")),
+        "{result}"
+    );
     Ok(())
 }
 
@@ -106,7 +114,11 @@ fn check_interpreter(language: &str, source: &str, mistakes: &[(&str, &str)]) ->
     }
 
     add(&project, &format!("{language}/library"))?;
-    project.plugin(&["test"]).map(drop)
+    project.plugin(&["test"])?;
+
+    let rules = new(language, "scheduler")?;
+    add(&rules, &format!("{language}/rules"))?;
+    rules.plugin(&["test"]).map(drop)
 }
 
 #[test]
