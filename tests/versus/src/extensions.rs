@@ -1,4 +1,5 @@
-//! Adds the same Python code to both systems: to Orlop as a plugin, and to Kubernetes as an extender or a webhook.
+//! Adds the same Python code to both systems: to Orlop as a plugin, and to Kubernetes as an extender or a webhook. The
+//! limit of pods is only for Orlop, in each language.
 
 use crate::client::{Client, Request};
 use crate::cluster::Cluster;
@@ -30,6 +31,10 @@ impl Extension {
         let (name, source) = match workload {
             Workload::LabelRule => ("labels", include_str!("extensions/labels.py")),
             Workload::ResourceRule => ("resources", include_str!("extensions/resources.py")),
+            Workload::LimitPython => ("limit-python", include_str!("extensions/limit.py")),
+            Workload::LimitTypescript => ("limit-typescript", include_str!("extensions/limit.ts")),
+            Workload::LimitGo => ("limit-go", include_str!("extensions/limit.go")),
+            Workload::LimitRust => ("limit-rust", include_str!("extensions/limit.rs")),
             Workload::Policy => ("policy", include_str!("extensions/policy.py")),
             _ => return None,
         };
@@ -40,19 +45,39 @@ impl Extension {
         self.workload == Workload::Policy
     }
 
+    /// Returns the template's language, and the file that the source replaces.
+    const fn template(&self) -> (&'static str, &'static str) {
+        match self.workload {
+            Workload::LimitTypescript => ("typescript", "plugin.ts"),
+            Workload::LimitGo => ("go", "plugin.go"),
+            Workload::LimitRust => ("rust-handlers", "src/lib.rs"),
+            _ => ("python", "plugin.py"),
+        }
+    }
+
     /// Builds the plugin in `directory`. The first build needs the network, so no cluster must have been started.
     pub(crate) fn build(&self, binary: &Path, directory: &Path) -> Result<()> {
         let run = |args: &[&str]| {
             process::output(Command::new(binary).current_dir(directory).arg("plugin").args(args))
         };
 
+        let (language, file) = self.template();
         run(&[
             "new",
             self.name,
-            "--lang=python",
+            &format!("--lang={language}"),
             if self.is_policy() { "--kind=admission" } else { "--kind=scheduler" },
         ])?;
-        fs::write(directory.join(self.name).join("plugin.py"), self.source)?;
+
+        let project = directory.join(self.name);
+        fs::write(project.join(file), self.source)?;
+        if project.join("package.json").exists() {
+            process::output(Command::new("npm").current_dir(project).args([
+                "install",
+                "--no-audit",
+                "--no-fund",
+            ]))?;
+        }
         run(&["build", self.name]).map(drop)
     }
 

@@ -10,6 +10,7 @@ mod cluster;
 mod extensions;
 mod host;
 mod kubernetes;
+mod limit;
 mod objects;
 mod options;
 mod orlop;
@@ -105,6 +106,8 @@ async fn run(benchmark: &Benchmark) -> Result<()> {
 
 async fn run_workloads(args: &Args) -> Result<()> {
     let options = &args.options;
+    options.validate()?;
+
     let mut systems = System::value_variants().to_vec();
     systems.retain(|system| options.measures(*system));
     let mut workloads = Workload::value_variants().to_vec();

@@ -19,7 +19,7 @@ pub(crate) struct Options {
     /// Percentage of the nodes and objects to create, for a quick try
     #[arg(long, value_name = "PERCENT", default_value_t = 100, value_parser = value_parser!(u8).range(1..=100))]
     pub(crate) scale: u8,
-    /// A module that replaces the Python one. Its plugin must be named labels, resources or policy
+    /// A module that replaces the Python one. Its plugin must be named labels, resources, limit-python or policy
     #[arg(long, value_name = "FILE", value_parser = |text: &str| Path::new(text).canonicalize())]
     pub(crate) module: Option<PathBuf>,
     /// Measure only this system
@@ -33,6 +33,17 @@ pub(crate) struct Options {
 impl Options {
     pub(crate) fn measures(&self, system: System) -> bool {
         self.only.is_none_or(|only| only == system)
+    }
+
+    pub(crate) fn validate(&self) -> Result<()> {
+        use Workload::{LimitGo, LimitPython, LimitRust, LimitTypescript};
+        let is_limit = |it: &Workload| matches!(it, LimitPython | LimitTypescript | LimitGo | LimitRust);
+
+        ensure!(
+            !self.measures(System::Kubernetes) || !self.workloads.iter().any(is_limit),
+            "the limit-* workloads have no rule for Kubernetes; add --only orlop"
+        );
+        Ok(())
     }
 }
 
@@ -92,6 +103,16 @@ pub(crate) enum Workload {
     LabelRule,
     /// The same with a rule that reads free CPUs, and with kube-scheduler's sampling of nodes
     ResourceRule,
+    /// Bind replicas and single pods on nodes that each have ten pods, without a rule
+    NoLimit,
+    /// The same with a Python rule that allows two pods of an app on a node. Needs `--only orlop`
+    LimitPython,
+    /// That rule in TypeScript
+    LimitTypescript,
+    /// That rule in Go
+    LimitGo,
+    /// That rule in Rust
+    LimitRust,
     /// Create distinct pods under a Python policy: a plugin, or a webhook
     Policy,
     /// Apply Deployments and custom objects, and delete their namespace

@@ -4,7 +4,7 @@ use crate::client::{self, Client, Request};
 use crate::cluster::Cluster;
 use crate::options::Workload;
 use crate::report::{Sample, grouped, median};
-use crate::{objects, wait};
+use crate::{limit, objects, wait};
 use anyhow::{Result, bail, ensure};
 use futures::future::try_join;
 use serde_json::Value;
@@ -60,6 +60,11 @@ pub(crate) async fn run(cluster: &Cluster, workload: Workload, size: Size) -> Re
         Workload::Affinity => pods(cluster, size, "Pod affinity", |_| objects::affinity_pod()).await?,
         Workload::LabelRule => rule(cluster, size, "Rule that reads labels", is_outside_own_zone).await?,
         Workload::ResourceRule => rule(cluster, size, "Rule that reads resources", |_| true).await?,
+        Workload::NoLimit => limit::run(cluster, size, None).await?,
+        Workload::LimitPython => limit::run(cluster, size, Some("Python")).await?,
+        Workload::LimitTypescript => limit::run(cluster, size, Some("TypeScript")).await?,
+        Workload::LimitGo => limit::run(cluster, size, Some("Go")).await?,
+        Workload::LimitRust => limit::run(cluster, size, Some("Rust")).await?,
         Workload::Policy => policy(cluster, size.pods).await?,
         Workload::General => general(cluster, size.manifests).await?,
     };
@@ -188,7 +193,7 @@ async fn general(cluster: &Cluster, count: usize) -> Result<Vec<Sample>> {
     ])
 }
 
-async fn create_namespace(client: &Client, name: &str) -> Result<()> {
+pub(crate) async fn create_namespace(client: &Client, name: &str) -> Result<()> {
     client.send(&Request::create("/api/v1/namespaces", &objects::namespace(name))).await?;
 
     for object in ["serviceaccounts/default", "configmaps/kube-root-ca.crt"] {
@@ -203,7 +208,7 @@ async fn delete_namespace(client: &Client) -> Result<()> {
     wait::until("the namespace to be deleted", async || Ok(!client.exists(NAMESPACE).await?)).await
 }
 
-async fn register_nodes(cluster: &Cluster, count: usize) -> Result<()> {
+pub(crate) async fn register_nodes(cluster: &Cluster, count: usize) -> Result<()> {
     let nodes: Vec<_> =
         (0..count).map(|index| Request::create("/api/v1/nodes", &objects::node(index))).collect();
     cluster.client.send_all(&nodes, CONNECTIONS).await?;
@@ -234,7 +239,12 @@ async fn list_milliseconds(client: &Client, path: &str, count: usize) -> Result<
     Ok(median(times))
 }
 
-async fn verify(client: &Client, path: &str, count: usize, is_expected: fn(&Value) -> bool) -> Result<()> {
+pub(crate) async fn verify(
+    client: &Client,
+    path: &str,
+    count: usize,
+    is_expected: fn(&Value) -> bool,
+) -> Result<()> {
     let objects = client.list(path).await?;
     ensure!(objects.len() == count, "{path} has {} objects instead of {count}", objects.len());
 

@@ -26,6 +26,7 @@ pub(crate) fn run(binary: Option<PathBuf>, options: &Options) -> Result<()> {
         options.kubernetes.is_none() || options.measures(System::Kubernetes),
         "--kubernetes conflicts with --only orlop"
     );
+    options.validate()?;
     ensure_root()?;
 
     let mut command = generator(Profile::Release, &artifacts::plugin_cache());
