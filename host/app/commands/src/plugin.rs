@@ -106,7 +106,7 @@ pub(crate) enum PluginCommand {
     Promote(PromoteArgs),
     /// Roll a plugin back to an earlier revision immediately, or disable it if it has none
     ///
-    /// The revision stays pinned until `--undo`, `orlop plugin apply`, or the next change of the module or its settings.
+    /// The revision stays pinned until `--undo`, `orlop plugin apply`, or a change of a field that the rollback has reverted.
     Rollback(RollbackArgs),
     /// Show a plugin's log and Events
     Logs(LogsArgs),

@@ -5,6 +5,7 @@
 //! `parallelism`, `leaderElection`, `clientConnection`, `enableProfiling`, `enableContentionProfiling`,
 //! `delayCacheUntilActive`. Extenders are rejected.
 
+pub(crate) mod aliases;
 mod overlay;
 mod points;
 pub(crate) mod secondary;

@@ -1,8 +1,9 @@
 //! Edits a profile as JSON: the spec of a SchedulerProfile, or an entry of `profiles` in `scheduler.yaml`.
 
+pub use crate::config::aliases::rename;
+
 use crate::config::DEFAULT_PLUGINS;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 
 /// Enables a plugin at all its extension points. Without `weight`, it keeps its current or default weight.
 pub fn enable(spec: &mut Value, name: &str, weight: Option<i64>) {
@@ -26,31 +27,6 @@ pub fn disable(spec: &mut Value, name: &str) {
 pub fn configure(spec: &mut Value, name: &str, args: &Value) {
     take(&mut spec["pluginConfig"], name);
     push(&mut spec["pluginConfig"], json!({ "name": name, "args": args }));
-}
-
-/// Replaces each plugin name that is a key of `aliases`, and returns whether there was one.
-pub fn rename(spec: &mut Value, aliases: &BTreeMap<String, String>) -> bool {
-    let mut lists = Vec::new();
-    for (field, value) in spec.as_object_mut().into_iter().flatten() {
-        match (field.as_str(), value) {
-            ("pluginConfig", list) => lists.push(list),
-            ("plugins", Value::Object(sets)) => {
-                lists.extend(
-                    sets.values_mut().filter_map(Value::as_object_mut).flat_map(|set| set.values_mut()),
-                );
-            }
-            _ => {}
-        }
-    }
-
-    let mut is_renamed = false;
-    for plugin in lists.into_iter().filter_map(Value::as_array_mut).flatten() {
-        if let Some(name) = plugin["name"].as_str().and_then(|alias| aliases.get(alias)) {
-            plugin["name"] = name.as_str().into();
-            is_renamed = true;
-        }
-    }
-    is_renamed
 }
 
 fn default_weight(name: &str) -> Option<i64> {

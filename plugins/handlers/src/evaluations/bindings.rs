@@ -6,7 +6,8 @@ pub mod exports {
         pub mod extensions {
             /// Exported together with `reads` by a scheduler plugin that evaluates each node on its own. Since Orlop 0.4.0.
             ///
-            /// A *position* is an index into the rows of a call, or a slot if the call was for all of them.
+            /// A *position* is an index into the rows of a call, or a slot if the call was for all of them. The host can prepare one
+            /// class beyond the 64 open ones, for a single call of `filter`.
             #[allow(dead_code, async_fn_in_trait, unused_imports, clippy::all)]
             pub mod evaluations {
                 #[used]

@@ -9,7 +9,7 @@ use orlop_apimachinery::Object;
 /// The annotation that lets one generation skip its shadow and canary stages. See [`promotion`].
 pub const PROMOTED: &str = "orlop.dev/promoted";
 
-/// The annotation with which `spec.revision` lasts only until the module or its settings change. See [`rollback`].
+/// The annotation with which `spec.revision` lasts only until a field that it has reverted changes. See [`rollback`].
 pub const ROLLBACK: &str = "orlop.dev/rollback";
 
 /// Returns the value of [`PROMOTED`]. It includes the UID because a copy of the object starts at generation 1 again.

@@ -2,8 +2,8 @@
 //!
 //! An object extends the profile of the same name, or creates it. If both name a plugin, the file wins.
 
+use super::aliases::rename;
 use super::{ConfigError, File, FileProfile, invalid};
-use crate::profile_spec;
 use orlop_apimachinery::json::items;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -76,7 +76,7 @@ impl Overlays {
     pub(crate) fn renamed(&self, aliases: &BTreeMap<String, String>) -> Self {
         let mut renamed = self.clone();
         for spec in renamed.0.values_mut() {
-            profile_spec::rename(spec, aliases);
+            rename(spec, aliases);
         }
         renamed
     }
@@ -124,7 +124,7 @@ pub fn renamed_file(text: &str, aliases: &BTreeMap<String, String>) -> Result<St
 
     let mut is_renamed = false;
     for profile in whole.get_mut("profiles").and_then(Value::as_array_mut).into_iter().flatten() {
-        is_renamed |= profile_spec::rename(profile, aliases);
+        is_renamed |= rename(profile, aliases);
     }
     Ok(if is_renamed { whole.to_string() } else { text.to_owned() })
 }

@@ -71,7 +71,7 @@ fn allocation(cx: &Context<'_>, new: &mut Map<String, Value>, old: &Value) {
     const TIMESTAMP: &str = "allocationTimestamp";
     let Some(Value::Object(devices)) = new.get_mut("devices") else { return };
     objects(devices, "results").for_each(default_tolerations);
-    // Scheduler plugins have no clock.
+    // The scheduler's plugin does not read the clock.
     if objects(devices, "results").any(|result| result.contains_key("bindingConditions")) {
         set_default(new, TIMESTAMP, old.get(TIMESTAMP).cloned().unwrap_or_else(|| cx.timestamp().into()));
     }
