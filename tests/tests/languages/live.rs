@@ -130,6 +130,7 @@ impl Scenario<'_> {
         let app = APPS[self.random.random_range(0..APPS.len())];
         match self.random.random_bool(0.6) {
             true => (format!("limit-{node}"), self.random.random_range(0..4).to_string()),
+            false if self.random.random_bool(0.3) => (format!("ban-{app}"), "all".to_owned()),
             false => (format!("ban-{app}"), node.to_owned()),
         }
     }

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 /// The nodes for the apps. `node-0` is left to the markers, so that they change no row that matters.
 pub(super) const NODES: [&str; 4] = ["node-1", "node-2", "node-3", "node-4"];
 const DEFAULT_LIMIT: usize = 2;
-const TEAM_LIMIT: usize = 2;
+const TEAM_LIMIT: usize = 1;
 
 /// The value of each ConfigMap.
 #[derive(Clone, Debug, Default)]
@@ -18,7 +18,7 @@ impl Settings {
     }
 
     fn bans(&self, app: &str, node: &str) -> bool {
-        self.0.get(&format!("ban-{app}")).is_some_and(|banned| banned == node)
+        self.0.get(&format!("ban-{app}")).is_some_and(|banned| banned == node || banned == "all")
     }
 }
 

@@ -27,7 +27,8 @@ fn marker(pod: &Pod, _: &Node, ctx: &SchedulerContext) -> Result {
 
 fn app(pod: &Pod, node: &Node, ctx: &SchedulerContext) -> Result {
     let app = pod.label("app").unwrap_or_default();
-    if node.name() == "node-0" || setting(ctx, &format!("ban-{app}"))? == Some(node.name()) {
+    let ban = setting(ctx, &format!("ban-{app}"))?;
+    if node.name() == "node-0" || ban == Some(node.name()) || ban == Some("all") {
         bail!("node(s) are banned");
     }
 
@@ -41,7 +42,7 @@ fn app(pod: &Pod, node: &Node, ctx: &SchedulerContext) -> Result {
 fn team(pod: &Pod, node: &Node, ctx: &SchedulerContext) -> Result {
     let team = pod.label("team");
     let here = ctx.list(PODS)?.filter(|other| other["spec"]["nodeName"] == node.name());
-    if here.filter(|other| other.label("team") == team).count() >= 2 {
+    if here.filter(|other| other.label("team") == team).count() >= 1 {
         bail!("node(s) had enough pods of this team");
     }
     Ok(())
