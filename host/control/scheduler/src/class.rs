@@ -12,7 +12,7 @@ mod unfit;
 pub(crate) use answers::Answers;
 pub(crate) use choice::{best_of, choose_among};
 pub(crate) use row_cache::RowResult;
-pub(crate) use unfit::{NO_VICTIMS, NOT_HELPFUL};
+pub(crate) use unfit::{NO_VICTIMS, NOT_HELPFUL, truncated};
 pub use unfit::{Preemption, Unfit};
 
 use crate::framework::Reason;

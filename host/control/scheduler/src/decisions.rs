@@ -8,6 +8,7 @@ pub use orlop_responses::scheduling::{
     SchedulingState, Shortage, Wait,
 };
 
+pub(crate) use crate::class::truncated;
 use crate::pod::Uid;
 use orlop_responses::decisions::{
     NodeVerdicts, RecordedDecision, Refusal, Verdict, VerdictColumn, VerdictRow,
@@ -106,12 +107,6 @@ impl Verdicts {
         let cells = self.plugin_columns.iter().zip(row * self.plugin_columns.len()..).map(verdict).collect();
         VerdictRow { node: node.to_owned(), total, cells }
     }
-}
-
-/// Limits the length of a plugin's text.
-pub(crate) fn truncated(text: &str) -> String {
-    const MAX_CHARS: usize = 1024;
-    text.chars().take(MAX_CHARS).collect()
 }
 
 /// One attempt to place a pod.

@@ -1,6 +1,6 @@
 //! Explains why a class fits on no node, with Kubernetes' messages.
 
-use crate::decisions::{AttemptFailure, truncated};
+use orlop_responses::scheduling::AttemptFailure;
 
 pub(crate) const NO_VICTIMS: &str = "No preemption victims found for incoming pod";
 pub(crate) const NOT_HELPFUL: &str = "Preemption is not helpful for scheduling";
@@ -35,6 +35,12 @@ pub enum Preemption {
     Found,
     /// No node was found. Holds the number of nodes per reason.
     NotFound(Vec<(String, u32)>),
+}
+
+/// Limits the length of a plugin's text.
+pub(crate) fn truncated(text: &str) -> String {
+    const MAX_CHARS: usize = 1024;
+    text.chars().take(MAX_CHARS).collect()
 }
 
 impl Preemption {
