@@ -46,6 +46,11 @@ func (c *SchedulerContext) GetIn(resource Resource, namespace, name string) Obje
 			key.namespace = c.pod.Namespace()
 		}
 	}
+	if _, isFound := scheduler.watches[watch].objects[key]; !isFound && key.namespace != "" {
+		// The resource may be cluster-scoped without saying so.
+		latest.recordLookup(watch, key)
+		key.namespace = ""
+	}
 	latest.recordLookup(watch, key)
 	return scheduler.watches[watch].objects[key]
 }

@@ -62,7 +62,12 @@ class SchedulerContext:
         namespace = "" if resource.cluster_scoped else namespace or watch.namespace or self._pod.namespace
         if name:
             watch.record(namespace, name)
-        return watch.objects.get((namespace, name))
+        found = watch.objects.get((namespace, name))
+        if found is None and namespace and name:
+            # The resource may be cluster-scoped without saying so.
+            watch.record("", name)
+            return watch.objects.get(("", name))
+        return found
 
     def list(self, resource: Resource) -> list[Object]:
         """Returns all watched objects, sorted by namespace and name."""

@@ -70,7 +70,10 @@ export class SchedulerContext {
     const namespace =
       options?.namespace || within || (resource.clusterScoped ? "" : (this.pod.metadata.namespace ?? ""));
     if (within && namespace !== within) throw new Error(`${resource.kind} is only watched in the namespace ${within}`);
-    return watch.get(resource.clusterScoped ? "" : namespace, name);
+    if (resource.clusterScoped) return watch.get("", name);
+
+    // The resource may be cluster-scoped without saying so.
+    return watch.get(namespace, name) ?? watch.get("", name);
   }
 
   /** Returns all watched objects, sorted by namespace and name. */

@@ -40,8 +40,8 @@ pub struct Report {
     pub last: Option<(&'static str, String)>,
     /// Whether calls are refused at the moment.
     pub open: bool,
-    /// Whether a controller keeps failing on real objects and makes no progress, or an admission plugin fails on
-    /// a list of all namespaces. It is still called.
+    /// Whether a controller keeps failing on real objects and makes no progress, an admission plugin fails on
+    /// a list of all namespaces, or a scheduling rule has only ever failed. It is still called.
     pub degraded: bool,
     /// Whether an admission plugin that is not blamed has failed every probe since its last success.
     pub fails_probes: bool,
@@ -203,6 +203,12 @@ impl Health {
     /// Whether calls are refused at the moment.
     pub fn is_open(&self) -> bool {
         self.open.load(Ordering::Acquire)
+    }
+
+    /// Has the revision rolled back if that is possible. The breaker does not move.
+    pub fn request_rollback(&self) {
+        self.state.lock().tripped = true;
+        self.changed.notify_one();
     }
 
     /// Sets [`Report::degraded`].

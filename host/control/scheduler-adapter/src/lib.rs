@@ -103,6 +103,14 @@ impl Supervisor for Record {
         self.health.blame(Instant::now());
     }
 
+    fn request_rollback(&self) {
+        self.health.request_rollback();
+    }
+
+    fn set_failing(&self, is_failing: bool) {
+        self.health.set_degraded(is_failing);
+    }
+
     fn probes(&self) -> bool {
         true
     }

@@ -40,6 +40,14 @@ pub trait Supervisor: Send {
     /// The last failure was the plugin's own, not that of one pod.
     fn blame(&self) {}
 
+    /// Asks for the previous revision. If there is none, the plugin is still called.
+    fn request_rollback(&self) {}
+
+    /// Records whether one of a rule's hooks has only ever failed.
+    fn set_failing(&self, is_failing: bool) {
+        let _ = is_failing;
+    }
+
     /// Whether a rule that fails on every node is probed, and fails as a whole if it does so for an ordinary pod too.
     fn probes(&self) -> bool {
         false

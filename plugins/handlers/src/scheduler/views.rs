@@ -251,8 +251,14 @@ impl<C> SchedulerContext<'_, C> {
             }
         };
 
-        evaluation::record_lookup(position, namespace, name);
-        Ok(self.objects.get(position, namespace, name).inspect(|object| watch.track(object)))
+        let look_up = |namespace| {
+            evaluation::record_lookup(position, namespace, name);
+            self.objects.get(position, namespace, name)
+        };
+
+        // The resource may be cluster-scoped without saying so.
+        let found = look_up(namespace).or_else(|| if namespace.is_empty() { None } else { look_up("") });
+        Ok(found.inspect(|object| watch.track(object)))
     }
 
     /// Returns all watched objects, sorted by namespace and name.

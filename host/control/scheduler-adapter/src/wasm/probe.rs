@@ -1,19 +1,19 @@
-//! Distinguishes a rule that fails for some pods or nodes from one that fails for all.
+//! Distinguishes a rule that is broken from one that fails for some pods, nodes or watched objects.
 //!
+//! A hook that has ever worked is not broken. Otherwise it is if it fails on every node for an ordinary pod.
 //! A rule that reports a failure is still usable, so the probe runs in the same instance. It bypasses the cache.
 
 use super::evaluations::Hook;
 use orlop_plugin::scheduler::{SchedulerWorld, prepared};
 use orlop_plugin::{Instance, PluginError as RuntimeError};
-use orlop_plugin_set::health::PROBE_BYTES;
 use orlop_scheduler::framework::{Delta, Descriptor};
 use orlop_scheduler::profile::probe_fields;
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
 /// No open class has this number, and neither has the scheduler's own probe.
 const CLASS: u32 = u32::MAX - 1;
-/// How long a successful probe vouches for a hook.
+/// How long a hook is not probed again in the same instance.
 const VALIDITY: Duration = Duration::from_secs(10);
 /// A probe ends at the first node for which the rule works, so it asks about few at a time.
 const ROWS_PER_CALL: usize = 16;
@@ -22,16 +22,18 @@ const ROWS_PER_CALL: usize = 16;
 pub(super) struct Probe {
     /// The slots that hold a node.
     live: BTreeSet<u32>,
-    /// The first small pod for which a hook has worked on any node.
-    known_good: HashMap<Hook, Box<[u8]>>,
-    passed: HashMap<Hook, Instant>,
+    /// The hooks that have worked for a pod on any node.
+    proven: HashSet<Hook>,
+    /// The hooks that have only ever failed.
+    failing: HashSet<Hook>,
+    probed: HashMap<Hook, Instant>,
 }
 
 impl Probe {
     /// Must be called for a new instance.
     pub(super) fn restart(&mut self) {
         self.live.clear();
-        self.passed.clear();
+        self.probed.clear();
     }
 
     pub(super) fn sync(&mut self, delta: &Delta) {
@@ -51,14 +53,19 @@ impl Probe {
         self.live.contains(&slot)
     }
 
-    /// Records that a hook has worked for a pod on at least one node.
-    pub(super) fn handled(&mut self, hook: Hook, pod: &[u8]) {
-        if pod.len() <= PROBE_BYTES {
-            self.known_good.entry(hook).or_insert_with(|| pod.into());
+    /// Records whether a call has worked on any node. If that changes whether any hook has only ever failed, returns that.
+    pub(super) fn note(&mut self, hook: Hook, has_worked: bool) -> Option<bool> {
+        let was_failing = !self.failing.is_empty();
+        if has_worked {
+            self.proven.insert(hook);
+            self.failing.remove(&hook);
+        } else if !self.proven.contains(&hook) {
+            self.failing.insert(hook);
         }
+        Some(!self.failing.is_empty()).filter(|is_failing| *is_failing != was_failing)
     }
 
-    /// Returns the failure if a hook fails on every node, both for a pod that it has handled and for an ordinary one.
+    /// Returns the failure if a hook is broken.
     pub(super) fn run(
         &mut self,
         instance: &mut Instance<SchedulerWorld>,
@@ -66,21 +73,14 @@ impl Probe {
         hook: Hook,
         now: Instant,
     ) -> Result<Option<String>, RuntimeError> {
-        if self.passed.get(&hook).is_some_and(|at| now < *at + VALIDITY) {
+        if self.proven.contains(&hook) || self.probed.get(&hook).is_some_and(|at| now < *at + VALIDITY) {
             return Ok(None);
         }
+        self.probed.insert(hook, now);
 
-        let ordinary = probe_fields(descriptor);
         let rows: Vec<u32> = self.live.iter().copied().collect();
-        let mut failure = None;
-        for pod in self.known_good.get(&hook).map(AsRef::as_ref).into_iter().chain([&*ordinary]) {
-            failure = fails_everywhere(instance, hook, pod, &rows)?;
-            instance.release(CLASS)?;
-            if failure.is_none() {
-                self.passed.insert(hook, now);
-                break;
-            }
-        }
+        let failure = fails_everywhere(instance, hook, &probe_fields(descriptor), &rows)?;
+        instance.release(CLASS)?;
         Ok(failure)
     }
 }

@@ -44,15 +44,29 @@ impl Identity {
     }
 
     /// Returns what can replace `failed`: the recorded revisions `numbers`, and then the built-in plugin.
-    pub(super) fn fallbacks(&self, failed: Option<&ActivePlugin>, numbers: [u64; 2]) -> Vec<Source> {
+    pub(super) fn fallbacks(
+        &self,
+        failed: Option<&ActivePlugin>,
+        numbers: [u64; 2],
+        cx: &Context<'_>,
+    ) -> Vec<Source> {
         let mut numbers = Vec::from(numbers);
         numbers.dedup();
-        numbers.retain(|number| *number > 0 && failed.is_some_and(|failed| failed.number() != *number));
+        numbers.retain(|number| {
+            *number > 0 && failed.is_some_and(|failed| self.can_replace(*number, failed, cx))
+        });
 
         let mut sources: Vec<_> = numbers.into_iter().map(Source::Record).collect();
         if self.has_builtin && failed.is_none_or(|failed| !failed.builtin) {
             sources.push(Source::spec(PluginSpec::builtin(&self.name)));
         }
         sources
+    }
+
+    /// Whether a revision differs from `failed` in more than its failure policy, so that it may work instead.
+    pub(super) fn can_replace(&self, number: u64, failed: &ActivePlugin, cx: &Context<'_>) -> bool {
+        let behaviour = |number| Some(PluginSpec { failure_policy: None, ..self.recorded_spec(number, cx)? });
+        let is_same = behaviour(number).is_some_and(|spec| Some(spec) == behaviour(failed.number()));
+        number != failed.number() && !is_same
     }
 }

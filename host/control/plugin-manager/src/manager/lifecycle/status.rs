@@ -76,12 +76,13 @@ pub(in crate::manager) fn describe(
 fn note_health(life: &Lifecycle, active: &ActivePlugin, status: &mut PluginStatus) {
     let report = active.health.report();
     let is_admission = active.manifest().admission.is_some();
+    let is_rule = active.manifest().scheduler.is_some();
     status.failures += report.failures;
     status.active_digest = active.digest().to_string();
     status.active_revision = active.number();
     status.cost = report.cost;
     status.controller = active.facts.names.controller.clone().filter(|_| !active.builtin);
-    status.makes_no_progress = report.degraded && !report.open && !is_admission;
+    status.makes_no_progress = report.degraded && !report.open && !is_admission && !is_rule;
 
     if report.open {
         return status.suspend(report.last);
@@ -99,6 +100,7 @@ fn note_health(life: &Lifecycle, active: &ActivePlugin, status: &mut PluginStatu
     let (reason, cause) = match (report.fails_probes, report.degraded) {
         (true, _) => ("ProbesFail", "it fails on a request and on every probe"),
         (false, true) if is_admission => ("ContextFails", CONTEXT_FAILS),
+        (false, true) if is_rule => ("RuleFails", "a rule has failed for every pod that it has selected"),
         (false, true) => ("NoProgress", NO_PROGRESS),
         (false, false) => return,
     };

@@ -616,7 +616,12 @@ impl Lifecycle {
             return false;
         }
 
-        match self.revisions.standby().filter(|standby| !standby.health.report().open).cloned() {
+        let is_usable = |standby: &&Arc<ActivePlugin>| {
+            // A built-in plugin may not have been recorded.
+            !standby.health.report().open
+                && (standby.number() == 0 || self.object.can_replace(standby.number(), &failed, cx))
+        };
+        match self.revisions.standby().filter(is_usable).cloned() {
             Some(plugin) => {
                 self.actions.push(Action::Authorize { plugin, purpose: Reuse::Rollback { failed } })
             }
@@ -627,7 +632,7 @@ impl Lifecycle {
 
     fn search_fallback(&mut self, failed: Option<Arc<ActivePlugin>>, cx: &Context<'_>) {
         let standby = self.revisions.standby().map_or(0, |standby| standby.number());
-        let sources = self.object.fallbacks(failed.as_deref(), [standby, self.agreement.fallback()]);
+        let sources = self.object.fallbacks(failed.as_deref(), [standby, self.agreement.fallback()], cx);
         self.actions.push(self.rollback.search(failed, sources, cx));
     }
 

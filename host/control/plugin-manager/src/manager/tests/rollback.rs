@@ -165,3 +165,18 @@ async fn rollbacks_skip_revisions_that_were_never_promoted_or_were_rolled_back()
     assert_eq!(cluster.status("mine", "activeHistory"), json!([1, 0]));
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_revision_is_not_rolled_back_to_its_own_module_with_another_failure_policy() {
+    let cluster = Cluster::start(used_api()).await;
+    let source = inline(&admission::plugin("Mine", admission::ALLOW));
+    for (number, policy) in [(1, "Fail"), (2, "Ignore")] {
+        cluster.apply("mine", json!({ "source": source, "failurePolicy": policy }));
+        cluster.active_revision("mine", number).await;
+    }
+
+    cluster.fail("mine");
+    cluster.until("mine", "Suspended").await;
+    assert_eq!(cluster.status("mine", "activeRevision"), 2);
+    cluster.stop().await;
+}

@@ -143,8 +143,11 @@ fn odd_pods_neither_suspend_nor_restart_a_rule() {
         let message = cluster.schedule(&format!("odd-{n}"), &format!("{n}!")).unwrap_err();
         assert_eq!(message, format!("0/3 nodes are available: 3 plugin Fixture failed: {FAILURE}."));
     }
+    assert!(revision.health.report().degraded, "it has only ever failed");
 
     assert_eq!(cluster.nodes(), "abc");
+    cluster.schedule("odd", "odd!").unwrap_err();
+    assert!(!revision.health.report().degraded);
     assert!(revision.health.report().failures >= 10);
     assert!(!revision.health.take_tripped());
 }
@@ -173,19 +176,26 @@ fn a_cached_failure_is_reported_again() {
 }
 
 #[test]
-fn a_rule_that_fails_everywhere_for_the_probe_opens_the_breaker() {
-    for revision in [Revision::filter([FAILS; 3]), Revision::score("default", [FAILS; 3])] {
-        let mut cluster = Cluster::new(revision.open());
-        for (name, backoff) in [("first", 1), ("second", 2), ("third", 0)] {
-            assert!(!revision.health.take_tripped());
-            let outcome = cluster.schedule(name, "web");
-            assert_eq!(outcome.is_err_and(|it| it.contains(FAILURE)), revision.rule.hooks == ["filter"]);
-            cluster.now += Duration::from_secs(backoff);
-        }
-
-        assert!(revision.health.take_tripped());
-        assert_eq!(revision.health.report().last, Some(("RuleFailed", FAILURE.to_owned())));
+fn a_filter_that_fails_everywhere_for_the_probe_opens_the_breaker() {
+    let revision = Revision::filter([FAILS; 3]);
+    let mut cluster = Cluster::new(revision.open());
+    for (name, backoff) in [("first", 1), ("second", 2), ("third", 0)] {
+        assert!(!revision.health.take_tripped());
+        assert!(cluster.schedule(name, "web").unwrap_err().contains(FAILURE));
+        cluster.now += Duration::from_secs(backoff);
     }
+
+    assert!(revision.health.take_tripped() && revision.health.is_open());
+    assert_eq!(revision.health.report().last, Some(("RuleFailed", FAILURE.to_owned())));
+}
+
+#[test]
+fn a_broken_score_asks_for_a_rollback_and_stays_in_use() {
+    let revision = Revision::score("default", [FAILS; 3]);
+    assert_eq!(Cluster::new(revision.open()).nodes(), "abc");
+
+    assert!(revision.health.take_tripped() && !revision.health.is_open());
+    assert!(revision.health.report().degraded);
 }
 
 #[test]
