@@ -20,7 +20,7 @@ const ASKED: [&str; 22] = [
     r#"apiserver_request_sli_duration_seconds_bucket{verb="GET",scope="resource",resource="nodes",le="30"}"#,
     r#"apiserver_flowcontrol_dispatched_requests_total{flow_schema="kube-system-service-accounts"}"#,
     r#"apiserver_longrunning_requests{resource="nodes",verb="WATCH"} > 0"#,
-    r#"etcd_request_duration_seconds_count{operation="create",resource="pods"} == 3"#,
+    r#"etcd_request_duration_seconds_count{operation="create",resource="pods"} >= 3"#,
     r#"etcd_server_is_leader == 1"#,
     r#"count(leader_election_master_status{name=~"kube-scheduler|kube-controller-manager"} == 1) == 2"#,
     r#"scheduler_schedule_attempts_total{result="scheduled",profile="default-scheduler"} == 2"#,

@@ -8,7 +8,7 @@ import uuid
 from collections.abc import Callable
 from random import Random, choice, random
 
-from orlop import Node, Object, Plugin, Pod, SchedulerContext, containers, kinds
+from orlop import Node, Object, Plugin, Pod, Resource, SchedulerContext, containers, kinds
 
 plugin = Plugin()
 
@@ -47,6 +47,7 @@ USES: dict[str, Callable[[Pod, Node, SchedulerContext], object]] = {
     "random-unseeded": lambda pod, node, ctx: Random().random(),
     "random-secret": lambda pod, node, ctx: secrets.token_hex(),
     "random-uuid": lambda pod, node, ctx: str(uuid.uuid4()),
+    "unscoped": lambda pod, node, ctx: ctx.get(Resource("v1", "Namespace"), "shop") is not None,
 }
 
 
@@ -54,7 +55,7 @@ USES: dict[str, Callable[[Pod, Node, SchedulerContext], object]] = {
     when=lambda pod: pod.labels.get("use") in USES,
     pod_fields=["spec.affinity.nodeAffinity", "spec.containers[].image", "spec.hostname"],
     placed_pod_fields=["metadata.labels.app", "computed.requests"],
-    reads=[kinds.ConfigMap.only("data")],
+    reads=[kinds.ConfigMap.only("data"), Resource("v1", "Namespace")],
 )
 def use(pod: Pod, node: Node, ctx: SchedulerContext) -> str:
     return json.dumps(USES[pod.labels["use"]](pod, node, ctx), sort_keys=True)

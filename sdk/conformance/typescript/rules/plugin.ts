@@ -1,6 +1,6 @@
 // Uses pods and watched objects in every way. A pod's label selects an expression, whose value is the reason.
 
-import { containers, kinds, type Node, Plugin, type Pod, type SchedulerContext } from "orlop";
+import { containers, kinds, type Node, Plugin, type Pod, Resource, type SchedulerContext } from "orlop";
 
 const plugin = new Plugin();
 
@@ -35,6 +35,7 @@ const USES: Record<string, (pod: Pod, node: Node, ctx: SchedulerContext) => unkn
   random: () => Math.random(),
   "random-secret": () => crypto.getRandomValues(new Uint8Array(1)),
   "random-uuid": () => crypto.randomUUID(),
+  unscoped: (_, __, ctx) => ctx.get(new Resource("v1", "Namespace"), "shop") !== undefined,
 };
 
 plugin.filter(
@@ -42,7 +43,7 @@ plugin.filter(
     when: (pod) => USES[label(pod, "use") ?? ""],
     podFields: ["spec.affinity.nodeAffinity", "spec.containers[].image", "spec.hostname"],
     placedPodFields: ["metadata.labels.app", "computed.requests"],
-    reads: [kinds.ConfigMap.only("data")],
+    reads: [kinds.ConfigMap.only("data"), new Resource("v1", "Namespace")],
   },
   (pod, node, ctx) => JSON.stringify(USES[label(pod, "use")!](pod, node, ctx)),
 );

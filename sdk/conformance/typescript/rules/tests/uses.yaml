@@ -1,4 +1,6 @@
 objects:
+  v1/namespaces:
+    - metadata: {name: shop}
   v1/configmaps:
     - {metadata: {name: table, namespace: default, labels: {a: b}}, data: {c: d}}
 nodes:
@@ -30,3 +32,4 @@ pods:
   - metadata: {name: empty-reason, labels: {when: "1"}}
   - metadata: {name: not-a-number, labels: {score: NaN}}
   - metadata: {name: infinite, labels: {score: Infinity}}
+  - metadata: {name: unscoped, labels: {use: unscoped}}

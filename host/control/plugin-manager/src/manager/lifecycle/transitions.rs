@@ -187,9 +187,10 @@ impl Lifecycle {
         let number = current.unwrap_or_else(|| self.agreement.agreed().number());
         let record = self.object.is_recorded_as(number, &spec, cx).then_some(number);
 
-        // So has one that was stopped, if the spec shows that it has the same module.
+        // So has one that the operator had forbidden, if the spec shows that it has the same module.
         let is_exact = !spec.source.is_fetched() || !spec.digest.is_empty();
-        let stopped = self.agreement.agreed().history.stopped();
+        let was_banned = self.request.is_banned() && self.observed().candidate == 0;
+        let stopped = self.agreement.agreed().history.stopped().filter(|_| was_banned);
         let resumes = is_exact && stopped.is_some_and(|number| self.object.is_recorded_as(number, &spec, cx));
 
         let is_proven = current.is_none() && (record.is_some() || resumes);
