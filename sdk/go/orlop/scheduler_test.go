@@ -84,7 +84,10 @@ func TestEachPositionReportsAnObjectOnce(t *testing.T) {
 	})
 
 	class.filter([]*Node{{Name: "a"}, nil, {Name: "a"}})
-	want := []lookup{{0, 0, objectKey{"shop", "a"}}, {2, 0, objectKey{"shop", "a"}}}
+
+	// A missing object is also looked up as a cluster-scoped one.
+	inShop, unscoped := objectKey{"shop", "a"}, objectKey{name: "a"}
+	want := []lookup{{0, 0, inShop}, {0, 0, unscoped}, {2, 0, inShop}, {2, 0, unscoped}}
 	if !slices.Equal(latest.lookups, want) || latest.failures != nil {
 		t.Errorf("got %+v", latest)
 	}

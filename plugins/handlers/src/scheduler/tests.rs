@@ -141,10 +141,17 @@ fn scores_keep_their_fractions() {
 
 #[test]
 fn each_position_reports_an_object_once() {
-    let lookup =
-        |position, name: &str| Lookup { position, watch: 0, namespace: "shop".into(), name: name.into() };
+    // A missing object is also looked up as a cluster-scoped one.
+    let lookups = |position, name: &str| {
+        ["shop", ""].map(|namespace| Lookup {
+            position,
+            watch: 0,
+            namespace: namespace.into(),
+            name: name.into(),
+        })
+    };
     prepared("lookup").0.filter(1, &[2, 0]);
-    assert_eq!(latest().lookups, [lookup(0, "c"), lookup(1, "a")]);
+    assert_eq!(latest().lookups, [lookups(0, "c"), lookups(1, "a")].concat());
 }
 
 #[test]
