@@ -61,7 +61,7 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
         // The state can be that of a newer revision, such as a shadow.
         let progress = condition(plugin, "Progressing");
         let reason = text(condition(plugin, "Ready"), "/reason");
-        if progress["status"] == "False" || ["ProbesFail", "ContextFails"].contains(&reason) {
+        if progress["status"] == "False" || ["ProbesFail", "ContextFails", "RuleFails"].contains(&reason) {
             let cause = if state == "Degraded" { message } else { text(progress, "/message") };
             let remedy = format!("`orlop plugin logs {name}` shows the objects that fail");
             report.warning("plugin-degraded", &subject, &format!("Degraded: {cause}"), &remedy);
@@ -637,10 +637,12 @@ mod tests {
     }
 
     #[test]
-    fn a_degraded_admission_plugin_is_reported() {
-        let ready = json!({"type": "Ready", "status": "False", "reason": "ProbesFail"});
-        let mut report = Report::default();
-        plugins(&[json!({"status": {"state": "Degraded", "conditions": [ready]}})], &mut report);
-        assert!(report.has("plugin-degraded"));
+    fn a_degraded_admission_plugin_or_rule_is_reported() {
+        for reason in ["ProbesFail", "RuleFails"] {
+            let ready = json!({"type": "Ready", "status": "False", "reason": reason});
+            let mut report = Report::default();
+            plugins(&[json!({"status": {"state": "Degraded", "conditions": [ready]}})], &mut report);
+            assert!(report.has("plugin-degraded"), "{reason}");
+        }
     }
 }
