@@ -189,7 +189,8 @@ impl Scheduler {
 
     /// Applies the current file, or its last valid version. A changed file is rejected if one of its plugins does not start.
     fn reload_sources(&self) -> Result<(), SchedulerError> {
-        let (mut sources, plugins) = (self.sources.lock(), self.options.plugins.as_ref());
+        let mut sources = self.sources.lock();
+        let plugins = self.options.plugins.as_ref();
         let overlays = sources.overlays.clone();
         let effective_config = match self.load_file(&mut sources, overlays) {
             Ok(effective_config) => effective_config,

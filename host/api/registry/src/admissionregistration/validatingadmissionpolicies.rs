@@ -128,7 +128,8 @@ fn validation(rule: &Value, path: &Path, checked: &Checked, errors: &mut Vec<Cau
 }
 
 fn audit_annotation(one: &Value, policy: &str, path: &Path, checked: &Checked, errors: &mut Vec<Cause>) {
-    let (key, here) = (format!("{policy}/{}", text(one, &["key"])), path.child("key"));
+    let key = format!("{policy}/{}", text(one, &["key"]));
+    let here = path.child("key");
     errors.extend(names::qualified_name(&key).iter().map(|reason| invalid(&here, &*key, reason)));
 
     let (source, here) = (text(one, &["valueExpression"]), path.child("valueExpression"));

@@ -1,7 +1,7 @@
 //! Which plugin a name in the policy refers to.
 //!
-//! A plugin has two names, that of its object and that in its manifest, and the policy may use either. Whoever creates a
-//! plugin chooses both, so a name that belongs to one plugin never refers to another.
+//! A plugin has two names, that of its object and that in its manifest, and the policy may use either. A plugin's
+//! author chooses both, so a name that belongs to one plugin never refers to another.
 
 use super::{PluginPolicy, signature};
 use orlop_apimachinery::json::items;

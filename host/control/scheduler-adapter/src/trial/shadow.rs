@@ -359,7 +359,8 @@ impl SchedulerPlugin for Shadow {
             && self.follows(true)
         {
             if self.descriptor.normalize.is_own() {
-                let (rows, scores) = (owned(asked), scores.clone());
+                let rows = owned(asked);
+                let scores = scores.clone();
                 self.send(128 + 12 * scores.len(), move |follower| {
                     follower.score(class, rows.as_deref(), &scores, took, |p, rows| p.score_raw(class, rows));
                 });

@@ -319,7 +319,8 @@ fn no_pod_keeps_waiting_that_fits_or_could_preempt() {
         let mut waiting = BTreeMap::new();
         let mut running: BTreeMap<usize, Value> = BTreeMap::new();
         for n in 0..if seed < 12 { 100 } else { 30 } {
-            let (name, team) = (format!("p{n}"), TEAMS[random.random_range(0..3)]);
+            let name = format!("p{n}");
+            let team = TEAMS[random.random_range(0..3)];
             let pod = of_team(pod(&name, &format!("{}m", 3000 + n), random.random_range(0..3)), team);
             cluster.put(&pod);
             waiting.insert(name, pod);
