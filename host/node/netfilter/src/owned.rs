@@ -16,7 +16,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub enum Position {
     /// Inserted before all existing rules.
     First,
-    /// After all rules, but before an unconditional reject or drop, with which many firewalls end a chain.
+    /// After all rules, but before the first that rejects or drops every packet, itself or in the chain that it jumps to.
+    /// Many firewalls end a chain with such a rule.
     Last,
 }
 
@@ -108,17 +109,29 @@ fn target(rule: &str) -> Option<&str> {
     rule.rsplit_once(" -j ").or_else(|| rule.rsplit_once(" -g ")).and_then(|(_, t)| t.split(' ').next())
 }
 
-/// Returns whether a rule of `chain` rejects or drops all packets.
-fn rejects_all(rule: &str, chain: &str) -> bool {
-    let Some(mut rest) = rule.strip_prefix("-A ").and_then(|r| r.strip_prefix(chain)) else { return false };
+/// Returns the rules of a chain in the output of `iptables -S`, each from the space after the chain's name.
+fn rules_of<'a>(listing: &'a str, chain: &'a str) -> impl Iterator<Item = &'a str> {
+    let rules = listing.lines().filter_map(move |line| line.strip_prefix("-A ")?.strip_prefix(chain));
+    rules.filter(|rule| rule.is_empty() || rule.starts_with(' '))
+}
+
+/// Returns whether a rule rejects or drops all packets that it does not accept. The kernel allows no loop of jumps.
+fn rejects_all(rule: &str, listing: &str) -> bool {
+    let mut rest = rule;
     if let Some(comment) = rest.strip_prefix(" -m comment --comment ") {
         rest = match comment.strip_prefix('"') {
             Some(quoted) => quoted.split_once("\" ").map_or("", |(_, rest)| rest),
             None => comment.split_once(' ').map_or("", |(_, rest)| rest),
         };
     }
-    let rest = rest.trim_start();
-    rest == "-j DROP" || rest.starts_with("-j REJECT")
+
+    match rest.split_whitespace().collect::<Vec<_>>()[..] {
+        ["-j", "DROP" | "REJECT", ..] => true,
+        ["-j" | "-g", chain] => rules_of(listing, chain)
+            .take_while(|rule| target(rule) != Some("RETURN"))
+            .any(|rule| rejects_all(rule, listing)),
+        _ => false,
+    }
 }
 
 impl Jump {
@@ -157,23 +170,23 @@ impl Jump {
         args.into_iter().map(str::to_owned).collect()
     }
 
-    /// Returns whether the chain's `iptables -S` output has this jump in a position where it takes effect.
+    /// Returns whether the `iptables -S` output has this jump in a position where it takes effect.
     fn is_effective(&self, rules: &str) -> bool {
-        let mut rules = rules.lines().filter(|line| line.starts_with("-A "));
-        rules
+        rules_of(rules, self.chain)
             .find(|rule| {
                 target(rule) == Some(self.target)
-                    || (self.position == Position::Last && rejects_all(rule, self.chain))
+                    || (self.position == Position::Last && rejects_all(rule, rules))
             })
             .is_some_and(|rule| target(rule) == Some(self.target))
     }
 
     /// Returns the rule number at which to insert the jump, or `None` to append it.
     fn number(&self, rules: &str) -> Option<usize> {
-        let mut rules = rules.lines().filter(|line| line.starts_with("-A "));
         match self.position {
             Position::First => Some(1),
-            Position::Last => rules.position(|rule| rejects_all(rule, self.chain)).map(|n| n + 1),
+            Position::Last => {
+                rules_of(rules, self.chain).position(|rule| rejects_all(rule, rules)).map(|n| n + 1)
+            }
         }
     }
 }
@@ -212,6 +225,16 @@ impl OwnedRules {
             Err(error) if error.is_not_found() => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Lists a built-in chain with everything that decides the position of our jumps in it.
+    async fn listing(&self, table: &str, chain: &str) -> Result<String, NetfilterError> {
+        let is_last = |jump: &Jump| (jump.table, jump.chain, jump.position) == (table, chain, Position::Last);
+        // Only `filter` rejects packets, and `nat` has rules for every Service.
+        if table == "filter" && self.owner.jumps.iter().any(is_last) {
+            return self.iptables(&["-t", table, "-S"]).await;
+        }
+        Ok(self.rules(table, chain).await?.unwrap_or_default())
     }
 
     /// Applies an `iptables-restore` input that declares all of our chains, and creates the jumps to them.
@@ -256,9 +279,7 @@ impl OwnedRules {
             let chain = (jump.table, jump.chain);
             let rules = match known.entry(chain) {
                 Entry::Occupied(rules) => rules.into_mut(),
-                Entry::Vacant(rules) => {
-                    rules.insert(self.rules(jump.table, jump.chain).await?.unwrap_or_default())
-                }
+                Entry::Vacant(rules) => rules.insert(self.listing(jump.table, jump.chain).await?),
             };
             if jump.is_effective(rules) {
                 continue;
@@ -266,7 +287,7 @@ impl OwnedRules {
             known.remove(&chain);
             // Delete copies in positions where they have no effect.
             while self.has(&jump.arguments("-D", None)).await? {}
-            let rules = self.rules(jump.table, jump.chain).await?.unwrap_or_default();
+            let rules = self.listing(jump.table, jump.chain).await?;
             let number = jump.number(&rules).map(|n| n.to_string());
             let verb = if number.is_some() { "-I" } else { "-A" };
             let args = jump.arguments(verb, number.as_deref());
@@ -299,7 +320,7 @@ impl OwnedRules {
         }
         let chains: BTreeSet<_> = self.owner.jumps.iter().map(|j| (j.table, j.chain)).collect();
         for (table, chain) in chains {
-            let rules = self.rules(table, chain).await?.unwrap_or_default();
+            let rules = self.listing(table, chain).await?;
             let mut jumps = self.owner.jumps.iter().filter(|j| (j.table, j.chain) == (table, chain));
             if !jumps.all(|jump| jump.is_effective(&rules)) {
                 return Ok(false);
@@ -410,6 +431,8 @@ mod tests {
             (format!("{other}{ours}{refusal}"), true, Some(4)),
             (format!("{other}{refusal}{ours}"), false, Some(3)),
             (format!("{noted}{ours}"), false, Some(1)),
+            (format!("{other}{ours}-A OURSELVES -j REJECT\n"), false, Some(2)),
+            (format!("{other}{ours}-A OURSELVES -i lo -j RETURN\n-A OURSELVES -j DROP\n"), true, None),
         ] {
             assert_eq!((JUMP.is_effective(&rules), JUMP.number(&rules)), (is_effective, number), "{rules}");
         }

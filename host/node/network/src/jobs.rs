@@ -169,6 +169,7 @@ async fn run(
     };
     known.pod_cidr.send_replace(worker.as_ref().map(Worker::pod_cidr));
     let _ = ready.send(Ok(()));
+    let mut own_ports = config.own_ports.clone();
     loop {
         let busy = worker.as_ref().is_some_and(Worker::has_work);
         let next_check = worker.as_ref().map(Worker::next_check);
@@ -200,6 +201,11 @@ async fn run(
                 (Some(job), Some(worker)) => worker.run(job).await,
                 (Some(job), None) => reject_without_cidr(job),
             },
+            Ok(()) = own_ports.changed() => {
+                if let Some(worker) = &mut worker {
+                    worker.update_rules().await;
+                }
+            }
             Some((message, _)) = told => {
                 if let Some(worker) = &mut worker {
                     worker.note(&message);

@@ -44,7 +44,7 @@ pub use vxlan::Vxlan;
 pub use wireguard::{PublicKey, WireGuardStatus};
 
 use jobs::Job;
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::net::{IpAddr, SocketAddrV4};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -75,6 +75,8 @@ pub struct Config {
     /// The address of this node's DNS server: a cluster IP that is added to the bridge, and the port to which port 53
     /// is redirected unless a Service rule matches first. Only this host and its pods can reach it.
     pub dns: Option<SocketAddrV4>,
+    /// The TCP ports on which the node currently serves its pods. They are admitted through the host's firewall.
+    pub own_ports: watch::Receiver<BTreeSet<u16>>,
     /// Another network plugin connects the pods, so DNS queries arrive on interfaces that are unknown here.
     pub foreign_pods: bool,
     /// How packets reach the pods of other nodes. It must be the same on all nodes.
@@ -107,6 +109,7 @@ impl Config {
             service_cidr_ipv6: None,
             service_cidr: None,
             dns: None,
+            own_ports: watch::channel(BTreeSet::new()).1,
             foreign_pods: false,
             mode: Mode::None,
             node_address: None,

@@ -14,6 +14,13 @@ const MASQUERADE: &str = "ORLOP-MASQUERADE";
 const HOST_PORTS: &str = "ORLOP-HOSTPORTS";
 const FORWARD: &str = "ORLOP-FORWARD";
 const INPUT: &str = "ORLOP-INPUT";
+/// `orlop doctor` reads from this chain and from [`INPUT`] which packets the rest of the firewall must let pass.
+const OWN_PORTS: &str = "ORLOP-OWN-PORTS";
+
+/// The mark of a connection that the Service proxy masquerades.
+const PROXY_MARK: &str = "0x4000/0x4000";
+/// The ICMPv6 types of Neighbor Solicitation and Neighbor Advertisement.
+const NEIGHBOR_DISCOVERY: [u8; 2] = [135, 136];
 
 const fn jump(table: &'static str, chain: &'static str, target: &'static str) -> Jump {
     Jump::new(table, chain, target, Position::Last)
@@ -32,6 +39,7 @@ static OWNER: Owner = Owner {
         jump("nat", "OUTPUT", HOST_PORTS).matching(TO_HOST),
         jump("filter", "FORWARD", FORWARD).comment(COMMENT),
         Jump::new("filter", "INPUT", INPUT, Position::First).comment(COMMENT),
+        jump("filter", "INPUT", OWN_PORTS).comment(COMMENT),
     ],
     non_empty: &[("nat", MASQUERADE), ("filter", FORWARD)],
 };
@@ -58,6 +66,8 @@ pub(crate) struct Networks<'a> {
     pub(crate) dns: Option<SocketAddrV4>,
     /// The interfaces on which DNS queries of pods arrive.
     pub(crate) dns_from: &'a str,
+    /// The TCP ports on which the node serves its pods. `None` if another network plugin connects them.
+    pub(crate) own_ports: Option<BTreeSet<u16>>,
 }
 
 /// Renders our chains.
@@ -66,7 +76,7 @@ pub(crate) fn render<'a>(
     mapping: AddressMapping,
     leases: impl Iterator<Item = (Ipv4Addr, &'a Lease)>,
 ) -> String {
-    let Networks { bridge, tunnel, is_wireguard, own, direct, dns, dns_from } = networks;
+    let Networks { bridge, tunnel, is_wireguard, own, direct, dns, dns_from, .. } = networks;
     let is_v4 = mapping.family() == Family::V4;
     let (dns, spell) =
         (dns.filter(|_| is_v4), |range: &Ipv4Net| mapping.network(range.network(), range.prefix_len()));
@@ -91,6 +101,18 @@ pub(crate) fn render<'a>(
         }
     }
     let mut out = format!("*nat\n:{MASQUERADE} - [0:0]\n:{HOST_PORTS} - [0:0]\n");
+    // Under another CNI plugin, the mark may have another meaning.
+    let ingress = own
+        .first()
+        .filter(|_| dns_from == bridge)
+        .map(|cidr| mapping.address(orlop_netfilter::ingress::source(cidr.network(), cidr.prefix_len())));
+    if let Some(source) = ingress {
+        let mark = orlop_netfilter::ingress::MARK;
+        let _ = writeln!(
+            out,
+            "-A {MASQUERADE} ! -o {bridge} -p tcp -m mark --mark {mark:#x} -j SNAT --to-source {source}"
+        );
+    }
     out.push_str(&masquerade);
     if is_v4 {
         let _ = writeln!(out, "-A {MASQUERADE} -s 127.0.0.0/8 -o {bridge} -j MASQUERADE");
@@ -126,14 +148,22 @@ pub(crate) fn render<'a>(
             );
         }
     }
-    let _ = writeln!(out, "COMMIT\n*filter\n:{FORWARD} - [0:0]\n:{INPUT} - [0:0]");
-    if let Some(ip) = dns.map(|dns| *dns.ip()) {
-        // This applies regardless of what else the host accepts.
-        let _ = writeln!(
-            out,
-            "-A {INPUT} -d {ip}/32 -i {dns_from} -j ACCEPT\n-A {INPUT} -d {ip}/32 ! -i lo -j DROP"
-        );
+    let _ = writeln!(out, "COMMIT\n*filter\n:{FORWARD} - [0:0]\n:{INPUT} - [0:0]\n:{OWN_PORTS} - [0:0]");
+    if let Some(dns) = dns {
+        // This applies regardless of what else the host accepts. The host's other servers listen on this address too.
+        let rule = format!("-A {INPUT} -d {}/32", dns.ip());
+        for protocol in ["udp", "tcp"] {
+            let _ = writeln!(
+                out,
+                "{rule} -i {dns_from} -p {protocol} -m {protocol} --dport {} -j ACCEPT",
+                dns.port()
+            );
+        }
+        let _ = writeln!(out, "{rule} -i {dns_from} -j RETURN\n{rule} ! -i lo -j DROP");
     }
+    out.push_str(&own_ports(networks, mapping));
+    // The connections of the ingress start on this host, so these packets are forged.
+    out.extend(ingress.map(|source| format!("-A {FORWARD} -s {source} -j DROP\n")));
     let interfaces = || std::iter::once(bridge).chain(tunnel);
     out.extend(interfaces().map(|name| format!("-A {FORWARD} -i {name} -j ACCEPT\n")));
     // A pod's address on any other interface is forged.
@@ -144,7 +174,41 @@ pub(crate) fn render<'a>(
             .map(|pods| format!("-A {FORWARD} -s {} -j DROP\n", spell(pods))),
     );
     out.extend(interfaces().map(|name| format!("-A {FORWARD} -o {name} -j ACCEPT\n")));
+    // A Service may lead from outside to an endpoint on another node. In nftables mode, the proxy cannot accept that here.
+    let _ = writeln!(out, "-A {FORWARD} -m mark --mark {PROXY_MARK} -j ACCEPT");
+    let _ = writeln!(
+        out,
+        "-A {FORWARD} -m conntrack --ctstate RELATED,ESTABLISHED -m conntrack --ctstate DNAT -j ACCEPT"
+    );
     out.push_str("COMMIT\n");
+    out
+}
+
+/// Renders the rules that admit pods to the node's own ports, ahead of a host firewall's default verdict.
+///
+/// A pod is recognized by its interface as well as its address, which any host on the link could forge. Without a
+/// tunnel, the pods of other nodes are therefore not admitted.
+fn own_ports(networks: &Networks<'_>, mapping: AddressMapping) -> String {
+    let Some(ports) = &networks.own_ports else { return String::new() };
+    let tunnel = networks.tunnel.map(|tunnel| (tunnel, networks.direct));
+
+    let mut out = String::new();
+    for (interface, ranges) in std::iter::once((networks.bridge, networks.own)).chain(tunnel) {
+        let rule = format!("-A {OWN_PORTS} -i {interface}");
+
+        // Replies to probes and to the ingress.
+        let _ = writeln!(out, "{rule} -m conntrack --ctstate RELATED,ESTABLISHED --ctdir REPLY -j ACCEPT");
+        for kind in NEIGHBOR_DISCOVERY.iter().filter(|_| mapping.family() == Family::V6) {
+            let _ = writeln!(out, "{rule} -p icmpv6 --icmpv6-type {kind} -j ACCEPT");
+        }
+
+        for range in ranges {
+            let pods = mapping.network(range.network(), range.prefix_len());
+            out.extend(
+                ports.iter().map(|port| format!("{rule} -s {pods} -p tcp -m tcp --dport {port} -j ACCEPT\n")),
+            );
+        }
+    }
     out
 }
 
@@ -161,7 +225,7 @@ pub(crate) fn add_udp_targets(targets: &mut UdpTargets, lease: &Lease, server: O
 
 /// Removes all chains and rules of this module.
 pub(crate) async fn remove() -> Result<(), NetfilterError> {
-    let ours = |_: &str, chain: &str| [MASQUERADE, HOST_PORTS, FORWARD, INPUT].contains(&chain);
+    let ours = |_: &str, chain: &str| [MASQUERADE, HOST_PORTS, FORWARD, INPUT, OWN_PORTS].contains(&chain);
     // The kernel may not support IPv6.
     let _ = owned(Family::V6).clean_up(&TABLES, ours).await;
     owned(Family::V4).clean_up(&TABLES, ours).await

@@ -228,6 +228,11 @@ impl Worker {
                 }
             }
         }
+        self.update_rules().await;
+    }
+
+    /// Writes the rules, and leaves a failure to [`Worker::repair`].
+    pub(crate) async fn update_rules(&mut self) {
         if let Err(error) = self.write_rules().await {
             tracing::warn!(error = %ErrorChain(&error), "failed to write the pod network's rules; retrying");
         }
@@ -252,6 +257,7 @@ impl Worker {
             direct: &self.config.direct,
             dns: self.config.dns,
             dns_from: if self.config.foreign_pods { "+" } else { &self.config.bridge },
+            own_ports: (!self.config.foreign_pods).then(|| self.config.own_ports.borrow().clone()),
         };
         for (mapping, owned) in &mut self.owned {
             let rules = rules::render(&networks, *mapping, self.addresses.iter());

@@ -288,7 +288,7 @@ impl Strict {
 fn removed_rules_are_restored() {
     let world = Strict::new();
     let rules = world.rules();
-    assert_eq!(rules.iter().filter(|r| r.contains("-j ORLOP")).count(), 5, "{rules:?}");
+    assert_eq!(rules.iter().filter(|r| r.contains("-j ORLOP")).count(), 6, "{rules:?}");
     world.assert_connected(80);
     let saved = world.host.netns.command("iptables-save");
     let foreign = "-A FORWARD -s 203.0.113.0/24 -j DROP";
