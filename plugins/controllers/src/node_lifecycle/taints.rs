@@ -8,6 +8,10 @@ use serde::{Deserialize, Serialize};
 
 pub(crate) const NOT_READY: &str = "node.kubernetes.io/not-ready";
 pub(crate) const UNREACHABLE: &str = "node.kubernetes.io/unreachable";
+const DISK_PRESSURE: &str = "node.kubernetes.io/disk-pressure";
+
+/// The reason of `DiskPressure` on a node that still admits pods. A kubelet, and Orlop up to 0.3, reject them all.
+const ADMITS_PODS: &str = "LowDiskSpace";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -25,7 +29,7 @@ const BY_CONDITION: [(&str, &str, &str); 6] = [
     ("Ready", "False", NOT_READY),
     ("Ready", "Unknown", UNREACHABLE),
     ("MemoryPressure", "True", "node.kubernetes.io/memory-pressure"),
-    ("DiskPressure", "True", "node.kubernetes.io/disk-pressure"),
+    ("DiskPressure", "True", DISK_PRESSURE),
     ("PIDPressure", "True", "node.kubernetes.io/pid-pressure"),
     ("NetworkUnavailable", "True", "node.kubernetes.io/network-unavailable"),
 ];
@@ -34,10 +38,12 @@ const UNSCHEDULABLE: &str = "node.kubernetes.io/unschedulable";
 /// Returns the node's desired taints, or `None` if it already has them.
 pub(crate) fn wanted(node: &Node, now: i64) -> Option<Vec<Taint>> {
     let holds = |kind: &str, status: &str| node.condition(kind).is_some_and(|c| c.status == status);
+    let admits_pods = node.condition("DiskPressure").is_some_and(|c| c.reason == ADMITS_PODS);
+    let effect = |key| if key == DISK_PRESSURE && admits_pods { "PreferNoSchedule" } else { "NoSchedule" };
     let mut due: Vec<(&str, &str)> = BY_CONDITION
         .iter()
         .filter(|(kind, status, _)| holds(kind, status))
-        .map(|(_, _, key)| (*key, "NoSchedule"))
+        .map(|(_, _, key)| (*key, effect(*key)))
         .collect();
     if node.spec.unschedulable {
         due.push((UNSCHEDULABLE, "NoSchedule"));
@@ -56,6 +62,7 @@ pub(crate) fn wanted(node: &Node, now: i64) -> Option<Vec<Taint>> {
         // The API server taints new nodes as not ready. Keep that taint until the first report.
         "NoSchedule" if t.key == NOT_READY => reported,
         "NoSchedule" => t.key == UNSCHEDULABLE || BY_CONDITION.iter().any(|(_, _, key)| *key == t.key),
+        "PreferNoSchedule" => t.key == DISK_PRESSURE,
         _ => reported && makes_go(t),
     };
     // Only the API server's taint has no time. It is replaced once the node has reported, because `evictions` uses the

@@ -133,3 +133,21 @@ fn a_new_node_has_a_minute_for_its_first_report() {
     let conditions = &writes(&plan)[0]["body"]["status"]["conditions"];
     assert_eq!(conditions[0]["message"], "Kubelet never posted node status.");
 }
+
+#[test]
+fn disk_pressure_only_deters_pods_from_a_node_that_admits_them() {
+    let taint = |effect: &str| json!([{"key": "node.kubernetes.io/disk-pressure", "effect": effect, "timeAdded": "1970-01-01T00:00:00Z"}]);
+
+    for (status, reason, before, after) in [
+        ("True", "LowDiskSpace", taint("NoSchedule"), taint("PreferNoSchedule")),
+        ("True", "KubeletHasDiskPressure", taint("PreferNoSchedule"), taint("NoSchedule")),
+        ("False", "KubeletHasNoDiskPressure", taint("PreferNoSchedule"), json!([])),
+    ] {
+        let mut node = node("True", before);
+        node["status"]["conditions"][0] = json!({"type": "DiskPressure", "status": status, "reason": reason});
+
+        let plan = call(&node, Some("b"), json!([]), &Value::Null, 0);
+        let taints = &writes(&plan)[0]["body"]["spec"]["taints"];
+        assert_eq!(taints.as_array().cloned().unwrap_or_default(), *after.as_array().unwrap(), "{reason}");
+    }
+}
