@@ -10,6 +10,8 @@ use crate::allocations::memory::pinned;
 use crate::api::NODES;
 use crate::config::NodeConfig;
 use crate::devices::Devices;
+use crate::eviction::holds::Holds;
+use crate::eviction::thresholds::DISK_PRESSURE;
 use crate::node_facts::NodeFacts;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::handle::{Failure, Handle, Update};
@@ -38,7 +40,7 @@ pub(crate) enum Rejection {
         reason: Box<str>,
         message: String,
     },
-    /// The pod will fit once the terminating pods have stopped.
+    /// The pod can run later: once the terminating pods have stopped, or the disk pressure has ended.
     Deferred,
 }
 
@@ -134,6 +136,7 @@ pub(crate) struct Admitter {
     pub(crate) node: Cache,
     /// The node's current pressure conditions.
     pub(crate) pressures: watch::Receiver<Vec<&'static str>>,
+    pub(crate) holds: Arc<Holds>,
 }
 
 impl Admitter {
@@ -164,6 +167,9 @@ impl Admitter {
         }
         if let Some((reason, why)) = crate::container::admit::refusal(pod, config, &self.facts.features) {
             return Err(Rejection::new(reason, why));
+        }
+        if !critical && self.holds.delays(pod).await {
+            return Err(Rejection::Deferred);
         }
         if !is_static && !is_offline {
             // The pod came from the API server, so the server is reachable.
@@ -229,23 +235,30 @@ impl Admitter {
     }
 }
 
-/// A node under pressure admits only critical pods. Under memory pressure alone, it also admits pods that are not
-/// BestEffort or that tolerate the taint.
-fn under_pressure(pod: &Pod, pressures: &[&'static str]) -> Result<(), Rejection> {
-    let tolerated = || {
-        let taint = Taint {
-            key: "node.kubernetes.io/memory-pressure".to_owned(),
-            effect: "NoSchedule".to_owned(),
-            ..Taint::default()
-        };
-        spec_of(pod).tolerations.iter().flatten().any(|t| tolerates(t, &taint))
+/// Whether a pod tolerates the taint `node.kubernetes.io/RESOURCE-pressure`.
+pub(crate) fn tolerates_pressure(pod: &Pod, resource: &str) -> bool {
+    let taint = Taint {
+        key: format!("node.kubernetes.io/{resource}-pressure"),
+        effect: "NoSchedule".to_owned(),
+        ..Taint::default()
     };
-    let memory_only = pressures == ["MemoryPressure"];
-    if pressures.is_empty()
-        || (memory_only && (class_of(spec_of(pod)) != QosClass::BestEffort || tolerated()))
-    {
+    spec_of(pod).tolerations.iter().flatten().any(|t| tolerates(t, &taint))
+}
+
+/// PID pressure rejects every pod, and memory pressure BestEffort pods that do not tolerate the taint. Disk pressure
+/// rejects none: see [`Holds`].
+fn under_pressure(pod: &Pod, pressures: &[&'static str]) -> Result<(), Rejection> {
+    let admits = |condition: &&str| match *condition {
+        DISK_PRESSURE => true,
+        "MemoryPressure" => {
+            class_of(spec_of(pod)) != QosClass::BestEffort || tolerates_pressure(pod, "memory")
+        }
+        _ => false,
+    };
+    if pressures.iter().all(admits) {
         return Ok(());
     }
+
     let message = format!("The node had condition: [{}]. ", pressures.join(" "));
     Err(Rejection::new("Evicted", message))
 }
@@ -299,6 +312,7 @@ mod tests {
         assert_eq!(ask(plain, &["MemoryPressure"]), evicted("MemoryPressure"));
         assert_eq!(ask(sized.clone(), &["MemoryPressure"]), Ok(()));
         assert_eq!(ask(tolerant, &["MemoryPressure"]), Ok(()));
-        assert_eq!(ask(sized, &["MemoryPressure", "DiskPressure"]), evicted("MemoryPressure DiskPressure"));
+        assert_eq!(ask(sized.clone(), &["DiskPressure", "MemoryPressure"]), Ok(()));
+        assert_eq!(ask(sized, &["DiskPressure", "PIDPressure"]), evicted("DiskPressure PIDPressure"));
     }
 }

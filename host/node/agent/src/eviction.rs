@@ -2,10 +2,14 @@
 //! limits.
 //!
 //! Pods are evicted one at a time, each after the resources of the previous one are freed. Static and critical pods are
-//! never evicted. Under disk pressure, what finished pods have left and unused images are removed first.
+//! never evicted. Under disk pressure, a pod is evicted ([`disk`]) or kept from starting ([`holds`]) only if that frees
+//! space on the file system that is low, or stops it from filling.
 
+mod consumers;
+mod disk;
 mod finished;
-mod local_volumes;
+pub(crate) mod holds;
+mod rule;
 pub(crate) mod storage;
 pub(crate) mod thresholds;
 
@@ -17,28 +21,27 @@ use crate::pod::model::{is_critical, spec_of};
 use crate::quantity::from_bytes;
 use crate::registry::Registry;
 use crate::{host_facts, qos};
+use holds::Holds;
 use orlop_apimachinery::ErrorChain;
 use orlop_container::Runtime;
 use orlop_container::cri::{LinuxContainerResources, PodSandboxStats};
 use parking_lot::Mutex;
+use rule::Shortage;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use storage::Storage;
-use thresholds::{History, Readings, Signal, Threshold};
+use thresholds::{DISK_PRESSURE, History, Readings, Signal, Threshold};
 use tokio::sync::watch;
 
 /// The interval between checks of the node, which take a few system calls.
 const MONITOR_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval between checks of storage limits, which walk the pods' files. It also applies after an eviction found
-/// no candidate, unless the disk is about to run out.
+/// no candidate.
 const SLOW_INTERVAL: Duration = Duration::from_secs(10);
 /// How long to wait for an evicted pod to stop, in addition to its grace period.
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// A pod that cannot move to another node is not evicted for disk space if it has written less than this.
-const NEGLIGIBLE_BYTES: u64 = 16 << 20;
 
 /// The number of evictions by signal, for `kubelet_evictions`.
 pub(crate) type EvictionCounts = Mutex<BTreeMap<&'static str, u64>>;
@@ -49,11 +52,13 @@ pub(crate) struct Evictor {
     pub(crate) runtime: Arc<dyn Runtime>,
     pub(crate) registry: Arc<Registry>,
     pub(crate) recorder: Recorder,
-    pub(crate) volume_sizes: local_volumes::VolumeSizes,
+    pub(crate) holds: Arc<Holds>,
     /// In bytes.
     pub(crate) memory_capacity: i64,
     /// Publishes the node's pressure conditions.
     pub(crate) pressures: watch::Sender<Vec<&'static str>>,
+    /// Publishes which file systems are low, and their largest volumes.
+    pub(crate) disk_summary: watch::Sender<String>,
     pub(crate) evictions: Arc<EvictionCounts>,
     pub(crate) images: Collector,
 }
@@ -64,11 +69,23 @@ fn rank(signal: Signal, priority: i32, used: i64, requested: i64) -> impl Ord {
     (can_be_requested && used <= requested, priority, Reverse(used - requested))
 }
 
+fn is_evictable(pod: &Arc<Handle>) -> bool {
+    let published = pod.published.borrow();
+    !pod.is_static && !published.is_finished && !is_critical(&published.pod)
+}
+
+fn usage_message(used: i64, requested: i64) -> String {
+    format!("The pod was using {}, request is {}. ", from_bytes(used).0, from_bytes(requested).0)
+}
+
 impl Evictor {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
         self.enforce_reserved_memory().await;
-        tokio::join!(self.monitor_node(), self.monitor_limits());
+
+        // The first reading comes first, because holds from before a restart end if there is no pressure.
+        let (disk_thresholds, due) = watch::channel(Vec::new());
+        tokio::join!(biased; self.monitor_node(disk_thresholds), self.monitor_disks(due), self.monitor_limits());
     }
 
     /// Limits the cgroup of all pods to the memory that is not reserved.
@@ -120,18 +137,29 @@ impl Evictor {
         readings
     }
 
-    async fn monitor_node(&self) {
+    /// Returns the current reading, if it is below the threshold.
+    fn shortage(&self, threshold: Threshold) -> Option<Shortage> {
+        let signal = threshold.signal;
+        let (available, capacity) = self.readings().remove(&signal)?;
+
+        let threshold = threshold.of(capacity);
+        (available < threshold).then_some(Shortage { signal, threshold, available, capacity })
+    }
+
+    /// Publishes the pressure conditions and the disk thresholds that are due, and reclaims memory and PIDs.
+    async fn monitor_node(&self, disk_thresholds: watch::Sender<Vec<Threshold>>) {
         let mut history = History::default();
         loop {
             let due = history.observe(&self.config.eviction, &self.readings(), Instant::now());
             let now: Vec<_> = history.conditions.keys().copied().collect();
             self.pressures.send_if_modified(|before| std::mem::replace(before, now.clone()) != now);
-            if !now.contains(&"DiskPressure") {
-                self.volume_sizes.clear();
-            }
 
-            let is_stuck = match due {
-                Some(threshold) => !self.reclaim(threshold).await,
+            let (disks, others): (Vec<_>, Vec<_>) =
+                due.into_iter().partition(|threshold| threshold.signal.condition() == DISK_PRESSURE);
+            disk_thresholds.send_replace(disks);
+
+            let is_stuck = match others.first() {
+                Some(&threshold) => !self.reclaim(threshold).await,
                 None => false,
             };
             orlop_polling::tick(if is_stuck { SLOW_INTERVAL } else { MONITOR_INTERVAL }).await;
@@ -139,10 +167,6 @@ impl Evictor {
     }
 
     fn candidates(&self) -> Vec<Arc<Handle>> {
-        let is_evictable = |pod: &Arc<Handle>| {
-            let published = pod.published.borrow();
-            !pod.is_static && !published.is_finished && !is_critical(&published.pod)
-        };
         self.registry.all().into_iter().filter(is_evictable).collect()
     }
 
@@ -150,98 +174,56 @@ impl Evictor {
         self.runtime.pod_sandbox_stats(&pod.published().sandbox_id?).await.ok()
     }
 
-    /// Returns how much of a disk's resource a pod uses, and how much it has requested. Returns `None` if a `local-path`
-    /// volume ties the pod to this node, unless it is about to use up the disk.
-    async fn disk_usage(
-        &self,
-        signal: Signal,
-        (left, wanted): (i64, i64),
-        pod: &Handle,
-        stats: &PodSandboxStats,
-    ) -> Option<(u64, i64)> {
-        let published = pod.published();
-        let (bytes, inodes) = Storage::measure(&self.config, &published.pod, stats).await.total();
-        let growth = self.volume_sizes.growth(&published).await;
-        let (more_bytes, more_inodes) = growth.unwrap_or_default();
-
-        if growth.is_some() && left > wanted / 2 {
-            return None;
-        }
-
-        let (used, requested, negligible) = if matches!(signal, Signal::NodeFs | Signal::ImageFs) {
-            // A request does not cover a volume.
-            let in_volumes = more_bytes + local_volumes::deleted_bytes(&published).await;
-            let requested = qos::request_of(spec_of(&published.pod), signal.resource());
-            (bytes + in_volumes, if in_volumes > 0 { 0 } else { requested }, NEGLIGIBLE_BYTES)
-        } else {
-            (inodes + more_inodes, 0, wanted.cast_unsigned())
-        };
-        (growth.is_none() || used >= negligible).then_some((used, requested))
-    }
-
-    /// Reclaims a resource by removing unused files or evicting a pod. Returns `false` if the next attempt can wait.
-    async fn reclaim(&self, threshold: Threshold) -> bool {
-        let (signal, resource) = (threshold.signal, threshold.signal.resource());
+    fn report_threshold(&self, signal: Signal) {
         self.recorder.record(
             Subject::node(&self.config.node_name),
             Severity::Warning,
             "EvictionThresholdMet",
-            format!("Attempting to reclaim {resource}"),
+            format!("Attempting to reclaim {}", signal.resource()),
         );
+    }
 
-        let shortage = || self.readings().remove(&signal).filter(|&(left, all)| left < threshold.of(all));
-        if signal.condition() == "DiskPressure" {
-            finished::remove_containers(&self.registry, &*self.runtime).await;
-            self.images.remove_unused().await;
-
-            let disk = match signal {
-                Signal::NodeFs | Signal::NodeFsInodes => self.config.nodefs(),
-                _ => &self.images.path,
-            };
-            if shortage().is_some() {
-                finished::remove_large_logs(&self.registry, &self.config, disk).await;
-            }
-        }
-        let Some((left, all)) = shortage() else { return true };
+    /// Reclaims memory or PIDs by evicting a pod. Returns `false` if there is none to evict.
+    async fn reclaim(&self, threshold: Threshold) -> bool {
+        let signal = threshold.signal;
+        self.report_threshold(signal);
+        let Some(shortage) = self.shortage(threshold) else { return true };
 
         let mut ranked = Vec::new();
         for handle in self.candidates() {
-            let (pod, Some(stats)) = (handle.published().pod, self.stats(&handle).await) else { continue };
+            let Some(stats) = self.stats(&handle).await else { continue };
+            let pod = handle.published().pod;
             let (used, requested) = match signal {
                 Signal::Memory => (stats.memory.working_set_bytes, qos::requests_of(spec_of(&pod)).memory),
-                Signal::Pids => (stats.pids, 0),
-                _ => match self.disk_usage(signal, (left, threshold.of(all)), &handle, &stats).await {
-                    Some(usage) => usage,
-                    None => continue,
-                },
+                _ => (stats.pids, 0),
             };
             ranked.push((spec_of(&pod).priority.unwrap_or(0), used.cast_signed(), requested, handle));
         }
-        let Some((_, used, requested, pod)) = ranked
+
+        let chosen = ranked
             .into_iter()
-            .min_by_key(|&(priority, used, requested, _)| rank(signal, priority, used, requested))
-        else {
-            // A growing volume must be found before it has taken the store's reserve.
-            return signal.condition() == "DiskPressure" && left < NEGLIGIBLE_BYTES.cast_signed() * 4;
-        };
-        let [least, left, used, requested] =
-            [threshold.of(all), left, used, requested].map(|amount| from_bytes(amount).0);
-        let message = format!(
-            "The node was low on resource: {resource}. Threshold quantity: {least}, available: {left}. The pod was using {used}, request is {requested}. "
-        );
-        let grace = threshold.grace.map_or(0, |_| self.config.eviction.max_pod_grace_period);
-        self.evict(
-            &pod,
-            signal.name(),
-            Failure {
-                reason: "Evicted".into(),
-                disruption: Some(message.as_str().into()),
-                message: message.into(),
-                grace: Some(grace),
-            },
-        )
-        .await;
+            .min_by_key(|&(priority, used, requested, _)| rank(signal, priority, used, requested));
+        let Some((_, used, requested, pod)) = chosen else { return false };
+        self.evict_for(threshold, shortage, &pod, &usage_message(used, requested)).await;
         true
+    }
+
+    /// Evicts a pod because the node is low on a resource. `cause` says why this pod was chosen.
+    async fn evict_for(&self, threshold: Threshold, shortage: Shortage, pod: &Handle, cause: &str) {
+        let message = format!(
+            "The node was low on resource: {}. Threshold quantity: {}, available: {}. {cause}",
+            shortage.signal.resource(),
+            from_bytes(shortage.threshold).0,
+            from_bytes(shortage.available).0,
+        );
+
+        let failure = Failure {
+            reason: "Evicted".into(),
+            disruption: Some(message.as_str().into()),
+            message: message.into(),
+            grace: Some(threshold.grace.map_or(0, |_| self.config.eviction.max_pod_grace_period)),
+        };
+        self.evict(pod, shortage.signal.name(), failure).await;
     }
 
     async fn monitor_limits(&self) {

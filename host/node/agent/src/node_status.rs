@@ -4,6 +4,7 @@
 
 mod lease;
 pub(crate) mod report;
+pub(crate) mod restore;
 
 use crate::config::NodeConfig;
 use crate::eviction::thresholds::Signal;
@@ -60,6 +61,8 @@ pub(crate) struct Inputs<'a> {
     pub(crate) config: &'a NodeConfig,
     pub(crate) capacity: Capacity,
     pub(crate) pressures: Vec<&'static str>,
+    /// Which file systems are low, and their largest volumes. Empty if none is low at the moment.
+    pub(crate) disk_summary: String,
     /// The total and the healthy number of devices of each device plugin resource.
     pub(crate) devices: BTreeMap<String, [usize; 2]>,
     /// The runtime's status, or the error from reading it.
@@ -129,7 +132,7 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
         .begun
         .is_cancelled()
         .then(|| (false, "KubeletNotReady", "node is shutting down".to_owned()));
-    let pressure = |name: &str, yes: (&'static str, &'static str), no: (&'static str, &'static str)| {
+    let pressure = |name: &str, yes: (&'static str, &str), no: (&'static str, &'static str)| {
         let under = pressures.contains(&name);
         let (reason, message) = if under { yes } else { no };
         (under, reason, message.to_owned())
@@ -139,11 +142,13 @@ pub(crate) fn node_status(inputs: &Inputs<'_>, old: Option<&core::NodeStatus>) -
         ("KubeletHasInsufficientMemory", "kubelet has insufficient memory available"),
         ("KubeletHasSufficientMemory", "kubelet has sufficient memory available"),
     );
-    let disk = pressure(
-        "DiskPressure",
-        ("KubeletHasDiskPressure", "kubelet has disk pressure"),
-        ("KubeletHasNoDiskPressure", "kubelet has no disk pressure"),
+    // For this reason, the node lifecycle controller's taint only makes the scheduler prefer other nodes.
+    let low_disk = (
+        "LowDiskSpace",
+        Some(&*inputs.disk_summary).filter(|it| !it.is_empty()).unwrap_or("kubelet has disk pressure"),
     );
+    let disk =
+        pressure("DiskPressure", low_disk, ("KubeletHasNoDiskPressure", "kubelet has no disk pressure"));
     let pids = pressure(
         "PIDPressure",
         ("KubeletHasInsufficientPID", "kubelet has insufficient PID available"),
@@ -270,6 +275,7 @@ mod tests {
             config: &config,
             capacity: Capacity { cpu_millis: 2000, memory: 1 << 30, ephemeral_storage: 1000 },
             pressures: if memory < 100 << 20 { vec!["MemoryPressure"] } else { Vec::new() },
+            disk_summary: String::new(),
             devices: BTreeMap::new(),
             runtime: Ok(RuntimeStatus { conditions, features: Default::default() }),
             info: core::NodeSystemInfo::default(),

@@ -49,9 +49,14 @@ pub(crate) fn check(nodes: &[Value], report: &mut Report) {
             report.error("node-not-ready", &subject, "it has stopped reporting to the masters", &remedy);
             continue;
         }
-        for (kind, what) in
-            [("DiskPressure", "disk"), ("MemoryPressure", "memory"), ("PIDPressure", "process IDs")]
-        {
+
+        let disk = condition(node, "DiskPressure");
+        if disk["status"] == "True" {
+            let remedy = "delete files or enlarge the disk; a pod that tolerates the taint \
+                          node.kubernetes.io/disk-pressure can delete files in a volume";
+            report.error("node-pressure", &subject, text(disk, "/message"), remedy);
+        }
+        for (kind, what) in [("MemoryPressure", "memory"), ("PIDPressure", "process IDs")] {
             if condition(node, kind)["status"] == "True" {
                 let remedy = format!(
                     "free some, set limits on its pods, or add nodes; `kubectl describe node {name}` shows what runs there"

@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
+pub(crate) const DISK_PRESSURE: &str = "DiskPressure";
+
 /// An eviction signal. The variants are in the order in which they are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Signal {
@@ -36,8 +38,12 @@ impl Signal {
         match self {
             Self::Memory => "MemoryPressure",
             Self::Pids => "PIDPressure",
-            _ => "DiskPressure",
+            _ => DISK_PRESSURE,
         }
+    }
+
+    pub(super) const fn counts_inodes(self) -> bool {
+        matches!(self, Self::NodeFsInodes | Self::ImageFsInodes)
     }
 
     pub(super) const fn resource(self) -> &'static str {
@@ -138,6 +144,14 @@ impl Eviction {
     /// The default thresholds.
     pub const HARD: &str = "memory.available<100Mi,nodefs.available<10%,nodefs.inodesFree<5%,imagefs.available<10%,imagefs.inodesFree<5%,pid.available<5%";
 
+    /// Returns the free bytes below which a disk of this size is under pressure.
+    pub(crate) fn disk_threshold(&self, capacity: u64) -> u64 {
+        let of_disks =
+            self.thresholds.iter().filter(|t| matches!(t.signal, Signal::NodeFs | Signal::ImageFs));
+        let capacity = i64::try_from(capacity).unwrap_or(i64::MAX);
+        of_disks.map(|t| t.of(capacity).unsigned_abs()).max().unwrap_or(0)
+    }
+
     /// Returns the largest hard threshold of a signal. Pods can never use this amount.
     pub(crate) fn hard_threshold(&self, signal: Signal, capacity: i64) -> i64 {
         self.thresholds
@@ -162,13 +176,8 @@ pub(super) struct History {
 }
 
 impl History {
-    /// Records a reading. Returns the threshold that requires an eviction, if any.
-    pub(super) fn observe(
-        &mut self,
-        policy: &Eviction,
-        readings: &Readings,
-        now: Instant,
-    ) -> Option<Threshold> {
+    /// Records a reading. Returns the thresholds that require an eviction: one for each signal, hard if possible.
+    pub(super) fn observe(&mut self, policy: &Eviction, readings: &Readings, now: Instant) -> Vec<Threshold> {
         self.conditions.retain(|_, last| now - *last < policy.pressure_transition_period);
         let mut due = Vec::new();
         for (at, threshold) in policy.thresholds.iter().enumerate() {
@@ -184,7 +193,10 @@ impl History {
                 self.since.remove(&at);
             }
         }
-        due.into_iter().min_by_key(|threshold| (threshold.signal, threshold.grace))
+
+        due.sort_by_key(|threshold| (threshold.signal, threshold.grace));
+        due.dedup_by_key(|threshold| threshold.signal);
+        due
     }
 }
 
@@ -213,7 +225,7 @@ mod tests {
                 &[(Signal::NodeFs, (left, 1000))].into(),
                 start + Duration::from_secs(second),
             );
-            assert_eq!((found, history.conditions.len()), (due, conditions), "{second}");
+            assert_eq!((found, history.conditions.len()), (Vec::from_iter(due), conditions), "{second}");
         }
         for bad in ["", "memory<1", "pid.available>1", "pid.available<-1", "pid.available<101%"] {
             assert!(bad.parse::<Threshold>().is_err(), "{bad}");

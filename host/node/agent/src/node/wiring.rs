@@ -15,6 +15,7 @@ use crate::dra::Dra;
 use crate::dra::drivers::Drivers;
 use crate::dra::slices::SliceWiper;
 use crate::events::Recorder;
+use crate::eviction::holds::Holds;
 use crate::eviction::{EvictionCounts, Evictor};
 use crate::health::Health;
 use crate::images::ImagePuller;
@@ -40,7 +41,8 @@ use crate::server::{Access, Server, Transfers};
 use crate::shutdown::ShutdownManager;
 use crate::static_pods::url::UrlPoller;
 use crate::usage::{self, Usage};
-use crate::volumes::{VolumeSet, local_path};
+use crate::volumes::in_use::monitor::Monitor;
+use crate::volumes::{VolumeSet, in_use, local_path};
 use crate::{host_facts, logs, static_pods};
 use orlop_apimachinery::{ErrorChain, Gvr};
 use orlop_client::{Informer, ListOptions};
@@ -77,6 +79,7 @@ pub(super) async fn start(
     let usage = Arc::new(Usage::default());
     let evictions = Arc::new(EvictionCounts::default());
     let (pressures_tx, pressures) = watch::channel(Vec::new());
+    let (disk_summary_tx, disk_summary) = watch::channel(String::new());
     let (statics_tx, statics) = watch::channel(None);
     let (node_uid_tx, node_uid) = watch::channel(String::new());
     let checkpoint = Checkpoint::new(config);
@@ -99,13 +102,12 @@ pub(super) async fn start(
     tasks.spawn(watch_node);
     let queue = Arc::new(Queue::default());
     let changed_pods = queue.clone();
+    let own_cache = Arc::new(std::sync::OnceLock::new());
+    let changed_cache = own_cache.clone();
     let (pod_cache, watch_pods) = Informer::new(client.clone(), PODS.clone(), this_node("spec.nodeName"))
-        .with_handler(Box::new(move |delta| {
-            if let Some(pod) = delta.latest() {
-                changed_pods.push(pod.namespace(), pod.name());
-            }
-        }))
+        .with_handler(Box::new(move |delta| changed_pods.push_change(delta, changed_cache.get())))
         .start(cancel.clone());
+    own_cache.get_or_init(|| pod_cache.clone());
     let workers = registry.clone();
     let notify_worker = Arc::new(move |uid: &str| {
         if let Some(handle) = workers.get(uid) {
@@ -133,7 +135,7 @@ pub(super) async fn start(
     });
     let devices = Devices::load(&config.root_dir, registry.clone());
     let drivers = Drivers::new(registry.clone());
-    let boot_id = host_facts::system_info("", "").boot_id;
+    let boot_id = host_facts::boot_id();
     let dra = Arc::new(Dra::load(&config.root_dir, boot_id, client.clone(), drivers.clone()));
     let allocations = Arc::new(Allocations::load(config, registry.clone(), devices.clone()));
 
@@ -193,6 +195,14 @@ pub(super) async fn start(
         volume_sync_period: config.sync_period,
         routed_pod_cidr: config.routed_pod_cidr.clone(),
     });
+    let imagefs = runtime.image_directory().await.unwrap_or_else(|| config.root_dir.clone());
+    let holds = Arc::new(Holds::load(config.clone(), runtime.clone(), recorder.clone(), imagefs.clone()));
+    let volume_monitor = Monitor {
+        config: config.clone(),
+        client: client.clone(),
+        recorder: recorder.clone(),
+        node: node_cache.clone(),
+    };
     let admitter = Admitter {
         config: config.clone(),
         facts: facts.clone(),
@@ -201,6 +211,7 @@ pub(super) async fn start(
         devices: devices.clone(),
         node: node_cache,
         pressures: pressures.clone(),
+        holds: holds.clone(),
     };
     let mut pods = Pods {
         config: config.clone(),
@@ -222,6 +233,7 @@ pub(super) async fn start(
         state: SyncState::default(),
     };
     recover(&mut pods, cancel).await?;
+    in_use::adopt::run(config, runtime.as_ref(), pods.checkpoint.clone()).await;
 
     // The node's API.
     let mut port = None;
@@ -253,7 +265,7 @@ pub(super) async fn start(
         registry: registry.clone(),
         recorder: recorder.clone(),
         node_name: config.node_name.clone(),
-        path: runtime.image_directory().await.unwrap_or_else(|| config.root_dir.clone()),
+        path: imagefs,
         limits: config.image_collection,
     };
     let evictor = Evictor {
@@ -262,8 +274,9 @@ pub(super) async fn start(
         registry: registry.clone(),
         recorder: recorder.clone(),
         memory_capacity: capacity.memory,
-        volume_sizes: Default::default(),
+        holds,
         pressures: pressures_tx,
+        disk_summary: disk_summary_tx,
         evictions,
         images: collector.clone(),
     };
@@ -309,6 +322,7 @@ pub(super) async fn start(
             manifests.run(),
         );
     }));
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(volume_monitor.run()));
     tasks.spawn(usage::follow(usage, runtime.clone(), cancel.clone()));
     tasks.spawn(logs::rotate::run(runtime.clone(), config.log_rotation, cancel.clone()));
     tasks.spawn(devices.clone().serve(config.kubelet_dir.join("device-plugins"), cancel.clone()));
@@ -328,6 +342,7 @@ pub(super) async fn start(
         port,
         uid: node_uid_tx,
         pressures,
+        disk_summary,
         devices,
     };
     tasks.spawn(reporter.run(cancel.clone()));

@@ -3,6 +3,7 @@
 //! The status is computed every 10 seconds. It is written if it differs from the stored one, and at least every 5
 //! minutes. A node that is not ready checks more often, so that it becomes ready without delay.
 
+use super::restore::LastSeen;
 use super::{Inputs, differs, node_status, ready};
 use crate::api::NODES;
 use crate::config::NodeConfig;
@@ -122,6 +123,8 @@ pub(crate) struct Reporter {
     pub(crate) uid: watch::Sender<String>,
     /// The node's current pressure conditions.
     pub(crate) pressures: watch::Receiver<Vec<&'static str>>,
+    /// The message of the `DiskPressure` condition.
+    pub(crate) disk_summary: watch::Receiver<String>,
     pub(crate) devices: Arc<Devices>,
 }
 
@@ -136,15 +139,17 @@ impl Reporter {
     async fn run_status_loop(&self) {
         let mut failures: u32 = 0;
         let mut last = None;
+        let mut last_seen = LastSeen::default();
         let mut began = false;
         let mut pressures = self.pressures.clone();
+        let mut disk_summary = self.disk_summary.clone();
         let mut warnings = self.config.warnings.subscribe();
         let info = self.system_info().await;
         let period = self.config.status_update_frequency;
         loop {
             let shutdown = &self.config.shutdown.begun;
             let reports_shutdown = shutdown.is_cancelled();
-            let pause = match self.report(&info, &mut last, began).await {
+            let pause = match self.report(&info, &mut last, &mut last_seen, began).await {
                 Err(error) if began && error.is_not_found() => {
                     self.set_deleted(true);
                     last = None;
@@ -190,6 +195,7 @@ impl Reporter {
             tokio::select! {
                 _ = tokio::time::timeout(pause, change) => {}
                 Ok(()) = pressures.changed() => {}
+                Ok(()) = disk_summary.changed() => {}
                 Ok(()) = warnings.changed() => last = None,
                 () = shutdown.cancelled(), if !reports_shutdown => {}
                 () = self.devices.changed.notified() => {}
@@ -224,6 +230,7 @@ impl Reporter {
             config: &self.config,
             capacity: self.capacity,
             pressures: self.pressures.borrow().clone(),
+            disk_summary: self.disk_summary.borrow().clone(),
             devices: self.devices.counts(),
             runtime,
             info: info.clone(),
@@ -237,13 +244,26 @@ impl Reporter {
         &self,
         info: &core::NodeSystemInfo,
         last: &mut Option<Sent>,
+        last_seen: &mut LastSeen,
         was_registered: bool,
     ) -> Result<(), ApiError> {
         let inputs = self.inputs(info).await;
-        let node = match last {
-            None => self.register(&inputs, was_registered).await?,
-            Some(_) => self.client.get(ResourceRef::new(&NODES, "", &self.config.node_name)).await?,
+        let found = match last {
+            None => self.register(&inputs, was_registered).await,
+            Some(_) => self.client.get(ResourceRef::new(&NODES, "", &self.config.node_name)).await,
         };
+        let node = match found {
+            Err(error) if error.is_not_found() && last_seen.was_lost(&*self.client).await? => {
+                tracing::warn!(
+                    "the cluster was restored from a backup without this Node; registering it again"
+                );
+                *last = None;
+                self.register(&inputs, false).await?
+            }
+            found => found?,
+        };
+        last_seen.update(&*self.client, &node).await?;
+
         self.uid.send_if_modified(|uid| {
             let changed = uid != node.uid();
             node.uid().clone_into(uid);

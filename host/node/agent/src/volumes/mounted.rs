@@ -54,12 +54,6 @@ impl Mounted {
         self.places.get(volume).map(|place| place.path.as_path())
     }
 
-    /// The directories of the pod's `local-path` volumes.
-    pub(crate) fn local_paths(&self) -> impl Iterator<Item = &Path> {
-        let paths = self.places.values().map(|place| place.path.as_path());
-        paths.filter(|path| super::local_path::has_provisioned_name(path))
-    }
-
     /// Whether one of the volumes is at or below this path.
     pub(super) fn contains(&self, path: &Path) -> bool {
         self.places.values().any(|place| place.path.starts_with(path))

@@ -1,0 +1,231 @@
+//! Relieves the file systems that are low on space or inodes, by the [`rule`](super::rule).
+//!
+//! Measuring walks every file of the pods, so it has its own loop and never delays an eviction for memory. It repeats when
+//! the file system has lost an eighth of its free space, and otherwise takes a twentieth of the time at most.
+
+use super::consumers::{Meter, VolumeSource, device_of};
+use super::rule::{Growth, Shortage};
+use super::thresholds::{DISK_PRESSURE, Signal, Threshold};
+use super::{Evictor, MONITOR_INTERVAL, finished, is_evictable, rank};
+use crate::pod::handle::Handle;
+use crate::pod::model::spec_of;
+use crate::qos;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::watch;
+
+const MIN_SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// How many volumes the node's condition names.
+const MAX_NAMED_VOLUMES: usize = 3;
+
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+enum Consumer {
+    /// The files that are deleted with the pod that has this UID.
+    Pod(Box<str>),
+    Volume(PathBuf),
+}
+
+/// What is known about a file system since it became low.
+#[derive(Default)]
+struct Episode {
+    growth: Growth<Consumer>,
+    /// The volumes that pods have used. They are still measured after their pods have ended.
+    sources: HashMap<PathBuf, VolumeSource>,
+    /// `None` if a scan is due.
+    next_scan: Option<Instant>,
+    /// The most that was available since the last scan.
+    most_available: i64,
+    /// The message for the node's condition.
+    summary: String,
+}
+
+/// A pod's use of the file system.
+struct PodUsage {
+    handle: Arc<Handle>,
+    /// What an eviction would delete.
+    ephemeral: i64,
+    volumes: Vec<PathBuf>,
+}
+
+impl Episode {
+    fn is_scan_due(&mut self, available: i64) -> bool {
+        self.most_available = self.most_available.max(available);
+        let has_dropped = available < self.most_available - self.most_available / 8;
+        has_dropped || self.next_scan.is_none_or(|at| at <= Instant::now())
+    }
+
+    /// Describes the shortage, and names the largest volumes.
+    fn summarize(&mut self, disk: &Path, shortage: Shortage, sizes: &HashMap<Consumer, i64>) {
+        let percent = |size: i64| i128::from(size) * 100 / i128::from(shortage.capacity.max(1));
+        let mut volumes: Vec<_> = sizes
+            .iter()
+            .filter_map(|(consumer, &size)| match consumer {
+                Consumer::Volume(path) if percent(size) > 0 => Some((Reverse(percent(size)), path)),
+                _ => None,
+            })
+            .collect();
+        volumes.sort();
+
+        let resource = if shortage.signal.counts_inodes() { "inodes" } else { "space" };
+        let mut parts = vec![format!("the disk of {} is low on {resource}", disk.display())];
+        parts.extend(volumes.into_iter().take(MAX_NAMED_VOLUMES).map(|(Reverse(percent), path)| {
+            let name = self
+                .sources
+                .get(path)
+                .map_or_else(|| format!("volume {}", path.display()), ToString::to_string);
+            format!("{name} uses {percent}%")
+        }));
+        self.summary = parts.join(", ");
+    }
+}
+
+impl Evictor {
+    /// Follows the thresholds that are due, until it is dropped.
+    pub(super) async fn monitor_disks(&self, due: watch::Receiver<Vec<Threshold>>) {
+        let mut episodes: BTreeMap<Signal, Episode> = BTreeMap::new();
+        loop {
+            // nodefs and imagefs are often the same file system.
+            let mut seen = HashSet::new();
+            let mut thresholds = due.borrow().clone();
+            thresholds
+                .retain(|it| seen.insert((device_of(self.disk_of(it.signal)), it.signal.counts_inodes())));
+
+            episodes.retain(|signal, _| thresholds.iter().any(|it| it.signal == *signal));
+            for threshold in thresholds {
+                if !episodes.contains_key(&threshold.signal) {
+                    self.report_threshold(threshold.signal);
+                }
+                self.relieve(threshold, episodes.entry(threshold.signal).or_default()).await;
+            }
+
+            let summaries = episodes.values().map(|it| it.summary.as_str()).filter(|it| !it.is_empty());
+            let summary = summaries.collect::<Vec<_>>().join("; ");
+            self.disk_summary
+                .send_if_modified(|before| std::mem::replace(before, summary.clone()) != summary);
+
+            if !self.pressures.borrow().contains(&DISK_PRESSURE) {
+                self.holds.release_all();
+            }
+            self.holds.save().await;
+            orlop_polling::tick(MONITOR_INTERVAL).await;
+        }
+    }
+
+    fn disk_of(&self, signal: Signal) -> &Path {
+        match signal {
+            Signal::NodeFs | Signal::NodeFsInodes => self.config.nodefs(),
+            _ => &self.images.path,
+        }
+    }
+
+    /// If a scan is due, removes unused files, and then evicts at most one pod.
+    async fn relieve(&self, threshold: Threshold, episode: &mut Episode) {
+        if !self.shortage(threshold).is_some_and(|shortage| episode.is_scan_due(shortage.available)) {
+            return;
+        }
+        let began = Instant::now();
+        let disk = self.disk_of(threshold.signal);
+
+        finished::remove_containers(&self.registry, &*self.runtime).await;
+        self.images.remove_unused().await;
+        if self.shortage(threshold).is_some() {
+            finished::remove_large_logs(&self.registry, &self.config, disk).await;
+        }
+
+        let Some((before, device)) = self.shortage(threshold).zip(device_of(disk)) else { return };
+        let has_layers = device_of(&self.images.path) == Some(device);
+        let (pods, sizes) = self.scan(Meter { signal: threshold.signal, device, has_layers }, episode).await;
+        episode.most_available = before.available;
+        episode.next_scan = Some(Instant::now() + MIN_SCAN_INTERVAL.max(began.elapsed() * 20));
+
+        let Some(shortage) = self.shortage(threshold) else { return };
+        episode.summarize(disk, shortage, &sizes);
+        let filling = episode.growth.observe(sizes, shortage);
+
+        // A pod that has ended, such as one of a CronJob, may have filled a volume too.
+        for (path, source) in &episode.sources {
+            if filling.contains(&Consumer::Volume(path.clone())) {
+                self.holds.hold_volume(source.clone());
+            }
+        }
+
+        if self.evict_one(threshold, shortage, pods, &filling, &episode.sources).await {
+            episode.growth.forget_latest();
+            episode.next_scan = None;
+        }
+    }
+
+    async fn scan(&self, meter: Meter, episode: &mut Episode) -> (Vec<PodUsage>, HashMap<Consumer, i64>) {
+        let mut handles = self.registry.all();
+        handles.retain(|handle| !handle.published.borrow().is_finished);
+        let deleted = meter.deleted_files(handles.iter().map(|handle| handle.uid.clone()).collect()).await;
+
+        let mut pods = Vec::new();
+        let mut sizes = HashMap::new();
+        for handle in handles {
+            let published = handle.published();
+            let mut ephemeral = deleted.get(&handle.uid).copied().unwrap_or(0);
+            if let Some(stats) = self.stats(&handle).await {
+                ephemeral += meter.ephemeral(&self.config, &published.pod, &stats).await;
+                sizes.insert(Consumer::Pod(handle.uid.clone()), ephemeral);
+            }
+
+            let found = meter.volumes(&self.config, &published).await;
+            let volumes = found.iter().map(|(path, _)| path.clone()).collect();
+            episode.sources.extend(found);
+            pods.push(PodUsage { handle, ephemeral, volumes });
+        }
+
+        let paths: HashSet<_> =
+            episode.sources.keys().cloned().chain(meter.provisioned(&self.config)).collect();
+        let volumes = meter.directories(paths.into_iter().collect()).await;
+        episode.sources.retain(|path, _| volumes.contains_key(path));
+        sizes.extend(volumes.into_iter().map(|(path, size)| (Consumer::Volume(path), size)));
+        (pods, sizes)
+    }
+
+    /// Evicts a pod that fills the file system, or else one that frees space on it. Returns whether there was one.
+    async fn evict_one(
+        &self,
+        threshold: Threshold,
+        shortage: Shortage,
+        pods: Vec<PodUsage>,
+        filling: &HashSet<Consumer>,
+        sources: &HashMap<PathBuf, VolumeSource>,
+    ) -> bool {
+        let signal = shortage.signal;
+        let filled_volume = |usage: &PodUsage| {
+            let path = usage.volumes.iter().find(|path| filling.contains(&Consumer::Volume((*path).clone())));
+            path.and_then(|path| sources.get(path))
+        };
+        let fills = |usage: &PodUsage| {
+            filled_volume(usage).is_some() || filling.contains(&Consumer::Pod(usage.handle.uid.clone()))
+        };
+        let request =
+            |usage: &PodUsage| qos::request_of(spec_of(&usage.handle.published().pod), signal.resource());
+
+        let chosen = pods
+            .into_iter()
+            .filter(|usage| {
+                is_evictable(&usage.handle) && (fills(usage) || shortage.is_relieved_by(usage.ephemeral))
+            })
+            .min_by_key(|usage| {
+                let priority = spec_of(&usage.handle.published().pod).priority.unwrap_or(0);
+                (!fills(usage), rank(signal, priority, usage.ephemeral, request(usage)))
+            });
+        let Some(usage) = chosen else { return false };
+
+        let volume = filled_volume(&usage);
+        self.holds.hold_successors(&usage.handle.published().pod, volume.is_some());
+
+        let cause = match volume {
+            Some(source) => format!("The pod was filling the disk through {source}. "),
+            None => super::usage_message(usage.ephemeral, request(&usage)),
+        };
+        self.evict_for(threshold, shortage, &usage.handle, &cause).await;
+        true
+    }
+}
