@@ -1,5 +1,6 @@
 //! External traffic with curl: Ingresses, Gateways, load balancers, the virtual IP, and dual stack.
 
+mod as_pod;
 mod gateway;
 mod ingress;
 pub(crate) mod machines;
@@ -21,7 +22,7 @@ pub(crate) fn says(command: &mut Command, wanted: &str) -> Result<String> {
 }
 
 /// A script that creates `FILE.crt` and `FILE.key`.
-fn certificate(file: &str, host: &str) -> String {
+pub(crate) fn certificate(file: &str, host: &str) -> String {
     format!(
         "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN={file} \
          -addext subjectAltName=DNS:{host} -keyout {file}.key -out {file}.crt && echo made"

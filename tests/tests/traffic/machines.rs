@@ -5,7 +5,7 @@ use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, eventually, succeed};
 use std::process::Command;
 
-fn on(m: &Machines, at: u8, script: &str) -> Command {
+pub(super) fn on(m: &Machines, at: u8, script: &str) -> Command {
     let mut command = m.lan().command(at, "sh");
     command.args(["-c", script]).env("KUBECONFIG", m.data(0).join("admin.kubeconfig")).env("HOME", m.dir());
     command

@@ -11,6 +11,7 @@ pub mod delta;
 pub mod events;
 pub mod https;
 pub mod informer;
+pub mod ingress_status;
 pub mod lease;
 mod metrics;
 pub mod plugin_streams;

@@ -33,6 +33,9 @@ enum ClusterCommand {
     /// Process a request from `apply` or `upgrade` on standard input (used internally, on a master)
     #[command(hide = true)]
     Ask(ApiAccess),
+    /// Print the routes that NetworkPolicies close under this binary, as JSON (used internally, on a master)
+    #[command(hide = true)]
+    Warnings(ApiAccess),
     /// Print this binary's version if it is compatible with the data directory (used internally)
     #[command(hide = true)]
     Fits(Directories),
@@ -145,6 +148,14 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
                 Ok(())
             })
         }
+        ClusterCommand::Warnings(api) => api.run(Effect::Read, async |client| {
+            let closed = super::doctor::closed_routes::find(std::sync::Arc::new(client)).await?;
+            let lines = closed.iter().map(|(name, route)| {
+                format!("{name}: {}.\n  To keep it open, {}", route.cause(), route.remedy())
+            });
+            println!("{}", lines.collect::<serde_json::Value>());
+            Ok(())
+        }),
         ClusterCommand::Fits(directories) => {
             check_directory(&directories.data_dir, Version::own())?;
             println!("{}", Version::own());

@@ -1,5 +1,9 @@
 //! Incoming traffic: Services, load balancer addresses, the masters' virtual IP and the ingress.
 
+mod ingress;
+
+pub(super) use ingress::NodePolicies;
+
 use super::Tasks;
 use super::settings::{ClusterSettings, NodeSettings};
 use crate::flags::{Component, ProxyMode};
@@ -53,10 +57,12 @@ pub(super) fn proxy(
     cluster: &ClusterSettings,
     pod_ranges: watch::Receiver<Vec<ipnet::Ipv4Net>>,
     client: Arc<dyn ApiClient>,
+    ingress: Ingress,
     informers: &mut ServiceInformers,
     tasks: &Tasks,
 ) -> Proxy {
     let mut config = orlop_proxy::Config::new(settings.name.clone(), Some(cluster.cluster_cidr.to_string()));
+    config.node_ip = Some(settings.ip);
     config.pod_ranges = pod_ranges;
     config.service_cidr = cluster.service_cidr.to_string();
     config.floating_ips.extend(cluster.virtual_ip.map(IpAddr::V4));
@@ -66,6 +72,8 @@ pub(super) fn proxy(
         ProxyMode::Iptables | ProxyMode::Auto => Mode::Iptables,
     });
     let proxy = Proxy::new(client.clone(), config, informers);
+    let held = watch::Sender::default();
+    let wanted = ingress::announce_while_ready(ingress, proxy.announced(), held.subscribe(), tasks);
     if settings.args.runs(Component::LoadBalancer) {
         let services = Arc::new(ServiceLookup::default());
         informers.subscribe(services.clone());
@@ -102,13 +110,7 @@ pub(super) fn proxy(
             });
         };
         tasks.spawn(writing);
-        tasks.track(announce::run(
-            settings.ip,
-            Receiver::Rules,
-            proxy.announced(),
-            tell,
-            tasks.cancel.clone(),
-        ));
+        tasks.track(announce::run(settings.ip, Receiver::Rules, wanted, held, tell, tasks.cancel.clone()));
     }
     proxy
 }
@@ -122,7 +124,14 @@ pub(super) fn hold(address: IpAddr, node: IpAddr, mut serving: watch::Receiver<b
             tracing::error!(%address, by, "another host uses the virtual IP; choose an unused address")
         }
     };
-    tasks.track(announce::run(node, Receiver::Host, wanted, tell, tasks.cancel.clone()));
+    tasks.track(announce::run(
+        node,
+        Receiver::Host,
+        wanted,
+        watch::Sender::default(),
+        tell,
+        tasks.cancel.clone(),
+    ));
     tasks.spawn(async move {
         while serving.wait_for(|serves| *serves).await.is_ok() {
             wants.send_replace(BTreeMap::from([(address, ())]));

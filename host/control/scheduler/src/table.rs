@@ -59,6 +59,8 @@ pub struct NodeTable {
     extended: Vec<(Vec<i64>, Vec<i64>)>,
     /// The requested units of the extended resources that have no columns. Zeros are omitted.
     without_columns: HashMap<Arc<str>, HashMap<Slot, i64>>,
+    /// The items of the column `node.host-ports` that belong to the ingress controller of a node.
+    ingress_ports: HashMap<Slot, Vec<u16>>,
     sums: [u64; COLUMNS],
     dictionaries: [Dictionary; dictionary::COUNT],
     /// The size of the dictionaries at which unused entries are removed.
@@ -90,6 +92,7 @@ impl NodeTable {
             objects: WatchedObjects::default(),
             extended: Vec::new(),
             without_columns: HashMap::new(),
+            ingress_ports: HashMap::new(),
             sums: [0; COLUMNS],
             dictionaries: std::array::from_fn(|i| match i {
                 dictionary::TAINT_SETS => Dictionary::with_first("[]"),
@@ -207,8 +210,10 @@ impl NodeTable {
             facts.features.iter().map(|f| u64::from(self.intern(dictionary::FEATURES, f))).collect();
         features.sort_unstable();
         self.put_list(columns::FEATURES, slot, features.into(), &mut changed);
+        let has_freed_port = self.set_ingress_ports(slot, &facts.ingress_ports, &mut changed);
         self.changes.push(slot, changed);
-        if fresh { EventSet::NODE_ADD } else { events_of(changed) }
+        // Plugins have no event for a node's own ports, and a new node may fit any pod.
+        if fresh || has_freed_port { EventSet::NODE_ADD } else { events_of(changed) }
     }
 
     /// Removes a node. Its pods stay accounted until they are removed.
@@ -224,6 +229,7 @@ impl NodeTable {
         }
         self.set_extended_allocatable(slot, &[], &mut ignored);
         self.put_usage(slot, None, &mut ignored);
+        self.set_ingress_ports(slot, &[], &mut ignored);
         for index in columns::NAME..=columns::ZONE {
             self.put_u32(index, slot, 0, &mut ignored);
         }

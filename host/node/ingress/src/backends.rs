@@ -1,5 +1,6 @@
 //! The Service ports that routes point to, and their current endpoints.
 
+use crate::network_policy::{AccessCache, NetworkPolicies};
 use crate::pool::Endpoint;
 use crate::{Key, items, port, text};
 use arc_swap::ArcSwap;
@@ -63,12 +64,14 @@ impl Backend {
 /// The backends that routes point to.
 pub(crate) struct Backends {
     pub(crate) caches: ServiceCaches,
+    /// `None` if this node does not enforce them.
+    pub(crate) policies: Option<Arc<dyn NetworkPolicies>>,
     known: HashMap<Key, Vec<Arc<Backend>>>,
 }
 
 impl Backends {
     pub(crate) fn new(caches: ServiceCaches) -> Self {
-        Self { caches, known: HashMap::new() }
+        Self { caches, policies: None, known: HashMap::new() }
     }
 
     /// Returns the backend for the port with this name or number. `protocol` overrides the port's `appProtocol`.
@@ -141,11 +144,10 @@ impl Backends {
                 |at| old.get(old.binary_search_by_key(&at, |endpoint| endpoint.address).ok()?).cloned();
             let all = if ready.is_empty() { ending } else { ready }.into_iter();
             let new = |at: SocketAddr| {
-                Arc::new(Endpoint::new(
-                    at,
-                    &backend.service_uid,
-                    backend.protocol.is_tls.then(|| at.ip().into()),
-                ))
+                let server_name = backend.protocol.is_tls.then(|| at.ip().into());
+                let mut endpoint = Endpoint::new(at, &backend.service_uid, server_name);
+                endpoint.policies = self.policies.clone().map(|policies| AccessCache::new(policies, &key.0));
+                Arc::new(endpoint)
             };
             backend.endpoints.store(Arc::new(all.map(|at| kept(at).unwrap_or_else(|| new(at))).collect()));
         }

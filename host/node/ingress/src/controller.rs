@@ -1,35 +1,41 @@
 //! The controller that keeps the routing table and the open ports in sync with the API objects.
 
+mod shutdown;
+
 use crate::backends::Backends;
+use crate::front::{self, Candidate};
 use crate::metrics::{self, RouteMetrics};
+use crate::network_policy::NetworkPolicies;
+use crate::own_node::{self, OwnNode, PodPort, Ports};
 use crate::pattern::Patterns;
 use crate::report::{self, Findings, Reporter};
 use crate::routes::Builder;
 use crate::secrets::Secrets;
-use crate::server::{self, Served};
+use crate::server::{self, OpenPort, Served};
 use crate::settings::{CLASS, LOAD_BALANCER_SERVICE, Settings};
 use crate::table::Table;
-use crate::watches::{Watcher, Watches, ready_at};
+use crate::watches::{Watcher, Watches, internal_ip, ready_at};
 use crate::{Key, items};
 use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::ingress_status::IngressStatus;
 use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource, ServiceCaches, ServiceSubscriber};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::{Notify, SetOnce};
+use tokio::sync::{Notify, SetOnce, watch};
 use tokio::time::Instant;
-use tokio_util::sync::{CancellationToken, DropGuard};
+use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// How often failures are retried and unused connections are closed.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(2);
 /// How often the leader checks that the objects it manages still exist.
 const RESYNC: Duration = Duration::from_mins(5);
-/// The maximum number of addresses in a Gateway's status, and of endpoints in an EndpointSlice.
+/// The maximum number of addresses in a Gateway's status.
 const MAX_ADDRESSES: usize = 16;
-const MAX_ENDPOINTS: usize = 1000;
 
 /// Returns whether this master is the leader, which writes statuses and managed objects.
 pub type IsLeader = Box<dyn Fn() -> bool + Send + Sync>;
@@ -48,6 +54,16 @@ struct Shared {
     backends: SetOnce<Mutex<Backends>>,
     named: Mutex<HashSet<Key>>,
     changed: Arc<Notify>,
+    policies: OnceLock<Arc<dyn NetworkPolicies>>,
+    /// `None` for a port that could not be opened.
+    ports: Mutex<BTreeMap<u16, Option<OpenPort>>>,
+    listening: watch::Sender<BTreeSet<u16>>,
+    may_hold_address: watch::Sender<bool>,
+    /// Signals each change of the endpoints of the Service in front of the nodes.
+    front_changed: watch::Sender<()>,
+    is_withdrawing: AtomicBool,
+    /// Whether the API server has accepted the first status after that.
+    withdrawn: SetOnce<bool>,
 }
 
 impl ServiceSubscriber for Ingress {
@@ -66,10 +82,15 @@ impl ServiceSubscriber for Ingress {
         };
         let keys: HashSet<Key> = delta.old.iter().chain(&delta.new).filter_map(service).collect();
         keys.iter().for_each(|key| backends.lock().refresh(key));
+        if keys.iter().any(|(namespace, name)| (&**namespace, &**name) == LOAD_BALANCER_SERVICE) {
+            self.0.front_changed.send_replace(());
+        }
     }
 
     fn on_synced(&self, caches: &ServiceCaches) {
-        _ = self.0.backends.set(Mutex::new(Backends::new(caches.clone())));
+        let mut backends = Backends::new(caches.clone());
+        backends.policies = self.0.policies.get().cloned();
+        _ = self.0.backends.set(Mutex::new(backends));
     }
 }
 
@@ -87,7 +108,32 @@ impl Ingress {
             backends: SetOnce::new(),
             named: Mutex::default(),
             changed: Arc::default(),
+            policies: OnceLock::new(),
+            ports: Mutex::default(),
+            listening: watch::Sender::default(),
+            may_hold_address: watch::Sender::default(),
+            front_changed: watch::Sender::default(),
+            is_withdrawing: AtomicBool::new(false),
+            withdrawn: SetOnce::new(),
         }))
+    }
+
+    /// Subjects requests to NetworkPolicies. Call it before the Service informers start.
+    pub fn set_network_policies(&self, policies: Arc<dyn NetworkPolicies>) {
+        _ = self.0.policies.set(policies);
+    }
+
+    /// Watches the TCP ports on which it listens.
+    #[must_use]
+    pub fn listening(&self) -> watch::Receiver<BTreeSet<u16>> {
+        self.0.listening.subscribe()
+    }
+
+    /// Watches whether this node may announce the address of [`LOAD_BALANCER_SERVICE`]. Unlike the endpoints, this
+    /// needs no master, and is never left over from an earlier process.
+    #[must_use]
+    pub fn may_hold_address(&self) -> watch::Receiver<bool> {
+        self.0.may_hold_address.subscribe()
     }
 
     /// Sets the DNS domain by which an `auth-url` names a Service, before [`run`](Self::run). The default is `cluster.local`.
@@ -117,6 +163,10 @@ impl Ingress {
         let work = async {
             let backends = shared.backends.wait().await;
             let watches = Watches::new(&watcher);
+            let own_node = OwnNode::new(&watcher, &shared.node);
+            if let Some(policies) = shared.policies.get() {
+                policies.synced().await;
+            }
             Controller {
                 shared,
                 backends,
@@ -126,13 +176,16 @@ impl Ingress {
                 events,
                 secrets: Secrets::default(),
                 patterns: Patterns::default(),
-                ports: BTreeMap::new(),
+                own_node,
+                pod_ports: None,
                 reporter: None,
             }
             .run()
             .await;
         };
         cancel.run_until_cancelled(async { tokio::join!(writing, work) }).await;
+        shared.ports.lock().clear();
+        shared.listening.send_replace(BTreeSet::new());
     }
 }
 
@@ -145,8 +198,9 @@ struct Controller<'a> {
     events: EventRecorder,
     secrets: Secrets,
     patterns: Patterns,
-    /// `None` for a port that could not be opened.
-    ports: BTreeMap<u16, Option<DropGuard>>,
+    own_node: OwnNode,
+    /// The host ports of this node's pods, or `None` before the first table is built.
+    pod_ports: Option<Vec<PodPort>>,
     reporter: Option<Reporter>,
 }
 
@@ -173,17 +227,87 @@ impl Controller<'_> {
                     &self.watcher,
                     if self.shared.leads.is_some() { "" } else { &self.shared.node },
                 )
+                && self.own_node.update_watches(&self.watcher, self.watches.nodes.is_some())
             {
                 let findings = tokio::task::block_in_place(|| self.build());
                 let pause = begun.elapsed() * 3;
+                self.pod_ports = Some(self.own_node.pod_ports());
                 self.open_ports();
+                self.report_status().await;
                 is_due = !self.report(findings).await;
                 // Under constant changes, use at most a quarter of a CPU.
                 tokio::time::sleep(pause.clamp(Duration::from_millis(10), MAINTENANCE_INTERVAL)).await;
             }
             self.open_ports();
+            self.report_status().await;
             self.backends.lock().sweep();
         }
+    }
+
+    /// Tells the rest of this node, and the cluster, which ports are ready and which are occupied.
+    async fn report_status(&self) {
+        let Some(of_pods) = &self.pod_ports else { return };
+        let shared = self.shared;
+        let table = shared.served.table.load_full();
+        let listening = shared.listening.borrow().clone();
+        let ports = Ports {
+            wanted: table.ports.keys().copied().collect(),
+            listening: &listening,
+            of_pods,
+            shared: &table.settings.shared_ports,
+            node_address: self.own_node.get().and_then(|node| internal_ip(&node)),
+        };
+
+        let mut status =
+            IngressStatus { ignores_policies: shared.policies.get().is_none(), ..ports.status() };
+        let is_withdrawing = shared.is_withdrawing.load(Ordering::Relaxed);
+        if is_withdrawing {
+            status.ready.clear();
+        }
+
+        // Without the IngressClass, the Service belongs to somebody else.
+        let is_ours = self.watches.classes.get("", CLASS).is_some();
+        let may_hold = !(is_ours && front::would_drop_traffic(&self.front(), &status.ready));
+        shared.may_hold_address.send_if_modified(|old| std::mem::replace(old, may_hold) != may_hold);
+
+        let report = self.own_node.report(&self.watcher, (!ports.wanted.is_empty()).then_some(status));
+        let written = tokio::time::timeout(MAINTENANCE_INTERVAL, report).await;
+        if let Ok(Err(error)) = &written {
+            tracing::warn!(%error, "the ingress controller failed to report its status; retrying");
+        }
+        if is_withdrawing {
+            _ = shared.withdrawn.set(matches!(written, Ok(Ok(()))));
+        }
+    }
+
+    /// Returns the Service in front of the nodes, or null.
+    fn front(&self) -> Value {
+        let service =
+            self.backends.lock().caches.services.get(LOAD_BALANCER_SERVICE.0, LOAD_BALANCER_SERVICE.1);
+        service.map(|service| service.to_value()).unwrap_or_default()
+    }
+
+    /// Publishes what follows from the statuses of the selected `nodes`, whose routes are in `table`.
+    fn collect_statuses(&self, nodes: &[Arc<Object>], table: &Table, findings: &mut Findings) {
+        let own_version = self.own_node.get().map(|node| own_node::version(&node));
+        let candidate = |node| {
+            // An earlier release reports nothing, and is taken to listen while it is Ready.
+            let assumed = || {
+                let is_silent = own_version.as_ref().is_some_and(|own| *own != own_node::version(node));
+                let ready = table.ports.keys().copied().filter(|_| is_silent).collect();
+                IngressStatus { ready, ..IngressStatus::default() }
+            };
+            let status = own_node::status_of(node).unwrap_or_else(assumed);
+            Some(Candidate { name: Object::name(node), address: ready_at(node)?, status })
+        };
+        let candidates: Vec<_> = nodes.iter().map(Arc::as_ref).filter_map(candidate).collect();
+        findings.front(&self.front(), &candidates);
+
+        // The replacements of another controller's pods need their ports, also on nodes that join later.
+        let mut shared = table.settings.shared_ports.clone();
+        shared.extend(candidates.iter().flat_map(|node| &node.status.shared));
+        let is_valid = self.watches.classes.get("", CLASS).is_some_and(|class| Settings::of(&class).is_ok());
+        findings.shared_ports = (is_valid && shared != table.settings.shared_ports).then_some(shared);
     }
 
     /// Returns whether nothing is left to write.
@@ -226,7 +350,7 @@ impl Controller<'_> {
         let serves = nodes.iter().any(|node| node.name() == shared.node);
         shared.named.lock().clear();
         if serves || class.is_some() && self.reporter.is_some() {
-            let addresses = self.addresses(&nodes, &mut findings);
+            let addresses = self.addresses(&nodes);
             Builder {
                 watcher: &self.watcher,
                 backends: &mut self.backends.lock(),
@@ -241,6 +365,13 @@ impl Controller<'_> {
             }
             .build(&self.watches);
         }
+        if class.is_some() && self.reporter.is_some() {
+            self.collect_statuses(&nodes, &table, &mut findings);
+        }
+        if let Some(policies) = shared.policies.get() {
+            let served = findings.backends.iter().filter(|_| serves);
+            policies.follow(&served.map(|(_, namespace, _)| namespace.clone()).collect());
+        }
         self.secrets.sweep();
         findings.share(
             self.secrets.needed().into_iter(),
@@ -254,33 +385,30 @@ impl Controller<'_> {
     }
 
     /// Returns the addresses of the load balancer in front of the nodes, or else those of the nodes.
-    fn addresses(&self, nodes: &[Arc<Object>], findings: &mut Findings) -> Vec<Value> {
-        let ready = nodes.iter().filter_map(|node| Some((node.name(), ready_at(node)?)));
-        let front = self
-            .backends
-            .lock()
-            .caches
-            .services
-            .get(LOAD_BALANCER_SERVICE.0, LOAD_BALANCER_SERVICE.1)
-            .map(|service| service.to_value())
-            .unwrap_or_default();
-        if front.is_object() {
-            findings.front(&front, &ready.clone().take(MAX_ENDPOINTS).collect::<Vec<_>>());
-        }
+    fn addresses(&self, nodes: &[Arc<Object>]) -> Vec<Value> {
+        // As for the endpoints, a node that lacks a port is the last resort.
+        let lacks_port =
+            |node: &Object| own_node::status_of(node).is_some_and(|it| !it.unavailable.is_empty());
+        let has_choice = nodes.iter().any(|node| ready_at(node).is_some() && !lacks_port(node));
+        let ready =
+            nodes.iter().filter(|node| !(has_choice && lacks_port(node))).filter_map(|node| ready_at(node));
+
+        let front = self.front();
         let given = items(&front["status"]["loadBalancer"]["ingress"]).filter_map(|one| {
             ["ip", "hostname"].into_iter().find_map(|field| Some(json!({ field: one.get(field)? })))
         });
         match given.take(MAX_ADDRESSES).collect::<Vec<_>>() {
-            none if none.is_empty() => ready.take(MAX_ADDRESSES).map(|(_, ip)| json!({ "ip": ip })).collect(),
+            none if none.is_empty() => ready.take(MAX_ADDRESSES).map(|ip| json!({ "ip": ip })).collect(),
             given => given,
         }
     }
 
-    fn open_ports(&mut self) {
+    fn open_ports(&self) {
         let table = self.shared.served.table.load();
-        self.ports.retain(|port, _| table.ports.contains_key(port));
+        let mut ports = self.shared.ports.lock();
+        ports.retain(|port, _| table.ports.contains_key(port));
         for port in table.ports.keys() {
-            let before = self.ports.get(port).map(Option::is_some);
+            let before = ports.get(port).map(Option::is_some);
             if before == Some(true) {
                 continue;
             }
@@ -293,7 +421,13 @@ impl Controller<'_> {
                 );
                 report::warn(&self.events, &class, "PortUnavailable", message);
             }
-            self.ports.insert(*port, opened.ok());
+            ports.insert(*port, opened.ok());
+        }
+
+        let open: BTreeSet<u16> =
+            ports.iter().filter(|(_, open)| open.is_some()).map(|(port, _)| *port).collect();
+        if *self.shared.listening.borrow() != open {
+            self.shared.listening.send_replace(open);
         }
     }
 }

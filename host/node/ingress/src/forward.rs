@@ -56,6 +56,10 @@ const TOO_LARGE: Refusal = Refusal(StatusCode::PAYLOAD_TOO_LARGE, "the request b
 const NO_BACKEND: Refusal =
     Refusal(StatusCode::INTERNAL_SERVER_ERROR, "the route has no valid backend Service\n");
 const NO_ENDPOINT: Refusal = Refusal(StatusCode::SERVICE_UNAVAILABLE, "the Service has no ready endpoint\n");
+const ISOLATED: Refusal = Refusal(
+    StatusCode::SERVICE_UNAVAILABLE,
+    "no NetworkPolicy admits the ingress to the Service's endpoints\n",
+);
 const THROTTLED: Refusal = Refusal(
     StatusCode::SERVICE_UNAVAILABLE,
     "the regular expressions of this host take too long; simplify them\n",
@@ -319,11 +323,14 @@ pub(crate) struct Destination<'a> {
     pub(crate) connect_timeout: Option<Duration>,
 }
 
-fn next_endpoint(backend: &Backend) -> Option<Arc<Endpoint>> {
+fn next_endpoint(backend: &Backend) -> Result<Arc<Endpoint>, Refusal> {
     let endpoints = backend.endpoints.load();
-    let (before, after) =
-        endpoints.split_at(backend.turn.fetch_add(1, Ordering::Relaxed).checked_rem(endpoints.len())?);
-    after.iter().chain(before).find(|endpoint| !endpoint.failed_recently()).or(after.first()).cloned()
+    let turn =
+        backend.turn.fetch_add(1, Ordering::Relaxed).checked_rem(endpoints.len()).ok_or(NO_ENDPOINT)?;
+    let (before, after) = endpoints.split_at(turn);
+
+    let mut open = after.iter().chain(before).filter(|endpoint| !endpoint.is_closed());
+    open.clone().find(|endpoint| !endpoint.failed_recently()).or_else(|| open.next()).cloned().ok_or(ISOLATED)
 }
 
 /// Sends a request to an endpoint. It is retried only if none of it was sent, or if it has no body and a safe method.
@@ -336,7 +343,8 @@ pub(crate) async fn exchange(
     let is_repeatable = body.is_end_stream() && head.method.is_safe();
     for attempt in 0..MAX_ATTEMPTS {
         // A pooled connection that the endpoint has just closed is no reason to move a client to another one.
-        let endpoint = preferred.clone().or_else(|| next_endpoint(backend)).ok_or(NO_ENDPOINT)?;
+        let endpoint =
+            preferred.clone().filter(|it| !it.is_closed()).map_or_else(|| next_endpoint(backend), Ok)?;
         let mut connection = match (attempt == 0).then(|| endpoint.reuse(is_http2)).flatten() {
             Some(kept) => kept,
             None => {

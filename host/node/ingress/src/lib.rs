@@ -5,6 +5,10 @@
 //!
 //! An endpoint change updates only its Service. Any other change rebuilds the table, without affecting requests in
 //! progress. A port is opened only when a route needs it.
+//!
+//! The rest of the cluster sees each node's controller as it sees a pod. It has an identity for NetworkPolicies
+//! (`network_policy`), and reports its readiness and its host ports (`own_node`), from which the endpoints of its
+//! Service follow (`front`).
 #![forbid(unsafe_code)]
 
 mod access;
@@ -15,8 +19,11 @@ mod controller;
 mod cors;
 mod filters;
 mod forward;
+mod front;
 mod http1;
 mod metrics;
+mod network_policy;
+mod own_node;
 mod pattern;
 mod policy;
 mod pool;
@@ -27,6 +34,7 @@ mod routes;
 mod secrets;
 mod server;
 mod settings;
+mod survey;
 mod table;
 mod template;
 #[cfg(test)]
@@ -36,6 +44,9 @@ mod watches;
 mod workers;
 
 pub use controller::{Ingress, IsLeader};
+pub use network_policy::{Access, NetworkPolicies};
+pub use settings::LOAD_BALANCER_SERVICE;
+pub use survey::{RouteBackend, Survey};
 
 use orlop_apimachinery::json::{items, text};
 use serde_json::Value;

@@ -3,6 +3,7 @@
 use crate::balance::stable_hash;
 use crate::forward::body::{BoxError, Upload};
 use crate::http1::{self, Stream};
+use crate::network_policy::{Access, AccessCache};
 use crate::workers;
 use bytes::Bytes;
 use http::request::Parts;
@@ -19,7 +20,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -39,6 +40,8 @@ pub(crate) struct Endpoint {
     pub(crate) id: u64,
     /// `None` without TLS.
     server_name: Option<ServerName<'static>>,
+    /// `None` if the ingress connects as the node, whatever the policies are.
+    pub(crate) policies: Option<AccessCache>,
     state: Mutex<State>,
 }
 
@@ -83,8 +86,18 @@ impl Endpoint {
             address,
             id: stable_hash(&format!("{service_uid} {address}")),
             server_name,
+            policies: None,
             state: Mutex::default(),
         }
+    }
+
+    fn access(&self) -> Access {
+        self.policies.as_ref().map_or(Access::Open, |policies| policies.get(self.address))
+    }
+
+    /// Returns whether NetworkPolicies forbid requests to this endpoint.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.access() == Access::Closed
     }
 
     pub(crate) fn failed_recently(&self) -> bool {
@@ -106,7 +119,14 @@ impl Endpoint {
     }
 
     async fn open(&self, is_http2: bool, timeout: Duration) -> io::Result<Box<dyn Stream>> {
-        let stream = tokio::time::timeout(timeout, TcpStream::connect(self.address)).await??;
+        let socket = if self.address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+        match self.access() {
+            Access::Open => {}
+            Access::Marked(mark) => socket2::SockRef::from(&socket).set_mark(mark)?,
+            Access::Closed => return Err(io::ErrorKind::PermissionDenied.into()),
+        }
+
+        let stream: TcpStream = tokio::time::timeout(timeout, socket.connect(self.address)).await??;
         orlop_serving::prepare(&stream);
         let Some(name) = self.server_name.clone() else { return Ok(Box::new(stream)) };
         let connector = TlsConnector::from(crate::tls::client(is_http2).map_err(io::Error::other)?);

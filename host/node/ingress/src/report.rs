@@ -1,8 +1,10 @@
 //! The writes of the leading master: statuses, Events, and the objects that the nodes need.
 
-use crate::settings::{CLASS, CONTROLLER, LOAD_BALANCER_SERVICE};
+use crate::backends::Backend;
+use crate::front::{self, Candidate};
+use crate::settings::{CLASS, CONTROLLER, LOAD_BALANCER_SERVICE, SHARED_PORTS};
 use crate::watches::{CLASSES, INGRESSES};
-use crate::{Key, items, text};
+use crate::{Key, text};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::write::Reference;
 use orlop_client::{
@@ -10,8 +12,7 @@ use orlop_client::{
     WriteOptions,
 };
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::IpAddr;
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 const MANAGER: &str = "orlop-ingress";
@@ -35,6 +36,10 @@ pub(crate) struct Findings {
     /// The number of warnings for each object, by its address, and each reason.
     warning_counts: HashMap<(usize, &'static str), usize>,
     objects: HashMap<(&'static Gvr, Key), Value>,
+    /// Each route with the namespace and the port of a Service that it points to.
+    pub(crate) backends: Vec<(Arc<Object>, String, Arc<Backend>)>,
+    /// The shared ports of the IngressClass, if it lacks one.
+    pub(crate) shared_ports: Option<BTreeSet<u16>>,
 }
 
 impl Findings {
@@ -97,24 +102,15 @@ impl Findings {
     }
 
     /// Sets the nodes as the endpoints of the Service in front of them.
-    pub(crate) fn front(&mut self, service: &Value, nodes: &[(&str, IpAddr)]) {
-        let ports: Value = items(&service["spec"]["ports"])
-            .map(|one| json!({ "name": text(&one["name"]), "port": one["targetPort"].as_u64() }))
-            .collect();
-        let endpoints: Value = nodes
-            .iter()
-            .filter(|(_, ip)| ip.is_ipv4())
-            .map(|(name, ip)| json!({ "addresses": [ip], "nodeName": name }))
-            .collect();
+    pub(crate) fn front(&mut self, service: &Value, nodes: &[Candidate<'_>]) {
         let labels = json!({ "kubernetes.io/service-name": LOAD_BALANCER_SERVICE.1, "endpointslice.kubernetes.io/managed-by": MANAGER });
-        self.keep(
-            &SLICES,
-            LOAD_BALANCER_SERVICE,
-            json!({
+        for (name, ports, endpoints) in front::slices(service, nodes) {
+            let slice = json!({
                 "kind": "EndpointSlice", "metadata": { "labels": labels },
                 "addressType": "IPv4", "ports": ports, "endpoints": endpoints,
-            }),
-        );
+            });
+            self.keep(&SLICES, (LOAD_BALANCER_SERVICE.0, &name), slice);
+        }
     }
 }
 
@@ -170,6 +166,9 @@ impl Reporter {
             }
         }
         let mut result = self.keep(client, findings.objects).await;
+        if let Some(ports) = findings.shared_ports {
+            result = result.and(share_ports(client, &ports).await);
+        }
         for (gvr, object, status) in findings.statuses {
             let (mut value, at) =
                 (object.to_value(), ResourceRef::new(gvr, object.namespace(), object.name()));
@@ -227,6 +226,15 @@ impl Reporter {
         }
         result.map(|()| self.objects = Some(wanted))
     }
+}
+
+async fn share_ports(client: &dyn ApiClient, ports: &BTreeSet<u16>) -> Result<(), ApiError> {
+    let list = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
+    let patch = json!({"metadata": {"annotations": {SHARED_PORTS: list}}}).to_string();
+    client
+        .patch(ResourceRef::new(&CLASSES, "", CLASS), PatchType::Merge, patch.into(), &options())
+        .await
+        .map(drop)
 }
 
 async fn managed(client: &dyn ApiClient) -> Result<HashMap<(&'static Gvr, Key), Value>, ApiError> {

@@ -86,11 +86,15 @@ impl Builder<'_> {
 
     fn backend(
         &mut self,
+        route: &Arc<Object>,
         key: Key,
         port: &Value,
         protocol: Option<Protocol>,
     ) -> Result<Arc<Backend>, BackendError> {
         self.named.lock().insert(key.clone());
-        self.backends.get(key, port, protocol)
+        let namespace = key.0.clone();
+        let backend = self.backends.get(key, port, protocol)?;
+        self.findings.backends.push((route.clone(), namespace, backend.clone()));
+        Ok(backend)
     }
 }

@@ -15,6 +15,7 @@ use orlop_serving::{Limits, Peer};
 use parking_lot::Mutex;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
+use socket2::{SockFilter, SockRef};
 use std::convert::Infallible;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -29,11 +30,13 @@ use tokio_util::task::TaskTracker;
 
 /// The timeout for the PROXY header and for the TLS handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long requests in progress have to finish when their port closes.
+pub(crate) const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 const LIMITS: Limits = Limits {
     streams: 250,
     connections: 65_536,
     authentication_timeout: Some(Duration::from_secs(60)),
-    drain: Duration::from_secs(5),
+    drain: DRAIN_TIMEOUT,
     idle: Duration::from_secs(75),
 };
 
@@ -80,6 +83,58 @@ struct Listener {
     port: u16,
     tasks: TaskTracker,
     cancel: CancellationToken,
+    /// The connections since the last [`OpenPort::drain`].
+    connections: Mutex<Connections>,
+}
+
+/// Connections that are closed together.
+struct Connections {
+    close: CancellationToken,
+    open: TaskTracker,
+}
+
+impl Connections {
+    fn new(port_closed: &CancellationToken) -> Self {
+        Self { close: port_closed.child_token(), open: TaskTracker::new() }
+    }
+}
+
+/// A port that is served until this is dropped.
+pub(crate) struct OpenPort {
+    listener: Arc<Listener>,
+    socket: Arc<TcpListener>,
+    _close: DropGuard,
+}
+
+impl OpenPort {
+    /// Closes the current connections after their requests, and keeps accepting. The result is empty once they are gone.
+    pub(crate) fn drain(&self) -> TaskTracker {
+        let next = Connections::new(&self.listener.cancel);
+        let Connections { close, open } = std::mem::replace(&mut *self.listener.connections.lock(), next);
+        close.cancel();
+        open.close();
+        open
+    }
+
+    /// Makes the kernel drop the SYN of each new connection, so that its client tries again a second later.
+    pub(crate) fn pause(&self) -> std::io::Result<()> {
+        use nix::libc::{BPF_ABS, BPF_B, BPF_JMP, BPF_JSET, BPF_LD, BPF_RET};
+        const TCP_FLAGS: u32 = 13;
+        const SYN: u32 = 0x02;
+
+        let step = |code: u32, skipped_unless, value| SockFilter::new(code as u16, 0, skipped_unless, value);
+        SockRef::from(&*self.socket).attach_filter(&[
+            step(BPF_LD | BPF_B | BPF_ABS, 0, TCP_FLAGS),
+            step(BPF_JMP | BPF_JSET, 1, SYN),
+            step(BPF_RET, 0, 0),
+            step(BPF_RET, 0, u32::MAX),
+        ])
+    }
+
+    /// Undoes [`Self::pause`].
+    pub(crate) fn resume(&self) -> std::io::Result<()> {
+        SockRef::from(&*self.socket).detach_filter()
+    }
 }
 
 impl std::fmt::Debug for Listener {
@@ -101,13 +156,13 @@ impl ResolvesServerCert for Listener {
     }
 }
 
-/// Serves a port until the returned guard is dropped.
+/// Serves a port until the result is dropped.
 pub(crate) fn open(
     served: Arc<Served>,
     port: u16,
     tasks: &TaskTracker,
     cancel: &CancellationToken,
-) -> std::io::Result<DropGuard> {
+) -> std::io::Result<OpenPort> {
     Ok(listen(orlop_serving::bind_everywhere(port)?, served, port, tasks, cancel))
 }
 
@@ -118,25 +173,38 @@ pub(crate) fn listen(
     port: u16,
     tasks: &TaskTracker,
     cancel: &CancellationToken,
-) -> DropGuard {
+) -> OpenPort {
     let cancel = cancel.child_token();
-    let listener = Arc::new(Listener { served, port, tasks: tasks.clone(), cancel: cancel.clone() });
+    let connections = Mutex::new(Connections::new(&cancel));
+    let listener =
+        Arc::new(Listener { served, port, tasks: tasks.clone(), cancel: cancel.clone(), connections });
     #[expect(deprecated, reason = "uses the provider of the process, and unlike its replacement cannot fail")]
     let mut tls = rustls::ServerConfig::builder().with_no_client_auth().with_cert_resolver(listener.clone());
     tls.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-    tasks.spawn(cancel.clone().run_until_cancelled_owned(listener.accept(socket, Arc::new(tls).into())));
-    cancel.drop_guard()
+
+    let socket = Arc::new(socket);
+    let accepting = listener.clone().accept(socket.clone(), Arc::new(tls).into());
+    tasks.spawn(cancel.clone().run_until_cancelled_owned(accepting));
+    OpenPort { listener, socket, _close: cancel.drop_guard() }
 }
 
 impl Listener {
-    async fn accept(self: Arc<Self>, socket: TcpListener, tls: TlsAcceptor) {
+    async fn accept(self: Arc<Self>, socket: Arc<TcpListener>, tls: TlsAcceptor) {
         while let Ok(permit) = self.served.seats.clone().acquire_owned().await {
             let dispatched = socket.accept().await.and_then(|(stream, from)| {
                 let worker = self.served.workers.lock().choose()?;
                 let seat = Seat { _permit: permit, _worker: worker.clone() };
-                let served =
-                    self.clone().serve(stream.into_std()?, from.ip().to_canonical(), seat, tls.clone());
-                self.tasks.spawn_on(served, &worker.runtime);
+                let connections = self.connections.lock();
+                // Use a child token, or all connections would contend for one lock whenever they wake.
+                let close = connections.close.child_token();
+                let served = self.clone().serve(
+                    stream.into_std()?,
+                    from.ip().to_canonical(),
+                    seat,
+                    tls.clone(),
+                    close,
+                );
+                self.tasks.spawn_on(connections.open.track_future(served), &worker.runtime);
                 Ok(())
             });
             // This usually means that the process is out of file descriptors.
@@ -153,6 +221,7 @@ impl Listener {
         mut from: IpAddr,
         seat: Seat,
         tls: TlsAcceptor,
+        close: CancellationToken,
     ) -> Option<()> {
         let mut stream = TcpStream::from_std(stream).ok()?;
         orlop_serving::prepare(&stream);
@@ -173,8 +242,7 @@ impl Listener {
             client.peer.mark_authenticated();
             forward::answer(client, request).map(Ok::<_, Infallible>)
         });
-        // Use a child token, or all connections would contend for one lock whenever they wake.
-        let (tasks, cancel) = (self.tasks.clone(), self.cancel.child_token());
+        let tasks = self.tasks.clone();
         // One stream type, so that the HTTP server is compiled once.
         let stream = if is_tls {
             Either::Right(Box::new(
@@ -183,7 +251,7 @@ impl Listener {
         } else {
             Either::Left(stream)
         };
-        orlop_serving::connection(Escaping::new(stream), &client.peer, service, LIMITS, tasks, cancel).await;
+        orlop_serving::connection(Escaping::new(stream), &client.peer, service, LIMITS, tasks, close).await;
         Some(())
     }
 }

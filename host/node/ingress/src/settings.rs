@@ -4,13 +4,16 @@ use crate::{Key, is_name};
 use ipnet::IpNet;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::selector::{Selector, SelectorError};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 pub(crate) const CLASS: &str = "orlop";
 /// The controller name in IngressClasses and GatewayClasses.
 pub(crate) const CONTROLLER: &str = "orlop.dev/ingress";
 /// The optional, user-created Service whose load balancer forwards to the nodes.
-pub(crate) const LOAD_BALANCER_SERVICE: (&str, &str) = ("kube-system", "orlop-ingress");
+pub const LOAD_BALANCER_SERVICE: (&str, &str) = ("kube-system", "orlop-ingress");
+/// The annotation with the ports that the ingress uses only where no pod wants them.
+pub(crate) const SHARED_PORTS: &str = "orlop.dev/shared-ports";
 
 #[derive(Clone)]
 pub(crate) struct Settings {
@@ -22,6 +25,7 @@ pub(crate) struct Settings {
     /// The Secret for hosts that have no certificate of their own.
     pub(crate) default_certificate: Option<Key>,
     pub(crate) logs: bool,
+    pub(crate) shared_ports: BTreeSet<u16>,
 }
 
 impl Default for Settings {
@@ -33,6 +37,7 @@ impl Default for Settings {
             trusted_proxies: Vec::new(),
             default_certificate: None,
             logs: false,
+            shared_ports: BTreeSet::new(),
         }
     }
 }
@@ -51,6 +56,8 @@ pub(crate) enum SettingsError {
     Cidrs { annotation: &'static str, source: InvalidCidr },
     #[error("orlop.dev/default-certificate: expected NAMESPACE/NAME of a Secret")]
     DefaultCertificate,
+    #[error("{SHARED_PORTS}: expected comma-separated port numbers")]
+    SharedPorts,
     #[error("orlop.dev/node-selector")]
     NodeSelector(#[source] SelectorError),
 }
@@ -84,7 +91,12 @@ impl Settings {
                 Some((namespace.to_owned(), name.to_owned()))
             }
         };
+        let shared_ports = declared(SHARED_PORTS).split(',').map(str::trim).filter(|entry| !entry.is_empty());
         Ok(Self {
+            shared_ports: shared_ports
+                .map(str::parse)
+                .collect::<Result<_, _>>()
+                .map_err(|_| SettingsError::SharedPorts)?,
             nodes: Selector::parse(declared("orlop.dev/node-selector"))
                 .map_err(SettingsError::NodeSelector)?,
             proxies: list("orlop.dev/proxy-protocol-from")?,

@@ -22,7 +22,6 @@ use std::sync::Arc;
 use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
-use tokio_util::sync::DropGuard;
 
 static SERVICES: Gvr = Gvr::new("", "v1", "services");
 static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
@@ -187,7 +186,7 @@ struct Site {
     https: SocketAddr,
     secrets: Secrets,
     api: MemoryApi,
-    _ports: Vec<DropGuard>,
+    _ports: Vec<server::OpenPort>,
 }
 
 impl Site {

@@ -1,6 +1,7 @@
 //! Watches the objects that routes are built from. Gateway API objects are watched once their CRDs are installed.
 
 use crate::items;
+use crate::own_node::{status_of, version};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
 use std::net::IpAddr;
@@ -15,6 +16,7 @@ pub(crate) static INGRESSES: Gvr = Gvr::new("networking.k8s.io", "v1", "ingresse
 pub(crate) static GATEWAY_CLASSES: Gvr = Gvr::new(GATEWAY_API, "v1", "gatewayclasses");
 pub(crate) static GATEWAYS: Gvr = Gvr::new(GATEWAY_API, "v1", "gateways");
 pub(crate) static HTTP_ROUTES: Gvr = Gvr::new(GATEWAY_API, "v1", "httproutes");
+pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
 pub(crate) static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 /// Starts informers, which all wake the same task.
@@ -47,6 +49,17 @@ impl Watcher {
         matters: impl Fn(&Delta) -> bool + Send + Sync + 'static,
     ) -> Cache {
         let field_selector = if name.is_empty() { String::new() } else { format!("metadata.name={name}") };
+        self.watch_fields(gvr, namespace, field_selector, matters)
+    }
+
+    /// Like [`Self::watch_with`], for the objects that match a field selector.
+    pub(crate) fn watch_fields(
+        &self,
+        gvr: &Gvr,
+        namespace: &str,
+        field_selector: String,
+        matters: impl Fn(&Delta) -> bool + Send + Sync + 'static,
+    ) -> Cache {
         let options =
             ListOptions { namespace: namespace.to_owned(), field_selector, ..ListOptions::default() };
         let changed = self.changed.clone();
@@ -87,7 +100,12 @@ pub(crate) struct Watches {
 pub(crate) fn ready_at(node: &Object) -> Option<IpAddr> {
     let status = node.value_at("status");
     items(&status["conditions"]).find(|c| c["type"] == "Ready" && c["status"] == "True")?;
-    items(&status["addresses"]).find(|one| one["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
+    internal_ip(node)
+}
+
+pub(crate) fn internal_ip(node: &Object) -> Option<IpAddr> {
+    let addresses = node.value_at("status.addresses");
+    items(&addresses).find(|one| one["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
 }
 
 impl Watches {
@@ -122,11 +140,12 @@ impl Watches {
             (!self.definition.is_empty()).then(|| self.gateway_api.take().unwrap_or_else(start));
         if self.nodes.is_none() && (self.gateway_api.is_some() || !self.ingresses.is_empty()) {
             let facts = |node: &Option<Arc<Object>>| {
-                node.as_ref().map(|node| (node.meta().labels.clone(), ready_at(node)))
+                node.as_ref()
+                    .map(|node| (node.meta().labels.clone(), ready_at(node), version(node), status_of(node)))
             };
-            self.nodes = Some(watcher.watch_with(&Gvr::new("", "v1", "nodes"), "", node, move |delta| {
-                facts(&delta.old) != facts(&delta.new)
-            }));
+            self.nodes = Some(
+                watcher.watch_with(&NODES, "", node, move |delta| facts(&delta.old) != facts(&delta.new)),
+            );
         }
         [&self.classes, &self.ingresses, &self.definition]
             .into_iter()

@@ -8,6 +8,7 @@
 mod command;
 mod conntrack;
 mod embedding;
+pub mod ingress;
 mod netlink;
 mod owned;
 

@@ -152,6 +152,7 @@ async fn sync(shared: &Shared, watches: &mut Watches, applied: &mut Applied) -> 
             break done;
         }
     };
+    shared.is_complete.send_replace(true);
     if applied.is_known {
         if !text.is_empty() {
             applied.rules.update(&text).await?;

@@ -1,9 +1,11 @@
 //! The state that the watches, the controller and starting pods share, and the wait for a new pod's rules.
 
+use crate::ingress::{Access, IngressHost};
 use crate::state::State;
 use parking_lot::Mutex;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
@@ -21,6 +23,27 @@ pub(crate) struct Shared {
     pub(crate) changed: Notify,
     /// The state revision that is applied in the kernel.
     pub(crate) applied: watch::Sender<u64>,
+    /// Whether the state has been complete once.
+    pub(crate) is_complete: watch::Sender<bool>,
+    /// Counts the changes, and is read without the lock.
+    changes: AtomicU64,
+}
+
+impl Shared {
+    /// Call this after a change of the state.
+    pub(crate) fn notify(&self) {
+        self.changes.fetch_add(1, Ordering::Release);
+        self.changed.notify_one();
+    }
+}
+
+/// Returns the source address that the host's routes choose for a destination. No packet is sent.
+fn source_for(destination: SocketAddr) -> Option<IpAddr> {
+    let any: IpAddr =
+        if destination.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let socket = UdpSocket::bind((any, 0)).ok()?;
+    socket.connect(destination).ok()?;
+    Some(socket.local_addr().ok()?.ip())
 }
 
 /// Notifies the controller of pods that start and stop on this node. Cheap to clone.
@@ -31,8 +54,39 @@ impl Isolation {
     /// Creates the state for one IP family.
     #[must_use]
     pub fn new(mapping: orlop_netfilter::AddressMapping) -> Self {
-        let (applied, _) = watch::channel(0);
-        Self(Arc::new(Shared { state: Mutex::new(State::new(mapping)), changed: Notify::new(), applied }))
+        Self(Arc::new(Shared {
+            state: Mutex::new(State::new(mapping)),
+            changed: Notify::new(),
+            applied: watch::Sender::new(0),
+            is_complete: watch::Sender::new(false),
+            changes: AtomicU64::new(0),
+        }))
+    }
+
+    /// Waits until the policies, and the pods of this node that they select, are known.
+    pub async fn synced(&self) {
+        _ = self.0.is_complete.subscribe().wait_for(|is_complete| *is_complete).await;
+    }
+
+    /// Returns a number that changes whenever a result of [`Self::ingress_access`] may have changed.
+    #[must_use]
+    pub fn revision(&self) -> u64 {
+        self.0.changes.load(Ordering::Acquire)
+    }
+
+    /// Sets the namespaces for which [`Self::ingress_access`] must know the pods of other nodes.
+    pub fn follow_backends<'a>(&self, namespaces: impl Iterator<Item = &'a str>) {
+        let namespaces = namespaces.map(Box::from).collect();
+        if self.0.state.lock().set_backend_namespaces(namespaces) {
+            self.0.notify();
+        }
+    }
+
+    /// Returns how the ingress controller of this `host` can reach an endpoint, of either IP family, of a Service in
+    /// `namespace`.
+    #[must_use]
+    pub fn ingress_access(&self, host: Option<IngressHost>, namespace: &str, endpoint: SocketAddr) -> Access {
+        self.0.state.lock().ingress_access(host, namespace, endpoint, || source_for(endpoint))
     }
 
     /// Reports that a pod's sandbox has an address, before any container runs. Returns as soon as the pod's policies
@@ -50,7 +104,7 @@ impl Isolation {
         let key = (namespace.into(), name.into());
         let mut applied = self.0.applied.subscribe();
         self.0.state.lock().set_address((namespace.into(), name.into()), sandbox, address);
-        self.0.changed.notify_one();
+        self.0.notify();
         let isolated = async {
             loop {
                 let revision = *applied.borrow_and_update();
@@ -78,6 +132,6 @@ impl Isolation {
     /// Reports that a sandbox has lost its address.
     pub fn detached(&self, namespace: &str, name: &str, sandbox: &str) {
         self.0.state.lock().clear_address((namespace.into(), name.into()), sandbox);
-        self.0.changed.notify_one();
+        self.0.notify();
     }
 }

@@ -6,6 +6,7 @@
 //!
 //! - Policies are evaluated when a connection starts. Established connections continue.
 //! - Traffic between a node and its own pods, such as probes, is always allowed. So is traffic from a pod to itself.
+//! - The built-in ingress controller counts as a pod, not as its node; see `ingress`.
 //! - The number of rules that a packet traverses is logarithmic in the cluster size, and a pod change rewrites only a
 //!   few chains; see `tree`.
 //!
@@ -13,11 +14,13 @@
 #![forbid(unsafe_code)]
 
 mod controller;
+mod ingress;
 mod isolation;
 mod model;
 mod peers;
 mod render;
 mod ruleset;
+mod snapshot;
 mod state;
 #[cfg(test)]
 mod tests;
@@ -25,5 +28,8 @@ mod tree;
 mod watches;
 
 pub use controller::PolicyController;
+pub use ingress::{Access, INGRESS_PEER, IngressHost};
 pub use isolation::{Isolation, NotIsolated};
 pub use orlop_netfilter::NetfilterError;
+pub use orlop_netfilter::ingress::MARK as INGRESS_MARK;
+pub use snapshot::Snapshot;

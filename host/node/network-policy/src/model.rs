@@ -1,11 +1,12 @@
 //! The fields of NetworkPolicies and pods that the rules depend on.
 
+use crate::ingress::IngressHost;
 use ipnet::IpNet;
 use orlop_apimachinery::selector::{Selector, SelectorError};
 use orlop_apimachinery::{ErrorChain, Object};
 use serde::Deserialize;
 use serde_json::Value;
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 
 /// An object's labels, sorted by key.
 pub(crate) type Labels = Vec<(Box<str>, Box<str>)>;
@@ -24,6 +25,11 @@ pub(crate) enum Protocol {
 pub(crate) fn parse_cidr(text: &str) -> Option<IpNet> {
     let (address, prefix_len) = text.split_once('/')?;
     IpNet::new(address.parse().ok()?, prefix_len.parse().ok()?).ok()
+}
+
+/// Returns whether an `ipBlock` contains an address.
+pub(crate) fn is_in_block(address: IpAddr, network: &IpNet, except: &[IpNet]) -> bool {
+    network.contains(&address) && !except.iter().any(|hole| hole.contains(&address))
 }
 
 /// Ports that a rule allows.
@@ -86,6 +92,8 @@ pub(crate) struct Pod {
     /// `None` until the pod's node reports it.
     pub(crate) address: Option<Ipv4Addr>,
     pub(crate) ports: Vec<NamedPort>,
+    /// The node, if this stands for its ingress controller.
+    pub(crate) ingress_of: Option<IngressHost>,
 }
 
 // === API object shapes ===
@@ -268,6 +276,7 @@ pub(crate) fn pod(object: &Object) -> Option<Pod> {
         labels: object.meta().labels.clone(),
         address: addresses.find_map(|address| address.as_str()?.parse().ok()),
         ports,
+        ingress_of: None,
     })
 }
 

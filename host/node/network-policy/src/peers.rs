@@ -1,9 +1,12 @@
 //! The pods that rules select by labels, and the chains that match their addresses.
 
-use crate::model::{Labels, Pod, Protocol};
+use crate::ingress;
+use crate::model::{Labels, Pod, Protocol, is_in_block};
 use crate::ruleset::{FOUND, Ruleset, chain_name};
 use crate::tree::{Side, Tree};
+use ipnet::IpNet;
 use orlop_apimachinery::selector::Selector;
+use orlop_netfilter::AddressMapping;
 use std::net::Ipv4Addr;
 
 /// The namespaces in which pods are selected.
@@ -11,6 +14,11 @@ use std::net::Ipv4Addr;
 pub(crate) enum Scope {
     One(Box<str>),
     Matching(Selector),
+    /// Only the ingress controllers of the nodes that have an address in this `ipBlock`.
+    IngressIn {
+        network: IpNet,
+        except: Vec<IpNet>,
+    },
 }
 
 /// A selection of pods and, optionally, of a named port.
@@ -40,6 +48,7 @@ impl Scope {
         match self {
             Self::One(name) => **name == *namespace,
             Self::Matching(selector) => labels.is_some_and(|labels| selector.matches(labels)),
+            Self::IngressIn { .. } => namespace == ingress::NAMESPACE,
         }
     }
 }
@@ -50,13 +59,27 @@ impl Peers {
         let scope = match &self.scope {
             Scope::One(name) => format!("in {name}"),
             Scope::Matching(selector) => format!("where {selector}"),
+            Scope::IngressIn { network, except } => format!("ingress in {network} except {except:?}"),
         };
         chain_name(&format!("{:?} {scope}; {}; {:?}", self.side, self.pods, self.port))
     }
 
+    /// Returns whether a pod in scope is selected.
+    fn selects(&self, pod: &Pod, mapping: AddressMapping) -> bool {
+        match (&self.scope, pod.ingress_of) {
+            (Scope::IngressIn { network, except }, Some(host)) => {
+                host.addresses(mapping).any(|address| is_in_block(address, network, except))
+            }
+            (Scope::IngressIn { .. }, None) => false,
+            // Nothing listens on the address of the ingress.
+            (_, Some(_)) if self.side == Side::Destination => false,
+            _ => self.pods.matches(&pod.labels),
+        }
+    }
+
     /// Returns the chain entries of a pod in scope: its address with the tail of each rule.
-    fn entries(&self, pod: &Pod) -> Vec<(Ipv4Addr, String)> {
-        let Some(address) = pod.address.filter(|_| self.pods.matches(&pod.labels)) else { return Vec::new() };
+    fn entries(&self, pod: &Pod, mapping: AddressMapping) -> Vec<(Ipv4Addr, String)> {
+        let Some(address) = pod.address.filter(|_| self.selects(pod, mapping)) else { return Vec::new() };
         let Some((protocol, name)) = &self.port else { return vec![(address, format!("-g {FOUND}"))] };
         let named = pod.ports.iter().filter(|port| port.protocol == *protocol && port.name == *name);
         let end =
@@ -80,14 +103,14 @@ impl PeerSet {
 
     /// Adds a pod that is in scope.
     pub(crate) fn insert(&mut self, pod: &Pod, rules: &mut Ruleset) {
-        for (address, end) in self.peers.entries(pod) {
+        for (address, end) in self.peers.entries(pod, rules.mapping) {
             self.tree.insert(address, &end, rules);
         }
     }
 
     /// Undoes one [`Self::insert`].
     pub(crate) fn remove(&mut self, pod: &Pod, rules: &mut Ruleset) {
-        for (address, end) in self.peers.entries(pod) {
+        for (address, end) in self.peers.entries(pod, rules.mapping) {
             self.tree.remove(address, &end, rules);
         }
     }

@@ -115,6 +115,13 @@ pub(crate) fn isolate<'a>(
                 continue;
             };
             for peer in peers {
+                if let (Direction::Ingress, Peer::Block { network, except }) = (direction, peer)
+                    && mapping.family().has(network.addr())
+                {
+                    let scope = Scope::IngressIn { network: *network, except: except.clone() };
+                    lookups.insert((matches.clone(), ask(&mut out, scope, &Selector::everything(), None)));
+                }
+
                 match peer {
                     Peer::Pods(Group { namespaces, pods }) => {
                         let scope = match namespaces {
@@ -233,20 +240,29 @@ mod tests {
         let ports = Some(vec![Port::Range(Protocol::Tcp, 80, 80)]);
         let rules = [rule(ports, Some(vec![here, whole])), rule(None, Some(vec![holed]))];
         let (text, all) = chain(Direction::Ingress, &rules).unwrap();
-        let (found, peers) = all.peers.first_key_value().unwrap();
-        assert_eq!(peers.scope, Scope::One("default".into()));
+        let chain_of = |scope: Scope| all.peers.iter().find(|(_, peers)| peers.scope == scope).unwrap().0;
+        let found = chain_of(Scope::One("default".into()));
+        let on_80 = chain_of(Scope::IngressIn { network: network("192.0.2.0/24"), except: Vec::new() });
+        let on_any = chain_of(Scope::IngressIn {
+            network: network("10.0.0.0/8"),
+            except: vec![network("10.9.0.0/16")],
+        });
         let (block, holes) = all.chains.iter().find(|(name, _)| ***name != *"C").unwrap();
         assert_eq!(
             *holes,
             format!("-A {block} -s 10.9.0.0/16 -j RETURN\n-A {block} -s 10.0.0.0/8 -g ORLOP-NP-FOUND\n")
         );
+        let on_all_ports =
+            BTreeSet::from([block, on_any]).into_iter().map(|next| format!("-A C -j {next}\n"));
+        let on_one_port = BTreeSet::from([found, on_80]).into_iter();
+        let on_one_port = on_one_port.map(|next| format!("-A C -p tcp -m tcp --dport 80 -j {next}\n"));
+        let lookups: String = on_all_ports.chain(on_one_port).collect();
         assert_eq!(
             text,
             format!(
                 "-A C -s 10.244.0.5/32 -j RETURN\n\
                  -A C -p tcp -m tcp --dport 80 -s 192.0.2.0/24 -j RETURN\n\
-                 -A C -j {block}\n\
-                 -A C -p tcp -m tcp --dport 80 -j {found}\n\
+                 {lookups}\
                  -A C -m mark --mark 0x10000/0x10000 -g ORLOP-NP-PASS\n\
                  -A C -j DROP\n"
             )

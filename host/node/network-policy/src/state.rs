@@ -3,6 +3,8 @@
 //! Updates are incremental. A change to a remote pod touches only its entries in the peer sets that this node uses. A
 //! change to a policy touches only this node's pods in that namespace.
 
+mod ingress;
+
 use crate::model::{Labels, Pod, Policy};
 use crate::peers::{PeerSet, Scope};
 use crate::render::{Direction, isolate};
@@ -69,6 +71,10 @@ pub(crate) struct State {
     namespaces: HashMap<Box<str>, Labels>,
     /// Pods of the cluster by namespace.
     pods: HashMap<Box<str>, HashMap<Box<str>, Pod>>,
+    /// The keys of `pods`.
+    by_address: HashMap<Ipv4Addr, Vec<Key>>,
+    /// The namespaces of the Services that this node's ingress controller routes to.
+    backend_namespaces: BTreeSet<Box<str>>,
     local: BTreeMap<Key, Local>,
     /// Local pods whose chains must be rendered again.
     dirty: BTreeSet<Key>,
@@ -90,6 +96,8 @@ impl State {
             policies: BTreeMap::new(),
             namespaces: HashMap::new(),
             pods: HashMap::new(),
+            by_address: HashMap::new(),
+            backend_namespaces: BTreeSet::new(),
             local: BTreeMap::new(),
             dirty: BTreeSet::new(),
             peers: BTreeMap::new(),
@@ -168,7 +176,7 @@ impl State {
     pub(crate) fn set_pod(&mut self, (namespace, name): Key, pod: Option<Pod>) -> bool {
         let all = self.pods.entry(namespace.clone()).or_default();
         let old = match pod.clone() {
-            Some(pod) => all.insert(name, pod),
+            Some(pod) => all.insert(name.clone(), pod),
             None => all.remove(&name),
         };
         if all.is_empty() {
@@ -178,6 +186,7 @@ impl State {
             return false;
         }
         self.revision += 1;
+        self.index((namespace.clone(), name), old.as_ref(), pod.as_ref());
         let labels = self.namespaces.get(&namespace);
         for set in self.peers.values_mut().filter(|set| set.peers.scope.has(&namespace, labels)) {
             // Insert before removing, so that unchanged entries never disappear temporarily.
@@ -237,13 +246,17 @@ impl State {
         self.local.get(key).filter(|local| local.pod.is_some()).map(|local| local.revision <= applied)
     }
 
-    /// Returns which pods the rules need.
+    /// Returns which pods the rules and the ingress controller need.
     pub(crate) fn needed(&self) -> Needed {
-        let mut all = BTreeSet::new();
+        let backends = self.backend_namespaces.iter().filter(|name| self.policies.contains_key(*name));
+        let mut all: BTreeSet<Box<str>> = backends.cloned().collect();
         for set in self.peers.values() {
             match &set.peers.scope {
                 Scope::One(name) => {
                     all.insert(name.clone());
+                }
+                Scope::IngressIn { .. } => {
+                    all.insert(crate::ingress::NAMESPACE.into());
                 }
                 scope @ Scope::Matching(_) => {
                     let matching =

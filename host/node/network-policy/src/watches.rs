@@ -1,5 +1,6 @@
 //! Watches only the API objects that this node's rules need.
 
+use crate::ingress::{self, IngressHost};
 use crate::isolation::Shared;
 use crate::model;
 use crate::state::{Key, Needed};
@@ -12,9 +13,10 @@ use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-const POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
-const NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-const PODS: Gvr = Gvr::new("", "v1", "pods");
+pub(crate) const POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
+pub(crate) const NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+const NODES: Gvr = Gvr::new("", "v1", "nodes");
+pub(crate) const PODS: Gvr = Gvr::new("", "v1", "pods");
 
 /// How long to wait for new watches before writing the rules without their data. An unreachable API server must not
 /// prevent known policies from being enforced.
@@ -31,6 +33,8 @@ enum Subject {
     In(Box<str>),
     /// All pods.
     All,
+    /// The nodes, whose ingress controllers count as pods.
+    Nodes,
 }
 
 struct Watch {
@@ -49,7 +53,7 @@ pub(crate) struct Watches {
     running: BTreeMap<Subject, Watch>,
 }
 
-fn key(object: &Object) -> Key {
+pub(crate) fn key(object: &Object) -> Key {
     (object.namespace().into(), object.name().into())
 }
 
@@ -69,6 +73,10 @@ fn note(shared: &Shared, subject: &Subject, delta: &Delta) -> bool {
         Subject::Own => {
             let pod = new.and_then(model::pod);
             shared.state.lock().set_local(key(latest), pod)
+        }
+        Subject::Nodes => {
+            let host = new.and_then(IngressHost::of);
+            shared.state.lock().set_ingress(latest.name(), host)
         }
         Subject::In(_) | Subject::All => {
             let pod = new.and_then(model::pod);
@@ -106,11 +114,15 @@ impl Watches {
 
     /// Watches exactly the pods that are needed. Returns whether all of them are known.
     pub(crate) async fn pods(&mut self, needed: &Needed) -> bool {
-        let wanted: BTreeSet<Subject> = match needed {
+        let mut wanted: BTreeSet<Subject> = match needed {
             Needed::All => [Subject::All].into(),
             Needed::Of(namespaces) => namespaces.iter().cloned().map(Subject::In).collect(),
         };
-        let is_of_pods = |subject: &Subject| matches!(subject, Subject::In(_) | Subject::All);
+        if wanted.contains(&Subject::All) || wanted.contains(&Subject::In(ingress::NAMESPACE.into())) {
+            wanted.insert(Subject::Nodes);
+        }
+        let is_of_pods =
+            |subject: &Subject| matches!(subject, Subject::In(_) | Subject::All | Subject::Nodes);
         let running: BTreeSet<Subject> = self.running.keys().filter(|s| is_of_pods(s)).cloned().collect();
         if running == wanted {
             return true;
@@ -154,13 +166,19 @@ impl Watches {
                 PODS
             }
             Subject::All => PODS,
+            Subject::Nodes => NODES,
         };
         let (shared, about) = (self.shared.clone(), subject.clone());
-        let informer = Informer::new(self.client.clone(), gvr, which).with_handler(Box::new(move |delta| {
-            if note(&shared, &about, delta) {
-                shared.changed.notify_one();
-            }
-        }));
+        let mut informer =
+            Informer::new(self.client.clone(), gvr, which).with_handler(Box::new(move |delta| {
+                if note(&shared, &about, delta) {
+                    shared.notify();
+                }
+            }));
+        if subject == Subject::Nodes {
+            // Heartbeat traffic would grow quadratically with the cluster.
+            informer = informer.with_fields_of_interest("spec.podCIDR,status.addresses");
+        }
         let cancel = self.cancel.child_token();
         let (cache, run) = informer.start(cancel.clone());
         let task = self.tracker.spawn(run);

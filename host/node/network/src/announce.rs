@@ -11,7 +11,7 @@ use election::{Election, Step};
 use interface::Interface;
 use packet::Packet;
 use rtnetlink::packet_route::address::{AddressAttribute, CacheInfo};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::{Duration, Instant};
 use tokio::sync::watch;
@@ -42,7 +42,8 @@ pub enum AddressEvent {
 }
 
 /// Takes part in the election for each address in `wanted` until `cancel`. It uses the interface whose network contains
-/// the address, or else the interface of `node`.
+/// the address, or else the interface of `node`. `held` has the addresses for which this host gets the packets: those
+/// that it announces, and those that it has given up and no other host has announced yet.
 ///
 /// Once there is an address, the election runs on a dedicated thread, because a holder whose runtime is busy would be
 /// considered dead.
@@ -50,6 +51,7 @@ pub async fn run<T: Send + Sync + 'static>(
     node: IpAddr,
     receiver: Receiver,
     mut wanted: watch::Receiver<BTreeMap<IpAddr, T>>,
+    held: watch::Sender<BTreeSet<IpAddr>>,
     report: impl Fn(IpAddr, &T, AddressEvent) + Send + 'static,
     cancel: CancellationToken,
 ) {
@@ -61,7 +63,7 @@ pub async fn run<T: Send + Sync + 'static>(
     let _end = cancel.clone().drop_guard();
     let ended = tokio::task::spawn_blocking(move || {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-        runtime.map(|runtime| runtime.block_on(run_elections(node, receiver, wanted, report, cancel)))
+        runtime.map(|runtime| runtime.block_on(run_elections(node, receiver, wanted, held, report, cancel)))
     });
     if let Err(error) = ended.await.unwrap_or_else(|error| Err(error.into())) {
         tracing::error!(%error, "failed to start announcing addresses");
@@ -72,6 +74,7 @@ async fn run_elections<T>(
     node: IpAddr,
     receiver: Receiver,
     mut wanted: watch::Receiver<BTreeMap<IpAddr, T>>,
+    held: watch::Sender<BTreeSet<IpAddr>>,
     report: impl Fn(IpAddr, &T, AddressEvent),
     cancel: CancellationToken,
 ) {
@@ -80,7 +83,12 @@ async fn run_elections<T>(
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     refreshes.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
-        let is_idle = wanted.borrow().is_empty();
+        let current = state.held();
+        if *held.borrow() != current {
+            held.send_replace(current);
+        }
+
+        let is_idle = wanted.borrow().is_empty() && state.links.is_empty();
         let events = tokio::select! {
             () = cancel.cancelled() => break,
             changed = wanted.changed() => if changed.is_ok() { None } else { break },
@@ -108,23 +116,38 @@ struct State {
 }
 
 impl State {
-    async fn reconcile(&mut self, node: IpAddr, addresses: Vec<IpAddr>) {
-        let placements = interface::placements(node, &addresses);
+    fn held(&self) -> BTreeSet<IpAddr> {
+        let elections = self.links.iter().flat_map(|(_, elections)| elections);
+        elections.filter(|(_, election)| election.attracts_traffic()).map(|(address, _)| *address).collect()
+    }
+
+    fn remove_finished(&mut self) {
         for (interface, elections) in &mut self.links {
-            let gone: Vec<_> = elections
-                .extract_if(.., |address, _| placements.get(address) != Some(&interface.placement))
-                .collect();
-            for (address, election) in gone {
+            for (address, _) in elections.extract_if(.., |_, election| election.is_finished()) {
                 interface.subscribe(address, false);
-                if election.holds() {
-                    perform(self.receiver, interface, address, Step::Release).await;
-                    if address.is_ipv4() {
-                        interface.probe(address);
-                    }
-                }
             }
         }
         self.links.retain(|(_, elections)| !elections.is_empty());
+    }
+
+    async fn reconcile(&mut self, node: IpAddr, addresses: Vec<IpAddr>) {
+        let placements = interface::placements(node, &addresses);
+        for (interface, elections) in &mut self.links {
+            let gone = elections
+                .iter_mut()
+                .filter(|(address, _)| placements.get(*address) != Some(&interface.placement));
+            for (address, election) in gone {
+                if election.holds() {
+                    perform(self.receiver, interface, *address, Step::Release).await;
+                    if address.is_ipv4() {
+                        interface.probe(*address);
+                    }
+                }
+                election.resign(Instant::now());
+            }
+        }
+        self.remove_finished();
+
         let mut warning = if placements.len() < addresses.len() {
             format!("no Ethernet interface is in their network or has the address {node}")
         } else {
@@ -140,10 +163,12 @@ impl State {
             if let Some((interface, elections)) =
                 self.links.iter_mut().find(|(interface, _)| interface.placement == placement)
             {
-                elections.entry(address).or_insert_with(|| {
+                if !elections.contains_key(&address) {
                     interface.subscribe(address, true);
-                    Election::new(address, placement.mac, Instant::now())
-                });
+                }
+                if !elections.get(&address).is_some_and(Election::is_candidate) {
+                    elections.insert(address, Election::new(address, placement.mac, Instant::now()));
+                }
             }
         }
         if warning != self.warning && !warning.is_empty() {
@@ -181,6 +206,7 @@ impl State {
                 }
             }
         }
+        self.remove_finished();
         events
     }
 

@@ -97,12 +97,22 @@ impl<'a> Fleet<'a> {
 
     /// Runs a query on the first master that responds.
     pub(crate) async fn query<T: DeserializeOwned>(&self, query: &Query) -> Result<T> {
-        // The semaphore is never closed.
-        let _permit = self.queries.acquire().await.ok();
         let script = format!(
             "printf %s {} | newest cluster ask --data-dir \"$data\"",
             quote(&serde_json::to_string(query).map_err(Error::Request)?)
         );
+        self.on_any_master(&script).await
+    }
+
+    /// Returns what the staged binary has to say about the running cluster.
+    pub(crate) async fn warnings(&self) -> Result<Vec<String>> {
+        self.on_any_master("newest cluster warnings --data-dir \"$data\"").await
+    }
+
+    /// Runs a script that prints JSON, on one master after the other until it succeeds.
+    async fn on_any_master<T: DeserializeOwned>(&self, script: &str) -> Result<T> {
+        // The semaphore is never closed.
+        let _permit = self.queries.acquire().await.ok();
         let is_master = |(at, machine): &(usize, &Machine)| {
             machine.wanted.is_master || self.former_masters.borrow().contains(at)
         };
@@ -110,7 +120,7 @@ impl<'a> Fleet<'a> {
         masters.sort_by_key(|(at, _)| *at != self.preferred_master.get());
         let mut failure = None;
         for (at, master) in masters {
-            match master.run(&script).await {
+            match master.run(script).await {
                 Ok(answer) => {
                     self.preferred_master.set(at);
                     return serde_json::from_str(&answer)

@@ -164,6 +164,17 @@ async fn execute(
             "With fewer than three masters, the API is unavailable while one restarts; pods keep running."
         );
     }
+    if staged.iter().any(|one| one.to >= one.from) {
+        match fleet.warnings().await {
+            Ok(warnings) => warnings.iter().for_each(|warning| print_line!("Warning: {warning}")),
+            // The binary changes nothing that this is about.
+            Err(Error::TooOld { .. }) => {}
+            Err(error) => print_line!(
+                "Warning: cannot check for routes that NetworkPolicies close: {}",
+                ErrorChain(&error)
+            ),
+        }
+    }
     if fleet.options.dry_run {
         print_line!("Nothing was changed.");
         return Ok(());

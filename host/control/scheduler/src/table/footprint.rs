@@ -89,6 +89,23 @@ impl NodeTable {
         })
     }
 
+    /// Accounts the TCP ports of a node's ingress controller, on all addresses. Returns whether it has given one up.
+    pub(super) fn set_ingress_ports(&mut self, slot: Slot, ports: &[u16], changed: &mut ColumnSet) -> bool {
+        let old = self.ingress_ports.remove(&slot).unwrap_or_default();
+        if !ports.is_empty() {
+            self.ingress_ports.insert(slot, ports.to_vec());
+        }
+        if old == ports {
+            return false;
+        }
+
+        let mut cell = self.host_ports(slot).to_vec();
+        super::overlay::apply(&mut cell, -1, old.iter().copied().map(u64::from));
+        super::overlay::apply(&mut cell, 1, ports.iter().copied().map(u64::from));
+        self.put_list(columns::HOST_PORTS, slot, cell.into(), changed);
+        old.iter().any(|port| !ports.contains(port))
+    }
+
     fn account(&mut self, slot: Slot, pod: &Footprint, sign: i64) {
         let mut changed = ColumnSet::NONE;
         for (index, units) in pod.amounts() {

@@ -1,6 +1,7 @@
 //! The parts of a Node object that the table stores.
 
 use crate::resources::amounts;
+use orlop_client::ingress_status::IngressStatus;
 use serde_json::{Value, json};
 
 /// The properties of one node, before interning.
@@ -22,6 +23,8 @@ pub struct NodeFacts {
     pub images: Vec<(String, u64)>,
     /// `status.declaredFeatures`
     pub features: Vec<String>,
+    /// The TCP host ports that its built-in ingress controller occupies.
+    pub ingress_ports: Vec<u16>,
 }
 
 impl NodeFacts {
@@ -60,6 +63,8 @@ impl NodeFacts {
                 facts.images.extend(name.as_str().map(|n| (n.to_owned(), size)));
             }
         }
+        facts.ingress_ports =
+            IngressStatus::of(node).into_iter().flat_map(|status| status.reserved).collect();
         facts
     }
 }

@@ -87,7 +87,7 @@ impl NodeTable {
         fixed.map_or(0, |(_, units)| units)
     }
 
-    fn host_ports(&self, slot: Slot) -> &[u64] {
+    pub(super) fn host_ports(&self, slot: Slot) -> &[u64] {
         let column = self.lists.get(HOST_PORTS - columns::LABELS);
         column.and_then(|c| c.get(slot as usize)).map_or(&[], |cell| cell)
     }

@@ -9,6 +9,7 @@ use crate::quantity::{Resources, bytes_of, cpu_millis};
 use k8s_openapi::api::core::v1::{Node, Pod, PodSpec, Taint, Toleration};
 use orlop_apimachinery::selector::NodeSelector;
 use orlop_apimachinery::{resources, toleration};
+use orlop_client::ingress_status::{self, IngressStatus};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The node as the predicates see it.
@@ -75,7 +76,12 @@ pub(super) fn admission_failures(
     if spec.node_name.as_ref().is_some_and(|name| !name.is_empty() && name != host.name) {
         fails("NodeName", "node(s) didn't match the requested node name");
     }
-    let taken = others.iter().flat_map(|other| host_ports(spec_of(other))).collect::<Vec<_>>();
+    let mut taken = others.iter().flat_map(|other| host_ports(spec_of(other))).collect::<Vec<_>>();
+    // A pod that is admitted again after a restart had its ports first.
+    if pod.status.as_ref().is_none_or(|status| status.start_time.is_none()) {
+        let reserved = host.node.and_then(ingress_of).into_iter().flat_map(|status| status.reserved);
+        taken.extend(reserved.map(|port| HostPort { address: "", protocol: "TCP", port: port.into() }));
+    }
     if host_ports(spec).any(|port| taken.iter().any(|other| port.conflicts(other))) {
         fails("NodePorts", "node(s) didn't have free ports for the requested pod ports");
     }
@@ -164,6 +170,12 @@ impl HostPort<'_> {
         (self.protocol, self.port) == (other.protocol, other.port)
             && (self.address == other.address || everywhere(self.address) || everywhere(other.address))
     }
+}
+
+fn ingress_of(node: &Node) -> Option<IngressStatus> {
+    let annotation = node.metadata.annotations.as_ref()?.get(ingress_status::ANNOTATION)?;
+    let version = &node.status.as_ref()?.node_info.as_ref()?.kubelet_version;
+    IngressStatus::parse(Some(annotation), Some(version))
 }
 
 fn host_ports(spec: &PodSpec) -> impl Iterator<Item = HostPort<'_>> {

@@ -142,7 +142,7 @@ impl Builder<'_> {
                     return Err(Unsupported::BackendFilter);
                 }
                 let key = follow(grants, ("HTTPRoute", object.namespace()), to, "Service", "InvalidKind");
-                let backend = key.and_then(|key| match self.backend(key, &to["port"], None) {
+                let backend = key.and_then(|key| match self.backend(object, key, &to["port"], None) {
                     // Gateway API expects the certificate to be verified, by a BackendTLSPolicy.
                     Ok(backend) if backend.protocol.is_tls => Err((
                         "UnsupportedProtocol",

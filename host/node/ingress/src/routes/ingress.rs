@@ -367,7 +367,7 @@ impl Builder<'_> {
         let backend = match service.as_str() {
             Some(name) => {
                 let key = (object.namespace().to_owned(), name.to_owned());
-                self.backend(key, port.get("number").unwrap_or(&port["name"]), protocol)
+                self.backend(object, key, port.get("number").unwrap_or(&port["name"]), protocol)
             }
             None => Err(BackendError::NotAService),
         };

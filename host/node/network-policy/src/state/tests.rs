@@ -254,3 +254,53 @@ fn a_pod_waits_for_its_policies() {
     state.render_dirty();
     assert_eq!(state.local.len(), 2);
 }
+
+/// The ingress's own verdict and the rules of the pod's node must agree.
+#[test]
+fn the_ingress_is_a_pod_of_kube_system_with_the_addresses_of_its_node() {
+    use crate::Access::{AsNode, AsPod, Closed};
+
+    let host = crate::IngressHost {
+        pod_cidr: "10.1.7.0/24".parse().unwrap(),
+        address: "192.0.2.7".parse().unwrap(),
+    };
+    let mut state = state();
+    state.set_namespace("kube-system", Some(vec![("ns".into(), "system".into())]));
+    state.set_ingress("edge", Some(host));
+    let access = |state: &State, namespace, endpoint: &str| {
+        state.ingress_access(Some(host), namespace, endpoint.parse().unwrap(), || "10.1.7.0".parse().ok())
+    };
+
+    let labelled = json!({"matchLabels": {"app.kubernetes.io/name": "orlop-ingress"}});
+    let system = json!({"namespaceSelector": {"matchLabels": {"ns": "system"}}, "podSelector": labelled});
+    let block = |cidr: &str| json!({"from": [{"ipBlock": {"cidr": cidr}}]});
+    for (rule, expected) in [
+        (json!({}), AsNode),
+        (json!({"from": [{"podSelector": labelled}]}), Closed),
+        (json!({"from": [{"namespaceSelector": {"matchLabels": {"ns": "y"}}}]}), Closed),
+        (json!({"from": [{"namespaceSelector": {}, "podSelector": {"matchLabels": {"app": "a"}}}]}), Closed),
+        (json!({"from": [system], "ports": [{"port": 81}, {"port": 80, "protocol": "UDP"}]}), Closed),
+        (block("10.1.7.0/32"), AsNode),
+        (block("10.1.7.1/32"), AsPod),
+        (block("192.0.2.0/24"), AsPod),
+        (block("10.1.8.0/24"), Closed),
+        (json!({"from": [{"ipBlock": {"cidr": "192.0.2.0/24", "except": ["192.0.2.7/32"]}}]}), Closed),
+        (json!({"from": [{"namespaceSelector": {}}]}), AsPod),
+        (json!({"from": [system], "ports": [{"port": "http"}]}), AsPod),
+    ] {
+        apply(&mut state, "x/p", json!({"podSelector": {}, "ingress": [rule]}));
+        assert_eq!(access(&state, "x", "10.1.0.1:80"), expected, "{rule}");
+
+        let filter = Filter::of(&mut state);
+        let passes = |from| filter.passes(Packet { from, to: "10.1.0.1", protocol: "tcp", port: 80 });
+        assert_eq!(passes("10.1.7.0"), expected == AsNode, "{rule}");
+        assert_eq!(passes("10.1.7.255"), expected != Closed, "{rule}");
+    }
+
+    assert_eq!(access(&state, "x", "[fd00:244::a01:1]:80"), AsPod);
+    assert_eq!(access(&state, "y", "10.1.0.1:80"), Closed, "an EndpointSlice of another namespace");
+    assert_eq!(access(&state, "y", "10.1.1.1:80"), AsNode, "no policy selects it");
+
+    apply(&mut state, "y/deny", json!({"podSelector": {}}));
+    assert_eq!(access(&state, "y", "10.1.1.1:80"), Closed, "a pod of another node");
+}

@@ -14,6 +14,8 @@ const ANNOUNCE_INTERVAL: Duration = Duration::from_millis(500);
 const HOLDER_TIMEOUT: Duration = Duration::from_millis(1500);
 /// How long to wait for a reply to a probe. It is also the delay between the probes of the best and the worst rank.
 const PROBE_WAIT: Duration = Duration::from_millis(250);
+/// How long a holder that resigns waits for a successor. It covers the holder timeout and a probe of the worst rank.
+const SUCCESSOR_TIMEOUT: Duration = Duration::from_millis(2500);
 /// A host that replies this many times in a row without an announcement is outside the cluster. The kernel of a killed
 /// holder also replies for a short time.
 const MAX_FOREIGN_REPLIES: u32 = 8;
@@ -34,6 +36,9 @@ enum Role {
     Waiting,
     Probing,
     Holding,
+    /// It has given the address up, and waits to see it claimed.
+    Resigned,
+    Finished,
 }
 
 pub(super) struct Election {
@@ -70,6 +75,29 @@ impl Election {
         self.role == Role::Holding
     }
 
+    /// Leaves the election. A holder stays until another host has announced the address, or none is going to.
+    pub(super) fn resign(&mut self, now: Instant) {
+        if self.holds() {
+            self.role = Role::Resigned;
+            self.next = now + SUCCESSOR_TIMEOUT;
+        } else if self.role != Role::Resigned {
+            self.role = Role::Finished;
+        }
+    }
+
+    /// Returns whether the neighbors may be sending packets for the address to this host.
+    pub(super) fn attracts_traffic(&self) -> bool {
+        matches!(self.role, Role::Holding | Role::Resigned)
+    }
+
+    pub(super) fn is_candidate(&self) -> bool {
+        !matches!(self.role, Role::Resigned | Role::Finished)
+    }
+
+    pub(super) fn is_finished(&self) -> bool {
+        self.role == Role::Finished
+    }
+
     fn wait(&mut self, until: Instant) {
         (self.role, self.next) =
             (Role::Waiting, until + PROBE_WAIT.mul_f64(f64::from(self.rank) / f64::from(u32::MAX)));
@@ -78,6 +106,10 @@ impl Election {
     pub(super) fn tick(&mut self, now: Instant) -> Option<Step> {
         let (role, pause, step) = match self.role {
             _ if now < self.next => return None,
+            Role::Resigned | Role::Finished => {
+                self.role = Role::Finished;
+                return None;
+            }
             Role::Waiting => (Role::Probing, PROBE_WAIT, Step::Probe),
             Role::Probing => (Role::Holding, ANNOUNCE_INTERVAL, Step::Claim),
             Role::Holding => (Role::Holding, ANNOUNCE_INTERVAL, Step::Announce),
@@ -88,6 +120,11 @@ impl Election {
 
     pub(super) fn receive(&mut self, received: &Packet, now: Instant) -> Option<Step> {
         match (received.kind, self.role) {
+            (Kind::Announcement, Role::Resigned) => {
+                self.role = Role::Finished;
+                None
+            }
+            (_, Role::Resigned | Role::Finished) => None,
             (Kind::Request(from), Role::Holding) => Some(Step::Reply((from, received.sender_mac))),
             (Kind::Announcement, Role::Holding) if self.rank <= rank(self.address, received.sender_mac) => {
                 // Neighbors use the most recent announcement, so announce again.
@@ -161,6 +198,23 @@ mod tests {
             .iter_mut()
             .for_each(|(_, e)| _ = e.receive(&Packet { address: ADDRESS, sender_mac, kind }, now));
         assert_eq!(run(&mut hosts, &mut now, 12).len(), 1);
+    }
+
+    #[test]
+    fn a_holder_that_resigns_waits_for_a_successor_but_not_forever() {
+        for count in [1, 2] {
+            let mut now = Instant::now();
+            let mut hosts: Vec<_> =
+                (0..count).map(|n| ([n; 6], Election::new(ADDRESS, [n; 6], now))).collect();
+            let holder = run(&mut hosts, &mut now, 60)[0];
+
+            hosts[holder].1.resign(now);
+            while run(&mut hosts, &mut now, 1).is_empty() && !hosts[holder].1.is_finished() {
+                assert!(hosts[holder].1.attracts_traffic());
+            }
+            assert!(hosts[holder].1.is_finished());
+            assert_eq!(hosts.iter().filter(|(_, election)| election.holds()).count(), usize::from(count) - 1);
+        }
     }
 
     #[test]

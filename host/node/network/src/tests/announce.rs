@@ -33,7 +33,7 @@ impl Process {
             let address = ADDRESS.parse().unwrap();
             let (_wants, wanted) = tokio::sync::watch::channel(BTreeMap::from([(address, ())]));
             let tell = move |_, (): &(), _| _ = took.fetch_add(1, Ordering::Relaxed);
-            announce::run(address, Receiver::Host, wanted, tell, cancel).await;
+            announce::run(address, Receiver::Host, wanted, Default::default(), tell, cancel).await;
         };
         let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
         host.run(move || drop(std::thread::spawn(move || runtime().block_on(work))));

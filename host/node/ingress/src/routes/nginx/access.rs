@@ -218,7 +218,8 @@ impl Builder<'_> {
             relative.strip_suffix(".svc").and_then(|service| service.split_once('.'))
         {
             let protocol = Some(Protocol { is_http2: false, is_tls });
-            let backend = self.backend((namespace.to_owned(), name.to_owned()), &port.into(), protocol);
+            let backend =
+                self.backend(object, (namespace.to_owned(), name.to_owned()), &port.into(), protocol);
             if let Err(why) = &backend {
                 self.findings.warn(
                     object,

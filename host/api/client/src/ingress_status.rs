@@ -1,0 +1,41 @@
+//! What a node's built-in ingress controller reports about itself, in place of a pod's status and host ports.
+
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// The Node annotation that holds an [`IngressStatus`] as JSON.
+pub const ANNOTATION: &str = "orlop.dev/ingress-status";
+
+/// The state of the ingress controller on one node. All ports are TCP host ports.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct IngressStatus {
+    /// The `kubeletVersion` of the writer. An older release leaves the annotation behind after a rollback.
+    pub version: String,
+    /// The ports on which it serves its routes.
+    pub ready: BTreeSet<u16>,
+    /// The ports that routes need, but another program or a pod has.
+    pub unavailable: BTreeSet<u16>,
+    /// The ports that pods cannot have. They stay reserved while the node restarts.
+    pub reserved: BTreeSet<u16>,
+    /// The ports that routes need, but a pod with a controller has.
+    pub shared: BTreeSet<u16>,
+    /// Whether the node leaves NetworkPolicies to other software, for which the ingress is the node.
+    pub ignores_policies: bool,
+}
+
+impl IngressStatus {
+    /// Parses the annotation of a node that runs `kubelet_version`. Returns `None` unless that version has written it.
+    #[must_use]
+    pub fn parse(annotation: Option<&str>, kubelet_version: Option<&str>) -> Option<Self> {
+        let status: Self = serde_json::from_str(annotation?).ok()?;
+        (status.version == kubelet_version?).then_some(status)
+    }
+
+    /// Reads the status of a Node.
+    #[must_use]
+    pub fn of(node: &serde_json::Value) -> Option<Self> {
+        let annotation = &node["metadata"]["annotations"][ANNOTATION];
+        Self::parse(annotation.as_str(), node["status"]["nodeInfo"]["kubeletVersion"].as_str())
+    }
+}

@@ -1,0 +1,111 @@
+//! The endpoints of the Service in front of the nodes: for each port, the nodes whose ingress is ready on it.
+
+use crate::settings::LOAD_BALANCER_SERVICE;
+use crate::{items, port, text};
+use orlop_client::ServiceCaches;
+use orlop_client::ingress_status::IngressStatus;
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+/// The maximum number of endpoints in an EndpointSlice.
+const MAX_ENDPOINTS: usize = 1000;
+
+/// A Ready node that is selected to serve.
+pub(crate) struct Candidate<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) address: IpAddr,
+    pub(crate) status: IngressStatus,
+}
+
+fn target_ports(service: &Value) -> impl Iterator<Item = (&str, u16)> {
+    items(&service["spec"]["ports"]).filter_map(|one| Some((text(&one["name"]), port(&one["targetPort"])?)))
+}
+
+/// Returns the names, ports and endpoints of the Service's EndpointSlices. Ports with the same nodes share one.
+pub(crate) fn slices(service: &Value, nodes: &[Candidate<'_>]) -> Vec<(String, Value, Value)> {
+    let has_all_ports = |node: &&Candidate<'_>| {
+        !node.status.ready.is_empty()
+            && target_ports(service).all(|(_, port)| !node.status.unavailable.contains(&port))
+    };
+    // All ports of an address go to one node, so a node that lacks a port is only the last resort.
+    let mut chosen: Vec<_> = nodes.iter().filter(has_all_ports).collect();
+    if chosen.is_empty() {
+        chosen.extend(nodes);
+    }
+
+    let mut slices: Vec<(String, Vec<Value>, Value)> = Vec::new();
+    for (name, port) in target_ports(service) {
+        let ready = chosen.iter().filter(|node| node.address.is_ipv4() && node.status.ready.contains(&port));
+        let endpoints: Value = ready
+            .take(MAX_ENDPOINTS)
+            .map(|node| json!({"addresses": [node.address], "nodeName": node.name}))
+            .collect();
+
+        let entry = json!({"name": name, "port": port});
+        if let Some((_, ports, _)) = slices.iter_mut().find(|(_, _, other)| *other == endpoints) {
+            ports.push(entry);
+        } else {
+            let suffix = if slices.is_empty() { String::new() } else { format!("-{port}") };
+            slices.push((format!("{}{suffix}", LOAD_BALANCER_SERVICE.1), vec![entry], endpoints));
+        }
+    }
+    slices.into_iter().map(|(name, ports, endpoints)| (name, ports.into(), endpoints)).collect()
+}
+
+/// Returns whether the holder of the Service's address gets all its traffic, and this node could serve none of it.
+pub(crate) fn would_drop_traffic(service: &Value, ready: &BTreeSet<u16>) -> bool {
+    service["spec"]["selector"].is_null()
+        && service["spec"]["externalTrafficPolicy"] == "Local"
+        && !target_ports(service).any(|(_, port)| ready.contains(&port))
+}
+
+/// Returns the nodes that are endpoints of the Service.
+pub(crate) fn endpoint_nodes(caches: &ServiceCaches) -> BTreeSet<String> {
+    let mut nodes = BTreeSet::new();
+    for slice in caches.slices_of(LOAD_BALANCER_SERVICE.0, LOAD_BALANCER_SERVICE.1) {
+        let endpoints = slice.value_at("endpoints");
+        nodes.extend(items(&endpoints).map(|endpoint| text(&endpoint["nodeName"]).to_owned()));
+    }
+    nodes
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each node has its ready and its unavailable ports.
+    fn check(nodes: &[(&str, &[u16], &[u16])], expected: &[&str]) {
+        let service =
+            json!({"spec": {"ports": [{"name": "a", "targetPort": 80}, {"name": "b", "targetPort": 443}]}});
+        let nodes = nodes.iter().map(|(name, ready, unavailable)| Candidate {
+            name,
+            address: [192, 0, 2, 1].into(),
+            status: IngressStatus {
+                ready: ready.iter().copied().collect(),
+                unavailable: unavailable.iter().copied().collect(),
+                ..IngressStatus::default()
+            },
+        });
+
+        let found = slices(&service, &nodes.collect::<Vec<_>>()).into_iter().map(|(_, ports, endpoints)| {
+            let ports: Vec<String> = items(&ports).map(|one| one["port"].to_string()).collect();
+            let nodes: String = items(&endpoints).map(|one| text(&one["nodeName"])).collect();
+            format!("{}: {nodes}", ports.join(","))
+        });
+        assert_eq!(found.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn a_node_is_an_endpoint_of_the_ports_that_it_serves() {
+        check(&[("a", &[80, 443], &[]), ("b", &[80, 443], &[]), ("c", &[], &[])], &["80,443: ab"]);
+        check(&[("a", &[80], &[]), ("b", &[80], &[])], &["80: ab", "443: "]);
+        check(&[("a", &[80, 443], &[]), ("b", &[80], &[])], &["80: ab", "443: a"]);
+    }
+
+    #[test]
+    fn a_node_that_lacks_a_port_is_the_last_resort() {
+        check(&[("a", &[80, 443], &[]), ("b", &[80], &[443])], &["80,443: a"]);
+        check(&[("a", &[], &[]), ("b", &[80], &[443])], &["80: b", "443: "]);
+    }
+}

@@ -1,0 +1,164 @@
+//! Reports this node's [`IngressStatus`] in its Node, and follows the pods that compete for its ports.
+
+use crate::watches::{NODES, Watcher};
+use crate::{items, port, text};
+use orlop_apimachinery::{Gvr, Object};
+use orlop_client::ingress_status::{ANNOTATION, IngressStatus};
+use orlop_client::{ApiError, Cache, Delta, PatchType, ResourceRef, WriteOptions};
+use serde_json::json;
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+use std::sync::Arc;
+
+/// A TCP host port of a pod that the node has admitted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct PodPort {
+    pub(crate) number: u16,
+    /// `None` for all addresses.
+    pub(crate) address: Option<IpAddr>,
+    /// Whether a controller will replace the pod with one that needs the port too.
+    pub(crate) has_controller: bool,
+}
+
+fn pod_ports(pod: &Object) -> Vec<PodPort> {
+    let phase = pod.value_at("status.phase");
+    if pod.value_at("status.startTime").is_null() || phase == "Failed" || phase == "Succeeded" {
+        return Vec::new();
+    }
+
+    let has_controller = items(&pod.value_at("metadata.ownerReferences")).any(|it| it["controller"] == true);
+    let containers = pod.value_at("spec.containers");
+    let init_containers = pod.value_at("spec.initContainers");
+    let sidecars = items(&init_containers).filter(|container| container["restartPolicy"] == "Always");
+
+    let declared = items(&containers).chain(sidecars).flat_map(|container| items(&container["ports"]));
+    let tcp = declared.filter(|one| matches!(text(&one["protocol"]), "" | "TCP"));
+    tcp.filter_map(|one| {
+        let address = text(&one["hostIP"]).parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
+        Some(PodPort { number: port(&one["hostPort"])?, address, has_controller })
+    })
+    .collect()
+}
+
+pub(crate) fn version(node: &Object) -> String {
+    text(&node.value_at("status.nodeInfo.kubeletVersion")).to_owned()
+}
+
+pub(crate) fn status_of(node: &Object) -> Option<IngressStatus> {
+    IngressStatus::parse(node.annotation(ANNOTATION).as_deref(), Some(&version(node)))
+}
+
+/// The inputs of a node's status.
+pub(crate) struct Ports<'a> {
+    /// The ports that routes need.
+    pub(crate) wanted: BTreeSet<u16>,
+    pub(crate) listening: &'a BTreeSet<u16>,
+    pub(crate) of_pods: &'a [PodPort],
+    /// The ports that the IngressClass leaves to pods.
+    pub(crate) shared: &'a BTreeSet<u16>,
+    pub(crate) node_address: Option<IpAddr>,
+}
+
+impl Ports<'_> {
+    /// A port belongs to whoever had it first. A pod's host port gets the traffic even if the ingress listens too.
+    pub(crate) fn status(&self) -> IngressStatus {
+        let of_pods = |matters: &dyn Fn(&PodPort) -> bool| -> BTreeSet<u16> {
+            self.of_pods.iter().filter(|port| matters(port)).map(|port| port.number).collect()
+        };
+        let diverted = of_pods(&|port| port.address.is_none() || port.address == self.node_address);
+        let ready = self.listening - &diverted;
+
+        IngressStatus {
+            unavailable: &self.wanted - &ready,
+            ready,
+            reserved: &(self.listening - self.shared) - &of_pods(&|_| true),
+            shared: &self.wanted & &of_pods(&|port| port.has_controller),
+            ..IngressStatus::default()
+        }
+    }
+}
+
+/// Watches this node's Node and, once there is a route, its pods.
+pub(crate) struct OwnNode {
+    name: String,
+    node: Cache,
+    pods: Option<Cache>,
+}
+
+impl OwnNode {
+    pub(crate) fn new(watcher: &Watcher, name: &str) -> Self {
+        let node = watcher.watch_with(&NODES, "", name, |delta| {
+            delta.old.as_deref().map(version) != delta.new.as_deref().map(version)
+        });
+        Self { name: name.to_owned(), node, pods: None }
+    }
+
+    /// Starts the watch of pods if it is needed. Returns whether the caches are synced.
+    pub(crate) fn update_watches(&mut self, watcher: &Watcher, has_routes: bool) -> bool {
+        if has_routes && self.pods.is_none() {
+            let ports = |pod: &Option<Arc<Object>>| pod.as_deref().map(pod_ports).unwrap_or_default();
+            let matters = move |delta: &Delta| ports(&delta.old) != ports(&delta.new);
+            let own = format!("spec.nodeName={}", self.name);
+            self.pods = Some(watcher.watch_fields(&Gvr::new("", "v1", "pods"), "", own, matters));
+        }
+        self.pods.iter().chain([&self.node]).all(|cache| cache.resource_version() > 0)
+    }
+
+    pub(crate) fn get(&self) -> Option<Arc<Object>> {
+        self.node.get("", &self.name)
+    }
+
+    pub(crate) fn pod_ports(&self) -> Vec<PodPort> {
+        self.pods.iter().flat_map(Cache::list).flat_map(|pod| pod_ports(&pod)).collect()
+    }
+
+    /// Writes the status unless the Node has it. `None` removes it.
+    pub(crate) async fn report(
+        &self,
+        watcher: &Watcher,
+        status: Option<IngressStatus>,
+    ) -> Result<(), ApiError> {
+        let Some(node) = self.get() else { return Ok(()) };
+        let wanted =
+            status.map(|status| json!(IngressStatus { version: version(&node), ..status }).to_string());
+        if node.annotation(ANNOTATION) == wanted {
+            return Ok(());
+        }
+
+        let patch = json!({"metadata": {"annotations": {ANNOTATION: wanted}}}).to_string();
+        let at = ResourceRef::new(&NODES, "", &self.name);
+        watcher.client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await.map(drop)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_belongs_to_whoever_had_it_first() {
+        let pod = |number, address: &str, has_controller| PodPort {
+            number,
+            address: address.parse().ok(),
+            has_controller,
+        };
+        let ports = Ports {
+            wanted: (1..=6).collect(),
+            listening: &(2..=6).collect(),
+            of_pods: &[
+                pod(2, "", true),
+                pod(3, "192.0.2.1", false),
+                pod(4, "127.0.0.1", false),
+                pod(9, "", true),
+            ],
+            shared: &[5].into(),
+            node_address: "192.0.2.1".parse().ok(),
+        };
+
+        let status = ports.status();
+        assert_eq!(status.ready, [4, 5, 6].into());
+        assert_eq!(status.unavailable, [1, 2, 3].into());
+        assert_eq!(status.reserved, [6].into());
+        assert_eq!(status.shared, [2].into());
+    }
+}

@@ -1,0 +1,55 @@
+//! Evaluates a cluster's policies for the ingress controller from outside its nodes.
+
+use crate::ingress::{Access, IngressHost, NAMESPACE};
+use crate::model;
+use crate::state::State;
+use crate::watches::{NAMESPACES, PODS, POLICIES, key};
+use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
+use orlop_netfilter::AddressMapping;
+use std::collections::BTreeSet;
+use std::net::SocketAddr;
+
+/// The NetworkPolicies of a cluster, and the pods that they may select, at one moment.
+pub struct Snapshot(State);
+
+impl Snapshot {
+    /// Reads the cluster. Returns `None` if no policy restricts incoming traffic.
+    ///
+    /// # Errors
+    /// If a request fails.
+    pub async fn read(client: &dyn ApiClient) -> Result<Option<Self>, ApiError> {
+        let mut state = State::new(AddressMapping::default());
+        let mut namespaces = BTreeSet::new();
+        for object in client.list(&POLICIES, &ListOptions::default()).await?.items {
+            let policy = model::policy(&object);
+            if policy.ingress.is_some() {
+                namespaces.insert(object.namespace().to_owned());
+                state.set_policy(key(&object), Some(policy));
+            }
+        }
+        if namespaces.is_empty() {
+            return Ok(None);
+        }
+
+        let system = client.get(ResourceRef::new(&NAMESPACES, "", NAMESPACE)).await?;
+        state.set_namespace(NAMESPACE, Some(system.meta().labels.clone()));
+        for namespace in namespaces {
+            for pod in client.list(&PODS, &ListOptions { namespace, ..ListOptions::default() }).await?.items {
+                state.set_pod(key(&pod), model::pod(&pod));
+            }
+        }
+        Ok(Some(Self(state)))
+    }
+
+    /// Returns whether the ingress on `host` is kept from an endpoint of a Service in `namespace`.
+    #[must_use]
+    pub fn is_closed(&self, host: IngressHost, namespace: &str, endpoint: SocketAddr) -> bool {
+        self.0.ingress_access(Some(host), namespace, endpoint, || None) == Access::Closed
+    }
+
+    /// Returns the policies that isolate the pod at that endpoint, as `NAMESPACE/NAME`.
+    #[must_use]
+    pub fn policies_of(&self, namespace: &str, endpoint: SocketAddr) -> Vec<String> {
+        self.0.policies_of(namespace, endpoint)
+    }
+}
