@@ -11,6 +11,7 @@ mod tests;
 mod walk;
 
 use super::freezer::Writers;
+use crate::Eviction;
 use orlop_client::transfer::VolumeReport;
 use snapshot::{Snapshot, Survey};
 use std::io::{self, Write};
@@ -73,16 +74,18 @@ impl Findings {
     }
 }
 
-/// Writes the archive of the directory `path`. Its writers are frozen for at most `limit`.
+/// Writes the archive of the directory `path`. Its writers are frozen for at most `limit`, and a snapshot stays
+/// clear of the thresholds of `eviction`.
 pub(super) fn run(
     path: &Path,
     writers: &Writers,
     limit: Duration,
+    eviction: &Eviction,
     output: impl Write,
 ) -> io::Result<VolumeReport> {
     let tree = Tree::open(path)?;
     let survey = Survey::of(&tree)?;
-    let snapshot = (!survey.is_idle()).then(|| Snapshot::take(&tree, &survey, writers, limit));
+    let snapshot = (!survey.is_idle()).then(|| Snapshot::take(&tree, &survey, writers, limit, eviction));
 
     let mut compressed = zstd::Encoder::new(output, 3)?;
     compressed.include_checksum(true)?;

@@ -5,6 +5,7 @@
 
 use super::walk::{self, Entry, SECOND, Tree};
 use super::{Findings, pax, write_from_volume};
+use crate::Eviction;
 use crate::volumes::local_path::freezer::{Frozen, Writers};
 use prost::Message;
 use std::fs::File;
@@ -61,14 +62,20 @@ pub(super) struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn take(tree: &Tree, survey: &Survey, writers: &Writers, limit: Duration) -> io::Result<Self> {
+    pub(super) fn take(
+        tree: &Tree,
+        survey: &Survey,
+        writers: &Writers,
+        limit: Duration,
+        eviction: &Eviction,
+    ) -> io::Result<Self> {
         // One at a time, so that none thaws the containers or counts on the free space of another.
         static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
         let _turn = TURN.lock();
 
         let directory = tree.path.parent().ok_or(io::ErrorKind::InvalidInput)?;
         let mut index = BufWriter::new(tempfile::tempfile_in(directory)?);
-        let mut store = Store::new(directory)?;
+        let mut store = Store::new(directory, eviction)?;
         if !store.has_reflinks {
             survey.age_within(store.free_bytes).ok_or_else(no_space)?;
             survey
@@ -136,7 +143,10 @@ impl Snapshot {
 }
 
 fn no_space() -> io::Error {
-    io::Error::new(io::ErrorKind::StorageFull, "the volume's disk has too little free space")
+    io::Error::new(
+        io::ErrorKind::StorageFull,
+        "the volume's disk has too little free space above the eviction threshold",
+    )
 }
 
 /// The contents of files, one after the other, with their holes.
@@ -148,17 +158,19 @@ struct Store {
 }
 
 impl Store {
-    fn new(directory: &Path) -> io::Result<Self> {
+    fn new(directory: &Path, eviction: &Eviction) -> io::Result<Self> {
         let file = tempfile::tempfile_in(directory)?;
         let mut sample = tempfile::tempfile_in(directory)?;
         sample.write_all(&[0; 4096])?;
         let has_reflinks = orlop_quota::reflink(&sample, &tempfile::tempfile_in(directory)?, 0).is_ok();
 
-        // Stay clear of the default eviction thresholds. A disk that is already beyond them still allows a small copy.
         let disk = nix::sys::statvfs::fstatvfs(&file)?;
-        let available = disk.blocks_available();
-        let blocks = available.saturating_sub(disk.blocks() / 6).max(available / 50);
-        Ok(Self { file, end: 0, free_bytes: blocks.saturating_mul(disk.fragment_size()), has_reflinks })
+        let available = disk.blocks_available().saturating_mul(disk.fragment_size());
+        let threshold = eviction.disk_threshold(disk.blocks().saturating_mul(disk.fragment_size()));
+
+        // Neither cause disk pressure nor fill the disk. One that is already under pressure allows a small copy.
+        let free_bytes = available.checked_sub(threshold.max(available / 50)).unwrap_or(available / 50);
+        Ok(Self { file, end: 0, free_bytes, has_reflinks })
     }
 
     fn reserve(&mut self, bytes: u64) -> io::Result<()> {

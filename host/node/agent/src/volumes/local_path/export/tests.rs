@@ -46,7 +46,9 @@ impl Volume {
     /// Exports the volume while a script runs in it, and restores it. Returns the warning.
     fn copy(&self, limit: Duration, meanwhile: &str) -> Option<String> {
         let mut output = Output(Vec::new(), Some(|| drop(sh(&self.path, meanwhile))));
-        let report = run(&self.path, &Writers::default(), limit, &mut output).unwrap();
+        // The test host's own disk may be nearly full.
+        let eviction = Eviction { thresholds: Vec::new(), ..Eviction::default() };
+        let report = run(&self.path, &Writers::default(), limit, &eviction, &mut output).unwrap();
         extract(&self.restored, output.0.as_slice()).unwrap();
         report.warning
     }
@@ -100,4 +102,22 @@ fn paths_that_are_too_long_are_reported_and_the_rest_is_restored() {
     );
     assert!(volume.copy(SNAPSHOT, "").unwrap().contains("too long"));
     assert!(volume.restored.join("thesis").exists());
+}
+
+#[test]
+fn a_snapshot_may_use_the_free_space_above_the_eviction_threshold() {
+    let disk = tempfile::tempdir().unwrap();
+    crate::volumes::memory::mount_at(disk.path(), 100 << 20).unwrap();
+    sh(disk.path(), "mkdir volume; head -c 3M /dev/urandom >volume/table; fallocate -l 82M other");
+    let volume = disk.path().join("volume");
+
+    let is_reliable = |threshold: &str| {
+        let eviction = Eviction { thresholds: vec![threshold.parse().unwrap()], ..Eviction::default() };
+        let output = Output(Vec::new(), Some(|| drop(sh(&volume, "echo row 1<>table"))));
+        run(&volume, &Writers::default(), SNAPSHOT, &eviction, output).unwrap().warning.is_none()
+    };
+    let results = ["nodefs.available<10%", "nodefs.available<13%", "imagefs.available<13Mi"].map(is_reliable);
+
+    crate::volumes::teardown::remove_tree(disk.path()).unwrap();
+    assert_eq!(results, [true, false, false]);
 }
