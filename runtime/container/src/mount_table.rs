@@ -4,13 +4,43 @@ use std::os::unix::ffi::OsStringExt;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+/// One line of `/proc/PID/mountinfo`.
+pub struct MountInfo {
+    /// The mount's ID.
+    pub id: u64,
+    /// The directory of the file system that is mounted.
+    pub root: PathBuf,
+    /// Where it is mounted.
+    pub point: PathBuf,
+    /// Whether mounts below it propagate.
+    pub is_shared: bool,
+    /// The device or server.
+    pub source: PathBuf,
+}
+
+fn parse(line: &[u8]) -> Option<MountInfo> {
+    let mut fields = line.split(|byte| *byte == b' ');
+    let id = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
+    let root = unescape(fields.nth(2)?);
+    let point = unescape(fields.next()?);
+
+    let options = fields.by_ref().take_while(|field| field != b"-");
+    let is_shared = options.filter(|field| field.starts_with(b"shared:")).count() > 0;
+    Some(MountInfo { id, root, point, is_shared, source: unescape(fields.nth(1).unwrap_or_default()) })
+}
+
+/// Returns the mounts of `/proc/{process}`, in mount order.
+///
+/// # Errors
+/// Fails if the process has exited, or `/proc` is not mounted.
+pub fn of_process(process: &str) -> io::Result<Vec<MountInfo>> {
+    let table = fs::read(format!("/proc/{process}/mountinfo"))?;
+    Ok(table.split(|byte| *byte == b'\n').filter_map(parse).collect())
+}
+
 /// Each mount point, and whether mounts below it propagate.
 fn read() -> io::Result<Vec<(PathBuf, bool)>> {
-    let mount = |line: &[u8]| {
-        let mut fields = line.split(|byte| *byte == b' ').take_while(|field| field != b"-");
-        Some((unescape(fields.nth(4)?), fields.any(|field| field.starts_with(b"shared:"))))
-    };
-    Ok(fs::read("/proc/thread-self/mountinfo")?.split(|byte| *byte == b'\n').filter_map(mount).collect())
+    Ok(of_process("thread-self")?.into_iter().map(|mount| (mount.point, mount.is_shared)).collect())
 }
 
 /// Returns the mount points at or below a directory, in mount order.

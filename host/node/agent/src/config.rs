@@ -12,6 +12,7 @@ use crate::eviction::thresholds::Eviction;
 use crate::huge_pages::HugePages;
 use crate::images::collect::ImageCollection;
 use crate::logs::rotate::LogRotation;
+use crate::volumes::in_use::VolumesInUse;
 use cpu_set::CpuSet;
 use ipnet::Ipv4Net;
 use k8s_openapi::api::core::v1::Taint;
@@ -49,6 +50,8 @@ pub struct NodeConfig {
     pub moved_volume_dirs: Vec<PathBuf>,
     /// The file that remembers the mount points of their disks, one on each line. It must last as long as the volumes.
     pub disk_record: PathBuf,
+    /// The records of the local volumes that containers write to.
+    pub volumes_in_use: VolumesInUse,
     /// The absolute path that CSI drivers, device plugins and backup agents know as `/var/lib/kubelet`.
     pub kubelet_dir: PathBuf,
     /// The directory of static pod manifests; `None` disables static pods.
@@ -183,6 +186,7 @@ impl NodeConfig {
             local_path_dir: root_dir.join("volumes"),
             moved_volume_dirs: Vec::new(),
             disk_record: root_dir.join("local-path-disk"),
+            volumes_in_use: VolumesInUse::new(&root_dir, &root_dir),
             log_dir: root_dir.join("logs"),
             log_root: root_dir.join("var-log"),
             kubelet_dir: root_dir.join("kubelet"),
@@ -224,7 +228,7 @@ impl NodeConfig {
 
     /// Returns the directory of the checkpoint, which allows a start without an API server.
     pub(crate) fn checkpoint_dir(&self) -> PathBuf {
-        self.root_dir.join("checkpoint")
+        self.root_dir.join(crate::checkpoint::DIRECTORY)
     }
 
     /// A directory on `nodefs`, the file system of `emptyDir` volumes.

@@ -116,6 +116,10 @@ fn now() -> i64 {
     i64::try_from(jiff::Timestamp::now().as_nanosecond()).unwrap_or(i64::MAX)
 }
 
+pub(crate) fn boot_id() -> String {
+    read("/proc/sys/kernel/random/boot_id")
+}
+
 /// `nodeInfo`
 pub(crate) fn system_info(kubelet: &str, runtime: &str) -> NodeSystemInfo {
     let os_release = read("/etc/os-release");
@@ -126,7 +130,7 @@ pub(crate) fn system_info(kubelet: &str, runtime: &str) -> NodeSystemInfo {
         .unwrap_or_else(|| "Linux".to_owned());
     NodeSystemInfo {
         architecture: architecture().to_owned(),
-        boot_id: read("/proc/sys/kernel/random/boot_id"),
+        boot_id: boot_id(),
         container_runtime_version: runtime.to_owned(),
         kernel_version: read("/proc/sys/kernel/osrelease"),
         kube_proxy_version: String::new(),

@@ -11,6 +11,7 @@ mod empty_dir;
 pub(crate) mod error;
 mod files;
 mod host;
+pub(crate) mod in_use;
 mod kind;
 pub(crate) mod layout;
 mod local;
@@ -296,10 +297,16 @@ impl VolumeSet {
         tokio::task::spawn_blocking(move || finish(&config, &uid, pending)).await?
     }
 
+    /// Records that the pod's containers have stopped, so that its local volumes can be moved.
+    pub(crate) async fn release(&self, uid: &str) {
+        in_use::release(&self.config, uid).await;
+    }
+
     /// Removes the pod's volumes and managed files, and stops watching its objects.
     pub(crate) async fn unmount(&self, pod: &Pod, uid: &str) -> io::Result<()> {
         self.objects.release(uid);
         self.tokens.release(uid);
+        self.release(uid).await;
         // Do this before calling the drivers, because subPath mounts keep their volumes busy.
         remove_pod_dir(self.config.pod_dir(uid)).await?;
         for why in self.csi.release(|of| of == uid, 2 * FIRST_READ_TIMEOUT).await {

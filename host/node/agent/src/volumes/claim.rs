@@ -158,6 +158,18 @@ pub(super) fn other_users(pod_dir: &Path, path: &Path) -> io::Result<Vec<String>
     Ok(users)
 }
 
+/// Returns the paths of the `local` and `hostPath` PersistentVolumes that a pod has set up, by volume name.
+pub(super) async fn local_paths(pod_dir: &Path) -> BTreeMap<String, PathBuf> {
+    let records = pod_dir.join(super::layout::kind_dir("claim"));
+    let read = move || {
+        let records = fs::read_dir(records).into_iter().flatten().flatten();
+        records
+            .filter_map(|it| Some((it.file_name().into_string().ok()?, fs::read_link(it.path()).ok()?)))
+            .collect()
+    };
+    tokio::task::spawn_blocking(read).await.unwrap_or_default()
+}
+
 /// Returns the flags for bind mounts of the PVC with this record.
 pub(super) fn mount_flags(record_path: &Path) -> io::Result<MsFlags> {
     match fs::read_to_string(record_path.with_extension(OPTIONS)) {

@@ -1,6 +1,7 @@
 //! Builds a container's mounts from the volumes of its pod.
 
 use super::error::MountError;
+use super::in_use::PodName;
 use super::mounted::{Access, Mounted, Place};
 use super::{ImageVolumes, VolumeSet, claim, layout, local_path, mount_options, nested, subpath, teardown};
 use crate::container::config::message_path;
@@ -30,6 +31,8 @@ impl VolumeSet {
         let mut pins = Vec::new();
         let mut shared = Vec::new();
         let mut on_disks = Vec::new();
+        let mut local_mounts = Vec::new();
+        let local_paths = claim::local_paths(&self.config.pod_dir(uid)).await;
         for (i, vm) in container.volume_mounts.iter().flatten().enumerate() {
             let sub = match (vm.sub_path.as_deref(), vm.sub_path_expr.as_deref()) {
                 (Some(sub), _) if !sub.is_empty() => Some(sub.to_owned()),
@@ -85,6 +88,14 @@ impl VolumeSet {
             };
             let flags = claim::mount_flags(&self.path(uid, "claim", &vm.name))
                 .map_err(|source| MountError::Options { volume: vm.name.clone(), source })?;
+            let readonly = vm.read_only == Some(true)
+                || *access != Access::Writable
+                || flags.contains(MsFlags::MS_RDONLY);
+            if let Some(volume) = local_paths.get(&vm.name) {
+                let sub = sub.as_deref().unwrap_or_default().into();
+                local_mounts.push(LocalMount { volume: volume.clone(), sub, readonly });
+            }
+
             let host_path = if sub.is_none() && flags.is_empty() {
                 host.clone()
             } else {
@@ -99,9 +110,7 @@ impl VolumeSet {
             mounts.push(Mount {
                 container_path,
                 host_path,
-                readonly: vm.read_only == Some(true)
-                    || *access != Access::Writable
-                    || flags.contains(MsFlags::MS_RDONLY),
+                readonly,
                 recursive_read_only: matches!(
                     vm.recursive_read_only.as_deref(),
                     Some("Enabled" | "IfPossible")
@@ -117,10 +126,15 @@ impl VolumeSet {
         let managed = ["/etc/hosts".to_owned(), message_path(container).to_owned()];
         let name = container.name.clone();
         let config = self.config.clone();
+        let user = PodName::of(pod, uid);
         tokio::task::spawn_blocking(move || {
             // After a reboot, containers start without a new setup of their PVCs.
             for path in on_disks {
                 local_path::disk::ensure_mounted(&config, &path).map_err(MountError::Disk)?;
+            }
+            // First, because a missing subPath must not be created in the wrong copy.
+            for mount in &local_mounts {
+                config.volumes_in_use.check(&mount.volume)?;
             }
             for dir in shared {
                 layout::share(&dir).map_err(|source| MountError::Propagation { path: dir, source })?;
@@ -130,6 +144,9 @@ impl VolumeSet {
                     tracing::debug!(error = %e, volume = volume_name, "subPath could not be prepared");
                     MountError::SubPath { volume: volume_name, container: name.clone() }
                 })?;
+            }
+            for mount in local_mounts.iter().filter(|mount| !mount.readonly) {
+                config.volumes_in_use.acquire(&mount.volume, &mount.sub, &user)?;
             }
             // The runtime cannot create mount points in read-only volumes.
             for (outer, _) in mounts.iter().zip(&ours).filter(|(_, ours)| **ours) {
@@ -143,6 +160,13 @@ impl VolumeSet {
         })
         .await?
     }
+}
+
+/// A container's mount of a `local` or `hostPath` PersistentVolume.
+struct LocalMount {
+    volume: PathBuf,
+    sub: PathBuf,
+    readonly: bool,
 }
 
 /// A bind mount that the runtime receives in place of a volume.

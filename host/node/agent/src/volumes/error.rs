@@ -1,5 +1,6 @@
 //! Errors of volume setup. Where the kubelet has a message for the same failure, the text is the same.
 
+use super::in_use::InUseError;
 use crate::budget::BudgetExceeded;
 use crate::container::env::EnvError;
 use crate::container::fields::FieldError;
@@ -166,6 +167,8 @@ pub(crate) enum MountError {
     Missing { volume: String, path: PathBuf },
     #[error(transparent)]
     Disk(io::Error),
+    #[error(transparent)]
+    InUse(#[from] InUseError),
     #[error("cannot enable mount propagation for {path}")]
     Propagation {
         path: PathBuf,

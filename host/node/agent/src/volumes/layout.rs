@@ -77,7 +77,15 @@ pub(super) fn expose(pod_dir: &Path, kind: &str, name: &str, source: &Path) -> i
     if source.parent().is_some_and(|parent| parent.starts_with(pod_dir) && parent.is_symlink()) {
         return Ok(());
     }
-    published(pod_dir).map_or(Ok(()), |pod| mirror(source, &pod.join(kind_dir(kind)).join(name)))
+    let Some(pod) = published(pod_dir) else { return Ok(()) };
+    let target = pod.join(kind_dir(kind)).join(name);
+
+    // A local volume may have moved since, and backup agents must not read the old copy.
+    let file_id = |path: &Path| fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()));
+    if kind == "local-volume" && file_id(&target) != file_id(source) {
+        teardown::remove_tree(&target)?;
+    }
+    mirror(source, &target)
 }
 
 /// Bind-mounts a directory. Idempotent.
@@ -139,6 +147,12 @@ pub(crate) fn remove(pod_dir: &Path) -> io::Result<()> {
         let _ = fs::remove_dir(&pod);
     }
     teardown::remove_tree(pod_dir)
+}
+
+/// Unmounts a pod's volumes, as a reboot does. Its files on disk stay. Idempotent.
+pub(crate) fn unmount(pod_dir: &Path) -> io::Result<()> {
+    orlop_container::unmount::detach_all(pod_dir)?;
+    published(pod_dir).map_or(Ok(()), |pod| orlop_container::unmount::detach_all(&pod))
 }
 
 /// As [`remove`] for a node whose drivers no longer run: their volumes are unmounted, too.

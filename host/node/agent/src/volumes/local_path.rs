@@ -112,7 +112,7 @@ pub(super) fn own_path(config: &NodeConfig, volume: &Object) -> Option<PathBuf> 
 }
 
 /// Returns where a volume is since the data directory was moved. One that was left behind stays in use where it is.
-fn after_move(config: &NodeConfig, path: PathBuf) -> PathBuf {
+pub(super) fn after_move(config: &NodeConfig, path: PathBuf) -> PathBuf {
     let was_moved = config.moved_volume_dirs.iter().any(|directory| path.parent() == Some(directory));
     let moved = config.local_path_dir.join(path.file_name().unwrap_or_default());
     if was_moved && (moved.exists() || !path.exists()) { moved } else { path }
@@ -230,6 +230,7 @@ async fn remove(
     let removal = tokio::task::spawn_blocking(move || {
         if let Some(path) = path.filter(|path| !path.is_symlink()) {
             disk::ensure_mounted(&config, &path)
+                .and_then(|()| config.volumes_in_use.check_unless_lost(&path).map_err(io::Error::other))
                 .and_then(|()| directory::remove(&path))
                 .map_err(|source| ProvisionError::Remove { path: named, source })
         } else if Path::new(&named).exists() {

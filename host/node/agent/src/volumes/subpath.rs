@@ -29,6 +29,12 @@ pub(crate) fn open_beneath(root: &Path, path: &Path) -> io::Result<fs::File> {
     Ok(beneath(open_volume(root)?, path, OFlag::O_RDONLY | OFlag::O_NONBLOCK)?.into())
 }
 
+/// Opens `sub` within `volume` as a path. An empty `sub` is the volume itself.
+pub(super) fn open_existing(volume: &Path, sub: &Path) -> io::Result<fs::File> {
+    let sub = without_absolute_links(volume, &Path::new(".").join(sub))?;
+    Ok(beneath(open_volume(volume)?, &sub, OFlag::O_PATH)?.into())
+}
+
 /// Opens `sub` within `volume`. Missing directories are created with the volume's mode, and with its group if it has
 /// the setgid bit.
 fn open_within(volume: &Path, sub: &Path) -> io::Result<OwnedFd> {

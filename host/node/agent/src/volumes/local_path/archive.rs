@@ -6,6 +6,7 @@ use super::freezer::Writers;
 use super::{directory, disk, export, own_path};
 use crate::config::NodeConfig;
 use crate::registry::Registry;
+use crate::volumes::in_use::InUseError;
 use orlop_apimachinery::Object;
 use orlop_client::transfer::{MAX_FREEZE_SECONDS, VolumeReport};
 use orlop_container::{Runtime, mount_table};
@@ -33,6 +34,8 @@ pub(crate) enum ArchiveError {
     Start(#[source] io::Error),
     #[error("{0}")]
     Tar(String),
+    #[error(transparent)]
+    Copies(#[from] InUseError),
     #[error(transparent)]
     Io(#[from] io::Error),
 }
@@ -82,10 +85,15 @@ pub(crate) fn export(
     let path = own_path(config, volume).ok_or(ArchiveError::Foreign)?;
     // An empty mount point, or an old copy below it, would replace the good backups.
     disk::ensure_mounted(config, &path)?;
+    config.volumes_in_use.check(&path)?;
 
     let writers = Writers::of(&path, config, pods, runtime);
     let limit = Duration::from_secs(freeze_seconds.min(MAX_FREEZE_SECONDS).into());
-    Ok(export::run(&path, &writers, limit, output)?)
+    let report = export::run(&path, &writers, limit, &config.eviction, output)?;
+
+    // It may have been replaced while the export waited for its turn.
+    config.volumes_in_use.check(&path)?;
+    Ok(report)
 }
 
 /// Returns whether the volume has files that must be moved aside.
@@ -124,6 +132,7 @@ pub(crate) fn restore(
     let path = own_path(config, volume).ok_or(ArchiveError::Foreign)?;
     disk::ensure_mounted(config, &path)?;
     check_target(&path, pods, replace)?;
+    config.volumes_in_use.check_unless_lost(&path)?;
     let (staging, limit) = (path.with_file_name(".restoring"), directory::limit(volume));
     directory::create_staging(&staging, limit)?;
     let work = || {
@@ -131,6 +140,7 @@ pub(crate) fn restore(
         orlop_quota::set_limit(&staging, None)?;
         extract(&staging, input)?;
         nix::unistd::syncfs(File::open(&staging)?).map_err(io::Error::from)?;
+        config.volumes_in_use.check_unless_lost(&path)?;
         let until = jiff::Timestamp::now().strftime("until-%Y%m%dT%H%M%S%.3fZ").to_string();
         let aside = check_target(&path, pods, replace)?.then(|| path.with_added_extension(until));
         match &aside {

@@ -1,0 +1,190 @@
+//! Notices when the path of a local PersistentVolume stops leading to the directory that its containers have mounted.
+//!
+//! That directory is recorded before a container starts on it, and is forgotten only once its pods have stopped and the
+//! path still leads to it. The evidence thus does not depend on the container, or on an agent that runs during the change.
+//!
+//! These functions block, for as long as the volume's file system does.
+
+pub(crate) mod adopt;
+mod conflict;
+mod entry;
+mod location;
+pub(crate) mod monitor;
+mod record;
+#[cfg(test)]
+mod tests;
+
+pub use conflict::VolumeConflict;
+pub(crate) use entry::PodName;
+
+use entry::Entry;
+use orlop_record::{Record, RecordError};
+use record::VolumeRecord;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+/// How long the agent waits for a comparison.
+const TIMEOUT: Duration = Duration::from_secs(15);
+
+/// Why a volume cannot be used, or cannot be compared with its record.
+#[derive(Debug, thiserror::Error)]
+pub enum InUseError {
+    /// The volume has two copies. The operator must choose one.
+    #[error("{}; {}", .0.cause, .0.remedy)]
+    Replaced(VolumeConflict),
+    /// A copy cannot be chosen while containers write to the other one.
+    #[error("the other copy is still in use; delete these pods first, or run `orlop stop`: {pods}")]
+    StillInUse {
+        /// Their names, separated by commas.
+        pods: String,
+    },
+    /// There is nothing to choose.
+    #[error("{} is not the path of a replaced volume; `orlop doctor` lists those", .0.display())]
+    NotReplaced(PathBuf),
+    /// The record cannot be read or written.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+    /// The volume's file system hangs. Retryable.
+    #[error("the volume's file system does not respond")]
+    Unresponsive,
+    /// A system call failed. Retryable.
+    #[error("cannot track which directory the volume's containers use")]
+    Io(#[from] io::Error),
+}
+
+/// A node's records of the local PersistentVolumes that its containers write to.
+#[derive(Clone, Debug)]
+pub struct VolumesInUse {
+    records: PathBuf,
+    pins: PathBuf,
+}
+
+impl VolumesInUse {
+    /// `data_dir` must last as long as the volumes. `run_dir` gets a bind mount of each directory that is in use.
+    #[must_use]
+    pub fn new(data_dir: &Path, run_dir: &Path) -> Self {
+        Self { records: data_dir.join("volumes-in-use"), pins: run_dir.join("pinned-volumes") }
+    }
+
+    /// Fails if the volume at `path` has two copies.
+    pub(crate) fn check(&self, path: &Path) -> Result<(), InUseError> {
+        first(self.compare(path, |_| false)?)
+    }
+
+    /// As [`Self::check`], before the volume is restored or deleted. That also settles a volume of which no copy is left.
+    pub(crate) fn check_unless_lost(&self, path: &Path) -> Result<(), InUseError> {
+        let mut entry = Entry::lock(self, path)?;
+        let conflicts = entry.compare(|_| false);
+
+        if entry.is_lost() { entry.forget() } else { first(conflicts) }
+    }
+
+    /// Records that a container of `pod` is about to mount `sub` of the volume at `path` for writing.
+    pub(crate) fn acquire(&self, path: &Path, sub: &Path, pod: &PodName) -> Result<(), InUseError> {
+        let mut entry = Entry::lock(self, path)?;
+        first(entry.compare(|_| false))?;
+
+        entry.add(sub, pod)
+    }
+
+    /// Compares a volume with its record, and then removes the pods whose UIDs satisfy `has_stopped` from its users.
+    fn compare(
+        &self,
+        path: &Path,
+        has_stopped: impl Fn(&str) -> bool,
+    ) -> Result<Vec<VolumeConflict>, InUseError> {
+        Ok(Entry::lock(self, path)?.compare(has_stopped))
+    }
+
+    /// Returns the paths of the recorded volumes, and a conflict for each record that cannot be read.
+    fn list(&self) -> io::Result<(Vec<PathBuf>, Vec<VolumeConflict>)> {
+        let files = match fs::read_dir(&self.records) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Default::default()),
+            files => files?,
+        };
+
+        let mut paths = Vec::new();
+        let mut unreadable = Vec::new();
+        for file in files {
+            let file = file?.path();
+            if file.extension().is_none_or(|extension| extension != "json") {
+                continue;
+            }
+            match VolumeRecord::read_file(&file) {
+                Ok(record) => paths.extend(record.map(|record| record.path)),
+                Err(error) => unreadable.push(VolumeConflict::unreadable(&file, &error)),
+            }
+        }
+
+        paths.sort();
+        unreadable.sort();
+        Ok((paths, unreadable))
+    }
+
+    /// Compares all volumes with their records.
+    ///
+    /// # Errors
+    /// If a comparison is not possible.
+    pub fn conflicts(&self) -> Result<Vec<VolumeConflict>, InUseError> {
+        self.compare_all(|_| false)
+    }
+
+    /// Records that all containers of the node have stopped, so that its volumes can be moved. Returns those that have
+    /// been replaced already, and stay blocked.
+    ///
+    /// # Errors
+    /// If a comparison is not possible.
+    pub fn release_all(&self) -> Result<Vec<VolumeConflict>, InUseError> {
+        self.compare_all(|_| true)
+    }
+
+    /// Returns the first failure only after every volume was tried.
+    fn compare_all(&self, has_stopped: fn(&str) -> bool) -> Result<Vec<VolumeConflict>, InUseError> {
+        let (paths, mut conflicts) = self.list()?;
+        let results: Vec<_> = paths.iter().map(|path| self.compare(path, has_stopped)).collect();
+
+        for result in results {
+            conflicts.extend(result?);
+        }
+        Ok(conflicts)
+    }
+
+    /// Chooses the copy that `path` leads to. Returns where the directories of the other copy stay.
+    ///
+    /// # Errors
+    /// [`InUseError::NotReplaced`], [`InUseError::StillInUse`], or a failure to remove the record.
+    pub fn accept(&self, path: &Path) -> Result<Vec<String>, InUseError> {
+        let mut entry = Entry::lock(self, path)?;
+        if entry.compare(|_| false).is_empty() {
+            return Err(InUseError::NotReplaced(path.to_owned()));
+        }
+
+        entry.accept()
+    }
+}
+
+fn first(conflicts: Vec<VolumeConflict>) -> Result<(), InUseError> {
+    conflicts.into_iter().next().map_or(Ok(()), |conflict| Err(InUseError::Replaced(conflict)))
+}
+
+/// Runs `work` on a thread, and stops waiting for it after [`TIMEOUT`].
+async fn with_timeout<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, InUseError> + Send + 'static,
+) -> Result<T, InUseError> {
+    let finished = tokio::time::timeout(TIMEOUT, tokio::task::spawn_blocking(work)).await;
+    finished.map_err(|_| InUseError::Unresponsive)?.map_err(io::Error::other)?
+}
+
+/// Records that the containers of a pod have stopped. After a failure, its volumes stay in use, which is safe.
+pub(crate) async fn release(config: &crate::NodeConfig, uid: &str) {
+    for path in super::claim::local_paths(&config.pod_dir(uid)).await.into_values() {
+        let volumes = config.volumes_in_use.clone();
+        let pod = uid.to_owned();
+
+        if let Err(error) = with_timeout(move || volumes.compare(&path, |user| user == pod)).await {
+            let error = orlop_apimachinery::ErrorChain(&error);
+            tracing::warn!(uid, %error, "cannot record that a pod has stopped using a volume");
+        }
+    }
+}

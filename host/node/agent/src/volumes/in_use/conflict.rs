@@ -1,0 +1,71 @@
+//! Tells the operator where the two copies of a volume are, and how to choose one.
+
+use super::location::Location;
+use super::record::Directory;
+use orlop_apimachinery::ErrorChain;
+use orlop_record::RecordError;
+use serde::Serialize;
+use std::path::Path;
+
+/// A volume that no container may start on. A Node's annotation has a list of these, which `orlop doctor` reads.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+pub struct VolumeConflict {
+    /// What has happened, and where each copy is.
+    pub cause: String,
+    /// How to choose a copy.
+    pub remedy: String,
+}
+
+/// A directory that its path does not lead to.
+pub(super) struct Replaced<'a> {
+    pub(super) volume: &'a Path,
+    pub(super) sub: &'a Path,
+    pub(super) directory: &'a Directory,
+    /// The node's bind mount of it.
+    pub(super) pin: Option<&'a Path>,
+    /// What the path leads to.
+    pub(super) current: Option<Location>,
+}
+
+impl VolumeConflict {
+    pub(super) fn of(replaced: &Replaced<'_>) -> Self {
+        let Replaced { volume, sub, directory, pin, current } = replaced;
+        let mut path = volume.to_path_buf();
+        path.extend(*sub);
+        let path = path.display();
+
+        let access = match pin {
+            Some(pin) => format!("mounted at {}", pin.display()),
+            None => "which you can mount on another directory".to_owned(),
+        };
+        let other = match current {
+            Some(location) => format!("the path leads to another copy, {location}"),
+            None => "the path leads to no directory".to_owned(),
+        };
+        let cause = format!(
+            "{path} was replaced while pods used it: their copy is {}, {access}; {other}",
+            directory.location
+        );
+
+        let mut remedy = format!(
+            "put the pods' copy back, or keep the other one with `orlop volume accept {}` on the node",
+            volume.display()
+        );
+        if !directory.pods.is_empty() {
+            let pods = Vec::from_iter(directory.pods.values().take(3).cloned()).join(", ");
+            remedy += &format!(", after you have deleted the pods ({pods})");
+        }
+        remedy += ". The other copy lacks their latest writes until you copy them";
+        Self { cause, remedy }
+    }
+
+    pub(super) fn unreadable(file: &Path, error: &RecordError) -> Self {
+        Self {
+            cause: format!("cannot tell whether a volume was replaced: {}", ErrorChain(error)),
+            remedy: format!(
+                "if no volume was moved while pods used it, delete {} and restart Orlop",
+                file.display()
+            ),
+        }
+    }
+}

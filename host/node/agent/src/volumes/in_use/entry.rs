@@ -1,0 +1,303 @@
+//! The record and the pins of one volume, locked against other threads and processes.
+//!
+//! A pin is a private bind mount of a recorded directory. It keeps a hidden copy reachable, and its device and inode
+//! numbers from being reused. It does not survive a reboot or `orlop reset`.
+
+use super::conflict::{Replaced, VolumeConflict};
+use super::location::{self, Location};
+use super::record::{Directory, Inode, VolumeRecord};
+use super::{InUseError, VolumesInUse};
+use crate::host_facts;
+use crate::volumes::{layout, subpath, teardown};
+use nix::mount::{MsFlags, mount};
+use orlop_apimachinery::ErrorChain;
+use orlop_record::Record;
+use sha2::{Digest, Sha256};
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, DirBuilder, File, Metadata, TryLockError};
+use std::io;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt};
+use std::path::{Component, Path, PathBuf};
+use std::time::{Duration, Instant};
+
+/// How long to wait for a thread that may hang on the volume's file system.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A pod that uses a volume.
+#[derive(Clone)]
+pub(crate) struct PodName {
+    pub(crate) uid: String,
+    /// `NAMESPACE/NAME`
+    pub(crate) name: String,
+}
+
+impl PodName {
+    pub(crate) fn of(pod: &k8s_openapi::api::core::v1::Pod, uid: &str) -> Self {
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        let name = pod.metadata.name.as_deref().unwrap_or_default();
+        Self { uid: uid.to_owned(), name: format!("{namespace}/{name}") }
+    }
+}
+
+pub(super) struct Entry {
+    file: PathBuf,
+    pins: PathBuf,
+    record: VolumeRecord,
+    /// The directories that the last comparison found replaced.
+    replaced: BTreeSet<PathBuf>,
+    /// The outermost directory above `pins` that did not exist before.
+    created: PathBuf,
+    _lock: File,
+}
+
+/// An open directory.
+struct Opened {
+    file: File,
+    metadata: Metadata,
+}
+
+impl Opened {
+    /// Returns `None` if there is no usable directory.
+    fn at(root: &Path, sub: &Path) -> Option<Self> {
+        let file = subpath::open_existing(root, sub).ok()?;
+        let metadata = file.metadata().ok().filter(Metadata::is_dir)?;
+        Some(Self { file, metadata })
+    }
+}
+
+fn metadata(opened: Option<&Opened>) -> Option<&Metadata> {
+    opened.map(|opened| &opened.metadata)
+}
+
+fn file_name(path: &Path) -> String {
+    let digest = Sha256::digest(path.as_os_str().as_encoded_bytes());
+    hex::encode(digest.get(..8).unwrap_or_default())
+}
+
+/// Creates and locks a directory, which the holder of the lock may remove.
+fn lock_directory(path: &Path) -> Result<File, InUseError> {
+    let deadline = Instant::now() + LOCK_TIMEOUT;
+    while Instant::now() < deadline {
+        let parent = path.parent().ok_or(io::Error::from(io::ErrorKind::InvalidInput))?;
+        parent.parent().map_or(Ok(()), fs::create_dir_all)?;
+        // Users of the host must not reach the volumes, which every user may write.
+        let created = DirBuilder::new().recursive(true).mode(0o700).create(path);
+        let directory = match created.and_then(|()| File::open(path)) {
+            Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::AlreadyExists) => {
+                continue;
+            }
+            directory => directory?,
+        };
+
+        match directory.try_lock() {
+            Ok(()) if directory.metadata()?.nlink() > 0 => return Ok(directory),
+            Ok(()) | Err(TryLockError::WouldBlock) => std::thread::sleep(Duration::from_millis(5)),
+            Err(TryLockError::Error(error)) => return Err(error.into()),
+        }
+    }
+    Err(InUseError::Unresponsive)
+}
+
+impl Entry {
+    pub(super) fn lock(volumes: &VolumesInUse, path: &Path) -> Result<Self, InUseError> {
+        let path: PathBuf = path.components().collect();
+        let name = file_name(&path);
+        let pins = volumes.pins.join(&name);
+        let created = pins.ancestors().take_while(|above| !above.exists()).last().unwrap_or(&pins).to_owned();
+        let lock = lock_directory(&pins)?;
+
+        let file = volumes.records.join(name).with_extension("json");
+        let recorded = VolumeRecord::read_file(&file)?;
+        let mut directories = BTreeMap::new();
+        let boot_id = host_facts::boot_id();
+        if let Some(record) = recorded {
+            directories = record.directories;
+            if record.boot_id != boot_id {
+                directories.values_mut().for_each(|directory| directory.pods.clear());
+            }
+        }
+
+        let record = VolumeRecord { path, boot_id, directories };
+        Ok(Self { file, pins, record, replaced: BTreeSet::new(), created, _lock: lock })
+    }
+
+    pub(super) fn is_used_by(&self, uid: &str) -> bool {
+        self.record.directories.values().any(|directory| directory.pods.contains_key(uid))
+    }
+
+    fn pin_path(&self, sub: &Path) -> PathBuf {
+        self.pins.join(file_name(sub))
+    }
+
+    fn pinned(&self, sub: &Path, directory: &Directory) -> Option<Opened> {
+        Opened::at(&self.pin_path(sub), Path::new(""))
+            .filter(|pin| Inode::of(&pin.metadata) == directory.inode)
+    }
+
+    fn pin(&self, sub: &Path, source: &File) -> io::Result<Directory> {
+        let target = self.pin_path(sub);
+        teardown::remove_tree(&target)?;
+        fs::create_dir(&target)?;
+
+        mount(Some(&location::path_of(source)), &target, None::<&str>, MsFlags::MS_BIND, None::<&str>)?;
+        // A disk that is mounted on the volume's directory must not cover the pin as well.
+        layout::set_propagation(&target, MsFlags::MS_PRIVATE)?;
+        Directory::new(source, Location::of(source)?)
+    }
+
+    /// Compares each recorded directory with its path. Then removes the pods whose UIDs satisfy `has_stopped`, and
+    /// forgets the directories that are neither used nor replaced.
+    pub(super) fn compare(&mut self, has_stopped: impl Fn(&str) -> bool) -> Vec<VolumeConflict> {
+        let mut conflicts = Vec::new();
+        // The devices of the directories that are in place. A directory sorts before those below it.
+        let mut in_place: BTreeMap<PathBuf, u64> = BTreeMap::new();
+        self.replaced.clear();
+
+        for (sub, mut directory) in std::mem::take(&mut self.record.directories) {
+            let pinned = self.pinned(&sub, &directory);
+            let current = Opened::at(&self.record.path, &sub);
+            directory.pods.retain(|uid, _| !has_stopped(uid));
+
+            if directory.matches(metadata(pinned.as_ref()), metadata(current.as_ref())) {
+                in_place.extend(current.map(|current| (sub.clone(), current.metadata.dev())));
+                directory.is_ambiguous = false;
+                if !directory.pods.is_empty() {
+                    self.record.directories.insert(sub, directory);
+                }
+                continue;
+            }
+
+            // A container that has mounted a directory above a subPath may rename it, but cannot mount a disk on it.
+            let devices = || pinned.iter().chain(&current).map(|opened| opened.metadata.dev());
+            let is_renamed = sub
+                .ancestors()
+                .filter_map(|above| in_place.get(above))
+                .any(|above| devices().all(|device| device == *above));
+            let is_deleted = pinned.as_ref().is_some_and(|pin| pin.metadata.nlink() == 0);
+            if is_renamed || is_deleted && current.is_none() && directory.pods.is_empty() {
+                continue;
+            }
+
+            directory.is_ambiguous |= directory.resembles(metadata(current.as_ref()));
+            if let Some(location) = pinned.as_ref().and_then(|pin| Location::of(&pin.file).ok()) {
+                directory.location = location;
+            }
+            if !self.replaced.iter().any(|above| sub.starts_with(above)) {
+                conflicts.push(VolumeConflict::of(&Replaced {
+                    volume: &self.record.path,
+                    sub: &sub,
+                    directory: &directory,
+                    pin: pinned.map(|_| self.pin_path(&sub)).as_deref(),
+                    current: current.and_then(|current| Location::of(&current.file).ok()),
+                }));
+            }
+            self.replaced.insert(sub.clone());
+            self.record.directories.insert(sub, directory);
+        }
+
+        // The earlier record gives the same result, so a full disk need not stop the caller.
+        if let Err(error) = self.save() {
+            let path = self.record.path.display();
+            tracing::warn!(%path, error = %ErrorChain(&error), "cannot update the record of a volume");
+        }
+        conflicts
+    }
+
+    /// Records that `pod` uses what `sub` leads to. For a file, that is its directory, as editors replace files.
+    pub(super) fn add(&mut self, sub: &Path, pod: &PodName) -> Result<(), InUseError> {
+        let sub: PathBuf = sub.components().filter(|component| *component != Component::CurDir).collect();
+        let found = sub.ancestors().find_map(|sub| Some((sub, Opened::at(&self.record.path, sub)?)));
+        let Some((sub, current)) = found else { return Ok(()) };
+
+        let known = self.record.directories.remove(sub);
+        let mut directory = match known {
+            Some(known) if self.replaced.contains(sub) || self.pinned(sub, &known).is_some() => known,
+            known => {
+                let pods = known.map(|known| known.pods).unwrap_or_default();
+                Directory { pods, ..self.pin(sub, &current.file)? }
+            }
+        };
+
+        directory.pods.insert(pod.uid.clone(), pod.name.clone());
+        self.record.directories.insert(sub.to_owned(), directory);
+        self.save()
+    }
+
+    /// Records that `pod` uses `mounted`, which is not part of what the volume's path leads to.
+    pub(super) fn add_replaced(&mut self, mut mounted: Directory, pod: &PodName) -> Result<(), InUseError> {
+        let current = Opened::at(&self.record.path, Path::new(""));
+        mounted.is_ambiguous = mounted.resembles(metadata(current.as_ref()));
+        if let Some(known) = self.record.directories.remove(Path::new("")) {
+            mounted.pods = known.pods;
+        }
+
+        mounted.pods.insert(pod.uid.clone(), pod.name.clone());
+        self.record.directories.insert(PathBuf::new(), mounted);
+        self.save()
+    }
+
+    /// Takes over the record of the volume's earlier path.
+    pub(super) fn take_over(&mut self, mut earlier: Self) -> Result<(), InUseError> {
+        self.record.directories.append(&mut earlier.record.directories);
+        self.save()?;
+        earlier.forget()
+    }
+
+    /// Returns whether the volume's path leads nowhere, no pod runs on it, and the node can reach no other copy.
+    pub(super) fn is_lost(&self) -> bool {
+        let is_gone = |(sub, directory): (&PathBuf, &Directory)| {
+            directory.pods.is_empty() && self.pinned(sub, directory).is_none()
+        };
+        self.record.path.try_exists().is_ok_and(|exists| !exists)
+            && self.record.directories.iter().all(is_gone)
+    }
+
+    pub(super) fn forget(&mut self) -> Result<(), InUseError> {
+        self.record.directories.clear();
+        self.save()
+    }
+
+    /// Forgets the replaced directories, and returns their locations.
+    pub(super) fn accept(&mut self) -> Result<Vec<String>, InUseError> {
+        let directories = self.record.directories.extract_if(.., |sub, _| self.replaced.contains(sub));
+        let directories: Vec<_> = directories.map(|(_, directory)| directory).collect();
+
+        let pods: BTreeSet<_> =
+            directories.iter().flat_map(|directory| directory.pods.values().cloned()).collect();
+        if !pods.is_empty() {
+            return Err(InUseError::StillInUse { pods: Vec::from_iter(pods).join(", ") });
+        }
+
+        self.save()?;
+        Ok(directories.iter().map(|directory| directory.location.to_string()).collect())
+    }
+
+    /// Writes or removes the record, and then removes the pins that it does not need.
+    fn save(&self) -> Result<(), InUseError> {
+        if !self.record.directories.is_empty() {
+            self.file.parent().map_or(Ok(()), |records| orlop_durable::create_dir_all(records, 0o700))?;
+            self.record.write_file(&self.file)?;
+        } else if self.file.try_exists()? {
+            fs::remove_file(&self.file)?;
+            orlop_durable::sync_parent(&self.file)?;
+        }
+
+        let needed: BTreeSet<_> = self.record.directories.keys().map(|sub| self.pin_path(sub)).collect();
+        for pin in fs::read_dir(&self.pins)? {
+            let pin = pin?.path();
+            if !needed.contains(&pin) {
+                teardown::remove_tree(&pin)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Drop for Entry {
+    fn drop(&mut self) {
+        // This fails while there are pins. Otherwise, a node that was reset keeps no run directory.
+        for directory in self.pins.ancestors().take(3).take_while(|it| it.starts_with(&self.created)) {
+            let _ = fs::remove_dir(directory);
+        }
+    }
+}
