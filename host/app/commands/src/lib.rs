@@ -24,12 +24,15 @@ mod rejoin;
 mod reset;
 mod server_kind;
 mod simulate;
+mod stop;
 mod store;
 mod supervisor;
 mod terminal;
 mod token;
+mod umask;
 mod upgrade;
 mod version;
+mod volume;
 mod why;
 
 use access::{ApiAccess, Effect};
@@ -99,17 +102,25 @@ pub(crate) enum Command {
     /// Manage the container images on this node
     #[command(subcommand)]
     Image(image::ImageCommand),
+    /// Manage the local persistent volumes of this node
+    #[command(subcommand)]
+    Volume(volume::VolumeCommand),
     /// Develop, install and operate WebAssembly plugins
     #[command(subcommand)]
     Plugin(plugin::PluginCommand),
     /// Try a scheduling policy on a workload in virtual time, and compare it with others
     Simulate(Box<simulate::SimulateArgs>),
+    /// Answer DNS queries while the node is stopped (used internally by the node)
+    #[command(hide = true)]
+    DnsStandby,
     /// Compile a plugin from standard input into the plugin cache (used internally by the server)
     #[command(hide = true)]
     CompilePlugin {
         /// Cache directory for compiled plugins
         cache: PathBuf,
     },
+    /// Stop this node together with its pods, and unmount their volumes
+    Stop(stop::StopArgs),
     /// Make a stopped node join its cluster again with a new store and new certificates, keeping its volumes
     Rejoin(rejoin::RejoinArgs),
     /// Remove the containers, images, mounts, network devices, iptables rules and cgroups of a stopped node, keeping
@@ -148,6 +159,8 @@ pub fn main() -> ExitCode {
 }
 
 fn run(args: Args) -> Result<ExitCode> {
+    umask::set_for(&args.command);
+
     match args.command {
         Command::Server(args) if args.node.dry_run => orlop_roles::master::dry_run(*args),
         Command::Agent(args) if args.node.dry_run => orlop_roles::agent::dry_run(&args),
@@ -179,13 +192,16 @@ fn run(args: Args) -> Result<ExitCode> {
         Command::Master(command) => master::run(command),
         Command::Store(command) => store::run(command),
         Command::Image(command) => image::run(command),
+        Command::Volume(command) => volume::run(&command),
         // Plugin commands have their own exit codes.
         Command::Plugin(command) => return Ok(plugin::run(command)),
+        Command::DnsStandby => orlop_roles::run_dns_standby(),
         Command::CompilePlugin { cache } => {
             // A large module takes minutes, and the server may be stopped meanwhile.
             let _ = nix::sys::prctl::set_pdeathsig(nix::sys::signal::Signal::SIGKILL);
             return Ok(orlop_plugin::compile_from_stdin(&cache));
         }
+        Command::Stop(args) => stop::run(&args),
         Command::Rejoin(args) => rejoin::run(&args),
         Command::Reset(args) => reset::run(&args),
     }
