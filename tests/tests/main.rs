@@ -14,6 +14,7 @@ mod examples;
 mod growth;
 mod guides;
 mod handlers;
+mod hosts;
 mod languages;
 mod life;
 mod machines;

@@ -2,6 +2,9 @@
 
 use super::dry_run::{self, DryRunError};
 use super::{Directories, Output, terminal};
+use orlop_apimachinery::ErrorChain;
+use orlop_doctor::firewall::{self, Blockage};
+use orlop_doctor::notes::{Note, Run};
 use orlop_preflight::{Check, Outcome, host, install, storage, which};
 use orlop_roles::directories::Layout;
 use orlop_roles::driver::Driver;
@@ -16,7 +19,7 @@ pub(crate) struct CheckArgs {
     config: ConfigArgs,
     #[command(flatten)]
     directories: Directories,
-    /// Container runtime to check for: `runc`, or a CRI socket as `unix:///PATH`
+    /// Container runtime to check for: `runc`, `crun`, or a CRI socket as `unix:///PATH`
     #[arg(long, value_name = "RUNTIME")]
     runtime: Option<Driver>,
     #[command(flatten)]
@@ -65,7 +68,7 @@ fn examine(args: &CheckArgs) -> Vec<Check> {
         host::has_module("wireguard") == Some(true) || which("wireguard-go").is_some(),
         &format!("for --network wireguard without the kernel module, {}", install(&["wireguard-go"])),
     ));
-    checks.push(host::firewall("orlop0"));
+    checks.extend(firewall(args));
     checks.extend(disk(args));
     checks.extend(ports(&args.directories.data_dir));
     checks
@@ -96,9 +99,33 @@ fn programs(runtime: Option<&Driver>) -> impl Iterator<Item = Check> {
         ("mount.nfs", "nfs-common", "for NFS volumes"),
         ("wg", "wireguard-tools", "for --network wireguard"),
     ];
+    let apparmor = ("apparmor_parser", "apparmor", "to confine containers with AppArmor");
+    let optional = optional.into_iter().chain(orlop_container::kernel::has_apparmor().then_some(apparmor));
     required.chain(optional.map(|(program, package, purpose)| {
         Check::recommend(program, which(program).is_some(), &format!("{purpose}, {}", install(&[package])))
     }))
+}
+
+fn firewall(args: &CheckArgs) -> Vec<Check> {
+    let is_worker = super::config::parse(&args.config).is_ok_and(|parsed| parsed.is_of_worker);
+    let blockages = match firewall::check(Run::read(&args.directories.data_dir), !is_worker) {
+        Ok(blockages) => blockages,
+        Err(error) => {
+            let advice = format!("cannot read its rules, which requires root: {}", ErrorChain(&error));
+            return vec![Check::new(Outcome::Note, "host firewall", &advice)];
+        }
+    };
+
+    let mut checks = Vec::new();
+    for (subject, found) in [("host firewall", blockages.pods), ("ports between nodes", blockages.nodes)] {
+        if found.is_empty() {
+            checks.push(Check::new(Outcome::Ok, subject, ""));
+        }
+        for Blockage { cause, remedy, .. } in found {
+            checks.push(Check::new(Outcome::Note, subject, &format!("{cause}; {remedy}")));
+        }
+    }
+    checks
 }
 
 fn disk(args: &CheckArgs) -> Vec<Check> {

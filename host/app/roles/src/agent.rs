@@ -9,6 +9,7 @@ use super::{Tasks, block_on, log, until_signalled};
 use crate::directories::Layout;
 use crate::embedded;
 use crate::flags::AgentArgs;
+use crate::last_known::LastKnown;
 use crate::rejoin::Rejoin;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_client::ApiClient;
@@ -16,7 +17,6 @@ use orlop_client::https::{HttpsClient, HttpsConfig, ServerAddress};
 use orlop_doctor::Code;
 use orlop_join::{JoinToken, node as certificates, trust};
 use orlop_pki::{NodeCertificate, NodeKeys};
-use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
 
 /// The agent's HTTP user agent.
@@ -77,6 +77,7 @@ pub(crate) fn run(args: &AgentArgs) -> Result<()> {
         let tasks = Tasks::default();
         let ended = until_signalled(
             &tasks,
+            settings.layout.stop_socket(),
             settings.config.shutdown.clone(),
             settings.address_change(),
             start(args, &settings, join, &tasks),
@@ -133,15 +134,22 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, join: Join, tasks: &Ta
 
     let client: Arc<dyn ApiClient> = Arc::new(client);
     super::taints::of_worker(client.clone(), settings, tasks);
+
+    let last_known = LastKnown::open(client, &settings.layout);
+    tasks.track(last_known.clone().run(tasks.cancel.clone()));
+    let node = Arc::new(last_known.only_secrets());
+    let client: Arc<dyn ApiClient> = Arc::new(last_known);
+
     let ingress = orlop_ingress::Ingress::new(client.clone(), &settings.name, None);
     let access = Access {
         ingress,
-        node: client.clone(),
+        node,
+        network: client.clone(),
         proxy: client,
         tls: keys.server_config()?,
         clients: keys.clients(),
     };
-    machine.run(settings, IpAddr::V4(Ipv4Addr::UNSPECIFIED), access, tasks)?;
+    machine.run(settings, None, access, tasks)?;
     tracing::info!(node = settings.name, "the node is running");
     Ok(())
 }

@@ -25,11 +25,13 @@ mod handover;
 pub mod identity;
 pub mod image_service;
 pub mod joining;
+mod last_known;
 pub mod log;
 pub mod master;
 mod masters;
 mod node;
 pub mod notes;
+mod own_ports;
 mod paths;
 mod plugin_host;
 mod pod_network;
@@ -42,6 +44,7 @@ mod runtime;
 mod runtime_class;
 mod settings;
 mod slow_start;
+pub mod stop_service;
 mod storage;
 mod store;
 mod store_health;
@@ -52,6 +55,8 @@ mod tunnels;
 pub mod user_cache;
 mod validation;
 mod versions;
+
+pub use dns::run_dns_standby;
 
 use crate::directories::Layout;
 use anyhow::Result;
@@ -85,7 +90,7 @@ struct Tasks {
     tracker: TaskTracker,
     cancel: CancellationToken,
     failure: Arc<parking_lot::Mutex<Option<anyhow::Error>>>,
-    shutdown_hook: Arc<parking_lot::Mutex<Option<futures::future::BoxFuture<'static, ()>>>>,
+    shutdown_hooks: Arc<parking_lot::Mutex<Vec<futures::future::BoxFuture<'static, ()>>>>,
 }
 
 impl Tasks {
@@ -106,15 +111,16 @@ impl Tasks {
         self.cancel.cancel();
     }
 
-    /// Runs `work` before the tasks are stopped, unless they stop because of a failure.
+    /// Runs `work` before the tasks are stopped, unless they stop because of a failure. What was added last runs
+    /// first, because it depends on the components that were started earlier.
     fn before_shutdown(&self, work: impl Future<Output = ()> + Send + 'static) {
-        *self.shutdown_hook.lock() = Some(Box::pin(work));
+        self.shutdown_hooks.lock().push(Box::pin(work));
     }
 
     /// Stops all tasks and waits for them, up to a timeout.
     async fn end(&self, what: &str) {
-        let shutdown_hook = self.shutdown_hook.lock().take();
-        if let Some(shutdown_hook) = shutdown_hook {
+        let shutdown_hooks = std::mem::take(&mut *self.shutdown_hooks.lock());
+        for shutdown_hook in shutdown_hooks.into_iter().rev() {
             self.cancel.run_until_cancelled(shutdown_hook).await;
         }
         self.cancel.cancel();
@@ -142,19 +148,26 @@ pub async fn signalled() -> Result<&'static str> {
     })
 }
 
-/// Runs `start`, then waits for a signal or for a component to stop the process.
+/// Runs `start`, then waits for a signal, for `orlop stop`, or for a component to stop the process.
 async fn until_signalled(
     tasks: &Tasks,
+    stop_socket: std::path::PathBuf,
     pods: orlop_node::Shutdown,
     moved: impl Future<Output = AddressChanged>,
     start: impl Future<Output = Result<()>>,
 ) -> Result<()> {
+    let stop_requests = stop_service::Listener::bind(&stop_socket).await?;
     let signal = signalled();
     tokio::pin!(signal, moved);
     tokio::select! {
         // Startup may wait for other hosts, so it must be interruptible.
         why = &mut signal => {
             tracing::info!(why = why?, "shutting down before startup has finished");
+            return Ok(());
+        }
+        // `orlop stop` then stops the containers itself.
+        _ = stop_requests.accept() => {
+            tracing::info!(why = "orlop stop", "shutting down before startup has finished");
             return Ok(());
         }
         moved = &mut moved => return Err(moved.into()),
@@ -164,6 +177,14 @@ async fn until_signalled(
         why = &mut signal => why?,
         moved = &mut moved => return Err(moved.into()),
         () = tasks.cancel.cancelled() => "a component stopped",
+        request = stop_requests.accept() => {
+            tracing::info!(why = "orlop stop", "shutting down; stopping all containers");
+            tokio::select! {
+                why = &mut signal => why?,
+                // Even after a failure, the process must exit with success, or it would be started again.
+                _ = tasks.cancel.run_until_cancelled(request.perform(&pods)) => return Ok(()),
+            }
+        }
     };
     if why == "SIGPWR" || why == "SIGTERM" && is_host_shutting_down().await {
         tracing::info!(why, "the host is shutting down; stopping all containers");

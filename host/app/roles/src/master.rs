@@ -86,6 +86,7 @@ async fn serve(mut settings: Settings) -> Result<()> {
     let tasks = Tasks::default();
     let ended = until_signalled(
         &tasks,
+        settings.node.layout.stop_socket(),
         settings.node.config.shutdown.clone(),
         settings.node.address_change(),
         start(&mut settings, listener, &tasks, &store_tasks),
@@ -142,7 +143,7 @@ async fn start(
     plugins.run();
     start_manifests(settings, &api, tasks);
     let access = node_access(&settings.node.name, &api, services);
-    machine.run(&settings.node, settings.args.listen.ip(), access, tasks)?;
+    machine.run(&settings.node, Some(settings.args.listen), access, tasks)?;
     Ok(())
 }
 
@@ -277,9 +278,11 @@ fn start_manifests(settings: &Settings, api: &ApiServer, tasks: &Tasks) {
 fn node_access(name: &str, api: &ApiServer, services: Services) -> Access {
     let Services { backend, node_tls, clients, .. } = services;
     let leads = Box::new(move || backend.leads());
+    let node = api.loopback(UserInfo::new(format!("system:node:{name}"), ["system:nodes"]));
     Access {
         ingress: Ingress::new(api.loopback(UserInfo::master("system:ingress")), name, Some(leads)),
-        node: api.loopback(UserInfo::new(format!("system:node:{name}"), ["system:nodes"])),
+        network: node.clone(),
+        node,
         proxy: api.loopback(UserInfo::new("system:kube-proxy", ["system:node-proxier"])),
         tls: node_tls,
         clients,

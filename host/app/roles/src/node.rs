@@ -21,13 +21,17 @@ use orlop_node::{Node, NodeServer};
 use orlop_pki::Clients;
 
 use rustls::pki_types::UnixTime;
-use std::net::{IpAddr, SocketAddr};
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use tokio::sync::watch;
 
 /// The resources that only one process on a host may hold.
 pub(super) struct Machine {
     runtime: Arc<dyn Runtime>,
     network: Network,
+    /// The ports to which the pod network admits pods through the host's firewall.
+    own_ports: watch::Sender<BTreeSet<u16>>,
     isolation: Vec<Isolation>,
     /// CNI plugins connect the pods, to other nodes too, and enforce policies.
     foreign_pods: bool,
@@ -44,6 +48,8 @@ pub(super) struct Machine {
 pub(super) struct Access {
     /// The client of the node agent.
     pub(super) node: Arc<dyn ApiClient>,
+    /// The client of the routes and the NetworkPolicies.
+    pub(super) network: Arc<dyn ApiClient>,
     /// The client of the proxy.
     pub(super) proxy: Arc<dyn ApiClient>,
     pub(super) ingress: Ingress,
@@ -91,6 +97,8 @@ impl Machine {
         network.node_address = Some(settings.ip);
         let dns = ClusterDns::new(&settings.args.dns, cluster);
         network.dns = dns.own;
+        let own_ports = watch::Sender::default();
+        network.own_ports = own_ports.subscribe();
         if foreign_pods {
             // The bridge only hosts the DNS listener, so it uses addresses outside the pod CIDR.
             (network.pod_cidr, network.mode, network.foreign_pods) =
@@ -106,12 +114,13 @@ impl Machine {
         }
         let runtime =
             chosen.start(settings, PodBridge::new(network.clone(), isolation.clone()), tasks).await?;
-        image_service::serve(&layout.image_socket(), runtime.clone(), &tasks.tracker, &tasks.cancel)?;
         // Running pods need DNS even before a master is reachable.
         let names = dns.start(settings, cluster, cluster_cidrs.current(), tasks)?;
+        image_service::serve(&layout.image_socket(), runtime.clone(), &tasks.tracker, &tasks.cancel)?;
         Ok(Self {
             runtime,
             network,
+            own_ports,
             foreign_pods,
             isolation,
             pod_cidr,
@@ -122,14 +131,14 @@ impl Machine {
         })
     }
 
-    /// Starts the remaining components. If one of them fails, the process stops.
+    /// Starts the remaining components. If one of them fails, the process stops. `api` is where a master listens.
     ///
     /// # Errors
     /// If the settings are invalid.
     pub(super) fn run(
         self,
         settings: &NodeSettings,
-        listen: IpAddr,
+        api: Option<SocketAddr>,
         access: Access,
         tasks: &Tasks,
     ) -> Result<()> {
@@ -144,7 +153,11 @@ impl Machine {
         config.cluster_dns = self.dns.servers;
         access.ingress.set_cluster_domain(&self.dns.domain);
         config.cluster_domain = self.dns.domain;
-        let Access { node, proxy, ingress, tls, clients } = access;
+        let Access { node, network: network_api, proxy, ingress, tls, clients } = access;
+        let own_ports = api.map(|api| api.port()).into_iter().chain([settings.args.kubelet_port]);
+        crate::own_ports::publish(self.own_ports, own_ports.collect(), ingress.listening(), tasks);
+
+        let listen = api.map_or(Ipv4Addr::UNSPECIFIED.into(), |api| api.ip());
         let counted = ingress.clone();
         config.server = Some(NodeServer {
             listen: SocketAddr::new(listen, settings.args.kubelet_port),
@@ -165,8 +178,16 @@ impl Machine {
                 drop(network);
             });
         } else {
+            if let Some(isolation) = self.isolation.first().cloned() {
+                let network = self.network.clone();
+                ingress.set_network_policies(Arc::new(traffic::NodePolicies {
+                    isolation,
+                    network,
+                    address: settings.ip,
+                }));
+            }
             let routes = RouteController::new(
-                node.clone(),
+                network_api.clone(),
                 self.network,
                 &settings.name,
                 self.cluster_cidrs.subscribe(),
@@ -175,7 +196,8 @@ impl Machine {
             tasks.track(routes.run(tasks.cancel.clone()));
             for isolation in &self.isolation {
                 tasks.track(
-                    PolicyController::new(node.clone(), &settings.name, isolation).run(tasks.cancel.clone()),
+                    PolicyController::new(network_api.clone(), &settings.name, isolation)
+                        .run(tasks.cancel.clone()),
                 );
             }
         }
@@ -196,6 +218,7 @@ impl Machine {
             &self.cluster,
             self.cluster_cidrs.subscribe(),
             proxy,
+            ingress.clone(),
             &mut informers,
             tasks,
         );

@@ -6,7 +6,7 @@ use super::{AddressChanged, Tasks, Transient};
 use crate::directories::Layout;
 use crate::flags::{AgentArgs, NodeArgs, ServerArgs};
 use anyhow::{Context, Result};
-use orlop_doctor::notes::{Member, Members, Note, Run};
+use orlop_doctor::notes::{Member, Members, Note, Run, Service};
 use orlop_machines::version;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
@@ -29,7 +29,8 @@ pub fn server(mut args: Box<ServerArgs>) -> Result<()> {
 /// Runs a worker.
 pub fn agent(mut args: Box<AgentArgs>) -> Result<()> {
     crate::released_settings::repair_node(&mut args.node);
-    restart_if_needed(noted(&args.node, Run::default(), || super::agent::run(&args)))
+    let run = Run { is_behind_nat: args.behind_nat, ..Run::default() };
+    restart_if_needed(noted(&args.node, run, || super::agent::run(&args)))
 }
 
 /// Replaces the process by a new one with the same ID if that is the remedy, so no service manager is needed.
@@ -59,6 +60,7 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
     run.programs =
         programs.into_iter().map(|(program, package)| (program.to_owned(), package.to_owned())).collect();
     run.address = Some(node.node_ip.unwrap_or_else(|| super::settings::detect(&layout).ip));
+    run.service = Service::of(std::process::id());
     run.write(layout.data());
     let ended = version::claim_directory(layout.data()).map_err(anyhow::Error::from).and_then(|()| role());
     if let Err(error) = &ended {

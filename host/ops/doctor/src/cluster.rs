@@ -179,7 +179,13 @@ async fn admission(client: &HttpsClient, report: &mut Report) {
     }
 }
 
-pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool, report: &mut Report) {
+/// Returns the Nodes.
+pub(crate) async fn examine(
+    client: &HttpsClient,
+    is_master: bool,
+    is_node: bool,
+    report: &mut Report,
+) -> Vec<Value> {
     if let Ok(Ok(Masters { items })) =
         client.raw(Method::GET, PATH, Bytes::new()).await.map(|answer| serde_json::from_slice(&answer))
     {
@@ -206,6 +212,7 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
     let nodes = values(Gvr::new("", "v1", "nodes"), all(), report).await;
     nodes::examine(&nodes, VantagePoint { is_master, network }, report).await;
     nodes::check(&nodes, report);
+    crate::volumes::check(&nodes, report);
     crate::policies::files(&nodes, report);
     crate::network::check(&nodes, text(&info, "/data/network"), Timestamp::now(), report);
     crate::ranges::check(&info, &nodes, report);
@@ -253,6 +260,7 @@ pub(crate) async fn examine(client: &HttpsClient, is_master: bool, is_node: bool
         Err(error) => report.not_examined.push(format!("deployments: {}", ErrorChain(&error))),
     }
     batch_queue(client, report).await;
+    nodes
 }
 
 async fn batch_queue(client: &HttpsClient, report: &mut Report) {

@@ -10,6 +10,7 @@ mod devices;
 mod dns;
 mod exits;
 mod finding;
+pub mod firewall;
 mod gpus;
 mod machine;
 mod masters;
@@ -22,6 +23,7 @@ mod probe;
 pub mod probe_pods;
 mod ranges;
 pub mod store;
+pub mod volumes;
 
 pub use exits::{Code, Failure};
 pub use finding::{Finding, Report, Severity};
@@ -94,15 +96,19 @@ pub async fn examine(target: &Target) -> Report {
         None => None,
     };
     if let Some(Ok(client)) = &client {
+        report.has_reached_api = true;
         // Through a virtual IP, another master would report on itself.
         let direct = target.kubeconfig.as_deref().zip(own.filter(|_| target.runs));
         let direct = direct.and_then(|(file, own)| cluster::direct(file, own));
         cluster::store(direct.iter().chain([client]), &mut report).await;
     }
+    let mut members = Members::default();
+    let mut record = serde_json::Value::Null;
     if let Some(api) = run.api {
         let rollback = read_note::<Revision>(target, &mut report).and_then(|note| note.rollback);
         store::rolled_back(rollback, jiff::Timestamp::now(), &mut report);
-        if let Some(mut members) = read_note::<Members>(target, &mut report) {
+        if let Some(note) = read_note::<Members>(target, &mut report) {
+            members = note;
             // A stopped master's note about disk space is stale.
             members.voters.iter_mut().for_each(|member| member.lacks_room &= target.runs);
             masters::examine(&members.voters, api.port(), matches!(client, Some(Ok(_))), &mut report).await;
@@ -112,9 +118,13 @@ pub async fn examine(target: &Target) -> Report {
             known[key].as_array().into_iter().flatten().filter_map(|url| url.as_str()).collect()
         };
         cluster::masters_of_worker(&urls("masters"), &urls("formerMasters"), &mut report).await;
+        record = known;
     }
+    let mut nodes = Vec::new();
     match client {
-        Some(Ok(client)) => cluster::examine(&client, run.api.is_some(), target.runs, &mut report).await,
+        Some(Ok(client)) => {
+            nodes = cluster::examine(&client, run.api.is_some(), target.runs, &mut report).await
+        }
         Some(Err((code, cause, remedy))) => {
             // Skip this if an earlier finding already gives the cause.
             let is_explained = report.has("quorum-lost") || run.api.is_some() && !target.runs;
@@ -135,6 +145,9 @@ pub async fn examine(target: &Target) -> Report {
             report.not_examined.push("nodes, plugins and pods, because the API is unavailable".to_owned());
         }
         None => {}
+    }
+    if target.is_node && target.runs {
+        firewall::examine(&run, &firewall::known_peers(&run, &members, &record, &nodes), &mut report);
     }
     report.findings.sort_by_key(|finding| finding.severity);
     report

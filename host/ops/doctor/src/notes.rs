@@ -48,6 +48,30 @@ pub struct Run {
     pub warnings: Vec<String>,
     /// Whether its Node was deleted while it ran.
     pub is_node_deleted: bool,
+    /// The systemd service in which it was started.
+    pub service: Option<Service>,
+    /// Whether it is a worker that needs no inbound port.
+    pub is_behind_nat: bool,
+}
+
+/// A process in a systemd service. It may be the main process, or one that a shell in that service has started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Service {
+    /// Such as `orlop-server.service`.
+    pub unit: String,
+    /// The process ID.
+    pub pid: u32,
+}
+
+impl Service {
+    /// Returns the service whose cgroup has a process.
+    #[must_use]
+    pub fn of(pid: u32) -> Option<Self> {
+        let cgroups = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+        let unit =
+            cgroups.lines().flat_map(|line| line.rsplit('/')).find(|name| name.ends_with(".service"))?;
+        Some(Self { unit: unit.to_owned(), pid })
+    }
 }
 
 impl Run {

@@ -1,0 +1,188 @@
+//! Describes dropped flows, and writes the commands that admit them and nothing else. Pure.
+
+use super::chains::{BaseChain, Table, Tool};
+use super::flows::{BRIDGE, Flow, Kind};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Stands for the network of nodes whose addresses are unknown.
+const NODE_CIDR: &str = "NODE_CIDR";
+/// The maximum number of nodes that one finding has rules for.
+const MAX_NODES: usize = 8;
+
+/// What one rule admits.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Opening<'a> {
+    PodPorts { interface: &'a str, protocol: &'a str },
+    From { interface: &'a str },
+    ToBridge,
+    NodePorts { source: String, protocol: &'a str },
+}
+
+/// Groups flows by the rule that admits them, with its ports.
+fn openings<'a>(flows: &[&'a Flow]) -> BTreeMap<Opening<'a>, BTreeSet<u16>> {
+    let mut openings: BTreeMap<_, BTreeSet<u16>> = BTreeMap::new();
+    let mut sources = BTreeSet::new();
+
+    for Flow { kind, packet, .. } in flows {
+        let interface = packet.in_interface.as_deref().unwrap_or_default();
+        let protocol = packet.protocol;
+        let opening = match kind {
+            Kind::PodToNode => Opening::PodPorts { interface, protocol },
+            Kind::FromPod => Opening::From { interface },
+            Kind::ToPod => Opening::ToBridge,
+            Kind::NodeToNode if sources.len() == MAX_NODES && !sources.contains(&packet.source) => continue,
+            Kind::NodeToNode => {
+                sources.insert(packet.source);
+                let source = packet.source.map_or_else(|| NODE_CIDR.to_owned(), |it| it.to_string());
+                Opening::NodePorts { source, protocol }
+            }
+        };
+        openings.entry(opening).or_default().insert(packet.port);
+    }
+    openings
+}
+
+fn join(ports: &BTreeSet<u16>, separator: &str) -> String {
+    ports.iter().map(u16::to_string).collect::<Vec<_>>().join(separator)
+}
+
+pub(super) fn cause(table: &Table, base: &BaseChain, flows: &[&Flow]) -> String {
+    let chain = match &table.tool {
+        Tool::Iptables(program) => format!("the {program} chain {}", base.name),
+        Tool::Nftables(table) => format!("the nftables chain {table} {}", base.name),
+    };
+
+    let ports = |kind| {
+        let packets = flows.iter().filter(|flow| flow.kind == kind).map(|flow| &flow.packet);
+        let ports: BTreeSet<_> = packets.map(|packet| (packet.port, packet.protocol)).collect();
+        ports.iter().map(|(port, protocol)| format!("{port}/{protocol}")).collect::<Vec<_>>().join(", ")
+    };
+    let mut traffic = Vec::new();
+    for (kind, sender) in [(Kind::PodToNode, "pods"), (Kind::NodeToNode, "other nodes")] {
+        let ports = ports(kind);
+        traffic.extend((!ports.is_empty()).then(|| format!("traffic from {sender} to {ports}")));
+    }
+    if traffic.is_empty() {
+        traffic.push("the forwarded traffic of pods".to_owned());
+    }
+
+    format!("{chain} of the host firewall drops {}", traffic.join(", and "))
+}
+
+pub(super) fn commands(table: &Table, base: &BaseChain, flows: &[&Flow]) -> String {
+    let openings = openings(flows);
+    let has_ufw =
+        table.chains.contains_key("ufw-before-input") || table.chains.contains_key("ufw6-before-input");
+
+    let mut commands = Vec::new();
+    let is_saved = match &table.tool {
+        Tool::Nftables(name) if name == "inet firewalld" => {
+            commands = firewalld(&openings);
+            true
+        }
+        Tool::Nftables(name) => {
+            for (opening, ports) in &openings {
+                commands.push(format!(
+                    "nft 'insert rule {name} {} {} accept'",
+                    base.name,
+                    nft(opening, ports)
+                ));
+            }
+            false
+        }
+        Tool::Iptables(_) if has_ufw => {
+            commands.extend(openings.iter().map(|(opening, ports)| ufw(opening, ports)));
+            true
+        }
+        Tool::Iptables(program) => {
+            for (opening, ports) in &openings {
+                commands.push(format!("{program} -I {} {} -j ACCEPT", base.name, iptables(opening, ports)));
+            }
+            false
+        }
+    };
+
+    let saving = if is_saved { "" } else { ", and add the same to the firewall's configuration" };
+    format!("run `{}`{saving}", commands.join("; "))
+}
+
+fn nft(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
+    let ports = join(ports, ", ");
+    match opening {
+        Opening::PodPorts { interface, protocol } => {
+            format!("iifname \"{interface}\" {protocol} dport {{ {ports} }}")
+        }
+        Opening::From { interface } => format!("iifname \"{interface}\""),
+        Opening::ToBridge => format!("oifname \"{BRIDGE}\""),
+        Opening::NodePorts { source, protocol } => {
+            format!("ip saddr {source} {protocol} dport {{ {ports} }}")
+        }
+    }
+}
+
+fn iptables(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
+    let ports = format!("-m multiport --dports {}", join(ports, ","));
+    match opening {
+        Opening::PodPorts { interface, protocol } => format!("-i {interface} -p {protocol} {ports}"),
+        Opening::From { interface } => format!("-i {interface}"),
+        Opening::ToBridge => format!("-o {BRIDGE}"),
+        Opening::NodePorts { source, protocol } => format!("-s {source} -p {protocol} {ports}"),
+    }
+}
+
+fn ufw(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
+    let ports = join(ports, ",");
+    match opening {
+        Opening::PodPorts { interface, protocol } => {
+            format!("ufw prepend allow in on {interface} to any port {ports} proto {protocol}")
+        }
+        Opening::From { interface } => format!("ufw route prepend allow in on {interface}"),
+        Opening::ToBridge => format!("ufw route prepend allow out on {BRIDGE}"),
+        Opening::NodePorts { source, protocol } => {
+            format!("ufw prepend allow from {source} to any port {ports} proto {protocol}")
+        }
+    }
+}
+
+/// The pods' interfaces get a zone of their own, because the zone `trusted` would open every port of the host to them.
+fn firewalld(openings: &BTreeMap<Opening<'_>, BTreeSet<u16>>) -> Vec<String> {
+    let mut zone = BTreeSet::new();
+    let mut rich_rules = Vec::new();
+    let mut forwards = false;
+
+    for (opening, ports) in openings {
+        match opening {
+            Opening::PodPorts { interface, protocol } => {
+                zone.insert(format!("--add-interface={interface}"));
+                zone.extend(ports.iter().map(|port| format!("--add-port={port}/{protocol}")));
+            }
+            Opening::From { interface } => {
+                zone.insert(format!("--add-interface={interface}"));
+                forwards = true;
+            }
+            // firewalld accepts the replies of what it has let pass.
+            Opening::ToBridge => {}
+            Opening::NodePorts { source, protocol } => rich_rules.extend(ports.iter().map(|port| {
+                let rule = format!("source address={source} port port={port} protocol={protocol}");
+                format!("--add-rich-rule='rule family=ipv4 {rule} accept'")
+            })),
+        }
+    }
+
+    let mut changes = Vec::new();
+    if !zone.is_empty() {
+        changes.push("--new-zone=orlop".to_owned());
+        changes.extend(zone.iter().map(|setting| format!("--zone=orlop {setting}")));
+    }
+    if forwards {
+        let settings = ["--add-ingress-zone=orlop", "--add-egress-zone=ANY", "--set-target=ACCEPT"];
+        changes.push("--new-policy=orlop-pods".to_owned());
+        changes.extend(settings.map(|setting| format!("--policy=orlop-pods {setting}")));
+    }
+    if !rich_rules.is_empty() {
+        changes.push(rich_rules.join(" "));
+    }
+
+    let permanent = changes.iter().map(|change| format!("firewall-cmd --permanent {change}"));
+    permanent.chain(["firewall-cmd --reload".to_owned()]).collect()
+}
