@@ -192,7 +192,10 @@ pub struct SpecInput<'a> {
 pub fn arguments(config: &ContainerConfig, image: &RunConfig) -> Result<Vec<String>, RuntimeError> {
     let mut all = Vec::new();
     if config.command.is_empty() {
-        all.extend_from_slice(&image.entrypoint);
+        // `ENTRYPOINT [""]` is how a Dockerfile clears the entrypoint of its base image.
+        if image.entrypoint != [""] {
+            all.extend_from_slice(&image.entrypoint);
+        }
         all.extend_from_slice(if config.args.is_empty() { &image.cmd } else { &config.args });
     } else {
         all.extend_from_slice(&config.command);
@@ -223,12 +226,15 @@ fn environment(input: &SpecInput<'_>) -> Vec<String> {
     if input.config.tty {
         set("TERM=xterm".to_owned());
     }
-    for entry in &input.image.env {
+    for entry in input.image.env.iter().filter(|entry| !entry.starts_with('=')) {
         set(entry.clone());
     }
     for pair in &input.config.envs {
         set(format!("{}={}", pair.key, pair.value));
     }
+
+    // A name without a value unsets the variable.
+    env.retain(|entry| entry.contains('='));
     env
 }
 

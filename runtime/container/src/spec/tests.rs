@@ -24,10 +24,14 @@ fn image() -> RunConfig {
 }
 
 fn spec_of(config: &ContainerConfig, host: &HostFacts) -> Value {
+    spec_with_image(config, &image(), host)
+}
+
+fn spec_with_image(config: &ContainerConfig, image: &RunConfig, host: &HostFacts) -> Value {
     let user = ContainerUser { uid: 5, gid: 6, supplemental_groups: vec![6, 7] };
     build(&SpecInput {
         config,
-        image: &image(),
+        image,
         user: &user,
         rootfs: Path::new("/c/rootfs"),
         cgroup_path: "/orlop/pod1/c1",
@@ -150,6 +154,27 @@ fn commands_combine_as_in_kubernetes() {
     assert_eq!(words(&["c"], &[]), "c");
     assert_eq!(words(&["c"], &["x"]), "c x");
     assert!(arguments(&ContainerConfig::default(), &RunConfig::default()).is_err());
+}
+
+#[test]
+fn an_empty_entrypoint_is_none() {
+    let cleared = RunConfig { entrypoint: vec![String::new()], ..image() };
+    let with_args = ContainerConfig { args: vec!["x".into()], ..Default::default() };
+    assert_eq!(arguments(&ContainerConfig::default(), &cleared).unwrap(), ["default"]);
+    assert_eq!(arguments(&with_args, &cleared).unwrap(), ["x"]);
+
+    let nothing = RunConfig { cmd: Vec::new(), ..cleared };
+    assert!(arguments(&ContainerConfig::default(), &nothing).is_err());
+}
+
+#[test]
+fn a_variable_without_a_value_is_unset() {
+    let env = ["PATH=/bin", "DEBUG", "HOSTNAME", "A", "EMPTY=", "", "=nameless"].map(str::to_owned).into();
+    let envs = vec![KeyValue { key: "A".into(), value: "pod".into() }];
+
+    let config = ContainerConfig { envs, ..Default::default() };
+    let spec = spec_with_image(&config, &RunConfig { env, ..image() }, &host());
+    assert_eq!(spec["process"]["env"], json!(["PATH=/bin", "A=pod", "EMPTY="]));
 }
 
 #[test]
