@@ -9,6 +9,7 @@ use std::sync::{Arc, Weak};
 
 use futures::TryStreamExt;
 use parking_lot::Mutex;
+use tokio::sync::OnceCell;
 
 use super::client::{Client, MAX_DOCUMENT_BYTES};
 use super::download::{Downloader, Source};
@@ -24,16 +25,26 @@ use orlop_apimachinery::ErrorChain;
 /// Layers downloaded at once, as with containerd.
 const PARALLEL: usize = 3;
 
-/// Pulls images into a store. Different images are pulled concurrently, and a layer that several pulls need is
-/// downloaded once.
+/// Pulls images into a store. Pulls run concurrently, and each presents its own credentials. A manifest or layer that
+/// several of them need is downloaded once: if that fails or is cancelled, the next pull takes over.
 pub struct Puller {
     store: Arc<ImageStore>,
     registries: Registries,
     downloader: Downloader,
+    /// By source, image name and the digest that the name resolved to.
+    manifests: Mutex<HashMap<String, Weak<OnceCell<PlatformManifest>>>>,
     /// By diff id.
     layers: Mutex<HashMap<String, Weak<Download>>>,
     /// The pending layers of each image, by image name.
     images: Mutex<HashMap<String, Weak<Vec<Arc<Download>>>>>,
+}
+
+/// An image's manifest for this host.
+struct PlatformManifest {
+    /// The digest of what the image's name refers to, which may be an index.
+    top_digest: String,
+    bytes: Vec<u8>,
+    parsed: Manifest,
 }
 
 /// A layer download that at least one pull is waiting for.
@@ -57,7 +68,14 @@ impl Puller {
     /// Creates a puller without performing any I/O.
     pub fn new(store: Arc<ImageStore>, registries: Registries) -> Self {
         let downloader = Downloader::new(store.clone());
-        Self { store, registries, downloader, layers: Mutex::default(), images: Mutex::default() }
+        Self {
+            store,
+            registries,
+            downloader,
+            manifests: Mutex::default(),
+            layers: Mutex::default(),
+            images: Mutex::default(),
+        }
     }
 
     /// Returns the progress of a pull, or `None` until its size is known.
@@ -103,23 +121,50 @@ impl Puller {
     async fn pull_from(&self, endpoint: &Endpoint, name: &ImageName) -> Result<String, RuntimeError> {
         let client = Client::new(endpoint).map_err(|e| e.for_image(name))?;
         let source = Source { client: &client, repository: &endpoint.name.path, image: name };
+
         // Also for an image that is present and named by digest: the request checks the pod's credentials.
         let resolved =
             client.resolve(source.repository, name.reference()).await.map_err(|e| e.for_image(name))?;
-        if let Some(digest) = resolved {
-            let (store, name) = (self.store.clone(), name.clone());
-            if let Some(id) = blocking(move || reuse(&store, &name, &digest)).await? {
-                return Ok(id);
+        let (digest, top) = match resolved {
+            Some(digest) => (digest, None),
+            None => {
+                let top = fetch_manifest(source, name.reference()).await?;
+                (digest_of(&top), Some(top))
             }
+        };
+
+        // Before the look into the store, so that a pull which ends in between is not missed.
+        let manifest = shared(&self.manifests, &format!("{} {name} {digest}", endpoint.name), OnceCell::new);
+        let store = self.store.clone();
+        let wanted = name.clone();
+        if let Some(id) = blocking(move || reuse(&store, &wanted, &digest)).await? {
+            return Ok(id);
         }
-        let mut bytes = fetch_manifest(source, name.reference()).await?;
+
+        let manifest = manifest.get_or_try_init(|| self.fetch_for_platform(source, top)).await?;
+        self.pull_content(source, manifest).await
+    }
+
+    /// Follows the indexes from the image's name to a manifest. `top` is the first document, if it has been fetched.
+    async fn fetch_for_platform(
+        &self,
+        source: Source<'_>,
+        top: Option<Vec<u8>>,
+    ) -> Result<PlatformManifest, RuntimeError> {
+        let name = source.image;
+        let mut bytes = match top {
+            Some(top) => top,
+            None => fetch_manifest(source, name.reference()).await?,
+        };
         let top_digest = digest_of(&bytes);
+
         for _ in 0..MAX_INDEX_DEPTH {
-            let manifest = ImageStore::parse_manifest(&bytes)?;
-            if manifest.config.is_some() {
-                return self.pull_content(source, &top_digest, &bytes, &manifest).await;
+            let parsed = ImageStore::parse_manifest(&bytes)?;
+            if parsed.config.is_some() {
+                return Ok(PlatformManifest { top_digest, bytes, parsed });
             }
-            let digest = &choose(&manifest.manifests).ok_or_else(|| no_matching_platform(name))?.digest;
+
+            let digest = &choose(&parsed.manifests).ok_or_else(|| no_matching_platform(name))?.digest;
             if !is_digest(digest) {
                 return Err(RuntimeError::InvalidImage(format!("\"{digest}\" is not a sha256 digest")));
             }
@@ -134,9 +179,7 @@ impl Puller {
     async fn pull_content(
         &self,
         source: Source<'_>,
-        top_digest: &str,
-        bytes: &[u8],
-        manifest: &Manifest,
+        PlatformManifest { top_digest, bytes, parsed: manifest }: &PlatformManifest,
     ) -> Result<String, RuntimeError> {
         let name = source.image;
         let config_of = manifest
@@ -189,7 +232,7 @@ impl Puller {
         let size = manifest.layers.iter().map(|l| l.size).fold(config.len() as u64, u64::saturating_add);
         let tags = tags_of(name);
         let digests = vec![name.with_digest(top_digest)];
-        let (store, bytes) = (self.store.clone(), bytes.to_vec());
+        let (store, bytes) = (self.store.clone(), bytes.clone());
         let record = blocking(move || {
             let imported = false;
             store.commit(NewImage { config: &config, manifest: Some(&bytes), tags, digests, size, imported })

@@ -137,6 +137,81 @@ async fn an_unchanged_image_costs_one_head_request() {
     assert!(puller.pull(&by_digest, None).await.is_err(), "a stored image still needs permission");
 }
 
+fn manifest_gets(server: &Server) -> usize {
+    server.take_requests().iter().filter(|request| request.starts_with("GET /v2/app/manifests/")).count()
+}
+
+#[tokio::test]
+async fn concurrent_pulls_fetch_each_manifest_once() {
+    // Without HEAD, each pull needs the first of the three documents to present its credentials.
+    for (has_head, expected) in [(true, 3), (false, 12)] {
+        let respond = move |r: &str| {
+            if r.starts_with("HEAD") && !has_head { response(405, &[], b"") } else { serve(r, 0) }
+        };
+        let server = Server::start(respond).await;
+        let (puller, _, _directory) = puller(Registries::default());
+        let name = format!("{}/app", server.address);
+
+        futures::future::try_join_all((0..10).map(|_| puller.pull(&name, None))).await.unwrap();
+        assert_eq!(manifest_gets(&server), expected);
+
+        puller.pull(&name, None).await.unwrap();
+        assert_eq!(manifest_gets(&server), usize::from(!has_head));
+    }
+}
+
+#[tokio::test]
+async fn concurrent_pulls_share_no_credentials_and_no_failure() {
+    let is_first = AtomicBool::new(true);
+    let server = Server::start(move |request| {
+        if !request.contains(BASIC) {
+            response(401, &["www-authenticate: Basic"], b"")
+        } else if request.starts_with("GET") && is_first.swap(false, SeqCst) {
+            response(403, &[], b"")
+        } else {
+            serve(request, 0)
+        }
+    })
+    .await;
+    let (puller, _, _directory) = puller(Registries::default());
+    let name = format!("{}/app", server.address);
+    let login = AuthConfig { auth: "dTpw".into(), ..Default::default() };
+
+    let pulls = |auth: Option<AuthConfig>| {
+        futures::future::join_all(Vec::from_iter((0..5).map(|_| puller.pull(&name, auth.clone()))))
+    };
+    let (permitted, anonymous) = tokio::join!(pulls(Some(login)), pulls(None));
+    assert_eq!(permitted.iter().filter(|result| result.is_ok()).count(), 4);
+    assert!(anonymous.iter().all(std::result::Result::is_err));
+}
+
+#[tokio::test]
+async fn a_cancelled_pull_leaves_the_manifest_to_the_next() {
+    let fetching = Arc::new(tokio::sync::Notify::new());
+    let report = fetching.clone();
+    let server = Server::start(move |request| {
+        if request.starts_with("GET") {
+            report.notify_one();
+        }
+        serve(request, 0)
+    })
+    .await;
+    let (puller, _, _directory) = puller(Registries::default());
+    let name = format!("{}/app", server.address);
+
+    let mut first = Box::pin(puller.pull(&name, None));
+    tokio::select! {
+        biased;
+        () = fetching.notified() => {}
+        _ = &mut first => panic!("the pull ended before it fetched a manifest"),
+    }
+    let mut second = Box::pin(puller.pull(&name, None));
+    assert!(futures::poll!(&mut second).is_pending());
+
+    drop(first);
+    second.await.unwrap();
+}
+
 #[tokio::test]
 async fn head_is_optional() {
     for status in [200, 404, 405, 501] {
