@@ -27,6 +27,10 @@ pub const QUOTA_PERIOD: u64 = 100_000;
 pub const MIN_QUOTA: i64 = 1000;
 /// How long to wait for a cgroup's processes to exit.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
+/// The cgroup for the processes of a container in which the node runs. Docker in Docker uses the same name.
+const INIT: &str = "init";
+/// Each attempt can fail because a process has forked or joined the container.
+const EVACUATION_ATTEMPTS: usize = 10;
 /// The controllers that account for and limit pods.
 const POD_CONTROLLERS: [&str; 5] = ["cpu", "cpuacct", "memory", "pids", "hugetlb"];
 
@@ -291,13 +295,15 @@ impl Cgroups {
         };
         match (self.version(), &self.mounts.unified) {
             (Version::V2, Some(root)) => {
+                delegate_root(root)?;
+
                 let mut directory = root.clone();
                 for part in inner.split('/') {
-                    delegate(&directory)?;
                     directory.push(part);
                     make(&directory)?;
+                    delegate(&directory)?;
                 }
-                delegate(&directory)
+                Ok(())
             }
             _ => {
                 for controller in POD_CONTROLLERS {
@@ -436,6 +442,38 @@ impl Cgroups {
             prune_tree(&directory);
         }
     }
+}
+
+/// Like [`delegate`], for the top of the hierarchy. In a container, that is an ordinary cgroup, which cannot have both
+/// processes and controllers for its children. Its processes are then moved to a child.
+fn delegate_root(root: &Path) -> Result<(), RuntimeError> {
+    for _ in 0..EVACUATION_ATTEMPTS {
+        match delegate(root) {
+            Err(RuntimeError::Io { source, .. }) if source.raw_os_error() == Some(libc::EBUSY) => {}
+            other => return other,
+        }
+        evacuate(root)
+            .map_err(|e| RuntimeError::io(format!("move the processes of {}", root.display()), e))?;
+    }
+
+    Err(RuntimeError::Unavailable(format!(
+        "{} has processes that this node cannot move: give its container a cgroup of its own",
+        root.display()
+    )))
+}
+
+fn evacuate(root: &Path) -> io::Result<()> {
+    let init = root.join(INIT);
+    fs::create_dir_all(&init)?;
+
+    // A process of another PID namespace is listed as 0.
+    for pid in fs::read_to_string(root.join("cgroup.procs"))?.lines().filter(|pid| *pid != "0") {
+        match fs::write(init.join("cgroup.procs"), pid) {
+            Err(e) if e.raw_os_error() == Some(libc::ESRCH) => {}
+            other => other?,
+        }
+    }
+    Ok(())
 }
 
 /// Enables the controllers that pods need for the children of a v2 cgroup.
