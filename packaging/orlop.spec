@@ -9,8 +9,8 @@ Release: 1
 Summary: Kubernetes-compatible cluster in one binary
 License: Apache-2.0
 AutoReqProv: no
-Requires: glibc >= @LIBC@, runc, iptables, kmod, ca-certificates, tar
-Recommends: wireguard-tools
+Requires: glibc >= @LIBC@, (runc or crun >= 1.8), iptables, kmod, ca-certificates, tar
+Recommends: apparmor-parser, wireguard-tools
 
 %description
 Orlop contains the store, API server, scheduler, controllers and node agent.

@@ -44,6 +44,7 @@ const TO_RUN: &[Need] = &[
 const TO_TEST: &[Need] = &[
     Need { program: "docker-registry", package: "docker-registry" },
     Need { program: "containerd", package: "containerd" },
+    Need { program: "crun", package: "crun" },
     Need { program: CNI_BRIDGE, package: "containernetworking-plugins" },
     Need { program: "etcd", package: "etcd-server" },
     Need { program: "etcdctl", package: "etcd-client" },

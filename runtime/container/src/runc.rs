@@ -1,4 +1,4 @@
-//! The embedded driver, which runs pods with runc and needs no daemon.
+//! The embedded driver, which runs pods with runc or crun and needs no daemon.
 //!
 //! Each pod has a shim (`orlop-shim`) that holds its namespaces, launches its containers and outlives this process.
 //! [`RuncRuntime::open`] adopts the pods that a previous host process left running. The disk and the shims are the
@@ -43,13 +43,13 @@ use crate::image::registries::Registries;
 use crate::image::store::{ImageStore, Lease};
 use records::{ContainerRecord, Directories, SandboxRecord};
 
-pub use cleanup::{cleanup_all, cleanup_pods};
+pub use cleanup::{cleanup_all, cleanup_pods, kill_pods, release_pods};
 
 /// The number of events that a subscriber may lag behind before its stream ends.
 const EVENT_BUFFER: usize = 4096;
 
 /// The file that records the parent cgroup of the pods, for `cleanup_all`.
-const CGROUP_ROOT: &str = "cgroup_root";
+const CGROUP_ROOT: &str = "cgroup-parent";
 
 /// The driver's configuration.
 #[derive(Clone)]
@@ -60,7 +60,7 @@ pub struct RuncConfig {
     pub run: PathBuf,
     /// The `orlop-shim` binary.
     pub shim: PathBuf,
-    /// The runc binary. If `None`, it is looked up in `PATH`.
+    /// The path or name of the runc or crun binary. If `None`, runc is looked up in `PATH`, and then crun.
     pub runc: Option<PathBuf>,
     /// The parent of the pods' cgroups if the node does not specify one.
     pub cgroup_root: String,
@@ -76,6 +76,11 @@ pub struct RuncConfig {
     pub tracker: TaskTracker,
     /// Stops the driver's tasks. Containers keep running.
     pub cancel: CancellationToken,
+}
+
+/// Whether the runtime name in a [`crate::cri::VersionResponse`] is one that this driver reports.
+pub fn is_embedded(runtime_name: &str) -> bool {
+    facts::is_oci_runtime(runtime_name)
 }
 
 impl RuncConfig {
@@ -112,8 +117,9 @@ pub(crate) struct Inner {
     pub(crate) sandboxes: Mutex<HashMap<String, Arc<Sandbox>>>,
     pub(crate) containers: Mutex<HashMap<String, Arc<Container>>>,
     pub(crate) events: broadcast::Sender<ContainerEvent>,
-    /// runc's path and version once found.
-    pub(crate) runc: Mutex<Option<(PathBuf, String)>>,
+    /// The default OCI runtime, once found.
+    pub(crate) runc: Mutex<Option<facts::OciRuntime>>,
+    apparmor: apparmor::Profiles,
     /// Whether a root filesystem has been mounted under the root directory.
     has_overlay: Mutex<bool>,
     pub(crate) writable: Mutex<HashMap<String, crate::cri::FilesystemUsage>>,
@@ -210,7 +216,7 @@ impl RuncRuntime {
     /// later release wrote the records.
     pub async fn open(config: RuncConfig) -> Result<Self, RuntimeError> {
         let directories = Directories { root: config.root.clone(), run: config.run.clone() };
-        let (lock, store, cgroups, runc) = blocking({
+        let (lock, store, cgroups, runc, apparmor) = blocking({
             let directories = directories.clone();
             let (wanted, cgroup_root) = (config.runc.clone(), config.cgroup_root.clone());
             move || {
@@ -224,6 +230,13 @@ impl RuncRuntime {
                 }
                 // Other users must not read the containers' files.
                 let _ = std::fs::set_permissions(&directories.run, std::fs::Permissions::from_mode(0o711));
+                // A sandbox has the pod's shared memory, and the environment of each exec.
+                let sandboxes = directories.run.join("sandboxes");
+                std::fs::create_dir_all(&sandboxes)
+                    .and_then(|()| {
+                        std::fs::set_permissions(&sandboxes, std::fs::Permissions::from_mode(0o700))
+                    })
+                    .map_err(|e| RuntimeError::io(format!("create {}", sandboxes.display()), e))?;
                 for directory in ["sandboxes", "containers"] {
                     let directory = directories.root.join(directory);
                     std::fs::create_dir_all(&directory)
@@ -239,7 +252,8 @@ impl RuncRuntime {
                 let store = ImageStore::open(&directories.root.join("images"))?;
                 let cgroups = Cgroups::detect()?;
                 let runc = facts::find_runc(wanted.as_deref()).ok();
-                Ok((lock, Arc::new(store), cgroups, runc))
+                let apparmor = apparmor::Profiles::open(&directories.root)?;
+                Ok((lock, Arc::new(store), cgroups, runc, apparmor))
             }
         })
         .await?;
@@ -254,6 +268,7 @@ impl RuncRuntime {
             containers: Mutex::default(),
             events: broadcast::Sender::new(EVENT_BUFFER),
             runc: Mutex::new(runc),
+            apparmor,
             has_overlay: Mutex::new(false),
             writable: Mutex::default(),
             _lock: lock,
@@ -337,11 +352,11 @@ impl Inner {
         Ok(())
     }
 
-    /// runc's path and version.
+    /// The default OCI runtime.
     ///
     /// # Errors
     /// `Unavailable`, with what to install.
-    pub(crate) fn runc(&self) -> Result<(PathBuf, String), RuntimeError> {
+    pub(crate) fn runc(&self) -> Result<facts::OciRuntime, RuntimeError> {
         if let Some(found) = self.runc.lock().clone() {
             return Ok(found);
         }

@@ -4,6 +4,7 @@
 //! scheduler and the node agent in unit tests. [`netns`] simulates hosts and pods with network namespaces.
 #![forbid(unsafe_code)]
 
+pub mod crun;
 pub mod memory;
 pub mod mounts;
 pub mod netns;

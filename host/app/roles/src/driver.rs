@@ -5,16 +5,19 @@ use crate::directories::Layout;
 use anyhow::{Context, Result, ensure};
 use orlop_container::cni::{CniConfig, CniNetwork};
 use orlop_container::cri::PodSandboxFilter;
-use orlop_container::{RemoteConfig, RemoteRuntime, Runtime};
+use orlop_container::{RemoteConfig, RemoteRuntime, RuncConfig, Runtime};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::{fmt, fs};
 
 const SOCKETS: [&str; 2] = ["/run/containerd/containerd.sock", "/run/crio/crio.sock"];
 
-/// A container runtime: the embedded one that uses runc, or a CRI socket.
+/// A container runtime: the embedded one with its OCI runtime, or a CRI socket.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Driver {
+    /// runc, or crun on a host without runc.
     Runc,
+    Crun,
     Remote(PathBuf),
 }
 
@@ -24,8 +27,9 @@ impl std::str::FromStr for Driver {
     fn from_str(text: &str) -> Result<Self, String> {
         match text.strip_prefix("unix://").unwrap_or(text) {
             "runc" => Ok(Self::Runc),
+            "crun" => Ok(Self::Crun),
             path if path.starts_with('/') => Ok(Self::Remote(path.into())),
-            _ => Err(format!("expected runc, or a socket such as unix://{}", SOCKETS[0])),
+            _ => Err(format!("expected runc, crun, or a socket such as unix://{}", SOCKETS[0])),
         }
     }
 }
@@ -34,6 +38,7 @@ impl fmt::Display for Driver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Runc => f.write_str("runc"),
+            Self::Crun => f.write_str("crun"),
             Self::Remote(socket) => write!(f, "unix://{}", socket.display()),
         }
     }
@@ -46,6 +51,11 @@ impl Driver {
         // A damaged file is written again at the next start.
         let recorded = fs::read_to_string(layout.driver()).ok().and_then(|text| text.trim().parse().ok());
         recorded.or_else(|| layout.containers().exists().then_some(Self::Runc))
+    }
+
+    /// Returns whether this is a CRI runtime instead of the embedded one.
+    pub fn is_remote(&self) -> bool {
+        matches!(self, Self::Remote(_))
     }
 
     /// Returns whether a well-known CRI socket exists.
@@ -61,7 +71,7 @@ impl Driver {
         {
             ensure!(
                 !before.has_pods(layout).await,
-                "this node has pods in {before}: drain it and run `orlop reset` before it uses {requested}"
+                "this node has pods in {before}: drain it, and run `orlop stop` and `orlop reset`, before it uses {requested}"
             );
         }
         if let Some(chosen) = requested.cloned().or(before) {
@@ -73,6 +83,19 @@ impl Driver {
             }
         }
         Ok(Self::Runc)
+    }
+
+    /// Opens the runtime of a node whose process is not running, without a pod network.
+    pub async fn open_offline(&self, layout: &Layout) -> Result<Arc<dyn Runtime>> {
+        if let Self::Remote(socket) = self {
+            return Ok(RemoteRuntime::open(remote(socket, layout)).await?);
+        }
+
+        let config = RuncConfig {
+            runc: (*self == Self::Crun).then(|| "crun".into()),
+            ..RuncConfig::new(layout.containers(), layout.run(), layout.programs())
+        };
+        Ok(Arc::new(crate::runtime::containers(config, &layout.image_socket()).await?))
     }
 
     pub(crate) fn remember(&self, layout: &Layout) -> Result<()> {

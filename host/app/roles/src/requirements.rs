@@ -6,17 +6,20 @@ use anyhow::{Result, bail};
 use orlop_doctor::Code;
 use orlop_kubeconfig::dev_cluster::HINT;
 use orlop_network::Mode;
-use orlop_preflight::{install, is_on_path};
+use orlop_preflight::{install, is_on_path, which};
 
 /// Returns whether a node would use a CRI runtime instead of the embedded one.
 pub fn is_remote(runtime: Option<&Driver>) -> bool {
-    runtime.map_or_else(Driver::has_socket, |requested| *requested != Driver::Runc)
+    runtime.map_or_else(Driver::has_socket, Driver::is_remote)
 }
 
 /// Returns the binaries that containers and Services need, each with its Debian package.
 pub fn programs(runtime: Option<&Driver>) -> Vec<(&'static str, &'static str)> {
-    // A runtime behind a socket brings its own runc.
-    let runc = (!is_remote(runtime)).then_some(("runc", "runc"));
+    let uses_crun = runtime == Some(&Driver::Crun) || (which("runc").is_none() && which("crun").is_some());
+    let name = if uses_crun { "crun" } else { "runc" };
+
+    // A runtime behind a socket brings its own OCI runtime.
+    let runc = (!is_remote(runtime)).then_some((name, name));
     runc.into_iter().chain([("iptables-restore", "iptables"), ("iptables-save", "iptables")]).collect()
 }
 

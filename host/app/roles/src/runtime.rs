@@ -23,6 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 pub(super) struct SelectedRuntime {
     /// `None` for the embedded runtime.
     remote: Option<Arc<RemoteRuntime>>,
+    driver: Driver,
     /// Whether CNI plugins provide the pod network.
     pub(super) has_network: bool,
 }
@@ -36,12 +37,12 @@ impl SelectedRuntime {
                 let (with, other) = if args.cni { ("without", "with") } else { ("with", "without") };
                 ensure!(
                     !driver.has_pods(layout).await,
-                    "this node has pods that were started {with} --cni: drain it and run `orlop reset` before it runs {other} --cni"
+                    "this node has pods that were started {with} --cni: drain it, and run `orlop stop` and `orlop reset`, before it runs {other} --cni"
                 );
                 cleanup_cni(layout).await?;
             }
             driver.remember(layout)?;
-            return Ok(Self { remote: None, has_network: args.cni });
+            return Ok(Self { remote: None, driver, has_network: args.cni });
         };
         args.ensure_supported_by(&driver)?;
         ensure!(
@@ -69,7 +70,7 @@ impl SelectedRuntime {
         driver.remember(layout)?;
         let cni = remote.own_network();
         tracing::info!(runtime = %driver, ?cni, "running pods through CRI");
-        Ok(Self { has_network: args.cni || cni.is_some(), remote: Some(remote) })
+        Ok(Self { has_network: args.cni || cni.is_some(), remote: Some(remote), driver })
     }
 
     pub(super) async fn start(
@@ -97,6 +98,7 @@ impl SelectedRuntime {
             Arc::new(bridge)
         };
         let mut config = RuncConfig {
+            runc: (self.driver == Driver::Crun).then(|| "crun".into()),
             network: Some(network),
             registries: Registries {
                 insecure: args.insecure_registry,
@@ -116,7 +118,7 @@ impl SelectedRuntime {
 }
 
 /// Opens the embedded runtime. Waits if an `orlop image` command holds its lock, but not if another node does.
-async fn containers(config: RuncConfig, image_socket: &Path) -> Result<RuncRuntime> {
+pub(crate) async fn containers(config: RuncConfig, image_socket: &Path) -> Result<RuncRuntime> {
     let until = Instant::now() + TIMEOUT;
     loop {
         match RuncRuntime::open(config.clone()).await {

@@ -21,9 +21,9 @@ type Names = &'static [(&'static str, &'static str)];
 /// Each package manager with its install arguments and its package names.
 const MANAGERS: [(&str, &str, Names); 6] = [
     ("apt-get", "install", &[]),
-    ("dnf", "install", &[("nfs-common", "nfs-utils"), ("iptables", "iptables-nft")]),
+    ("dnf", "install", &[("nfs-common", "nfs-utils"), ("iptables", "iptables-nft"), ("runc", "crun")]),
     ("yum", "install", &[("nfs-common", "nfs-utils")]),
-    ("zypper", "install", &[("nfs-common", "nfs-client")]),
+    ("zypper", "install", &[("nfs-common", "nfs-client"), ("apparmor", "apparmor-parser")]),
     ("pacman", "-S", &[("nfs-common", "nfs-utils"), ("kubernetes-client", "kubectl")]),
     ("apk", "add", &[("nfs-common", "nfs-utils"), ("kubernetes-client", "kubectl")]),
 ];

@@ -1,6 +1,6 @@
 //! Tests of the agent with real containers: runc, overlayfs, cgroups and mounts. Only the API is in memory.
 //!
-//! They need root, runc and busybox-static, and fail if one is missing. They create their own directories, cgroups and
+//! They need root, runc, crun and busybox-static, and fail if one is missing. They create their own directories, cgroups and
 //! names, and remove them.
 #![allow(
     clippy::unwrap_used,
@@ -336,4 +336,9 @@ async fn pods_on_real_containers() {
         "no pod directory is left"
     );
     m.stop().await;
+}
+
+#[test]
+fn the_other_tests_pass_with_crun() {
+    orlop_testkit::crun::run_other_tests().unwrap();
 }

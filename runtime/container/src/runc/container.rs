@@ -12,9 +12,7 @@ use super::records::{ContainerRecord, SandboxRecord, VERSION, save};
 use super::sandbox::KILL_TIMEOUT;
 use super::selinux::Labels;
 use super::users::{self, Mapped};
-use super::{
-    Container, Inner, Phase, apparmor, blocking, declared_volumes, facts, mounts, new_id, now, shim, volumes,
-};
+use super::{Container, Inner, Phase, blocking, declared_volumes, facts, mounts, new_id, now, shim, volumes};
 use crate::cri::{
     ContainerConfig, ContainerEventType, ContainerState, ContainerStatus, LinuxContainerResources,
     NamespaceMode, SecurityProfile,
@@ -79,7 +77,7 @@ fn prepare(
     let lowers = ImageStore::lower_dirs(&image.layers);
     let confined = Some(&config.security_context).filter(|context| !context.privileged);
     let labels = Labels::of(confined.and_then(|c| c.selinux_options.as_ref()), &pod.config.metadata.uid)?;
-    let profile = apparmor::profile(confined.and_then(|c| c.apparmor.as_ref()), &directory)?;
+    let profile = inner.apparmor.select(&config.security_context, &directory)?;
     let label = labels.as_ref().map(|labels| labels.files.as_str());
     let users = pod.config.security_context.namespace_options.users;
     let mapped =

@@ -11,56 +11,69 @@ use crate::cri::Device;
 use crate::error::RuntimeError;
 use crate::spec::{DeviceNode, HostFacts};
 
-/// The oldest supported runc version.
-const MIN_RUNC_VERSION: (u32, u32) = (1, 1);
+/// The supported OCI runtimes in order of preference, each with its oldest supported version.
+pub(super) const OCI_RUNTIMES: [(&str, (u32, u32)); 2] = [("runc", (1, 1)), ("crun", (1, 8))];
 
-/// Finds runc and queries its version.
+pub(super) fn is_oci_runtime(name: &str) -> bool {
+    OCI_RUNTIMES.iter().any(|(known, _)| *known == name)
+}
+
+/// An installed OCI runtime.
+#[derive(Debug, Clone)]
+pub(crate) struct OciRuntime {
+    pub(crate) path: PathBuf,
+    /// What it reports, whatever its file is called.
+    pub(crate) name: &'static str,
+    pub(crate) version: String,
+}
+
+/// Finds the OCI runtime and queries its version. `wanted` is a path or the name of a binary.
 ///
 /// # Errors
 /// `Unavailable`, with what to install.
-pub(crate) fn find_runc(wanted: Option<&Path>) -> Result<(PathBuf, String), RuntimeError> {
+pub(crate) fn find_runc(wanted: Option<&Path>) -> Result<OciRuntime, RuntimeError> {
     let path = match wanted {
-        Some(path) => path.to_owned(),
-        None => in_path("runc").ok_or_else(|| {
-            RuntimeError::Unavailable(
-                "runc is not installed: install it (Debian: apt-get install runc)".to_owned(),
-            )
-        })?,
+        Some(binary) => in_path(binary),
+        None => OCI_RUNTIMES.into_iter().find_map(|(name, _)| in_path(name)),
     };
-    let output = Command::new(&path).arg("--version").output().map_err(|e| {
-        RuntimeError::Unavailable(format!(
-            "failed to run {} ({e}): install runc (Debian: apt-get install runc)",
-            path.display()
-        ))
+    let path = path.ok_or_else(|| {
+        let name = wanted.and_then(Path::file_name).map_or("runc".into(), |name| name.to_string_lossy());
+        RuntimeError::Unavailable(format!("{name} is not installed: {}", orlop_preflight::install(&[&name])))
     })?;
-    let text = String::from_utf8_lossy(&output.stdout);
-    let version = text
-        .lines()
-        .find_map(|line| line.strip_prefix("runc version "))
-        .ok_or_else(|| RuntimeError::Unavailable(format!("{} is not runc", path.display())))?
-        .trim()
-        .to_owned();
-    if !is_new_enough(&version) {
-        return Err(RuntimeError::Unavailable(format!(
-            "runc {version} is too old: install {}.{} or newer",
-            MIN_RUNC_VERSION.0, MIN_RUNC_VERSION.1
-        )));
+
+    let output = Command::new(&path).arg("--version").output().map_err(|e| {
+        RuntimeError::Unavailable(format!("failed to run {} ({e}): reinstall it", path.display()))
+    })?;
+    identify(path, &String::from_utf8_lossy(&output.stdout))
+}
+
+/// Reads the output of `--version`.
+fn identify(path: PathBuf, output: &str) -> Result<OciRuntime, RuntimeError> {
+    for (name, oldest) in OCI_RUNTIMES {
+        let prefix = format!("{name} version ");
+        let Some(version) = output.lines().find_map(|line| line.strip_prefix(&prefix)) else { continue };
+        let version = version.trim().to_owned();
+
+        let mut numbers = version.split(['.', '+', '-', '~']).map(|n| n.parse::<u32>().unwrap_or(0));
+        if (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) < oldest {
+            return Err(RuntimeError::Unavailable(format!(
+                "{name} {version} is too old: install {}.{} or newer",
+                oldest.0, oldest.1
+            )));
+        }
+        return Ok(OciRuntime { path, name, version });
     }
-    Ok((path, version))
+    Err(RuntimeError::Unavailable(format!("{} is neither runc nor crun", path.display())))
 }
 
-fn is_new_enough(version: &str) -> bool {
-    let mut numbers = version.split(['.', '+', '-', '~']).map(|n| n.parse::<u32>().unwrap_or(0));
-    (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) >= MIN_RUNC_VERSION
-}
-
-pub(super) fn in_path(name: &str) -> Option<PathBuf> {
+/// An absolute `name` is only checked.
+pub(super) fn in_path(name: impl AsRef<Path>) -> Option<PathBuf> {
     let path = std::env::var_os("PATH").unwrap_or_default();
     // A service's PATH often lacks the sbin directories.
     let extra = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/local/bin", "/usr/bin"].map(PathBuf::from);
     std::env::split_paths(&path)
         .chain(extra)
-        .map(|directory| directory.join(name))
+        .map(|directory| directory.join(&name))
         .find(|file| file.is_file())
 }
 
@@ -173,11 +186,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn compares_runc_versions() {
-        for (version, good) in
-            [("1.1.5+ds1", true), ("1.3.0-rc.1", true), ("2.0.0", true), ("1.0.3", false), ("x", false)]
-        {
-            assert_eq!(is_new_enough(version), good, "{version}");
+    fn runtimes_are_identified_by_their_output() {
+        for (output, expected) in [
+            ("runc version 1.1.5+ds1\nspec: 1.0.2", Some("runc")),
+            ("runc version 1.3.0-rc.1", Some("runc")),
+            ("runc version 2.0.0", Some("runc")),
+            ("runc version 1.0.3", None),
+            ("runc version x", None),
+            ("crun version 1.8.1\ncommit: f8a0", Some("crun")),
+            ("crun version 1.27", Some("crun")),
+            ("crun version 0.17", None),
+            ("other version 9.9", None),
+        ] {
+            let found = identify("/usr/bin/runc".into(), output);
+            assert_eq!(found.ok().map(|runtime| runtime.name), expected, "{output}");
         }
     }
 

@@ -29,7 +29,14 @@ impl Inner {
         };
         match (self.config.handlers.get(name), name) {
             (Some(program), _) => Ok(program.clone()),
-            (None, "" | "runc") => Ok(self.runc()?.0),
+            (None, "") => Ok(self.runc()?.path),
+            (None, _) if facts::is_oci_runtime(name) => match self.runc() {
+                Ok(default) if default.name == name => Ok(default.path),
+                _ => {
+                    let path = facts::in_path(name).ok_or_else(|| missing("install it on this node"))?;
+                    Ok(facts::find_runc(Some(&path))?.path)
+                }
+            },
             (None, nvidia::HANDLER) => find_nvidia_runtime()
                 .ok_or_else(|| missing("install the NVIDIA Container Toolkit on this node")),
             (None, _) => Err(missing(&format!("start the node with --runtime-handler {name}=PROGRAM"))),
@@ -39,13 +46,16 @@ impl Inner {
     pub(super) fn handler_names(&self) -> Vec<String> {
         let mut names: BTreeSet<&str> = self.config.handlers.keys().map(String::as_str).collect();
         names.extend(find_nvidia_runtime().map(|_| nvidia::HANDLER));
-        names.remove("runc");
-        names.into_iter().chain(["runc"]).map(str::to_owned).collect()
+        names.extend(self.runc.lock().as_ref().map(|default| default.name));
+
+        let known = facts::OCI_RUNTIMES.into_iter().map(|(name, _)| name);
+        names.extend(known.filter(|name| facts::in_path(name).is_some()));
+        names.into_iter().map(str::to_owned).collect()
     }
 
-    /// Whether the handler is runc itself. Any other may wrap runc, and gets the operations of the OCI specification.
+    /// Whether the handler is runc or crun itself. Any other may be a wrapper, and gets the OCI specification's operations.
     pub(super) fn is_plain_runc(&self, name: &str) -> bool {
-        matches!(name, "" | "runc") && !self.config.handlers.contains_key(name)
+        (name.is_empty() || facts::is_oci_runtime(name)) && !self.config.handlers.contains_key(name)
     }
 
     pub(super) fn is_nvidia_runtime(&self, name: &str) -> bool {
@@ -53,7 +63,7 @@ impl Inner {
         name.starts_with(nvidia::HANDLER) || binary.is_some_and(|binary| binary.starts_with(NVIDIA_RUNTIME))
     }
 
-    /// Runs `delete` for a container that has poststop hooks or another runtime than runc. A failure is only logged, as
+    /// Runs `delete` for a container that has poststop hooks or a wrapper as its runtime. A failure is only logged, as
     /// the OCI specification requires for these hooks. Blocks.
     pub(super) fn delete_with_handler(&self, name: &str, id: &str) {
         let spec = self.directories.container(id).join("config.json");

@@ -40,11 +40,11 @@ fn selects(
 impl Runtime for RuncRuntime {
     async fn version(&self) -> Result<VersionResponse> {
         let inner = self.inner.clone();
-        let (_, version) = blocking(move || inner.runc()).await?;
+        let runtime = blocking(move || inner.runc()).await?;
         Ok(VersionResponse {
             version: "v1".to_owned(),
-            runtime_name: "runc".to_owned(),
-            runtime_version: version,
+            runtime_name: runtime.name.to_owned(),
+            runtime_version: runtime.version,
             runtime_api_version: "v1".to_owned(),
         })
     }

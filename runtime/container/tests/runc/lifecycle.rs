@@ -34,7 +34,7 @@ async fn pod_lifecycle() {
     let f = Fixture::new().await;
     let status = f.runtime.status().await.unwrap();
     assert!(status.conditions.iter().all(|c| c.status), "{status:?}");
-    assert_eq!(f.runtime.version().await.unwrap().runtime_name, "runc");
+    assert_eq!(f.runtime.version().await.unwrap().runtime_name, orlop_testkit::crun::expected_runtime());
     let mut events = f.runtime.get_container_events();
     let pod = f.run_pod("life").await;
     let sandbox = f.runtime.pod_sandbox_status(&pod).await.unwrap();
@@ -88,7 +88,7 @@ async fn a_container_that_cannot_start_reports_the_reason() {
     let mut config = shell("main", "");
     config.command = vec!["/no/such/program".into()];
     let id = f.runtime.create_container(&pod, config).await.unwrap();
-    let error = f.runtime.start_container(&id).await.unwrap_err().to_string();
+    let error = f.runtime.start_container(&id).await.unwrap_err().to_string().to_lowercase();
     assert!(error.contains("/no/such/program") && error.contains("no such file or directory"), "{error}");
     let status = f.runtime.container_status(&id).await.unwrap();
     assert_eq!(

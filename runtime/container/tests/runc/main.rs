@@ -1,4 +1,4 @@
-//! Tests the driver with real runc, overlayfs, cgroups and namespaces. Requires root, runc, busybox-static and
+//! Tests the driver with real runc, crun, overlayfs, cgroups and namespaces. Requires root, both, busybox-static and
 //! docker-registry, and fails with a message if one is missing.
 //!
 //! The shim is built once per run by `cargo rustc --profile shim -p orlop-shim` (see `support`). Every test uses its
@@ -13,3 +13,8 @@ mod lifecycle;
 mod registry;
 mod support;
 mod volumes;
+
+#[test]
+fn the_other_tests_pass_with_crun() {
+    orlop_testkit::crun::run_other_tests().unwrap();
+}

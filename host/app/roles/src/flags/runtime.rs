@@ -11,8 +11,8 @@ use std::path::PathBuf;
 /// The flags for the container runtime.
 #[derive(clap::Args, Clone, Debug)]
 pub(crate) struct RuntimeArgs {
-    /// Container runtime: `runc`, or the CRI socket of containerd or CRI-O as `unix:///PATH` [default: the runtime used
-    /// last, or else a responding socket, or else runc]
+    /// Container runtime: `runc`, `crun`, or the CRI socket of containerd or CRI-O as `unix:///PATH` [default: the
+    /// runtime used last, or else a responding socket, or else runc, or else crun]
     #[arg(long, alias = "container-runtime-endpoint")]
     pub(crate) runtime: Option<Driver>,
     /// Use CNI plugins instead of the built-in pod network; the node is NotReady until one is configured
@@ -43,7 +43,7 @@ pub(crate) struct RuntimeArgs {
 impl RuntimeArgs {
     /// Fails if `driver` would ignore one of the flags.
     pub(crate) fn ensure_supported_by(&self, driver: &Driver) -> anyhow::Result<()> {
-        if *driver == Driver::Runc {
+        if !driver.is_remote() {
             return Ok(());
         }
 

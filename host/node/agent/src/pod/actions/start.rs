@@ -175,7 +175,7 @@ impl ContainerStarter {
             .map_err(StartError::config)?;
         config.resources.hugepage_limits = self.config.huge_pages.container_limits(spec_of(pod), spec);
         if nvidia::restrict(pod, spec, &self.config.kubelet_dir, &mut config)
-            && self.facts.runtime_name == "runc"
+            && orlop_container::runc::is_embedded(&self.facts.runtime_name)
         {
             let about = Some((inputs.role, spec.name.as_str()));
             self.recorder.pod_event(
