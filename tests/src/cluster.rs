@@ -448,7 +448,7 @@ impl Drop for Cluster {
         if self.netns.is_none() || self.case_namespace.is_some() {
             return;
         }
-        match self.try_orlop(&["reset"]) {
+        match self.try_orlop(&["reset", "--kill"]) {
             Ok(out) if out.success => {}
             Ok(out) => eprintln!("`orlop reset` failed: {}{}", out.stdout, out.stderr),
             Err(error) => eprintln!("`orlop reset` failed: {error:#}"),

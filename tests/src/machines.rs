@@ -153,6 +153,22 @@ impl Machines {
         Ok(())
     }
 
+    /// Sends SIGTERM, and waits for the process to exit. Containers keep running.
+    ///
+    /// # Errors
+    /// Fails if the node is not running, or does not stop.
+    pub fn terminate(&mut self, at: u8) -> Result<()> {
+        let pid = self.pid(at).context("nothing runs there")?;
+        nix::sys::signal::kill(nix::unistd::Pid::from_raw(pid.try_into()?), nix::sys::signal::SIGTERM)?;
+
+        let process = &mut self.machine_mut(at)?.process;
+        crate::eventually("the node to stop", || {
+            Ok(process.as_mut().map(Child::try_wait).transpose()?.flatten())
+        })?;
+        *process = None;
+        Ok(())
+    }
+
     /// Sends SIGKILL. Containers keep running.
     ///
     /// # Errors
@@ -172,7 +188,8 @@ impl Machines {
         self.kill(at)?;
         // A child that was forked just before the kill keeps the node's socket open until it executes its program.
         let out = crate::eventually("the node's socket to close", || {
-            Ok(Some(self.orlop(at, &["reset"])?).filter(|out| !out.stderr.contains("a node is running")))
+            Ok(Some(self.orlop(at, &["reset", "--kill"])?)
+                .filter(|out| !out.stderr.contains("a node is running")))
         })?;
         if !out.success {
             bail!("`orlop reset` failed: {}{}", out.stdout, out.stderr);
@@ -363,7 +380,11 @@ impl Machines {
         self.wait_serving(at)
     }
 
-    fn spawn_server(&mut self, at: u8, args: &[&str]) -> Result<()> {
+    /// Starts a master without waiting for it.
+    ///
+    /// # Errors
+    /// Fails if it cannot be started.
+    pub fn spawn_server(&mut self, at: u8, args: &[&str]) -> Result<()> {
         let cache = plugin_cache()?;
         let policies = repository().join("policies");
         let (cache, policies) = (cache.to_string_lossy(), policies.to_string_lossy());
@@ -396,12 +417,10 @@ impl Machines {
         let node_args = self.node_args.clone();
         let machine = self.machine_mut(at)?;
         let log = File::options().create(true).append(true).open(machine.directory.join("log"))?;
-        command.arg(role).arg("--data-dir").arg(data).args([
-            "--runtime=runc",
-            crate::ANY_DISK,
-            "--node-name",
-            &machine.name,
-        ]);
+        command.arg(role).arg("--data-dir").arg(data).args(["--runtime=runc", crate::ANY_DISK]);
+        if !args.contains(&"--node-name") {
+            command.args(["--node-name", &machine.name]);
+        }
         if !args.contains(&"--node-ip") {
             command.arg(format!("--node-ip={address}"));
         }
@@ -421,7 +440,7 @@ impl Drop for Machines {
             let _ = self.kill(at);
         }
         for at in 0..self.lan_size() {
-            match self.orlop(at, &["reset"]) {
+            match self.orlop(at, &["reset", "--kill"]) {
                 Ok(out) if out.success => {}
                 Ok(out) => eprintln!("`orlop reset` failed: {}{}", out.stdout, out.stderr),
                 Err(error) => eprintln!("`orlop reset` failed: {error:#}"),

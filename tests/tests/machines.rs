@@ -2,13 +2,16 @@
 
 mod configuration;
 mod disk;
+mod eviction;
 mod joining;
 mod losses;
 mod manifests;
 mod nat;
+mod outage;
 mod policies;
 mod seeded;
 mod space;
+mod stopping;
 mod store;
 mod volumes;
 

@@ -28,4 +28,4 @@ pub use error::RuntimeError;
 pub use image::registries::Registries;
 pub use orlop_shim::sysctl;
 pub use remote::{RemoteConfig, RemoteRuntime};
-pub use runc::{RuncConfig, RuncRuntime, cleanup_all, cleanup_pods};
+pub use runc::{RuncConfig, RuncRuntime, cleanup_all, cleanup_pods, kill_pods, release_pods};

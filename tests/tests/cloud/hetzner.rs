@@ -107,7 +107,7 @@ impl Provider {
                 .env("ORLOP", binary()?)
                 .env("FLAGS", flags)
                 .env("LOG", data.with_file_name("log"));
-            reset.args(["reset", "--data-dir"]).arg(data);
+            reset.args(["reset", "--kill", "--data-dir"]).arg(data);
             anyhow::Ok(Hardware { address, shell, reset })
         };
         let project = Project::new(

@@ -190,7 +190,7 @@ pub(super) fn nothing_stays(c: &mut Cluster) -> Result<()> {
         super::runs(c, "left")?;
     }
     c.kill()?;
-    c.orlop(&["reset"])?;
+    c.orlop(&["reset", "--kill"])?;
     ensure!(cgroups_of(&left).is_empty(), "{:?}", cgroups_of(&left));
     let mounts = std::fs::read_to_string("/proc/self/mounts")?;
     ensure!(!mounts.contains(&format!("{}/data", c.dir().display())), "{mounts}");

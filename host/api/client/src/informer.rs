@@ -248,6 +248,12 @@ impl Cache {
         let _ = self.phase.subscribe().wait_for(|phase| *phase == Phase::Current).await;
     }
 
+    /// In a handler, returns whether the change comes from a watch event, and not from a comparison with a new list.
+    #[must_use]
+    pub fn is_watching(&self) -> bool {
+        *self.phase.borrow() == Phase::Current
+    }
+
     /// One object, as last seen.
     #[must_use]
     pub fn get(&self, namespace: &str, name: &str) -> Option<Arc<Object>> {

@@ -30,7 +30,7 @@ const COMMAND_GROUPS: Headings = &[
         "Maintain a cluster",
         &["doctor", "upgrade", "backup", "token", "master", "certs", "store", "supervisor"],
     ),
-    ("Maintain this node", &["image", "rejoin", "reset"]),
+    ("Maintain this node", &["image", "volume", "stop", "rejoin", "reset"]),
     ("Other commands", &["version", "completion"]),
 ];
 

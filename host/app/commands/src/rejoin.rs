@@ -1,5 +1,6 @@
 //! `orlop rejoin`: gives a stopped node a new identity in a cluster, and keeps its users' data.
 
+use super::stop::Termination;
 use super::{Directories, block_on, reset};
 use anyhow::Result;
 use orlop_client::https::ServerAddress;
@@ -14,7 +15,7 @@ const USER_AGENT: &str = concat!("orlop/", env!("CARGO_PKG_VERSION"));
 
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "First stop the node and remove it from the cluster: run `orlop master remove NAME` if it is a master, \
+    after_help = "First run `orlop stop`, and remove the node from the cluster: run `orlop master remove NAME` if it is a master, \
      then `kubectl delete node NAME`. Afterwards, start it with its usual flags."
 )]
 pub(crate) struct RejoinArgs {
@@ -26,6 +27,8 @@ pub(crate) struct RejoinArgs {
     token: String,
     #[command(flatten)]
     directories: Directories,
+    #[command(flatten)]
+    termination: Termination,
 }
 
 /// May be run again after an interruption, or with another token.
@@ -42,7 +45,7 @@ pub(crate) fn run(args: &RejoinArgs) -> Result<()> {
         check_version(&trust::client(&args.server, &ca, &token, USER_AGENT)?, "orlop token create").await
     })?;
     // The new Node gets another pod CIDR, so the containers cannot stay.
-    reset::clean(&layout, true)?;
+    reset::clean(&layout, true, args.termination)?;
     forget_cluster(&layout, &Rejoin { server: args.server.to_string(), token: args.token.clone() })?;
     println!(
         "volumes, images and static pod manifests were kept. Start the node with its usual flags; it joins through {} \

@@ -1,6 +1,7 @@
 //! `orlop reset`: removes a stopped node's kernel state, containers and images.
 
 use super::Directories;
+use super::stop::{Termination, release_volumes, stop_containers};
 use anyhow::{Context, Result, ensure};
 use orlop_container::RemoteRuntime;
 use orlop_container::cgroups::Cgroups;
@@ -16,6 +17,8 @@ pub(crate) struct ResetArgs {
     /// Keep the container images
     #[arg(long)]
     keep_images: bool,
+    #[command(flatten)]
+    termination: Termination,
 }
 
 /// Removes containers, images, logs, mounts, network devices, iptables rules and cgroups. Keeps objects and keys.
@@ -31,15 +34,14 @@ pub(crate) fn run(args: &ResetArgs) -> Result<()> {
     layout.ensure_stopped()?;
 
     orlop_roles::identity::record_if_missing(&layout);
-    clean(&layout, args.keep_images)
+    clean(&layout, args.keep_images, args.termination)
 }
 
-/// Cleans up after a stopped node.
-pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
+/// Stops the containers of a node whose process is not running, and cleans up after it.
+pub(super) fn clean(layout: &Layout, keep_images: bool, termination: Termination) -> Result<()> {
     ensure_data_directory(layout)?;
 
-    // With cgroup v1, a frozen process cannot be killed.
-    orlop_node::thaw_containers(&layout.node());
+    stop_containers(layout, termination)?;
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     if let Some(Driver::Remote(socket)) = Driver::remembered(layout) {
@@ -55,6 +57,7 @@ pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
         })?;
     }
     let cni = runtime.block_on(driver::cleanup_cni(layout));
+    let released = release_volumes(layout);
     let cleanup = if keep_images { orlop_container::cleanup_pods } else { orlop_container::cleanup_all };
     let containers = cleanup(&layout.containers(), &layout.run()).context("cannot remove every container");
     let rules =
@@ -70,11 +73,11 @@ pub(super) fn clean(layout: &Layout, keep_images: bool) -> Result<()> {
         .and_then(|()| {
             orlop_container::unmount::clear(&layout.node()).context("cannot remove the node's directory")
         });
-    containers.and(cni).and(rules).and(policies).and(network).and(volumes).and(cgroups)
+    containers.and(released).and(cni).and(rules).and(policies).and(network).and(volumes).and(cgroups)
 }
 
-/// Fails if the directories to be removed may belong to other software, as `/var/lib/containers` does to Podman.
-fn ensure_data_directory(layout: &Layout) -> Result<()> {
+/// Whether a node has used the directory.
+pub(super) fn has_node_files(layout: &Layout) -> bool {
     let own_files = [
         "last-run.json",
         "cluster.json",
@@ -84,7 +87,12 @@ fn ensure_data_directory(layout: &Layout) -> Result<()> {
         "containers/images/layers",
         "node/pods",
     ];
-    if own_files.iter().any(|name| layout.data().join(name).exists()) {
+    own_files.iter().any(|name| layout.data().join(name).exists())
+}
+
+/// Fails if the directories to be removed may belong to other software, as `/var/lib/containers` does to Podman.
+fn ensure_data_directory(layout: &Layout) -> Result<()> {
+    if has_node_files(layout) {
         return Ok(());
     }
 

@@ -27,6 +27,8 @@ pub(super) struct Options<'a> {
 
 pub(super) async fn start(options: Options<'_>, storage: &Storage, tasks: &Tasks) -> Result<Arc<ApiServer>> {
     let Options { config, address, cluster, dns, kubelet_ca, clients } = options;
+    let store_id =
+        storage.backend.member().map(|_| (orlop_node::STORE_ID.to_owned(), storage.revision.store_id()));
     let config = Config {
         advertise_address: address.ip(),
         secure_port: address.port(),
@@ -35,7 +37,11 @@ pub(super) async fn start(options: Options<'_>, storage: &Storage, tasks: &Tasks
         cluster_dns: dns.own.map(SocketAddr::V4),
         origin: origin(),
         recall_history: storage.backend.member().is_some(),
-        cluster_info: cluster_info(cluster).chain(dns.published()).chain(config.cluster_info).collect(),
+        cluster_info: cluster_info(cluster)
+            .chain(dns.published())
+            .chain(store_id)
+            .chain(config.cluster_info)
+            .collect(),
         ..config
     };
 

@@ -198,6 +198,11 @@ impl Layout {
         self.data.join("dns.json")
     }
 
+    /// Removing this file ends the process that serves DNS while the node is stopped.
+    pub fn dns_standby(&self) -> PathBuf {
+        self.run().join("dns-standby")
+    }
+
     /// Images, layers and the writable layers of containers.
     pub fn containers(&self) -> PathBuf {
         self.data.join("containers")
@@ -206,6 +211,11 @@ impl Layout {
     /// State that need not survive a reboot: sockets and pinned namespaces. Each data directory has its own.
     pub fn run(&self) -> PathBuf {
         Path::new("/run/orlop").join(self.id())
+    }
+
+    /// The records of the volumes that containers write to, which `orlop reset` and `orlop rejoin` keep.
+    pub fn volumes_in_use(&self) -> orlop_node::VolumesInUse {
+        orlop_node::VolumesInUse::new(&self.data, &self.run())
     }
 
     /// Distinguishes this data directory from others on the same host.
@@ -223,10 +233,19 @@ impl Layout {
         self.run().join("images.sock")
     }
 
+    /// The socket on which a node accepts `orlop stop`, from the beginning of its start.
+    pub fn stop_socket(&self) -> PathBuf {
+        self.run().join("stop.sock")
+    }
+
     /// Fails if a server or an agent is using the data directory.
     pub fn ensure_stopped(&self) -> Result<()> {
         let runs = std::os::unix::net::UnixStream::connect(self.image_socket()).is_ok();
-        anyhow::ensure!(!runs, "a node is running in {}; stop it first", self.data.display());
+        anyhow::ensure!(
+            !runs,
+            "a node is running in {}; stop its service first, or run `orlop stop` to stop its pods too",
+            self.data.display()
+        );
         Ok(())
     }
 

@@ -23,6 +23,9 @@ pub(super) struct Identity {
     /// The directory from which the node moves at this start.
     #[serde(skip)]
     leaves: Option<PathBuf>,
+    /// The name that the node gives up at this start.
+    #[serde(skip)]
+    former_name: Option<String>,
     /// The earlier places of the data directory.
     moved_from: BTreeSet<PathBuf>,
     /// Every directory in which the node has created volumes.
@@ -49,9 +52,8 @@ impl Identity {
             (Some(flag), Some(known)) if flag != known && is_bound => {
                 bail!(Code::FlagsConflict.error(format!(
                     "--node-name {flag}: this is the node {known}, and its volumes are bound to that name; remove \
-                     the flag. To rename it, delete its PVCs and the Node, move retained volumes out of {}/volumes, \
-                     and run `orlop reset` on a master or `orlop rejoin` on a worker",
-                    layout.data().display()
+                     the flag. To rename it, back up its volumes, delete the Node, run `orlop stop`, and then \
+                     `orlop reset` on a master or `orlop rejoin` on a worker"
                 )))
             }
             (Some(flag), _) => flag.to_owned(),
@@ -62,6 +64,7 @@ impl Identity {
         identity.created = layout.data().metadata().and_then(|directory| directory.created()).ok();
         identity.moved_to = None;
         if let Some(last) = last {
+            identity.former_name = Some(last.name.clone()).filter(|name| *name != identity.name);
             last.ensure_is_latest_copy(layout, identity.created)?;
             if last.data_dir != layout.data() {
                 ensure_was_reset(&last.data_dir, layout)?;
@@ -92,7 +95,7 @@ impl Identity {
         if is_replaced && self.data_dir == layout.data() && layout.run().exists() {
             bail!(Code::FlagsConflict.error(format!(
                 "{data} was replaced by a copy, and containers may still be writing to the original. Put that back, run \
-                 `orlop reset --keep-images`, and copy it again. If it is lost, run that command on the copy"
+                 `orlop stop`, and copy it again. If it is lost, run that command on the copy"
             )));
         }
         Ok(())
@@ -101,6 +104,14 @@ impl Identity {
     /// Tells the node agent which volumes have moved with the data directory, and warns of those that have not.
     pub(super) fn locate_volumes(&mut self, config: &mut NodeConfig) {
         let current = config.local_path_dir.canonicalize().unwrap_or_else(|_| config.local_path_dir.clone());
+        if let Some(former) = self.former_name.as_ref().filter(|_| volumes(&current).next().is_some()) {
+            config.warn(&format!(
+                "the volumes in {} are bound to this node's former name, {former}, so their pods stay Pending; \
+                 replace their PVCs and run `orlop backup restore-volumes`, or rename the node back",
+                current.display()
+            ));
+        }
+
         if config.local_path_dir == self.data_dir.join("volumes") {
             config.moved_volume_dirs = self.moved_from.iter().map(|data| data.join("volumes")).collect();
         }
@@ -166,11 +177,10 @@ fn certified_name(layout: &Layout) -> Option<String> {
     Some(orlop_pki::describe(&certificate)?.subject.strip_prefix("system:node:")?.to_owned())
 }
 
-/// Whether the node is rejoining, or has no pods, volumes or certificate that are tied to its name.
+/// Whether the node is rejoining, or has no pods or certificate that are tied to its name.
 fn may_rename(layout: &Layout) -> bool {
     let is_certified = !layout.has_master_keys() && certified_name(layout).is_some();
-    let has_volumes = volumes(&layout.data().join("volumes")).next().is_some();
-    !layout.node().exists() && (layout.rejoin().exists() || !is_certified && !has_volumes)
+    !layout.node().exists() && (layout.rejoin().exists() || !is_certified)
 }
 
 /// Fails if containers may still use the files in `former`, or if the copy has records that lead there.

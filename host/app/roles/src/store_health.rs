@@ -41,6 +41,11 @@ impl RevisionMark {
         mark
     }
 
+    /// Identifies the store. A restore creates a new one.
+    pub(super) fn store_id(&self) -> String {
+        self.note.lock().store.clone()
+    }
+
     fn rolled_back(&self, from: u64, to: u64) {
         tracing::warn!(
             from,

@@ -24,6 +24,8 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
+/// The name of the checkpoint in the agent's directory.
+pub(crate) const DIRECTORY: &str = "checkpoint";
 const VERSION: u32 = 1;
 /// The size limit of a record, for both writing and reading.
 const MAX_BYTES: u64 = 8 << 20;
@@ -137,12 +139,7 @@ impl Checkpoint {
 
     /// Loads the last known pods.
     pub(crate) fn pods(&self) -> Vec<Arc<Object>> {
-        let Ok(directories) = fs::read_dir(&self.dir) else { return Vec::new() };
-        let records = directories.flatten().take(MAX_PODS).filter_map(|directory| {
-            let pod = Object::from_value(&read(&directory.path().join(POD))?).ok()?;
-            (directory.file_name() == pod.uid()).then(|| Arc::new(pod))
-        });
-        records.collect()
+        pods_in(&self.dir)
     }
 
     /// Loads the last known sources of a container's environment.
@@ -150,6 +147,16 @@ impl Checkpoint {
         let path = self.dir.join(uid).join(environment_file(container));
         tokio::task::spawn_blocking(move || read(&path)).await.ok().flatten()
     }
+}
+
+/// Loads the pods of the checkpoint in `dir`.
+pub(crate) fn pods_in(dir: &Path) -> Vec<Arc<Object>> {
+    let Ok(directories) = fs::read_dir(dir) else { return Vec::new() };
+    let records = directories.flatten().take(MAX_PODS).filter_map(|directory| {
+        let pod = Object::from_value(&read(&directory.path().join(POD))?).ok()?;
+        (directory.file_name() == pod.uid()).then(|| Arc::new(pod))
+    });
+    records.collect()
 }
 
 fn environment_file(container: &str) -> String {

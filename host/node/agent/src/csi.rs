@@ -62,6 +62,22 @@ pub(crate) fn digest(text: &str) -> String {
     hex::encode(Sha256::digest(text))
 }
 
+/// Unmounts the volumes that the drivers of a stopped node have published. They are published again at its next start, as
+/// after a reboot. Blocks.
+pub(crate) fn unmount_all(root_dir: &Path) -> std::io::Result<()> {
+    let mut mounts = BTreeSet::new();
+    for file in fs::read_dir(root_dir.join("csi")).into_iter().flatten().flatten() {
+        let Some(used) = state_file::read::<Publication>(&file.path()) else { continue };
+        mounts.extend([used.target.clone(), used.staging.clone()]);
+
+        // Recorded first, so that a container never gets the empty mount point.
+        state_file::write(&file.path(), &Publication { published_in: String::new(), ..used })?;
+    }
+
+    mounts.retain(|path| !path.is_empty());
+    mounts.iter().try_for_each(|path| orlop_container::unmount::detach_all(Path::new(path)))
+}
+
 impl Csi {
     pub(crate) fn load(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>) -> Self {
         let files = fs::read_dir(config.root_dir.join("csi"));
@@ -208,5 +224,37 @@ impl Csi {
             reported = left;
             let _ = self.report().await;
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::volumes::{memory, teardown};
+
+    #[test]
+    fn the_volumes_of_a_stopped_node_are_unmounted_and_published_again() {
+        let c = crate::tests::Cluster::new();
+        let load = || Csi::load(Arc::new(c.config.clone()), c.client());
+        let [target, staging] = ["mount", "globalmount"].map(|name| c.dir.path().join(name));
+        let used = Publication {
+            pod: "uid".into(),
+            driver: "example.com".into(),
+            handle: "disk".into(),
+            target: target.display().to_string(),
+            staging: staging.display().to_string(),
+            is_attached: true,
+            republishes: false,
+            published_in: load().boot,
+        };
+        load().record(&used).unwrap();
+        memory::mount_at(&target, 1 << 20).unwrap();
+        memory::mount_at(&staging, 1 << 20).unwrap();
+        assert!(load().published(&used.target).is_some());
+
+        unmount_all(&c.config.root_dir).unwrap();
+        assert!(!teardown::is_mount(&target).unwrap() && !teardown::is_mount(&staging).unwrap());
+        assert!(load().published(&used.target).is_none());
+        assert_eq!(load().uses.lock().len(), 1, "the driver is still to release it");
     }
 }

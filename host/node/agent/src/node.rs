@@ -44,19 +44,29 @@ pub enum NodeError {
 /// # Errors
 /// The first failure, after everything else was tried.
 pub fn remove_pod_files(root_dir: &Path) -> io::Result<()> {
-    let remove_each = |directory: &str, remove: fn(&Path) -> io::Result<()>| {
-        let entries = std::fs::read_dir(root_dir.join(directory)).into_iter().flatten().flatten();
-        let results = entries.map(|entry| entry.path()).map(|path| {
-            remove(&path)
-                .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
-        });
-        results.collect::<Vec<_>>().into_iter().collect::<io::Result<()>>()
-    };
-    remove_each("pods", crate::volumes::layout::reset)
-        .and(remove_each("logs", crate::logs::layout::remove))?;
+    for_each_entry(&root_dir.join("pods"), crate::volumes::layout::reset)
+        .and(for_each_entry(&root_dir.join("logs"), crate::logs::layout::remove))?;
 
     // The node bind-mounts its kubelet directory if the host's mounts are not shared.
     crate::volumes::teardown::remove_tree(&root_dir.join("kubelet"))
+}
+
+/// Unmounts the volumes of the pods of a stopped node, as a reboot does. Idempotent; blocks.
+///
+/// # Errors
+/// If a mount remains.
+pub fn unmount_pod_volumes(root_dir: &Path) -> io::Result<()> {
+    crate::csi::unmount_all(root_dir)?;
+    for_each_entry(&root_dir.join("pods"), crate::volumes::layout::unmount)
+}
+
+/// Returns the first failure, after trying all entries.
+fn for_each_entry(directory: &Path, action: fn(&Path) -> io::Result<()>) -> io::Result<()> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let results = entries.map(|entry| entry.path()).map(|path| {
+        action(&path).map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", path.display())))
+    });
+    results.collect::<Vec<_>>().into_iter().collect()
 }
 
 /// The agent of one node.

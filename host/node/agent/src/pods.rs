@@ -22,11 +22,10 @@ use crate::registry::Registry;
 use crate::static_pods::{self, StaticPod};
 use crate::{logs, volumes};
 use bytes::Bytes;
-
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use orlop_apimachinery::Object;
-use orlop_client::{ApiClient, ApiError, Cache, ResourceRef, WriteOptions};
+use orlop_client::{ApiClient, ApiError, Cache, Delta, ResourceRef, WriteOptions};
 use orlop_container::cri::{ContainerFilter, PodSandboxFilter, PodSandboxState};
 use orlop_container::{Runtime, RuntimeError};
 use parking_lot::Mutex;
@@ -42,13 +41,15 @@ pub(crate) mod runtime_events;
 /// How long a starting agent waits for the API server before it runs the checkpointed pods.
 const API_WAIT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How often a deferred admission is retried while other pods terminate.
+/// How often a deferred admission is retried.
 const ADMISSION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The keys to reconcile, without duplicates.
 #[derive(Default)]
 pub(crate) struct Queue {
     keys: Mutex<HashSet<PodKey>>,
+    /// The keys of pods whose deletion the watch has delivered.
+    deleted: Mutex<HashSet<PodKey>>,
     wake: Notify,
 }
 
@@ -56,6 +57,16 @@ impl Queue {
     pub(crate) fn push(&self, namespace: &str, name: &str) {
         self.keys.lock().insert((namespace.into(), name.into()));
         self.wake.notify_one();
+    }
+
+    /// Queues a change of `cache`. A pod that is missing from a new list need not have been deleted by anyone: the store
+    /// may have been restored from a backup.
+    pub(crate) fn push_change(&self, delta: &Delta, cache: Option<&Cache>) {
+        let Some(pod) = delta.latest() else { return };
+        if delta.new.is_none() && cache.is_some_and(Cache::is_watching) {
+            self.deleted.lock().insert((pod.namespace().into(), pod.name().into()));
+        }
+        self.push(pod.namespace(), pod.name());
     }
 
     async fn take(&self) -> HashSet<PodKey> {
@@ -109,7 +120,7 @@ pub(crate) struct SyncState {
     recorded: HashMap<PodKey, (Box<str>, u64)>,
     /// Pods that have had a worker. This keeps a pod from running again while finalizers hold its object.
     done: HashMap<Box<str>, PodKey>,
-    /// Pods whose admission is deferred until terminating pods have stopped.
+    /// Pods whose admission is deferred.
     waiting: HashSet<PodKey>,
     /// The number of consecutive failed writes of each mirror pod.
     mirror_failures: HashMap<PodKey, u32>,
@@ -123,7 +134,16 @@ struct Recovered {
     namespace: String,
     name: String,
     grace: Option<i64>,
+    /// The pod in the checkpoint.
+    last_known: Option<Arc<Object>>,
     runtime_state: RecoveredPod,
+}
+
+/// What a new worker does with its pod.
+enum Fate {
+    Runs,
+    Rejected(Failure),
+    Orphaned,
 }
 
 impl Pods {
@@ -175,6 +195,11 @@ impl Pods {
             found.name = pod_name;
             found.grace = grace.or(found.grace);
             found.runtime_state.containers.push((name, instance));
+        }
+        for pod in self.state.checkpointed.values() {
+            if let Some(found) = self.state.recovered.get_mut(pod.uid()) {
+                found.last_known = Some(pod.clone());
+            }
         }
         if !self.state.recovered.is_empty() {
             tracing::info!(pods = self.state.recovered.len(), "pods found in the runtime");
@@ -290,6 +315,9 @@ impl Pods {
     }
 
     async fn reconcile(&mut self, key: &PodKey) {
+        // The pods of a deleted Node are deleted by force too, but their owners did not ask for that.
+        let is_forced = self.queue.deleted.lock().remove(key)
+            && self.admitter.node.get("", &self.config.node_name).is_some();
         let api = self.api_pod(key);
         let wanted = match (self.static_pod(key), api) {
             (Some(static_pod), api) => {
@@ -315,7 +343,11 @@ impl Pods {
         let mut waits = false;
         for handle in self.registry.all() {
             if key_of(&handle.published().pod) == *key && Some(&handle.uid) != uid.as_ref() {
-                handle.gone();
+                if is_forced {
+                    handle.force_deleted()
+                } else {
+                    handle.gone()
+                }
                 waits |= handle.is_static;
             }
         }
@@ -341,7 +373,7 @@ impl Pods {
         let refusal = match refusal {
             Ok(()) => None,
             Err(Rejection::Deferred) => {
-                tracing::debug!(namespace = %key.0, name = %key.1, "admission is deferred until other pods have stopped");
+                tracing::debug!(namespace = %key.0, name = %key.1, "admission is deferred");
                 self.state.waiting.insert(key.clone());
                 return;
             }
@@ -350,28 +382,24 @@ impl Pods {
             }
         };
         let runtime_state = self.state.recovered.remove(&uid).map(|f| f.runtime_state).unwrap_or_default();
-        self.spawn(&uid, is_static, update, runtime_state, refusal);
+        self.spawn(&uid, is_static, update, runtime_state, refusal.map_or(Fate::Runs, Fate::Rejected));
     }
 
-    fn spawn(
-        &mut self,
-        uid: &str,
-        is_static: bool,
-        update: Update,
-        runtime_state: RecoveredPod,
-        refusal: Option<Failure>,
-    ) -> Arc<Handle> {
-        let is_finished = refusal.is_some() || (runtime_state.is_empty() && update.has_ended());
+    fn spawn(&mut self, uid: &str, is_static: bool, update: Update, runtime_state: RecoveredPod, fate: Fate) {
+        let is_finished =
+            matches!(fate, Fate::Rejected(_)) || (runtime_state.is_empty() && update.has_ended());
         let handle = Handle::new(uid, is_static, update.pod.clone(), is_finished);
-        if let Some(failure) = refusal {
-            handle.fail(failure);
+        match fate {
+            Fate::Runs => {}
+            Fate::Rejected(failure) => handle.fail(failure),
+            Fate::Orphaned => handle.gone(),
         }
         self.registry.insert(handle.clone());
         let key = key_of(&update.pod);
         if !is_static {
             self.state.done.insert(uid.into(), key.clone());
         }
-        let worker = Worker::new(self.worker_deps.clone(), handle.clone(), update, runtime_state);
+        let worker = Worker::new(self.worker_deps.clone(), handle, update, runtime_state);
         let (registry, queue, cancel) = (self.registry.clone(), self.queue.clone(), self.cancel.clone());
         let uid: Box<str> = uid.into();
         self.tasks.spawn(async move {
@@ -379,7 +407,6 @@ impl Pods {
             registry.remove(&uid);
             queue.push(&key.0, &key.1);
         });
-        handle
     }
 
     // === mirror pods ===
@@ -505,8 +532,10 @@ impl Pods {
                 }),
                 status: None,
             };
-            let update = Update { pod: Arc::new(pod), api: None };
-            self.spawn(&uid, false, update, found.runtime_state, None).gone();
+            // Only the checkpoint has its hooks, and tells its sidecars from its other containers.
+            let last_known = found.last_known.as_deref().and_then(parse);
+            let update = Update { pod: last_known.map_or_else(|| Arc::new(pod), |(pod, _)| pod), api: None };
+            self.spawn(&uid, false, update, found.runtime_state, Fate::Orphaned);
         }
     }
 

@@ -1,15 +1,19 @@
-//! Stops all pods before the host shuts down, the critical ones last.
+//! Stops all pods before the host shuts down, or for `orlop stop`, the critical ones last.
 //!
 //! By default only their containers are stopped, and they restart after the reboot. If a grace period is configured,
 //! the pods fail, as with the kubelet, so that their controllers replace them.
 
-use crate::config::shutdown::{MARGIN, Shutdown};
-use crate::pod::handle::Failure;
-use crate::pod::model::is_critical;
+pub(crate) mod offline;
+
+use crate::config::shutdown::{MARGIN, Progress, Shutdown};
+use crate::pod::actions::containers::KillInputs;
+use crate::pod::handle::{Failure, Handle};
+use crate::pod::model::{Role, is_critical, spec_of};
 use crate::registry::Registry;
 use std::sync::Arc;
 
 const MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
+
 /// Stops the node's pods when a shutdown begins.
 pub(crate) struct ShutdownManager {
     pub(crate) shutdown: Shutdown,
@@ -33,7 +37,7 @@ impl ShutdownManager {
             };
             let ended = pods.iter().map(async |pod| {
                 if !shutdown.fails_pods() {
-                    return pod.suspend(grace.as_secs().cast_signed()).await;
+                    return self.suspend(pod, grace.as_secs().cast_signed()).await;
                 }
                 // A static pod is not failed, because it would then not restart after the reboot.
                 if pod.is_static {
@@ -48,4 +52,38 @@ impl ShutdownManager {
         tokio::time::sleep(MARGIN).await;
         shutdown.done.cancel();
     }
+
+    /// Stops a pod's containers within at most `limit` seconds, and reports that.
+    async fn suspend(&self, handle: &Handle, limit: i64) {
+        let snapshot = handle.published();
+        let is_running = snapshot.containers.iter().any(|c| matches!(c.current, Some((_, _, true))));
+        if !is_running {
+            return handle.suspend(limit).await;
+        }
+
+        let meta = &snapshot.pod.metadata;
+        let pod = [&meta.namespace, &meta.name].map(|part| part.as_deref().unwrap_or_default()).join("/");
+        let grace = spec_of(&snapshot.pod).termination_grace_period_seconds.unwrap_or(30).min(limit);
+
+        self.shutdown.report(Progress::Stopping { pod: pod.clone(), grace });
+        handle.suspend(limit).await;
+        self.shutdown.report(Progress::Stopped { pod });
+    }
+}
+
+/// Stops the containers of one pod together, and then its sidecars in reverse order. Returns the first error, after
+/// trying all.
+pub(crate) async fn in_order<E, F: Future<Output = Result<(), E>>>(
+    containers: Vec<KillInputs>,
+    stop: impl Fn(KillInputs) -> F,
+) -> Result<(), E> {
+    let (mut sidecars, others): (Vec<_>, Vec<_>) =
+        containers.into_iter().partition(|c| c.role == Role::Sidecar);
+    sidecars.sort_by_key(|sidecar| std::cmp::Reverse(sidecar.index));
+
+    let mut results = futures::future::join_all(others.into_iter().map(&stop)).await;
+    for sidecar in sidecars {
+        results.push(stop(sidecar).await);
+    }
+    results.into_iter().collect()
 }

@@ -145,8 +145,8 @@ impl Code {
 /// Reports why the node is not running.
 pub(crate) fn explain(run: &Run, report: &mut Report) {
     let Some(error) = &run.error else {
-        let cause =
-            "no node runs on the data directory; it was stopped or killed, and did not exit with an error";
+        let cause = "Orlop does not run on the data directory; it was stopped or killed, and did not exit with an error. \
+             Its containers keep running, unless `orlop stop` or a reboot has stopped them";
         let remedy = "`systemctl start orlop-server` or `orlop-agent`; if nobody stopped it, look for the OOM killer in `dmesg`";
         return report.error("node-stopped", HERE, cause, remedy);
     };

@@ -26,7 +26,7 @@ pub(crate) fn examine(target: &Target, run: &Run, report: &mut Report) {
     run.warnings.iter().for_each(|warning| crate::nodes::warn_of_setting(HERE, warning, report));
 
     if target.runs && run.is_node_deleted {
-        let remedy = "restart it to register the Node again, or stop it and run `orlop reset`";
+        let remedy = "restart it to register the Node again, or run `orlop stop` and `orlop reset`";
         report.error("node-deleted", HERE, "its Node was deleted, so it runs no pods", remedy);
     }
     if target.runs {
@@ -64,7 +64,12 @@ fn disk(data: &Path, report: &mut Report) {
             &format!("remove small files: `du -xs --inodes {place}/*` shows where they are"),
         );
     } else if disk.blocks_available() < disk.blocks() / 10 {
-        report.warning("disk-low", HERE, &format!("{room}; pods are evicted below 10%"), &remedy);
+        report.warning(
+            "disk-low",
+            HERE,
+            &format!("{room}; below 10%, pods that fill it are evicted"),
+            &remedy,
+        );
     }
 }
 

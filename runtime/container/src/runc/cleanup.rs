@@ -1,4 +1,4 @@
-//! Removes everything that a driver created, for `down` and for tests.
+//! Removes everything that a driver created. Containers are killed, so callers stop them first.
 
 use std::path::Path;
 
@@ -27,6 +27,30 @@ fn clear(directory: &Path) -> Result<(), RuntimeError> {
 /// # Errors
 /// The first failure.
 pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
+    release_pods(root, run).and(clear(&root.join("containers"))).and(clear(&root.join("sandboxes")))
+}
+
+/// Like [`cleanup_pods`], but leaves what a reboot leaves: the records and files of the containers.
+///
+/// # Errors
+/// The first failure.
+pub fn release_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
+    let mapped = Directories { root: root.to_owned(), run: run.to_owned() }.mapped();
+    let mut results = vec![kill_pods(root, run)];
+
+    for directory in [&mapped, &root.join("containers"), &root.join("sandboxes"), run] {
+        let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+        results.extend(entries.map(|entry| mounts::unmount_all(&entry.path())));
+    }
+    results.extend([clear(&mapped), clear(run)]);
+    results.into_iter().collect()
+}
+
+/// The first step of [`release_pods`]: kills every shim and container, and removes their cgroups.
+///
+/// # Errors
+/// The first failure.
+pub fn kill_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
     let directories = Directories { root: root.to_owned(), run: run.to_owned() };
     let cgroups = Cgroups::detect()?;
     let mut first: Result<(), RuntimeError> = Ok(());
@@ -57,12 +81,6 @@ pub fn cleanup_pods(root: &Path, run: &Path) -> Result<(), RuntimeError> {
     }
     if let Ok(parent) = std::fs::read_to_string(root.join(CGROUP_ROOT)) {
         cgroups.prune(&parent);
-    }
-    for directory in [&directories.mapped(), &root.join("containers"), &root.join("sandboxes"), run] {
-        for entry in std::fs::read_dir(directory).into_iter().flatten().flatten() {
-            note(mounts::unmount_all(&entry.path()));
-        }
-        note(clear(directory));
     }
     first
 }

@@ -22,15 +22,17 @@ fn from_installation_to_removal() -> Result<()> {
     succeed(Command::new("sh").args(["-c", "cp -L \"$(command -v kubectl)\" \"$0\""]).arg(files.input()))?;
     let _lan = lan(&netns)?;
     let guest = Guest::new(&files, &netns, 1)?;
-    let mut server = Server { guest, netns, default_profile: "orlop-default" };
-    let steps: [(&str, Step); 13] = [
+    let mut server = Server { guest, netns, default_profile: "orlop-default", is_exempt: false };
+    let steps: [(&str, Step); 15] = [
         ("install", install),
         ("limits, top and resize", resources),
         ("AppArmor, OOM and systemd-resolved", confinement),
+        ("Docker in a pod", docker_in_a_pod),
         ("firewall reload", firewall),
         ("eviction", eviction),
         ("reboot with Docker", reboot_with_docker),
         ("power cut", power_cut),
+        ("crun in a container, after an upgrade", crun_in_a_container),
         ("switch to containerd", switch_to_containerd),
         ("containerd: limits, top and resize", resources),
         ("containerd: AppArmor, OOM and systemd-resolved", confinement),
@@ -52,6 +54,8 @@ struct Server {
     netns: NetNs,
     /// The runtime's AppArmor profile for `RuntimeDefault`.
     default_profile: &'static str,
+    /// Whether the node has run a release that did not confine containers by default.
+    is_exempt: bool,
 }
 
 impl Server {
@@ -175,9 +179,13 @@ fn confinement(s: &mut Server) -> Result<()> {
     s.kubectl("apply -f tests/acceptance/tests/guest/confined.yaml")?;
     s.until("get pod confined -o jsonpath={.status.phase}", "Failed")?;
     let default = format!("{} (enforce)", s.default_profile);
+    let unconfined = "unconfined mounted written pinned";
+    let confined = format!("{default} written {}", if s.is_exempt { "pinned" } else { "" });
     for (container, wanted) in [
-        ("unconfined", "unconfined mounted written"),
-        ("default", &format!("{default} written")),
+        ("unconfined", unconfined),
+        ("privileged", unconfined),
+        ("unset", if s.is_exempt { unconfined } else { &confined }),
+        ("default", &confined),
         ("localhost", "test (enforce)"),
     ] {
         // Not systemd-resolved's stub, which a pod cannot reach.
@@ -198,6 +206,40 @@ fn confinement(s: &mut Server) -> Result<()> {
     s.kubectl("delete pod confined --ignore-not-found").map(drop)
 }
 
+fn docker_in_a_pod(s: &mut Server) -> Result<()> {
+    s.kubectl("apply -f tests/acceptance/tests/guest/docker.yaml")?;
+    s.until("get pod docker -o jsonpath={.status.containerStatuses[*].ready}", "true true")?;
+    for container in ["own", "host"] {
+        s.until_in(
+            &format!("docker -c {container}"),
+            "docker exec nested cat /sys/fs/cgroup/memory.max",
+            "67108864",
+        )?;
+    }
+
+    // The nested container of `own` is part of it, and holds 40 MiB.
+    let uid = s.kubectl("get pod docker -o jsonpath={.metadata.uid}")?;
+    let pod = format!("/sys/fs/cgroup/kubepods/burstable/pod{uid}");
+    s.guest.run(&format!("grep -x 67108864 {pod}/*/docker/*/memory.max"))?;
+    retry("the usage of the nested container", || {
+        let top = s.kubectl("top pod docker --containers --no-headers")?;
+        let own = top.lines().find(|line| line.contains(" own ")).unwrap_or_default();
+        let memory = own.split_whitespace().find_map(|word| word.strip_suffix("Mi")?.parse::<u32>().ok());
+        ensure!(memory.is_some_and(|memory| memory > 40), "{top}");
+        Ok(())
+    })?;
+
+    let resources = json!({"limits": {"memory": "512Mi"}});
+    let patch = json!({"spec": {"containers": [{"name": "own", "resources": resources}]}});
+    s.kubectl(&format!("patch pod docker --subresource resize -p {patch}"))?;
+    s.until_in("docker -c own", "cat /sys/fs/cgroup/memory.max", "536870912")?;
+
+    // A paused container is in a frozen cgroup.
+    s.kubectl("exec docker -c own -- docker pause nested")?;
+    s.kubectl("delete pod docker --ignore-not-found")?;
+    retry("the pod's cgroups to be removed", || s.guest.run(&format!("test ! -e {pod}"))).map(drop)
+}
+
 fn firewall(s: &mut Server) -> Result<()> {
     s.guest.run(
         "nft add table inet marker; systemctl reload nftables; test -z \"$(nft list tables | grep marker)\"",
@@ -212,7 +254,10 @@ fn firewall(s: &mut Server) -> Result<()> {
          systemctl reload nftables
          orlop check",
     )?;
-    ensure!(check.contains("inet filter input, inet filter forward"), "{check}");
+    ensure!(
+        check.contains("chain inet filter input") && check.contains("chain inet filter forward"),
+        "{check}"
+    );
     // The rules of the manual.
     let check = s.guest.run(
         "sed -n '/^```nft/,/^```/{/```/!p}' /usr/share/doc/orlop/docs/operating/firewalls.md >>/etc/nftables.conf
@@ -312,9 +357,35 @@ fn power_cut(s: &mut Server) -> Result<()> {
     s.check_network()
 }
 
+fn crun_in_a_container(s: &mut Server) -> Result<()> {
+    let runtime_is = |s: &Server, name: &str| {
+        retry(name, || {
+            let runtime = s.kubectl("get node vm1 -o jsonpath={.status.nodeInfo.containerRuntimeVersion}")?;
+            ensure!(runtime.starts_with(name), "{runtime}");
+            Ok(())
+        })
+    };
+
+    // Releases up to 0.3.0 leave this file.
+    s.guest.run(
+        "systemctl stop orlop-server; orlop reset --keep-images
+         echo /orlop >/var/lib/orlop/containers/cgroup_root
+         start_in_container",
+    )?;
+    runtime_is(s, "crun://")?;
+    s.is_exempt = true;
+    confinement(s)?;
+
+    s.is_exempt = false;
+    s.guest.run("systemctl stop orlop-container; orlop reset --keep-images; systemctl start orlop-server")?;
+    runtime_is(s, "runc://")
+}
+
 fn switch_to_containerd(s: &mut Server) -> Result<()> {
     s.kubectl("delete pod client --ignore-not-found")?;
-    equal(&s.guest.run("systemctl stop orlop-server; orlop reset; traces")?, "")?;
+    s.guest.run("orlop stop")?;
+    equal(&s.guest.run("systemctl show --value -p ActiveState orlop-server")?, "inactive")?;
+    equal(&s.guest.run("orlop reset; traces")?, "")?;
     s.guest.run(
         "start_containerd
          sed -i 's|^ORLOP_FLAGS=\"|&--runtime unix:///run/containerd/containerd.sock --proxy-mode nftables |' /etc/orlop/orlop.env

@@ -4,7 +4,7 @@ echo '192.0.2.11 login.example.com collector api.example.com' >>/etc/hosts
 
 remove_cluster() {
     stop
-    orlop reset
+    orlop reset --kill
     rm -r /var/lib/orlop
 }
 

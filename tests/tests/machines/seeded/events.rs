@@ -3,6 +3,7 @@
 use super::schedule::{Fault, Operation, Step};
 use super::tightening::Layer;
 use super::{Cluster, MASTERS, workload};
+use crate::machines::disk::Disk;
 use anyhow::{Context, Result, ensure};
 use nix::sys::signal::{Signal, kill};
 use nix::unistd::Pid;
@@ -49,14 +50,29 @@ impl Cluster {
     fn inject(&mut self, Step { node, fault, .. }: Step, via: u8) -> Result<Option<Running>> {
         let (disk, name) = (&self.disks[usize::from(node)], self.machines.name(node).to_owned());
         match fault {
+            Fault::Stop => self.machines.terminate(node)?,
+            Fault::Remount => {
+                self.accepts_rows()?;
+                self.machines.terminate(node)?;
+                self.remount()?;
+                // These rows are only in the hidden directory.
+                self.accepts_rows()?;
+            }
+            Fault::PlannedRemount => {
+                self.accepts_rows()?;
+                self.succeed(node, &["stop"])?;
+                // This only collects the exit status.
+                self.machines.kill(node)?;
+                self.remount()?;
+            }
             Fault::Kill => self.machines.kill(node)?,
             Fault::PowerLoss => {
                 self.machines.kill(node)?;
-                self.succeed(node, &["reset", "--keep-images"])?;
+                self.succeed(node, &["reset", "--keep-images", "--kill"])?;
             }
             Fault::Partition => self.machines.lan().plug(node, false)?,
             Fault::Pause => self.signal(node, Signal::SIGSTOP)?,
-            Fault::FullDisk => disk.fill()?,
+            Fault::FullDisk => self.disks_of(node).try_for_each(Disk::fill)?,
             Fault::SlowDisk => return disk.slow_down().map(Some),
             Fault::Drain => {
                 self.kubectl(via, &["drain", &name, "--delete-emptydir-data", "--timeout=60s"])?
@@ -76,10 +92,17 @@ impl Cluster {
     fn heal(&mut self, Step { node, fault, .. }: Step, via: u8) -> Result<()> {
         let name = self.machines.name(node).to_owned();
         match fault {
-            Fault::Kill | Fault::PowerLoss => self.machines.restart(&[node])?,
+            Fault::Stop | Fault::Kill | Fault::PowerLoss => self.machines.restart(&[node])?,
+            Fault::Remount | Fault::PlannedRemount => {
+                self.machines.restart(&[node])?;
+                if fault == Fault::Remount {
+                    self.choose_the_pods_copy(via)?;
+                }
+                self.accepts_rows()?;
+            }
             Fault::Partition => self.machines.lan().plug(node, true)?,
             Fault::Pause => self.signal(node, Signal::SIGCONT)?,
-            Fault::FullDisk => self.disks[usize::from(node)].free()?,
+            Fault::FullDisk => self.disks_of(node).try_for_each(Disk::free)?,
             Fault::SlowDisk => {}
             Fault::Drain => self.kubectl(via, &["uncordon", &name])?,
             Fault::DeleteNode => {
@@ -104,6 +127,12 @@ impl Cluster {
             }
         }
         self.machines.wait_for(via, &["node", &name], "{.metadata.name}", &name)
+    }
+
+    /// Returns the disks that hold a node's data directory and its volumes.
+    fn disks_of(&self, node: u8) -> impl Iterator<Item = &Disk> {
+        let volumes = self.volume_disks.last().filter(|_| node == self.database);
+        std::iter::once(&self.disks[usize::from(node)]).chain(volumes)
     }
 
     fn signal(&self, node: u8, signal: Signal) -> Result<()> {
@@ -144,7 +173,7 @@ impl Cluster {
         retry(|| self.machines.kubectl(via, args).map(drop))
     }
 
-    fn succeed(&self, node: u8, args: &[&str]) -> Result<String> {
+    pub(super) fn succeed(&self, node: u8, args: &[&str]) -> Result<String> {
         retry(|| {
             let out = self.machines.orlop(node, args)?;
             ensure!(out.success, "orlop {}: {out:?}", args[0]);

@@ -76,6 +76,9 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     println!(
         "restored. Start this master with the flags that the masters used before, then run `orlop rejoin` on the others"
     );
+    println!(
+        "workers that joined after the backup register again, without labels and taints that were added to them"
+    );
     if !backup.volumes()?.is_empty() {
         println!(
             "volumes are unchanged; to restore them, run `orlop backup restore-volumes` once their nodes are running"

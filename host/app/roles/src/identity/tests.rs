@@ -34,10 +34,10 @@ fn a_node_keeps_its_name_until_it_is_reset() {
     fs::remove_dir(data.path().join("node")).unwrap();
     let volume = data.path().join("volumes").join(VOLUME);
     fs::create_dir_all(&volume).unwrap();
-    assert!(name(Some("second")).unwrap_err().contains("its volumes are bound"));
-
-    fs::remove_dir(volume).unwrap();
-    assert_eq!(name(Some("second")).unwrap(), "second");
+    let renamed = start(data.path(), Some("second"), None).unwrap();
+    assert_eq!(renamed.node_name, "second");
+    assert!(warnings(&renamed).contains("bound to this node's former name, first"));
+    assert!(volume.exists());
 }
 
 #[test]

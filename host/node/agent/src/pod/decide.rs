@@ -132,7 +132,7 @@ fn collect_garbage(m: &PodModel, plan: &mut Plan) {
 
 // === terminating pods ===
 
-/// The longest grace period of a pod whose object is gone, and which therefore no quota or queue accounts for.
+/// The longest grace period of a force-deleted pod, which therefore no quota or queue accounts for.
 pub(super) const FORCED_GRACE_SECONDS: i64 = 2;
 
 fn end(m: &PodModel, stop: Stop, now: Timestamp, plan: &mut Plan) {

@@ -58,6 +58,8 @@ pub(crate) struct Failure {
 pub(super) struct Inbox {
     pub(super) update: Option<Update>,
     pub(super) gone: bool,
+    /// It is gone because a client deleted it without a grace period.
+    pub(super) is_forced: bool,
     pub(super) containers: BTreeSet<Box<str>>,
     pub(super) sandboxes: BTreeSet<Box<str>>,
     pub(super) sources: bool,
@@ -158,6 +160,12 @@ impl Handle {
     pub(crate) fn gone(&self) {
         self.left.store(true, Ordering::Relaxed);
         self.post(|inbox| inbox.gone = true);
+    }
+
+    /// Like [`Self::gone`], for a pod that a client has deleted without a grace period.
+    pub(crate) fn force_deleted(&self) {
+        self.post(|inbox| inbox.is_forced = true);
+        self.gone();
     }
 
     /// Returns whether the pod was removed from its source or failed by the node.

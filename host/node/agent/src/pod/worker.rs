@@ -52,6 +52,8 @@ use status_throttle::StatusThrottle;
 
 /// The delay before retrying a failure that the pod did not cause.
 const RETRY_DELAY: SignedDuration = SignedDuration::from_secs(10);
+/// The longest grace period of a pod that has vanished from the API, and which therefore no quota accounts for.
+const MAX_ORPHAN_GRACE_SECONDS: i64 = 3600;
 /// How many containers of one pod are prepared at a time. Each holds copies of parts of the pod.
 const MAX_PARALLEL_STARTS: usize = 4;
 
@@ -215,9 +217,13 @@ impl Worker {
         }
         // This also applies to a pod that is being deleted: its object may disappear early, and then no final status
         // can be written.
-        if inbox.gone && self.model.stop.is_none_or(|s| s.kind != StopKind::Gone) {
-            // Removing its file is the regular way to stop a static pod.
-            let limit = if self.handle.is_static { i64::MAX } else { FORCED_GRACE_SECONDS };
+        if inbox.gone || inbox.is_forced {
+            let limit = match (self.handle.is_static, inbox.is_forced) {
+                // Removing its file is the regular way to stop a static pod.
+                (true, _) => i64::MAX,
+                (false, true) => FORCED_GRACE_SECONDS,
+                (false, false) => MAX_ORPHAN_GRACE_SECONDS,
+            };
             let grace = self.model.grace().min(limit);
             self.stop(StopKind::Gone, after(now, grace));
         }

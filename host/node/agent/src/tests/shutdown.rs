@@ -1,6 +1,83 @@
-//! The host shuts down, with the default settings.
+//! The node shuts down, and other ways in which pods end without being deleted by their owners.
 
 use super::*;
+use crate::api::NODES;
+use crate::{Progress, Shutdown};
+use std::time::Duration;
+
+/// Starts a node with a pod that has a sidecar and a long grace period. Returns its containers in the order of their stop.
+async fn start_database(c: &mut Cluster) -> [String; 2] {
+    let sidecar = json!({"name": "proxy", "image": "busybox:1", "restartPolicy": "Always"});
+    let mut spec = one();
+    spec["initContainers"] = json!([sidecar]);
+    spec["terminationGracePeriodSeconds"] = json!(600);
+
+    c.start();
+    c.create("db", spec);
+    c.until_ready("db").await;
+    ["c", "proxy"].map(|name| c.runtime.running(name).remove(0))
+}
+
+async fn assert_stopped_gracefully(c: &Cluster, order: &[String; 2]) {
+    eventually("the sidecar has stopped", || c.runtime.running("proxy").is_empty()).await.unwrap();
+
+    let calls = c.runtime.calls();
+    let stops: Vec<_> =
+        calls.iter().filter_map(|call| call.strip_prefix("stop_container ")?.split_once(' ')).collect();
+    assert_eq!(stops.iter().map(|(id, _)| *id).collect::<Vec<_>>(), order);
+    assert!(stops.iter().all(|(_, grace)| grace.parse::<u32>().unwrap() > 300), "{stops:?}");
+}
+
+#[tokio::test]
+async fn an_operator_waits_for_the_whole_grace_period_and_fails_no_pod() {
+    let mut c = Cluster::new();
+    c.config.shutdown = Shutdown::new(Duration::from_secs(30), Duration::from_secs(10));
+    let order = start_database(&mut c).await;
+
+    let (sender, mut progress) = tokio::sync::mpsc::unbounded_channel();
+    c.config.shutdown.stop_pods(sender).await;
+    assert_stopped_gracefully(&c, &order).await;
+    assert_eq!(progress.try_recv(), Ok(Progress::Stopping { pod: "default/db".into(), grace: 600 }));
+    assert_eq!(progress.try_recv(), Ok(Progress::Stopped { pod: "default/db".into() }));
+    assert_eq!(c.pod("db").unwrap()["status"]["phase"], "Running");
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn containers_stop_gracefully_without_an_agent() {
+    let mut c = Cluster::new();
+    let order = start_database(&mut c).await;
+    c.stop().await;
+
+    crate::stop_containers(&c.config.root_dir, &c.runtime, &drop).await.unwrap();
+    assert_stopped_gracefully(&c, &order).await;
+}
+
+#[tokio::test]
+async fn an_orphan_gets_its_grace_period() {
+    let mut c = Cluster::new();
+    let order = start_database(&mut c).await;
+    c.stop().await;
+
+    c.force_delete("db").await;
+    c.start();
+    assert_stopped_gracefully(&c, &order).await;
+    c.stop().await;
+}
+
+#[tokio::test]
+async fn the_pods_of_a_deleted_node_get_their_grace_periods() {
+    let mut c = Cluster::new();
+    c.config.status_update_frequency = Duration::from_millis(50);
+    let order = start_database(&mut c).await;
+    eventually("the Node exists", || c.api.peek(&NODES, "", "node-a").is_some()).await.unwrap();
+
+    c.client().delete(ResourceRef::new(&NODES, "", "node-a"), &DeleteOptions::default()).await.unwrap();
+    c.config.is_node_deleted.subscribe().wait_for(|is_deleted| *is_deleted).await.unwrap();
+    c.force_delete("db").await;
+    assert_stopped_gracefully(&c, &order).await;
+    c.stop().await;
+}
 
 #[tokio::test]
 async fn containers_get_their_grace_period_and_start_again_after_the_boot() {
@@ -23,7 +100,7 @@ async fn containers_get_their_grace_period_and_start_again_after_the_boot() {
     assert!(c.runtime.running("db").is_empty(), "nothing is restarted meanwhile");
     c.stop().await;
 
-    c.config.shutdown = crate::Shutdown::default();
+    c.config.shutdown = Shutdown::default();
     c.start();
     c.until("db", "it runs again", |pod| {
         ready(pod) && pod["status"]["containerStatuses"][0]["restartCount"] == 1

@@ -20,6 +20,8 @@ use std::time::Duration;
 
 /// The minimum time between SIGTERM and SIGKILL, as in the kubelet.
 const MIN_GRACE: Duration = Duration::from_secs(2);
+/// The same for a container whose deadline had passed before it was asked to stop.
+const FORCED_GRACE: Duration = Duration::from_secs(1);
 /// How long a failed operation waits before it returns, so that a failing runtime is not called in a tight loop.
 const FAILURE_DELAY: Duration = Duration::from_secs(1);
 /// The maximum length of a termination message, in bytes.
@@ -43,6 +45,28 @@ pub(crate) struct KillInputs {
     pub(crate) ip: Option<IpAddr>,
     /// Whether the preStop hook is still to run.
     pub(crate) hook: bool,
+}
+
+impl KillInputs {
+    fn left(&self) -> Duration {
+        Duration::try_from(self.deadline.duration_since(Timestamp::now())).unwrap_or(Duration::ZERO)
+    }
+
+    /// Runs the container's `preStop` hook, if it is due, until it ends or the deadline passes.
+    pub(crate) async fn pre_stop(&self, runtime: &dyn Runtime, pod: &Pod) -> Result<(), HookError> {
+        let limit = self.left();
+        let spec = spec_at(spec_of(pod), self.role, self.index).filter(|_| self.hook && !limit.is_zero());
+        let Some(spec) = spec else { return Ok(()) };
+        let Some(hook) = spec.lifecycle.as_ref().and_then(|l| l.pre_stop.as_ref()) else { return Ok(()) };
+
+        let run = lifecycle::run(runtime, hook, &spec, &self.id, self.ip, Some(limit));
+        tokio::time::timeout(limit, run).await.unwrap_or(Ok(()))
+    }
+
+    /// The time between the stop signal and SIGKILL.
+    pub(crate) fn grace(&self) -> Duration {
+        self.left().max(MIN_GRACE)
+    }
 }
 
 /// Operates on containers that already exist.
@@ -139,36 +163,27 @@ impl Containers {
         uid: &str,
         inputs: &KillInputs,
     ) -> Result<Option<Instance>, RuntimeError> {
-        let left =
-            || Duration::try_from(inputs.deadline.duration_since(Timestamp::now())).unwrap_or(Duration::ZERO);
-        let forced = left().is_zero();
-        if let Some(spec) = spec_at(spec_of(pod), inputs.role, inputs.index)
-            && let Some(hook) = spec.lifecycle.as_ref().and_then(|l| l.pre_stop.as_ref())
-            && inputs.hook
-            && !forced
-        {
-            let limit = left();
-            let run = lifecycle::run(self.runtime.as_ref(), hook, &spec, &inputs.id, inputs.ip, Some(limit));
-            let result = tokio::time::timeout(limit, run).await;
-            if let Ok(Err(why)) = result {
-                let about = Some((inputs.role, spec.name.as_str()));
-                tracing::debug!(
-                    namespace = pod.metadata.namespace,
-                    name = pod.metadata.name,
-                    error = %ErrorChain(&why),
-                    "preStop hook failed"
-                );
-                self.recorder.pod_event(
-                    pod,
-                    uid,
-                    about,
-                    Severity::Warning,
-                    "FailedPreStopHook",
-                    "PreStopHook failed",
-                );
-            }
+        let is_forced = inputs.left().is_zero();
+        if let Err(why) = inputs.pre_stop(self.runtime.as_ref(), pod).await {
+            let spec = spec_at(spec_of(pod), inputs.role, inputs.index);
+            let about = spec.as_ref().map(|spec| (inputs.role, spec.name.as_str()));
+            tracing::debug!(
+                namespace = pod.metadata.namespace,
+                name = pod.metadata.name,
+                error = %ErrorChain(&why),
+                "preStop hook failed"
+            );
+            self.recorder.pod_event(
+                pod,
+                uid,
+                about,
+                Severity::Warning,
+                "FailedPreStopHook",
+                "PreStopHook failed",
+            );
         }
-        let grace = if forced { Duration::from_secs(1) } else { left().max(MIN_GRACE) };
+
+        let grace = if is_forced { FORCED_GRACE } else { inputs.grace() };
         let result = async {
             self.runtime.stop_container(&inputs.id, grace).await?;
             match self.runtime.container_status(&inputs.id).await {

@@ -1,8 +1,9 @@
-//! Stops a pod's containers because the host shuts down, without ending the pod.
+//! Stops a pod's containers because the node shuts down, without ending the pod.
 
 use super::{Worker, after};
 use crate::pod::actions::containers::KillInputs;
-use crate::pod::model::{ContainerModel, Op, Role};
+use crate::pod::model::Op;
+use crate::shutdown::in_order;
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
@@ -14,30 +15,27 @@ impl Worker {
         let limit = self.handle.suspend_within.get().copied().unwrap_or(0);
         let deadline = after(Timestamp::now(), self.model.grace().min(limit));
         let deadline = self.model.stop.map_or(deadline, |stop| stop.deadline.min(deadline));
-        let kill = |c: &ContainerModel| {
-            let inputs = KillInputs {
+        let live = self.model.containers.iter().filter_map(|c| {
+            Some(KillInputs {
                 role: c.role,
                 index: c.index,
                 id: c.current.as_ref().filter(|instance| instance.is_live())?.id.clone(),
                 deadline,
                 ip: self.ip(),
                 hook: !matches!(c.op, Some(Op::Killing { .. })),
-            };
-            let (containers, pod, uid) =
-                (self.deps.containers.clone(), self.model.pod.clone(), self.model.uid.clone());
-            // A failure is ignored: the host is going down.
-            Some(async move { drop(containers.kill(&pod, &uid, &inputs).await) })
-        };
-        let (sidecars, others): (Vec<_>, Vec<_>) =
-            self.model.containers.iter().partition(|c| c.role == Role::Sidecar);
-        let others: Vec<_> = others.into_iter().filter_map(kill).collect();
-        let sidecars: Vec<_> = sidecars.into_iter().rev().filter_map(kill).collect();
+            })
+        });
+        let live = live.collect();
+
+        let containers = &self.deps.containers;
+        let pod = &self.model.pod;
+        let uid = &self.model.uid;
+        let kill = |inputs: KillInputs| async move { containers.kill(pod, uid, &inputs).await.map(drop) };
+
         let suspended = self.handle.suspended.clone();
         let stop = async move {
-            futures::future::join_all(others).await;
-            for sidecar in sidecars {
-                sidecar.await;
-            }
+            // After a failure, the host goes down anyway, or `orlop stop` tries again.
+            let _ = in_order(live, kill).await;
             suspended.cancel();
             std::future::pending::<()>().await;
         };
