@@ -126,7 +126,7 @@ fn orlop_opens_what_it_can_and_names_the_rules_for_the_rest() -> Result<()> {
     ensure!(check.contains("ok       host firewall") && check.contains("ok       ports between"), "{check}");
 
     // The worker's pod reaches the API through FORWARD, where its policy applies.
-    let policy = "{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed},
+    let policy = "---\n{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed},
                    spec: {podSelector: {}, policyTypes: [Egress]}}";
     m.apply(0, policy)?;
     eventually("the policy", || Ok((!succeeds(&m, 1, "nc -w 1 10.96.0.1 443")?).then_some(())))?;
