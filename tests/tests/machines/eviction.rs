@@ -76,6 +76,7 @@ fn a_low_disk_stops_only_pods_that_fill_it_or_free_space() -> Result<()> {
     idle_pods_stay_and_successors_start(&m, &disk)?;
     a_deleted_open_file_is_freed(&m)?;
     a_growing_volume_is_stopped_until_its_owner_frees_space(&mut m, &disk)?;
+    a_host_path_that_takes_the_inodes_is_stopped(&m)?;
 
     let others = ["pods", "-l", "app in (agent, web)"];
     m.wait_for(0, &others, "{.items[*].status.phase} {..restartCount}", "Running Running 0 0")
@@ -124,4 +125,14 @@ fn a_growing_volume_is_stopped_until_its_owner_frees_space(m: &mut Machines, dis
     m.wait_for(0, &["node", m.name(0)], DISK_PRESSURE, "False")?;
     ensure!(exec(m, "db-0", "cat /data/rows")? == "precious\n");
     m.wait_for(0, &["pod", "db-0"], "{.metadata.uid}", &successor)
+}
+
+fn a_host_path_that_takes_the_inodes_is_stopped(m: &Machines) -> Result<()> {
+    let script = "cd /data; seq $(($(stat -fc %d .) - 3000)) | xargs touch
+        while cd $(mktemp -dp /data); do seq 50 | xargs touch; sleep 0.2; done; exec sleep 3600";
+    let volume = json!({"hostPath": {"path": m.data(0).join("files")}});
+    m.apply(0, &pod("files", &pod_spec(script, Some(volume))))?;
+
+    m.wait_for(0, &["pod", "files"], "{.status.reason}", "Evicted")?;
+    finds(m, 0, &["is low on inodes, hostPath "]).map(drop)
 }

@@ -10,6 +10,7 @@ use super::{Evictor, MONITOR_INTERVAL, finished, is_evictable, rank};
 use crate::pod::handle::Handle;
 use crate::pod::model::spec_of;
 use crate::qos;
+use jiff::Timestamp;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::path::{Path, PathBuf};
@@ -31,6 +32,7 @@ enum Consumer {
 /// What is known about a file system since it became low.
 #[derive(Default)]
 struct Episode {
+    began: Timestamp,
     growth: Growth<Consumer>,
     /// The volumes that pods have used. They are still measured after their pods have ended.
     sources: HashMap<PathBuf, VolumeSource>,
@@ -95,10 +97,11 @@ impl Evictor {
 
             episodes.retain(|signal, _| thresholds.iter().any(|it| it.signal == *signal));
             for threshold in thresholds {
-                if !episodes.contains_key(&threshold.signal) {
+                let episode = episodes.entry(threshold.signal).or_insert_with(|| {
                     self.report_threshold(threshold.signal);
-                }
-                self.relieve(threshold, episodes.entry(threshold.signal).or_default()).await;
+                    Episode { began: Timestamp::now(), ..Episode::default() }
+                });
+                self.relieve(threshold, episode).await;
             }
 
             let summaries = episodes.values().map(|it| it.summary.as_str()).filter(|it| !it.is_empty());
@@ -170,7 +173,13 @@ impl Evictor {
             let mut ephemeral = deleted.get(&handle.uid).copied().unwrap_or(0);
             if let Some(stats) = self.stats(&handle).await {
                 ephemeral += meter.ephemeral(&self.config, &published.pod, &stats).await;
-                sizes.insert(Consumer::Pod(handle.uid.clone()), ephemeral);
+
+                let consumer = Consumer::Pod(handle.uid.clone());
+                let started = published.status.as_ref().and_then(|status| status.start_time.as_ref());
+                if started.is_some_and(|started| started.0 >= episode.began) {
+                    episode.growth.start_empty(consumer.clone());
+                }
+                sizes.insert(consumer, ephemeral);
             }
 
             let found = meter.volumes(&self.config, &published).await;

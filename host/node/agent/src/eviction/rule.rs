@@ -45,6 +45,13 @@ impl<K> Default for Growth<K> {
 }
 
 impl<K: Clone + Eq + Hash> Growth<K> {
+    /// Counts the whole size of a consumer as growth, because it is newer than the shortage. Idempotent.
+    pub(super) fn start_empty(&mut self, consumer: K) {
+        if self.smallest.insert(consumer.clone(), 0).is_none() {
+            self.latest.insert(consumer, 0);
+        }
+    }
+
     /// Records the current sizes. Returns the consumers that are filling the file system.
     pub(super) fn observe(&mut self, sizes: HashMap<K, i64>, shortage: Shortage) -> HashSet<K> {
         self.smallest.retain(|consumer, _| sizes.contains_key(consumer));
@@ -106,6 +113,19 @@ mod tests {
         }
 
         assert_eq!(first_filling(Signal::ImageFsInodes, &[(9000, 0), (9099, 0), (9100, 0)]), Some(2));
+    }
+
+    #[test]
+    fn what_a_new_pod_wrote_before_its_first_scan_counts() {
+        let shortage =
+            Shortage { signal: Signal::NodeFsInodes, threshold: 9000, available: 400, capacity: 90_000 };
+        let mut growth = Growth::default();
+
+        growth.start_empty("new");
+        assert_eq!(growth.observe([("new", 500), ("old", 500)].into(), shortage), ["new"].into());
+
+        growth.start_empty("new");
+        assert!(growth.observe([("new", 500), ("old", 500)].into(), shortage).is_empty());
     }
 
     #[test]
