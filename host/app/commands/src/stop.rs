@@ -46,6 +46,7 @@ pub(crate) fn run(args: &StopArgs) -> Result<()> {
     orlop_container::release_pods(&layout.containers(), &layout.run())
         .context("cannot stop every container")?;
     orlop_node::unmount_pod_volumes(&layout.node()).context("cannot unmount the volumes of pods")?;
+    orlop_roles::directories::remove_file(&layout.dns_standby())?;
 
     println!("the node has stopped: no container is running, and no volume is mounted");
     Ok(())

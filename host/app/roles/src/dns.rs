@@ -4,8 +4,8 @@ use super::Tasks;
 use super::settings::{ClusterSettings, NodeSettings};
 use crate::cidrs::ServiceCidrs;
 use crate::flags::dns::{DnsArgs, NameServers};
-use anyhow::Result;
-use orlop_dns::Dns;
+use anyhow::{Context, Result};
+use orlop_dns::{Dns, Standby};
 use orlop_network::PodAddresses;
 use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 
@@ -78,9 +78,22 @@ impl ClusterDns {
             resolv_conf: settings.args.resolv_conf.clone().into(),
             checkpoint: settings.layout.dns(),
         })?;
+
+        let program = std::env::current_exe().context("cannot find this binary")?;
+        let dns = dns.with_standby(Standby {
+            command: vec![program.into(), "dns-standby".into()],
+            token_file: settings.layout.dns_standby(),
+            node_socket: settings.layout.image_socket(),
+        });
         tasks.track(dns.clone().run(tasks.cancel.clone()));
         Ok(Some(dns))
     }
+}
+
+/// Answers the DNS queries of a stopped node's pods.
+pub fn run_dns_standby() -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    Ok(runtime.block_on(orlop_dns::run_standby())?)
 }
 
 #[cfg(test)]

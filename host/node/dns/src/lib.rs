@@ -6,6 +6,8 @@
 //!
 //! [`Dns`] receives Services and EndpointSlices as a [`ServiceSubscriber`] of the node's shared informers.
 //!
+//! While the node's process is stopped, a [`Standby`] answers in its place.
+//!
 //! Zone transfers, DNSSEC for the cluster zone, and metrics are not supported.
 #![forbid(unsafe_code)]
 
@@ -18,9 +20,12 @@ mod limits;
 mod model;
 mod records;
 mod server;
+mod standby;
 mod upstream;
 mod wire;
 mod zone;
+
+pub use standby::{Standby, StandbyError, run_standby};
 
 use checkpoint::Sources;
 use cluster::Cluster;
@@ -35,7 +40,7 @@ use std::net::SocketAddrV4;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use upstream::{Settings, Upstream};
 use wire::Name;
@@ -50,7 +55,7 @@ const NAMESPACE: &str = "kube-system";
 const SETTINGS: &str = "kube-dns";
 
 /// The minimum interval between two checkpoint writes.
-const CHECKPOINT: Duration = Duration::from_secs(10);
+const CHECKPOINT: Duration = Duration::from_secs(1);
 
 /// The configuration of a node's DNS server.
 #[derive(Clone, Debug)]
@@ -76,8 +81,10 @@ pub struct DomainError(String);
 #[derive(Clone)]
 pub struct Dns {
     server: Arc<Server>,
-    listen: SocketAddrV4,
-    checkpoint: Arc<PathBuf>,
+    config: Arc<Config>,
+    standby: Option<Standby>,
+    /// Wakes the writer of the checkpoint.
+    changed: Arc<Notify>,
     /// Services and EndpointSlices, once all are known.
     known: watch::Sender<Option<ServiceCaches>>,
 }
@@ -91,10 +98,12 @@ struct RawConfigMap {
 impl ServiceSubscriber for Dns {
     fn on_service(&self, delta: &Delta) {
         self.server.cluster.service(delta);
+        self.changed.notify_one();
     }
 
     fn on_slice(&self, delta: &Delta) {
         self.server.cluster.slice(delta);
+        self.changed.notify_one();
     }
 
     fn on_synced(&self, caches: &ServiceCaches) {
@@ -109,20 +118,37 @@ impl Dns {
     /// # Errors
     /// If the cluster domain is invalid.
     pub fn new(config: Config) -> Result<Self, DomainError> {
-        let Config { listen, domain, networks, resolv_conf, checkpoint } = config;
+        let Config { listen, domain, networks, resolv_conf, .. } = config.clone();
         let name = Name::parse(&domain).ok_or(DomainError(domain))?.to_lowercase();
         let cluster = Cluster::new(Zone { domain: name, server: *listen.ip(), networks });
         let forwarder = Forwarder::new(Upstream::new(resolv_conf, (*listen.ip()).into()));
-        let server = Arc::new(Server::new(cluster, forwarder));
-        let dns = Self { server, listen, checkpoint: Arc::new(checkpoint), known: watch::Sender::new(None) };
-        if let Some(known) = checkpoint::load(&dns.checkpoint) {
-            dns.server.cluster.remember(&known.services, &known.slices);
-            known.settings.iter().for_each(|delta| dns.settings(delta));
-        }
+
+        let dns = Self {
+            server: Arc::new(Server::new(cluster, forwarder)),
+            config: Arc::new(config),
+            standby: None,
+            changed: Arc::default(),
+            known: watch::Sender::new(None),
+        };
+        dns.load_checkpoint();
         Ok(dns)
     }
 
+    /// Makes a standby serve from the moment at which [`Self::run`] or this process ends.
+    #[must_use]
+    pub fn with_standby(self, standby: Standby) -> Self {
+        Self { standby: Some(standby), ..self }
+    }
+
+    fn load_checkpoint(&self) {
+        if let Some(known) = checkpoint::load(&self.config.checkpoint) {
+            self.server.cluster.remember(&known.services, &known.slices);
+            known.settings.iter().for_each(|delta| self.settings(delta));
+        }
+    }
+
     fn settings(&self, delta: &Delta) {
+        self.changed.notify_one();
         let data = match delta.new.as_ref().map(|object| object.parse::<RawConfigMap>()) {
             Some(Ok(map)) => map.data,
             Some(Err(error)) => {
@@ -152,7 +178,7 @@ impl Dns {
 
     /// Serves queries until `cancel`.
     pub async fn run(self, cancel: CancellationToken) {
-        self.server.run(self.listen.into(), cancel).await;
+        self.server.run(&self.config, self.standby.as_ref(), cancel).await;
     }
 
     /// Watches the ConfigMap and writes checkpoints until `cancel`.
@@ -186,10 +212,11 @@ impl Dns {
             let changes = sources.changes();
             if written != Some(changes) {
                 written = Some(changes);
-                let (sources, path, begun) = (sources.clone(), self.checkpoint.clone(), Instant::now());
+                let (sources, path, begun) =
+                    (sources.clone(), self.config.checkpoint.clone(), Instant::now());
                 let done = tokio::task::spawn_blocking(move || sources.write(&path)).await;
                 if let Ok(Err(error)) = done {
-                    let path = self.checkpoint.display();
+                    let path = self.config.checkpoint.display();
                     tracing::warn!(%path, error = %ErrorChain(&error), "failed to write the DNS checkpoint; cluster names will not resolve if the node restarts without a control plane");
                 }
                 // A large cluster changes constantly, so spend at most 1% of the time writing.
@@ -198,7 +225,11 @@ impl Dns {
             if cancel.is_cancelled() {
                 return;
             }
-            let _ = cancel.run_until_cancelled(tokio::time::sleep(pause)).await;
+            let next_change = async {
+                tokio::time::sleep(pause).await;
+                self.changed.notified().await;
+            };
+            let _ = cancel.run_until_cancelled(next_change).await;
         }
     }
 }

@@ -2,14 +2,18 @@
 //!
 //! Cluster names are answered directly on the task that reads the socket. Each forwarded query gets its own task.
 
+use crate::Config;
 use crate::cluster::{Cluster, Step};
 use crate::forward::Forwarder;
 use crate::limits::Limits;
+use crate::standby::Standby;
 use crate::wire::{Edns, Name, Query, Record, UDP_SIZE, reply};
+use nix::sys::socket::{self, AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, sockopt};
 use orlop_apimachinery::ErrorChain;
 use std::convert::Infallible;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, SocketAddrV4};
+use std::os::fd::{AsRawFd, OwnedFd};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -29,6 +33,8 @@ const IDLE: Duration = Duration::from_secs(10);
 /// The pause after a socket error, and between attempts to listen.
 const PAUSE: Duration = Duration::from_millis(100);
 const MAX_BACKOFF: Duration = Duration::from_secs(5);
+/// How long a stopping server waits for forwarded queries and open connections.
+const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The result of handling a message.
 enum Outcome {
@@ -44,6 +50,36 @@ struct Question {
     name: Name,
     /// The maximum response size.
     limit: usize,
+}
+
+/// The sockets of one address.
+pub(crate) struct Sockets {
+    pub(crate) udp: Arc<UdpSocket>,
+    pub(crate) tcp: TcpListener,
+}
+
+impl Sockets {
+    /// Binds an address, on which a standby may still listen.
+    fn bind(at: SocketAddrV4) -> io::Result<Self> {
+        let bind = |kind| -> io::Result<OwnedFd> {
+            let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+            let fd = socket::socket(AddressFamily::Inet, kind, flags, None)?;
+            socket::setsockopt(&fd, sockopt::ReusePort, &true)?;
+            socket::setsockopt(&fd, sockopt::ReuseAddr, &(kind == SockType::Stream))?;
+            socket::bind(fd.as_raw_fd(), &SockaddrIn::from(at))?;
+            Ok(fd)
+        };
+
+        let udp = bind(SockType::Datagram)?;
+        let tcp = bind(SockType::Stream)?;
+        socket::listen(&tcp, Backlog::MAXCONN)?;
+        Self::from_fds(udp, tcp)
+    }
+
+    /// Takes two non-blocking sockets.
+    pub(crate) fn from_fds(udp: OwnedFd, tcp: OwnedFd) -> io::Result<Self> {
+        Ok(Self { udp: Arc::new(UdpSocket::from_std(udp.into())?), tcp: TcpListener::from_std(tcp.into())? })
+    }
 }
 
 /// The DNS server.
@@ -91,11 +127,10 @@ impl Server {
 
     async fn serve_udp(
         self: &Arc<Self>,
-        socket: UdpSocket,
+        socket: &Arc<UdpSocket>,
         tasks: &TaskTracker,
         cancel: &CancellationToken,
     ) -> Infallible {
-        let socket = Arc::new(socket);
         let mut buffer = vec![0; MAX_BYTES];
         loop {
             let (length, client) = match socket.recv_from(&mut buffer).await {
@@ -125,7 +160,7 @@ impl Server {
 
     async fn serve_tcp(
         self: &Arc<Self>,
-        listener: TcpListener,
+        listener: &TcpListener,
         tasks: &TaskTracker,
         cancel: &CancellationToken,
     ) -> Infallible {
@@ -168,13 +203,26 @@ impl Server {
         }
     }
 
+    /// Answers the queries that arrive on `sockets`.
+    pub(crate) async fn serve(
+        self: &Arc<Self>,
+        sockets: &Sockets,
+        tasks: &TaskTracker,
+        cancel: &CancellationToken,
+    ) -> Infallible {
+        tokio::select! {
+            never = self.serve_udp(&sockets.udp, tasks, cancel) => never,
+            never = self.serve_tcp(&sockets.tcp, tasks, cancel) => never,
+        }
+    }
+
     /// Binds both sockets, retrying until it succeeds.
-    async fn listen(at: SocketAddr) -> (UdpSocket, TcpListener) {
+    async fn listen(at: SocketAddrV4) -> Sockets {
         let mut pause = PAUSE;
         loop {
-            let error = match (UdpSocket::bind(at).await, TcpListener::bind(at).await) {
-                (Ok(socket), Ok(listener)) => return (socket, listener),
-                (Err(error), _) | (_, Err(error)) => error,
+            let error = match Sockets::bind(at) {
+                Ok(sockets) => return sockets,
+                Err(error) => error,
             };
             // The address is on the bridge, which a newly joined node does not have yet.
             if error.kind() != io::ErrorKind::AddrNotAvailable && pause < MAX_BACKOFF {
@@ -185,31 +233,65 @@ impl Server {
         }
     }
 
-    /// Serves on an address until `cancel`, whenever the address belongs to the built-in DNS.
-    pub(crate) async fn run(self: Arc<Self>, at: SocketAddr, cancel: CancellationToken) {
+    /// Serves until `cancel`, whenever the address belongs to the built-in DNS. Then `standby` takes over.
+    pub(crate) async fn run(
+        self: Arc<Self>,
+        config: &Config,
+        standby: Option<&Standby>,
+        cancel: CancellationToken,
+    ) {
         let tasks = TaskTracker::new();
+        // Queries that were received before `cancel` are still answered.
+        let abort = CancellationToken::new();
         let mut is_ours = self.cluster.is_ours();
         let serving = async {
             while is_ours.wait_for(|is_ours| *is_ours).await.is_ok() {
                 let serve = async {
-                    let (socket, listener) = Self::listen(at).await;
-                    tracing::info!(address = %at, "serving cluster DNS");
+                    let sockets = Self::listen(config.listen).await;
+                    tracing::info!(address = %config.listen, "serving cluster DNS");
                     tokio::select! {
-                        never = self.serve_udp(socket, &tasks, &cancel) => match never {},
-                        never = self.serve_tcp(listener, &tasks, &cancel) => match never {},
+                        never = self.serve(&sockets, &tasks, &abort) => never,
+                        never = keep_armed(standby, config, &sockets) => never,
                     }
                 };
                 tokio::select! {
-                    () = serve => {}
+                    never = serve => match never {},
                     _ = is_ours.wait_for(|is_ours| !is_ours) => {
                         tracing::info!("another DNS server has taken over the cluster DNS address");
                     }
                 }
+                if let Some(standby) = standby {
+                    standby.dismiss();
+                }
             }
         };
         let _ = cancel.run_until_cancelled(serving).await;
+
         tasks.close();
+        let _ = timeout(STOP_TIMEOUT, tasks.wait()).await;
+        abort.cancel();
         tasks.wait().await;
+    }
+}
+
+/// Keeps a standby waiting. It takes over when this future is dropped, or the process ends.
+async fn keep_armed(standby: Option<&Standby>, config: &Config, sockets: &Sockets) -> Infallible {
+    let Some(standby) = standby else { return std::future::pending().await };
+    let mut has_warned = false;
+    loop {
+        match standby.arm(config, sockets) {
+            Ok(mut child) => {
+                // Waiting would close the pipe.
+                let _pipe = child.stdin.take();
+                let _ = child.wait().await;
+            }
+            Err(error) if !has_warned => {
+                has_warned = true;
+                tracing::warn!(%error, "cannot start the DNS standby, so pods have no DNS while this node is stopped; retrying");
+            }
+            Err(_) => {}
+        }
+        tokio::time::sleep(MAX_BACKOFF).await;
     }
 }
 
