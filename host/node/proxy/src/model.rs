@@ -123,6 +123,17 @@ pub struct Slice {
     pub ports: BTreeMap<(String, Protocol), Vec<Endpoint>>,
 }
 
+impl Slice {
+    /// Removes the endpoints at `ip` from each port that has another ready endpoint.
+    pub(crate) fn avoid(&mut self, ip: IpAddr) {
+        for endpoints in self.ports.values_mut() {
+            if endpoints.iter().any(|endpoint| endpoint.ready && endpoint.ip != ip) {
+                endpoints.retain(|endpoint| endpoint.ip != ip);
+            }
+        }
+    }
+}
+
 // === API object shapes ===
 
 #[derive(Deserialize, Default)]

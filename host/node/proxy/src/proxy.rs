@@ -51,6 +51,9 @@ const TO_BE_DELETED: &str = "ToBeDeletedByClusterAutoscaler";
 pub struct Config {
     /// Name of this node.
     pub node: String,
+    /// The address of this node. If it is a master's, the Service `kubernetes` leads to the other masters: this one
+    /// stops together with the proxy, which could then not remove it from the rules.
+    pub node_ip: Option<IpAddr>,
     /// The cluster CIDR. Pods reach Services with their own source address. Other traffic is masqueraded, so that pods
     /// on other nodes respond through this node. `None` uses the Node's `spec.podCIDR`, which is correct only for a
     /// single-node cluster.
@@ -78,6 +81,7 @@ impl Config {
     pub fn new(node: impl Into<String>, cluster_cidr: Option<String>) -> Self {
         Self {
             node: node.into(),
+            node_ip: None,
             cluster_cidr,
             pod_ranges: watch::channel(Vec::new()).1,
             service_cidr: String::new(),
@@ -154,6 +158,7 @@ impl ExternalIpGuard {
 
 struct Shared {
     node: String,
+    node_ip: Option<IpAddr>,
     /// The Service cache, set once all Services and EndpointSlices are known.
     services: SetOnce<Cache>,
     state: Mutex<State>,
@@ -231,7 +236,10 @@ impl ServiceSubscriber for Shared {
             dirty = true;
         }
         if let Some((key, object)) = new {
-            let slice = model::slice(object, &self.node);
+            let mut slice = model::slice(object, &self.node);
+            if let Some(ip) = self.node_ip.filter(|_| (&*key.0, &*key.1) == ("default", "kubernetes")) {
+                slice.avoid(ip);
+            }
             let slices = state.slices.entry(key.clone()).or_default();
             // Most slice updates change nothing that the rules depend on.
             if slices.get(object.name()) != Some(&slice) {
@@ -307,6 +315,7 @@ impl Proxy {
         let state = State { cluster_cidr: config.cluster_cidr.clone(), ..State::default() };
         let shared = Arc::new(Shared {
             node: config.node.clone(),
+            node_ip: config.node_ip,
             services: SetOnce::new(),
             state: Mutex::new(state),
             changed: Notify::new(),
