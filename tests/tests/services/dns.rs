@@ -59,7 +59,7 @@ fn finds(c: &Cluster, question: &str, expected: &str) -> Result<()> {
 }
 
 /// Starts an upstream DNS server that resolves every name to one address. It runs until the test process exits.
-fn outside(at: Ipv4Addr) -> Result<SocketAddr> {
+pub(crate) fn outside(at: Ipv4Addr) -> Result<SocketAddr> {
     let socket = UdpSocket::bind((at, 0))?;
     let address = socket.local_addr()?;
     std::thread::spawn(move || {
