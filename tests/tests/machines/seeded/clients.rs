@@ -82,6 +82,11 @@ impl Clients {
         self.acknowledged.lock().last_write[usize::from(master)].is_some_and(|sent| sent > time)
     }
 
+    /// Returns how many rows the database has acknowledged.
+    pub(super) fn rows(&self) -> usize {
+        self.acknowledged.lock().rows.len()
+    }
+
     /// Starts or stops sending one master the pods that a layer is about to forbid.
     pub(super) fn try_pods(&self, target: Option<(u8, Layer)>) {
         *self.probe.lock() = target.map(|(master, layer)| Probe { master, layer, is_denied: false });

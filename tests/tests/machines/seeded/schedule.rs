@@ -6,11 +6,15 @@ use rand::rngs::StdRng;
 use rand::seq::{IndexedRandom, SliceRandom};
 use rand::{Rng, SeedableRng};
 
-const STEPS: usize = 6;
+const RANDOM_STEPS: usize = 3;
+/// These happen to the database's node in every schedule.
+const DATABASE_FAULTS: [Fault; 3] = [Fault::Remount, Fault::PlannedRemount, Fault::FullDisk];
 
 /// Something that happens to one node, and lasts for one step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
+    /// Its process stops cleanly, and its pods keep running.
+    Stop,
     Kill,
     /// Its containers die too.
     PowerLoss,
@@ -24,6 +28,10 @@ pub(super) enum Fault {
     DeleteNode,
     /// It leaves the cluster, and joins again with `orlop rejoin`.
     Rejoin,
+    /// As `Stop`, while its volumes are copied to a new disk. The administrator must then choose a copy.
+    Remount,
+    /// The same after `orlop stop`, which leaves nothing to choose.
+    PlannedRemount,
 }
 
 /// Something that an administrator does during a fault.
@@ -44,22 +52,30 @@ pub(super) struct Step {
     pub(super) number: usize,
 }
 
-pub(super) fn of(seed: u64) -> Vec<Step> {
+pub(super) struct Schedule {
+    /// The node of the database.
+    pub(super) database: u8,
+    pub(super) steps: Vec<Step>,
+}
+
+pub(super) fn of(seed: u64) -> Schedule {
     use Fault::*;
-    let faults = [Kill, PowerLoss, Partition, FullDisk, SlowDisk, Drain, DeleteNode, Rejoin];
+    let faults = [Stop, Kill, PowerLoss, Partition, FullDisk, SlowDisk, Drain, DeleteNode, Rejoin];
     let operations = [Operation::ReloadPlugin, Operation::EditPolicy, Operation::Backup];
 
     let mut rng = StdRng::seed_from_u64(seed);
-    let mut step = |number| {
+    let database = rng.random_range(0..NODES);
+    let mut events = Vec::from(DATABASE_FAULTS.map(|fault| (database, fault)));
+    for _ in 0..RANDOM_STEPS {
         let node = rng.random_range(0..NODES);
-        Some(Step {
-            node,
-            fault: *faults.choose(&mut rng)?,
-            operation: *operations.choose(&mut rng)?,
-            number,
-        })
+        events.extend(faults.choose(&mut rng).map(|fault| (node, *fault)));
+    }
+    events.shuffle(&mut rng);
+
+    let step = |((node, fault), number)| {
+        Some(Step { node, fault, operation: *operations.choose(&mut rng)?, number })
     };
-    let mut steps: Vec<Step> = (1..=STEPS).filter_map(&mut step).collect();
+    let mut steps: Vec<Step> = events.into_iter().zip(1..).filter_map(step).collect();
 
     // In every schedule, a master misses a stricter Plugin and a stricter PluginPolicy.
     let mut layers = [Layer::Plugin, Layer::PluginPolicy];
@@ -68,5 +84,5 @@ pub(super) fn of(seed: u64) -> Vec<Step> {
         let node = rng.random_range(0..MASTERS);
         steps.push(Step { node, fault, operation: Operation::Tighten(layer), number: steps.len() + 1 });
     }
-    steps
+    Schedule { database, steps }
 }

@@ -21,6 +21,7 @@ spec:
   template:
     metadata: {labels: {app: db}}
     spec:
+      nodeSelector: {kubernetes.io/hostname: DATABASE_NODE}
       terminationGracePeriodSeconds: 1
       volumes: [{name: www, emptyDir: {medium: Memory}}]
       containers:
@@ -72,12 +73,12 @@ spec: {selector: {app: web}, ports: [{port: 80}]}
 "#;
 
 /// Returns the address of the database's Service.
-pub(super) fn install(machines: &Machines) -> Result<Ipv4Addr> {
+pub(super) fn install(machines: &Machines, database: u8) -> Result<Ipv4Addr> {
     machines.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
     apply_policy(machines, 0, 0)?;
     let selector = r#"--patch={"spec": {"objectSelector": {"matchLabels": {"forbidden": "true"}}}}"#;
     machines.kubectl(0, &["patch", "plugin/door", "--type=merge", selector])?;
-    machines.apply(0, MANIFEST)?;
+    machines.apply(0, &MANIFEST.replace("DATABASE_NODE", machines.name(database)))?;
     machines.kubectl(0, &["create", "namespace", tightening::NAMESPACE])?;
 
     machines.wait_for(0, &["plugin", "door"], "{.status.masters[*].state}", "Active Active Active")?;
