@@ -7,6 +7,7 @@ mod isolation;
 mod manifests;
 mod node_plugins;
 mod pressure;
+mod replaced_volumes;
 mod runtimes;
 mod streams;
 pub(crate) mod upkeep;

@@ -34,28 +34,28 @@ impl VolumeConflict {
         path.extend(*sub);
         let path = path.display();
 
-        let access = match pin {
-            Some(pin) => format!("mounted at {}", pin.display()),
-            None => "which you can mount on another directory".to_owned(),
+        let location = &directory.location;
+        let theirs = match pin {
+            _ if location.is_deleted() => "was deleted, except for the files that they have open".to_owned(),
+            Some(pin) => format!("is {location}, mounted at {}", pin.display()),
+            None => format!("is {location}, which you can mount on another directory"),
         };
         let other = match current {
-            Some(location) => format!("the path leads to another copy, {location}"),
-            None => "the path leads to no directory".to_owned(),
+            Some(location) => format!("another copy, {location}"),
+            None => "no directory".to_owned(),
         };
-        let cause = format!(
-            "{path} was replaced while pods used it: their copy is {}, {access}; {other}",
-            directory.location
-        );
+        let cause =
+            format!("{path} was replaced while pods used it: their copy {theirs}; the path leads to {other}");
 
-        let mut remedy = format!(
-            "put the pods' copy back, or keep the other one with `orlop volume accept {}` on the node",
-            volume.display()
-        );
+        let mut remedy = "put their copy back; or, to use what is at the path, ".to_owned();
         if !directory.pods.is_empty() {
             let pods = Vec::from_iter(directory.pods.values().take(3).cloned()).join(", ");
-            remedy += &format!(", after you have deleted the pods ({pods})");
+            remedy += &format!("delete the pods ({pods}), ");
         }
-        remedy += ". The other copy lacks their latest writes until you copy them";
+        remedy += &format!(
+            "copy their latest files there, and run `orlop volume accept {}` on the node",
+            volume.display()
+        );
         Self { cause, remedy }
     }
 

@@ -167,21 +167,22 @@ impl Entry {
                 continue;
             }
 
+            if let Some(location) = pinned.as_ref().and_then(|pin| Location::of(&pin.file).ok()) {
+                directory.location = location;
+            }
+
             // A container that has mounted a directory above a subPath may rename it, but cannot mount a disk on it.
             let devices = || pinned.iter().chain(&current).map(|opened| opened.metadata.dev());
             let is_renamed = sub
                 .ancestors()
                 .filter_map(|above| in_place.get(above))
                 .any(|above| devices().all(|device| device == *above));
-            let is_deleted = pinned.as_ref().is_some_and(|pin| pin.metadata.nlink() == 0);
-            if is_renamed || is_deleted && current.is_none() && directory.pods.is_empty() {
+            let has_no_copy = directory.location.is_deleted() && current.is_none();
+            if is_renamed || has_no_copy && directory.pods.is_empty() {
                 continue;
             }
 
             directory.is_ambiguous |= directory.resembles(metadata(current.as_ref()));
-            if let Some(location) = pinned.as_ref().and_then(|pin| Location::of(&pin.file).ok()) {
-                directory.location = location;
-            }
             if !self.replaced.iter().any(|above| sub.starts_with(above)) {
                 conflicts.push(VolumeConflict::of(&Replaced {
                     volume: &self.record.path,
@@ -269,7 +270,8 @@ impl Entry {
         }
 
         self.save()?;
-        Ok(directories.iter().map(|directory| directory.location.to_string()).collect())
+        let locations = directories.iter().map(|directory| &directory.location);
+        Ok(locations.filter(|location| !location.is_deleted()).map(ToString::to_string).collect())
     }
 
     /// Writes or removes the record, and then removes the pins that it does not need.

@@ -32,6 +32,11 @@ impl Location {
         Ok(Self::of_mount(&mount))
     }
 
+    /// The kernel marks the root of a mount in this way. The link count is no substitute, as it is always 1 on Btrfs.
+    pub(super) fn is_deleted(&self) -> bool {
+        self.path.ends_with("//deleted")
+    }
+
     pub(super) fn contains(&self, other: &Self) -> bool {
         self.source == other.source && Path::new(&other.path).starts_with(&self.path)
     }
