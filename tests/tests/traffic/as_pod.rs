@@ -171,7 +171,33 @@ fn policies_see_the_ingress_in_both_families() -> Result<()> {
 fn policies_see_the_ingress_without_a_tunnel() -> Result<()> {
     let site = Site::start(&["--network=host-gw"], &["IPv4"])?;
     site.create_routes()?;
-    policies_have_the_same_result_on_every_node(&site)
+    policies_have_the_same_result_on_every_node(&site)?;
+    the_reported_entry_opens_a_closed_http_route(&site)
+}
+
+fn the_reported_entry_opens_a_closed_http_route(site: &Site) -> Result<()> {
+    site.m.apply(MASTER, &super::gateway::definitions().to_string())?;
+    site.m.kubectl(MASTER, &["wait", "crd", "--all", "--for=condition=Established"])?;
+    for (kind, spec) in [
+        ("GatewayClass", "{controllerName: orlop.dev/ingress}"),
+        (
+            "Gateway",
+            "{gatewayClassName: it, listeners: [{name: a, port: 80, protocol: HTTP, hostname: gate}]}",
+        ),
+        ("HTTPRoute", "{parentRefs: [{name: it}], rules: [{backendRefs: [{name: ipv4, port: 80}]}]}"),
+    ] {
+        site.apply(&format!("gateway.networking.k8s.io/v1 {kind}"), "{name: it}", spec)?;
+    }
+    site.policy("")?;
+    site.expect(WORKER, "gate", CLOSED)?;
+
+    let warnings: Vec<String> =
+        serde_json::from_str(&site.m.orlop(MASTER, &["cluster", "warnings"])?.stdout)?;
+    let warning = warnings.iter().find(|warning| warning.starts_with("HTTPRoute default/it"));
+    let (_, entry) =
+        warning.and_then(|it| it.split_once("spec.ingress: ")).with_context(|| warnings.join("\n"))?;
+    site.policy(entry)?;
+    site.expect(WORKER, "gate", OPEN)
 }
 
 #[test]

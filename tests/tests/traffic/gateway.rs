@@ -7,7 +7,9 @@ use serde_json::{Value, json};
 
 const GROUP: &str = "gateway.networking.k8s.io";
 
-fn install(s: &Site<'_>) -> Result<()> {
+/// Returns the CRDs of Gateway API, without their schemas.
+pub(super) fn definitions() -> Value {
+    let mut all = Vec::new();
     for (kind, plural) in [
         ("GatewayClass", "gatewayclasses"),
         ("Gateway", "gateways"),
@@ -21,8 +23,13 @@ fn install(s: &Site<'_>) -> Result<()> {
         let metadata = json!({"name": format!("{plural}.{GROUP}"), "annotations": {"api-approved.kubernetes.io": "unapproved"}});
         let versions = ["v1", "v1beta1"].map(version);
         let spec = json!({"group": GROUP, "scope": scope, "names": {"kind": kind, "plural": plural}, "versions": versions});
-        s.apply("apiextensions.k8s.io/v1 CustomResourceDefinition", &metadata, &spec)?;
+        all.push(json!({"apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition", "metadata": metadata, "spec": spec}));
     }
+    json!({"apiVersion": "v1", "kind": "List", "items": all})
+}
+
+fn install(s: &Site<'_>) -> Result<()> {
+    s.c.apply(&definitions().to_string())?;
     s.c.kubectl(&["wait", "crd", "--all", "--for=condition=Established"]).map(drop)
 }
 
