@@ -1,6 +1,7 @@
 //! `orlop doctor`: diagnoses problems and suggests fixes.
 
 mod attached;
+pub(super) mod closed_routes;
 mod probe;
 
 use super::cluster::read_only_options;
@@ -139,11 +140,24 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
     );
 
     let mut report = match target {
-        Ok(target) => orlop_doctor::examine(&target).await,
+        Ok(target) => {
+            let mut report = orlop_doctor::examine(&target).await;
+            if target.is_node {
+                super::volume::examine(&target.data, &mut report);
+            }
+            report
+        }
         // A node that has never started because of its settings has nothing else to examine.
         Err(_) if problem.is_some() => Report::default(),
         Err(error) => return Err(error),
     };
+
+    if report.has_reached_api
+        && !is_dev
+        && let Ok(client) = kubeconfigs.https_client().await
+    {
+        closed_routes::examine(std::sync::Arc::new(client), &mut report).await;
+    }
 
     for problem in dev_directory.and_then(PolicyProblems::read).unwrap_or_default().problems {
         let remedy = "fix the file; until then, the last valid version stays in effect";

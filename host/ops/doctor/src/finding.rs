@@ -41,6 +41,9 @@ pub struct Report {
     pub examined: Vec<String>,
     /// What could not be checked, and why.
     pub not_examined: Vec<String>,
+    /// Whether the API responded, so that the caller can add checks of its own.
+    #[serde(skip)]
+    pub has_reached_api: bool,
 }
 
 /// Maximum length of a finding's text, in characters.
