@@ -243,12 +243,12 @@ impl RuncRuntime {
                         .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))?;
                 }
                 let lock = take_lock(&directories.root)?;
-                orlop_durable::write_unsynced(
-                    directories.root.join(CGROUP_ROOT),
-                    cgroup_root,
-                    orlop_durable::PUBLIC,
-                )
-                .map_err(|e| RuntimeError::io("record the cgroup root", e))?;
+                // Pods must be stoppable on a full disk.
+                let record = directories.root.join(CGROUP_ROOT);
+                if !std::fs::read_to_string(&record).is_ok_and(|recorded| recorded == cgroup_root) {
+                    orlop_durable::write_unsynced(record, cgroup_root, orlop_durable::PUBLIC)
+                        .map_err(|e| RuntimeError::io("record the cgroup root", e))?;
+                }
                 let store = ImageStore::open(&directories.root.join("images"))?;
                 let cgroups = Cgroups::detect()?;
                 let runc = facts::find_runc(wanted.as_deref()).ok();
