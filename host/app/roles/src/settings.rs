@@ -298,6 +298,7 @@ fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Resu
     config.local_path_dir = args.local_path_dir.clone().unwrap_or_else(|| layout.data().join("volumes"));
     // `orlop reset` removes the agent's own directory, but keeps the volumes.
     config.disk_record = layout.data().join("local-path-disk");
+    config.volumes_in_use = layout.volumes_in_use();
     let mut seen = std::collections::BTreeSet::new();
     if let Some(taint) = config.taints.iter().find(|taint| !seen.insert((&taint.key, &taint.effect))) {
         bail!("--node-taint sets {}:{} twice", taint.key, taint.effect);
