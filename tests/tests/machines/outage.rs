@@ -112,6 +112,9 @@ data: {stubDomains: '{"example.org": ["UPSTREAM"]}'}
 const TCP_QUERY: &str = r"printf '\0\064\0\1\1\0\0\1\0\0\0\0\0\0\10worker-1\7default\3svc\7cluster\5local\0\0\1\0\1' |
     nc -w 5 10.96.0.10 53 | od -An -tu1 -v | tr -s ' \n' .";
 
+/// Makes the container exit after it has responded.
+const CRASH: &str = "echo crashing; (sleep 0.5; touch /www/crash) >/dev/null 2>&1 &";
+
 struct Site {
     machines: Machines,
     /// The addresses of the pods on the master and on the worker.
@@ -247,6 +250,11 @@ impl Site {
             stop(&mut self.machines, WORKER)?;
             self.network_works(WORKER)?;
             self.token_is_accepted(WORKER)?;
+
+            // A load balancer must not choose a node that has stopped following its pods.
+            let health = format!("http://{}:30999/", self.machines.address(WORKER));
+            ensure!(!capture(&mut self.curl(CLIENT, &[&health]))?.success, "a stopped node is healthy");
+
             // This is more than a pipe holds.
             self.expect(WORKER, "seq 100000 >/proc/1/fd/1 && echo written", "written")?;
 
@@ -283,7 +291,7 @@ impl Site {
         self.worker_serves_clients()?;
         self.network_works(WORKER)?;
 
-        self.expect(WORKER, "echo crashing; (sleep 0.5; touch /www/crash) >/dev/null 2>&1 &", "crashing")?;
+        self.expect(WORKER, CRASH, "crashing")?;
         self.expect(WORKER, "cat /data/starts", "plain hidden\nplain hidden\n")?;
         let files =
             "cat /map/MAP /secret/SECRET; head -c 3 /var/run/secrets/kubernetes.io/serviceaccount/token";
@@ -302,6 +310,13 @@ impl Site {
         self.machines.kubectl(0, &["delete", "networkpolicy", "all"])?;
         let url = format!("http://{}:81/", self.pod(WORKER));
         says(&mut self.curl(MASTER, &[&url]), "served by worker-1")?;
+
+        // A container that crashes while the process is stopped starts again with the process.
+        self.machines.terminate(WORKER)?;
+        self.expect(WORKER, CRASH, "crashing")?;
+        says(&mut self.curl(WORKER, &[&url]), "Failed to connect")?;
+        self.machines.restart(&[WORKER])?;
+        self.expect(WORKER, "echo $(wc -l </data/starts) starts", "3 starts")?;
 
         let stopped = self.machines.orlop(WORKER, &["stop"])?;
         ensure!(stopped.success, "{stopped:?}");
