@@ -128,6 +128,16 @@ kubectl create service loadbalancer shop --tcp=80
 eventually prints '192\.0\.2\.2[45]' kubectl get service shop
 run ingress#ingress-and-gateway-api
 eventually prints 192.0.2.11 kubectl get ingress shop
+{
+    echo 'apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata: {name: from-the-ingress}
+spec:
+  podSelector: {}
+  ingress:
+  - from:'
+    block ingress#networkpolicies | sed 's/^/    /'
+} | kubectl create --dry-run=server -f -
 run ingress#behind-a-proxy
 apply clusters#add-a-pod-range
 eventually prints Active kubectl get clustercidr second
