@@ -22,6 +22,24 @@ start_containerd() {
     cd /in
 }
 
+# Starts the server as in a privileged container that has crun and no runc. Its processes are in its top cgroup.
+start_in_container() {
+    cat >/run/container.sh <<'SCRIPT'
+export UNIT=/sys/fs/cgroup/system.slice/orlop-container.service
+mkdir $UNIT/parent $UNIT/container
+echo 0 >$UNIT/parent/cgroup.procs
+echo +cpuset +cpu +io +memory +pids >$UNIT/cgroup.subtree_control
+exec unshare --pid --fork --mount-proc sh -ec '
+    echo 0 >$UNIT/container/cgroup.procs
+    umount /sys/fs/cgroup
+    mount --bind /dev/null /usr/sbin/runc
+    mount --make-rshared /
+    exec unshare --cgroup sh -ec "mount -t cgroup2 none /sys/fs/cgroup; orlop server $ORLOP_FLAGS; exit"'
+SCRIPT
+    systemd-run --unit orlop-container --property Delegate=yes --property EnvironmentFile=/etc/orlop/orlop.env \
+        --property KillSignal=SIGKILL --collect sh -e /run/container.sh
+}
+
 # Prints what a node has left in the kernel, in systemd and in the directories that it shares with other software.
 traces() (
     set +e

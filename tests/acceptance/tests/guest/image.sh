@@ -18,7 +18,7 @@ echo MODULES=list >/etc/initramfs-tools/conf.d/small
 apt-get update
 apt-get install -y --no-install-recommends </dev/null \
     linux-image-cloud-amd64 zstd systemd-sysv systemd-resolved dbus apparmor nftables iproute2 procps sudo busybox \
-    runc iptables kmod ca-certificates containerd docker.io nfs-kernel-server
+    runc crun iptables kmod ca-certificates containerd docker.io nfs-kernel-server
 printf 'virtio_pci\nvirtio_blk\n' >>/etc/initramfs-tools/modules
 update-initramfs -u
 apt-get clean
