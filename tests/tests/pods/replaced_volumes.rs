@@ -78,6 +78,9 @@ fn no_write_is_lost_when_a_volume_is_moved(driver: Driver) -> Result<()> {
     a_live_move_blocks_one_volume_until_a_copy_is_accepted(&c)?;
     a_move_while_orlop_is_stopped_is_remembered_after_a_reset(&mut c)?;
     a_planned_move_needs_no_choice(&mut c)?;
+    an_earlier_copy_is_not_used_again(&c)?;
+    a_removed_host_path_is_created_again(&mut c)?;
+    a_conflict_ends_with_its_persistent_volume(&c)?;
     a_replaced_volume_is_not_deleted(&c)
 }
 
@@ -160,6 +163,39 @@ fn a_planned_move_needs_no_choice(c: &mut Cluster) -> Result<()> {
     ensure!(in_pod(c, "db", "echo 3 >>/data/rows; cat /data/rows")? == "1 2 3");
     ensure!(host(c, &format!("cat {}/rows", path_of(c, "db")?))? == "1\n2\n3\n");
     c.wait_for(&["node", "node-1"], ANNOTATION, "")
+}
+
+fn an_earlier_copy_is_not_used_again(c: &Cluster) -> Result<()> {
+    in_pod(c, "host", "echo 3 >>/data/rows")?;
+    c.kubectl(&["delete", "pod", "host"])?;
+    host(c, "mv disk/host host.new; mv host.old disk/host")?;
+    create_pod(c, "host")?;
+    eventually("the pod to wait for the later copy", || {
+        Ok(c.jsonpath(&["pod", "host"], "{..waiting.message}")?.contains("an earlier copy").then_some(()))
+    })?;
+
+    host(c, "mv disk/host host.old; mv host.new disk/host")?;
+    ensure!(in_pod(c, "host", "cat /data/rows")? == "1 2 3");
+    Ok(())
+}
+
+fn a_removed_host_path_is_created_again(c: &mut Cluster) -> Result<()> {
+    c.stop()?;
+    c.orlop(&["stop", "--kill"])?;
+    host(c, "rm -r disk/host")?;
+    c.restart()?;
+
+    ensure!(in_pod(c, "host", "ls /data")?.is_empty());
+    in_pod(c, "db", "true").map(drop)
+}
+
+fn a_conflict_ends_with_its_persistent_volume(c: &Cluster) -> Result<()> {
+    host(c, "mv disk/host retired")?;
+    c.kubectl(&["delete", "pod/host", "pvc/host", "pv/host"])?;
+
+    claim(c, "host", Some("hostPath"))?;
+    create_pod(c, "host")?;
+    in_pod(c, "host", "true").map(drop)
 }
 
 fn a_replaced_volume_is_not_deleted(c: &Cluster) -> Result<()> {

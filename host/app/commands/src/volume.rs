@@ -16,8 +16,8 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 
 #[derive(Subcommand, Debug)]
 pub(crate) enum VolumeCommand {
-    /// Use the copy that is at a volume's path, after the volume was replaced while pods used it. The pods' copy, which
-    /// has their latest writes, is not deleted
+    /// Use the copy that is at a volume's path, when the volume has two. The other copy, which has the pods' latest
+    /// writes, is not deleted
     Accept {
         /// Path of the volume, as `orlop doctor` shows it
         path: PathBuf,

@@ -8,12 +8,13 @@ use super::kind::{self, Context, Identity, Kind, Prepared};
 use super::mount_options;
 use super::mounted::{Access, Place};
 use crate::api::{CLAIMS, NODES, VOLUMES};
+use crate::config::NodeConfig;
 use crate::pod::ephemeral::all_containers;
 use crate::pod::model::spec_of;
 use crate::state_file;
 use async_trait::async_trait;
 use k8s_openapi::api::core::v1::{
-    EphemeralVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
+    EphemeralVolumeSource, HostPathVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
 };
 use nix::mount::MsFlags;
 use orlop_apimachinery::{NodeSelector, Object};
@@ -28,6 +29,24 @@ use std::{fs, io};
 const LOCAL: &str = "local";
 /// The extension of the record that holds its mount options, separated by commas.
 const OPTIONS: &str = "options";
+/// The extension of the record that holds a [`VolumeSource`].
+const SOURCE: &str = "source";
+
+/// The `local` or `hostPath` PersistentVolume of a claim. The pods of earlier releases have no such record.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct VolumeSource {
+    pub(super) name: String,
+    pub(super) uid: String,
+    pub(super) host_path: Option<HostPathVolumeSource>,
+}
+
+impl VolumeSource {
+    /// Blocks.
+    pub(super) fn read(record_path: &Path) -> Option<Self> {
+        state_file::read(&record_path.with_extension(SOURCE))
+    }
+}
 
 /// The PersistentVolume of a claim.
 #[derive(Serialize, Deserialize)]
@@ -73,7 +92,12 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
     if let Ok(path) = tokio::fs::read_link(&record_path).await {
         // A file server that hangs must not stop the refresh of the pod's other volumes.
         if let Err(error) = super::space::space(&path).await.ok_or(SetupError::Unresponsive)? {
-            return Err(SetupError::PathLost { path, source: error.into() });
+            let config = cx.set.config.clone();
+            let create = move || create_again(&config, &record_path);
+            let created = tokio::task::spawn_blocking(create).await.map_err(io::Error::other).flatten();
+            if !matches!(created, Ok(true)) {
+                return Err(SetupError::PathLost { path, source: created.err().unwrap_or(error.into()) });
+            }
         }
         return Ok((Place { path, access }, Box::new(|| Ok(()))));
     }
@@ -105,10 +129,14 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
     let (Place { path, access: own }, step) = kind.prepare(&Context { bound: Some(&bound), ..*cx }).await?;
     let access = if own == Access::Writable { access } else { own };
     let place = Place { path: path.clone(), access };
+    let config = cx.set.config.clone();
     let step = move || {
         // Of two pods that start together, the second must find the record of the first.
         let lock = setup_lock(&path);
         let _turn = lock.lock();
+        if bound.spec.host_path.is_some() {
+            ensure_may_create(&config, &path)?;
+        }
         step()?;
 
         if bound.spec.local.is_some() {
@@ -125,9 +153,34 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
             return state_file::write(&description, &bound);
         }
         record_path.parent().map_or(Ok(()), std::fs::create_dir_all)?;
+        if let Some(volume) = &bound.object {
+            let source = VolumeSource {
+                name: bound.name.clone(),
+                uid: volume.uid().to_owned(),
+                host_path: bound.spec.host_path.clone(),
+            };
+            state_file::write(&record_path.with_extension(SOURCE), &source)?;
+        }
         std::os::unix::fs::symlink(path, record_path)
     };
     Ok((place, Box::new(step)))
+}
+
+/// Keeps an empty directory from being created in place of a `hostPath` volume whose files are elsewhere. Blocks.
+fn ensure_may_create(config: &NodeConfig, path: &Path) -> io::Result<()> {
+    super::local_path::disk::ensure_mounted(config, path)?;
+    if path.exists() { Ok(()) } else { config.volumes_in_use.check(path).map_err(io::Error::other) }
+}
+
+/// Creates the missing path of the PVC with this record, as its type allows. Returns whether it is a `hostPath` volume.
+/// Blocks.
+pub(super) fn create_again(config: &NodeConfig, record_path: &Path) -> io::Result<bool> {
+    let Some(source) = VolumeSource::read(record_path).and_then(|source| source.host_path) else {
+        return Ok(false);
+    };
+
+    ensure_may_create(config, Path::new(&source.path))?;
+    super::host::ensure(&source).map(|()| true)
 }
 
 fn setup_lock(path: &Path) -> Arc<Mutex<()>> {

@@ -62,14 +62,12 @@ impl VolumeSet {
                     .await
                     .ok_or_else(|| MountError::Unresponsive { volume: vm.name.clone() })?;
                 // containerd would create an empty directory in its place.
-                if space.err() == Some(nix::Error::ENOENT) && !super::host::create_again(pod, &vm.name).await
-                {
+                if space.err() == Some(nix::Error::ENOENT) && !self.create_again(pod, uid, &vm.name).await {
                     return Err(MountError::Missing { volume: vm.name.clone(), path: host.clone() });
                 }
             }
             let is_own = host.starts_with(self.config.pod_dir(uid));
-            let is_local = mounted.plugins.get(&vm.name) == Some(&"local-volume");
-            if !is_own && (is_local || local_path::has_provisioned_name(host)) {
+            if !is_own && (local_paths.contains_key(&vm.name) || local_path::has_provisioned_name(host)) {
                 on_disks.push(host.clone());
             }
 
@@ -93,7 +91,8 @@ impl VolumeSet {
                 || flags.contains(MsFlags::MS_RDONLY);
             if let Some(volume) = local_paths.get(&vm.name) {
                 let sub = sub.as_deref().unwrap_or_default().into();
-                local_mounts.push(LocalMount { volume: volume.clone(), sub, readonly });
+                let record_path = self.path(uid, "claim", &vm.name);
+                local_mounts.push(LocalMount { volume: volume.clone(), record_path, sub, readonly });
             }
 
             let host_path = if sub.is_none() && flags.is_empty() {
@@ -134,7 +133,7 @@ impl VolumeSet {
             }
             // First, because a missing subPath must not be created in the wrong copy.
             for mount in &local_mounts {
-                config.volumes_in_use.check(&mount.volume)?;
+                config.volumes_in_use.check_sub_path(&mount.volume, &mount.sub)?;
             }
             for dir in shared {
                 layout::share(&dir).map_err(|source| MountError::Propagation { path: dir, source })?;
@@ -146,7 +145,8 @@ impl VolumeSet {
                 })?;
             }
             for mount in local_mounts.iter().filter(|mount| !mount.readonly) {
-                config.volumes_in_use.acquire(&mount.volume, &mount.sub, &user)?;
+                let source = claim::VolumeSource::read(&mount.record_path);
+                config.volumes_in_use.acquire(&mount.volume, &mount.sub, &user, source.as_ref())?;
             }
             // The runtime cannot create mount points in read-only volumes.
             for (outer, _) in mounts.iter().zip(&ours).filter(|(_, ours)| **ours) {
@@ -160,11 +160,22 @@ impl VolumeSet {
         })
         .await?
     }
+
+    /// Creates the missing path of a `hostPath` volume or PersistentVolume, if its type allows that.
+    async fn create_again(&self, pod: &Pod, uid: &str, volume: &str) -> bool {
+        let config = self.config.clone();
+        let record_path = self.path(uid, "claim", volume);
+        let create = move || claim::create_again(&config, &record_path);
+
+        matches!(tokio::task::spawn_blocking(create).await, Ok(Ok(true)))
+            || super::host::create_again(pod, volume).await
+    }
 }
 
 /// A container's mount of a `local` or `hostPath` PersistentVolume.
 struct LocalMount {
     volume: PathBuf,
+    record_path: PathBuf,
     sub: PathBuf,
     readonly: bool,
 }

@@ -35,8 +35,13 @@ pub(super) async fn create_again(pod: &Pod, volume: &str) -> bool {
     let found = spec_of(pod).volumes.iter().flatten().find(|it| it.name == volume);
     let Some(source) = found.and_then(|volume| volume.host_path.clone()) else { return false };
 
-    let create = move || prepare(Path::new(&source.path), &source.type_.unwrap_or_default()).is_ok();
+    let create = move || ensure(&source).is_ok();
     tokio::task::spawn_blocking(create).await.unwrap_or(false)
+}
+
+/// As [`prepare`], for a volume's source. Blocks.
+pub(super) fn ensure(source: &HostPathVolumeSource) -> io::Result<()> {
+    prepare(Path::new(&source.path), source.type_.as_deref().unwrap_or_default()).map_err(io::Error::other)
 }
 
 /// Checks `path` against `kind` (`hostPath.type`), creating it for the `…OrCreate` types.

@@ -2,12 +2,14 @@
 //!
 //! That directory is recorded before a container starts on it, and is forgotten only once its pods have stopped and the
 //! path still leads to it. The evidence thus does not depend on the container, or on an agent that runs during the change.
+//! The [`history`] of the volume outlasts its pods.
 //!
 //! These functions block, for as long as the volume's file system does.
 
 pub(crate) mod adopt;
 mod conflict;
 mod entry;
+mod history;
 mod location;
 pub(crate) mod monitor;
 mod record;
@@ -17,9 +19,11 @@ mod tests;
 pub use conflict::VolumeConflict;
 pub(crate) use entry::PodName;
 
+use super::claim::VolumeSource;
 use entry::Entry;
 use orlop_record::{Record, RecordError};
 use record::VolumeRecord;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use std::{fs, io};
@@ -69,7 +73,12 @@ impl VolumesInUse {
 
     /// Fails if the volume at `path` has two copies.
     pub(crate) fn check(&self, path: &Path) -> Result<(), InUseError> {
-        first(self.compare(path, |_| false)?)
+        self.check_sub_path(path, Path::new(""))
+    }
+
+    /// Fails if a mount of `sub` of the volume at `path` would show files that have two copies.
+    pub(crate) fn check_sub_path(&self, path: &Path, sub: &Path) -> Result<(), InUseError> {
+        first(self.compare(path, |_| false)?, sub)
     }
 
     /// As [`Self::check`], before the volume is restored or deleted. That also settles a volume of which no copy is left.
@@ -77,14 +86,37 @@ impl VolumesInUse {
         let mut entry = Entry::lock(self, path)?;
         let conflicts = entry.compare(|_| false);
 
-        if entry.is_lost() { entry.forget() } else { first(conflicts) }
+        if entry.is_lost() { entry.forget_directories() } else { first(conflicts, Path::new("")) }
+    }
+
+    /// Removes the record of a volume that has been deleted.
+    pub(crate) fn forget(&self, path: &Path) -> Result<(), InUseError> {
+        Entry::lock(self, path)?.forget()
+    }
+
+    /// Returns the UIDs of the PersistentVolumes that have used `path`, by name.
+    fn persistent_volumes(&self, path: &Path) -> Result<BTreeMap<String, String>, InUseError> {
+        Ok(Entry::lock(self, path)?.persistent_volumes().clone())
+    }
+
+    /// Removes the record of `path` if only the `deleted` PersistentVolumes have used it, and their pods have stopped.
+    fn forget_deleted(&self, path: &Path, deleted: &BTreeMap<String, String>) -> Result<(), InUseError> {
+        let mut entry = Entry::lock(self, path)?;
+        if entry.has_pods() || entry.persistent_volumes() != deleted { Ok(()) } else { entry.forget() }
     }
 
     /// Records that a container of `pod` is about to mount `sub` of the volume at `path` for writing.
-    pub(crate) fn acquire(&self, path: &Path, sub: &Path, pod: &PodName) -> Result<(), InUseError> {
+    pub(super) fn acquire(
+        &self,
+        path: &Path,
+        sub: &Path,
+        pod: &PodName,
+        source: Option<&VolumeSource>,
+    ) -> Result<(), InUseError> {
         let mut entry = Entry::lock(self, path)?;
-        first(entry.compare(|_| false))?;
+        first(entry.compare(|_| false), sub)?;
 
+        entry.persistent_volumes().extend(source.map(|source| (source.name.clone(), source.uid.clone())));
         entry.add(sub, pod)
     }
 
@@ -127,22 +159,30 @@ impl VolumesInUse {
     /// # Errors
     /// If a comparison is not possible.
     pub fn conflicts(&self) -> Result<Vec<VolumeConflict>, InUseError> {
-        self.compare_all(|_| false)
+        self.compare_all(|entry| Ok(entry.compare(|_| false)))
     }
 
-    /// Records that all containers of the node have stopped, so that its volumes can be moved. Returns those that have
-    /// been replaced already, and stay blocked.
+    /// Records that all containers of the node have stopped, and unmounts the pins, so that its volumes can be moved.
+    /// Returns those that have been replaced already, and stay blocked.
     ///
     /// # Errors
     /// If a comparison is not possible.
     pub fn release_all(&self) -> Result<Vec<VolumeConflict>, InUseError> {
-        self.compare_all(|_| true)
+        self.compare_all(|entry| {
+            // The first comparison saves what only the pins show. The result must not refer to them.
+            entry.compare(|_| true);
+            entry.unpin()?;
+            Ok(entry.compare(|_| true))
+        })
     }
 
     /// Returns the first failure only after every volume was tried.
-    fn compare_all(&self, has_stopped: fn(&str) -> bool) -> Result<Vec<VolumeConflict>, InUseError> {
+    fn compare_all(
+        &self,
+        compare: fn(&mut Entry) -> Result<Vec<VolumeConflict>, InUseError>,
+    ) -> Result<Vec<VolumeConflict>, InUseError> {
         let (paths, mut conflicts) = self.list()?;
-        let results: Vec<_> = paths.iter().map(|path| self.compare(path, has_stopped)).collect();
+        let results: Vec<_> = paths.iter().map(|path| compare(&mut Entry::lock(self, path)?)).collect();
 
         for result in results {
             conflicts.extend(result?);
@@ -164,8 +204,11 @@ impl VolumesInUse {
     }
 }
 
-fn first(conflicts: Vec<VolumeConflict>) -> Result<(), InUseError> {
-    conflicts.into_iter().next().map_or(Ok(()), |conflict| Err(InUseError::Replaced(conflict)))
+/// Fails with the first conflict that affects `sub`.
+fn first(conflicts: Vec<VolumeConflict>, sub: &Path) -> Result<(), InUseError> {
+    let sub = entry::normalize(sub);
+    let found = conflicts.into_iter().find(|conflict| conflict.affects(&sub));
+    found.map_or(Ok(()), |conflict| Err(InUseError::Replaced(conflict)))
 }
 
 /// Runs `work` on a thread, and stops waiting for it after [`TIMEOUT`].

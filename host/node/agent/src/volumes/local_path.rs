@@ -232,6 +232,7 @@ async fn remove(
             disk::ensure_mounted(&config, &path)
                 .and_then(|()| config.volumes_in_use.check_unless_lost(&path).map_err(io::Error::other))
                 .and_then(|()| directory::remove(&path))
+                .and_then(|()| config.volumes_in_use.forget(&path).map_err(io::Error::other))
                 .map_err(|source| ProvisionError::Remove { path: named, source })
         } else if Path::new(&named).exists() {
             Err(ProvisionError::Foreign { path: named })

@@ -5,7 +5,7 @@ use super::record::Directory;
 use orlop_apimachinery::ErrorChain;
 use orlop_record::RecordError;
 use serde::Serialize;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// A volume that no container may start on. A Node's annotation has a list of these, which `orlop doctor` reads.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
@@ -14,6 +14,9 @@ pub struct VolumeConflict {
     pub cause: String,
     /// How to choose a copy.
     pub remedy: String,
+    /// The part of the volume that has two copies. Empty for all of it.
+    #[serde(skip)]
+    pub(super) sub: PathBuf,
 }
 
 /// A directory that its path does not lead to.
@@ -25,11 +28,15 @@ pub(super) struct Replaced<'a> {
     pub(super) pin: Option<&'a Path>,
     /// What the path leads to.
     pub(super) current: Option<Location>,
+    /// Whether pods have used that before, so that it may have data which their copy lacks.
+    pub(super) has_returned: bool,
+    /// Whether the rest of the volume is in place.
+    pub(super) is_partial: bool,
 }
 
 impl VolumeConflict {
     pub(super) fn of(replaced: &Replaced<'_>) -> Self {
-        let Replaced { volume, sub, directory, pin, current } = replaced;
+        let Replaced { volume, sub, directory, pin, current, has_returned, is_partial } = replaced;
         let mut path = volume.to_path_buf();
         path.extend(*sub);
         let path = path.display();
@@ -52,11 +59,34 @@ impl VolumeConflict {
             let pods = Vec::from_iter(directory.pods.values().take(3).cloned()).join(", ");
             remedy += &format!("delete the pods ({pods}), ");
         }
-        remedy += &format!(
-            "copy their latest files there, and run `orlop volume accept {}` on the node",
-            volume.display()
-        );
-        Self { cause, remedy }
+        remedy += if *has_returned {
+            "compare both copies, because pods have written to each, "
+        } else {
+            "copy their latest files there, "
+        };
+        remedy += &format!("and run `orlop volume accept {}` on the node", volume.display());
+
+        Self { cause, remedy, sub: if *is_partial { sub.into() } else { PathBuf::new() } }
+    }
+
+    /// The path leads to `current`, which the volume has left for `latest`.
+    pub(super) fn returned(volume: &Path, current: &Location, latest: &Location) -> Self {
+        let path = volume.display();
+        Self {
+            cause: format!(
+                "{path} leads to an earlier copy, {current}; pods have since used {latest}, which has their latest writes"
+            ),
+            remedy: format!(
+                "mount the later copy at the path, or put it back; or, to use the earlier copy without those writes, run \
+                 `orlop volume accept {path}` on the node"
+            ),
+            sub: PathBuf::new(),
+        }
+    }
+
+    /// Returns whether a mount of `sub` would show files that have two copies.
+    pub(super) fn affects(&self, sub: &Path) -> bool {
+        sub.starts_with(&self.sub) || self.sub.starts_with(sub)
     }
 
     pub(super) fn unreadable(file: &Path, error: &RecordError) -> Self {
@@ -66,6 +96,7 @@ impl VolumeConflict {
                 "if no volume was moved while pods used it, delete {} and restart Orlop",
                 file.display()
             ),
+            sub: PathBuf::new(),
         }
     }
 }

@@ -4,6 +4,7 @@
 //! numbers from being reused. It does not survive a reboot or `orlop reset`.
 
 use super::conflict::{Replaced, VolumeConflict};
+use super::history::{History, VolumeCopy};
 use super::location::{self, Location};
 use super::record::{Directory, Inode, VolumeRecord};
 use super::{InUseError, VolumesInUse};
@@ -63,10 +64,18 @@ impl Opened {
         let metadata = file.metadata().ok().filter(Metadata::is_dir)?;
         Some(Self { file, metadata })
     }
+
+    fn is_empty(&self) -> bool {
+        fs::read_dir(location::path_of(&self.file)).is_ok_and(|mut entries| entries.next().is_none())
+    }
 }
 
 fn metadata(opened: Option<&Opened>) -> Option<&Metadata> {
     opened.map(|opened| &opened.metadata)
+}
+
+pub(super) fn normalize(sub: &Path) -> PathBuf {
+    sub.components().filter(|component| *component != Component::CurDir).collect()
 }
 
 fn file_name(path: &Path) -> String {
@@ -107,22 +116,23 @@ impl Entry {
         let lock = lock_directory(&pins)?;
 
         let file = volumes.records.join(name).with_extension("json");
-        let recorded = VolumeRecord::read_file(&file)?;
-        let mut directories = BTreeMap::new();
+        let mut record = VolumeRecord::read_file(&file)?.unwrap_or_default();
         let boot_id = host_facts::boot_id();
-        if let Some(record) = recorded {
-            directories = record.directories;
-            if record.boot_id != boot_id {
-                directories.values_mut().for_each(|directory| directory.pods.clear());
-            }
+        if record.boot_id != boot_id {
+            record.directories.values_mut().for_each(|directory| directory.pods.clear());
         }
 
-        let record = VolumeRecord { path, boot_id, directories };
+        let record = VolumeRecord { path, boot_id, ..record };
         Ok(Self { file, pins, record, replaced: BTreeSet::new(), created, _lock: lock })
     }
 
     pub(super) fn is_used_by(&self, uid: &str) -> bool {
         self.record.directories.values().any(|directory| directory.pods.contains_key(uid))
+    }
+
+    fn current_copy(&self) -> Option<VolumeCopy> {
+        let root = Opened::at(&self.record.path, Path::new(""))?;
+        Some(VolumeCopy { inode: Inode::of(&root.metadata), location: Location::of(&root.file).ok()? })
     }
 
     fn pin_path(&self, sub: &Path) -> PathBuf {
@@ -153,6 +163,13 @@ impl Entry {
         let mut in_place: BTreeMap<PathBuf, u64> = BTreeMap::new();
         self.replaced.clear();
 
+        let copy = self.current_copy();
+        let is_partial = copy.as_ref().is_some_and(|copy| self.record.history.is_latest(copy));
+        let returned = copy.and_then(|copy| {
+            let latest = self.record.history.later_than(&copy)?;
+            Some(VolumeConflict::returned(&self.record.path, &copy.location, latest))
+        });
+
         for (sub, mut directory) in std::mem::take(&mut self.record.directories) {
             let pinned = self.pinned(&sub, &directory);
             let current = Opened::at(&self.record.path, &sub);
@@ -177,8 +194,19 @@ impl Entry {
                 .ancestors()
                 .filter_map(|above| in_place.get(above))
                 .any(|above| devices().all(|device| device == *above));
-            let has_no_copy = directory.location.is_deleted() && current.is_none();
-            if is_renamed || has_no_copy && directory.pods.is_empty() {
+            if is_renamed {
+                continue;
+            }
+
+            // Without a pin, a directory is known to be gone only if the path leads to where it was.
+            let is_gone = directory.location.is_deleted()
+                || pinned.is_none()
+                    && Location::of_path(&self.record.path.join(&sub)).as_ref() == Some(&directory.location);
+            if is_gone && current.as_ref().is_none_or(Opened::is_empty) {
+                // A copy may still arrive while the pods write to their open files.
+                if !directory.pods.is_empty() {
+                    self.record.directories.insert(sub, directory);
+                }
                 continue;
             }
 
@@ -190,10 +218,16 @@ impl Entry {
                     directory: &directory,
                     pin: pinned.map(|_| self.pin_path(&sub)).as_deref(),
                     current: current.and_then(|current| Location::of(&current.file).ok()),
+                    has_returned: returned.is_some(),
+                    is_partial,
                 }));
             }
             self.replaced.insert(sub.clone());
             self.record.directories.insert(sub, directory);
+        }
+
+        if conflicts.is_empty() {
+            conflicts.extend(returned);
         }
 
         // The earlier record gives the same result, so a full disk need not stop the caller.
@@ -206,11 +240,20 @@ impl Entry {
 
     /// Records that `pod` uses what `sub` leads to. For a file, that is its directory, as editors replace files.
     pub(super) fn add(&mut self, sub: &Path, pod: &PodName) -> Result<(), InUseError> {
-        let sub: PathBuf = sub.components().filter(|component| *component != Component::CurDir).collect();
+        let sub = normalize(sub);
         let found = sub.ancestors().find_map(|sub| Some((sub, Opened::at(&self.record.path, sub)?)));
         let Some((sub, current)) = found else { return Ok(()) };
 
+        // Only the operator chooses between two copies, also for a container that is already running.
+        if let Some(copy) = self.current_copy()
+            && self.replaced.is_empty()
+            && self.record.history.later_than(&copy).is_none()
+        {
+            self.record.history.set_latest(copy);
+        }
+
         let known = self.record.directories.remove(sub);
+        let known = known.filter(|known| self.replaced.contains(sub) || !known.location.is_deleted());
         let mut directory = match known {
             Some(known) if self.replaced.contains(sub) || self.pinned(sub, &known).is_some() => known,
             known => {
@@ -240,6 +283,11 @@ impl Entry {
     /// Takes over the record of the volume's earlier path.
     pub(super) fn take_over(&mut self, mut earlier: Self) -> Result<(), InUseError> {
         self.record.directories.append(&mut earlier.record.directories);
+        self.record.persistent_volumes.append(&mut earlier.record.persistent_volumes);
+        if self.record.history.is_empty() {
+            self.record.history = std::mem::take(&mut earlier.record.history);
+        }
+
         self.save()?;
         earlier.forget()
     }
@@ -253,12 +301,29 @@ impl Entry {
             && self.record.directories.iter().all(is_gone)
     }
 
-    pub(super) fn forget(&mut self) -> Result<(), InUseError> {
+    pub(super) fn persistent_volumes(&mut self) -> &mut BTreeMap<String, String> {
+        &mut self.record.persistent_volumes
+    }
+
+    pub(super) fn has_pods(&self) -> bool {
+        self.record.directories.values().any(|directory| !directory.pods.is_empty())
+    }
+
+    pub(super) fn forget_directories(&mut self) -> Result<(), InUseError> {
         self.record.directories.clear();
         self.save()
     }
 
-    /// Forgets the replaced directories, and returns their locations.
+    pub(super) fn forget(&mut self) -> Result<(), InUseError> {
+        self.record.history = History::default();
+        self.forget_directories()
+    }
+
+    pub(super) fn unpin(&self) -> io::Result<()> {
+        self.record.directories.keys().try_for_each(|sub| teardown::remove_tree(&self.pin_path(sub)))
+    }
+
+    /// Chooses the copy at the path, and returns the locations of the other copy's directories.
     pub(super) fn accept(&mut self) -> Result<Vec<String>, InUseError> {
         let directories = self.record.directories.extract_if(.., |sub, _| self.replaced.contains(sub));
         let directories: Vec<_> = directories.map(|(_, directory)| directory).collect();
@@ -269,14 +334,21 @@ impl Entry {
             return Err(InUseError::StillInUse { pods: Vec::from_iter(pods).join(", ") });
         }
 
+        let mut others: Vec<_> = directories.into_iter().map(|directory| directory.location).collect();
+        if let Some(copy) = self.current_copy() {
+            if others.is_empty() {
+                others.extend(self.record.history.later_than(&copy).cloned());
+            }
+            self.record.history.set_latest(copy);
+        }
+
         self.save()?;
-        let locations = directories.iter().map(|directory| &directory.location);
-        Ok(locations.filter(|location| !location.is_deleted()).map(ToString::to_string).collect())
+        Ok(others.iter().filter(|location| !location.is_deleted()).map(ToString::to_string).collect())
     }
 
     /// Writes or removes the record, and then removes the pins that it does not need.
     fn save(&self) -> Result<(), InUseError> {
-        if !self.record.directories.is_empty() {
+        if !self.record.directories.is_empty() || !self.record.history.is_empty() {
             self.file.parent().map_or(Ok(()), |records| orlop_durable::create_dir_all(records, 0o700))?;
             self.record.write_file(&self.file)?;
         } else if self.file.try_exists()? {

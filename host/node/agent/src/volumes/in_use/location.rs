@@ -32,6 +32,17 @@ impl Location {
         Ok(Self::of_mount(&mount))
     }
 
+    /// Returns the location that a directory at `path` has, or would have if it were created.
+    pub(super) fn of_path(path: &Path) -> Option<Self> {
+        let existing = path.ancestors().find(|above| above.symlink_metadata().is_ok())?;
+        let directory = crate::volumes::subpath::open_existing(existing, Path::new("")).ok()?;
+        let Self { source, path: above } = Self::of(&directory).ok()?;
+
+        let mut full = PathBuf::from(above);
+        full.extend(path.strip_prefix(existing).ok()?);
+        Some(Self { source, path: full.display().to_string() })
+    }
+
     /// The kernel marks the root of a mount in this way. The link count is no substitute, as it is always 1 on Btrfs.
     pub(super) fn is_deleted(&self) -> bool {
         self.path.ends_with("//deleted")

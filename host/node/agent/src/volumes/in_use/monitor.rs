@@ -1,7 +1,7 @@
 //! Compares the volumes in use periodically, and reports conflicts in the log, as Events and on the Node.
 
-use super::{VolumeConflict, with_timeout};
-use crate::api::{self, NODES};
+use super::{InUseError, VolumeConflict, with_timeout};
+use crate::api::{self, NODES, VOLUMES};
 use crate::config::NodeConfig;
 use crate::events::{Recorder, Severity, Subject};
 use futures::StreamExt;
@@ -9,7 +9,7 @@ use orlop_apimachinery::ErrorChain;
 use orlop_client::{ApiClient, Cache, ResourceRef};
 use serde_json::json;
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,6 +40,12 @@ impl Monitor {
                 self.announce(&known, &found);
                 known = found;
                 self.annotate(&known).await;
+            }
+
+            for path in known.keys().filter(|path| path.is_absolute()) {
+                if let Err(error) = self.forget_if_deleted(path).await {
+                    tracing::warn!(path = %path.display(), error = %ErrorChain(&error), "cannot check a volume");
+                }
             }
             tokio::time::sleep(PERIOD).await;
         }
@@ -79,8 +85,30 @@ impl Monitor {
         Some(found)
     }
 
+    /// Ends the conflicts of a path whose PersistentVolumes have all been deleted. Both copies stay.
+    async fn forget_if_deleted(&self, path: &Path) -> Result<(), InUseError> {
+        let volumes = self.config.volumes_in_use.clone();
+        let volume = path.to_owned();
+        let users = with_timeout(move || volumes.persistent_volumes(&volume)).await?;
+        if users.is_empty() {
+            return Ok(());
+        }
+
+        for (name, uid) in &users {
+            match api::get(self.client.as_ref(), &VOLUMES, "", name).await {
+                Ok(volume) if volume.uid() != uid => {}
+                Err(error) if error.is_not_found() => {}
+                _ => return Ok(()),
+            }
+        }
+
+        let volumes = self.config.volumes_in_use.clone();
+        let volume = path.to_owned();
+        with_timeout(move || volumes.forget_deleted(&volume, &users)).await
+    }
+
     fn announce(&self, known: &Conflicts, found: &Conflicts) {
-        for VolumeConflict { cause, remedy } in found.values().flatten() {
+        for VolumeConflict { cause, remedy, .. } in found.values().flatten() {
             if !known.values().flatten().any(|conflict| conflict.cause == *cause) {
                 tracing::error!(cause, remedy, "no container can start on a volume");
                 let node = Subject::node(&self.config.node_name);

@@ -1,5 +1,6 @@
 //! The file that names the directories of one volume that containers write to.
 
+use super::history::History;
 use super::location::Location;
 use nix::sys::statfs::{self, FsType};
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,7 @@ const PERSISTENT_INODES: [FsType; 5] = [
     FsType(0x2fc1_2fc1),
 ];
 
-#[derive(Clone, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct VolumeRecord {
     pub(super) path: PathBuf,
@@ -27,6 +28,11 @@ pub(super) struct VolumeRecord {
     pub(super) boot_id: String,
     /// By `subPath`, which is empty for the whole volume.
     pub(super) directories: BTreeMap<PathBuf, Directory>,
+    #[serde(default)]
+    pub(super) history: History,
+    /// The UIDs of the PersistentVolumes that have used the path, by name.
+    #[serde(default)]
+    pub(super) persistent_volumes: BTreeMap<String, String>,
 }
 
 impl orlop_record::Record for VolumeRecord {
@@ -60,6 +66,10 @@ impl Inode {
         // JSON has no form for a time before 1970.
         let created = metadata.created().ok().filter(|time| *time >= SystemTime::UNIX_EPOCH);
         Self { number: metadata.ino(), created }
+    }
+
+    pub(super) fn has_birth_time(&self) -> bool {
+        self.created.is_some()
     }
 }
 

@@ -38,7 +38,7 @@ impl Host {
     }
 
     fn start(&self, name: &str, sub: &str) {
-        self.volumes.acquire(&self.path, Path::new(sub), &pod(name)).unwrap();
+        self.volumes.acquire(&self.path, Path::new(sub), &pod(name), None).unwrap();
     }
 
     fn stop(&self, name: &str) {
@@ -85,7 +85,7 @@ fn a_replaced_volume_is_blocked_until_its_copy_is_put_back() {
             host.sh(replace);
             host.stop("db");
             let cause = host.conflict().expect(replace);
-            assert!(host.volumes.acquire(&host.path, Path::new(sub), &pod("next")).is_err());
+            assert!(host.volumes.acquire(&host.path, Path::new(sub), &pod("next"), None).is_err());
             assert!(host.volumes.check_unless_lost(&host.path).is_err());
 
             let pin = cause.split_once("mounted at ").unwrap().1.split_once(';').unwrap().0;
@@ -105,7 +105,7 @@ fn a_volume_whose_pods_have_stopped_can_be_moved() {
         host.stop("db");
         host.volumes.release_all().unwrap();
 
-        host.sh(&format!("{replace}; rmdir volumes-in-use; ! grep $PWD/run /proc/mounts"));
+        host.sh(&format!("{replace}; ! grep $PWD/run /proc/mounts"));
         assert_eq!(host.conflict(), None);
     }
 }
@@ -177,14 +177,14 @@ fn a_lost_volume_can_be_restored_without_a_choice() {
     let host = Host::with_disk();
     host.start("db", "");
     host.sh("rm -r volumes/v");
-    assert!(host.volumes.check_unless_lost(&host.path).is_err());
+    assert_eq!(host.conflict(), None);
     host.stop("db");
     assert_eq!(host.conflict(), None);
 
     host.sh("mkdir volumes/v");
     host.start("db", "");
     host.reboot();
-    host.sh("rmdir volumes/v");
+    host.sh("umount --lazy volumes; rm -r volumes/v");
     assert!(host.conflict().is_some());
     host.volumes.check_unless_lost(&host.path).unwrap();
     assert_eq!(host.conflict(), None);
@@ -218,7 +218,7 @@ fn a_damaged_record_blocks_only_its_volume() {
 
     assert!(matches!(host.volumes.check(&host.path), Err(InUseError::Record(_))));
     assert_eq!(host.volumes.conflicts().unwrap().len(), 1);
-    host.volumes.acquire(&host.path.with_file_name("other"), Path::new(""), &pod("web")).unwrap();
+    host.volumes.acquire(&host.path.with_file_name("other"), Path::new(""), &pod("web"), None).unwrap();
 }
 
 #[test]
@@ -242,6 +242,85 @@ fn a_container_without_a_record_is_compared_by_its_mounts() {
             assert_eq!(host.conflict().is_some(), is_replaced, "{sub}");
         }
     }
+}
+
+#[test]
+fn a_return_to_an_earlier_copy_waits_for_the_later_one_or_a_choice() {
+    for sub in ["", "sub"] {
+        let host = Host::new("shared");
+        host.start("db", sub);
+        host.volumes.release_all().unwrap();
+        host.sh(
+            "truncate -s 8M disk; /sbin/mkfs.ext4 -q -I 256 -d volumes/v disk; mount -o loop disk volumes/v",
+        );
+        host.start("db", sub);
+        host.volumes.release_all().unwrap();
+
+        host.sh("umount volumes/v");
+        host.reboot();
+        assert!(host.conflict().unwrap().contains("pods have since used / on /dev/loop"));
+        assert!(host.volumes.acquire(&host.path, Path::new("other"), &pod("db"), None).is_err());
+        host.sh("mount -o loop disk volumes/v");
+        assert_eq!(host.conflict(), None);
+
+        host.sh("umount volumes/v");
+        assert_eq!(host.volumes.accept(&host.path).unwrap().len(), 1);
+        host.start("db", sub);
+        host.sh("mount -o loop disk volumes/v");
+        let remedy = &host.volumes.conflicts().unwrap()[0].remedy;
+        assert!(remedy.contains("compare both") && !remedy.contains("latest files"), "{remedy}");
+    }
+}
+
+#[test]
+fn a_deleted_directory_is_a_conflict_only_if_a_copy_takes_its_place() {
+    let host = Host::with_disk();
+    host.start("cache", "sub");
+    host.sh("rm -r volumes/v/sub");
+    assert_eq!(host.conflict(), None);
+
+    host.sh("mkdir volumes/v/sub");
+    host.start("cache", "sub");
+    host.sh("touch volumes/v/sub/f");
+    assert_eq!(host.conflict(), None);
+
+    host.sh("cp -a volumes/v/sub copy; rm -r volumes/v/sub");
+    assert_eq!(host.conflict(), None);
+    host.sh("mv copy volumes/v/sub");
+    assert!(host.conflict().is_some());
+}
+
+#[test]
+fn a_directory_that_is_removed_at_boot_is_no_conflict() {
+    let host = Host::with_disk();
+    host.start("db", "");
+    host.reboot();
+
+    host.sh("rm -r volumes/v");
+    assert_eq!(host.conflict(), None);
+}
+
+#[test]
+fn a_conflict_blocks_only_the_directory_that_has_two_copies() {
+    for (directory, is_blocked) in [("volumes/v/sub", false), ("volumes/v", true)] {
+        let host = Host::new("shared");
+        host.start("web", "sub");
+        host.sh(&format!("mv {directory} old; cp -a old {directory}"));
+
+        let fails = |sub: &str| host.volumes.check_sub_path(&host.path, Path::new(sub)).is_err();
+        assert!(fails("") && fails("./sub") && fails("sub/f"));
+        assert_eq!(fails("db"), is_blocked);
+    }
+}
+
+#[test]
+fn a_stopped_node_reports_no_mount_of_the_other_copy() {
+    let host = Host::new("shared");
+    host.start("db", "");
+    host.sh("mv volumes old; cp -a old volumes");
+
+    let cause = &host.volumes.release_all().unwrap()[0].cause;
+    assert!(cause.contains("/old/v on tmpfs, which you can mount"), "{cause}");
 }
 
 #[test]

@@ -1,0 +1,54 @@
+//! The directories that a volume's path has led to when containers started on it.
+//!
+//! A new directory is a planned move. One that the volume has left lacks the later writes: it reappears when the disk
+//! that covers it is not mounted.
+
+use super::location::Location;
+use super::record::Inode;
+use serde::{Deserialize, Serialize};
+
+/// A directory that is created again at each boot must not make the record grow forever.
+const MAX_EARLIER: usize = 64;
+
+/// One copy of a whole volume.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub(super) struct VolumeCopy {
+    pub(super) inode: Inode,
+    pub(super) location: Location,
+}
+
+impl VolumeCopy {
+    /// Without a birth time, the roots of two disks have equal inodes.
+    fn is(&self, other: &Self) -> bool {
+        self.inode == other.inode && (self.inode.has_birth_time() || self.location == other.location)
+    }
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct History {
+    latest: Option<VolumeCopy>,
+    earlier: Vec<VolumeCopy>,
+}
+
+impl History {
+    pub(super) fn is_empty(&self) -> bool {
+        self.latest.is_none()
+    }
+
+    pub(super) fn is_latest(&self, copy: &VolumeCopy) -> bool {
+        self.latest.as_ref().is_some_and(|latest| latest.is(copy))
+    }
+
+    /// Returns where the latest copy is, if the volume has left `copy`.
+    pub(super) fn later_than(&self, copy: &VolumeCopy) -> Option<&Location> {
+        let has_left = self.earlier.iter().any(|earlier| earlier.is(copy));
+        self.latest.as_ref().filter(|_| has_left).map(|latest| &latest.location)
+    }
+
+    pub(super) fn set_latest(&mut self, copy: VolumeCopy) {
+        self.earlier.extend(self.latest.take());
+        self.earlier.retain(|earlier| !earlier.is(&copy));
+        self.earlier.drain(..self.earlier.len().saturating_sub(MAX_EARLIER));
+        self.latest = Some(copy);
+    }
+}
