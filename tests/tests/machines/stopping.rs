@@ -207,7 +207,7 @@ fn the_only_master_is_renamed_and_keeps_its_data() -> Result<()> {
     machines.spawn_server(0, &["--node-name", "shop"])?;
     machines.wait_for(0, &["node", "shop"], "{.status.conditions[?(@.type=='Ready')].status}", "True")?;
     let doctor = machines.orlop(0, &["doctor"])?.stdout;
-    ensure!(doctor.contains("former name, master-1"), "{doctor}");
+    ensure!(doctor.contains("its node, master-1, does not exist"), "{doctor}");
 
     machines.kubectl(0, &["scale", "statefulset", "db", "--replicas=0"])?;
     machines.kubectl(0, &["delete", "pvc", "d-db-0"])?;
@@ -219,5 +219,8 @@ fn the_only_master_is_renamed_and_keeps_its_data() -> Result<()> {
     succeed(&machines, 0, &["backup", "restore-volumes", &backups, "--replace"])?;
     machines.kubectl(0, &["scale", "statefulset", "db", "--replicas=1"])?;
     assert_eq!(exec(&machines, "cat /d/file")?, "precious\n");
+
+    let doctor = machines.orlop(0, &["doctor"])?.stdout;
+    ensure!(!doctor.contains("stay Pending"), "{doctor}");
     Ok(())
 }

@@ -23,9 +23,6 @@ pub(super) struct Identity {
     /// The directory from which the node moves at this start.
     #[serde(skip)]
     leaves: Option<PathBuf>,
-    /// The name that the node gives up at this start.
-    #[serde(skip)]
-    former_name: Option<String>,
     /// The earlier places of the data directory.
     moved_from: BTreeSet<PathBuf>,
     /// Every directory in which the node has created volumes.
@@ -64,7 +61,6 @@ impl Identity {
         identity.created = layout.data().metadata().and_then(|directory| directory.created()).ok();
         identity.moved_to = None;
         if let Some(last) = last {
-            identity.former_name = Some(last.name.clone()).filter(|name| *name != identity.name);
             last.ensure_is_latest_copy(layout, identity.created)?;
             if last.data_dir != layout.data() {
                 ensure_was_reset(&last.data_dir, layout)?;
@@ -104,14 +100,6 @@ impl Identity {
     /// Tells the node agent which volumes have moved with the data directory, and warns of those that have not.
     pub(super) fn locate_volumes(&mut self, config: &mut NodeConfig) {
         let current = config.local_path_dir.canonicalize().unwrap_or_else(|_| config.local_path_dir.clone());
-        if let Some(former) = self.former_name.as_ref().filter(|_| volumes(&current).next().is_some()) {
-            config.warn(&format!(
-                "the volumes in {} are bound to this node's former name, {former}, so their pods stay Pending; \
-                 replace their PVCs and run `orlop backup restore-volumes`, or rename the node back",
-                current.display()
-            ));
-        }
-
         if config.local_path_dir == self.data_dir.join("volumes") {
             config.moved_volume_dirs = self.moved_from.iter().map(|data| data.join("volumes")).collect();
         }

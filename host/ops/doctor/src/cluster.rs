@@ -259,6 +259,16 @@ pub(crate) async fn examine(
         Ok(()) => report.mark_examined("deployments"),
         Err(error) => report.not_examined.push(format!("deployments: {}", ErrorChain(&error))),
     }
+
+    // A list of Nodes that could not be read is empty.
+    if !nodes.is_empty() {
+        let names = nodes.iter().map(|node| text(node, "/metadata/name")).collect();
+        let check = |volume: &Value| crate::volumes::check_node_exists(volume, &names, report);
+        match each(client, "/api/v1/persistentvolumes", "", check).await {
+            Ok(()) => report.mark_examined("persistentvolumes"),
+            Err(error) => report.not_examined.push(format!("persistentvolumes: {}", ErrorChain(&error))),
+        }
+    }
     batch_queue(client, report).await;
     nodes
 }

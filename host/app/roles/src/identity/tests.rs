@@ -36,7 +36,7 @@ fn a_node_keeps_its_name_until_it_is_reset() {
     fs::create_dir_all(&volume).unwrap();
     let renamed = start(data.path(), Some("second"), None).unwrap();
     assert_eq!(renamed.node_name, "second");
-    assert!(warnings(&renamed).contains("bound to this node's former name, first"));
+    assert_eq!(warnings(&renamed), "");
     assert!(volume.exists());
 }
 
