@@ -103,6 +103,18 @@ fn orlop_opens_what_it_can_and_names_the_rules_for_the_rest() -> Result<()> {
     let to_ingress = format!("wget -qO- http://{}/", m.address(0));
     eventually("the ingress", || Ok(succeeds(&m, 0, &to_ingress)?.then_some(())))?;
 
+    // The ingress listens only while it has routes, and the host's firewall does not admit its clients yet.
+    follow_advice(&m, 0, "clients to the ingress on 80/tcp")?;
+    sh(
+        &m,
+        0,
+        "iptables -A OUTPUT -o lo -j ACCEPT; iptables -A OUTPUT -m conntrack --ctstate ESTABLISHED -j ACCEPT",
+    )?;
+    sh(&m, 0, "iptables -P OUTPUT DROP")?;
+    follow_advice(&m, 0, "chain OUTPUT")?;
+    let from_worker = format!("curl -sf --noproxy '*' --max-time 2 http://{}/", m.address(0));
+    eventually("the ingress to serve clients", || Ok(sh(&m, 1, &from_worker).ok()))?;
+
     let listener = m.on(0, async || Ok(TcpListener::bind(("0.0.0.0", FOREIGN_PORT))?))?;
     std::thread::spawn(move || listener.incoming().for_each(drop));
     let to_foreign_port = format!("nc -w 1 {} {FOREIGN_PORT}", m.address(0));

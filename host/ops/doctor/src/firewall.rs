@@ -1,6 +1,6 @@
 //! Finds the chains of the host's firewall that drop traffic which the node needs, and the rules that would admit it.
 //!
-//! It sends no packet and changes nothing. It follows a sample packet of each flow through every input and forward
+//! It sends no packet and changes nothing. It follows a sample packet of each flow through every filter
 //! chain, and reports a chain only if no path through it accepts the packet, whatever an unknown match decides.
 
 mod chains;
@@ -80,6 +80,7 @@ pub(crate) fn examine(run: &Run, peers: &[Peer], report: &mut Report) {
 
     let mut flows = flows::of_pods(&firewall, run);
     flows.extend(flows::of_nodes(&firewall, run, peers));
+    flows.extend(flows::of_clients(&firewall, run));
 
     for blockage in blockages(firewall.tables.iter(), &flows) {
         let severity = if blockage.is_essential { Severity::Error } else { Severity::Warning };

@@ -17,6 +17,7 @@ pub(super) enum Family {
 pub(super) enum Hook {
     Input,
     Forward,
+    Output,
 }
 
 /// A sample packet. `None` stands for a value that is unknown.
@@ -153,6 +154,7 @@ impl Pattern {
         let is_input = packet.hook == Hook::Input;
         match field {
             Field::Family => self.matches_name(if packet.family == Family::V4 { "ipv4" } else { "ipv6" }),
+            Field::InInterface if packet.hook == Hook::Output => Some(false),
             Field::InInterface => self.matches_name(packet.in_interface.as_deref()?),
             Field::OutInterface if is_input => Some(false),
             Field::OutInterface => self.matches_name(packet.out_interface.as_deref()?),

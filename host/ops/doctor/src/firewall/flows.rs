@@ -8,12 +8,15 @@ use super::host::Firewall;
 use super::peers::Peer;
 use crate::notes::Run;
 use orlop_apimachinery::node_network::WIREGUARD_PORT;
+use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 pub(super) const BRIDGE: &str = "orlop0";
 const VXLAN_DEVICE: &str = "orlop-vxlan";
 const VXLAN_PORT: u16 = 8473;
 const DNS_PORT: u16 = 10053;
+/// Stands for any port of a pod.
+const POD_PORT: u16 = 8080;
 
 /// The chains in which the pod network admits pods to the node's ports, and to its DNS server.
 pub(super) const OWN_PORTS_CHAIN: &str = "ORLOP-OWN-PORTS";
@@ -39,6 +42,11 @@ pub(super) enum Kind {
     /// Forwarded to the bridge from outside the pod network.
     ToPod,
     NodeToNode,
+    /// Probes, and the requests of the ingress.
+    NodeToPod,
+    /// The outgoing packets of the tunnel to another node.
+    ToTunnel,
+    ClientToIngress,
 }
 
 /// Describes a node with the default ports.
@@ -93,6 +101,17 @@ impl PodInterface {
             ..self.packet(Hook::Input, protocol, number)
         };
         Flow { kind: Kind::PodToNode, packet, is_essential }
+    }
+
+    fn to_pods(&self) -> Flow {
+        let packet = Packet {
+            in_interface: None,
+            out_interface: Some(self.name.clone()),
+            source: None,
+            destination: self.pod.filter(|_| self.name == BRIDGE),
+            ..self.packet(Hook::Output, "tcp", POD_PORT)
+        };
+        Flow { kind: Kind::NodeToPod, packet, is_essential: true }
     }
 
     /// The flows to the pods of this node, and between them and the outside.
@@ -168,6 +187,7 @@ pub(super) fn of_pods(firewall: &Firewall, run: &Run) -> Vec<Flow> {
     }
 
     flows.extend(interfaces.iter().flat_map(|interface| interface.forwarded(firewall)));
+    flows.extend(interfaces.iter().map(PodInterface::to_pods));
     flows
 }
 
@@ -181,6 +201,7 @@ pub(super) fn of_future_pods(firewall: &Firewall, run: &Run) -> Vec<Flow> {
         let ports = ["--listen", "--kubelet-port"].into_iter().filter_map(|flag| port(run, flag));
         flows.extend(ports.map(|port| interface.to_node(run, "tcp", port)));
         flows.extend(interface.forwarded(firewall));
+        flows.push(interface.to_pods());
     }
     flows
 }
@@ -195,7 +216,34 @@ fn tunnel_port(firewall: &Firewall) -> Option<u16> {
     Some(if tunnel.name == VXLAN_DEVICE { VXLAN_PORT } else { WIREGUARD_PORT })
 }
 
-/// The flows from other nodes.
+/// The flows to the ports on which the ingress listens, from any client. An operator may close them on purpose.
+pub(super) fn of_clients(firewall: &Firewall, run: &Run) -> Vec<Flow> {
+    if run.is_behind_nat {
+        return Vec::new();
+    }
+
+    // The node admits its pods to the ports of its flags, of DNS and of the ingress.
+    let is_of_ingress = |port: &u16| *port != DNS_PORT && run.ports.iter().all(|(_, other)| other != port);
+    let ports: BTreeSet<u16> = admissions(firewall).map(|it| it.port).filter(is_of_ingress).collect();
+
+    let flow = |port| {
+        let packet = Packet {
+            hook: Hook::Input,
+            family: Family::V4,
+            in_interface: firewall.uplink(None),
+            out_interface: None,
+            source: None,
+            destination: None,
+            protocol: "tcp",
+            port,
+            connection: NEW,
+        };
+        Flow { kind: Kind::ClientToIngress, packet, is_essential: false }
+    };
+    ports.into_iter().map(flow).collect()
+}
+
+/// The flows from other nodes, and the tunnel to them.
 pub(super) fn of_nodes(firewall: &Firewall, run: &Run, peers: &[Peer]) -> Vec<Flow> {
     if run.is_behind_nat {
         return Vec::new();
@@ -221,6 +269,21 @@ pub(super) fn of_nodes(firewall: &Firewall, run: &Run, peers: &[Peer]) -> Vec<Fl
                 connection: NEW,
             };
             flows.push(Flow { kind: Kind::NodeToNode, packet, is_essential: true });
+        }
+
+        if let Some((protocol, port)) = tunnel {
+            let packet = Packet {
+                hook: Hook::Output,
+                family: Family::V4,
+                in_interface: None,
+                out_interface: firewall.uplink(peer.address),
+                source: run.address,
+                destination: peer.address,
+                protocol,
+                port,
+                connection: NEW,
+            };
+            flows.push(Flow { kind: Kind::ToTunnel, packet, is_essential: true });
         }
     }
     flows

@@ -14,6 +14,7 @@ pub(super) fn parse(program: &str, family: Family, saved: &str) -> Table {
         match words(line).as_slice() {
             [":INPUT", policy, ..] => base("INPUT", Hook::Input, *policy),
             [":FORWARD", policy, ..] => base("FORWARD", Hook::Forward, *policy),
+            [":OUTPUT", policy, ..] => base("OUTPUT", Hook::Output, *policy),
             [declaration, "-", ..] => {
                 chains.entry(declaration.trim_start_matches(':').to_owned()).or_default();
             }

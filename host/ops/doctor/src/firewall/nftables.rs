@@ -17,8 +17,8 @@ fn objects<'a>(listing: &'a Value, kind: &'a str) -> impl Iterator<Item = &'a Va
 
 /// Returns the hook of a chain that filters IP packets, unless iptables owns the chain.
 fn hook(chain: &Value) -> Option<Hook> {
-    let is_of_iptables = ["INPUT", "FORWARD"].contains(&text(chain, "/name"))
-        && ["filter", "mangle", "security"].contains(&text(chain, "/table"));
+    let is_of_iptables = ["INPUT", "FORWARD", "OUTPUT"].contains(&text(chain, "/name"))
+        && ["filter", "mangle", "raw", "security"].contains(&text(chain, "/table"));
     let is_native = match text(chain, "/family") {
         "inet" => true,
         "ip" | "ip6" => !is_of_iptables,
@@ -31,11 +31,12 @@ fn hook(chain: &Value) -> Option<Hook> {
     match text(chain, "/hook") {
         "input" => Some(Hook::Input),
         "forward" => Some(Hook::Forward),
+        "output" => Some(Hook::Output),
         _ => None,
     }
 }
 
-/// Returns the family and name of each table in `nft list chains` that filters incoming or forwarded packets.
+/// Returns the family and name of each table in `nft list chains` that filters packets.
 pub(super) fn filtering_tables(chains: &Value) -> BTreeSet<(&str, &str)> {
     let filtering = objects(chains, "chain").filter(|chain| hook(chain).is_some());
     filtering.map(|chain| (text(chain, "/family"), text(chain, "/table"))).collect()

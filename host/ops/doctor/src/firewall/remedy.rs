@@ -16,6 +16,9 @@ enum Opening<'a> {
     From { interface: &'a str },
     ToBridge,
     NodePorts { source: String, protocol: &'a str },
+    To { interface: &'a str },
+    Tunnel,
+    IngressPorts,
 }
 
 /// Groups flows by the rule that admits them, with its ports.
@@ -30,6 +33,9 @@ fn openings<'a>(flows: &[&'a Flow]) -> BTreeMap<Opening<'a>, BTreeSet<u16>> {
             Kind::PodToNode => Opening::PodPorts { interface, protocol },
             Kind::FromPod => Opening::From { interface },
             Kind::ToPod => Opening::ToBridge,
+            Kind::NodeToPod => Opening::To { interface: packet.out_interface.as_deref().unwrap_or_default() },
+            Kind::ToTunnel => Opening::Tunnel,
+            Kind::ClientToIngress => Opening::IngressPorts,
             Kind::NodeToNode if sources.len() == MAX_NODES && !sources.contains(&packet.source) => continue,
             Kind::NodeToNode => {
                 sources.insert(packet.source);
@@ -58,9 +64,17 @@ pub(super) fn cause(table: &Table, base: &BaseChain, flows: &[&Flow]) -> String 
         ports.iter().map(|(port, protocol)| format!("{port}/{protocol}")).collect::<Vec<_>>().join(", ")
     };
     let mut traffic = Vec::new();
-    for (kind, sender) in [(Kind::PodToNode, "pods"), (Kind::NodeToNode, "other nodes")] {
+    for (kind, route) in [
+        (Kind::PodToNode, "pods to"),
+        (Kind::NodeToNode, "other nodes to"),
+        (Kind::ClientToIngress, "clients to the ingress on"),
+        (Kind::ToTunnel, "this node to other nodes on"),
+    ] {
         let ports = ports(kind);
-        traffic.extend((!ports.is_empty()).then(|| format!("traffic from {sender} to {ports}")));
+        traffic.extend((!ports.is_empty()).then(|| format!("traffic from {route} {ports}")));
+    }
+    if flows.iter().any(|flow| flow.kind == Kind::NodeToPod) {
+        traffic.push("traffic from this node to pods, which probes and the ingress need".to_owned());
     }
     if traffic.is_empty() {
         traffic.push("the forwarded traffic of pods".to_owned());
@@ -113,6 +127,9 @@ fn nft(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
             format!("iifname \"{interface}\" {protocol} dport {{ {ports} }}")
         }
         Opening::From { interface } => format!("iifname \"{interface}\""),
+        Opening::To { interface } => format!("oifname \"{interface}\""),
+        Opening::Tunnel => format!("udp dport {{ {ports} }}"),
+        Opening::IngressPorts => format!("tcp dport {{ {ports} }}"),
         Opening::ToBridge => format!("oifname \"{BRIDGE}\""),
         Opening::NodePorts { source, protocol } => {
             format!("ip saddr {source} {protocol} dport {{ {ports} }}")
@@ -125,6 +142,9 @@ fn iptables(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
     match opening {
         Opening::PodPorts { interface, protocol } => format!("-i {interface} -p {protocol} {ports}"),
         Opening::From { interface } => format!("-i {interface}"),
+        Opening::To { interface } => format!("-o {interface}"),
+        Opening::Tunnel => format!("-p udp {ports}"),
+        Opening::IngressPorts => format!("-p tcp {ports}"),
         Opening::ToBridge => format!("-o {BRIDGE}"),
         Opening::NodePorts { source, protocol } => format!("-s {source} -p {protocol} {ports}"),
     }
@@ -137,6 +157,9 @@ fn ufw(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
             format!("ufw prepend allow in on {interface} to any port {ports} proto {protocol}")
         }
         Opening::From { interface } => format!("ufw route prepend allow in on {interface}"),
+        Opening::To { interface } => format!("ufw prepend allow out on {interface}"),
+        Opening::Tunnel => format!("ufw prepend allow out to any port {ports} proto udp"),
+        Opening::IngressPorts => format!("ufw prepend allow in to any port {ports} proto tcp"),
         Opening::ToBridge => format!("ufw route prepend allow out on {BRIDGE}"),
         Opening::NodePorts { source, protocol } => {
             format!("ufw prepend allow from {source} to any port {ports} proto {protocol}")
@@ -147,8 +170,9 @@ fn ufw(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
 /// The pods' interfaces get a zone of their own, because the zone `trusted` would open every port of the host to them.
 fn firewalld(openings: &BTreeMap<Opening<'_>, BTreeSet<u16>>) -> Vec<String> {
     let mut zone = BTreeSet::new();
-    let mut rich_rules = Vec::new();
+    let mut default_zone = Vec::new();
     let mut forwards = false;
+    let mut from_host = BTreeSet::new();
 
     for (opening, ports) in openings {
         match opening {
@@ -160,9 +184,21 @@ fn firewalld(openings: &BTreeMap<Opening<'_>, BTreeSet<u16>>) -> Vec<String> {
                 zone.insert(format!("--add-interface={interface}"));
                 forwards = true;
             }
+            Opening::To { interface } => {
+                zone.insert(format!("--add-interface={interface}"));
+                from_host.insert(("orlop-probes", "orlop", "--set-target=ACCEPT".to_owned()));
+            }
+            Opening::Tunnel => {
+                from_host.extend(
+                    ports.iter().map(|port| ("orlop-tunnel", "ANY", format!("--add-port={port}/udp"))),
+                );
+            }
+            Opening::IngressPorts => {
+                default_zone.extend(ports.iter().map(|port| format!("--add-port={port}/tcp")))
+            }
             // firewalld accepts the replies of what it has let pass.
             Opening::ToBridge => {}
-            Opening::NodePorts { source, protocol } => rich_rules.extend(ports.iter().map(|port| {
+            Opening::NodePorts { source, protocol } => default_zone.extend(ports.iter().map(|port| {
                 let rule = format!("source address={source} port port={port} protocol={protocol}");
                 format!("--add-rich-rule='rule family=ipv4 {rule} accept'")
             })),
@@ -179,8 +215,14 @@ fn firewalld(openings: &BTreeMap<Opening<'_>, BTreeSet<u16>>) -> Vec<String> {
         changes.push("--new-policy=orlop-pods".to_owned());
         changes.extend(settings.map(|setting| format!("--policy=orlop-pods {setting}")));
     }
-    if !rich_rules.is_empty() {
-        changes.push(rich_rules.join(" "));
+    for (policy, to, rule) in from_host {
+        let egress = format!("--add-egress-zone={to}");
+        let settings = ["--add-ingress-zone=HOST", &egress, "--set-priority=-100", &rule];
+        changes.push(format!("--new-policy={policy}"));
+        changes.extend(settings.map(|setting| format!("--policy={policy} {setting}")));
+    }
+    if !default_zone.is_empty() {
+        changes.push(default_zone.join(" "));
     }
 
     let permanent = changes.iter().map(|change| format!("firewall-cmd --permanent {change}"));
