@@ -79,7 +79,7 @@ fn a_cluster_is_restored_from_a_bucket() -> Result<()> {
     refused(backup(&machines, "verify cut.tar.zst.enc --key key")?, "damaged")?;
     refused(backup(&machines, "verify s3://shelf/lab")?, "--key")?;
     refused(backup(&machines, "verify s3://shelf/lab --key other")?, "does not match this backup")?;
-    refused(backup(&machines, "restore s3://shelf/lab --key key")?, "stop it first")?;
+    refused(backup(&machines, "restore s3://shelf/lab --key key")?, "stop its service first")?;
 
     machines.power_off(0)?;
     fs::remove_dir_all(machines.data(0))?;

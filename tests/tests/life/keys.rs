@@ -129,7 +129,7 @@ fn all_keys_are_replaced_and_a_leaked_certificate_is_locked_out() -> Result<()> 
 
     // The majority is lost.
     machines.kill(1)?;
-    refused(machines.orlop(0, &words("store recover"))?, "stop it first")?;
+    refused(machines.orlop(0, &words("store recover"))?, "stop its service first")?;
     machines.kill(0)?;
     orlop(&machines, 0, "store recover")?;
     machines.restart(&[0])?;

@@ -133,7 +133,7 @@ fn masters_serve_etcd_encrypt_secrets_and_restore_snapshots() -> Result<()> {
     let snapshot = machines.dir().join("snapshot").display().to_string();
     ensure!(store(&machines, 1, &format!("snapshot save {snapshot}"))?.contains("the checksum is right"));
     kubectl(&machines, 1, "create configmap later")?;
-    refused(&machines, 0, &format!("store snapshot restore {snapshot}"), "stop it first")?;
+    refused(&machines, 0, &format!("store snapshot restore {snapshot}"), "stop its service first")?;
     (0..3).try_for_each(|at| machines.power_off(at))?;
     store(&machines, 0, &format!("snapshot restore {snapshot}"))?;
     refused(&machines, 0, "store snapshot restore /etc/passwd", "not a snapshot")?;
