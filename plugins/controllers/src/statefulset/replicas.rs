@@ -10,6 +10,9 @@ use std::collections::BTreeMap;
 
 /// The poll interval while a stale PVC must be deleted before it can be recreated, in milliseconds.
 const STALE_CLAIM_POLL: i64 = 2000;
+/// Milliseconds between checks that the PVCs of a Pending pod exist. No watch can find the StatefulSet of a PVC, which
+/// may have neither an owner nor labels.
+const PENDING_CLAIM_POLL: i64 = 10_000;
 
 /// One ordinal of the set.
 pub(crate) struct Replica<'s> {
@@ -112,6 +115,9 @@ impl<'s> State<'s> {
         }
         if pod.status.phase == "Pending" {
             steps.claim(self.missing_claims(ordinal));
+            if self.claims_of(ordinal).next().is_some() {
+                steps.wait.get_or_insert(PENDING_CLAIM_POLL);
+            }
         }
         if self.set.spec.is_ordered() && !self.is_healthy(pod) {
             return false;

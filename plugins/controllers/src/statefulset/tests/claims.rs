@@ -61,7 +61,10 @@ fn claim_of(ordinal: i64) -> Value {
 fn a_deleted_claim_of_a_pending_pod_is_recreated() {
     let mut pending = mounted(0);
     pending["status"] = json!({"phase": "Pending"});
-    assert_eq!(with_claims(RETAIN, &[pending], &[]).steps(), ["+data-db-0"]);
+    assert_eq!(with_claims(RETAIN, std::slice::from_ref(&pending), &[]).steps(), ["+data-db-0"]);
+
+    // The deletion triggers no event.
+    assert_eq!(with_claims(RETAIN, &[pending], &[claim_of(0)]).plan()["afterMilliseconds"], 10_000);
 }
 
 #[test]
