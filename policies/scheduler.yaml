@@ -8,7 +8,8 @@
 #   SchedulingGates, PrioritySort, NodeUnschedulable, NodeName, TaintToleration (3), NodeAffinity (2),
 #   NodePorts, NodeResourcesFit (1), VolumeRestrictions, NodeVolumeLimits, VolumeBinding, VolumeZone,
 #   PodTopologySpread (2), InterPodAffinity (2), DynamicResources (2), DefaultPreemption,
-#   NodeResourcesBalancedAllocation (1), ImageLocality (1), DefaultBinder, NodeDeclaredFeatures
+#   NodeResourcesBalancedAllocation (1), ImageLocality (1), DefaultBinder, NodeDeclaredFeatures,
+#   NodeDiskPressure (1000000)
 # `plugins` enables more plugins, changes weights or disables plugins, at `multiPoint` or at individual extension
 # points (preEnqueue, queueSort, preFilter, filter, postFilter, preScore, score, reserve, permit, preBind, bind,
 # postBind). `pluginConfig` holds their arguments.

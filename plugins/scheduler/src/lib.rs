@@ -7,6 +7,7 @@ pub mod image_locality;
 pub mod inter_pod_affinity;
 pub mod node_affinity;
 pub mod node_declared_features;
+pub mod node_disk_pressure;
 pub mod node_load;
 pub mod node_name;
 pub mod node_ports;
@@ -32,6 +33,7 @@ orlop_bundle::export! {
     inter_pod_affinity: inter_pod_affinity::InterPodAffinity,
     node_affinity: node_affinity::NodeAffinity,
     node_declared_features: node_declared_features::NodeDeclaredFeatures,
+    node_disk_pressure: node_disk_pressure::NodeDiskPressure,
     node_load: node_load::NodeLoad,
     node_name: orlop_sdk::scheduler::PerNode<node_name::NodeName>,
     node_ports: node_ports::NodePorts,

@@ -23,7 +23,7 @@ macro_rules! builtin {
     };
 }
 
-fn builtins() -> [(&'static str, Make); 23] {
+fn builtins() -> [(&'static str, Make); 24] {
     [
         builtin!(
             "scheduler/src/scheduling_gates",
@@ -77,6 +77,10 @@ fn builtins() -> [(&'static str, Make); 23] {
         builtin!(
             "scheduler/src/node_declared_features",
             orlop_builtin_scheduler::node_declared_features::NodeDeclaredFeatures
+        ),
+        builtin!(
+            "scheduler/src/node_disk_pressure",
+            orlop_builtin_scheduler::node_disk_pressure::NodeDiskPressure
         ),
         builtin!("scheduler/src/gpu_packing", orlop_builtin_scheduler::gpu_packing::GpuPacking),
         builtin!("scheduler/src/node_load", orlop_builtin_scheduler::node_load::NodeLoad),

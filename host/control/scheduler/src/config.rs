@@ -24,8 +24,8 @@ use std::time::Duration;
 #[cfg(test)]
 mod tests;
 
-/// The default plugins in Kubernetes' order, with their weights.
-pub const DEFAULT_PLUGINS: [(&str, i64); 20] = [
+/// The default plugins in Kubernetes' order, with their weights. Only the last one is Orlop's own.
+pub const DEFAULT_PLUGINS: [(&str, i64); 21] = [
     ("SchedulingGates", 0),
     ("PrioritySort", 0),
     ("NodeUnschedulable", 0),
@@ -46,6 +46,7 @@ pub const DEFAULT_PLUGINS: [(&str, i64); 20] = [
     ("ImageLocality", 1),
     ("DefaultBinder", 0),
     ("NodeDeclaredFeatures", 0),
+    ("NodeDiskPressure", 1_000_000),
 ];
 
 /// The configuration that is used without a file.

@@ -9,6 +9,7 @@ mod clock;
 mod cluster;
 mod columns;
 mod dictionaries;
+mod disk_pressure;
 mod engine;
 mod exchange;
 mod explaining;
