@@ -8,12 +8,16 @@ use std::{fs, io};
 pub struct MountInfo {
     /// The mount's ID.
     pub id: u64,
+    /// The superblock's `major:minor`. Unlike `st_dev`, it is the same for all subvolumes of Btrfs.
+    pub device: String,
     /// The directory of the file system that is mounted.
     pub root: PathBuf,
     /// Where it is mounted.
     pub point: PathBuf,
     /// Whether mounts below it propagate.
     pub is_shared: bool,
+    /// The type of the file system, such as `ext4`.
+    pub fs_type: String,
     /// The device or server.
     pub source: PathBuf,
 }
@@ -21,12 +25,22 @@ pub struct MountInfo {
 fn parse(line: &[u8]) -> Option<MountInfo> {
     let mut fields = line.split(|byte| *byte == b' ');
     let id = str::from_utf8(fields.next()?).ok()?.parse().ok()?;
-    let root = unescape(fields.nth(2)?);
+    let device = String::from_utf8_lossy(fields.nth(1)?).into_owned();
+    let root = unescape(fields.next()?);
     let point = unescape(fields.next()?);
 
     let options = fields.by_ref().take_while(|field| field != b"-");
     let is_shared = options.filter(|field| field.starts_with(b"shared:")).count() > 0;
-    Some(MountInfo { id, root, point, is_shared, source: unescape(fields.nth(1).unwrap_or_default()) })
+
+    let fs_type = String::from_utf8_lossy(fields.next().unwrap_or_default()).into_owned();
+    let source = unescape(fields.next().unwrap_or_default());
+    Some(MountInfo { id, device, root, point, is_shared, fs_type, source })
+}
+
+/// Returns the ID of the mount through which `/proc/{process}` has opened a file.
+pub fn id_of_descriptor(process: &str, fd: impl std::fmt::Display) -> Option<u64> {
+    let info = fs::read_to_string(format!("/proc/{process}/fdinfo/{fd}")).ok()?;
+    info.lines().find_map(|line| line.strip_prefix("mnt_id:")?.trim().parse().ok())
 }
 
 /// Returns the mounts of `/proc/{process}`, in mount order.

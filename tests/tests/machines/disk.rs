@@ -1,4 +1,4 @@
-//! A small ext4 file system that can be filled or stalled.
+//! A small file system that can be filled or stalled.
 
 use anyhow::Result;
 use orlop_tests::{Running, succeed};
@@ -12,6 +12,14 @@ impl Disk {
     pub(super) fn mount(point: &Path, mib: u32) -> Result<Self> {
         let script = r#"mkdir -p "$0"; truncate -s "$1"M "$0.img"; mkfs.ext4 -qF -m 0 -E lazy_journal_init=1 "$0.img"
             mount -o loop,noinit_itable "$0.img" "$0""#;
+        succeed(Command::new("sh").args(["-ec", script]).arg(point).arg(mib.to_string()))?;
+        Ok(Self(point.to_owned()))
+    }
+
+    /// Mounts a new Btrfs file system with quotas, on which each `local-path` volume is a subvolume.
+    pub(super) fn mount_btrfs(point: &Path, mib: u32) -> Result<Self> {
+        let script = r#"mkdir -p "$0"; truncate -s "$1"M "$0.img"; mkfs.btrfs -q "$0.img"
+            mount -o loop "$0.img" "$0"; btrfs quota enable "$0""#;
         succeed(Command::new("sh").args(["-ec", script]).arg(point).arg(mib.to_string()))?;
         Ok(Self(point.to_owned()))
     }

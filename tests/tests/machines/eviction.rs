@@ -136,3 +136,31 @@ fn a_host_path_that_takes_the_inodes_is_stopped(m: &Machines) -> Result<()> {
     m.wait_for(0, &["pod", "files"], "{.status.reason}", "Evicted")?;
     finds(m, 0, &["is low on inodes, hostPath "]).map(drop)
 }
+
+#[test]
+fn on_btrfs_only_the_writer_of_a_shared_volume_is_stopped_until_its_growth_is_deleted() -> Result<()> {
+    let mut m = Machines::new(1, 0)?;
+    m.node_args = ["--eviction-hard=nodefs.available<200Mi".to_owned()].into();
+    let disk = Disk::mount_btrfs(&m.data(0), 1000)?;
+    m.bootstrap()?;
+
+    let tables = "{apiVersion: v1, kind: PersistentVolumeClaim, metadata: {name: tables},
+        spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 5Gi}}}}";
+    m.apply(0, &format!("---\n{tables}"))?;
+    m.apply(0, &workload("StatefulSet", "db", claim()))?;
+    m.apply(0, &workload("StatefulSet", "idle", claim()))?;
+    exec(&m, "idle-0", "true")?;
+    let idle = m.kubectl(0, &["get", "pod", "idle-0", "-o=jsonpath={.metadata.uid}"])?;
+
+    exec(&m, "db-0", &format!("fallocate -l {}M /data/tables; sync -f /data", disk.free_mib()? - 120))?;
+    finds(&m, 0, &["node-pressure", "PVC default/tables uses"])?;
+
+    let writer = "(while head -c 1000000 /dev/zero >>/data/dump; do sleep 0.2; done) >/dev/null 2>&1 &";
+    exec(&m, "db-0", writer)?;
+    wait_for_event(&m, "DiskPressure", "PVC default/tables was filling the disk")?;
+
+    exec(&m, "idle-0", "rm /data/dump")?;
+    exec(&m, "db-0", "true")?;
+    m.wait_for(0, &["node", m.name(0)], DISK_PRESSURE, "True")?;
+    m.wait_for(0, &["pod", "idle-0"], "{.metadata.uid}", &idle)
+}

@@ -7,11 +7,13 @@
 
 mod consumers;
 mod disk;
+mod filesystem;
 mod finished;
 pub(crate) mod holds;
 mod rule;
 pub(crate) mod storage;
 pub(crate) mod thresholds;
+mod writers;
 
 use crate::config::NodeConfig;
 use crate::events::{Recorder, Severity, Subject};

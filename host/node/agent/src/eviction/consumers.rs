@@ -1,5 +1,6 @@
 //! Measures what each pod and each volume uses of one file system.
 
+use super::filesystem::Filesystem;
 use super::storage::Storage;
 use super::thresholds::Signal;
 use crate::config::NodeConfig;
@@ -9,8 +10,10 @@ use crate::pod::model::spec_of;
 use crate::volumes::space::space;
 use k8s_openapi::api::core::v1::{Pod, Volume};
 use orlop_container::cri::{FilesystemUsage, PodSandboxStats};
+use orlop_container::mount_table;
 use orlop_container::usage::measure;
 use serde::{Deserialize, Serialize};
+use std::cell::LazyCell;
 use std::collections::HashMap;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -61,31 +64,35 @@ fn writable_source(pod: &Pod, volume: &Volume) -> Option<VolumeSource> {
     Some(VolumeSource::Claim { namespace: pod.metadata.namespace.clone()?, name })
 }
 
-/// Returns the device of a path's file system.
-pub(super) fn device_of(path: &Path) -> Option<u64> {
-    Some(path.metadata().ok()?.dev())
+/// What the processes of a pod hold and have written.
+#[derive(Default)]
+pub(super) struct Processes {
+    /// The amount of each deleted file that is still open, by device and inode.
+    pub(super) deleted: HashMap<(u64, u64), i64>,
+    /// Bytes by process ID.
+    pub(super) written: HashMap<String, u64>,
 }
 
 /// Measures bytes or inodes on one file system.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) struct Meter {
     pub(super) signal: Signal,
-    pub(super) device: u64,
+    pub(super) filesystem: Filesystem,
     /// Whether the containers' writable layers are on this file system.
     pub(super) has_layers: bool,
 }
 
 impl Meter {
-    fn amount(self, usage: &FilesystemUsage) -> i64 {
+    fn amount(&self, usage: &FilesystemUsage) -> i64 {
         if self.signal.counts_inodes() { usage.inodes_used } else { usage.used_bytes }.cast_signed()
     }
 
-    fn holds(self, path: &Path) -> bool {
-        device_of(path) == Some(self.device)
+    fn holds(&self, path: &Path) -> bool {
+        self.filesystem.holds(path)
     }
 
     /// Measures a pod's writable layers, logs and `emptyDir` volumes.
-    pub(super) async fn ephemeral(self, config: &NodeConfig, pod: &Pod, stats: &PodSandboxStats) -> i64 {
+    pub(super) async fn ephemeral(&self, config: &NodeConfig, pod: &Pod, stats: &PodSandboxStats) -> i64 {
         let storage = Storage::measure(config, pod, stats).await;
 
         let layers = storage.layers.values().filter(|_| self.has_layers);
@@ -96,7 +103,7 @@ impl Meter {
 
     /// Returns the directories on this file system that a pod can write and that outlive it.
     pub(super) async fn volumes(
-        self,
+        &self,
         config: &NodeConfig,
         pod: &PodSnapshot,
     ) -> Vec<(PathBuf, VolumeSource)> {
@@ -118,59 +125,78 @@ impl Meter {
     }
 
     /// Returns the directories of the `local-path` volumes on this file system, including those that no pod uses.
-    pub(super) fn provisioned(self, config: &NodeConfig) -> Vec<PathBuf> {
+    pub(super) fn provisioned(&self, config: &NodeConfig) -> Vec<PathBuf> {
         let directory = config.local_path_dir.canonicalize().ok().filter(|directory| self.holds(directory));
         directory.iter().flat_map(|directory| entries(directory)).filter(|path| self.holds(path)).collect()
     }
 
     /// Measures directories, skipping those that are gone.
-    pub(super) async fn directories(self, paths: Vec<PathBuf>) -> HashMap<PathBuf, i64> {
+    pub(super) async fn directories(&self, paths: Vec<PathBuf>) -> HashMap<PathBuf, i64> {
+        let meter = self.clone();
         let walk = move || {
-            let present = paths.into_iter().filter(|path| self.holds(path));
-            present.map(|path| (path.clone(), self.amount(&measure(&path)))).collect()
+            let present = paths.into_iter().filter(|path| meter.holds(path));
+            present.map(|path| (path.clone(), meter.amount(&measure(&path)))).collect()
         };
         tokio::task::spawn_blocking(walk).await.unwrap_or_default()
     }
 
-    /// Measures the deleted files that these pods hold open, by UID.
-    pub(super) async fn deleted_files(self, uids: Vec<Box<str>>) -> HashMap<Box<str>, i64> {
+    /// Inspects the processes of these pods, by UID.
+    pub(super) async fn processes(&self, uids: Vec<Box<str>>) -> HashMap<Box<str>, Processes> {
+        let meter = self.clone();
         let scan = move || {
-            let mut files: HashMap<&str, HashMap<(u64, u64), i64>> = HashMap::new();
+            let mut pods: HashMap<Box<str>, Processes> = HashMap::new();
             for process in entries(Path::new("/proc")) {
                 // systemd spells a UID with underscores.
                 let cgroups =
                     fs::read_to_string(process.join("cgroup")).unwrap_or_default().replace('_', "-");
-                if let Some(uid) = uids.iter().find(|uid| cgroups.contains(&***uid)) {
-                    files.entry(uid).or_default().extend(self.deleted_files_of(&process));
+                if let Some(uid) = uids.iter().find(|uid| cgroups.contains(&***uid))
+                    && let Some(pid) = process.file_name().and_then(|pid| pid.to_str())
+                {
+                    let pod = pods.entry(uid.clone()).or_default();
+                    pod.deleted.extend(meter.deleted_files_of(&process, pid));
+                    pod.written.extend(written_by(&process).map(|bytes| (pid.to_owned(), bytes)));
                 }
             }
-            files.into_iter().map(|(uid, files)| (uid.into(), files.values().sum())).collect()
+            pods
         };
         tokio::task::spawn_blocking(scan).await.unwrap_or_default()
     }
 
     /// Returns the device, inode and amount of each deleted file that a process holds open. Blocks.
-    fn deleted_files_of(self, process: &Path) -> impl Iterator<Item = ((u64, u64), i64)> {
+    fn deleted_files_of(&self, process: &Path, pid: &str) -> Vec<((u64, u64), i64)> {
         // A file in a writable layer has the device of the container's overlay.
-        let overlay = device_of(&process.join("root")).filter(|_| self.has_layers);
+        let overlay = process.join("root").metadata().ok().filter(|_| self.has_layers).map(|root| root.dev());
+        let mounts = LazyCell::new(|| self.filesystem.mounts_in(pid));
+        let is_mounted = |fd: &Path| {
+            let id = fd.file_name().and_then(|fd| mount_table::id_of_descriptor(pid, fd.display()));
+            id.is_some_and(|id| mounts.contains(&id))
+        };
 
         // Unlike `stat`, reading the link does not wait for a file server.
         let is_unlinked = |fd: &PathBuf| {
             fs::read_link(fd)
                 .is_ok_and(|target| target.as_os_str().as_encoded_bytes().ends_with(b" (deleted)"))
         };
-        let files = entries(&process.join("fd")).filter(is_unlinked).filter_map(|fd| fd.metadata().ok());
+        let files = entries(&process.join("fd")).filter(is_unlinked);
 
         files
-            .filter(move |file| {
-                file.nlink() == 0 && (file.dev() == self.device || Some(file.dev()) == overlay)
+            .filter_map(|fd| {
+                let file = fd.metadata().ok()?;
+                (file.nlink() == 0 && (Some(file.dev()) == overlay || is_mounted(&fd))).then_some(file)
             })
             .map(move |file| {
                 let usage =
                     FilesystemUsage { used_bytes: file.blocks() * 512, inodes_used: 1, ..Default::default() };
                 ((file.dev(), file.ino()), self.amount(&usage))
             })
+            .collect()
     }
+}
+
+/// Returns the bytes that a process and its reaped children have written to storage.
+fn written_by(process: &Path) -> Option<u64> {
+    let io = fs::read_to_string(process.join("io")).ok()?;
+    io.lines().find_map(|line| line.strip_prefix("write_bytes:")?.trim().parse().ok())
 }
 
 /// Whether a `hostPath` overlaps the directories in which the node keeps the files of all pods, as `/var/log` does. Its

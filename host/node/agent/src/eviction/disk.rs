@@ -3,16 +3,19 @@
 //! Measuring walks every file of the pods, so it has its own loop and never delays an eviction for memory. It repeats when
 //! the file system has lost an eighth of its free space, and otherwise takes a twentieth of the time at most.
 
-use super::consumers::{Meter, VolumeSource, device_of};
-use super::rule::{Growth, Shortage};
+use super::consumers::{Meter, VolumeSource};
+use super::filesystem::Filesystem;
+use super::holds::HeldVolume;
+use super::rule::{Filling, Growth, Shortage};
 use super::thresholds::{DISK_PRESSURE, Signal, Threshold};
+use super::writers::{Activity, Counters, writer};
 use super::{Evictor, MONITOR_INTERVAL, finished, is_evictable, rank};
 use crate::pod::handle::Handle;
 use crate::pod::model::spec_of;
 use crate::qos;
 use jiff::Timestamp;
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -36,6 +39,8 @@ struct Episode {
     growth: Growth<Consumer>,
     /// The volumes that pods have used. They are still measured after their pods have ended.
     sources: HashMap<PathBuf, VolumeSource>,
+    /// The counters at the last scan, by pod UID.
+    counters: HashMap<Box<str>, Counters>,
     /// `None` if a scan is due.
     next_scan: Option<Instant>,
     /// The most that was available since the last scan.
@@ -50,6 +55,7 @@ struct PodUsage {
     /// What an eviction would delete.
     ephemeral: i64,
     volumes: Vec<PathBuf>,
+    activity: Activity,
 }
 
 impl Episode {
@@ -92,14 +98,18 @@ impl Evictor {
             // nodefs and imagefs are often the same file system.
             let mut seen = HashSet::new();
             let mut thresholds = due.borrow().clone();
-            thresholds
-                .retain(|it| seen.insert((device_of(self.disk_of(it.signal)), it.signal.counts_inodes())));
+            thresholds.retain(|it| {
+                let pool = Filesystem::of(self.disk_of(it.signal)).map(|filesystem| filesystem.pool);
+                seen.insert((pool, it.signal.counts_inodes()))
+            });
 
             episodes.retain(|signal, _| thresholds.iter().any(|it| it.signal == *signal));
             for threshold in thresholds {
                 let episode = episodes.entry(threshold.signal).or_insert_with(|| {
                     self.report_threshold(threshold.signal);
-                    Episode { began: Timestamp::now(), ..Episode::default() }
+                    let sources =
+                        self.holds.volumes().into_iter().map(|held| (held.path, held.source)).collect();
+                    Episode { began: Timestamp::now(), sources, ..Episode::default() }
                 });
                 self.relieve(threshold, episode).await;
             }
@@ -138,20 +148,28 @@ impl Evictor {
             finished::remove_large_logs(&self.registry, &self.config, disk).await;
         }
 
-        let Some((before, device)) = self.shortage(threshold).zip(device_of(disk)) else { return };
-        let has_layers = device_of(&self.images.path) == Some(device);
-        let (pods, sizes) = self.scan(Meter { signal: threshold.signal, device, has_layers }, episode).await;
+        let Some((before, filesystem)) = self.shortage(threshold).zip(Filesystem::of(disk)) else { return };
+        let has_layers = filesystem.holds(&self.images.path);
+        let (pods, sizes) =
+            self.scan(Meter { signal: threshold.signal, filesystem, has_layers }, episode).await;
         episode.most_available = before.available;
         episode.next_scan = Some(Instant::now() + MIN_SCAN_INTERVAL.max(began.elapsed() * 20));
 
         let Some(shortage) = self.shortage(threshold) else { return };
         episode.summarize(disk, shortage, &sizes);
+        self.release_volumes(shortage.signal, &sizes);
         let filling = episode.growth.observe(sizes, shortage);
 
         // A pod that has ended, such as one of a CronJob, may have filled a volume too.
         for (path, source) in &episode.sources {
-            if filling.contains(&Consumer::Volume(path.clone())) {
-                self.holds.hold_volume(source.clone());
+            if let Some(filling) = filling.get(&Consumer::Volume(path.clone())) {
+                self.holds.hold_volume(HeldVolume {
+                    source: source.clone(),
+                    path: path.clone(),
+                    counts_inodes: shortage.signal.counts_inodes(),
+                    release_at: filling.halfway,
+                    workloads: BTreeSet::new(),
+                });
             }
         }
 
@@ -161,17 +179,33 @@ impl Evictor {
         }
     }
 
+    /// Ends the holds of the volumes that have shrunk or are gone.
+    fn release_volumes(&self, signal: Signal, sizes: &HashMap<Consumer, i64>) {
+        for held in self.holds.volumes().iter().filter(|held| held.counts_inodes == signal.counts_inodes()) {
+            let size = sizes.get(&Consumer::Volume(held.path.clone()));
+            if size
+                .map_or_else(|| matches!(held.path.try_exists(), Ok(false)), |&size| size <= held.release_at)
+            {
+                self.holds.release_volume(held);
+            }
+        }
+    }
+
     async fn scan(&self, meter: Meter, episode: &mut Episode) -> (Vec<PodUsage>, HashMap<Consumer, i64>) {
         let mut handles = self.registry.all();
         handles.retain(|handle| !handle.published.borrow().is_finished);
-        let deleted = meter.deleted_files(handles.iter().map(|handle| handle.uid.clone()).collect()).await;
+        let mut processes = meter.processes(handles.iter().map(|handle| handle.uid.clone()).collect()).await;
+        let mut earlier = std::mem::take(&mut episode.counters);
 
         let mut pods = Vec::new();
         let mut sizes = HashMap::new();
         for handle in handles {
             let published = handle.published();
-            let mut ephemeral = deleted.get(&handle.uid).copied().unwrap_or(0);
+            let processes = processes.remove(&handle.uid).unwrap_or_default();
+            let mut ephemeral = processes.deleted.values().sum();
+            let mut counters = Counters { written: processes.written, cpu_nanoseconds: 0 };
             if let Some(stats) = self.stats(&handle).await {
+                counters.cpu_nanoseconds = stats.cpu.usage_core_nano_seconds;
                 ephemeral += meter.ephemeral(&self.config, &published.pod, &stats).await;
 
                 let consumer = Consumer::Pod(handle.uid.clone());
@@ -182,10 +216,13 @@ impl Evictor {
                 sizes.insert(consumer, ephemeral);
             }
 
+            let activity = counters.since(&earlier.remove(&handle.uid).unwrap_or_default());
+            episode.counters.insert(handle.uid.clone(), counters);
+
             let found = meter.volumes(&self.config, &published).await;
             let volumes = found.iter().map(|(path, _)| path.clone()).collect();
             episode.sources.extend(found);
-            pods.push(PodUsage { handle, ephemeral, volumes });
+            pods.push(PodUsage { handle, ephemeral, volumes, activity });
         }
 
         let paths: HashSet<_> =
@@ -202,16 +239,14 @@ impl Evictor {
         threshold: Threshold,
         shortage: Shortage,
         pods: Vec<PodUsage>,
-        filling: &HashSet<Consumer>,
+        filling: &HashMap<Consumer, Filling>,
         sources: &HashMap<PathBuf, VolumeSource>,
     ) -> bool {
         let signal = shortage.signal;
-        let filled_volume = |usage: &PodUsage| {
-            let path = usage.volumes.iter().find(|path| filling.contains(&Consumer::Volume((*path).clone())));
-            path.and_then(|path| sources.get(path))
-        };
+        let filled = filled_volumes(signal, &pods, filling, sources);
         let fills = |usage: &PodUsage| {
-            filled_volume(usage).is_some() || filling.contains(&Consumer::Pod(usage.handle.uid.clone()))
+            let uid = &usage.handle.uid;
+            filled.contains_key(uid) || filling.contains_key(&Consumer::Pod(uid.clone()))
         };
         let request =
             |usage: &PodUsage| qos::request_of(spec_of(&usage.handle.published().pod), signal.resource());
@@ -227,14 +262,32 @@ impl Evictor {
             });
         let Some(usage) = chosen else { return false };
 
-        let volume = filled_volume(&usage);
-        self.holds.hold_successors(&usage.handle.published().pod, volume.is_some());
-
-        let cause = match volume {
-            Some(source) => format!("The pod was filling the disk through {source}. "),
-            None => super::usage_message(usage.ephemeral, request(&usage)),
+        let pod = usage.handle.published().pod;
+        let cause = if let Some((path, source)) = filled.get(&usage.handle.uid) {
+            self.holds.hold_successors_with(&pod, path);
+            format!("The pod was filling the disk through {source}. ")
+        } else {
+            self.holds.hold_successors(&pod);
+            super::usage_message(usage.ephemeral, request(&usage))
         };
         self.evict_for(threshold, shortage, &usage.handle, &cause).await;
         true
     }
+}
+
+/// Returns the volume that each pod is filling, by UID.
+fn filled_volumes<'s>(
+    signal: Signal,
+    pods: &[PodUsage],
+    filling: &HashMap<Consumer, Filling>,
+    sources: &'s HashMap<PathBuf, VolumeSource>,
+) -> HashMap<Box<str>, (&'s PathBuf, &'s VolumeSource)> {
+    let filled = sources.iter().filter_map(|(path, source)| {
+        let growth = filling.get(&Consumer::Volume(path.clone()))?.recent;
+        let users = pods.iter().filter(|usage| usage.volumes.contains(path));
+        let users: Vec<_> = users.map(|usage| (&usage.handle.uid, usage.activity)).collect();
+
+        Some((writer(&users, source, signal, growth)?.clone(), (path, source)))
+    });
+    filled.collect()
 }

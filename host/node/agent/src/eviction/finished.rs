@@ -1,5 +1,6 @@
 //! Frees the disk space that exited containers and finished pods hold until their objects are deleted.
 
+use super::filesystem::Filesystem;
 use crate::config::NodeConfig;
 use crate::pod::handle::Handle;
 use crate::registry::Registry;
@@ -7,7 +8,6 @@ use orlop_apimachinery::ErrorChain;
 use orlop_container::Runtime;
 use orlop_container::cri::{PodSandboxFilter, PodSandboxState};
 use orlop_container::usage::measure;
-use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,11 +45,10 @@ pub(super) async fn remove_large_logs(registry: &Registry, config: &NodeConfig, 
     };
     let directories: Vec<_> = registry.all().into_iter().filter(has_finished).filter_map(directory).collect();
 
-    let Ok(device) = disk.metadata().map(|disk| disk.dev()) else { return };
+    let Some(disk) = Filesystem::of(disk) else { return };
     let is_large_on_disk = move |directory: &Path| {
         // The directory is usually a symlink.
-        directory.metadata().is_ok_and(|it| it.dev() == device)
-            && measure(&directory.join(".")).used_bytes > LARGE_LOG_BYTES
+        disk.holds(directory) && measure(&directory.join(".")).used_bytes > LARGE_LOG_BYTES
     };
 
     let remove = move || {

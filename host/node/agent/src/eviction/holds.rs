@@ -1,7 +1,8 @@
 //! Keeps a new pod from starting if it would go on filling a low file system.
 //!
 //! Such a pod stays Pending. If it were rejected, its controller would create the next one at once, and each would leave a
-//! failed Pod and its Events in the store. Holds end with the `DiskPressure` condition, and survive a restart.
+//! failed Pod and its Events in the store. Holds survive a restart. They end with the `DiskPressure` condition, or once
+//! half of their volume's growth is deleted.
 
 use super::consumers::{VolumeSource, writable_volumes};
 use super::thresholds::Signal;
@@ -17,7 +18,7 @@ use orlop_container::Runtime;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -29,17 +30,30 @@ const EVENT_INTERVAL: Duration = Duration::from_secs(600);
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct Record {
     /// The volumes that were filling a file system.
-    volumes: BTreeSet<VolumeSource>,
-    /// For the [`workload`] of each evicted pod, the Unix time until which its successors wait.
+    volumes: Vec<HeldVolume>,
+    /// For the [`workload`] of each pod that was evicted for its own files, the Unix time until which its successors wait.
     workloads: BTreeMap<String, i64>,
+}
+
+/// A volume that was filling a file system.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct HeldVolume {
+    pub(super) source: VolumeSource,
+    pub(super) path: PathBuf,
+    pub(super) counts_inodes: bool,
+    /// The size at which the hold ends.
+    pub(super) release_at: i64,
+    /// The [`workload`] of each pod that was evicted for filling it.
+    pub(super) workloads: BTreeSet<String>,
 }
 
 /// Why a pod waits.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 enum Hold {
     #[error(
-        "{0} was filling the disk. Free some space; a pod that tolerates the taint node.kubernetes.io/disk-pressure can \
-         use the volume to delete files"
+        "{0} was filling the disk. Free some space, or delete what was added to it; a pod that tolerates the taint \
+         node.kubernetes.io/disk-pressure can use the volume"
     )]
     Volume(VolumeSource),
     #[error("the pod that it replaces was evicted for its disk usage. Free some space")]
@@ -62,11 +76,13 @@ fn workload(pod: &Pod) -> Option<String> {
 impl Record {
     fn hold_of(&self, pod: &Pod, now: Timestamp) -> Option<Hold> {
         // A toleration does not release a successor, because every pod of a DaemonSet has one.
-        let until = workload(pod).and_then(|workload| self.workloads.get(&workload));
-        let is_successor = until.is_some_and(|&until| now.as_second() < until);
+        let is_successor = workload(pod).is_some_and(|workload| {
+            self.workloads.get(&workload).is_some_and(|&until| now.as_second() < until)
+                || self.volumes.iter().any(|held| held.workloads.contains(&workload))
+        });
 
         let mut volumes = writable_volumes(pod).into_iter().map(|(_, source)| source);
-        match volumes.find(|source| self.volumes.contains(source)) {
+        match volumes.find(|source| self.volumes.iter().any(|held| held.source == *source)) {
             Some(source) if is_successor || !tolerates_pressure(pod, "disk") => Some(Hold::Volume(source)),
             _ => is_successor.then_some(Hold::Successor),
         }
@@ -114,7 +130,7 @@ impl Holds {
         let uid = pod.metadata.uid.clone().unwrap_or_default();
         let mut reported = self.reported.lock();
         if reported.get(&uid).is_none_or(|at| at.elapsed() >= EVENT_INTERVAL) {
-            let message = format!("The pod waits until the node has no disk pressure, because {hold}.");
+            let message = format!("The pod waits for disk space, because {hold}.");
             self.recorder.pod_event(pod, &uid, None, Severity::Warning, "DiskPressure", message);
 
             reported.retain(|_, at| at.elapsed() < EVENT_INTERVAL);
@@ -145,22 +161,43 @@ impl Holds {
         None
     }
 
-    pub(super) fn hold_volume(&self, source: VolumeSource) {
-        self.current.lock().volumes.insert(source);
+    /// Holds a volume's writers, or updates its hold.
+    pub(super) fn hold_volume(&self, mut volume: HeldVolume) {
+        let volumes = &mut self.current.lock().volumes;
+        let is_same =
+            |held: &HeldVolume| held.path == volume.path && held.counts_inodes == volume.counts_inodes;
+
+        if let Some(earlier) = volumes.iter().position(is_same) {
+            volume.workloads.extend(volumes.remove(earlier).workloads);
+        }
+        volumes.push(volume);
     }
 
-    /// Holds the successors of a pod that is evicted. If it filled a volume, they would continue where it stopped.
-    /// Otherwise they start without its files, so they wait only for the pressure transition period.
-    pub(super) fn hold_successors(&self, pod: &Pod, has_filled_volume: bool) {
+    pub(super) fn volumes(&self) -> Vec<HeldVolume> {
+        self.current.lock().volumes.clone()
+    }
+
+    pub(super) fn release_volume(&self, volume: &HeldVolume) {
+        self.current.lock().volumes.retain(|held| held != volume);
+    }
+
+    /// Holds the successors of a pod that filled a held volume, because they would continue where it stopped.
+    pub(super) fn hold_successors_with(&self, pod: &Pod, volume: &Path) {
+        for held in self.current.lock().volumes.iter_mut().filter(|held| held.path == volume) {
+            held.workloads.extend(workload(pod));
+        }
+    }
+
+    /// Holds the successors of an evicted pod. They start without its files, so they wait only for the pressure
+    /// transition period.
+    pub(super) fn hold_successors(&self, pod: &Pod) {
         let Some(workload) = workload(pod) else { return };
         let now = Timestamp::now().as_second();
         let period = self.config.eviction.pressure_transition_period.as_secs().cast_signed();
 
         let workloads = &mut self.current.lock().workloads;
         workloads.retain(|_, until| now < *until);
-
-        let until = if has_filled_volume { i64::MAX } else { now.saturating_add(period) };
-        workloads.entry(workload).and_modify(|held| *held = until.max(*held)).or_insert(until);
+        workloads.insert(workload, now.saturating_add(period));
     }
 
     pub(super) fn release_all(&self) {
@@ -191,8 +228,9 @@ mod tests {
 
     #[test]
     fn format_1_holds_successors_and_the_writers_of_a_volume() {
-        let text = r#"{"version":1,"volumes":[{"claim":{"namespace":"n","name":"full"}},{"hostPath":"/srv"}],
-            "workloads":{"db/0":100}}"#;
+        let text = r#"{"version":1,"workloads":{"db/0":100},"volumes":[
+            {"source":{"claim":{"namespace":"n","name":"full"}},"path":"/v","countsInodes":false,"releaseAt":9,"workloads":[]},
+            {"source":{"hostPath":"/srv"},"path":"/srv","countsInodes":true,"releaseAt":9,"workloads":["db/2"]}]}"#;
         let record: Record = state_file::tests::parse(text).unwrap();
         let full = || Some(Hold::Volume(VolumeSource::Claim { namespace: "n".into(), name: "full".into() }));
 
@@ -201,6 +239,7 @@ mod tests {
             ("0", "other", false, true, 99, Some(Hold::Successor)),
             ("0", "other", false, false, 100, None),
             ("0", "full", false, true, 99, full()),
+            ("2", "other", false, true, 100, Some(Hold::Successor)),
             ("1", "other", false, false, 99, None),
             ("1", "full", false, false, 99, full()),
             ("1", "full", true, false, 99, None),

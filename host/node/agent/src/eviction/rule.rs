@@ -3,7 +3,7 @@
 //! Pure. Amounts are bytes or inodes, as the signal counts them.
 
 use super::thresholds::Signal;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::hash::Hash;
 
 /// Growth below these amounts is ordinary work, even on a full disk.
@@ -32,6 +32,15 @@ impl Shortage {
     }
 }
 
+/// How a consumer that fills the file system has grown.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Filling {
+    /// Since the previous scan.
+    pub(super) recent: i64,
+    /// The size at which half of its growth would be undone.
+    pub(super) halfway: i64,
+}
+
 /// The sizes of a file system's consumers since it became low.
 pub(super) struct Growth<K> {
     smallest: HashMap<K, i64>,
@@ -53,17 +62,17 @@ impl<K: Clone + Eq + Hash> Growth<K> {
     }
 
     /// Records the current sizes. Returns the consumers that are filling the file system.
-    pub(super) fn observe(&mut self, sizes: HashMap<K, i64>, shortage: Shortage) -> HashSet<K> {
+    pub(super) fn observe(&mut self, sizes: HashMap<K, i64>, shortage: Shortage) -> HashMap<K, Filling> {
         self.smallest.retain(|consumer, _| sizes.contains_key(consumer));
 
-        let mut filling = HashSet::new();
+        let mut filling = HashMap::new();
         for (consumer, &size) in &sizes {
             let smallest = self.smallest.entry(consumer.clone()).or_insert(size);
             *smallest = size.min(*smallest);
 
-            let still_grows = self.latest.get(consumer).is_some_and(|&latest| size > latest);
-            if still_grows && shortage.is_exhausted_by(size - *smallest) {
-                filling.insert(consumer.clone());
+            let recent = self.latest.get(consumer).map_or(0, |latest| size - latest);
+            if recent > 0 && shortage.is_exhausted_by(size - *smallest) {
+                filling.insert(consumer.clone(), Filling { recent, halfway: size.midpoint(*smallest) });
             }
         }
 
@@ -122,7 +131,8 @@ mod tests {
         let mut growth = Growth::default();
 
         growth.start_empty("new");
-        assert_eq!(growth.observe([("new", 500), ("old", 500)].into(), shortage), ["new"].into());
+        let filling = growth.observe([("new", 500), ("old", 500)].into(), shortage);
+        assert_eq!(Vec::from_iter(filling.into_keys()), ["new"]);
 
         growth.start_empty("new");
         assert!(growth.observe([("new", 500), ("old", 500)].into(), shortage).is_empty());
