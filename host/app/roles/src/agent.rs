@@ -135,8 +135,8 @@ async fn start(args: &AgentArgs, settings: &NodeSettings, join: Join, tasks: &Ta
     let client: Arc<dyn ApiClient> = Arc::new(client);
     super::taints::of_worker(client.clone(), settings, tasks);
 
-    let last_known = LastKnown::open(client, &settings.layout);
-    tasks.track(last_known.clone().run(tasks.cancel.clone()));
+    let last_known = LastKnown::open(client, &settings.layout, tasks.cancel.clone());
+    tasks.track(last_known.clone().run());
     let node = Arc::new(last_known.only_secrets());
     let client: Arc<dyn ApiClient> = Arc::new(last_known);
 

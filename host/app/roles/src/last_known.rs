@@ -5,9 +5,14 @@
 //! one, and lists again once a master responds. The components cannot tell this from losing the masters a moment after
 //! their start.
 //!
+//! Invariant: saved objects are never older than those that an informer has received. If that is uncertain, the informer
+//! waits for a master, and its component leaves the kernel's rules as they are.
+//!
 //! A master's refusal is never replaced by saved objects. Secrets are saved only in memory, so a reboot loses them.
 
 mod collection;
+mod log;
+mod recorder;
 #[cfg(test)]
 mod tests;
 
@@ -23,8 +28,9 @@ use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchEvent, WatchOptions, WatchStream, WriteOptions,
 };
+use recorder::{blocking, record};
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -45,21 +51,26 @@ pub(crate) struct LastKnown {
     started: Instant,
     has_reached_master: Arc<AtomicBool>,
     only_secrets: bool,
+    /// Cancelled when the process stops.
+    cancel: CancellationToken,
 }
 
 impl LastKnown {
-    pub(crate) fn open(inner: Arc<dyn ApiClient>, layout: &Layout) -> Self {
+    pub(crate) fn open(inner: Arc<dyn ApiClient>, layout: &Layout, cancel: CancellationToken) -> Self {
         let secrets = layout.run().join("last-known");
         let in_memory = create_in_memory(&secrets).inspect_err(|error| {
             tracing::warn!(path = %secrets.display(), %error, "cannot keep Secrets in memory for a restart without a master");
         });
-        Self::new(inner, layout.node().join("last-known"), in_memory.ok().map(|()| secrets))
+        let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+        let objects = layout.node().join("last-known");
+        Self::new(inner, Collections::new(objects, in_memory.ok().map(|()| secrets), boot.trim()), cancel)
     }
 
-    fn new(inner: Arc<dyn ApiClient>, objects: PathBuf, secrets: Option<PathBuf>) -> Self {
+    fn new(inner: Arc<dyn ApiClient>, collections: Collections, cancel: CancellationToken) -> Self {
         Self {
             inner,
-            collections: Arc::new(Collections::new(objects, secrets)),
+            cancel,
+            collections: Arc::new(collections),
             started: Instant::now(),
             has_reached_master: Arc::default(),
             only_secrets: false,
@@ -72,9 +83,9 @@ impl LastKnown {
         Self { only_secrets: true, ..self.clone() }
     }
 
-    /// Saves changes until `cancel`, and once more then.
-    pub(crate) async fn run(self, cancel: CancellationToken) {
-        self.collections.keep(cancel).await;
+    /// Maintains the files until the process stops.
+    pub(crate) async fn run(self) {
+        self.collections.keep(self.cancel).await;
     }
 
     /// Opens a watch that starts with all objects: the masters', or else the saved ones.
@@ -92,7 +103,7 @@ impl LastKnown {
         };
 
         let is_absent = opened.as_ref().is_none_or(|opened| opened.as_ref().is_err_and(is_outage));
-        if is_absent && let Some(objects) = collection.objects().await {
+        if is_absent && let Some(objects) = blocking(&collection, Collection::objects).await? {
             tracing::info!(gvk = %gvr, "no master responds; starting from the last known objects");
             return Ok(self.replay(objects, gvr.clone(), options.clone(), collection));
         }
@@ -102,7 +113,7 @@ impl LastKnown {
             None => opening.await?,
         };
         self.has_reached_master.store(true, Ordering::Relaxed);
-        Ok(record(events, collection, Some(Vec::new())))
+        Ok(record(events, collection, true, self.cancel.clone()))
     }
 
     async fn masters_are_silent(&self) {
@@ -147,24 +158,6 @@ fn is_outage(error: &ApiError) -> bool {
     }
 }
 
-/// Applies the events of a watch to `collection` as they pass. `initial` gathers those that begin a watch-list.
-fn record(
-    events: WatchStream,
-    collection: Arc<Collection>,
-    mut initial: Option<Vec<WatchEvent>>,
-) -> WatchStream {
-    let note = move |event: &Result<WatchEvent, ApiError>| match (event, &mut initial) {
-        (Err(_), _) => {}
-        (Ok(WatchEvent::Bookmark { initial_events_end: true, .. }), Some(gathered)) => {
-            collection.replace(gathered);
-            initial = None;
-        }
-        (Ok(event), Some(gathered)) => gathered.push(event.clone()),
-        (Ok(event), None) => collection.apply(event),
-    };
-    events.inspect(note).boxed()
-}
-
 /// Creates a private directory on a tmpfs. On most hosts, `/run` is one already.
 fn create_in_memory(directory: &Path) -> io::Result<()> {
     orlop_durable::create_dir_all(directory, 0o700)?;
@@ -192,7 +185,7 @@ impl ApiClient for LastKnown {
         if options.send_initial_events {
             return self.watch_from_start(gvr, options, collection).await;
         }
-        Ok(record(self.inner.watch(gvr, options).await?, collection, None))
+        Ok(record(self.inner.watch(gvr, options).await?, collection, false, self.cancel.clone()))
     }
 
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
@@ -203,7 +196,10 @@ impl ApiClient for LastKnown {
             Selection::new(gvr, &options.namespace, &options.label_selector, &options.field_selector);
         let is_saved = selection.is_secret() || !self.only_secrets;
         if is_saved && let Some(collection) = self.collections.get(&selection) {
-            collection.replace(&Vec::from_iter(list.items.iter().cloned().map(WatchEvent::Added)));
+            let events = Vec::from_iter(list.items.iter().cloned().map(WatchEvent::Added));
+            let keep_after =
+                (collection.recorders.load(Ordering::SeqCst) > 0).then_some(list.resource_version);
+            blocking(&collection, move |collection| collection.replace(&events, keep_after)).await?;
         }
         Ok(list)
     }

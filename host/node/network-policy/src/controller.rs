@@ -131,10 +131,15 @@ async fn sync(shared: &Shared, watches: &mut Watches, applied: &mut Applied) -> 
         (false, true) => ruleset::chains(&applied.rules).await?,
         _ => BTreeSet::new(),
     };
-    if shared.state.lock().has_policies() && !watches.local_pods_and_namespaces().await {
+    while shared.state.lock().has_policies() && !watches.local_pods_and_namespaces().await {
+        // Rules for no pods would lift those of the previous process.
+        if !*shared.is_complete.borrow() {
+            continue;
+        }
         tracing::warn!(
             "cannot list this node's pods from the API server; network policies apply only to known pods"
         );
+        break;
     }
     let (text, revision) = loop {
         let needed = {

@@ -200,3 +200,28 @@ fn a_pod_does_not_start_without_its_rules() {
     wait_until("the rules are not written", || !starts("x", "b"));
     assert!(starts("y", "c"), "its namespace has no policy");
 }
+
+#[test]
+fn a_restart_keeps_the_rules_until_the_pods_are_known() {
+    let world = World::new();
+    world.allow("Ingress", &json!([]));
+    wait_until("the policy is enforced", || world.closed() == "ba80 ba81 ca80 ca81");
+    world.cancel.cancel();
+
+    let (attempt, attempts) = std::sync::mpsc::channel();
+    world.api.intercept(move |call| {
+        if call.gvr != PODS {
+            return Ok(());
+        }
+        _ = attempt.send(());
+        Err(orlop_client::ApiError::Transport { message: "connection refused".to_owned() })
+    });
+    let controller = PolicyController::new(world.api.client(), "here", &Isolation::new(Default::default()));
+    world.host.spawn(controller.run(CancellationToken::new()));
+
+    // The informer's pauses between these attempts add up to more than the controller's timeout for a list.
+    for _ in 0..8 {
+        attempts.recv().unwrap();
+        assert_eq!(world.closed(), "ba80 ba81 ca80 ca81");
+    }
+}

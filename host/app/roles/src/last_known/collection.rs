@@ -1,38 +1,29 @@
-//! The objects of each watch, in memory and in one file.
+//! The objects of each watch, in memory and in a [`Log`].
 //!
-//! A change is saved at once, unless the file has just been written. A file that cannot be updated is removed, because
-//! old objects would replace newer rules in the kernel.
+//! A change is in the log before its informer gets it. A log that misses a change is removed first, because old objects
+//! would replace newer rules in the kernel.
 
-use bytes::Bytes;
-use orlop_apimachinery::raw::JsonText;
+use super::log::{self, Change, Key, Log, key};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::WatchEvent;
 use parking_lot::Mutex;
-use serde::Deserialize;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, HashMap};
 use std::fs;
-use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::io;
+use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-const FORMAT: u32 = 1;
-/// The pause after writing a file grows with its size, so that a large cluster does not wear out the disk.
-const MIN_PAUSE: Duration = Duration::from_secs(1);
-const BYTES_PER_SECOND: u64 = 256 << 10;
+/// The interval of sealing and compacting the logs.
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
+/// The pause before a log that has failed is written again.
+const RETRY_PAUSE: Duration = Duration::from_mins(1);
 /// The interval of removing what has not been watched for a whole interval. An informer retries far more often.
 const SWEEP_INTERVAL: Duration = Duration::from_mins(5);
-
-/// A file, with the objects as the API returned them.
-#[derive(Deserialize)]
-struct Record {
-    format: u32,
-    objects: Vec<JsonText<'static>>,
-}
 
 /// Identifies the objects of a watch.
 pub(super) struct Selection<'a> {
@@ -52,144 +43,157 @@ impl<'a> Selection<'a> {
     fn file_name(&self) -> String {
         let Gvr { group, version, resource } = self.gvr;
         let digest = Sha256::digest(format!("{group}\n{version}\n{}", self.scope.join("\n")));
-        format!("{resource}-{:.32}.json", hex::encode(digest))
+        format!("{resource}-{:.32}.jsonl", hex::encode(digest))
     }
 }
 
-type Objects = BTreeMap<(Box<str>, Box<str>), Arc<Object>>;
+/// The newest version of an object. Two informers may watch the same objects, and one may be behind.
+struct Version {
+    revision: u64,
+    /// `None` if it is deleted.
+    object: Option<Arc<Object>>,
+}
 
+type Objects = BTreeMap<Key, Version>;
+
+#[derive(Default)]
 struct State {
     /// `None` until a master has listed the objects.
     objects: Option<Objects>,
-    is_dirty: bool,
-    has_failed: bool,
-    next_write: Instant,
-    /// Whether a watch was requested since the last sweep.
-    is_requested: bool,
+    /// `Some` while the file has exactly these objects.
+    log: Option<Log>,
+    failed_at: Option<Instant>,
 }
 
-/// The objects of one [`Selection`]. Each open watch holds a reference.
+/// The objects of one [`Selection`]. Each open watch holds a reference. Its methods block.
 pub(super) struct Collection {
     path: PathBuf,
+    boot: Arc<str>,
     state: Mutex<State>,
-    changed: Arc<Notify>,
+    /// Whether a watch was requested since the last sweep.
+    is_requested: AtomicBool,
+    /// The number of open watches that record here.
+    pub(super) recorders: AtomicUsize,
 }
 
-/// Returns whether the event changed anything.
-fn apply(objects: &mut Objects, event: &WatchEvent) -> bool {
+/// Returns the change, unless the event is already known.
+fn apply(objects: &mut Objects, event: &WatchEvent) -> Option<Change> {
     let (WatchEvent::Added(object) | WatchEvent::Modified(object) | WatchEvent::Deleted(object)) = event
     else {
-        return false;
+        return None;
     };
-    let key = (object.namespace().into(), object.name().into());
+    let key = key(object);
+    let revision = object.meta().resource_version;
+    let is_deleted = matches!(event, WatchEvent::Deleted(_));
 
-    // Two informers may watch the same objects, and one may be behind.
-    if objects.get(&key).is_some_and(|known| known.meta().resource_version > object.meta().resource_version) {
-        return false;
+    // A deletion may have the revision of the object's last version.
+    if objects
+        .get(&key)
+        .is_some_and(|known| (known.revision, known.object.is_none()) >= (revision, is_deleted))
+    {
+        return None;
     }
-    match event {
-        WatchEvent::Deleted(_) => objects.remove(&key),
-        _ => objects.insert(key, object.clone()),
-    };
-    true
+    objects.insert(key.clone(), Version { revision, object: (!is_deleted).then(|| object.clone()) });
+    Some(if is_deleted { Change::Delete(key) } else { Change::Put(object.clone()) })
+}
+
+fn existing(objects: &Objects) -> impl Iterator<Item = &Arc<Object>> {
+    objects.values().filter_map(|version| version.object.as_ref())
 }
 
 impl Collection {
-    /// Replaces the objects by the result of these events.
-    pub(super) fn replace(&self, events: &[WatchEvent]) {
-        let mut objects = Objects::new();
+    /// Replaces the objects by the result of these events, except for those that have changed after `keep_after`.
+    pub(super) fn replace(&self, events: &[WatchEvent], keep_after: Option<u64>) {
+        let mut state = self.state.lock();
+        let objects = state.objects.get_or_insert_default();
+        objects.retain(|_, known| keep_after.is_some_and(|revision| known.revision > revision));
         for event in events {
-            apply(&mut objects, event);
+            apply(objects, event);
         }
-
-        let mut state = self.state.lock();
-        state.objects = Some(objects);
-        self.mark_dirty(&mut state);
+        self.write_snapshot(&mut state);
     }
 
-    pub(super) fn apply(&self, event: &WatchEvent) {
+    pub(super) fn apply(&self, events: &[WatchEvent]) {
         let mut state = self.state.lock();
-        if state.objects.as_mut().is_some_and(|objects| apply(objects, event)) {
-            self.mark_dirty(&mut state);
-        }
-    }
+        let Some(objects) = &mut state.objects else { return };
+        let changes: Vec<_> = events.iter().filter_map(|event| apply(objects, event)).collect();
 
-    fn mark_dirty(&self, state: &mut State) {
-        if !std::mem::replace(&mut state.is_dirty, true) {
-            self.changed.notify_one();
+        if !changes.is_empty()
+            && let Some(Err(error)) = state.log.as_mut().map(|log| log.append(&changes))
+        {
+            self.fail(&mut state, &error);
         }
     }
 
     /// Returns the last known objects, from this process or an earlier one.
-    pub(super) async fn objects(&self) -> Option<Vec<Arc<Object>>> {
-        if let Some(objects) = &self.state.lock().objects {
-            return Some(objects.values().cloned().collect());
+    pub(super) fn objects(&self) -> Option<Vec<Arc<Object>>> {
+        let state = self.state.lock();
+        if let Some(objects) = &state.objects {
+            return Some(existing(objects).cloned().collect());
         }
 
-        let path = self.path.clone();
-        match tokio::task::spawn_blocking(move || read(&path)).await.ok()? {
+        match log::read(&self.path, &self.boot) {
             Ok(objects) => Some(objects),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => {
-                tracing::warn!(path = %self.path.display(), %error, "ignoring a file that cannot be used");
+                tracing::warn!(path = %self.path.display(), %error, "ignoring saved objects; waiting for a master");
                 None
             }
         }
     }
 
-    /// Blocks.
-    fn save(&self) {
-        let objects: Vec<_> = {
-            let mut state = self.state.lock();
-            state.is_dirty = false;
-            state.objects.iter().flat_map(Objects::values).cloned().collect()
-        };
-        let written = write(&self.path, &objects);
-        if written.is_err() {
-            let _ = fs::remove_file(&self.path);
-        }
-
-        let bytes: usize = objects.iter().map(|object| object.bytes().len()).sum();
+    /// Forgets the objects unless a watch keeps them current.
+    pub(super) fn abandon(&self) {
         let mut state = self.state.lock();
-        state.next_write =
-            Instant::now() + MIN_PAUSE.max(Duration::from_secs(bytes as u64 / BYTES_PER_SECOND));
-        state.is_dirty |= written.is_err();
+        if self.recorders.load(Ordering::SeqCst) == 0 {
+            *state = State::default();
+            self.remove_log();
+        }
+    }
 
-        let had_failed = std::mem::replace(&mut state.has_failed, written.is_err());
-        if let (Err(error), false) = (written, had_failed) {
+    fn write_snapshot(&self, state: &mut State) {
+        let Some(objects) = &state.objects else { return };
+        match Log::create(&self.path, &self.boot, existing(objects)) {
+            Ok(log) => {
+                state.log = Some(log);
+                state.failed_at = None;
+            }
+            Err(error) => self.fail(state, &error),
+        }
+    }
+
+    fn fail(&self, state: &mut State, error: &io::Error) {
+        state.log = None;
+        if state.failed_at.replace(Instant::now()).is_none() {
             tracing::warn!(path = %self.path.display(), %error, "cannot save objects for a restart without a master; retrying");
         }
+        self.remove_log();
     }
 
-    /// Returns when the changes are to be saved, if there are any.
-    fn due(&self) -> Option<Instant> {
-        let state = self.state.lock();
-        state.is_dirty.then_some(state.next_write)
+    fn remove_log(&self) {
+        if let Err(error) = log::remove(&self.path) {
+            tracing::error!(path = %self.path.display(), %error, "cannot remove outdated objects; delete the file before this node restarts");
+        }
+    }
+
+    /// Seals the log, or replaces one that is long or has failed.
+    fn maintain(&self) {
+        let state = &mut *self.state.lock();
+        let needs_snapshot = state.log.as_ref().is_some_and(Log::needs_compaction)
+            || state.failed_at.is_some_and(|at| at.elapsed() >= RETRY_PAUSE);
+
+        if needs_snapshot && let Some(objects) = &mut state.objects {
+            objects.retain(|_, version| version.object.is_some());
+            self.write_snapshot(state);
+        } else if let Some(Err(error)) = state.log.as_mut().map(Log::seal) {
+            self.fail(state, &error);
+        }
     }
 }
 
-fn write(path: &Path, objects: &[Arc<Object>]) -> io::Result<()> {
-    path.parent().map_or(Ok(()), |directory| orlop_durable::create_dir_all(directory, 0o755))?;
-    let mut out = io::BufWriter::new(orlop_durable::StagedFile::create(path, orlop_durable::PRIVATE)?);
-
-    write!(out, r#"{{"format":{FORMAT},"objects":["#)?;
-    for (index, object) in objects.iter().enumerate() {
-        out.write_all(if index == 0 { b"\n" } else { b",\n" })?;
-        out.write_all(&object.bytes())?;
-    }
-    out.write_all(b"]}\n")?;
-    out.into_inner().map_err(io::IntoInnerError::into_error)?.commit()
-}
-
-/// Fails if any object is damaged, because a partial list of policies would allow too much.
-fn read(path: &Path) -> io::Result<Vec<Arc<Object>>> {
-    let record: Record = serde_json::from_slice(&fs::read(path)?)?;
-    if record.format != FORMAT {
-        return Err(io::Error::other(format!("unsupported format {}", record.format)));
-    }
-
-    let parse = |text: JsonText<'static>| Object::from_json(Bytes::from(text.0.into_owned()));
-    record.objects.into_iter().map(|text| parse(text).map(Arc::new).map_err(io::Error::other)).collect()
+/// Returns whether this process has staged the file.
+fn is_being_written(file: &fs::DirEntry) -> bool {
+    file.file_name().to_string_lossy().contains(&format!(".jsonl.{}-", std::process::id()))
 }
 
 /// All collections of a node.
@@ -197,13 +201,14 @@ pub(super) struct Collections {
     directory: PathBuf,
     /// `None` if there is no directory in memory.
     secrets: Option<PathBuf>,
+    /// The kernel's boot ID, or empty if it is unknown.
+    boot: Arc<str>,
     by_path: Mutex<HashMap<PathBuf, Arc<Collection>>>,
-    changed: Arc<Notify>,
 }
 
 impl Collections {
-    pub(super) fn new(directory: PathBuf, secrets: Option<PathBuf>) -> Self {
-        Self { directory, secrets, by_path: Mutex::default(), changed: Arc::default() }
+    pub(super) fn new(directory: PathBuf, secrets: Option<PathBuf>, boot: &str) -> Self {
+        Self { directory, secrets, boot: boot.into(), by_path: Mutex::default() }
     }
 
     fn path(&self, selection: &Selection<'_>) -> Option<PathBuf> {
@@ -219,35 +224,24 @@ impl Collections {
     pub(super) fn get_or_create(&self, selection: &Selection<'_>) -> Option<Arc<Collection>> {
         let mut by_path = self.by_path.lock();
         let collection = by_path.entry(self.path(selection)?).or_insert_with_key(|path| {
-            let state = State {
-                objects: None,
-                is_dirty: false,
-                has_failed: false,
-                next_write: Instant::now(),
-                is_requested: true,
-            };
             Arc::new(Collection {
                 path: path.clone(),
-                state: Mutex::new(state),
-                changed: self.changed.clone(),
+                boot: self.boot.clone(),
+                state: Mutex::default(),
+                is_requested: AtomicBool::default(),
+                recorders: AtomicUsize::default(),
             })
         });
-        collection.state.lock().is_requested = true;
+        collection.is_requested.store(true, Ordering::Relaxed);
         Some(collection.clone())
     }
 
-    /// Saves changes until `cancel`, and all remaining ones then.
+    /// Maintains the logs until `cancel`, and once more then.
     pub(super) async fn keep(self: Arc<Self>, cancel: CancellationToken) {
         let mut next_sweep = Instant::now() + SWEEP_INTERVAL;
         loop {
-            let next_write = self.by_path.lock().values().filter_map(|collection| collection.due()).min();
-            tokio::select! {
-                () = cancel.cancelled() => {}
-                () = self.changed.notified() => {}
-                () = tokio::time::sleep_until(next_write.map_or(next_sweep, |at| at.min(next_sweep))) => {}
-            }
-
-            let is_last = cancel.is_cancelled();
+            let is_last =
+                cancel.run_until_cancelled(tokio::time::sleep(MAINTENANCE_INTERVAL)).await.is_none();
             let sweeps = Instant::now() >= next_sweep;
             if sweeps {
                 next_sweep = Instant::now() + SWEEP_INTERVAL;
@@ -255,7 +249,7 @@ impl Collections {
 
             let this = self.clone();
             let work = tokio::task::spawn_blocking(move || {
-                this.save(is_last);
+                this.maintain();
                 if sweeps {
                     this.sweep();
                 }
@@ -266,13 +260,11 @@ impl Collections {
         }
     }
 
-    /// Saves the collections that are due, or all changed ones. Blocks.
-    fn save(&self, all: bool) {
+    /// Blocks.
+    pub(super) fn maintain(&self) {
         let collections: Vec<_> = self.by_path.lock().values().cloned().collect();
         for collection in collections {
-            if collection.due().is_some_and(|at| all || at <= Instant::now()) {
-                collection.save();
-            }
+            collection.maintain();
         }
     }
 
@@ -281,12 +273,12 @@ impl Collections {
         let mut by_path = self.by_path.lock();
         by_path.retain(|_, collection| {
             let is_watched = Arc::strong_count(collection) > 1;
-            std::mem::replace(&mut collection.state.lock().is_requested, is_watched) || is_watched
+            collection.is_requested.swap(is_watched, Ordering::Relaxed) || is_watched
         });
 
         let directories = std::iter::once(&self.directory).chain(&self.secrets);
         for file in directories.flat_map(fs::read_dir).flatten().flatten() {
-            if !by_path.contains_key(&file.path()) {
+            if !by_path.contains_key(&file.path()) && !is_being_written(&file) {
                 let _ = fs::remove_file(file.path());
             }
         }

@@ -4,7 +4,7 @@ use orlop_client::{Cache, Informer};
 use orlop_testkit::{MemoryApi, eventually};
 use serde_json::json;
 use std::fs;
-use tokio::task::JoinHandle;
+use std::path::PathBuf;
 
 static SERVICES: Gvr = Gvr::new("", "v1", "services");
 static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
@@ -13,15 +13,18 @@ static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 struct Process {
     client: LastKnown,
     cancel: CancellationToken,
-    saving: JoinHandle<()>,
 }
 
 impl Process {
     fn start(api: &MemoryApi, directory: &Path) -> Self {
-        let client = LastKnown::new(api.client(), directory.join("disk"), Some(directory.join("memory")));
+        Self::start_in(api, directory, "first boot")
+    }
+
+    fn start_in(api: &MemoryApi, directory: &Path, boot: &str) -> Self {
+        let collections = Collections::new(directory.join("disk"), Some(directory.join("memory")), boot);
         let cancel = CancellationToken::new();
-        let saving = tokio::spawn(client.clone().run(cancel.clone()));
-        Self { client, cancel, saving }
+        let client = LastKnown::new(api.client(), collections, cancel.clone());
+        Self { client, cancel }
     }
 
     fn watch(&self, gvr: &Gvr) -> Cache {
@@ -33,7 +36,7 @@ impl Process {
 
     async fn stop(self) {
         self.cancel.cancel();
-        self.saving.await.unwrap();
+        self.client.run().await;
     }
 }
 
@@ -115,13 +118,121 @@ async fn a_refusal_or_an_unusable_file_gives_no_objects() {
     assert!(!can_list(&client, &SERVICES).await);
 
     lose_masters(&api);
-    let file = fs::read_dir(directory.path().join("disk")).unwrap().next().unwrap().unwrap().path();
-    for unusable in ["", "{}", r#"{"format":2,"objects":[]}"#, r#"{"format":1,"objects":[7]}"#] {
+    let file = saved_file(directory.path());
+    let good = fs::read_to_string(&file).unwrap();
+    let header = good.lines().next().unwrap();
+    let other_format = good.replace(r#""format":2"#, r#""format":3"#);
+    let torn = format!(r#"{good}{{"put":{{"meta"#);
+    for unusable in ["", "{}", header, &other_format, &torn, &format!(r#"{good}{{"put":7}}"#)] {
         fs::write(&file, unusable).unwrap();
         assert!(!can_list(&client, &SERVICES).await, "{unusable}");
     }
-    fs::write(&file, r#"{"format":1,"objects":[{"metadata":{"name":"web"}}]}"#).unwrap();
+    fs::write(&file, good).unwrap();
     assert!(can_list(&client, &SERVICES).await);
+}
+
+fn saved_file(directory: &Path) -> PathBuf {
+    fs::read_dir(directory.join("disk")).unwrap().next().unwrap().unwrap().path()
+}
+
+/// Returns the Services that a process would replay if it started at this moment.
+async fn replayed(directory: &Path, boot: &str) -> Option<Vec<String>> {
+    let api = MemoryApi::new();
+    lose_masters(&api);
+    let process = Process::start_in(&api, directory, boot);
+    if !can_list(&process.client, &SERVICES).await {
+        return None;
+    }
+
+    let services = process.watch(&SERVICES);
+    assert!(services.synced().await);
+    let mut names: Vec<_> = services.list().iter().map(|object| object.name().to_owned()).collect();
+    names.sort();
+    Some(names)
+}
+
+#[tokio::test]
+async fn a_delivered_change_survives_a_kill_and_is_never_undone_by_a_power_cut() {
+    let api = MemoryApi::new();
+    let directory = tempfile::tempdir().unwrap();
+    let process = Process::start(&api, directory.path());
+    let services = process.watch(&SERVICES);
+    assert!(services.synced().await);
+
+    put(&api, &SERVICES, "web");
+    has(&services, &["web"]).await;
+    assert_eq!(replayed(directory.path(), "first boot").await.unwrap(), ["web"]);
+    assert_eq!(replayed(directory.path(), "second boot").await, None);
+
+    process.client.collections.maintain();
+    assert_eq!(replayed(directory.path(), "second boot").await.unwrap(), ["web"]);
+
+    api.delete(ResourceRef::new(&SERVICES, "shop", "web"), &DeleteOptions::default()).await.unwrap();
+    has(&services, &[]).await;
+    assert!(replayed(directory.path(), "first boot").await.unwrap().is_empty());
+    assert_eq!(replayed(directory.path(), "second boot").await, None);
+}
+
+#[tokio::test]
+async fn a_full_disk_delivers_the_change_and_leaves_nothing_to_replay() {
+    let api = MemoryApi::new();
+    let directory = tempfile::tempdir().unwrap();
+    let process = Process::start(&api, directory.path());
+    let services = process.watch(&SERVICES);
+    assert!(services.synced().await);
+
+    let file = saved_file(directory.path());
+    fs::remove_file(&file).unwrap();
+    std::os::unix::fs::symlink("/dev/full", &file).unwrap();
+    put(&api, &SERVICES, "web");
+    has(&services, &["web"]).await;
+    assert!(fs::symlink_metadata(&file).is_err());
+}
+
+#[tokio::test]
+async fn a_long_log_is_compacted_and_an_abandoned_one_is_removed() {
+    let api = MemoryApi::new();
+    let directory = tempfile::tempdir().unwrap();
+    let process = Process::start(&api, directory.path());
+    let stop = CancellationToken::new();
+    let informer = Informer::new(Arc::new(process.client.clone()), SERVICES.clone(), ListOptions::default());
+    let (services, run) = informer.start(stop.clone());
+    tokio::spawn(run);
+    assert!(services.synced().await);
+
+    for letter in 'a'..='k' {
+        let text = letter.to_string().repeat(100_000);
+        api.put(&SERVICES, json!({"metadata": {"name": "big", "namespace": "shop"}, "text": text})).unwrap();
+    }
+    put(&api, &SERVICES, "web");
+    has(&services, &["big", "web"]).await;
+    process.client.collections.maintain();
+    let file = saved_file(directory.path());
+    assert!(fs::metadata(&file).unwrap().len() < 200_000);
+    assert_eq!(replayed(directory.path(), "second boot").await.unwrap(), ["big", "web"]);
+
+    stop.cancel();
+    eventually("the log is removed", || !file.exists()).await.unwrap();
+}
+
+#[test]
+fn an_informer_that_is_behind_undoes_nothing() {
+    let directory = tempfile::tempdir().unwrap();
+    let collections = Collections::new(directory.path().to_owned(), None, "boot");
+    let collection = collections.get_or_create(&Selection::new(&SERVICES, "", "", "")).unwrap();
+    let object = |name: &str, revision: &str| {
+        Arc::new(
+            Object::from_value(&json!({"metadata": {"name": name, "resourceVersion": revision}})).unwrap(),
+        )
+    };
+    let old = [WatchEvent::Added(object("allow", "1"))];
+
+    collection.replace(&old, None);
+    collection.apply(&[WatchEvent::Deleted(object("allow", "2")), WatchEvent::Added(object("deny", "3"))]);
+    collection.replace(&old, Some(1));
+    collection.apply(&old);
+    let objects = collection.objects().unwrap();
+    assert_eq!(Vec::from_iter(objects.iter().map(|object| object.name())), ["deny"]);
 }
 
 #[tokio::test]
