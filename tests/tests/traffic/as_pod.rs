@@ -218,8 +218,14 @@ fn the_address_follows_the_readiness_of_the_ingress() -> Result<()> {
 
     a_node_whose_port_is_taken_is_no_endpoint(&site, &ask)?;
     a_clean_stop_loses_no_request(&site, &ask)?;
+
+    // The worker's saved EndpointSlice lacks the worker, and no master can correct it.
     site.m.kill(WORKER)?;
+    site.m.kill(MASTER)?;
     site.m.restart(&[WORKER])?;
+    site.say(CLIENT, &format!("{ask} --max-time 2"), OPEN)?;
+
+    site.m.restart(&[MASTER])?;
     site.expect_endpoints("master-1 worker-1")?;
     the_ingress_occupies_its_ports_unless_they_are_shared(&site)
 }

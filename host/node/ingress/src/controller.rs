@@ -59,6 +59,7 @@ struct Shared {
     ports: Mutex<BTreeMap<u16, Option<OpenPort>>>,
     listening: watch::Sender<BTreeSet<u16>>,
     may_hold_address: watch::Sender<bool>,
+    endpoint_ports: watch::Sender<BTreeMap<String, u16>>,
     /// Signals each change of the endpoints of the Service in front of the nodes.
     front_changed: watch::Sender<()>,
     is_withdrawing: AtomicBool,
@@ -112,6 +113,7 @@ impl Ingress {
             ports: Mutex::default(),
             listening: watch::Sender::default(),
             may_hold_address: watch::Sender::default(),
+            endpoint_ports: watch::Sender::default(),
             front_changed: watch::Sender::default(),
             is_withdrawing: AtomicBool::new(false),
             withdrawn: SetOnce::new(),
@@ -134,6 +136,12 @@ impl Ingress {
     #[must_use]
     pub fn may_hold_address(&self) -> watch::Receiver<bool> {
         self.0.may_hold_address.subscribe()
+    }
+
+    /// Watches the ports of [`LOAD_BALANCER_SERVICE`], by name, of which this node is an endpoint. It needs no master.
+    #[must_use]
+    pub fn endpoint_ports(&self) -> watch::Receiver<BTreeMap<String, u16>> {
+        self.0.endpoint_ports.subscribe()
     }
 
     /// Sets the DNS domain by which an `auth-url` names a Service, before [`run`](Self::run). The default is `cluster.local`.
@@ -269,6 +277,11 @@ impl Controller<'_> {
         let is_ours = self.watches.classes.get("", CLASS).is_some();
         let may_hold = !(is_ours && front::would_drop_traffic(&self.front(), &status.ready));
         shared.may_hold_address.send_if_modified(|old| std::mem::replace(old, may_hold) != may_hold);
+
+        let own_ports = if is_ours { front::own_ports(&self.front(), &status) } else { BTreeMap::new() };
+        if *shared.endpoint_ports.borrow() != own_ports {
+            shared.endpoint_ports.send_replace(own_ports);
+        }
 
         let report = self.own_node.report(&self.watcher, (!ports.wanted.is_empty()).then_some(status));
         let written = tokio::time::timeout(MAINTENANCE_INTERVAL, report).await;

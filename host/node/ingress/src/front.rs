@@ -5,7 +5,7 @@ use crate::{items, port, text};
 use orlop_client::ServiceCaches;
 use orlop_client::ingress_status::IngressStatus;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
 /// The maximum number of endpoints in an EndpointSlice.
@@ -51,6 +51,17 @@ pub(crate) fn slices(service: &Value, nodes: &[Candidate<'_>]) -> Vec<(String, V
         }
     }
     slices.into_iter().map(|(name, ports, endpoints)| (name, ports.into(), endpoints)).collect()
+}
+
+/// Returns the ports, by name, of which a node is an endpoint whatever the other nodes report.
+pub(crate) fn own_ports(service: &Value, status: &IngressStatus) -> BTreeMap<String, u16> {
+    let lacks_port = target_ports(service).any(|(_, port)| status.unavailable.contains(&port));
+    if lacks_port || !service["spec"]["selector"].is_null() {
+        return BTreeMap::new();
+    }
+
+    let ready = target_ports(service).filter(|(_, port)| status.ready.contains(port));
+    ready.map(|(name, port)| (name.to_owned(), port)).collect()
 }
 
 /// Returns whether the holder of the Service's address gets all its traffic, and this node could serve none of it.

@@ -123,7 +123,40 @@ pub struct Slice {
     pub ports: BTreeMap<(String, Protocol), Vec<Endpoint>>,
 }
 
+/// The TCP ports, by name, on which this node's own process is ready to serve each Service.
+pub type OwnEndpoints = BTreeMap<ServiceKey, BTreeMap<String, u16>>;
+
 impl Slice {
+    /// Returns this node as the endpoint of those `ports` for which the `published` slices lack it.
+    pub(crate) fn of_node<'a>(
+        ip: IpAddr,
+        ports: &BTreeMap<String, u16>,
+        published: &(impl Iterator<Item = &'a Self> + Clone),
+    ) -> Self {
+        let mut slice = Self::default();
+        for (name, &port) in ports {
+            let key = (name.clone(), Protocol::Tcp);
+            let mut known = published.clone().filter_map(|slice| slice.ports.get(&key)).flatten();
+            if known.any(|endpoint| endpoint.local && endpoint.ready) {
+                continue;
+            }
+
+            let endpoint = Endpoint {
+                ip,
+                port,
+                ready: true,
+                serving: true,
+                terminating: false,
+                local: true,
+                remote: false,
+                for_node: None,
+                zones: Vec::new(),
+            };
+            slice.ports.insert(key, vec![endpoint]);
+        }
+        slice
+    }
+
     /// Removes the endpoints at `ip` from each port that has another ready endpoint.
     pub(crate) fn avoid(&mut self, ip: IpAddr) {
         for endpoints in self.ports.values_mut() {

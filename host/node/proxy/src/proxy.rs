@@ -65,6 +65,8 @@ pub struct Config {
     pub service_cidr: String,
     /// Addresses that move between nodes, such as the masters' virtual IP. External IPs treat them like nodes' addresses.
     pub floating_ips: Vec<IpAddr>,
+    /// The endpoints at `node_ip` that this node knows first-hand. They need no master to publish them.
+    pub own_endpoints: watch::Receiver<model::OwnEndpoints>,
     /// The backend. With `None`, the proxy writes no rules and only computes the load balancer addresses to announce.
     pub mode: Option<Mode>,
     /// How long to wait for more changes before applying them.
@@ -86,6 +88,7 @@ impl Config {
             pod_ranges: watch::channel(Vec::new()).1,
             service_cidr: String::new(),
             floating_ips: Vec::new(),
+            own_endpoints: watch::channel(BTreeMap::new()).1,
             mode: Some(Mode::Iptables),
             debounce: Duration::from_millis(5),
             full_sync: Duration::from_secs(3600),
@@ -106,6 +109,7 @@ struct State {
     zone: Option<String>,
     /// Something that all rules depend on has changed.
     all_dirty: bool,
+    own_endpoints: model::OwnEndpoints,
     /// The CIDRs of each ServiceCIDR object.
     ranges: BTreeMap<Box<str>, String>,
     /// This node is excluded from load balancers.
@@ -429,10 +433,12 @@ impl Proxy {
         let mut failures = 0u32;
         let mut pending = true;
         let mut budget = TokenBucket::new(BURST);
+        let mut own_endpoints = self.config.own_endpoints.clone();
         loop {
             if !pending {
                 tokio::select! {
                     () = self.shared.changed.notified() => tokio::time::sleep(self.config.debounce).await,
+                    Ok(()) = own_endpoints.changed() => {}
                     () = tokio::time::sleep_until(full_at.min(canary_at)) => {}
                 }
             }
@@ -521,10 +527,21 @@ impl Proxy {
             let own_range =
                 pod_ranges.into_iter().find(|range| state.own_cidr.is_some_and(|own| range.contains(&own)));
             state.dirty.extend(state.external_ips.take_dirty());
+
+            let own_endpoints = self.config.own_endpoints.borrow().clone();
+            if own_endpoints != state.own_endpoints {
+                state.dirty.extend(own_endpoints.keys().chain(state.own_endpoints.keys()).cloned());
+                state.own_endpoints = own_endpoints;
+            }
+
             let none = BTreeMap::new();
             for key in std::mem::take(&mut state.dirty) {
-                let (service, slices) =
-                    (state.services.get(&key), state.slices.get(&key).unwrap_or(&none).values());
+                let service = state.services.get(&key);
+                let published = state.slices.get(&key).unwrap_or(&none).values();
+                let own = self.config.node_ip.zip(state.own_endpoints.get(&key));
+                let own = own.map(|(ip, ports)| Slice::of_node(ip, ports, &published));
+                let slices = published.chain(&own);
+
                 load_balancers.note(&key, service, slices.clone(), !families.is_empty());
                 let conflicts =
                     if families.is_empty() { Vec::new() } else { state.external_ips.conflicts(&key) };

@@ -7,7 +7,7 @@ use orlop_ingress::{Access, Ingress, LOAD_BALANCER_SERVICE, NetworkPolicies};
 use orlop_network::Network;
 use orlop_network_policy::{self as policy, INGRESS_MARK, IngressHost, Isolation};
 use orlop_proxy::Announced;
-use orlop_proxy::model::ServiceKey;
+use orlop_proxy::model::{OwnEndpoints, ServiceKey};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -48,6 +48,23 @@ impl NetworkPolicies for NodePolicies {
 
 fn is_of_ingress((namespace, name): &ServiceKey) -> bool {
     (&**namespace, &**name) == LOAD_BALANCER_SERVICE
+}
+
+/// Tells the proxy on which ports the ingress is ready. After a restart without a master, the EndpointSlices still lack
+/// this node, which has withdrawn at its stop.
+pub(super) fn own_endpoints(ingress: &Ingress, tasks: &Tasks) -> watch::Receiver<OwnEndpoints> {
+    let (publish, endpoints) = watch::channel(OwnEndpoints::new());
+    let (namespace, name) = LOAD_BALANCER_SERVICE;
+    let mut ports = ingress.endpoint_ports();
+
+    ports.mark_changed();
+    tasks.spawn(async move {
+        while ports.changed().await.is_ok() {
+            let ready = ports.borrow_and_update().clone();
+            publish.send_replace([((namespace.into(), name.into()), ready)].into());
+        }
+    });
+    endpoints
 }
 
 /// Returns the addresses to announce: those that the proxy has `offered`, but those of the ingress only while it is
