@@ -114,6 +114,8 @@ fn orlop_opens_what_it_can_and_names_the_rules_for_the_rest() -> Result<()> {
     follow_advice(&m, 0, "chain OUTPUT")?;
     let from_worker = format!("curl -sf --noproxy '*' --max-time 2 http://{}/", m.address(0));
     eventually("the ingress to serve clients", || Ok(sh(&m, 1, &from_worker).ok()))?;
+    // `kubectl exec` needs the worker's port.
+    sh(&m, 0, "iptables -A OUTPUT -p tcp --dport 10250 -j ACCEPT")?;
 
     let listener = m.on(0, async || Ok(TcpListener::bind(("0.0.0.0", FOREIGN_PORT))?))?;
     std::thread::spawn(move || listener.incoming().for_each(drop));

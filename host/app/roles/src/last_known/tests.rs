@@ -200,9 +200,10 @@ async fn a_long_log_is_compacted_and_an_abandoned_one_is_removed() {
     tokio::spawn(run);
     assert!(services.synced().await);
 
+    put(&api, &SERVICES, "big");
     for letter in 'a'..='k' {
         let text = letter.to_string().repeat(100_000);
-        api.put(&SERVICES, json!({"metadata": {"name": "big", "namespace": "shop"}, "text": text})).unwrap();
+        api.modify(&SERVICES, "shop", "big", |object| object["text"] = text.into()).unwrap();
     }
     put(&api, &SERVICES, "web");
     has(&services, &["big", "web"]).await;
