@@ -155,7 +155,8 @@ fn on_btrfs_only_the_writer_of_a_shared_volume_is_stopped_until_its_growth_is_de
     exec(&m, "db-0", &format!("fallocate -l {}M /data/tables; sync -f /data", disk.free_mib()? - 120))?;
     finds(&m, 0, &["node-pressure", "PVC default/tables uses"])?;
 
-    let writer = "(while head -c 1000000 /dev/zero >>/data/dump; do sleep 0.2; done) >/dev/null 2>&1 &";
+    // Btrfs reports data as used only once it is written back.
+    let writer = "(while head -c 1000000 /dev/zero >>/data/dump; do sync /data/dump; sleep 0.2; done) >/dev/null 2>&1 &";
     exec(&m, "db-0", writer)?;
     wait_for_event(&m, "DiskPressure", "PVC default/tables was filling the disk")?;
 
