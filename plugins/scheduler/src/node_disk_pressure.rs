@@ -61,10 +61,10 @@ impl BatchPlugin for NodeDiskPressure {
         self.classes.remove(&class);
     }
 
-    fn score_raw(&mut self, _class: u32, rows: &[u32]) -> Vec<i64> {
+    fn score(&mut self, _class: u32, rows: &[u32]) -> Vec<u8> {
         let sets = self.mirror.u32(column::TAINTS);
         Asked::new(rows, self.mirror.slots())
-            .map(|slot| i64::from(sets.get(slot).is_some_and(|&set| self.is_low(set))))
+            .map(|slot| if sets.get(slot).is_some_and(|&set| self.is_low(set)) { 0 } else { 100 })
     }
 }
 
@@ -90,7 +90,7 @@ mod tests {
 
         assert_eq!(bench.plugin.sync(nodes(&[0, 1]).delta()).stale, vec![1].into());
         assert!(!bench.plugin.prepare(1, &json!({})).unwrap().skip_score);
-        assert_eq!(bench.plugin.score_raw(1, &[]), [0, 1]);
+        assert_eq!(bench.plugin.score(1, &[]), [100, 0]);
 
         assert_eq!(bench.plugin.sync(nodes(&[0, 0]).delta()).stale, vec![1].into());
         assert!(bench.plugin.prepare(1, &json!({})).unwrap().skip_score);
