@@ -39,6 +39,13 @@ spec:
       chmod +x /cgi-bin/slow; exec httpd -f -p 8080 -h /
 ";
 
+/// Returns the spec of a pod that asks for the host port 80.
+fn with_host_port(placement: &str) -> String {
+    let container = "{name: c, image: busybox, imagePullPolicy: Never, command: [sleep, '900'], \
+                     ports: [{containerPort: 80, hostPort: 80}]}";
+    format!("{{{placement} terminationGracePeriodSeconds: 0, containers: [{container}]}}")
+}
+
 struct Site {
     m: Machines,
     /// The IP families, each with a Service and an Ingress of that name.
@@ -104,10 +111,7 @@ impl Site {
 
     /// Runs a pod that asks for the host port 80.
     fn claim_port(&self, metadata: &str, placement: &str) -> Result<()> {
-        let container = "{name: c, image: busybox, imagePullPolicy: Never, command: [sleep, '900'], \
-                         ports: [{containerPort: 80, hostPort: 80}]}";
-        let spec = format!("{{{placement} terminationGracePeriodSeconds: 0, containers: [{container}]}}");
-        self.apply("v1 Pod", metadata, &spec)
+        self.apply("v1 Pod", metadata, &with_host_port(placement))
     }
 
     fn expect_endpoints(&self, nodes: &str) -> Result<()> {
@@ -164,7 +168,105 @@ fn policies_have_the_same_result_on_every_node(site: &Site) -> Result<()> {
 fn policies_see_the_ingress_in_both_families() -> Result<()> {
     let site = Site::start(&DUAL_STACK, &["IPv4", "IPv6"])?;
     site.create_routes()?;
-    policies_have_the_same_result_on_every_node(&site)
+    policies_have_the_same_result_on_every_node(&site)?;
+    no_address_leads_past_a_policy(&site)?;
+    egress_rules_see_every_ingress(&site)?;
+    a_closed_route_is_reported_without_a_ready_pod(&site)
+}
+
+/// Another namespace points an `auth-url` or an EndpointSlice at the shop.
+fn no_address_leads_past_a_policy(site: &Site) -> Result<()> {
+    let m = &site.m;
+    let cluster_ip = |name| m.kubectl(MASTER, &["get", "service", name, "-o", "jsonpath={.spec.clusterIP}"]);
+    let pod_ip = m.kubectl(MASTER, &["get", "pod", "shop", "-o", "jsonpath={.status.podIP}"])?;
+    let service_ip = cluster_ip("ipv4")?;
+    m.kubectl(MASTER, &["create", "namespace", "other"])?;
+    site.apply("v1 Service", "{name: alias, namespace: other}", "{ports: [{port: 80}]}")?;
+    m.apply(
+        MASTER,
+        &format!(
+            "---\n{{apiVersion: discovery.k8s.io/v1, kind: EndpointSlice, addressType: IPv4, ports: [{{port: 80}}], \
+             metadata: {{name: alias, namespace: other, labels: {{kubernetes.io/service-name: alias}}}}, \
+             endpoints: [{{addresses: [{service_ip}]}}]}}"
+        ),
+    )?;
+    m.kubectl(MASTER, &["create", "ingress", "alias", "-n", "other", "--rule=alias/*=alias:80"])?;
+
+    // Once the shop has authenticated a request, it gets status 503 from a Service without endpoints.
+    site.apply("v1 Service", "{name: empty, namespace: other}", "{ports: [{port: 80}]}")?;
+    let urls =
+        [("pod", format!("{pod_ip}:8080")), ("v4", service_ip), ("v6", format!("[{}]", cluster_ip("ipv6")?))];
+    for (name, url) in &urls {
+        let rule = format!("--rule={name}/*=empty:80");
+        let annotation = format!("--annotation=nginx.ingress.kubernetes.io/auth-url=http://{url}/");
+        m.kubectl(MASTER, &["create", "ingress", name, "-n", "other", &rule, &annotation])?;
+    }
+
+    let expect = |statuses: &str| {
+        let ask = |node| {
+            let curl = format!(
+                "curl -s -m 20 -o /dev/null -w \"$host=%{{http_code}}\\n\" -H \"Host: $host\" {}",
+                m.address(node)
+            );
+            let script = format!("echo $({{ for host in alias pod v4 v6; do {curl} & done; wait; }} | sort)");
+            site.say(CLIENT, &script, statuses).map(drop)
+        };
+        ask(MASTER).and_then(|()| ask(WORKER))
+    };
+    site.policy("{}")?;
+    expect("alias=200 pod=503 v4=503 v6=503")?;
+    site.policy(&format!("{{from: [{INGRESS}]}}"))?;
+    expect("alias=502 pod=500 v4=500 v6=500")?;
+    site.expect_everywhere(OPEN)?;
+
+    let tunnel = m.kubectl(MASTER, &["get", "node", "master-1", "-o", "jsonpath={.spec.podCIDR}"])?;
+    site.policy(&format!("{{from: [{{ipBlock: {{cidr: {tunnel}}}}}]}}"))?;
+    site.expect(MASTER, "alias", OPEN)?;
+    m.kubectl(MASTER, &["delete", "ingress", "--all", "-n", "other"]).map(drop)
+}
+
+fn egress_rules_see_every_ingress(site: &Site) -> Result<()> {
+    let m = &site.m;
+    let expect = |node, wanted| {
+        let get = format!("timeout 2 wget -qO- --header 'Host: ipv4' {}", m.address(node));
+        site.say(MASTER, &format!("kubectl exec shop -- {get} || echo refused"), wanted).map(drop)
+    };
+    let egress = |rules: &str| {
+        let spec = format!("{{podSelector: {{}}, policyTypes: [Egress], egress: [{rules}]}}");
+        site.apply("networking.k8s.io/v1 NetworkPolicy", "{name: egress}", &spec)
+    };
+    site.policy("{}")?;
+
+    let block = |node| format!("{{to: [{{ipBlock: {{cidr: {}/32}}}}]}}", m.address(node));
+    for (rules, own, other) in [
+        (String::new(), "refused", "refused"),
+        (format!("{{to: [{INGRESS}]}}"), OPEN, OPEN),
+        (block(MASTER), OPEN, "refused"),
+        (block(WORKER), "refused", OPEN),
+    ] {
+        egress(&rules)?;
+        expect(MASTER, own)?;
+        expect(WORKER, other)?;
+    }
+    m.kubectl(MASTER, &["delete", "networkpolicy", "egress"]).map(drop)
+}
+
+fn a_closed_route_is_reported_without_a_ready_pod(site: &Site) -> Result<()> {
+    let m = &site.m;
+    let warnings = || Ok::<_, anyhow::Error>(m.orlop(MASTER, &["cluster", "warnings"])?.stdout);
+    let slice = ["endpointslice", "-l", "kubernetes.io/service-name=ipv4"];
+    site.policy("")?;
+    m.kubectl(MASTER, &["exec", "shop", "--", "rm", "/index.html"])?;
+    m.wait_for(MASTER, &slice, "{.items[*].endpoints[*].conditions.ready}", "false")?;
+    ensure!(warnings()?.contains("{port: 8080}"), "{}", warnings()?);
+
+    m.kubectl(MASTER, &["label", "pod", "shop", "app-"])?;
+    m.wait_for(MASTER, &slice, "{.items[*].endpoints[*].conditions.ready}", "")?;
+    ensure!(warnings()?.contains("{port: web}"), "{}", warnings()?);
+
+    site.policy(&format!("{{from: [{INGRESS}], ports: [{{port: 8080}}]}}"))?;
+    ensure!(warnings()?.trim() == "[]", "{}", warnings()?);
+    Ok(())
 }
 
 #[test]
@@ -282,22 +384,35 @@ fn the_ingress_occupies_its_ports_unless_they_are_shared(site: &Site) -> Result<
     site.claim_port("{name: bound}", "nodeName: worker-1,")?;
     m.wait_for(MASTER, &["pod", "bound"], "{.status.reason}", "NodePorts")?;
 
-    let uid = m.kubectl(MASTER, &["get", "pod", "shop", "-o", "jsonpath={.metadata.uid}"])?;
-    let owner = format!("{{apiVersion: v1, kind: Pod, name: shop, uid: {uid}, controller: true}}");
     let on_worker = "nodeSelector: {kubernetes.io/hostname: worker-1},";
-    site.claim_port(&format!("{{name: first, ownerReferences: [{owner}]}}"), on_worker)?;
-    site.say(MASTER, "kubectl describe pod first", "didn't have free ports")?;
+    let template = format!("{{metadata: {{labels: {{app: rival}}}}, spec: {}}}", with_host_port(on_worker));
+    let spec = format!("{{selector: {{matchLabels: {{app: rival}}}}, template: {template}}}");
+    site.apply("apps/v1 Deployment", "{name: rival}", &spec)?;
+    site.say(MASTER, "kubectl describe pod -l app=rival", "didn't have free ports")?;
 
     // Without routes the port is free, and another controller keeps it when they come back.
     m.kubectl(MASTER, &["delete", "ingress", "--all"])?;
-    m.wait_for(MASTER, &["pod", "first"], "{.status.phase}", "Running")?;
+    m.wait_for(MASTER, &["pod", "-l", "app=rival"], "{.items[*].status.phase}", "Running")?;
     site.create_routes()?;
-    site.say(MASTER, "kubectl get ingressclass orlop -o yaml", "orlop.dev/shared-ports: \"80\"")?;
+    site.say(MASTER, "kubectl get ingressclass orlop -o yaml", "orlop.dev/claimed-ports")?;
+    site.expect_endpoints("master-1")?;
+    let said = m.orlop(MASTER, &["doctor"])?.stdout;
+    ensure!(said.contains("port 80, because a pod in namespace default has it"), "{said}");
+
+    // The claim outlasts its pods.
+    m.kubectl(MASTER, &["scale", "deployment", "rival", "--replicas=0"])?;
+    site.expect_endpoints("master-1 worker-1")?;
+    m.kubectl(MASTER, &["scale", "deployment", "rival", "--replicas=1"])?;
     site.expect_endpoints("master-1")?;
 
-    m.kubectl(MASTER, &["delete", "pod", "first"])?;
-    site.expect_endpoints("master-1 worker-1")?;
-    site.claim_port("{name: second}", on_worker)?;
-    m.wait_for(MASTER, &["pod", "second"], "{.status.phase}", "Running")?;
+    // It ends with its workload.
+    m.kubectl(MASTER, &["delete", "deployment", "rival"])?;
+    m.wait_for(MASTER, &["ingressclass", "orlop"], "{.metadata.annotations}", "")?;
+    site.say(MASTER, "kubectl get node worker-1 -o yaml", r#""reserved":[80]"#)?;
+    site.claim_port("{name: late}", on_worker)?;
+    site.say(MASTER, "kubectl describe pod late", "didn't have free ports")?;
+
+    m.kubectl(MASTER, &["annotate", "ingressclass", "orlop", "orlop.dev/shared-ports=80"])?;
+    m.wait_for(MASTER, &["pod", "late"], "{.status.phase}", "Running")?;
     site.expect_endpoints("master-1")
 }

@@ -1,7 +1,7 @@
 //! What a node's built-in ingress controller reports about itself, in place of a pod's status and host ports.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The Node annotation that holds an [`IngressStatus`] as JSON.
 pub const ANNOTATION: &str = "orlop.dev/ingress-status";
@@ -18,8 +18,8 @@ pub struct IngressStatus {
     pub unavailable: BTreeSet<u16>,
     /// The ports that pods cannot have. They stay reserved while the node restarts.
     pub reserved: BTreeSet<u16>,
-    /// The ports that routes need, but a pod with a controller has.
-    pub shared: BTreeSet<u16>,
+    /// The ports that routes need, but pods have, with the namespaces of those pods.
+    pub claimed: BTreeMap<u16, BTreeSet<String>>,
     /// Whether the node leaves NetworkPolicies to other software, for which the ingress is the node.
     pub ignores_policies: bool,
 }

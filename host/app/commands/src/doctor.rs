@@ -2,6 +2,7 @@
 
 mod attached;
 pub(super) mod closed_routes;
+mod ingress_ports;
 mod probe;
 
 use super::cluster::read_only_options;
@@ -156,6 +157,7 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
         && !is_dev
         && let Ok(client) = kubeconfigs.https_client().await
     {
+        ingress_ports::examine(&client, &mut report).await;
         closed_routes::examine(std::sync::Arc::new(client), &mut report).await;
     }
 

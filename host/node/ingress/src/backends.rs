@@ -34,7 +34,8 @@ pub(crate) enum BackendError {
 /// One port of a Service.
 pub(crate) struct Backend {
     service_uid: String,
-    name: String,
+    /// The name of the port.
+    pub(crate) name: String,
     family: Value,
     pub(crate) protocol: Protocol,
     pub(crate) endpoints: ArcSwap<Vec<Arc<Endpoint>>>,
@@ -53,6 +54,18 @@ impl Backend {
             endpoints,
             turn,
         }
+    }
+
+    /// Returns its endpoints in the `slices` of its Service, with their conditions.
+    pub(crate) fn listed<'a>(&'a self, slices: &'a [Value]) -> impl Iterator<Item = (SocketAddr, &'a Value)> {
+        slices.iter().filter(|slice| slice["addressType"] == self.family).flat_map(|slice| {
+            let own = items(&slice["ports"]).find(|one| text(&one["name"]) == self.name);
+            let number = own.and_then(|one| port(&one["port"]));
+            items(&slice["endpoints"]).filter_map(move |endpoint| {
+                let ip = text(&endpoint["addresses"][0]).parse().ok()?;
+                Some((SocketAddr::new(ip, number?), &endpoint["conditions"]))
+            })
+        })
     }
 
     /// Closes the idle connections that have expired, or that their endpoints have closed.
@@ -122,21 +135,11 @@ impl Backends {
             self.caches.slices_of(&key.0, &key.1).iter().map(|slice| slice.to_value()).collect();
         for backend in ports {
             let (mut ready, mut ending) = (BTreeSet::new(), BTreeSet::new());
-            for slice in slices.iter().filter(|slice| slice["addressType"] == backend.family) {
-                let number = items(&slice["ports"])
-                    .find(|one| text(&one["name"]) == backend.name)
-                    .and_then(|one| port(&one["port"]));
-                for endpoint in items(&slice["endpoints"]) {
-                    let at = text(&endpoint["addresses"][0])
-                        .parse()
-                        .ok()
-                        .zip(number)
-                        .map(|(ip, port)| SocketAddr::new(ip, port));
-                    match &endpoint["conditions"] {
-                        is if is["ready"] != false => ready.extend(at),
-                        is if is["serving"] == true => ending.extend(at),
-                        _ => {}
-                    }
+            for (at, conditions) in backend.listed(&slices) {
+                if conditions["ready"] != false {
+                    ready.insert(at);
+                } else if conditions["serving"] == true {
+                    ending.insert(at);
                 }
             }
             let old = backend.endpoints.load();
@@ -145,9 +148,8 @@ impl Backends {
             let all = if ready.is_empty() { ending } else { ready }.into_iter();
             let new = |at: SocketAddr| {
                 let server_name = backend.protocol.is_tls.then(|| at.ip().into());
-                let mut endpoint = Endpoint::new(at, &backend.service_uid, server_name);
-                endpoint.policies = self.policies.clone().map(|policies| AccessCache::new(policies, &key.0));
-                Arc::new(endpoint)
+                let policies = self.policies.clone().map(|policies| AccessCache::new(policies, &key.0));
+                Arc::new(Endpoint::new(at, &backend.service_uid, server_name, policies))
             };
             backend.endpoints.store(Arc::new(all.map(|at| kept(at).unwrap_or_else(|| new(at))).collect()));
         }

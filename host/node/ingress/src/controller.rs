@@ -8,6 +8,7 @@ use crate::metrics::{self, RouteMetrics};
 use crate::network_policy::NetworkPolicies;
 use crate::own_node::{self, OwnNode, PodPort, Ports};
 use crate::pattern::Patterns;
+use crate::port_claims::{self, Workloads};
 use crate::report::{self, Findings, Reporter};
 use crate::routes::Builder;
 use crate::secrets::Secrets;
@@ -54,7 +55,6 @@ struct Shared {
     backends: SetOnce<Mutex<Backends>>,
     named: Mutex<HashSet<Key>>,
     changed: Arc<Notify>,
-    policies: OnceLock<Arc<dyn NetworkPolicies>>,
     /// `None` for a port that could not be opened.
     ports: Mutex<BTreeMap<u16, Option<OpenPort>>>,
     listening: watch::Sender<BTreeSet<u16>>,
@@ -90,7 +90,7 @@ impl ServiceSubscriber for Ingress {
 
     fn on_synced(&self, caches: &ServiceCaches) {
         let mut backends = Backends::new(caches.clone());
-        backends.policies = self.0.policies.get().cloned();
+        backends.policies = self.0.served.policies.get().cloned();
         _ = self.0.backends.set(Mutex::new(backends));
     }
 }
@@ -109,7 +109,6 @@ impl Ingress {
             backends: SetOnce::new(),
             named: Mutex::default(),
             changed: Arc::default(),
-            policies: OnceLock::new(),
             ports: Mutex::default(),
             listening: watch::Sender::default(),
             may_hold_address: watch::Sender::default(),
@@ -122,7 +121,7 @@ impl Ingress {
 
     /// Subjects requests to NetworkPolicies. Call it before the Service informers start.
     pub fn set_network_policies(&self, policies: Arc<dyn NetworkPolicies>) {
-        _ = self.0.policies.set(policies);
+        _ = self.0.served.policies.set(policies);
     }
 
     /// Watches the TCP ports on which it listens.
@@ -172,7 +171,7 @@ impl Ingress {
             let backends = shared.backends.wait().await;
             let watches = Watches::new(&watcher);
             let own_node = OwnNode::new(&watcher, &shared.node);
-            if let Some(policies) = shared.policies.get() {
+            if let Some(policies) = shared.served.policies.get() {
                 policies.synced().await;
             }
             Controller {
@@ -187,6 +186,7 @@ impl Ingress {
                 own_node,
                 pod_ports: None,
                 reporter: None,
+                workloads: Workloads::default(),
             }
             .run()
             .await;
@@ -210,6 +210,7 @@ struct Controller<'a> {
     /// The host ports of this node's pods, or `None` before the first table is built.
     pod_ports: Option<Vec<PodPort>>,
     reporter: Option<Reporter>,
+    workloads: Workloads,
 }
 
 impl Controller<'_> {
@@ -258,23 +259,26 @@ impl Controller<'_> {
         let shared = self.shared;
         let table = shared.served.table.load_full();
         let listening = shared.listening.borrow().clone();
+        let class = self.watches.classes.get("", CLASS);
+        let mut left_to_pods = table.settings.shared_ports.clone();
+        left_to_pods.extend(port_claims::recorded(class.as_deref()).into_keys());
         let ports = Ports {
             wanted: table.ports.keys().copied().collect(),
             listening: &listening,
             of_pods,
-            shared: &table.settings.shared_ports,
+            shared: &left_to_pods,
             node_address: self.own_node.get().and_then(|node| internal_ip(&node)),
         };
 
         let mut status =
-            IngressStatus { ignores_policies: shared.policies.get().is_none(), ..ports.status() };
+            IngressStatus { ignores_policies: shared.served.policies.get().is_none(), ..ports.status() };
         let is_withdrawing = shared.is_withdrawing.load(Ordering::Relaxed);
         if is_withdrawing {
             status.ready.clear();
         }
 
         // Without the IngressClass, the Service belongs to somebody else.
-        let is_ours = self.watches.classes.get("", CLASS).is_some();
+        let is_ours = class.is_some();
         let may_hold = !(is_ours && front::would_drop_traffic(&self.front(), &status.ready));
         shared.may_hold_address.send_if_modified(|old| std::mem::replace(old, may_hold) != may_hold);
 
@@ -315,12 +319,6 @@ impl Controller<'_> {
         };
         let candidates: Vec<_> = nodes.iter().map(Arc::as_ref).filter_map(candidate).collect();
         findings.front(&self.front(), &candidates);
-
-        // The replacements of another controller's pods need their ports, also on nodes that join later.
-        let mut shared = table.settings.shared_ports.clone();
-        shared.extend(candidates.iter().flat_map(|node| &node.status.shared));
-        let is_valid = self.watches.classes.get("", CLASS).is_some_and(|class| Settings::of(&class).is_ok());
-        findings.shared_ports = (is_valid && shared != table.settings.shared_ports).then_some(shared);
     }
 
     /// Returns whether nothing is left to write.
@@ -340,9 +338,6 @@ impl Controller<'_> {
 
     fn build(&mut self) -> Findings {
         let (shared, mut table, mut findings) = (self.shared, Table::default(), Findings::default());
-        if self.enabled {
-            findings.class();
-        }
         let class = self.watches.classes.get("", CLASS).filter(|_| self.enabled);
         if let Some(class) = &class {
             table.settings = Settings::of(class).unwrap_or_else(|why| {
@@ -360,6 +355,11 @@ impl Controller<'_> {
         let mut nodes = self.watches.nodes.as_ref().map(Cache::list).unwrap_or_default();
         nodes.retain(|node| table.settings.nodes.matches(&node.meta().labels));
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
+        if self.enabled && self.reporter.is_some() {
+            findings.class(&self.workloads.claims(&self.watcher, class.as_deref(), &nodes));
+        } else {
+            self.workloads = Workloads::default();
+        }
         let serves = nodes.iter().any(|node| node.name() == shared.node);
         shared.named.lock().clear();
         if serves || class.is_some() && self.reporter.is_some() {
@@ -381,9 +381,9 @@ impl Controller<'_> {
         if class.is_some() && self.reporter.is_some() {
             self.collect_statuses(&nodes, &table, &mut findings);
         }
-        if let Some(policies) = shared.policies.get() {
+        if let Some(policies) = shared.served.policies.get() {
             let served = findings.backends.iter().filter(|_| serves);
-            policies.follow(&served.map(|(_, namespace, _)| namespace.clone()).collect());
+            policies.follow(&served.map(|(_, (namespace, _), _)| namespace.clone()).collect());
         }
         self.secrets.sweep();
         findings.share(

@@ -27,6 +27,7 @@ mod own_node;
 mod pattern;
 mod policy;
 mod pool;
+mod port_claims;
 mod proxy_protocol;
 mod report;
 mod request_line;

@@ -3,7 +3,7 @@
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
 use std::collections::BTreeSet;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 /// How the ingress may connect to an endpoint.
@@ -11,7 +11,7 @@ use std::sync::Arc;
 pub enum Access {
     /// With an ordinary socket.
     Open,
-    /// With a socket that has this mark, by which the endpoint's node recognizes the ingress.
+    /// With a socket that has this mark, by which the rules of the endpoint's node recognize the ingress.
     Marked(u32),
     /// Not at all, and not over an existing connection either.
     Closed,
@@ -25,7 +25,9 @@ pub trait NetworkPolicies: Send + Sync {
     fn follow(&self, namespaces: &BTreeSet<String>);
     /// Must change after each change that affects [`access`](Self::access). It is called for every request.
     fn revision(&self) -> u64;
-    /// Decides about an endpoint of a Service in `namespace`.
+    /// Returns whether the egress rules of `client`, if it is a pod of this node, allow its connection to `destination`.
+    fn admits(&self, client: IpAddr, destination: SocketAddr) -> bool;
+    /// Decides about an endpoint of a Service in `namespace`, which is empty for an address without a Service.
     fn access(&self, namespace: &str, endpoint: SocketAddr) -> Access;
 }
 
@@ -80,6 +82,10 @@ mod tests {
             self.0.load(Ordering::Relaxed)
         }
 
+        fn admits(&self, _: IpAddr, _: SocketAddr) -> bool {
+            true
+        }
+
         fn access(&self, _: &str, _: SocketAddr) -> Access {
             if self.revision().is_multiple_of(2) { Access::Open } else { Access::Closed }
         }
@@ -89,7 +95,7 @@ mod tests {
     async fn a_policy_closes_a_pooled_connection() {
         // It accepts only one connection.
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let mut endpoint = Endpoint::new(listener.local_addr().unwrap(), "", None);
+        let address = listener.local_addr().unwrap();
         tokio::spawn(async move {
             let mut lines = BufReader::new(listener.accept().await.unwrap().0).lines();
             drop(listener);
@@ -101,7 +107,7 @@ mod tests {
         });
 
         let policies = Arc::new(Alternating::default());
-        endpoint.policies = Some(AccessCache::new(policies.clone(), "a"));
+        let endpoint = Endpoint::new(address, "", None, Some(AccessCache::new(policies.clone(), "a")));
         let backend = Backend::detached(Protocol { is_http2: false, is_tls: false });
         backend.endpoints.store(Arc::new(vec![Arc::new(endpoint)]));
 

@@ -1,11 +1,12 @@
 //! Reports this node's [`IngressStatus`] in its Node, and follows the pods that compete for its ports.
 
+use crate::port_claims::Claims;
 use crate::watches::{NODES, Watcher};
 use crate::{items, port, text};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::ingress_status::{ANNOTATION, IngressStatus};
 use orlop_client::{ApiError, Cache, Delta, PatchType, ResourceRef, WriteOptions};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,8 +17,23 @@ pub(crate) struct PodPort {
     pub(crate) number: u16,
     /// `None` for all addresses.
     pub(crate) address: Option<IpAddr>,
-    /// Whether a controller will replace the pod with one that needs the port too.
-    pub(crate) has_controller: bool,
+    pub(crate) namespace: String,
+}
+
+/// Returns the TCP host ports of a pod's or a template's spec that clients can reach, with their addresses.
+pub(crate) fn host_ports(spec: &Value) -> Vec<(u16, Option<IpAddr>)> {
+    let sidecars = items(&spec["initContainers"]).filter(|container| container["restartPolicy"] == "Always");
+    let declared =
+        items(&spec["containers"]).chain(sidecars).flat_map(|container| items(&container["ports"]));
+    // A template lacks the default that its pods get.
+    let field = if spec["hostNetwork"] == true { "containerPort" } else { "hostPort" };
+
+    let tcp = declared.filter(|one| matches!(text(&one["protocol"]), "" | "TCP"));
+    let all = tcp.filter_map(|one| {
+        let address = text(&one["hostIP"]).parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
+        Some((port(&one[field])?, address))
+    });
+    all.filter(|(_, address)| !address.is_some_and(|ip| ip.is_loopback())).collect()
 }
 
 fn pod_ports(pod: &Object) -> Vec<PodPort> {
@@ -26,18 +42,10 @@ fn pod_ports(pod: &Object) -> Vec<PodPort> {
         return Vec::new();
     }
 
-    let has_controller = items(&pod.value_at("metadata.ownerReferences")).any(|it| it["controller"] == true);
-    let containers = pod.value_at("spec.containers");
-    let init_containers = pod.value_at("spec.initContainers");
-    let sidecars = items(&init_containers).filter(|container| container["restartPolicy"] == "Always");
-
-    let declared = items(&containers).chain(sidecars).flat_map(|container| items(&container["ports"]));
-    let tcp = declared.filter(|one| matches!(text(&one["protocol"]), "" | "TCP"));
-    tcp.filter_map(|one| {
-        let address = text(&one["hostIP"]).parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
-        Some(PodPort { number: port(&one["hostPort"])?, address, has_controller })
-    })
-    .collect()
+    let ports = host_ports(&pod.value_at("spec")).into_iter();
+    ports
+        .map(|(number, address)| PodPort { number, address, namespace: pod.namespace().to_owned() })
+        .collect()
 }
 
 pub(crate) fn version(node: &Object) -> String {
@@ -62,17 +70,20 @@ pub(crate) struct Ports<'a> {
 impl Ports<'_> {
     /// A port belongs to whoever had it first. A pod's host port gets the traffic even if the ingress listens too.
     pub(crate) fn status(&self) -> IngressStatus {
-        let of_pods = |matters: &dyn Fn(&PodPort) -> bool| -> BTreeSet<u16> {
-            self.of_pods.iter().filter(|port| matters(port)).map(|port| port.number).collect()
-        };
-        let diverted = of_pods(&|port| port.address.is_none() || port.address == self.node_address);
+        let diverts = |port: &&PodPort| port.address.is_none() || port.address == self.node_address;
+        let diverted = self.of_pods.iter().filter(diverts).map(|port| port.number).collect();
         let ready = self.listening - &diverted;
+
+        let mut claimed = Claims::new();
+        for port in self.of_pods.iter().filter(|port| self.wanted.contains(&port.number)) {
+            claimed.entry(port.number).or_default().insert(port.namespace.clone());
+        }
 
         IngressStatus {
             unavailable: &self.wanted - &ready,
+            reserved: &ready - self.shared,
             ready,
-            reserved: &(self.listening - self.shared) - &of_pods(&|_| true),
-            shared: &self.wanted & &of_pods(&|port| port.has_controller),
+            claimed,
             ..IngressStatus::default()
         }
     }
@@ -137,20 +148,12 @@ mod tests {
 
     #[test]
     fn a_port_belongs_to_whoever_had_it_first() {
-        let pod = |number, address: &str, has_controller| PodPort {
-            number,
-            address: address.parse().ok(),
-            has_controller,
-        };
+        let pod =
+            |number, address: &str| PodPort { number, address: address.parse().ok(), namespace: "a".into() };
         let ports = Ports {
             wanted: (1..=6).collect(),
             listening: &(2..=6).collect(),
-            of_pods: &[
-                pod(2, "", true),
-                pod(3, "192.0.2.1", false),
-                pod(4, "127.0.0.1", false),
-                pod(9, "", true),
-            ],
+            of_pods: &[pod(2, ""), pod(3, "192.0.2.1"), pod(4, "192.0.2.2"), pod(9, "")],
             shared: &[5].into(),
             node_address: "192.0.2.1".parse().ok(),
         };
@@ -158,7 +161,21 @@ mod tests {
         let status = ports.status();
         assert_eq!(status.ready, [4, 5, 6].into());
         assert_eq!(status.unavailable, [1, 2, 3].into());
-        assert_eq!(status.reserved, [6].into());
-        assert_eq!(status.shared, [2].into());
+        assert_eq!(status.reserved, [4, 6].into());
+        assert_eq!(status.claimed.into_keys().collect::<Vec<_>>(), [2, 3, 4]);
+    }
+
+    #[test]
+    fn a_port_on_loopback_is_no_claim() {
+        let ports = json!([
+            {"containerPort": 1, "hostPort": 443, "hostIP": "127.0.0.1"},
+            {"containerPort": 2, "hostPort": 80, "hostIP": "0.0.0.0"},
+            {"containerPort": 3},
+        ]);
+        let mut spec = json!({"containers": [{"ports": ports}]});
+        assert_eq!(host_ports(&spec), [(80, None)]);
+
+        spec["hostNetwork"] = true.into();
+        assert_eq!(host_ports(&spec), [(2, None), (3, None)]);
     }
 }

@@ -40,8 +40,8 @@ pub(crate) struct Endpoint {
     pub(crate) id: u64,
     /// `None` without TLS.
     server_name: Option<ServerName<'static>>,
-    /// `None` if the ingress connects as the node, whatever the policies are.
-    pub(crate) policies: Option<AccessCache>,
+    /// `None` if this node does not enforce them.
+    policies: Option<AccessCache>,
     state: Mutex<State>,
 }
 
@@ -81,12 +81,13 @@ impl Endpoint {
         address: SocketAddr,
         service_uid: &str,
         server_name: Option<ServerName<'static>>,
+        policies: Option<AccessCache>,
     ) -> Self {
         Self {
             address,
             id: stable_hash(&format!("{service_uid} {address}")),
             server_name,
-            policies: None,
+            policies,
             state: Mutex::default(),
         }
     }

@@ -2,7 +2,8 @@
 
 use crate::backends::Backend;
 use crate::front::{self, Candidate};
-use crate::settings::{CLASS, CONTROLLER, LOAD_BALANCER_SERVICE, SHARED_PORTS};
+use crate::port_claims::{self, Claims};
+use crate::settings::{CLASS, CONTROLLER, LOAD_BALANCER_SERVICE};
 use crate::watches::{CLASSES, INGRESSES};
 use crate::{Key, text};
 use orlop_apimachinery::{Gvr, Object};
@@ -12,7 +13,7 @@ use orlop_client::{
     WriteOptions,
 };
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 const MANAGER: &str = "orlop-ingress";
@@ -36,10 +37,8 @@ pub(crate) struct Findings {
     /// The number of warnings for each object, by its address, and each reason.
     warning_counts: HashMap<(usize, &'static str), usize>,
     objects: HashMap<(&'static Gvr, Key), Value>,
-    /// Each route with the namespace and the port of a Service that it points to.
-    pub(crate) backends: Vec<(Arc<Object>, String, Arc<Backend>)>,
-    /// The shared ports of the IngressClass, if it lacks one.
-    pub(crate) shared_ports: Option<BTreeSet<u16>>,
+    /// Each route with a Service that it points to, and the port.
+    pub(crate) backends: Vec<(Arc<Object>, Key, Arc<Backend>)>,
 }
 
 impl Findings {
@@ -67,12 +66,12 @@ impl Findings {
         self.objects.insert((gvr, (namespace.to_owned(), name.to_owned())), object);
     }
 
-    pub(crate) fn class(&mut self) {
-        self.keep(
-            &CLASSES,
-            ("", CLASS),
-            json!({ "kind": "IngressClass", "spec": { "controller": CONTROLLER } }),
-        );
+    pub(crate) fn class(&mut self, claims: &Claims) {
+        let mut class = json!({ "kind": "IngressClass", "spec": { "controller": CONTROLLER } });
+        if !claims.is_empty() {
+            class["metadata"]["annotations"][port_claims::ANNOTATION] = json!(claims).to_string().into();
+        }
+        self.keep(&CLASSES, ("", CLASS), class);
     }
 
     /// Grants these nodes, or all nodes, read access to these Secrets.
@@ -166,9 +165,6 @@ impl Reporter {
             }
         }
         let mut result = self.keep(client, findings.objects).await;
-        if let Some(ports) = findings.shared_ports {
-            result = result.and(share_ports(client, &ports).await);
-        }
         for (gvr, object, status) in findings.statuses {
             let (mut value, at) =
                 (object.to_value(), ResourceRef::new(gvr, object.namespace(), object.name()));
@@ -226,15 +222,6 @@ impl Reporter {
         }
         result.map(|()| self.objects = Some(wanted))
     }
-}
-
-async fn share_ports(client: &dyn ApiClient, ports: &BTreeSet<u16>) -> Result<(), ApiError> {
-    let list = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
-    let patch = json!({"metadata": {"annotations": {SHARED_PORTS: list}}}).to_string();
-    client
-        .patch(ResourceRef::new(&CLASSES, "", CLASS), PatchType::Merge, patch.into(), &options())
-        .await
-        .map(drop)
 }
 
 async fn managed(client: &dyn ApiClient) -> Result<HashMap<(&'static Gvr, Key), Value>, ApiError> {

@@ -92,9 +92,8 @@ impl Builder<'_> {
         protocol: Option<Protocol>,
     ) -> Result<Arc<Backend>, BackendError> {
         self.named.lock().insert(key.clone());
-        let namespace = key.0.clone();
-        let backend = self.backends.get(key, port, protocol)?;
-        self.findings.backends.push((route.clone(), namespace, backend.clone()));
+        let backend = self.backends.get(key.clone(), port, protocol)?;
+        self.findings.backends.push((route.clone(), key, backend.clone()));
         Ok(backend)
     }
 }

@@ -3,6 +3,7 @@
 use crate::forward::origin::Origin;
 use crate::forward::timer::Timer;
 use crate::metrics::RouteMetrics;
+use crate::network_policy::NetworkPolicies;
 use crate::request_line::Escaping;
 use crate::table::Table;
 use crate::workers::{Worker, Workers};
@@ -18,7 +19,7 @@ use rustls::sign::CertifiedKey;
 use socket2::{SockFilter, SockRef};
 use std::convert::Infallible;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -44,6 +45,8 @@ const LIMITS: Limits = Limits {
 pub(crate) struct Served {
     pub(crate) table: ArcSwap<Table>,
     pub(crate) unrouted: Arc<RouteMetrics>,
+    /// Empty if this node does not enforce them.
+    pub(crate) policies: OnceLock<Arc<dyn NetworkPolicies>>,
     seats: Arc<Semaphore>,
     workers: Mutex<Workers>,
 }
@@ -56,6 +59,7 @@ impl Default for Served {
         Self {
             table: ArcSwap::default(),
             unrouted: Arc::default(),
+            policies: OnceLock::new(),
             seats: Arc::new(Semaphore::new(seats)),
             workers: Mutex::default(),
         }
@@ -223,6 +227,12 @@ impl Listener {
         tls: TlsAcceptor,
         close: CancellationToken,
     ) -> Option<()> {
+        if let Some(policies) = self.served.policies.get()
+            && !policies.admits(from, stream.local_addr().ok()?)
+        {
+            return None;
+        }
+
         let mut stream = TcpStream::from_std(stream).ok()?;
         orlop_serving::prepare(&stream);
         if self.served.table.load().settings.proxies.iter().any(|range| range.contains(&from)) {

@@ -13,7 +13,7 @@ pub(crate) const CONTROLLER: &str = "orlop.dev/ingress";
 /// The optional, user-created Service whose load balancer forwards to the nodes.
 pub const LOAD_BALANCER_SERVICE: (&str, &str) = ("kube-system", "orlop-ingress");
 /// The annotation with the ports that the ingress uses only where no pod wants them.
-pub(crate) const SHARED_PORTS: &str = "orlop.dev/shared-ports";
+const SHARED_PORTS: &str = "orlop.dev/shared-ports";
 
 #[derive(Clone)]
 pub(crate) struct Settings {

@@ -1,15 +1,17 @@
 //! Builds a cluster's routes once, as its nodes do, without serving or writing anything.
 
-use crate::backends::Backends;
+use crate::backends::{Backend, Backends};
 use crate::own_node::status_of;
 use crate::report::Findings;
 use crate::routes::Builder;
 use crate::settings::{CLASS, Settings};
 use crate::table::Table;
-use crate::text;
 use crate::watches::{GatewayApi, Watcher, Watches};
+use crate::{Key, items, text};
 use orlop_apimachinery::Object;
 use orlop_client::{ApiClient, Cache, Delta, ServiceCaches, ServiceInformers, ServiceSubscriber};
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use tokio::sync::SetOnce;
@@ -22,8 +24,29 @@ pub struct RouteBackend {
     pub route: String,
     /// The namespace of the Service.
     pub namespace: String,
-    /// Its current endpoints.
+    /// Its current endpoints, ready or not.
     pub endpoints: Vec<SocketAddr>,
+    /// The Service's selector, which may be empty.
+    pub selector: BTreeMap<String, String>,
+    /// The `targetPort`: a number or a name.
+    pub target_port: Value,
+}
+
+impl RouteBackend {
+    fn of(route: &Object, (namespace, name): Key, backend: &Backend, caches: &ServiceCaches) -> Self {
+        let slices: Vec<Value> = caches.slices_of(&namespace, &name).iter().map(|it| it.to_value()).collect();
+        let spec = caches.services.get(&namespace, &name).map(|it| it.value_at("spec")).unwrap_or_default();
+        let port = items(&spec["ports"]).find(|one| text(&one["name"]) == backend.name);
+        let selector = spec["selector"].as_object().into_iter().flatten();
+
+        Self {
+            route: format!("{} {}/{}", text(&route.value_at("kind")), route.namespace(), route.name()),
+            namespace,
+            endpoints: backend.listed(&slices).map(|(at, _)| at).collect(),
+            selector: selector.map(|(key, value)| (key.clone(), text(value).to_owned())).collect(),
+            target_port: port.map(|one| one["targetPort"].clone()).unwrap_or_default(),
+        }
+    }
 }
 
 /// Where the ingress of a cluster connects from and to.
@@ -82,7 +105,7 @@ impl Survey {
         let mut findings = Findings::default();
         Builder {
             watcher,
-            backends: &mut Backends::new(caches),
+            backends: &mut Backends::new(caches.clone()),
             secrets: &mut Default::default(),
             patterns: &mut Default::default(),
             cluster_domain: "cluster.local",
@@ -94,11 +117,9 @@ impl Survey {
         }
         .build(watches);
 
-        let backends = findings.backends.into_iter().map(|(route, namespace, backend)| RouteBackend {
-            route: format!("{} {}/{}", text(&route.value_at("kind")), route.namespace(), route.name()),
-            namespace,
-            endpoints: backend.endpoints.load().iter().map(|endpoint| endpoint.address).collect(),
-        });
+        let backends = findings.backends.into_iter();
+        let backends =
+            backends.map(|(route, service, backend)| RouteBackend::of(&route, service, &backend, &caches));
         Self { nodes, backends: backends.collect() }
     }
 }

@@ -57,6 +57,11 @@ impl PolicyController {
             () = work(&self.shared, &mut watches) => {}
         }
         watches.end().await;
+
+        let family = self.shared.state.lock().rules.mapping.family();
+        if let Err(error) = ruleset::detach_ingress(family).await {
+            tracing::warn!(error = %ErrorChain(&error), "failed to remove the policy rule for the ingress");
+        }
     }
 
     /// Removes all NetworkPolicy rules. Idempotent.
@@ -86,7 +91,10 @@ async fn work(shared: &Shared, watches: &mut Watches) {
     check.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         let started = Instant::now();
-        match sync(shared, watches, &mut applied).await {
+        let result = sync(shared, watches, &mut applied).await;
+        // Only after the write, because the ingress relies on the rules too.
+        shared.is_complete.send_replace(shared.state.lock().is_complete);
+        match result {
             Ok(()) => {
                 failures = 0;
                 // Under constant changes, spend at most half of the time syncing.
@@ -157,7 +165,6 @@ async fn sync(shared: &Shared, watches: &mut Watches, applied: &mut Applied) -> 
             break done;
         }
     };
-    shared.is_complete.send_replace(true);
     if applied.is_known {
         if !text.is_empty() {
             applied.rules.update(&text).await?;

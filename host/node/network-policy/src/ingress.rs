@@ -2,19 +2,60 @@
 //!
 //! The ingress asks for its [`Access`] before each request, which also covers its pooled connections and the pods of its
 //! own node. Another node's rules recognize it by its source address. Policies do not isolate the ingress itself.
+//!
+//! An address can also be translated to a pod's after that question, as a ClusterIP is. So connections without the
+//! identity carry [`NODE_MARK`], which subjects them to the rules of this node's pods too.
 
-use crate::model::{Labels, Peer, Pod, Port, Protocol, Rule, is_in_block};
+use crate::model::{Group, Labels, NamedPort, Peer, Pod, Port, Protocol, Rule, is_in_block};
 use ipnet::Ipv4Net;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::items;
+use orlop_client::ingress_status::{ANNOTATION, IngressStatus};
 use orlop_netfilter::AddressMapping;
-use std::net::{IpAddr, Ipv4Addr};
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 pub(crate) const NAMESPACE: &str = "kube-system";
 
 /// The entry of a policy's `from` that admits the ingress.
 pub const INGRESS_PEER: &str = "{namespaceSelector: {matchLabels: {kubernetes.io/metadata.name: kube-system}}, \
                                 podSelector: {matchLabels: {app.kubernetes.io/name: orlop-ingress}}}";
+
+/// The mark of a socket that connects with [`Access::AsNode`].
+pub const NODE_MARK: u32 = 0x002c_0000;
+/// Matches [`NODE_MARK`], whatever bits the proxy and the policies have added.
+pub(crate) const NODE_MARK_MATCH: &str = "0x2c0000/0xfe0000";
+
+/// Returns the ports on which the ingress of a Node serves.
+pub(crate) fn ready_ports(node: &Object) -> BTreeSet<u16> {
+    let version = node.value_at("status.nodeInfo.kubeletVersion");
+    let status = IngressStatus::parse(node.annotation(ANNOTATION).as_deref(), version.as_str());
+    status.map(|status| status.ready).unwrap_or_default()
+}
+
+/// Returns whether a peer of a policy in `namespace` selects the ingress.
+fn is_selected(group: &Group, namespace: &str, system_labels: Option<&Labels>) -> bool {
+    let selects_namespace = match &group.namespaces {
+        None => namespace == NAMESPACE,
+        Some(selector) => system_labels.is_some_and(|labels| selector.matches(labels)),
+    };
+    selects_namespace && group.pods.matches(&labels())
+}
+
+/// Returns whether a rule can match a TCP port. An unknown `number`, or unknown `names`, may be any.
+fn matches_port(rule: &Rule, number: Option<u16>, names: Option<&[NamedPort]>) -> bool {
+    let matches = |port: &Port| match port {
+        Port::All(Protocol::Tcp) => true,
+        Port::Range(Protocol::Tcp, first, last) => number.is_none_or(|it| (*first..=*last).contains(&it)),
+        Port::Named(Protocol::Tcp, name) => names.is_none_or(|names| {
+            names
+                .iter()
+                .any(|it| it.name == *name && it.protocol == Protocol::Tcp && Some(it.number) == number)
+        }),
+        _ => false,
+    };
+    rule.ports.as_ref().is_none_or(|ports| ports.iter().any(matches))
+}
 
 fn labels() -> Labels {
     vec![("app.kubernetes.io/name".into(), "orlop-ingress".into())]
@@ -23,7 +64,7 @@ fn labels() -> Labels {
 /// How the ingress can connect to an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Like any process of the node. This is preferred, because nodes of earlier releases know no other way.
+    /// From the node's address, with [`NODE_MARK`]. This is preferred, because nodes of earlier releases know no other way.
     AsNode,
     /// Only with [`orlop_netfilter::ingress::MARK`], which gives it its own address.
     AsPod,
@@ -65,17 +106,55 @@ impl IngressHost {
         in_pod_cidr.into_iter().chain(Some(self.address).filter(|address| mapping.family().has(*address)))
     }
 
-    /// Returns the pod that peers of policies can select.
-    pub(crate) fn pod(self) -> Pod {
-        Pod { labels: labels(), address: Some(self.source()), ports: Vec::new(), ingress_of: Some(self) }
+    /// Returns the pod that peers of policies can select. Its `ports` have no names.
+    pub(crate) fn pod(self, ports: BTreeSet<u16>) -> Pod {
+        let unnamed = |number| NamedPort { name: "".into(), protocol: Protocol::Tcp, number };
+        let ports = ports.into_iter().map(unnamed).collect();
+        Pod { labels: labels(), address: Some(self.source()), ports, ingress_of: Some(self) }
+    }
+
+    /// Returns the address at which selectors of egress rules find the ingress.
+    pub(crate) const fn destination(self) -> Option<Ipv4Addr> {
+        match self.address {
+            IpAddr::V4(address) => Some(address),
+            IpAddr::V6(_) => None,
+        }
+    }
+}
+
+/// A TCP connection from a pod to the ingress of its own node.
+pub(crate) struct Incoming<'a> {
+    /// The namespace of the pod.
+    pub(crate) namespace: &'a str,
+    pub(crate) host: Option<IngressHost>,
+    pub(crate) destination: SocketAddr,
+    /// The labels of the ingress's namespace.
+    pub(crate) system_labels: Option<&'a Labels>,
+}
+
+impl Incoming<'_> {
+    /// Evaluates an egress rule as the kernel does for the ingress of another node.
+    pub(crate) fn is_allowed_by(&self, rule: &Rule) -> bool {
+        let address = self.destination.ip().to_canonical();
+        let matches = |peer: &Peer| match peer {
+            Peer::Block { network, except } => is_in_block(address, network, except),
+            Peer::Pods(group) => {
+                self.host.and_then(IngressHost::destination).is_some_and(|own| own == address)
+                    && is_selected(group, self.namespace, self.system_labels)
+            }
+        };
+
+        matches_port(rule, Some(self.destination.port()), Some(&[]))
+            && rule.peers.as_ref().is_none_or(|peers| peers.iter().any(matches))
     }
 }
 
 /// A TCP connection from the ingress to a pod.
 pub(crate) struct Connection<'a> {
     pub(crate) namespace: &'a str,
-    pub(crate) pod: &'a Pod,
-    pub(crate) port: u16,
+    /// The pod's named ports, if known.
+    pub(crate) names: Option<&'a [NamedPort]>,
+    pub(crate) port: Option<u16>,
     /// The source that the node's routes choose, if known.
     pub(crate) node_source: Option<IpAddr>,
     /// See [`IngressHost::addresses`].
@@ -91,7 +170,7 @@ impl Connection<'_> {
     /// Evaluates the ingress rules of all policies that select the pod.
     pub(crate) fn access<'r>(&self, rules: impl Iterator<Item = &'r Rule>) -> Access {
         let mut access = Access::Closed;
-        for rule in rules.filter(|rule| self.matches_port(rule)) {
+        for rule in rules.filter(|rule| matches_port(rule, self.port, self.names)) {
             let Some(peers) = &rule.peers else { return Access::AsNode };
             for peer in peers {
                 match self.access_as(peer) {
@@ -102,21 +181,6 @@ impl Connection<'_> {
             }
         }
         access
-    }
-
-    fn matches_port(&self, rule: &Rule) -> bool {
-        let matches = |port: &Port| match port {
-            Port::All(protocol) => *protocol == Protocol::Tcp,
-            Port::Range(protocol, first, last) => {
-                *protocol == Protocol::Tcp && (*first..=*last).contains(&self.port)
-            }
-            Port::Named(protocol, name) => {
-                let mut named =
-                    self.pod.ports.iter().filter(|own| own.name == *name && own.protocol == *protocol);
-                *protocol == Protocol::Tcp && named.any(|own| own.number == self.port)
-            }
-        };
-        rule.ports.as_ref().is_none_or(|ports| ports.iter().any(matches))
     }
 
     fn access_as(&self, peer: &Peer) -> Access {
@@ -133,14 +197,12 @@ impl Connection<'_> {
                     Access::AsNode
                 }
             }
-            Peer::Pods(group) => {
-                let selects_namespace = match &group.namespaces {
-                    None => self.namespace == NAMESPACE,
-                    Some(selector) => self.system_labels.is_some_and(|labels| selector.matches(labels)),
-                };
-                let is_selected = self.has_identity && selects_namespace && group.pods.matches(&labels());
-                if is_selected { Access::AsPod } else { Access::Closed }
+            Peer::Pods(group)
+                if self.has_identity && is_selected(group, self.namespace, self.system_labels) =>
+            {
+                Access::AsPod
             }
+            Peer::Pods(_) => Access::Closed,
         }
     }
 }

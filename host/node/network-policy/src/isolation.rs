@@ -89,6 +89,18 @@ impl Isolation {
         self.0.state.lock().ingress_access(host, namespace, endpoint, || source_for(endpoint))
     }
 
+    /// Returns whether the cluster has a NetworkPolicy.
+    #[must_use]
+    pub fn has_policies(&self) -> bool {
+        self.0.state.lock().has_policies()
+    }
+
+    /// Returns whether the ingress controller of this `host` may serve a connection from `client` to `destination`.
+    #[must_use]
+    pub fn admits_client(&self, host: Option<IngressHost>, client: IpAddr, destination: SocketAddr) -> bool {
+        self.0.state.lock().admits_client(host, client, destination)
+    }
+
     /// Reports that a pod's sandbox has an address, before any container runs. Returns as soon as the pod's policies
     /// are enforced, which is immediately if its namespace has none.
     ///

@@ -28,8 +28,8 @@ mod tree;
 mod watches;
 
 pub use controller::PolicyController;
-pub use ingress::{Access, INGRESS_PEER, IngressHost};
+pub use ingress::{Access, INGRESS_PEER, IngressHost, NODE_MARK};
 pub use isolation::{Isolation, NotIsolated};
 pub use orlop_netfilter::NetfilterError;
 pub use orlop_netfilter::ingress::MARK as INGRESS_MARK;
-pub use snapshot::Snapshot;
+pub use snapshot::{Snapshot, Target};

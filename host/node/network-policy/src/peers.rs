@@ -1,7 +1,7 @@
 //! The pods that rules select by labels, and the chains that match their addresses.
 
 use crate::ingress;
-use crate::model::{Labels, Pod, Protocol, is_in_block};
+use crate::model::{Labels, NamedPort, Pod, Protocol, is_in_block};
 use crate::ruleset::{FOUND, Ruleset, chain_name};
 use crate::tree::{Side, Tree};
 use ipnet::IpNet;
@@ -71,8 +71,6 @@ impl Peers {
                 host.addresses(mapping).any(|address| is_in_block(address, network, except))
             }
             (Scope::IngressIn { .. }, None) => false,
-            // Nothing listens on the address of the ingress.
-            (_, Some(_)) if self.side == Side::Destination => false,
             _ => self.pods.matches(&pod.labels),
         }
     }
@@ -80,11 +78,25 @@ impl Peers {
     /// Returns the chain entries of a pod in scope: its address with the tail of each rule.
     fn entries(&self, pod: &Pod, mapping: AddressMapping) -> Vec<(Ipv4Addr, String)> {
         let Some(address) = pod.address.filter(|_| self.selects(pod, mapping)) else { return Vec::new() };
-        let Some((protocol, name)) = &self.port else { return vec![(address, format!("-g {FOUND}"))] };
-        let named = pod.ports.iter().filter(|port| port.protocol == *protocol && port.name == *name);
-        let end =
-            |number| format!("{} -g {FOUND}", port_match(*protocol, number, number)).trim_start().to_owned();
-        named.map(|port| (address, end(port.number))).collect()
+        let entry = |address, port: &NamedPort| {
+            let matches = port_match(port.protocol, port.number, port.number);
+            (address, format!("{} -g {FOUND}", matches.trim_start()))
+        };
+
+        match (&self.port, pod.ingress_of) {
+            (Some((protocol, name)), _) => {
+                let named = pod.ports.iter().filter(|port| port.protocol == *protocol && port.name == *name);
+                named.map(|port| entry(address, port)).collect()
+            }
+            // The ingress listens on its node's address, whose other ports are not its own.
+            (None, Some(host)) if self.side == Side::Destination => {
+                let Some(address) = host.destination().filter(|it| mapping.family().has((*it).into())) else {
+                    return Vec::new();
+                };
+                pod.ports.iter().map(|port| entry(address, port)).collect()
+            }
+            (None, _) => vec![(address, format!("-g {FOUND}"))],
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! Renders the chains of one isolated pod, which accept what its policies allow and drop everything else.
 
-use crate::model::{Group, Peer, Pod, Port, Protocol, Rule};
+use crate::ingress::{IngressHost, NODE_MARK_MATCH};
+use crate::model::{Group, Peer, Pod, Port, Protocol, Rule, is_in_block};
 use crate::peers::{Peers, Scope, port_match};
 use crate::ruleset::{FOUND, MARK, PASS, chain_name};
 use crate::tree::Side;
@@ -85,6 +86,7 @@ pub(crate) fn isolate<'a>(
     chain: &str,
     direction: Direction,
     mapping: orlop_netfilter::AddressMapping,
+    own_host: Option<IngressHost>,
     (namespace, pod, address): (&str, &Pod, Ipv4Addr),
     rules: impl Iterator<Item = &'a Rule>,
 ) -> Option<IsolationChains> {
@@ -120,6 +122,11 @@ pub(crate) fn isolate<'a>(
                 {
                     let scope = Scope::IngressIn { network: *network, except: except.clone() };
                     lookups.insert((matches.clone(), ask(&mut out, scope, &Selector::everything(), None)));
+
+                    let mut own = own_host.into_iter().flat_map(|host| host.addresses(mapping));
+                    if own.any(|address| is_in_block(address, network, except)) {
+                        accepted.insert(format!("{matches} -m mark --mark {NODE_MARK_MATCH}"));
+                    }
                 }
 
                 match peer {
@@ -186,7 +193,7 @@ mod tests {
     }
 
     fn chain(direction: Direction, rules: &[Rule]) -> Option<(String, IsolationChains)> {
-        let all = isolate("C", direction, Default::default(), ("default", &pod(), OWN), rules.iter())?;
+        let all = isolate("C", direction, Default::default(), None, ("default", &pod(), OWN), rules.iter())?;
         Some((all.chains["C"].clone(), all))
     }
 

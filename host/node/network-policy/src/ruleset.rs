@@ -3,6 +3,7 @@
 //! The chains are in the `mangle` table, whose FORWARD chain runs before that of `filter`. Anything that a firewall,
 //! Services or the pod network accept there has already passed the policies.
 
+use crate::ingress::NODE_MARK_MATCH;
 use orlop_netfilter::{AddressMapping, Family, Jump, NetfilterError, OwnedRules, Owner, Position};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +11,7 @@ use std::fmt::Write as _;
 
 pub(crate) const TABLE: &str = "mangle";
 
-/// The entry chain for all forwarded packets.
+/// The entry chain for all forwarded packets, and for those of the ingress controller.
 const ROOT: &str = "ORLOP-NETPOL";
 /// The chains that dispatch on the address of an isolated source or destination.
 pub(crate) const FROM: &str = "ORLOP-NP-FROM";
@@ -26,9 +27,14 @@ const PREFIX: &str = "ORLOP-NP-";
 /// The packet mark bit that records a matching peer.
 pub(crate) const MARK: &str = "0x10000/0x10000";
 
+/// This hook sees the destination after a Service has translated it.
+const FROM_INGRESS: Jump = Jump::new(TABLE, "POSTROUTING", ROOT, Position::First)
+    .matching(&["-m", "mark", "--mark", NODE_MARK_MATCH])
+    .comment("network policies for the ingress");
+
 static OWNER: Owner = Owner {
     canary: "ORLOP-NP-CANARY",
-    jumps: &[Jump::new(TABLE, "FORWARD", ROOT, Position::First).comment("network policies")],
+    jumps: &[Jump::new(TABLE, "FORWARD", ROOT, Position::First).comment("network policies"), FROM_INGRESS],
     non_empty: &[(TABLE, ROOT), (TABLE, PASS)],
 };
 
@@ -46,6 +52,13 @@ pub(crate) async fn chains(rules: &OwnedRules) -> Result<BTreeSet<Box<str>>, Net
 /// Removes all policy rules. Idempotent.
 pub(crate) async fn clean_up(family: Family) -> Result<(), NetfilterError> {
     owned(family).clean_up(&[TABLE], |_, chain| chain == ROOT || chain.starts_with(PREFIX)).await
+}
+
+/// Removes the jump that only a running ingress needs. After a rollback, it would keep an earlier release from deleting
+/// the chains.
+pub(crate) async fn detach_ingress(family: Family) -> Result<(), NetfilterError> {
+    static JUMP: Owner = Owner { canary: OWNER.canary, jumps: &[FROM_INGRESS], non_empty: &[] };
+    OwnedRules::new(&JUMP, family).clean_up(&[], |_, _| false).await
 }
 
 /// Derives a chain name from `text` by hashing, because the kernel limits the length of names.

@@ -1,13 +1,26 @@
 //! Evaluates a cluster's policies for the ingress controller from outside its nodes.
 
 use crate::ingress::{Access, IngressHost, NAMESPACE};
-use crate::model;
+use crate::model::{self, Labels};
 use crate::state::State;
 use crate::watches::{NAMESPACES, PODS, POLICIES, key};
 use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
 use orlop_netfilter::AddressMapping;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+
+/// Where a Service sends requests.
+#[derive(Clone, Copy)]
+pub enum Target<'a> {
+    /// An endpoint.
+    Endpoint(SocketAddr),
+    /// A future pod with the labels of the Service's selector, and the port's number unless the Service names it.
+    Labels(&'a BTreeMap<String, String>, Option<u16>),
+}
+
+fn labels(selector: &BTreeMap<String, String>) -> Labels {
+    selector.iter().map(|(key, value)| (key.as_str().into(), value.as_str().into())).collect()
+}
 
 /// The NetworkPolicies of a cluster, and the pods that they may select, at one moment.
 pub struct Snapshot(State);
@@ -41,15 +54,23 @@ impl Snapshot {
         Ok(Some(Self(state)))
     }
 
-    /// Returns whether the ingress on `host` is kept from an endpoint of a Service in `namespace`.
+    /// Returns whether the ingress on `host` is kept from a target of a Service in `namespace`.
     #[must_use]
-    pub fn is_closed(&self, host: IngressHost, namespace: &str, endpoint: SocketAddr) -> bool {
-        self.0.ingress_access(Some(host), namespace, endpoint, || None) == Access::Closed
+    pub fn is_closed(&self, host: IngressHost, namespace: &str, target: Target<'_>) -> bool {
+        match target {
+            Target::Endpoint(at) => {
+                self.0.ingress_access(Some(host), namespace, at, || None) == Access::Closed
+            }
+            Target::Labels(selector, port) => self.0.closes_labels(host, namespace, &labels(selector), port),
+        }
     }
 
-    /// Returns the policies that isolate the pod at that endpoint, as `NAMESPACE/NAME`.
+    /// Returns the policies that isolate that target, as `NAMESPACE/NAME`.
     #[must_use]
-    pub fn policies_of(&self, namespace: &str, endpoint: SocketAddr) -> Vec<String> {
-        self.0.policies_of(namespace, endpoint)
+    pub fn policies_of(&self, namespace: &str, target: Target<'_>) -> Vec<String> {
+        match target {
+            Target::Endpoint(at) => self.0.policies_of(namespace, at),
+            Target::Labels(selector, _) => self.0.policies_of_labels(namespace, &labels(selector)),
+        }
     }
 }

@@ -5,6 +5,7 @@
 
 mod ingress;
 
+use crate::ingress::IngressHost;
 use crate::model::{Labels, Pod, Policy};
 use crate::peers::{PeerSet, Scope};
 use crate::render::{Direction, isolate};
@@ -75,6 +76,8 @@ pub(crate) struct State {
     by_address: HashMap<Ipv4Addr, Vec<Key>>,
     /// The namespaces of the Services that this node's ingress controller routes to.
     backend_namespaces: BTreeSet<Box<str>>,
+    /// This node, once a rule has needed the nodes.
+    own_host: Option<IngressHost>,
     local: BTreeMap<Key, Local>,
     /// Local pods whose chains must be rendered again.
     dirty: BTreeSet<Key>,
@@ -98,6 +101,7 @@ impl State {
             pods: HashMap::new(),
             by_address: HashMap::new(),
             backend_namespaces: BTreeSet::new(),
+            own_host: None,
             local: BTreeMap::new(),
             dirty: BTreeSet::new(),
             peers: BTreeMap::new(),
@@ -308,9 +312,14 @@ impl State {
                     continue;
                 }
                 let chain = chain_name(&format!("{direction:?} of {}/{}", key.0, key.1));
-                let Some(all) =
-                    isolate(&chain, direction, self.rules.mapping, (&key.0, pod, address), rules.flatten())
-                else {
+                let Some(all) = isolate(
+                    &chain,
+                    direction,
+                    self.rules.mapping,
+                    self.own_host,
+                    (&key.0, pod, address),
+                    rules.flatten(),
+                ) else {
                     continue;
                 };
                 let comment = format!("{}/{}", key.0, key.1);

@@ -58,7 +58,7 @@ pub(crate) fn key(object: &Object) -> Key {
 }
 
 /// Applies a change to the state. Returns whether the state changed.
-fn note(shared: &Shared, subject: &Subject, delta: &Delta) -> bool {
+fn note(shared: &Shared, node: &str, subject: &Subject, delta: &Delta) -> bool {
     let Some(latest) = delta.latest() else { return false };
     let new = delta.new.as_deref();
     // Parse outside the lock, because parsing takes longer than the update.
@@ -76,7 +76,10 @@ fn note(shared: &Shared, subject: &Subject, delta: &Delta) -> bool {
         }
         Subject::Nodes => {
             let host = new.and_then(IngressHost::of);
-            shared.state.lock().set_ingress(latest.name(), host)
+            let ports = new.map(ingress::ready_ports).unwrap_or_default();
+            let mut state = shared.state.lock();
+            let has_moved = latest.name() == node && state.set_own_host(host);
+            state.set_ingress(latest.name(), host, ports) || has_moved
         }
         Subject::In(_) | Subject::All => {
             let pod = new.and_then(model::pod);
@@ -169,15 +172,18 @@ impl Watches {
             Subject::Nodes => NODES,
         };
         let (shared, about) = (self.shared.clone(), subject.clone());
+        let node = self.node.clone();
         let mut informer =
             Informer::new(self.client.clone(), gvr, which).with_handler(Box::new(move |delta| {
-                if note(&shared, &about, delta) {
+                if note(&shared, &node, &about, delta) {
                     shared.notify();
                 }
             }));
         if subject == Subject::Nodes {
             // Heartbeat traffic would grow quadratically with the cluster.
-            informer = informer.with_fields_of_interest("spec.podCIDR,status.addresses");
+            informer = informer.with_fields_of_interest(
+                "metadata.annotations,spec.podCIDR,status.addresses,status.nodeInfo.kubeletVersion",
+            );
         }
         let cancel = self.cancel.child_token();
         let (cache, run) = informer.start(cancel.clone());

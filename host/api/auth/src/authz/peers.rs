@@ -10,6 +10,7 @@
 use super::{Attributes, node};
 use orlop_apimachinery::node_network::{BEHIND_NAT, CONTROL_PLANE, UNREACHABLE, WIREGUARD_KEY};
 use orlop_apimachinery::{FieldSelector, Object, Status, UserInfo, raw};
+use orlop_client::ingress_status::ANNOTATION as INGRESS_STATUS;
 use serde::Serialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -59,6 +60,7 @@ pub enum PeerView {
     /// Labels, addresses, phase and named ports: what a NetworkPolicy selects.
     Pod,
     /// Pod CIDRs, addresses, the WireGuard key, and whether the node is a master, behind NAT or down: where to route.
+    /// Also the status of its ingress controller.
     Node,
 }
 
@@ -111,7 +113,14 @@ impl PeerView {
                 {
                     reduced["taints"] = json!([taint]);
                 }
-                ("Node", reduced, pick(status, &["addresses"]))
+
+                let mut reported = pick(status, &["addresses"]);
+                // That status is valid only for the version that wrote it.
+                if object.annotation(INGRESS_STATUS).is_some() {
+                    let info = raw::member(status, "nodeInfo").unwrap_or_default();
+                    reported["nodeInfo"] = pick(info, &["kubeletVersion"]);
+                }
+                ("Node", reduced, reported)
             }
             Self::Pod => {
                 let mut reduced = pick(spec, &["hostNetwork"]);
@@ -122,9 +131,9 @@ impl PeerView {
             }
         };
         let labels = meta.labels.iter().map(|(key, value)| (&**key, &**value));
-        let public_key = (self == Self::Node).then(|| object.annotation(WIREGUARD_KEY)).flatten();
+        let annotations = [WIREGUARD_KEY, INGRESS_STATUS].into_iter().filter(|_| self == Self::Node);
         let metadata = Metadata {
-            annotations: public_key.map(|key| (WIREGUARD_KEY, key)).into_iter().collect(),
+            annotations: annotations.filter_map(|name| Some((name, object.annotation(name)?))).collect(),
             labels: labels
                 .filter(|(key, _)| self == Self::Pod || [BEHIND_NAT, CONTROL_PLANE].contains(key))
                 .collect(),

@@ -5,8 +5,8 @@
 use anyhow::{Context, Result};
 use orlop_client::ApiClient;
 use orlop_doctor::{Report, Severity};
-use orlop_ingress::Survey;
-use orlop_network_policy::{INGRESS_PEER, IngressHost, Snapshot};
+use orlop_ingress::{RouteBackend, Survey};
+use orlop_network_policy::{INGRESS_PEER, IngressHost, Snapshot, Target};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const MAX_NAMES: usize = 5;
 pub(crate) struct ClosedRoute {
     policies: BTreeSet<String>,
     nodes: BTreeSet<String>,
-    ports: BTreeSet<u16>,
+    ports: BTreeSet<String>,
 }
 
 fn names(all: &BTreeSet<impl ToString>) -> String {
@@ -47,6 +47,18 @@ impl ClosedRoute {
     }
 }
 
+/// Returns the endpoints of a backend or, without any, the pods that it waits for, each with its port.
+fn targets(backend: &RouteBackend) -> Vec<(Target<'_>, String)> {
+    if backend.endpoints.is_empty() && !backend.selector.is_empty() {
+        let port = &backend.target_port;
+        let number = port.as_u64().and_then(|number| number.try_into().ok());
+        let name = port.as_str().map_or_else(|| port.to_string(), str::to_owned);
+        return vec![(Target::Labels(&backend.selector, number), name)];
+    }
+
+    backend.endpoints.iter().map(|at| (Target::Endpoint(*at), at.port().to_string())).collect()
+}
+
 /// Returns the closed routes by kind, namespace and name.
 pub(crate) async fn find(client: Arc<dyn ApiClient>) -> Result<BTreeMap<String, ClosedRoute>> {
     let mut closed = BTreeMap::<String, ClosedRoute>::new();
@@ -60,20 +72,20 @@ pub(crate) async fn find(client: Arc<dyn ApiClient>) -> Result<BTreeMap<String, 
     let hosts: Vec<_> =
         survey.nodes.iter().filter_map(|node| Some((node.name(), IngressHost::of(node)?))).collect();
     for backend in &survey.backends {
-        for endpoint in &backend.endpoints {
-            let isolating = policies.policies_of(&backend.namespace, *endpoint);
+        for (target, port) in targets(backend) {
+            let isolating = policies.policies_of(&backend.namespace, target);
             if isolating.is_empty() {
                 continue;
             }
 
             let kept_out =
-                hosts.iter().filter(|(_, host)| policies.is_closed(*host, &backend.namespace, *endpoint));
+                hosts.iter().filter(|(_, host)| policies.is_closed(*host, &backend.namespace, target));
             let nodes: Vec<String> = kept_out.map(|(name, _)| (*name).to_owned()).collect();
             if !nodes.is_empty() {
                 let route = closed.entry(backend.route.clone()).or_default();
                 route.nodes.extend(nodes);
                 route.policies.extend(isolating);
-                route.ports.insert(endpoint.port());
+                route.ports.insert(port);
             }
         }
     }

@@ -5,7 +5,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use orlop_ingress::{Access, Ingress, LOAD_BALANCER_SERVICE, NetworkPolicies};
 use orlop_network::Network;
-use orlop_network_policy::{self as policy, INGRESS_MARK, IngressHost, Isolation};
+use orlop_network_policy::{self as policy, INGRESS_MARK, IngressHost, Isolation, NODE_MARK};
 use orlop_proxy::Announced;
 use orlop_proxy::model::{OwnEndpoints, ServiceKey};
 use std::collections::BTreeSet;
@@ -23,6 +23,12 @@ pub(crate) struct NodePolicies {
     pub(crate) address: IpAddr,
 }
 
+impl NodePolicies {
+    fn host(&self) -> Option<IngressHost> {
+        self.network.pod_cidr().map(|pod_cidr| IngressHost { pod_cidr, address: self.address })
+    }
+}
+
 impl NetworkPolicies for NodePolicies {
     fn synced(&self) -> BoxFuture<'_, ()> {
         self.isolation.synced().boxed()
@@ -36,9 +42,13 @@ impl NetworkPolicies for NodePolicies {
         self.isolation.revision()
     }
 
+    fn admits(&self, client: IpAddr, destination: SocketAddr) -> bool {
+        self.isolation.admits_client(self.host(), client, destination)
+    }
+
     fn access(&self, namespace: &str, endpoint: SocketAddr) -> Access {
-        let host = self.network.pod_cidr().map(|pod_cidr| IngressHost { pod_cidr, address: self.address });
-        match self.isolation.ingress_access(host, namespace, endpoint) {
+        match self.isolation.ingress_access(self.host(), namespace, endpoint) {
+            policy::Access::AsNode if self.isolation.has_policies() => Access::Marked(NODE_MARK),
             policy::Access::AsNode => Access::Open,
             policy::Access::AsPod => Access::Marked(INGRESS_MARK),
             policy::Access::Closed => Access::Closed,

@@ -124,7 +124,7 @@ impl External {
             }
             (None, Server::Service(backend)) => backend.as_deref()?,
             (None, Server::Remote(server)) => {
-                remote = server.backend().await?;
+                remote = server.backend(served.policies.get()).await?;
                 &*remote
             }
             (None, Server::SameHost) => return None,

@@ -1,9 +1,10 @@
-//! An authentication service outside the cluster.
+//! An authentication service that is not named as a Service.
 //!
 //! The author of an Ingress chooses its name, and the node connects from the host's network namespace. So the
 //! resolved addresses are checked, and only checked addresses are connected to.
 
 use crate::backends::{Backend, Protocol};
+use crate::network_policy::{AccessCache, NetworkPolicies};
 use crate::pool::Endpoint;
 use arc_swap::ArcSwapOption;
 use rustls::pki_types::ServerName;
@@ -98,7 +99,10 @@ impl Remote {
     }
 
     /// A backend whose endpoints are the allowed addresses of the host.
-    pub(super) async fn backend(self: &Arc<Self>) -> Option<Arc<Backend>> {
+    pub(super) async fn backend(
+        self: &Arc<Self>,
+        policies: Option<&Arc<dyn NetworkPolicies>>,
+    ) -> Option<Arc<Backend>> {
         if let Some(backend) = self.cached() {
             return Some(backend);
         }
@@ -106,9 +110,10 @@ impl Remote {
         if let Some(backend) = self.cached() {
             return Some(backend);
         }
+        let policies = policies.cloned();
         let resolve = move || {
             let _turn = turn;
-            this.resolve()
+            this.resolve(policies.as_ref())
         };
         tokio::task::spawn_blocking(resolve).await.ok()
     }
@@ -125,7 +130,7 @@ impl Remote {
         Ok(allowed)
     }
 
-    fn resolve(&self) -> Arc<Backend> {
+    fn resolve(&self, policies: Option<&Arc<dyn NetworkPolicies>>) -> Arc<Backend> {
         let previous = self.resolved.load_full();
         let addresses = self.addresses().unwrap_or_else(|error| {
             if previous.as_ref().is_none_or(|it| !it.backend.endpoints.load().is_empty()) {
@@ -137,7 +142,8 @@ impl Remote {
         let name =
             |at: SocketAddr| ServerName::try_from(self.host.clone()).unwrap_or_else(|_| at.ip().into());
         let backend = Arc::new(Backend::detached(Protocol { is_http2: false, is_tls: self.is_tls }));
-        let endpoint = |at| Arc::new(Endpoint::new(at, "", self.is_tls.then(|| name(at))));
+        let access = || policies.map(|policies| AccessCache::new(policies.clone(), ""));
+        let endpoint = |at| Arc::new(Endpoint::new(at, "", self.is_tls.then(|| name(at)), access()));
         backend.endpoints.store(Arc::new(addresses.into_iter().map(endpoint).collect()));
         tokio::spawn(sweep(Arc::downgrade(&backend)));
         self.resolved.store(Some(Arc::new(Resolved { backend: backend.clone(), expires })));
@@ -152,7 +158,7 @@ mod tests {
     #[tokio::test]
     async fn a_name_that_resolves_to_loopback_has_no_endpoints() {
         for (host, endpoints) in [("localhost", 0), ("127.1", 0), ("192.0.2.2", 1)] {
-            let backend = Remote::new(host, 80, false).backend().await.unwrap();
+            let backend = Remote::new(host, 80, false).backend(None).await.unwrap();
             assert_eq!(backend.endpoints.load().len(), endpoints, "{host}");
         }
     }

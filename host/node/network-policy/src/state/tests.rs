@@ -266,7 +266,7 @@ fn the_ingress_is_a_pod_of_kube_system_with_the_addresses_of_its_node() {
     };
     let mut state = state();
     state.set_namespace("kube-system", Some(vec![("ns".into(), "system".into())]));
-    state.set_ingress("edge", Some(host));
+    state.set_ingress("edge", Some(host), [80].into());
     let access = |state: &State, namespace, endpoint: &str| {
         state.ingress_access(Some(host), namespace, endpoint.parse().unwrap(), || "10.1.7.0".parse().ok())
     };
@@ -303,4 +303,37 @@ fn the_ingress_is_a_pod_of_kube_system_with_the_addresses_of_its_node() {
 
     apply(&mut state, "y/deny", json!({"podSelector": {}}));
     assert_eq!(access(&state, "y", "10.1.1.1:80"), Closed, "a pod of another node");
+}
+
+/// The ingress's own verdict about a pod of its node, and the rules for the ingress of another node, must agree.
+#[test]
+fn egress_rules_see_the_ingress_on_the_ports_of_its_node() {
+    let host = crate::IngressHost {
+        pod_cidr: "10.1.7.0/24".parse().unwrap(),
+        address: "192.0.2.7".parse().unwrap(),
+    };
+    let mut state = state();
+    state.set_namespace("kube-system", Some(Vec::new()));
+    state.set_ingress("edge", Some(host), [80].into());
+
+    let everybody = json!({"namespaceSelector": {}});
+    for (rules, expected) in [
+        (json!([]), false),
+        (json!([{"to": [{"podSelector": {}}]}]), false),
+        (json!([{"to": [{"ipBlock": {"cidr": "192.0.2.7/32"}}]}]), true),
+        (json!([{"to": [{"ipBlock": {"cidr": "192.0.2.8/32"}}]}]), false),
+        (json!([{"to": [everybody], "ports": [{"port": 443}, {"port": "http"}]}]), false),
+        (json!([{"to": [everybody]}]), true),
+    ] {
+        apply(&mut state, "x/p", json!({"podSelector": {}, "policyTypes": ["Egress"], "egress": rules}));
+        let is_admitted =
+            state.admits_client(Some(host), "10.1.0.1".parse().unwrap(), "192.0.2.7:80".parse().unwrap());
+        assert_eq!(is_admitted, expected, "{rules}");
+
+        let packet = Packet { from: "10.1.0.1", to: "192.0.2.7", protocol: "tcp", port: 80 };
+        assert_eq!(Filter::of(&mut state).passes(packet), expected, "{rules}");
+    }
+
+    let ssh = Packet { from: "10.1.0.1", to: "192.0.2.7", protocol: "tcp", port: 22 };
+    assert!(!Filter::of(&mut state).passes(ssh), "a selector opens no other port of the node");
 }
