@@ -2,7 +2,7 @@
 //!
 //! That directory is recorded before a container starts on it, and is forgotten only once its pods have stopped and the
 //! path still leads to it. The evidence thus does not depend on the container, or on an agent that runs during the change.
-//! The [`history`] of the volume outlasts its pods.
+//! The [`history`] of each such directory outlasts its pods.
 //!
 //! These functions block, for as long as the volume's file system does.
 

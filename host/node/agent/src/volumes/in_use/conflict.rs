@@ -69,18 +69,22 @@ impl VolumeConflict {
         Self { cause, remedy, sub: if *is_partial { sub.into() } else { PathBuf::new() } }
     }
 
-    /// The path leads to `current`, which the volume has left for `latest`.
-    pub(super) fn returned(volume: &Path, current: &Location, latest: &Location) -> Self {
-        let path = volume.display();
+    /// `sub` of the volume leads to `current`, which it has left for `latest`.
+    pub(super) fn returned(volume: &Path, sub: &Path, current: &Location, latest: &Location) -> Self {
+        let mut path = volume.to_path_buf();
+        path.extend(sub);
+        let path = path.display();
+        let volume = volume.display();
+
         Self {
             cause: format!(
                 "{path} leads to an earlier copy, {current}; pods have since used {latest}, which has their latest writes"
             ),
             remedy: format!(
                 "mount the later copy at the path, or put it back; or, to use the earlier copy without those writes, run \
-                 `orlop volume accept {path}` on the node"
+                 `orlop volume accept {volume}` on the node"
             ),
-            sub: PathBuf::new(),
+            sub: sub.to_owned(),
         }
     }
 

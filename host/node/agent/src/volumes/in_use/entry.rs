@@ -4,7 +4,7 @@
 //! numbers from being reused. It does not survive a reboot or `orlop reset`.
 
 use super::conflict::{Replaced, VolumeConflict};
-use super::history::{History, VolumeCopy};
+use super::history::{Returned, VolumeCopy};
 use super::location::{self, Location};
 use super::record::{Directory, Inode, VolumeRecord};
 use super::{InUseError, VolumesInUse};
@@ -74,6 +74,13 @@ fn metadata(opened: Option<&Opened>) -> Option<&Metadata> {
     opened.map(|opened| &opened.metadata)
 }
 
+/// A container that has mounted a directory above `sub` may rename its `copies`, but cannot mount a disk on it.
+/// `mounted` has the devices of the mounted directories.
+fn is_renamed(mounted: &BTreeMap<PathBuf, u64>, sub: &Path, copies: &[Option<&Opened>]) -> bool {
+    let mut devices = sub.ancestors().skip(1).filter_map(|above| mounted.get(above));
+    devices.any(|device| copies.iter().flatten().all(|copy| copy.metadata.dev() == *device))
+}
+
 pub(super) fn normalize(sub: &Path) -> PathBuf {
     sub.components().filter(|component| *component != Component::CurDir).collect()
 }
@@ -130,9 +137,51 @@ impl Entry {
         self.record.directories.values().any(|directory| directory.pods.contains_key(uid))
     }
 
-    fn current_copy(&self) -> Option<VolumeCopy> {
-        let root = Opened::at(&self.record.path, Path::new(""))?;
-        Some(VolumeCopy { inode: Inode::of(&root.metadata), location: Location::of(&root.file).ok()? })
+    fn current_copy(&self, sub: &Path) -> Option<VolumeCopy> {
+        let current = Opened::at(&self.record.path, sub)?;
+        Some(VolumeCopy { inode: Inode::of(&current.metadata), location: Location::of(&current.file).ok()? })
+    }
+
+    /// Returns whether `sub` leads to the copy that pods have used last.
+    fn is_latest(&self, sub: &Path) -> bool {
+        let Some(history) = self.record.histories.get(sub) else { return false };
+        self.current_copy(sub).is_some_and(|copy| history.is_latest(&copy))
+    }
+
+    /// Returns the directories that lead to a copy which they have left.
+    fn returned(&self) -> BTreeMap<PathBuf, Returned> {
+        let moved = self.record.histories.iter().filter(|(_, history)| history.has_moved());
+        let returned = moved.filter_map(|(sub, history)| {
+            let copy = self.current_copy(sub)?;
+            let latest = history.later_than(&copy)?.clone();
+            Some((sub.clone(), Returned { copy, latest }))
+        });
+        returned.collect()
+    }
+
+    fn set_latest(&mut self, sub: &Path) {
+        if let Some(copy) = self.current_copy(sub) {
+            self.record.histories.entry(sub.to_owned()).or_default().set_latest(copy);
+        }
+    }
+
+    /// Drops the histories of deleted directories, as a `subPathExpr` can name a new one for each pod.
+    fn forget_deleted_histories(&mut self) {
+        let is_missing = |sub: &Path| {
+            let found = self.record.path.join(sub).symlink_metadata();
+            found.is_err_and(|error| error.kind() == io::ErrorKind::NotFound)
+        };
+        // Unless the directory above it is in place, it may be on a disk that is not mounted.
+        let is_deleted = |sub: &Path| {
+            is_missing(sub)
+                && sub.ancestors().find(|above| !is_missing(above)).is_some_and(|above| self.is_latest(above))
+        };
+
+        let unused = self.record.histories.keys().filter(|sub| !self.record.directories.contains_key(*sub));
+        let deleted: Vec<_> = unused.filter(|sub| is_deleted(sub)).cloned().collect();
+        for sub in deleted {
+            self.record.histories.remove(&sub);
+        }
     }
 
     fn pin_path(&self, sub: &Path) -> PathBuf {
@@ -163,12 +212,8 @@ impl Entry {
         let mut in_place: BTreeMap<PathBuf, u64> = BTreeMap::new();
         self.replaced.clear();
 
-        let copy = self.current_copy();
-        let is_partial = copy.as_ref().is_some_and(|copy| self.record.history.is_latest(copy));
-        let returned = copy.and_then(|copy| {
-            let latest = self.record.history.later_than(&copy)?;
-            Some(VolumeConflict::returned(&self.record.path, &copy.location, latest))
-        });
+        let is_partial = self.is_latest(Path::new(""));
+        let returned = self.returned();
 
         for (sub, mut directory) in std::mem::take(&mut self.record.directories) {
             let pinned = self.pinned(&sub, &directory);
@@ -188,13 +233,7 @@ impl Entry {
                 directory.location = location;
             }
 
-            // A container that has mounted a directory above a subPath may rename it, but cannot mount a disk on it.
-            let devices = || pinned.iter().chain(&current).map(|opened| opened.metadata.dev());
-            let is_renamed = sub
-                .ancestors()
-                .filter_map(|above| in_place.get(above))
-                .any(|above| devices().all(|device| device == *above));
-            if is_renamed {
+            if is_renamed(&in_place, &sub, &[pinned.as_ref(), current.as_ref()]) {
                 continue;
             }
 
@@ -218,7 +257,7 @@ impl Entry {
                     directory: &directory,
                     pin: pinned.map(|_| self.pin_path(&sub)).as_deref(),
                     current: current.and_then(|current| Location::of(&current.file).ok()),
-                    has_returned: returned.is_some(),
+                    has_returned: sub.ancestors().any(|above| returned.contains_key(above)),
                     is_partial,
                 }));
             }
@@ -226,9 +265,19 @@ impl Entry {
             self.record.directories.insert(sub, directory);
         }
 
-        if conflicts.is_empty() {
-            conflicts.extend(returned);
+        for (sub, Returned { copy, latest }) in returned {
+            if conflicts.iter().any(|conflict| sub.starts_with(&conflict.sub)) {
+                continue;
+            }
+
+            let current = Opened::at(&self.record.path, &sub);
+            if latest.has_same_source(&copy.location) && is_renamed(&in_place, &sub, &[current.as_ref()]) {
+                self.set_latest(&sub);
+            } else {
+                conflicts.push(VolumeConflict::returned(&self.record.path, &sub, &copy.location, &latest));
+            }
         }
+        self.forget_deleted_histories();
 
         // The earlier record gives the same result, so a full disk need not stop the caller.
         if let Err(error) = self.save() {
@@ -245,11 +294,12 @@ impl Entry {
         let Some((sub, current)) = found else { return Ok(()) };
 
         // Only the operator chooses between two copies, also for a container that is already running.
-        if let Some(copy) = self.current_copy()
-            && self.replaced.is_empty()
-            && self.record.history.later_than(&copy).is_none()
-        {
-            self.record.history.set_latest(copy);
+        let returned = self.returned();
+        for directory in sub.ancestors() {
+            let mut disputed = self.replaced.iter().chain(returned.keys());
+            if !disputed.any(|other| other.starts_with(directory) || directory.starts_with(other)) {
+                self.set_latest(directory);
+            }
         }
 
         let known = self.record.directories.remove(sub);
@@ -284,8 +334,8 @@ impl Entry {
     pub(super) fn take_over(&mut self, mut earlier: Self) -> Result<(), InUseError> {
         self.record.directories.append(&mut earlier.record.directories);
         self.record.persistent_volumes.append(&mut earlier.record.persistent_volumes);
-        if self.record.history.is_empty() {
-            self.record.history = std::mem::take(&mut earlier.record.history);
+        for (sub, history) in std::mem::take(&mut earlier.record.histories) {
+            self.record.histories.entry(sub).or_insert(history);
         }
 
         self.save()?;
@@ -315,7 +365,7 @@ impl Entry {
     }
 
     pub(super) fn forget(&mut self) -> Result<(), InUseError> {
-        self.record.history = History::default();
+        self.record.histories.clear();
         self.forget_directories()
     }
 
@@ -335,20 +385,24 @@ impl Entry {
         }
 
         let mut others: Vec<_> = directories.into_iter().map(|directory| directory.location).collect();
-        if let Some(copy) = self.current_copy() {
-            if others.is_empty() {
-                others.extend(self.record.history.later_than(&copy).cloned());
+        let mut listed = self.replaced.clone();
+        for (sub, Returned { latest, .. }) in self.returned() {
+            if !sub.ancestors().any(|above| listed.contains(above)) && !others.contains(&latest) {
+                others.push(latest);
             }
-            self.record.history.set_latest(copy);
+            listed.insert(sub);
         }
 
+        for sub in Vec::from_iter(self.record.histories.keys().chain(&self.replaced).cloned()) {
+            self.set_latest(&sub);
+        }
         self.save()?;
         Ok(others.iter().filter(|location| !location.is_deleted()).map(ToString::to_string).collect())
     }
 
     /// Writes or removes the record, and then removes the pins that it does not need.
     fn save(&self) -> Result<(), InUseError> {
-        if !self.record.directories.is_empty() || !self.record.history.is_empty() {
+        if !self.record.directories.is_empty() || !self.record.histories.is_empty() {
             self.file.parent().map_or(Ok(()), |records| orlop_durable::create_dir_all(records, 0o700))?;
             self.record.write_file(&self.file)?;
         } else if self.file.try_exists()? {

@@ -1,6 +1,6 @@
-//! The directories that a volume's path has led to when containers started on it.
+//! The directories that a path in a volume has led to when containers started on it.
 //!
-//! A new directory is a planned move. One that the volume has left lacks the later writes: it reappears when the disk
+//! A new directory is a planned move. One that the path has left lacks the later writes: it reappears when the disk
 //! that covers it is not mounted.
 
 use super::location::Location;
@@ -10,15 +10,22 @@ use serde::{Deserialize, Serialize};
 /// A directory that is created again at each boot must not make the record grow forever.
 const MAX_EARLIER: usize = 64;
 
-/// One copy of a whole volume.
+/// One copy of a volume, or of a directory in it.
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct VolumeCopy {
     pub(super) inode: Inode,
     pub(super) location: Location,
 }
 
+/// A path that leads to a copy which it has left.
+pub(super) struct Returned {
+    pub(super) copy: VolumeCopy,
+    pub(super) latest: Location,
+}
+
 impl VolumeCopy {
-    /// Without a birth time, the roots of two disks have equal inodes.
+    /// Without a birth time, the roots of two disks have equal inodes. A block-level clone equals its original, because
+    /// only the device differs, whose name may change at a reboot.
     fn is(&self, other: &Self) -> bool {
         self.inode == other.inode && (self.inode.has_birth_time() || self.location == other.location)
     }
@@ -31,15 +38,15 @@ pub(super) struct History {
 }
 
 impl History {
-    pub(super) fn is_empty(&self) -> bool {
-        self.latest.is_none()
+    pub(super) fn has_moved(&self) -> bool {
+        !self.earlier.is_empty()
     }
 
     pub(super) fn is_latest(&self, copy: &VolumeCopy) -> bool {
         self.latest.as_ref().is_some_and(|latest| latest.is(copy))
     }
 
-    /// Returns where the latest copy is, if the volume has left `copy`.
+    /// Returns where the latest copy is, if the path has left `copy`.
     pub(super) fn later_than(&self, copy: &VolumeCopy) -> Option<&Location> {
         let has_left = self.earlier.iter().any(|earlier| earlier.is(copy));
         self.latest.as_ref().filter(|_| has_left).map(|latest| &latest.location)

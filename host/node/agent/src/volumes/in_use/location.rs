@@ -48,8 +48,12 @@ impl Location {
         self.path.ends_with("//deleted")
     }
 
+    pub(super) fn has_same_source(&self, other: &Self) -> bool {
+        self.source == other.source
+    }
+
     pub(super) fn contains(&self, other: &Self) -> bool {
-        self.source == other.source && Path::new(&other.path).starts_with(&self.path)
+        self.has_same_source(other) && Path::new(&other.path).starts_with(&self.path)
     }
 }
 

@@ -28,8 +28,9 @@ pub(super) struct VolumeRecord {
     pub(super) boot_id: String,
     /// By `subPath`, which is empty for the whole volume.
     pub(super) directories: BTreeMap<PathBuf, Directory>,
+    /// By `subPath`, for each directory that has been mounted and those above it, any of which can be a mount point.
     #[serde(default)]
-    pub(super) history: History,
+    pub(super) histories: BTreeMap<PathBuf, History>,
     /// The UIDs of the PersistentVolumes that have used the path, by name.
     #[serde(default)]
     pub(super) persistent_volumes: BTreeMap<String, String>,

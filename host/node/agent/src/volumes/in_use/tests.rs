@@ -273,6 +273,59 @@ fn a_return_to_an_earlier_copy_waits_for_the_later_one_or_a_choice() {
 }
 
 #[test]
+fn a_sub_path_whose_new_disk_is_missing_waits_for_it_or_a_choice() {
+    for sub in ["sub", "sub/below"] {
+        let host = Host::new("shared");
+        host.sh("mkdir volumes/v/sub/below volumes/v/other");
+        host.start("db", sub);
+        host.volumes.release_all().unwrap();
+        host.sh("truncate -s 8M disk; /sbin/mkfs.ext4 -q -I 256 -d volumes/v/sub disk");
+        host.sh("rmdir volumes/v/sub/below; mount -o loop disk volumes/v/sub");
+        host.start("db", sub);
+        host.volumes.release_all().unwrap();
+
+        host.sh("umount volumes/v/sub");
+        host.reboot();
+        assert!(host.conflict().unwrap().contains("volumes/v/sub leads to an earlier copy"));
+        assert!(host.volumes.acquire(&host.path, Path::new(sub), &pod("db"), None).is_err());
+        host.start("web", "other");
+        host.sh("mount -o loop disk volumes/v/sub");
+        assert_eq!(host.conflict(), None);
+
+        host.sh("umount volumes/v/sub");
+        assert_eq!(host.volumes.accept(&host.path).unwrap().len(), 1);
+        assert_eq!(host.conflict(), None);
+    }
+}
+
+#[test]
+fn a_pod_may_rename_an_earlier_sub_path_back() {
+    let host = Host::new("shared");
+    host.start("admin", "");
+    host.start("web", "sub");
+    host.sh("cd volumes/v; mv sub old; mkdir sub");
+    host.start("web", "sub");
+
+    host.sh("cd volumes/v; mv sub new; mv old sub");
+    host.stop("admin");
+    assert_eq!(host.conflict(), None);
+}
+
+#[test]
+fn the_history_of_a_deleted_sub_path_is_dropped() {
+    let host = Host::with_disk();
+    host.sh("mkdir -p volumes/v/job-1/logs");
+    host.start("job", "job-1/logs");
+    host.stop("job");
+
+    host.sh("umount volumes");
+    assert_eq!(host.conflict(), None);
+    host.sh("grep -q job-1 volumes-in-use/*.json; mount -o loop disk volumes; rm -r volumes/v/job-1");
+    assert_eq!(host.conflict(), None);
+    host.sh("! grep job-1 volumes-in-use/*.json");
+}
+
+#[test]
 fn a_deleted_directory_is_a_conflict_only_if_a_copy_takes_its_place() {
     let host = Host::with_disk();
     host.start("cache", "sub");
