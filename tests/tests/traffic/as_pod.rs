@@ -402,6 +402,9 @@ fn the_ingress_occupies_its_ports_unless_they_are_shared(site: &Site) -> Result<
     // The claim outlasts its pods.
     m.kubectl(MASTER, &["scale", "deployment", "rival", "--replicas=0"])?;
     site.expect_endpoints("master-1 worker-1")?;
+    site.say(MASTER, "kubectl get node worker-1 -o yaml", r#""restricted":{"80":["default"]}"#)?;
+    site.claim_port("{name: foreign, namespace: kube-public}", "nodeName: worker-1,")?;
+    m.wait_for(MASTER, &["-n", "kube-public", "pod", "foreign"], "{.status.reason}", "NodePorts")?;
     m.kubectl(MASTER, &["scale", "deployment", "rival", "--replicas=1"])?;
     site.expect_endpoints("master-1")?;
 

@@ -18,6 +18,8 @@ pub struct IngressStatus {
     pub unavailable: BTreeSet<u16>,
     /// The ports that pods cannot have. They stay reserved while the node restarts.
     pub reserved: BTreeSet<u16>,
+    /// The ports that only the pods of these namespaces can have, because they had them before the ingress.
+    pub restricted: BTreeMap<u16, BTreeSet<String>>,
     /// The ports that routes need, but pods have, with the namespaces of those pods.
     pub claimed: BTreeMap<u16, BTreeSet<String>>,
     /// Whether the node leaves NetworkPolicies to other software, for which the ingress is the node.
@@ -30,6 +32,13 @@ impl IngressStatus {
     pub fn parse(annotation: Option<&str>, kubelet_version: Option<&str>) -> Option<Self> {
         let status: Self = serde_json::from_str(annotation?).ok()?;
         (status.version == kubelet_version?).then_some(status)
+    }
+
+    /// Returns the ports that a pod in `namespace` cannot have.
+    #[must_use]
+    pub fn closed_to(&self, namespace: &str) -> BTreeSet<u16> {
+        let of_others = self.restricted.iter().filter(|(_, namespaces)| !namespaces.contains(namespace));
+        of_others.map(|(port, _)| port).chain(&self.reserved).copied().collect()
     }
 
     /// Reads the status of a Node.

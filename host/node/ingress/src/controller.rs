@@ -260,13 +260,12 @@ impl Controller<'_> {
         let table = shared.served.table.load_full();
         let listening = shared.listening.borrow().clone();
         let class = self.watches.classes.get("", CLASS);
-        let mut left_to_pods = table.settings.shared_ports.clone();
-        left_to_pods.extend(port_claims::recorded(class.as_deref()).into_keys());
         let ports = Ports {
             wanted: table.ports.keys().copied().collect(),
             listening: &listening,
             of_pods,
-            shared: &left_to_pods,
+            shared: &table.settings.shared_ports,
+            claims: port_claims::recorded(class.as_deref()),
             node_address: self.own_node.get().and_then(|node| internal_ip(&node)),
         };
 

@@ -64,6 +64,8 @@ pub(crate) struct Ports<'a> {
     pub(crate) of_pods: &'a [PodPort],
     /// The ports that the IngressClass leaves to pods.
     pub(crate) shared: &'a BTreeSet<u16>,
+    /// The claims that the IngressClass records.
+    pub(crate) claims: Claims,
     pub(crate) node_address: Option<IpAddr>,
 }
 
@@ -79,9 +81,14 @@ impl Ports<'_> {
             claimed.entry(port.number).or_default().insert(port.namespace.clone());
         }
 
+        let mut reserved = &ready - self.shared;
+        let mut restricted = self.claims.clone();
+        restricted.retain(|port, _| reserved.remove(port));
+
         IngressStatus {
             unavailable: &self.wanted - &ready,
-            reserved: &ready - self.shared,
+            reserved,
+            restricted,
             ready,
             claimed,
             ..IngressStatus::default()
@@ -155,13 +162,15 @@ mod tests {
             listening: &(2..=6).collect(),
             of_pods: &[pod(2, ""), pod(3, "192.0.2.1"), pod(4, "192.0.2.2"), pod(9, "")],
             shared: &[5].into(),
+            claims: [(6, ["a".to_owned()].into())].into(),
             node_address: "192.0.2.1".parse().ok(),
         };
 
         let status = ports.status();
         assert_eq!(status.ready, [4, 5, 6].into());
         assert_eq!(status.unavailable, [1, 2, 3].into());
-        assert_eq!(status.reserved, [4, 6].into());
+        assert_eq!(status.closed_to("a"), [4].into());
+        assert_eq!(status.closed_to("b"), [4, 6].into());
         assert_eq!(status.claimed.into_keys().collect::<Vec<_>>(), [2, 3, 4]);
     }
 

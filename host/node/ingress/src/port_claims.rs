@@ -1,6 +1,6 @@
 //! The host ports that workloads had before the ingress, such as those of another ingress controller.
 //!
-//! The ingress reserves them on no node, so that replacements of those pods can start. A node reports the claim of a
+//! Every node leaves them to those namespaces, so that replacements can start. A node reports the claim of a
 //! running pod. The leader keeps it in the IngressClass while a workload of that namespace asks for the port.
 
 use crate::own_node::{host_ports, status_of};

@@ -79,7 +79,8 @@ pub(super) fn admission_failures(
     let mut taken = others.iter().flat_map(|other| host_ports(spec_of(other))).collect::<Vec<_>>();
     // A pod that is admitted again after a restart had its ports first.
     if pod.status.as_ref().is_none_or(|status| status.start_time.is_none()) {
-        let reserved = host.node.and_then(ingress_of).into_iter().flat_map(|status| status.reserved);
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        let reserved = host.node.and_then(ingress_of).into_iter().flat_map(|it| it.closed_to(namespace));
         taken.extend(reserved.map(|port| HostPort { address: "", protocol: "TCP", port: port.into() }));
     }
     if host_ports(spec).any(|port| taken.iter().any(|other| port.conflicts(other))) {
