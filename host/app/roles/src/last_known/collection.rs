@@ -1,7 +1,7 @@
 //! The objects of each watch, in memory and in a [`Log`].
 //!
 //! A change is in the log before its informer gets it. A log that misses a change is removed first, because old objects
-//! would replace newer rules in the kernel.
+//! would replace newer rules in the kernel. If the disk refuses that too, a marker in memory lasts as long as those rules.
 
 use super::log::{self, Change, Key, Log, key};
 use orlop_apimachinery::{Gvr, Object};
@@ -24,6 +24,9 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(5);
 const RETRY_PAUSE: Duration = Duration::from_mins(1);
 /// The interval of removing what has not been watched for a whole interval. An informer retries far more often.
 const SWEEP_INTERVAL: Duration = Duration::from_mins(5);
+
+/// The extension of the marker of a log that is outdated, but could not be removed.
+const OUTDATED: &str = "outdated";
 
 /// Identifies the objects of a watch.
 pub(super) struct Selection<'a> {
@@ -68,6 +71,8 @@ struct State {
 /// The objects of one [`Selection`]. Each open watch holds a reference. Its methods block.
 pub(super) struct Collection {
     path: PathBuf,
+    /// `None` if there is no directory in memory.
+    outdated_marker: Option<PathBuf>,
     boot: Arc<str>,
     state: Mutex<State>,
     /// Whether a watch was requested since the last sweep.
@@ -132,6 +137,9 @@ impl Collection {
             return Some(existing(objects).cloned().collect());
         }
 
+        if self.outdated_marker.as_ref().is_some_and(|marker| marker.exists()) {
+            return None;
+        }
         match log::read(&self.path, &self.boot) {
             Ok(objects) => Some(objects),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
@@ -157,6 +165,8 @@ impl Collection {
             Ok(log) => {
                 state.log = Some(log);
                 state.failed_at = None;
+                // If the marker stays, a restart only waits for a master.
+                let _ = self.outdated_marker.as_ref().map(fs::remove_file);
             }
             Err(error) => self.fail(state, &error),
         }
@@ -171,7 +181,10 @@ impl Collection {
     }
 
     fn remove_log(&self) {
-        if let Err(error) = log::remove(&self.path) {
+        let Err(error) = log::remove(&self.path) else { return };
+
+        let is_marked = self.outdated_marker.as_ref().is_some_and(|marker| fs::write(marker, "").is_ok());
+        if !is_marked {
             tracing::error!(path = %self.path.display(), %error, "cannot remove outdated objects; delete the file before this node restarts");
         }
     }
@@ -226,6 +239,8 @@ impl Collections {
         let collection = by_path.entry(self.path(selection)?).or_insert_with_key(|path| {
             Arc::new(Collection {
                 path: path.clone(),
+                outdated_marker: (self.secrets.as_ref())
+                    .map(|memory| memory.join(selection.file_name()).with_extension(OUTDATED)),
                 boot: self.boot.clone(),
                 state: Mutex::default(),
                 is_requested: AtomicBool::default(),
@@ -278,7 +293,8 @@ impl Collections {
 
         let directories = std::iter::once(&self.directory).chain(&self.secrets);
         for file in directories.flat_map(fs::read_dir).flatten().flatten() {
-            if !by_path.contains_key(&file.path()) && !is_being_written(&file) {
+            let is_marker = file.path().extension().is_some_and(|extension| extension == OUTDATED);
+            if !by_path.contains_key(&file.path()) && !is_marker && !is_being_written(&file) {
                 let _ = fs::remove_file(file.path());
             }
         }

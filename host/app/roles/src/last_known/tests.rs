@@ -190,6 +190,29 @@ async fn a_full_disk_delivers_the_change_and_leaves_nothing_to_replay() {
 }
 
 #[tokio::test]
+async fn a_log_that_could_be_neither_updated_nor_removed_is_not_replayed() {
+    let api = MemoryApi::new();
+    let directory = tempfile::tempdir().unwrap();
+    fs::create_dir(directory.path().join("memory")).unwrap();
+    let process = Process::start(&api, directory.path());
+    let services = process.watch(&SERVICES);
+    assert!(services.synced().await);
+
+    // A directory refuses both, like a file on a read-only disk.
+    let file = saved_file(directory.path());
+    let old = fs::read(&file).unwrap();
+    fs::remove_file(&file).unwrap();
+    fs::create_dir(&file).unwrap();
+    put(&api, &SERVICES, "web");
+    has(&services, &["web"]).await;
+
+    fs::remove_dir(&file).unwrap();
+    fs::write(&file, old).unwrap();
+    process.client.collections.sweep();
+    assert_eq!(replayed(directory.path(), "first boot").await, None);
+}
+
+#[tokio::test]
 async fn a_long_log_is_compacted_and_an_abandoned_one_is_removed() {
     let api = MemoryApi::new();
     let directory = tempfile::tempdir().unwrap();
