@@ -76,6 +76,7 @@ fn a_low_disk_stops_only_pods_that_fill_it_or_free_space() -> Result<()> {
     idle_pods_stay_and_successors_start(&m, &disk)?;
     a_deleted_open_file_is_freed(&m)?;
     a_growing_volume_is_stopped_until_its_owner_frees_space(&mut m, &disk)?;
+    a_volume_without_a_known_writer_stops_all_its_pods(&m, &disk)?;
     a_host_path_that_takes_the_inodes_is_stopped(&m)?;
 
     let others = ["pods", "-l", "app in (agent, web)"];
@@ -127,6 +128,24 @@ fn a_growing_volume_is_stopped_until_its_owner_frees_space(m: &mut Machines, dis
     m.wait_for(0, &["pod", "db-0"], "{.metadata.uid}", &successor)
 }
 
+fn a_volume_without_a_known_writer_stops_all_its_pods(m: &Machines, disk: &Disk) -> Result<()> {
+    m.apply(0, &pod("sharer", &pod_spec("exec sleep 3600", claim())))?;
+    let ballast = m.data(0).join("ballast");
+    let size = format!("{}M", disk.free_mib()? - 30);
+    exec(m, "sharer", "true")?;
+    ensure!(std::process::Command::new("fallocate").args(["-l", &size]).arg(&ballast).status()?.success());
+
+    // The kernel does not report who creates a directory.
+    let writer = "(while cd $(mktemp -dp /data) && mkdir $(seq 100); do sleep 0.2; done) >/dev/null 2>&1 &";
+    exec(m, "sharer", writer)?;
+    wait_for_event(m, "Evicted", "its writer is unknown")?;
+    m.wait_for(0, &["pod", "sharer"], "{.status.reason}", "Evicted")?;
+    m.wait_for(0, &["pod", "db-0"], "{.status.phase}", "Pending")?;
+
+    std::fs::remove_file(ballast)?;
+    m.wait_for(0, &["node", m.name(0)], DISK_PRESSURE, "False")
+}
+
 fn a_host_path_that_takes_the_inodes_is_stopped(m: &Machines) -> Result<()> {
     let script = "cd /data; seq $(($(stat -fc %d .) - 3000)) | xargs touch
         while cd $(mktemp -dp /data); do seq 50 | xargs touch; sleep 0.2; done; exec sleep 3600";
@@ -149,18 +168,18 @@ fn on_btrfs_only_the_writer_of_a_shared_volume_is_stopped_until_its_growth_is_de
     m.apply(0, &format!("---\n{tables}"))?;
     m.apply(0, &workload("StatefulSet", "db", claim()))?;
     m.apply(0, &workload("StatefulSet", "idle", claim()))?;
-    exec(&m, "idle-0", "true")?;
+    let rewriter = "(while dd if=/dev/zero of=/data/index bs=1M count=3 conv=notrunc,fsync; do sleep 0.2; done) >/dev/null 2>&1 &";
+    exec(&m, "idle-0", rewriter)?;
     let idle = m.kubectl(0, &["get", "pod", "idle-0", "-o=jsonpath={.metadata.uid}"])?;
 
     exec(&m, "db-0", &format!("fallocate -l {}M /data/tables; sync -f /data", disk.free_mib()? - 120))?;
     finds(&m, 0, &["node-pressure", "PVC default/tables uses"])?;
 
-    // Btrfs reports data as used only once it is written back.
-    let writer = "(while head -c 1000000 /dev/zero >>/data/dump; do sync /data/dump; sleep 0.2; done) >/dev/null 2>&1 &";
+    let writer = "(while fallocate -l 1M $(mktemp /data/dump-XXXXXX); do sleep 0.2; done) >/dev/null 2>&1 &";
     exec(&m, "db-0", writer)?;
     wait_for_event(&m, "DiskPressure", "PVC default/tables was filling the disk")?;
 
-    exec(&m, "idle-0", "rm /data/dump")?;
+    exec(&m, "idle-0", "rm /data/dump-*")?;
     exec(&m, "db-0", "true")?;
     m.wait_for(0, &["node", m.name(0)], DISK_PRESSURE, "True")?;
     m.wait_for(0, &["pod", "idle-0"], "{.metadata.uid}", &idle)

@@ -7,6 +7,7 @@
 
 mod consumers;
 mod disk;
+mod fanotify;
 mod filesystem;
 mod finished;
 pub(crate) mod holds;

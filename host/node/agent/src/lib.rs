@@ -8,7 +8,6 @@
 //! If the API server is unreachable, even at startup, pods keep running with their last known spec.
 //!
 //! Each part is a struct that holds only its own dependencies. `node/wiring.rs` connects them.
-#![forbid(unsafe_code)]
 
 mod admission;
 mod allocations;

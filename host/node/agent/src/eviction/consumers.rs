@@ -64,13 +64,12 @@ fn writable_source(pod: &Pod, volume: &Volume) -> Option<VolumeSource> {
     Some(VolumeSource::Claim { namespace: pod.metadata.namespace.clone()?, name })
 }
 
-/// What the processes of a pod hold and have written.
+/// The processes of a pod, and what they hold.
 #[derive(Default)]
 pub(super) struct Processes {
     /// The amount of each deleted file that is still open, by device and inode.
     pub(super) deleted: HashMap<(u64, u64), i64>,
-    /// Bytes by process ID.
-    pub(super) written: HashMap<String, u64>,
+    pub(super) pids: Vec<String>,
 }
 
 /// Measures bytes or inodes on one file system.
@@ -154,7 +153,7 @@ impl Meter {
                 {
                     let pod = pods.entry(uid.clone()).or_default();
                     pod.deleted.extend(meter.deleted_files_of(&process, pid));
-                    pod.written.extend(written_by(&process).map(|bytes| (pid.to_owned(), bytes)));
+                    pod.pids.push(pid.to_owned());
                 }
             }
             pods
@@ -191,12 +190,6 @@ impl Meter {
             })
             .collect()
     }
-}
-
-/// Returns the bytes that a process and its reaped children have written to storage.
-fn written_by(process: &Path) -> Option<u64> {
-    let io = fs::read_to_string(process.join("io")).ok()?;
-    io.lines().find_map(|line| line.strip_prefix("write_bytes:")?.trim().parse().ok())
 }
 
 /// Whether a `hostPath` overlaps the directories in which the node keeps the files of all pods, as `/var/log` does. Its

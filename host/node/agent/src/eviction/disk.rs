@@ -8,7 +8,7 @@ use super::filesystem::Filesystem;
 use super::holds::HeldVolume;
 use super::rule::{Filling, Growth, Shortage};
 use super::thresholds::{DISK_PRESSURE, Signal, Threshold};
-use super::writers::{Activity, Counters, writer};
+use super::writers::{User, Writers};
 use super::{Evictor, MONITOR_INTERVAL, finished, is_evictable, rank};
 use crate::pod::handle::Handle;
 use crate::pod::model::spec_of;
@@ -39,8 +39,9 @@ struct Episode {
     growth: Growth<Consumer>,
     /// The volumes that pods have used. They are still measured after their pods have ended.
     sources: HashMap<PathBuf, VolumeSource>,
-    /// The counters at the last scan, by pod UID.
-    counters: HashMap<Box<str>, Counters>,
+    writers: Writers,
+    /// The PVCs whose last growth had no known writer.
+    unexplained: HashSet<PathBuf>,
     /// `None` if a scan is due.
     next_scan: Option<Instant>,
     /// The most that was available since the last scan.
@@ -55,10 +56,53 @@ struct PodUsage {
     /// What an eviction would delete.
     ephemeral: i64,
     volumes: Vec<PathBuf>,
-    activity: Activity,
+}
+
+/// Why a pod is evicted for a volume that is filling the file system.
+struct Blame {
+    path: PathBuf,
+    source: VolumeSource,
+    /// If not, every pod that can write the volume has this blame.
+    is_known_writer: bool,
+}
+
+impl Blame {
+    fn cause(&self) -> String {
+        let source = &self.source;
+        if self.is_known_writer {
+            return format!("The pod was filling the disk through {source}. ");
+        }
+        format!(
+            "{source} was filling the disk and its writer is unknown, so all pods that can write to it are evicted. "
+        )
+    }
 }
 
 impl Episode {
+    /// Returns the pods to evict for the volumes that are filling, by UID.
+    fn blame(&mut self, pods: &[PodUsage], filling: &HashMap<Consumer, Filling>) -> HashMap<Box<str>, Blame> {
+        let mut blamed = HashMap::new();
+        for (path, source) in &self.sources {
+            let Some(filling) = filling.get(&Consumer::Volume(path.clone())) else { continue };
+            let blame =
+                |is_known_writer| Blame { path: path.clone(), source: source.clone(), is_known_writer };
+
+            if let Some(uid) = self.writers.of(path, filling.recent) {
+                self.unexplained.remove(path);
+                blamed.insert(uid.into(), blame(true));
+                continue;
+            }
+
+            // The first time, the writer may have ended or only just started. The volume's hold keeps new ones out.
+            if matches!(source, VolumeSource::Claim { .. }) && !self.unexplained.insert(path.clone()) {
+                for usage in pods.iter().filter(|usage| usage.volumes.contains(path)) {
+                    blamed.entry(usage.handle.uid.clone()).or_insert_with(|| blame(false));
+                }
+            }
+        }
+        blamed
+    }
+
     fn is_scan_due(&mut self, available: i64) -> bool {
         self.most_available = self.most_available.max(available);
         let has_dropped = available < self.most_available - self.most_available / 8;
@@ -134,7 +178,7 @@ impl Evictor {
         }
     }
 
-    /// If a scan is due, removes unused files, and then evicts at most one pod.
+    /// If a scan is due, removes unused files, and then evicts one pod, or the pods of one volume.
     async fn relieve(&self, threshold: Threshold, episode: &mut Episode) {
         if !self.shortage(threshold).is_some_and(|shortage| episode.is_scan_due(shortage.available)) {
             return;
@@ -173,7 +217,8 @@ impl Evictor {
             }
         }
 
-        if self.evict_one(threshold, shortage, pods, &filling, &episode.sources).await {
+        let blamed = episode.blame(&pods, &filling);
+        if self.evict_next(threshold, shortage, &pods, &filling, &blamed).await {
             episode.growth.forget_latest();
             episode.next_scan = None;
         }
@@ -195,17 +240,15 @@ impl Evictor {
         let mut handles = self.registry.all();
         handles.retain(|handle| !handle.published.borrow().is_finished);
         let mut processes = meter.processes(handles.iter().map(|handle| handle.uid.clone()).collect()).await;
-        let mut earlier = std::mem::take(&mut episode.counters);
 
+        let mut users = Vec::new();
         let mut pods = Vec::new();
         let mut sizes = HashMap::new();
         for handle in handles {
             let published = handle.published();
             let processes = processes.remove(&handle.uid).unwrap_or_default();
             let mut ephemeral = processes.deleted.values().sum();
-            let mut counters = Counters { written: processes.written, cpu_nanoseconds: 0 };
             if let Some(stats) = self.stats(&handle).await {
-                counters.cpu_nanoseconds = stats.cpu.usage_core_nano_seconds;
                 ephemeral += meter.ephemeral(&self.config, &published.pod, &stats).await;
 
                 let consumer = Consumer::Pod(handle.uid.clone());
@@ -216,13 +259,13 @@ impl Evictor {
                 sizes.insert(consumer, ephemeral);
             }
 
-            let activity = counters.since(&earlier.remove(&handle.uid).unwrap_or_default());
-            episode.counters.insert(handle.uid.clone(), counters);
-
             let found = meter.volumes(&self.config, &published).await;
-            let volumes = found.iter().map(|(path, _)| path.clone()).collect();
+            let volumes: Vec<_> = found.iter().map(|(path, _)| path.clone()).collect();
             episode.sources.extend(found);
-            pods.push(PodUsage { handle, ephemeral, volumes, activity });
+            if !volumes.is_empty() {
+                users.push(User { uid: handle.uid.clone(), pids: processes.pids, volumes: volumes.clone() });
+            }
+            pods.push(PodUsage { handle, ephemeral, volumes });
         }
 
         let paths: HashSet<_> =
@@ -230,29 +273,35 @@ impl Evictor {
         let volumes = meter.directories(paths.into_iter().collect()).await;
         episode.sources.retain(|path, _| volumes.contains_key(path));
         sizes.extend(volumes.into_iter().map(|(path, size)| (Consumer::Volume(path), size)));
+
+        let mut writers = std::mem::take(&mut episode.writers);
+        let observe = move || {
+            writers.observe(&users, &meter.filesystem, meter.signal);
+            writers
+        };
+        episode.writers = tokio::task::spawn_blocking(observe).await.unwrap_or_default();
         (pods, sizes)
     }
 
     /// Evicts a pod that fills the file system, or else one that frees space on it. Returns whether there was one.
-    async fn evict_one(
+    async fn evict_next(
         &self,
         threshold: Threshold,
         shortage: Shortage,
-        pods: Vec<PodUsage>,
+        pods: &[PodUsage],
         filling: &HashMap<Consumer, Filling>,
-        sources: &HashMap<PathBuf, VolumeSource>,
+        blamed: &HashMap<Box<str>, Blame>,
     ) -> bool {
         let signal = shortage.signal;
-        let filled = filled_volumes(signal, &pods, filling, sources);
         let fills = |usage: &PodUsage| {
             let uid = &usage.handle.uid;
-            filled.contains_key(uid) || filling.contains_key(&Consumer::Pod(uid.clone()))
+            blamed.contains_key(uid) || filling.contains_key(&Consumer::Pod(uid.clone()))
         };
         let request =
             |usage: &PodUsage| qos::request_of(spec_of(&usage.handle.published().pod), signal.resource());
 
         let chosen = pods
-            .into_iter()
+            .iter()
             .filter(|usage| {
                 is_evictable(&usage.handle) && (fills(usage) || shortage.is_relieved_by(usage.ephemeral))
             })
@@ -262,32 +311,24 @@ impl Evictor {
             });
         let Some(usage) = chosen else { return false };
 
-        let pod = usage.handle.published().pod;
-        let cause = if let Some((path, source)) = filled.get(&usage.handle.uid) {
-            self.holds.hold_successors_with(&pod, path);
-            format!("The pod was filling the disk through {source}. ")
-        } else {
-            self.holds.hold_successors(&pod);
-            super::usage_message(usage.ephemeral, request(&usage))
+        let Some(blame) = blamed.get(&usage.handle.uid) else {
+            self.holds.hold_successors(&usage.handle.published().pod);
+            let cause = super::usage_message(usage.ephemeral, request(usage));
+            self.evict_for(threshold, shortage, &usage.handle, &cause).await;
+            return true;
         };
-        self.evict_for(threshold, shortage, &usage.handle, &cause).await;
+
+        let is_affected = |other: &&PodUsage| {
+            if blame.is_known_writer {
+                other.handle.uid == usage.handle.uid
+            } else {
+                other.volumes.contains(&blame.path)
+            }
+        };
+        for PodUsage { handle, .. } in pods.iter().filter(is_affected).filter(|it| is_evictable(&it.handle)) {
+            self.holds.hold_successors_with(&handle.published().pod, &blame.path);
+            self.evict_for(threshold, shortage, handle, &blame.cause()).await;
+        }
         true
     }
-}
-
-/// Returns the volume that each pod is filling, by UID.
-fn filled_volumes<'s>(
-    signal: Signal,
-    pods: &[PodUsage],
-    filling: &HashMap<Consumer, Filling>,
-    sources: &'s HashMap<PathBuf, VolumeSource>,
-) -> HashMap<Box<str>, (&'s PathBuf, &'s VolumeSource)> {
-    let filled = sources.iter().filter_map(|(path, source)| {
-        let growth = filling.get(&Consumer::Volume(path.clone()))?.recent;
-        let users = pods.iter().filter(|usage| usage.volumes.contains(path));
-        let users: Vec<_> = users.map(|usage| (&usage.handle.uid, usage.activity)).collect();
-
-        Some((writer(&users, source, signal, growth)?.clone(), (path, source)))
-    });
-    filled.collect()
 }

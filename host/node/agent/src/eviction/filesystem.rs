@@ -53,11 +53,31 @@ impl Filesystem {
         let table = mount_table::of_process(pid).unwrap_or_default();
         table.iter().filter(|mount| Pool::of(mount) == self.pool).map(|mount| mount.id).collect()
     }
+
+    /// Opens the mounts of this file system that a process has and the node does not.
+    pub(super) fn open_own_mounts_of(&self, pid: &str) -> Vec<File> {
+        let table = mount_table::of_process(pid).unwrap_or_default();
+        let own =
+            table.iter().filter(|mount| Pool::of(mount) == self.pool && !self.mounts.contains(&mount.id));
+
+        own.filter_map(|mount| {
+            let point = Path::new(&mount.point).strip_prefix("/").ok()?;
+            let (file, id) = open(&Path::new("/proc").join(pid).join("root").join(point))?;
+            (id == mount.id).then_some(file)
+        })
+        .collect()
+    }
+}
+
+/// Returns a handle of a path, and the ID of its mount.
+fn open(path: &Path) -> Option<(File, u64)> {
+    let file = File::options().read(true).custom_flags(OFlag::O_PATH.bits()).open(path).ok()?;
+    let id = mount_table::id_of_descriptor("self", file.as_raw_fd())?;
+    Some((file, id))
 }
 
 fn mount_of(path: &Path) -> Option<u64> {
-    let file = File::options().read(true).custom_flags(OFlag::O_PATH.bits()).open(path).ok()?;
-    mount_table::id_of_descriptor("self", file.as_raw_fd())
+    open(path).map(|(_, id)| id)
 }
 
 #[cfg(test)]
