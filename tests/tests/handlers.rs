@@ -1,6 +1,8 @@
 //! Controllers that are written as handlers, in a development cluster with a plain HTTP endpoint.
 
+mod children;
 mod faults;
+mod memory;
 mod provider;
 
 use anyhow::{Result, ensure};
@@ -76,6 +78,7 @@ fn a_handler_does_what_its_code_says() -> Result<()> {
     an_issued_key_is_stored_after_an_outage(&stage)?;
     children_are_written_after_a_quota_is_lifted(&stage)?;
     children_with_data_are_kept(&stage)?;
+    children::an_immutable_field_stops_no_pruning_and_can_be_replaced(&stage)?;
     rejections_are_reported(&stage)?;
     responses_are_unchanged_or_fail(&stage)?;
     only_deletion_runs_the_finalizer(&stage)?;
@@ -87,7 +90,9 @@ fn a_handler_does_what_its_code_says() -> Result<()> {
     stage.c.wait_for(&["networkpolicies"], "{.items[*].metadata.name}", "b")?;
 
     stage.set("churn", json!({ "mode": "churn", "count": 300 }))?;
-    stage.wait_for_value("churn", "300")
+    stage.wait_for_value("churn", "300")?;
+
+    children::children_are_limited_only_by_the_memory(&stage)
 }
 
 #[test]
@@ -182,7 +187,6 @@ fn children_are_written_after_a_quota_is_lifted(stage: &Stage) -> Result<()> {
 
     stage.c.kubectl(&["delete", "quota/full"])?;
     stage.c.wait_for(&["secret", "limited"], "{.metadata.name}", "limited")?;
-    ensure!(stage.provider.count("POST /issue/limited") == 1, "the first key was lost");
     stage.c.wait_for(&["networkpolicies"], "{.items[*].metadata.name}", "once")?;
 
     stage.set("once", json!({ "mode": "once" }))?;

@@ -1,6 +1,7 @@
 //! Bindings of the two worlds of controllers: `orlop:handler@1`, and the batches of `orlop:controller@1`.
 
 mod handler;
+mod size;
 pub(crate) mod steps;
 
 use crate::error::PluginError;
@@ -57,6 +58,15 @@ impl Slot<ControllerWorld> {
         self.reconcile_with(request, replay(steps.unwrap_or_default()))
     }
 
+    /// Repeats a request to see whether the plugin still works. Nothing is logged, because the object is not reconciled.
+    ///
+    /// # Errors
+    /// See [`Self::reconcile`].
+    pub fn probe(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
+        self.instance()?.0.mute_next_call();
+        self.reconcile(request)
+    }
+
     /// How long the latest call waited for its steps.
     #[must_use]
     pub const fn suspended(&self) -> Duration {
@@ -75,6 +85,7 @@ impl Slot<ControllerWorld> {
 
         let renamed = reserved_key::rename(request);
         let is_recorded = self.is_observed();
+        let limits = self.plugin().options().limits;
         let mut recorded = None;
         let mut suspended = Duration::ZERO;
 
@@ -84,9 +95,11 @@ impl Slot<ControllerWorld> {
                 Ok(response.map_err(PluginError::bad_output))
             }
             Exports::Handler(exports) => {
+                store.set_hostcall_fuel(limits.memory_bytes.max(limits.output_bytes));
+                let input = handler::input(&renamed);
+                store.data_mut().log.set_object(handler::path(&input.key));
                 store.data_mut().run = Some(Run::new(perform, is_recorded));
-                let outcome =
-                    exports.orlop_handler_handler().call_reconcile(&mut *store, &handler::input(&renamed));
+                let outcome = exports.orlop_handler_handler().call_reconcile(&mut *store, &input);
                 let Some(mut run) = store.data_mut().run.take() else { return Ok(Err(PluginError::Gone)) };
                 recorded = run.recorded.take();
                 suspended = run.suspended;
@@ -97,7 +110,8 @@ impl Slot<ControllerWorld> {
                     outcome.error =
                         run.exceeded_limit().or_else(|| Some("the run was interrupted".to_owned()));
                 }
-                Ok(handler::response(outcome, run.writes))
+                Ok(size::check(&outcome, limits.output_bytes)
+                    .and_then(|()| handler::response(outcome, run.writes)))
             }
         };
         let response = self.call(call, |response| response);
@@ -125,7 +139,7 @@ fn replay(mut recorded: VecDeque<RecordedStep>) -> Perform {
             (Some(known), _) => known.reply,
             (None, Step::Query(_)) => Reply::Interrupted,
             (None, Step::Write(write)) => Reply::Objects(vec![write.body.to_string()]),
-            (None, Step::Event(_)) => Reply::Objects(Vec::new()),
+            (None, Step::Event(_) | Step::Sleep(_)) => Reply::Objects(Vec::new()),
         }
     })
 }

@@ -6,6 +6,7 @@ use crate::crash::{CrashReport, cut};
 use crate::deadline::Deadline;
 use crate::error::PluginError;
 use crate::limits::{LimitExceeded, Limiter, Limits};
+use crate::log::{Log, MAX_LOG_BYTES, Quota};
 use crate::manifest::{Kind, Manifest};
 use crate::metrics::{self, Sample, Samples};
 use crate::observer::{Exchange, ObservedCall, Observer};
@@ -28,8 +29,6 @@ pub type Store = wasmtime::Store<HostState>;
 const LIFECYCLE: &str = "orlop:types/lifecycle@1.0.0";
 const INTERPRETER: &str = "orlop:extensions/interpreter@1.0.0";
 const LOG: &str = "orlop:types/log@1.0.0";
-const MAX_LOG_LINES: u32 = 64;
-const MAX_LOG_BYTES: usize = 4096;
 /// The number of messages that [`Plugin::report_ignored`] remembers.
 const MAX_IGNORED: usize = 64;
 
@@ -97,7 +96,7 @@ impl PluginOptions {
 pub struct HostState {
     limiter: Limiter,
     plugin: Arc<str>,
-    lines: u32,
+    pub(crate) log: Log,
     pub(crate) crash: CrashReport,
     pub(crate) samples: Samples,
     observer: Option<Arc<dyn Observer>>,
@@ -152,34 +151,20 @@ impl HostState {
         if let Some(wasi) = &mut self.wasi {
             wasi.random.begin_call(self.next_seed.take());
         }
-        if self.lines > MAX_LOG_LINES {
-            tracing::warn!(plugin = %self.plugin, dropped = self.lines - MAX_LOG_LINES, "plugin logged too much");
-        }
-        self.lines = 0;
         self.crash.clear();
         self.samples.take();
     }
 
+    fn end_call(&mut self) {
+        wasi::flush(self);
+        self.log.end_call();
+    }
+
     pub(crate) fn log(&mut self, level: u32, message: &str) {
-        self.lines = self.lines.saturating_add(1);
-        let message = cut(message, MAX_LOG_BYTES);
         if level == 0 {
-            self.crash.log_error(message);
+            self.crash.log_error(cut(message, MAX_LOG_BYTES));
         }
-        if self.lines > MAX_LOG_LINES {
-            return;
-        }
-        let plugin = &*self.plugin;
-        if let Some(observer) = &self.observer {
-            observer.log(plugin, level, message);
-        }
-        match level {
-            0 => tracing::error!(plugin, text = message, "plugin log"),
-            1 => tracing::warn!(plugin, text = message, "plugin log"),
-            2 => tracing::info!(plugin, text = message, "plugin log"),
-            3 => tracing::debug!(plugin, text = message, "plugin log"),
-            _ => tracing::trace!(plugin, text = message, "plugin log"),
-        }
+        self.log.add(level, message);
     }
 }
 
@@ -200,6 +185,7 @@ pub struct Plugin<W> {
     predictable_random: bool,
     has_used_random: AtomicBool,
     ignored: Mutex<HashSet<String>>,
+    log_quota: Arc<Quota>,
     world: std::marker::PhantomData<fn() -> W>,
 }
 
@@ -241,6 +227,7 @@ impl Runtime {
             predictable_random: self.predictable_random,
             has_used_random: AtomicBool::new(false),
             ignored: Mutex::default(),
+            log_quota: Arc::default(),
             world: std::marker::PhantomData,
         })
     }
@@ -342,7 +329,7 @@ impl<W: World> Plugin<W> {
         let state = HostState {
             limiter: Limiter::new(self.options.limits),
             plugin: self.name.clone(),
-            lines: 0,
+            log: Log::new(self.name.clone(), self.observer.clone(), self.log_quota.clone()),
             crash: CrashReport::default(),
             samples: Samples::new(self.manifest.clone()),
             observer: self.observer.clone(),
@@ -366,7 +353,7 @@ impl<W: World> Plugin<W> {
         let running = self.ticker.running();
         clock.start(&mut store, deadline);
         let failed = |store: &mut Store, error: &wasmtime::Error| {
-            wasi::flush(store.data_mut());
+            store.data_mut().end_call();
             classify(store, deadline, error)
         };
         let raw = self.pre.instantiate(&mut store).map_err(|e| failed(&mut store, &e))?;
@@ -380,6 +367,7 @@ impl<W: World> Plugin<W> {
             let Some(argument) = argument else { continue };
             let function: Startup<'_> = exported(&mut store, &raw, interface, name).map_err(incompatible)?;
             let (answer,) = function.call(&mut store, (argument,)).map_err(|e| failed(&mut store, &e))?;
+            store.data_mut().end_call();
             answer.map_err(|message| refused(name, &message))?;
         }
 
@@ -508,7 +496,7 @@ impl<W: World> Instance<W> {
         self.store.data_mut().begin_call();
         self.clock.start(&mut self.store, deadline);
         let answer = f(&self.world, &mut self.store);
-        wasi::flush(self.store.data_mut());
+        self.store.data_mut().end_call();
         self.clock.stop(&self.store, deadline);
         if self.time_read().is_some() {
             self.clock_reads.fetch_add(1, Ordering::AcqRel);
@@ -541,6 +529,10 @@ impl<W: World> Instance<W> {
         if let Some(wasi) = &mut self.store.data_mut().wasi {
             wasi.clocks.set_time(unix_millis);
         }
+    }
+
+    pub(crate) fn mute_next_call(&mut self) {
+        self.store.data_mut().log.mute();
     }
 
     pub(crate) fn has_clock(&self) -> bool {
@@ -594,6 +586,13 @@ fn classify(store: &Store, deadline: Duration, error: &wasmtime::Error) -> Plugi
             PluginError::Trap { message: reported.unwrap_or_else(|| trap.to_string()) }
         }
         Some(trap) => PluginError::Trap { message: explained(trap) },
+        // wasmtime does not export the type of this error.
+        None if error.root_cause().to_string().contains("fuel allocated for hostcalls") => {
+            let limit = store.hostcall_fuel();
+            PluginError::bad_output(format!(
+                "it is larger than the limit of {limit} bytes; return less in one call"
+            ))
+        }
         None => PluginError::BadOutput { message: chain(error) },
     }
 }

@@ -10,7 +10,8 @@ pub struct Limits {
     pub memory_bytes: usize,
     /// Sum of all tables, in elements.
     pub table_elements: usize,
-    /// The maximum number of bytes that one call may return or pass to the host.
+    /// The maximum number of bytes that one call may return or pass to the host. The strings in a handler's children can
+    /// instead take up to `memory_bytes`.
     pub output_bytes: usize,
 }
 

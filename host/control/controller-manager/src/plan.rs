@@ -4,6 +4,7 @@ mod desired;
 pub mod ignored;
 mod write;
 
+pub(crate) use desired::check_metadata;
 pub use desired::{Condition, ConditionStatus, PlanError};
 pub use write::PlannedWrite;
 

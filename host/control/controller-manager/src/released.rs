@@ -8,6 +8,7 @@
 //! - The status of a plan without an error is written only if the rest of the plan succeeded.
 //! - No child is pruned that 0.2.1 kept.
 
+mod children;
 mod deletions;
 pub(crate) mod dependents;
 pub(crate) mod replay;
@@ -15,7 +16,8 @@ pub(crate) mod secrets;
 
 pub(crate) use deletions::add_preconditions;
 
-use crate::desired::{AppliedChildren, StatusUpdate, Subject, Writer, children, primary, retention};
+use crate::desired::children::obsolete as find_obsolete;
+use crate::desired::{AppliedChildren, StatusUpdate, Subject, Writer, identity, primary, retention};
 use crate::plan::{Failure, Plan};
 use orlop_apimachinery::Object;
 
@@ -78,12 +80,15 @@ impl Commit<'_, '_> {
         let mut result = Ok(());
         let mut obsolete = Vec::new();
         if let Some(bodies) = self.plan.children.take().filter(|_| !has_error) {
-            let mut desired = children::identify(self.writer.controller, subject, bodies)?;
-            obsolete = children::obsolete(subject, &desired);
+            let (mut desired, rejected) = identity::identify(self.writer.controller, subject, bodies);
+            if let Some(first) = rejected.into_iter().next() {
+                return Err(first.failure);
+            }
+            obsolete = find_obsolete(subject, &desired);
             if !self.may_delete {
                 self.has_withheld |= secrets::keep_data(subject, &mut desired, &self.writer.child_manager());
             }
-            result = children::apply(self.writer, subject, &mut desired, &mut obsolete, applied).await;
+            result = children::apply(self.writer, subject, &desired, &mut obsolete, applied).await;
         }
 
         if result.is_ok() {

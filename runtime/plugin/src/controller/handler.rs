@@ -57,6 +57,11 @@ pub(super) fn input(request: &[u8]) -> Input {
     }
 }
 
+/// Names a key as the host's own log lines do.
+pub(super) fn path(Target { namespace, name, .. }: &Target) -> String {
+    if namespace.is_empty() { name.clone() } else { format!("{namespace}/{name}") }
+}
+
 /// Returns the response for an outcome.
 pub(super) fn response(outcome: Outcome, writes: Vec<Value>) -> Result<Vec<u8>, PluginError> {
     let parse = |field: &str, json: &[u8]| {
@@ -78,9 +83,9 @@ pub(super) fn response(outcome: Outcome, writes: Vec<Value>) -> Result<Vec<u8>, 
         plan["error"] = if error.is_empty() { "unknown error" } else { &error }.into();
     } else {
         plan["afterMilliseconds"] = outcome.requeue_after.into();
-        if let Some(children) = &outcome.children {
+        if let Some(children) = outcome.children {
             plan["children"] =
-                children.iter().map(|json| parse("children", json)).collect::<Result<_, _>>()?;
+                children.into_iter().map(|json| parse("children", &json)).collect::<Result<_, _>>()?;
         }
     }
     Ok(format!(r#"{{"plans":[{plan}]}}"#).into_bytes())

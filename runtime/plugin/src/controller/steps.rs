@@ -3,6 +3,7 @@
 use super::handler::bindings::orlop::handler::steps as wit;
 use crate::instance::HostState;
 use crate::reserved_key;
+use crate::wasi::Stop;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::json::text;
 use orlop_queries::steps::{Event, Perform, Propagation, RecordedStep, Rejection, Reply, Step, Verb, Write};
@@ -15,6 +16,9 @@ use wit::{StepError, Target};
 const MAX_STEPS: usize = 100_000;
 /// The total size of what a run passes to the host, which keeps it until the run ends.
 const MAX_BYTES: usize = 32 << 20;
+/// The size of one write, which needs many times as much memory once it is parsed.
+const MAX_BODY_BYTES: usize = 16 << 20;
+const MAX_SLEEP: Duration = Duration::from_secs(120);
 
 type StepResult<T> = wasmtime::Result<Result<T, StepError>>;
 
@@ -23,6 +27,7 @@ pub(crate) struct Run {
     perform: Perform,
     count: usize,
     bytes: usize,
+    slept: Duration,
     pub(super) is_interrupted: bool,
     pub(super) suspended: Duration,
     /// The writes and Events so far.
@@ -37,6 +42,7 @@ impl Run {
             perform,
             count: 0,
             bytes: 0,
+            slept: Duration::ZERO,
             is_interrupted: false,
             suspended: Duration::ZERO,
             writes: Vec::new(),
@@ -46,6 +52,9 @@ impl Run {
 
     /// Returns the error of a run that has exceeded a limit.
     pub(super) fn exceeded_limit(&self) -> Option<String> {
+        if self.slept > MAX_SLEEP {
+            return Some(slept_too_long());
+        }
         (self.count > MAX_STEPS || self.bytes > MAX_BYTES).then(|| {
             format!(
                 "a run can have {MAX_STEPS} steps, with {MAX_BYTES} bytes in total; continue in a later run"
@@ -55,14 +64,15 @@ impl Run {
 
     fn perform(&mut self, step: Step) -> Reply {
         self.count += 1;
-        self.bytes += serde_json::to_vec(&step).map_or(0, |json| json.len());
+        self.bytes += super::size::json_bytes(&step);
         self.is_interrupted |= self.exceeded_limit().is_some();
         if self.is_interrupted {
             return Reply::Interrupted;
         }
 
         let write = step.to_planned_write();
-        let copy = self.recorded.is_some().then(|| step.clone());
+        let is_recorded = self.recorded.is_some() && !matches!(step, Step::Sleep(_));
+        let copy = is_recorded.then(|| step.clone());
         let reply = (self.perform)(step);
 
         self.is_interrupted = reply == Reply::Interrupted;
@@ -74,18 +84,51 @@ impl Run {
     }
 }
 
+fn slept_too_long() -> String {
+    format!("a run can sleep for {MAX_SLEEP:?} in total; call `requeue` and return instead")
+}
+
 /// An interpreter imports the steps whatever the kind of its plugin, so every world has them.
 pub(crate) fn define(linker: &mut Linker<HostState>) -> wasmtime::Result<()> {
     wit::add_to_linker::<_, HasSelf<_>>(linker, |state| state)
 }
 
 impl HostState {
+    /// Performs a handler's sleep.
+    ///
+    /// WASI's sleep has no error, and a trap would lose the status so far. If the run is interrupted, the sleep therefore
+    /// returns early, and the next step ends the handler. Only one that keeps sleeping beyond the limit traps.
+    pub(crate) fn suspend(&mut self, wanted: Duration) -> Result<(), Stop> {
+        let (Some(run), Some(wasi)) = (&mut self.run, &mut self.wasi) else { return Ok(()) };
+        if wanted.is_zero() {
+            return Ok(());
+        }
+        if run.slept > MAX_SLEEP {
+            return Err(Stop::Denied(slept_too_long()));
+        }
+
+        self.log.begin_step();
+        run.slept = run.slept.saturating_add(wanted);
+        run.is_interrupted |= run.slept > MAX_SLEEP;
+        let begun = Instant::now();
+        if !wasi.clocks.is_simulated() {
+            run.perform(Step::Sleep(wanted));
+        }
+
+        let waited = begun.elapsed();
+        run.suspended += waited;
+        wasi.clocks.advance(wanted, waited);
+        self.exclude_wait(waited);
+        Ok(())
+    }
+
     fn step(&mut self, step: Step) -> StepResult<Reply> {
         self.check_deadline()?;
         let Some(run) = &mut self.run else {
             return Ok(Err(StepError::Failed("steps are only available inside a handler".to_owned())));
         };
 
+        self.log.begin_step();
         let begun = Instant::now();
         let reply = run.perform(step);
         let waited = begun.elapsed();
@@ -152,6 +195,10 @@ impl wit::Host for HostState {
         body: Vec<u8>,
     ) -> StepResult<Vec<u8>> {
         self.check_deadline()?;
+        if body.len() > MAX_BODY_BYTES {
+            let message = format!("the body has {} bytes, and the limit is {MAX_BODY_BYTES}", body.len());
+            return Ok(Err(StepError::Failed(message)));
+        }
         let body: Value = match serde_json::from_slice(&body) {
             Ok(body) => body,
             Err(error) => return Ok(Err(StepError::Failed(format!("the body is not valid JSON: {error}")))),

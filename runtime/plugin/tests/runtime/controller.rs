@@ -48,7 +48,7 @@ fn response_size_is_limited() {
         let mut slot: Slot<ControllerWorld> = Slot::new(Arc::new(runtime.link(&compiled, options).unwrap()));
         match slot.reconcile(b"{}") {
             Ok(answer) => assert!(fits && answer.len() == 100_000),
-            Err(error) => assert!(!fits && error.reason() == "BadOutput", "{error}"),
+            Err(error) => assert!(!fits && error.to_string().contains("the limit of 50000 bytes"), "{error}"),
         }
     }
 }

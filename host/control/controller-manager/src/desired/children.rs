@@ -3,12 +3,12 @@
 //! Invariant: a child is written only in the state that the decision saw. A plugin that generates a password for a missing
 //! child therefore never replaces one, however stale the cache is.
 
+use super::adoption;
 use super::applied::{self, SHAPE};
 use super::kinds::{Child, Subject};
-use super::ownership::{OWNER, Owner};
+use super::ownership::Owner;
 use super::retention;
 use super::writer::{Edit, ObjectId, Writer};
-use crate::controller::Controller;
 use crate::plan::Failure;
 use crate::released::secrets::would_empty_secret;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -17,7 +17,7 @@ use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Object, Reason};
 use orlop_retention::{PRUNE, managed_fields};
 use serde_json::{Value, json};
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
 /// The [`applied::fingerprint`] of each child of one primary.
@@ -29,56 +29,13 @@ pub(crate) struct Desired {
     pub(crate) body: Value,
 }
 
-fn refused(id: &ObjectId, reason: Reason, problem: &str) -> Failure {
+pub(super) fn refused(id: &ObjectId, reason: Reason, problem: &str) -> Failure {
     Failure {
         op: "apply",
         resource: id.gvr.resource.to_string(),
         reason: reason.as_str().to_owned(),
         message: format!("the child {id} {problem}"),
     }
-}
-
-/// Resolves the resources and namespaces of the children of a checked plan.
-pub(crate) fn identify(
-    controller: &Controller,
-    subject: &Subject,
-    bodies: Vec<Value>,
-) -> Result<Vec<Desired>, Failure> {
-    let served = controller.caches.served();
-    let mut seen = HashSet::new();
-    let mut all = Vec::new();
-
-    for body in bodies {
-        let Some(owned) = controller.declaration().owned(&body) else { continue };
-        let gvr = owned.gvr();
-        let is_namespaced = served.is_namespaced(&gvr);
-        let namespace = match text(&body["metadata"]["namespace"]) {
-            _ if !is_namespaced => "",
-            "" => subject.object.namespace(),
-            namespace => namespace,
-        };
-        let id = ObjectId {
-            gvr,
-            namespace: namespace.to_owned(),
-            name: text(&body["metadata"]["name"]).to_owned(),
-        };
-
-        if !served.serves(&id.gvr) {
-            return Err(refused(&id, Reason::NotFound, "has a kind that is not served"));
-        }
-        if is_namespaced && id.namespace.is_empty() {
-            return Err(refused(
-                &id,
-                Reason::Forbidden,
-                "needs `metadata.namespace`, because its primary has none",
-            ));
-        }
-        if !seen.insert(id.clone()) {
-            return Err(refused(&id, Reason::Forbidden, "is listed twice"));
-        }
-        all.push(Desired { id, body });
-    }
-    Ok(all)
 }
 
 /// Returns the existing children that are not desired.
@@ -95,92 +52,51 @@ pub(crate) fn by_id(subject: &Subject) -> HashMap<ObjectId, &Arc<Object>> {
     subject.children.iter().map(|child| (ObjectId::of(&child.gvr, &child.object), &child.object)).collect()
 }
 
-/// Applies the children in order, and leaves those in `desired` that it has not written. A failure skips the later children of its namespace, and
-/// one that shows a stale decision skips all. The same namespaces are removed from `obsolete`, because a child must stay until
-/// its replacement exists.
-///
-/// After a request with side effects, a Secret may have the only copy of a password that an endpoint has accepted or issued, so
-/// only the failure of another Secret in its namespace skips it. Only after such a request are the children of a primary that
-/// is being deleted written, because its finalizer needs them.
-pub(crate) async fn apply(
-    writer: &mut Writer<'_>,
-    subject: &Subject,
-    desired: &mut Vec<Desired>,
-    obsolete: &mut Vec<&Child>,
-    applied: &mut AppliedChildren,
-) -> Result<(), Failure> {
-    let has_side_effects = writer.has_sent_changes;
-    let is_needed = has_side_effects && subject.kind.current(&subject.object).is_some();
-    if !subject.is_alive() && !is_needed {
-        return Ok(());
-    }
-
-    let existing = by_id(subject);
-    let before = std::mem::take(applied);
-    let mut children = Children { writer, subject, before, applied };
-
-    let mut failures = BTreeMap::new();
-    let mut conflict = None;
-    let mut with_failed_secret = HashSet::new();
-    for child in std::mem::take(desired) {
-        tokio::task::coop::consume_budget().await;
-        let Desired { id, body } = &child;
-        let is_secret = id.gvr.group_resource() == "secrets";
-        let must_store = has_side_effects && is_secret && !with_failed_secret.contains(&id.namespace);
-        if !must_store && (conflict.is_some() || failures.contains_key(&id.namespace)) {
-            desired.push(child);
-            continue;
-        }
-
-        let result = match existing.get(id) {
-            // It is created again when it is gone.
-            Some(live) if live.is_being_deleted() => Ok(()),
-            Some(live) => children.update(id, body.clone(), live).await,
-            None => children.create(id, body.clone()).await,
-        };
-        let Err(failure) = result else { continue };
-        let namespace = id.namespace.clone();
-        desired.push(child);
-
-        if is_secret {
-            with_failed_secret.insert(namespace.clone());
-        }
-        if !failure.is_conflict() {
-            failures.entry(namespace).or_insert(failure);
-            continue;
-        }
-        conflict = Some(failure);
-        if is_secret {
-            break;
-        }
-    }
-
-    obsolete.retain(|child| conflict.is_none() && !failures.contains_key(child.object.namespace()));
-    conflict.or_else(|| failures.into_values().next()).map_or(Ok(()), Err)
+/// The children of a primary that is being deleted are written only after a request with side effects, because its finalizer
+/// needs what they record.
+pub(crate) fn may_write(writer: &Writer<'_>, subject: &Subject) -> bool {
+    subject.is_alive() || writer.has_sent_changes && subject.kind.current(&subject.object).is_some()
 }
 
-struct Children<'c, 'w> {
-    writer: &'c mut Writer<'w>,
+/// Writes the children of one decision.
+pub(crate) struct Children<'c, 'w> {
+    pub(super) writer: &'c mut Writer<'w>,
     subject: &'c Subject,
     before: AppliedChildren,
     applied: &'c mut AppliedChildren,
+    /// The children whose name another object has.
+    taken: HashMap<ObjectId, Failure>,
 }
 
-impl Children<'_, '_> {
-    fn owner(&self) -> Owner<'_> {
-        let Subject { kind, object, .. } = self.subject;
-        Owner { user: &self.writer.controller.spec.user, gvr: &kind.shared.gvr, primary: object }
+impl<'c, 'w> Children<'c, 'w> {
+    pub(crate) fn new(
+        writer: &'c mut Writer<'w>,
+        subject: &'c Subject,
+        applied: &'c mut AppliedChildren,
+    ) -> Self {
+        Self { writer, subject, before: std::mem::take(applied), applied, taken: HashMap::new() }
+    }
+
+    /// Must precede the writes. After an error, which is a conflict, nothing may be applied or pruned.
+    pub(crate) async fn claim_names(&mut self, desired: &[Desired]) -> Result<(), Failure> {
+        self.taken = adoption::claim(self.writer, self.subject, desired).await?;
+        Ok(())
+    }
+
+    /// Creates or updates a child. `seen` is the existing one, as the decision saw it.
+    pub(crate) async fn write(&mut self, child: &Desired, seen: Option<&Arc<Object>>) -> Result<(), Failure> {
+        let Desired { id, body } = child;
+        match seen {
+            // It is created again when it is gone.
+            Some(seen) if seen.is_being_deleted() => Ok(()),
+            Some(seen) => self.update(id, body.clone(), seen).await,
+            None => self.create(id, body.clone()).await,
+        }
     }
 
     async fn create(&mut self, id: &ObjectId, body: Value) -> Result<(), Failure> {
-        let cached = self.writer.controller.caches.resource(&id.gvr).cache.get(&id.namespace, &id.name);
-        if cached.is_some_and(|cached| !self.owner().owns(&id.gvr, &cached)) {
-            let problem = format!(
-                "already exists, and does not belong to this object; delete it, or hand it over with the annotation \
-                 {OWNER}={}",
-                self.owner().annotation(id.at())
-            );
-            return Err(refused(id, Reason::AlreadyExists, &problem));
+        if let Some(failure) = self.taken.remove(id) {
+            return Err(failure);
         }
 
         let body = self.complete(id, body, &Value::Null);
@@ -238,15 +154,16 @@ impl Children<'_, '_> {
     }
 
     /// Returns the object to write. `live` is null if the child does not exist.
-    fn complete(&self, id: &ObjectId, mut body: Value, live: &Value) -> Value {
+    pub(super) fn complete(&self, id: &ObjectId, mut body: Value, live: &Value) -> Value {
         // A plugin may return an object that it has read.
         let metadata = json!({
             "namespace": Some(&id.namespace).filter(|namespace| !namespace.is_empty()),
-            "annotations": { OWNER: self.owner().annotation(id.at()), SHAPE: null },
+            "annotations": { SHAPE: null },
             "uid": null, "resourceVersion": null, "generation": null, "managedFields": null, "ownerReferences": null,
             "creationTimestamp": null, "deletionTimestamp": null, "deletionGracePeriodSeconds": null,
         });
         merge_patch(&mut body, &json!({ "metadata": metadata }));
+        merge_patch(&mut body, &Owner::of(self.writer.controller, self.subject).marks(id.at()));
         if body["apiVersion"] == "v1" && body["kind"] == "Secret" {
             encode_string_data(&mut body);
         }

@@ -106,6 +106,16 @@ impl Plan {
     /// # Errors
     /// See [`PlanError`].
     pub fn check(&self, declaration: &Declaration) -> Result<(), PlanError> {
+        self.check_fields(declaration)?;
+        for (position, child) in self.children.iter().flatten().enumerate() {
+            declaration.owned(child).ok_or(PlanError::NotOwned(position))?;
+            check_metadata(position, child)?;
+        }
+        Ok(())
+    }
+
+    /// Checks everything but the individual children.
+    pub(crate) fn check_fields(&self, declaration: &Declaration) -> Result<(), PlanError> {
         if let Some(message) = &self.malformed {
             return Err(PlanError::Malformed(message.clone()));
         }
@@ -129,20 +139,19 @@ impl Plan {
         if children.len() > MAX_CHILDREN || self.conditions.len() > MAX_CONDITIONS {
             return Err(PlanError::TooLong);
         }
-        for (i, child) in children.iter().enumerate() {
-            declaration.owned(child).ok_or(PlanError::NotOwned(i))?;
-            if child["metadata"]["name"].as_str().is_none_or(str::is_empty) {
-                return Err(PlanError::Unnamed(i));
-            }
-
-            let namespace = &child["metadata"]["namespace"];
-            let is_readable = (namespace.is_null() || namespace.is_string())
-                && has_only_strings(&child["metadata"]["annotations"])
-                && (child["apiVersion"] != "v1" || has_only_strings(&child["stringData"]));
-            if !is_readable {
-                return Err(PlanError::NotAString(i));
-            }
-        }
         Ok(())
     }
+}
+
+/// Checks the fields of a child that the host reads.
+pub(crate) fn check_metadata(position: usize, child: &Value) -> Result<(), PlanError> {
+    if child["metadata"]["name"].as_str().is_none_or(str::is_empty) {
+        return Err(PlanError::Unnamed(position));
+    }
+
+    let namespace = &child["metadata"]["namespace"];
+    let is_readable = (namespace.is_null() || namespace.is_string())
+        && has_only_strings(&child["metadata"]["annotations"])
+        && (child["apiVersion"] != "v1" || has_only_strings(&child["stringData"]));
+    if is_readable { Ok(()) } else { Err(PlanError::NotAString(position)) }
 }

@@ -26,6 +26,9 @@ const MAX_CALL_TIME: Duration = Duration::from_secs(30);
 /// What a suspended instance counts as, while its decision waits for a lane.
 const INSTANCE_BYTES: usize = 2 << 20;
 
+pub(super) const RAISE_MEMORY_LIMIT: &str = "raise `limits.memoryBytes` in the plugin and, if necessary, in the plugin \
+                                             policy, or divide the children among several objects";
+
 /// Why a decision has no final plan.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Undecided {
@@ -59,6 +62,18 @@ pub(super) enum Undecided {
          `queries.reads`"
     )]
     TooLarge(usize),
+    #[error(
+        "the object and its children exceed the plugin's memory limit of {} MiB; {RAISE_MEMORY_LIMIT}",
+        .0 >> 20
+    )]
+    TooManyChildren(usize),
+}
+
+impl Undecided {
+    /// Whether the decision has failed, and was not merely postponed.
+    pub(super) const fn is_failure(&self) -> bool {
+        !matches!(self, Self::Stopped | Self::Stale | Self::Unverified(_) | Self::Busy(_) | Self::Unsent(_))
+    }
 }
 
 pub(super) enum Role<'d> {
@@ -105,6 +120,7 @@ pub(super) struct Transcript {
     pub(super) failed_query: Option<String>,
     /// Whether a query left the cluster.
     pub(super) has_sent: bool,
+    pub(super) has_slept: bool,
     pub(super) call_time: Duration,
     /// Of the last round.
     pub(super) request_bytes: usize,
@@ -187,7 +203,9 @@ impl Decision<'_, '_> {
     }
 
     pub(super) fn check(&self, plan: &Plan) -> Result<(), Undecided> {
-        plan.check(self.revision.plugin.declaration())?;
+        // A handler's children are checked one at a time, when they are applied.
+        let check = if self.revision.is_handler() { Plan::check_fields } else { Plan::check };
+        check(plan, self.revision.plugin.declaration())?;
         match plan.desired_field() {
             Some(field) if self.input.subject.is_none() => Err(Undecided::NoPrimary(field)),
             _ => Ok(()),
@@ -195,7 +213,12 @@ impl Decision<'_, '_> {
     }
 
     fn too_large(&self) -> Undecided {
-        Undecided::TooLarge(self.revision.max_request_bytes())
+        let limit = self.revision.max_request_bytes();
+        if self.revision.is_handler() {
+            Undecided::TooManyChildren(limit)
+        } else {
+            Undecided::TooLarge(limit)
+        }
     }
 
     /// A stopped revision can still record what it has done, so that its successor does not do it again.
@@ -214,8 +237,9 @@ impl Decision<'_, '_> {
         let answer = Answer { query, content: content.clone() };
         self.transcript.answer_bytes += answer.size();
         self.transcript.answers.push(answer);
-        if self.transcript.answer_bytes > self.revision.max_request_bytes() {
-            return Err(self.too_large());
+        let limit = self.revision.max_answer_bytes();
+        if self.transcript.answer_bytes > limit {
+            return Err(Undecided::TooLarge(limit));
         }
         Ok(content)
     }
@@ -358,7 +382,7 @@ impl Decision<'_, '_> {
     }
 
     /// Moves the decision to a lane.
-    async fn enter(&mut self, lane: Lane) -> Result<(), Undecided> {
+    pub(super) async fn enter(&mut self, lane: Lane) -> Result<(), Undecided> {
         let Role::Deciding { slot, .. } = &mut self.role else { return Ok(()) };
         if slot.lane == lane {
             return Ok(());
@@ -370,7 +394,7 @@ impl Decision<'_, '_> {
             **slot = free;
             return Ok(());
         }
-        if !self.transcript.has_sent && !self.writer.has_effects() {
+        if !self.transcript.has_sent && !self.transcript.has_slept && !self.writer.has_effects() {
             return Err(Undecided::Busy(lane));
         }
 

@@ -1,6 +1,7 @@
 //! Runs a handler once, and performs its steps in order while it is suspended.
 
 use super::decision::{Decision, Known, Role, Undecided};
+use super::lanes::Lane;
 use super::revision::Content;
 use crate::apply::failure;
 use crate::desired;
@@ -81,11 +82,24 @@ impl Decision<'_, '_> {
         match step {
             Step::Query(query) => self.query(query).await,
             Step::Write(write) => self.write(write).await,
+            Step::Sleep(duration) => self.sleep(duration).await.map(|()| Reply::Objects(Vec::new())),
             Step::Event(event) => {
                 self.transcript.events.push(event);
                 Ok(Reply::Objects(Vec::new()))
             }
         }
+    }
+
+    /// A shadow does not wait, because it gets the results for which the active revision has waited.
+    async fn sleep(&mut self, duration: Duration) -> Result<(), Undecided> {
+        if matches!(self.role, Role::Shadow(_)) {
+            return Ok(());
+        }
+
+        self.enter(Lane::Sleep).await?;
+        self.transcript.has_slept = true;
+        let sleep = tokio::time::sleep(duration);
+        self.revision.stopped.run_until_cancelled(sleep).await.ok_or(Undecided::Stopped)
     }
 
     async fn query(&mut self, query: Query) -> Result<Reply, Undecided> {
@@ -94,7 +108,7 @@ impl Decision<'_, '_> {
             Content::Error(message) => Reply::Failed(message),
             Content::Result(json, _) => Reply::Result(serde_json::from_slice(&json).unwrap_or_default()),
             Content::Objects(gvr, objects) => {
-                let limit = self.revision.max_request_bytes();
+                let limit = self.revision.max_answer_bytes();
                 let Ok(source) = self.revision.source(&gvr) else { return Ok(Reply::Objects(Vec::new())) };
 
                 let mut texts = Vec::new();

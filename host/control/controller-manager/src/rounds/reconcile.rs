@@ -3,15 +3,16 @@
 mod commit;
 
 use super::Context;
-use super::decision::{self, Decided, Role, Transcript, Undecided};
+use super::decision::{self, Decided, RAISE_MEMORY_LIMIT, Role, Transcript, Undecided};
 use super::lanes::{Lane, Slot};
 use super::revision::{Input, Revision};
 use super::tracker::{History, Next};
 use super::trial::Trial;
 use crate::consistency::{Comparison, ReadSet};
 use crate::controller::{Controller, MAX_SILENT_CONFLICTS, cooldown_after};
-use crate::desired::{Phase, Subject, Writer, primary, retention};
+use crate::desired::{self, Failures, Phase, Subject, Writer, collection, primary, retention};
 use crate::filter::Filter;
+use crate::framework::PluginFailure;
 use crate::inputs::{GatherError, PendingKey};
 use crate::keys::Key;
 use crate::plan::{Failure, Plan};
@@ -42,16 +43,24 @@ enum KeyError {
     Plan(String),
     #[error("{0}")]
     Write(Failure),
+    #[error("{0}")]
+    Commit(Failures),
     #[error("nothing is deleted, because {0}")]
     Withheld(String),
 }
 
 impl KeyError {
-    fn is_conflict(&self) -> bool {
+    /// Returns the write that has failed.
+    fn failure(&self) -> Option<&Failure> {
         match self {
-            Self::Write(failure) => failure.is_conflict(),
-            other => matches!(other, Self::Undecided(Undecided::Stale)),
+            Self::Write(failure) => Some(failure),
+            Self::Commit(failures) => failures.first(),
+            _ => None,
         }
+    }
+
+    fn is_conflict(&self) -> bool {
+        self.failure().is_some_and(Failure::is_conflict) || matches!(self, Self::Undecided(Undecided::Stale))
     }
 }
 
@@ -128,7 +137,7 @@ impl<'a> Attempt<'a> {
 
         self.context.tracker.begin_reading(self.key);
         self.prepare().await?;
-        let Some(input) = self.input().await?.map(Arc::new) else { return Ok(()) };
+        let Some(input) = self.input().await?.map(Arc::new) else { return self.update_marks().await };
 
         let tracker = &self.context.tracker;
         tracker.begin_writing(self.key);
@@ -143,6 +152,7 @@ impl<'a> Attempt<'a> {
 
         // After an error, the next decision waits again before it starts.
         let _ = self.writer.catch_up().await;
+        let result = result.and(self.update_marks().await);
         tracker.end_writing(self.key, &self.writer.own, result.is_err());
         self.has_written = self.writer.own.count > 0;
 
@@ -174,11 +184,9 @@ impl<'a> Attempt<'a> {
 
         tracker.begin_writing(self.key);
         let writes = async {
-            history.unsaved.save(writer, &mut history.applied).await?;
-            while let Some(primary) = history.deleted.last() {
-                retention::delete_unreferenced(writer, primary, &kinds.children(kind, primary)).await?;
-                history.deleted.pop();
-            }
+            desired::save_status(writer, &mut history.unsaved_status).await?;
+            collection::collect(writer, kinds, kind, self.key, &history.deleted).await?;
+            history.deleted.clear();
             while let Some(secret) = history.replaced.last() {
                 secret.restore(writer).await?;
                 history.replaced.pop();
@@ -191,6 +199,19 @@ impl<'a> Attempt<'a> {
         let result = writes.await.map_err(KeyError::Write).and(writer.catch_up().await.map_err(behind));
         tracker.end_writing(self.key, &std::mem::take(&mut writer.own), result.is_err());
         result
+    }
+
+    /// Updates the annotations of the children, whatever the result of the decision.
+    async fn update_marks(&mut self) -> Result<(), KeyError> {
+        let kinds = &self.context.kinds;
+        let Some(kind) = kinds.of(self.key).filter(|_| self.revision.is_some()) else { return Ok(()) };
+        let Some(primary) = kind.shared.cache.get(&self.key.namespace, &self.key.name) else { return Ok(()) };
+
+        let result = collection::update_marks(&mut self.writer, kinds, kind, &primary).await;
+        if self.writer.own.count > 0 {
+            let _ = self.writer.catch_up().await;
+        }
+        result.map_err(KeyError::Write)
     }
 
     /// Returns `None` if the key needs no decision.
@@ -332,14 +353,30 @@ impl<'a> Attempt<'a> {
         }
     }
 
+    /// Returns the message for the object's users. A trap's message may have output from other namespaces.
+    fn describe(&self, failure: &PluginFailure) -> String {
+        match (failure, &self.revision) {
+            (PluginFailure::MemoryLimit, Some(revision)) if revision.is_handler() => format!(
+                "the plugin exceeded its memory limit of {} MiB, with {} MiB of existing children; {RAISE_MEMORY_LIMIT}",
+                revision.plugin.max_input_bytes() >> 20,
+                self.transcript.request_bytes >> 20,
+            ),
+            (PluginFailure::Deadline, _) => {
+                "the plugin missed its deadline; raise `limits.deadlineMilliseconds`, or do less in one run"
+                    .to_owned()
+            }
+            _ => "the plugin failed; see its log".to_owned(),
+        }
+    }
+
     fn report(&self, error: &KeyError) {
         let Self { controller, key, .. } = self;
         let mut message = format!("{:.1024}", error.to_string());
         match error {
             _ if error.is_conflict() && self.history.attempt < MAX_SILENT_CONFLICTS => return,
-            // The plugin's adapter has counted it. A trap's message may have output from other namespaces.
+            // The plugin's adapter has counted it.
             KeyError::Undecided(Undecided::Plugin(failure)) => {
-                message = "the plugin failed; see its log".to_owned();
+                message = self.describe(failure);
                 controller.status.update(|status| {
                     status.failures += 1;
                     status.failures_in_a_row = status.failures_in_a_row.saturating_add(1);

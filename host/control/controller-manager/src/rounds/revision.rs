@@ -15,8 +15,8 @@ use serde_json::json;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
 
-/// The maximum size of a request, which has all answers of its decision.
-const MAX_REQUEST_BYTES: usize = 32 << 20;
+/// The maximum size of the answers of a decision.
+const MAX_ANSWER_BYTES: usize = 32 << 20;
 
 /// What is equal in all rounds of a decision.
 pub(super) struct Input {
@@ -107,8 +107,13 @@ impl Revision {
         self.plugin.declaration().is_handler
     }
 
+    pub(super) fn max_answer_bytes(&self) -> usize {
+        self.plugin.max_input_bytes().min(MAX_ANSWER_BYTES)
+    }
+
+    /// A handler's request has no answers, and is built only once for a decision.
     pub(super) fn max_request_bytes(&self) -> usize {
-        self.plugin.max_input_bytes().min(MAX_REQUEST_BYTES)
+        if self.is_handler() { self.plugin.max_input_bytes() } else { self.max_answer_bytes() }
     }
 
     /// Returns the request for a round, or `None` if it is too large.

@@ -3,7 +3,7 @@
 //! Invariant: every change after [`Tracker::begin_reading`] leads to another decision, unless the key itself made it.
 
 use super::dependencies::Dependency;
-use crate::desired::{AppliedChildren, ObjectId, OwnWrites, Transition, Unsaved};
+use crate::desired::{AppliedChildren, ObjectId, OwnWrites, StatusUpdate, Transition};
 use crate::keys::Key;
 use crate::released::replay::Replay;
 use crate::released::secrets::ReplacedSecret;
@@ -31,7 +31,7 @@ pub(super) struct History {
     pub(super) applied: AppliedChildren,
     /// See [`crate::desired::Writer`].
     pub(super) unseen: BTreeMap<ObjectId, Option<u64>>,
-    pub(super) unsaved: Unsaved,
+    pub(super) unsaved_status: Option<StatusUpdate>,
     /// Whether the last decision was based on an outdated read.
     pub(super) was_stale: bool,
     /// Earlier primaries with this key, whose children must still be pruned.

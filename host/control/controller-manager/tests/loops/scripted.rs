@@ -206,10 +206,22 @@ impl ControllerInstance for Scripted {
     fn run_handler(&mut self, request: &[u8], mut perform: Perform) -> Result<Vec<u8>, PluginFailure> {
         let request: Value = serde_json::from_slice(request).unwrap();
         let spec = &request["items"][0]["object"]["spec"];
+        if spec["trapIn"] == self.revision {
+            return Err(PluginFailure::Trap("unreachable".into()));
+        }
 
         let mut has_missed = false;
         for query in list(&spec["queries"]) {
-            let reply = perform(Step::Query(serde_json::from_value(query.clone()).unwrap()));
+            let step = serde_json::from_value(query.clone())
+                .unwrap_or_else(|_| Step::Query(serde_json::from_value(query.clone()).unwrap()));
+            if matches!(step, Step::Sleep(_)) {
+                self.sent.lock().push("sleep".into());
+            }
+
+            let reply = perform(step);
+            if let Reply::Rejected(rejection) = &reply {
+                return Ok(json!({"plans": [{"error": rejection.message}]}).to_string().into_bytes());
+            }
             has_missed |= reply == Reply::Objects(Vec::new());
         }
         Ok(json!({"plans": [final_plan(spec, has_missed)]}).to_string().into_bytes())

@@ -2,7 +2,7 @@
 
 use super::{Attempt, KeyError};
 use crate::apply::failure;
-use crate::desired::{self, StatusUpdate};
+use crate::desired::{self, StatusUpdate, readiness};
 use crate::plan::{Op, Plan};
 use crate::released;
 use crate::rounds::decision::Undecided;
@@ -67,10 +67,7 @@ impl Attempt<'_> {
         });
         self.report_dropped_field();
 
-        let failure = match &result {
-            Err(KeyError::Write(failure)) => Some(failure.clone()),
-            _ => None,
-        };
+        let failure = result.as_ref().err().and_then(KeyError::failure).cloned();
         self.after = plan.after_milliseconds.map(Duration::from_millis).filter(|_| failure.is_none());
         if plan.memo.is_null() && !plan.error.is_empty() {
             plan.memo.clone_from(&input.pending.memo);
@@ -93,14 +90,27 @@ impl Attempt<'_> {
             self.history.replay = None;
         }
 
-        if let (Some(subject), Some(plan)) = (&input.subject, self.transcript.unfinished.take()) {
-            let mut status = StatusUpdate::of_handler(subject, &plan, &mut self.writer);
-            status.omit_ready();
-            if status.write(&mut self.writer).await.is_err_and(|failure| failure.is_transient()) {
-                self.history.unsaved.status = Some(status);
+        if self.writer.is_released {
+            if matches!(undecided, Undecided::Stale) {
+                self.keep_responses(input);
             }
-        } else if self.writer.is_released && matches!(undecided, Undecided::Stale) {
-            self.keep_responses(input);
+        } else if let Some(subject) = &input.subject {
+            let mut plan = self.transcript.unfinished.take().unwrap_or_default();
+            readiness::include_own_ready(&mut plan.conditions, &subject.object, &self.controller.name);
+
+            let mut status = StatusUpdate::of_handler(subject, &plan, &mut self.writer);
+            status.omit_observed_generation();
+            if undecided.is_failure() {
+                status.set_not_ready(
+                    "ReconcileFailed",
+                    "The handler failed; see the object's Events".to_owned(),
+                );
+            } else {
+                status.omit_ready();
+            }
+            if status.write(&mut self.writer).await.is_err_and(|failure| failure.is_transient()) {
+                self.history.unsaved_status = Some(status);
+            }
         }
         undecided.into()
     }
@@ -112,20 +122,19 @@ impl Attempt<'_> {
 
         let mut result = Ok(());
         if let Some(subject) = &input.subject {
-            let History { applied, unsaved, .. } = self.history;
-            unsaved.revision = self.revision.as_ref().map(|it| it.stopped.clone()).unwrap_or_default();
-            result = desired::commit(&mut self.writer, subject, plan, applied, unsaved).await;
+            let History { applied, unsaved_status, .. } = self.history;
+            result = desired::commit(&mut self.writer, subject, plan, applied, unsaved_status).await;
         }
 
         if let Some(rejected) = self.transcript.rejected.as_ref().filter(|_| !plan.error.is_empty()) {
             if rejected.is_conflict() {
-                result = Err(rejected.clone());
+                result = Err(rejected.clone().into());
             } else if !rejected.message.is_empty() {
                 // The exception may quote the API server, and users who cannot read Secrets see it.
                 plan.error = plan.error.replace(&rejected.message, rejected.public_message());
             }
         }
-        result.map_err(KeyError::Write)
+        result.map_err(KeyError::Commit)
     }
 
     /// Commits the plan of a plugin with rounds.

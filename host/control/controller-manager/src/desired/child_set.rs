@@ -1,0 +1,136 @@
+//! Commits the children that a handler has returned.
+//!
+//! Invariants:
+//! - Every child is tried, whatever happens to the others.
+//! - An obsolete child is kept only for a returned child that could not be created and may be its successor. A rejected
+//!   update keeps nothing.
+
+use super::children::{self, AppliedChildren, Children, Desired};
+use super::failures::Failures;
+use super::identity::{self, Identity, Rejected};
+use super::kinds::{Child, Subject};
+use super::primary::StatusUpdate;
+use super::replacement::{self, NotReplaced};
+use super::retention;
+use super::writer::{ObjectId, Writer};
+use serde_json::Value;
+use std::collections::HashSet;
+
+/// The number of kept children that an Event names.
+const MAX_NAMED: usize = 5;
+
+pub(super) async fn commit(
+    writer: &mut Writer<'_>,
+    subject: &Subject,
+    bodies: Vec<Value>,
+    applied: &mut AppliedChildren,
+    status: &mut StatusUpdate,
+) -> Failures {
+    let (desired, rejected) = identity::identify(writer.controller, subject, bodies);
+    let mut obsolete = children::obsolete(subject, &desired);
+
+    let mut failures = Failures::default();
+    let mut unapplied = HashSet::new();
+    for Rejected { identity, failure } in rejected {
+        failures.add(failure);
+        unapplied.insert(identity);
+    }
+    obsolete.retain(|child| !unapplied.contains(&Identity::Object(id_of(child))));
+
+    if children::may_write(writer, subject) {
+        let mut children = Children::new(writer, subject, applied);
+        if let Err(conflict) = children.claim_names(&desired).await {
+            return conflict.into();
+        }
+
+        let failed = apply(children, subject, desired, &mut failures).await;
+        unapplied.extend(failed.into_iter().map(Identity::Object));
+    }
+
+    if let Some(child) = obsolete.iter().find(|child| retention::needs_annotation(child)) {
+        let message = format!("{} is not pruned; see the object's Events", id_of(child));
+        status.set_not_ready("ChildRetained", message);
+    }
+
+    let (kept, obsolete) = split_by_successor(subject, obsolete, &unapplied);
+    if failures.first().is_some_and(|failure| !failure.is_conflict()) {
+        report_kept(writer, subject, &kept);
+    }
+    if let Err(failure) = retention::prune(writer, &subject.object, obsolete).await {
+        failures.add(failure);
+    }
+    failures
+}
+
+fn id_of(child: &Child) -> ObjectId {
+    ObjectId::of(&child.gvr, &child.object)
+}
+
+/// Returns the children that have failed.
+async fn apply(
+    mut children: Children<'_, '_>,
+    subject: &Subject,
+    desired: Vec<Desired>,
+    failures: &mut Failures,
+) -> Vec<ObjectId> {
+    let existing = children::by_id(subject);
+    let mut failed = Vec::new();
+
+    for child in desired {
+        tokio::task::coop::consume_budget().await;
+        let live = existing.get(&child.id).copied();
+        let Err(failure) = children.write(&child, live).await else { continue };
+
+        let result = match live {
+            Some(live) => replacement::replace(&mut children, &child, live, failure).await,
+            None => Err(failure.into()),
+        };
+        if let Err(NotReplaced { failure, advice }) = result {
+            failures.add_child(&child.id, failure, &advice);
+            failed.push(child.id);
+        }
+    }
+    failed
+}
+
+/// Returns the obsolete children whose successor may be missing, and the others.
+fn split_by_successor<'s>(
+    subject: &Subject,
+    obsolete: Vec<&'s Child>,
+    unapplied: &HashSet<Identity>,
+) -> (Vec<&'s Child>, Vec<&'s Child>) {
+    let existing = children::by_id(subject);
+    let missing: HashSet<_> = unapplied
+        .iter()
+        .filter_map(|identity| match identity {
+            Identity::Object(id) if !existing.contains_key(id) => Some((&id.gvr, id.namespace.as_str())),
+            _ => None,
+        })
+        .collect();
+
+    obsolete.into_iter().partition(|Child { gvr, object }| {
+        missing.contains(&(gvr, object.namespace()))
+            || unapplied.contains(&Identity::Kind(gvr.clone()))
+            || unapplied.contains(&Identity::Unknown)
+    })
+}
+
+/// A kept child may grant access that the handler has revoked.
+fn report_kept(writer: &Writer<'_>, subject: &Subject, kept: &[&Child]) {
+    let mut names: Vec<String> =
+        kept.iter().map(|child| format!("{:.150}", id_of(child).to_string())).collect();
+    if names.is_empty() {
+        return;
+    }
+    names.sort();
+    if names.len() > MAX_NAMED {
+        names.truncate(MAX_NAMED);
+        names.push(format!("and {} more", kept.len() - MAX_NAMED));
+    }
+
+    let message = format!(
+        "not pruned, because a new child that may be a successor cannot be created: {}; fix that child, or delete these yourself",
+        names.join(", ")
+    );
+    writer.controller.applier.warn(Some(&subject.object), "ChildRetained", message);
+}

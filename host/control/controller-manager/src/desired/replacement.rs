@@ -1,0 +1,134 @@
+//! Deletes and recreates a child whose immutable field has changed, if the child asks for that.
+//!
+//! No `Status` marks a field as immutable. Two dry runs show it: the API server rejects fields of the update, and accepts the
+//! same object as a new one.
+
+use super::applied;
+use super::children::{Children, Desired, refused};
+use super::retention;
+use super::writer::{Edit, ObjectId, Writer};
+use crate::apply;
+use crate::plan::{Failure, Op};
+use orlop_apimachinery::{Object, Reason};
+use orlop_client::{ApiError, PatchType, Propagation, WriteOptions};
+use orlop_retention::{PRUNE, managed_fields};
+use serde_json::Value;
+use std::sync::Arc;
+
+const REPLACE: &str = "orlop.dev/replace";
+
+/// Why a child has not reached its desired state.
+pub(super) struct NotReplaced {
+    pub(super) failure: Failure,
+    /// What the user can do, or empty.
+    pub(super) advice: String,
+}
+
+impl From<Failure> for NotReplaced {
+    fn from(failure: Failure) -> Self {
+        Self { failure, advice: String::new() }
+    }
+}
+
+/// Replaces a child after its update has ended with `failure`.
+pub(super) async fn replace(
+    children: &mut Children<'_, '_>,
+    Desired { id, body }: &Desired,
+    seen: &Arc<Object>,
+    failure: Failure,
+) -> Result<(), NotReplaced> {
+    if failure.reason != Reason::Invalid.as_str() {
+        return Err(failure.into());
+    }
+
+    let live = seen.to_value();
+    let update = children.complete(id, body.clone(), &live);
+    let new = children.complete(id, body.clone(), &Value::Null);
+    let writer = &mut *children.writer;
+    if !has_invalid_fields(writer, id, &update).await {
+        return Err(failure.into());
+    }
+
+    let manager = writer.child_manager();
+    let is_requested = is_requested(&update, &live, &manager);
+    let advice = match try_creating(writer, id, &new).await {
+        Err(error) if is_requested && !error.is(Reason::Invalid) => {
+            let rejected = apply::failure(Op::Create, &id.gvr.resource, &error);
+            Some(format!("its replacement would fail too: {:.150}", rejected.public_message()))
+        }
+        Err(_) => Some(String::new()),
+        Ok(()) if !may_delete(&update, live, &manager) => Some(format!(
+            "the field is immutable; recreating the child may lose data, and needs the annotations {REPLACE}=true and \
+             {PRUNE}=true"
+        )),
+        Ok(()) if !is_requested => Some(format!(
+            "the field is immutable; annotate the child with {REPLACE}=true to have it recreated"
+        )),
+        Ok(()) => None,
+    };
+    if let Some(advice) = advice {
+        return Err(NotReplaced { failure, advice });
+    }
+
+    let delete = |latest: &Object| {
+        if applied::is_same(latest, seen) {
+            Ok(Some(Edit::Delete(Propagation::Background)))
+        } else {
+            Err(refused(id, Reason::Conflict, "changed during the decision"))
+        }
+    };
+    writer.edit(&id.gvr, seen.clone(), delete).await?;
+
+    // If a finalizer delays the deletion, the end of the deletion causes another run.
+    match writer.create(id, &new).await {
+        Err(failure) if failure.reason == Reason::AlreadyExists.as_str() => {
+            Err(refused(id, Reason::Conflict, "is still being deleted").into())
+        }
+        result => Ok(result.map(drop)?),
+    }
+}
+
+/// A user's annotation takes precedence over the handler's.
+fn is_requested(desired: &Value, live: &Value, manager: &str) -> bool {
+    let is_own =
+        managed_fields(live, manager)["f:metadata"]["f:annotations"][format!("f:{REPLACE}")].is_object();
+    let by_user = live["metadata"]["annotations"][REPLACE].as_str().filter(|_| !is_own);
+    by_user.or_else(|| desired["metadata"]["annotations"][REPLACE].as_str()) == Some("true")
+}
+
+/// Whether the existing child may be pruned. The rejected update may be the first with the handler's annotation.
+fn may_delete(update: &Value, mut live: Value, manager: &str) -> bool {
+    if let Some(prune) = retention::annotation(update) {
+        live["metadata"]["annotations"][PRUNE] = prune.into();
+    }
+    Object::from_value(&live).is_ok_and(|live| retention::check_live(&live, manager, false).is_ok())
+}
+
+fn dry_run(writer: &Writer<'_>, force: bool) -> WriteOptions {
+    WriteOptions { field_manager: writer.child_manager(), force, dry_run: true }
+}
+
+/// Whether validation rejects the update. An admission policy can also answer `Invalid`, but names no field, and a
+/// replacement must not circumvent it.
+async fn has_invalid_fields(writer: &Writer<'_>, id: &ObjectId, body: &Value) -> bool {
+    let Ok(_permit) = writer.admit(&["patch"], id.at()).await else { return false };
+    let client = &writer.controller.applier.client;
+    let result =
+        client.patch(id.at(), PatchType::Apply, body.to_string().into(), &dry_run(writer, true)).await;
+
+    let Err(ApiError::Status(status)) = result else { return false };
+    let causes = status.details.as_ref().map_or(&[][..], |details| &details.causes);
+    status.reason == Reason::Invalid.as_str()
+        && !causes.is_empty()
+        && causes.iter().all(|cause| !cause.field.is_empty())
+}
+
+/// The API server checks the name last, after authorization, admission, validation and quotas.
+async fn try_creating(writer: &Writer<'_>, id: &ObjectId, body: &Value) -> Result<(), ApiError> {
+    let _permit = writer.admit(&["create"], id.at()).await?;
+    let client = &writer.controller.applier.client;
+    match client.create(id.at(), body.to_string().into(), &dry_run(writer, false)).await {
+        Err(error) if !error.is(Reason::AlreadyExists) => Err(error),
+        _ => Ok(()),
+    }
+}
