@@ -15,6 +15,8 @@ pub(crate) const MONOTONIC_RESOLUTION: Duration = Duration::from_micros(1);
 /// Timers are numbered from here. Lower numbers are other resources.
 const FIRST_TIMER: u32 = 16;
 const MAX_TIMERS: u32 = 1024;
+/// The most that one sleep adds to the clocks, so that an endless one does not overflow those of the guest.
+const MAX_ADVANCE: Duration = Duration::from_secs(24 * 3600);
 
 /// How time passes for a plugin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,6 +80,8 @@ pub(crate) struct Clocks {
     /// The latest time that was ever set. A simulated monotonic clock follows it.
     latest_given: Option<Duration>,
     simulated: Duration,
+    /// The parts of sleeps that the host has not waited for.
+    skipped: Duration,
     call: Call,
     /// The monotonic time at which each timer is due.
     timers: BTreeMap<u32, Duration>,
@@ -91,6 +95,7 @@ impl Clocks {
             given: None,
             latest_given: None,
             simulated: Duration::ZERO,
+            skipped: Duration::ZERO,
             call: Call::default(),
             timers: BTreeMap::new(),
         }
@@ -130,7 +135,7 @@ impl Clocks {
             (ClockMode::Running, None) => return system_time(),
             (ClockMode::Running, Some(_)) => {
                 let first = self.first_monotonic();
-                self.started.elapsed().saturating_sub(first)
+                self.elapsed().saturating_sub(first)
             }
             _ => self.call.slept,
         };
@@ -152,7 +157,7 @@ impl Clocks {
     /// Reads the monotonic clock.
     pub(crate) fn monotonic(&mut self) -> Duration {
         match self.mode {
-            ClockMode::Real | ClockMode::Running => self.started.elapsed(),
+            ClockMode::Real | ClockMode::Running => self.elapsed(),
             ClockMode::Rounds => self.first_monotonic() + self.call.slept,
             ClockMode::Simulated { tick } => {
                 self.simulated = self.simulated.saturating_add(tick);
@@ -162,7 +167,16 @@ impl Clocks {
     }
 
     fn first_monotonic(&mut self) -> Duration {
-        *self.call.monotonic.get_or_insert_with(|| self.started.elapsed().saturating_sub(self.call.slept))
+        let first = self.call.monotonic.unwrap_or_else(|| self.elapsed().saturating_sub(self.call.slept));
+        *self.call.monotonic.insert(first)
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.started.elapsed().saturating_add(self.skipped)
+    }
+
+    pub(crate) const fn is_simulated(&self) -> bool {
+        matches!(self.mode, ClockMode::Simulated { .. })
     }
 
     /// Creates a timer for a monotonic time. Returns `None` if there are too many.
@@ -185,22 +199,31 @@ impl Clocks {
     }
 
     /// Sleeps if the call then has slept for no longer than its deadline. A plugin can thus occupy its thread for about
-    /// as long by sleeping as by computing.
+    /// as long by sleeping as by computing. A handler's sleep is a step instead.
     pub(crate) fn sleep(&mut self, wanted: Duration) -> Sleep {
         let limit = self.call.max_sleep;
         if wanted > limit.saturating_sub(self.call.slept) {
             return Sleep::Skipped { wanted, limit };
         }
 
-        self.call.slept += wanted;
-        if let ClockMode::Simulated { .. } = self.mode {
-            self.simulated = self.simulated.saturating_add(wanted);
+        if self.is_simulated() {
+            self.advance(wanted, Duration::ZERO);
             return Sleep::Done(Duration::ZERO);
         }
 
         let begun = Instant::now();
         std::thread::sleep(wanted);
-        Sleep::Done(begun.elapsed())
+        let waited = begun.elapsed();
+        self.advance(wanted, waited);
+        Sleep::Done(waited)
+    }
+
+    /// Advances the clocks to the end of a sleep, also if the host has waited for only a part of it.
+    pub(crate) fn advance(&mut self, wanted: Duration, waited: Duration) {
+        let wanted = wanted.min(MAX_ADVANCE);
+        self.call.slept += wanted;
+        self.simulated = self.simulated.saturating_add(wanted);
+        self.skipped = self.skipped.saturating_add(wanted.saturating_sub(waited));
     }
 }
 
@@ -238,6 +261,15 @@ mod tests {
         clocks.begin_call(3 * SECOND);
         assert_eq!(clocks.sleep(2 * SECOND), Sleep::Done(Duration::ZERO));
         assert_eq!(clocks.time_read(), None);
+    }
+
+    #[test]
+    fn real_clocks_skip_a_sleep_for_which_the_host_has_not_waited() {
+        let mut clocks = Clocks::new(ClockMode::Real);
+        clocks.set_time(Some(1000));
+        clocks.advance(3600 * SECOND, Duration::ZERO);
+        assert_eq!(clocks.wall(), 3601 * SECOND);
+        assert!(clocks.monotonic() >= 3600 * SECOND);
     }
 
     #[test]

@@ -17,6 +17,11 @@ pub trait Observer: Debug + Send + Sync {
         let _ = (plugin, level, message);
     }
 
+    /// A line that a handler has logged while it ran for `object`.
+    fn log_about(&self, plugin: &str, object: &str, level: u32, message: &str) {
+        self.log(plugin, level, &format!("{object}: {message}"));
+    }
+
     /// The host ignored a part of a plugin's result. By default this is a warning in the plugin's log.
     fn ignored(&self, plugin: &str, message: &str) {
         self.log(plugin, 1, message);

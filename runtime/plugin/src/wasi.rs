@@ -129,14 +129,25 @@ fn nanoseconds(time: Duration) -> Val {
 }
 
 /// Waits for the first of the pollables, and returns the positions of those that are then ready.
-///
-/// A sleep that is too long is reported and skipped. It is not a failure, because released plugins have such sleeps.
-fn poll(state: &mut HostState, pollables: &[u32]) -> Vec<Val> {
-    let Some(wasi) = state.wasi.as_mut() else { return Vec::new() };
+fn poll(state: &mut HostState, pollables: &[u32]) -> Result<Vec<Val>, Stop> {
+    let Some(wasi) = state.wasi.as_mut() else { return Ok(Vec::new()) };
     let remaining = wasi.clocks.remaining(pollables);
     let shortest = remaining.iter().copied().min().unwrap_or_default();
 
-    match wasi.clocks.sleep(shortest) {
+    if state.run.is_some() {
+        state.suspend(shortest)?;
+    } else {
+        block(state, shortest);
+    }
+
+    let ready = (0_u32..).zip(remaining).filter(|(_, remaining)| *remaining == shortest);
+    Ok(ready.map(|(position, _)| Val::U32(position)).collect())
+}
+
+/// A sleep that is too long is reported and skipped. It is not a failure, because released plugins have such sleeps.
+fn block(state: &mut HostState, wanted: Duration) {
+    let Some(wasi) = state.wasi.as_mut() else { return };
+    match wasi.clocks.sleep(wanted) {
         Sleep::Done(blocked) => state.exclude_wait(blocked),
         Sleep::Skipped { wanted, limit } => {
             if !std::mem::replace(&mut wasi.has_skipped_sleep, true) {
@@ -147,9 +158,6 @@ fn poll(state: &mut HostState, pollables: &[u32]) -> Vec<Val> {
             }
         }
     }
-
-    let ready = (0_u32..).zip(remaining).filter(|(_, remaining)| *remaining == shortest);
-    ready.map(|(position, _)| Val::U32(position)).collect()
 }
 
 fn said(state: &mut HostState, stream: u32, line: &str) {
@@ -310,12 +318,12 @@ fn known(
         },
         ("wasi:random/random", _) | ("wasi:random/insecure", _) => wasi.draw_u64()?,
         ("wasi:random/insecure-seed", _) => Val::Tuple(vec![wasi.draw_u64()?, wasi.draw_u64()?]),
-        ("wasi:io/poll", "poll") => Val::List(poll(state, handles)),
+        ("wasi:io/poll", "poll") => Val::List(poll(state, handles)?),
         ("wasi:io/poll", "[method]pollable.ready") => {
             Val::Bool(wasi.clocks.remaining(handles).iter().all(Duration::is_zero))
         }
         ("wasi:io/poll", "[method]pollable.block") => {
-            poll(state, handles);
+            poll(state, handles)?;
             return Ok(Answer::Nothing);
         }
         ("wasi:io/streams", "[method]output-stream.check-write") => {

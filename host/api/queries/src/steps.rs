@@ -2,9 +2,13 @@
 //!
 //! Recordings contain these types as JSON.
 
+mod status;
+
 use crate::{Outcome, Query};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
+pub use status::SentStatus;
+use std::time::Duration;
 
 /// Performs a step, and blocks until it has a reply.
 pub type Perform = Box<dyn FnMut(Step) -> Reply + Send>;
@@ -19,6 +23,8 @@ pub enum Step {
     Write(Write),
     /// An Event about the key's object.
     Event(Event),
+    /// A wait. If the reply comes earlier, the handler's clocks skip the rest. Recordings omit this step.
+    Sleep(Duration),
 }
 
 /// A write to the API server.
@@ -125,7 +131,7 @@ impl Step {
     #[must_use]
     pub fn to_planned_write(&self) -> Option<Value> {
         let write = match self {
-            Self::Query(_) => return None,
+            Self::Query(_) | Self::Sleep(_) => return None,
             Self::Event(event) => return Some(json!({ "op": "event", "event": event })),
             Self::Write(write) => write,
         };

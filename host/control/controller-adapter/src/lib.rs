@@ -199,6 +199,7 @@ impl LoadedController {
     ) -> Result<(Vec<u8>, Response), PluginError> {
         let answer = match perform {
             Some(perform) => self.slot.reconcile_with(request, perform)?,
+            None if self.slot.plugin().manifest().is_handler() => self.slot.probe(request)?,
             None => self.slot.reconcile(request)?,
         };
         match Response::parse(&answer, items) {
@@ -399,7 +400,7 @@ fn spec(
         let user = UserInfo::plugin(&described.object).name;
         ControllerSpec { user, ..ControllerSpec::new(plugin, access::grants(&manifest.permissions)) }
     };
-    Ok(ControllerSpec { namespaces: described.namespaces().cloned(), ..spec })
+    Ok(ControllerSpec { uid: described.uid.clone(), namespaces: described.namespaces().cloned(), ..spec })
 }
 
 /// A revision could not be prepared for the controller manager.

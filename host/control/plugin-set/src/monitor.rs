@@ -101,6 +101,20 @@ impl Monitor {
         sinks.map(|sink| -> Box<dyn Sink> { Box::new(sink) }).collect()
     }
 
+    fn push(&self, plugin: &str, object: Option<&str>, line: String) {
+        let mut logs = self.logs.lock();
+        if !logs.contains_key(plugin) {
+            if logs.len() >= MAX_LOGS {
+                let quiet = logs.iter().min_by_key(|(_, log)| log.last()).map(|(name, _)| name.clone());
+                quiet.map(|name| logs.remove(&name));
+            }
+            logs.insert(plugin.to_owned(), Log::default());
+        }
+        if let Some(log) = logs.get_mut(plugin) {
+            log.push(object, Bytes::from(line));
+        }
+    }
+
     fn listening_to(&self, plugin: &str) -> Vec<Arc<Recording>> {
         if self.listening.load(Ordering::Relaxed) == 0 {
             return Vec::new();
@@ -119,18 +133,11 @@ fn failure(error: &PluginError) -> Outcome {
 
 impl Observer for Monitor {
     fn log(&self, plugin: &str, level: u32, message: &str) {
-        let line = log::format(level, message);
-        let mut logs = self.logs.lock();
-        if !logs.contains_key(plugin) {
-            if logs.len() >= MAX_LOGS {
-                let quiet = logs.iter().min_by_key(|(_, log)| log.last()).map(|(name, _)| name.clone());
-                quiet.map(|name| logs.remove(&name));
-            }
-            logs.insert(plugin.to_owned(), Log::default());
-        }
-        if let Some(log) = logs.get_mut(plugin) {
-            log.push(Bytes::from(line));
-        }
+        self.push(plugin, None, log::format(level, message));
+    }
+
+    fn log_about(&self, plugin: &str, object: &str, level: u32, message: &str) {
+        self.push(plugin, Some(object), log::format(level, &format!("{object}: {message}")));
     }
 
     fn listens(&self, plugin: &str) -> bool {

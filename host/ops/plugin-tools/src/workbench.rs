@@ -21,7 +21,7 @@ use orlop_scheduler::{Engine, SchedulerError, standalone};
 use orlop_simulator::{Error as SimulatorError, Modules};
 use parking_lot::Mutex;
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -127,7 +127,8 @@ const MAX_LOG_LINES: usize = 1000;
 struct Meter {
     fuel: AtomicU64,
     memory: AtomicUsize,
-    lines: Mutex<Vec<String>>,
+    lines: Mutex<VecDeque<String>>,
+    dropped_lines: AtomicUsize,
     ignored: Mutex<BTreeSet<String>>,
 }
 
@@ -141,9 +142,11 @@ impl Observer for Meter {
     fn log(&self, _plugin: &str, level: u32, message: &str) {
         let level = ["error", "warn", "info", "debug"].get(level as usize).unwrap_or(&"trace");
         let mut lines = self.lines.lock();
-        if lines.len() < MAX_LOG_LINES {
-            lines.push(format!("{level}: {message}"));
+        if lines.len() == MAX_LOG_LINES {
+            lines.pop_front();
+            self.dropped_lines.fetch_add(1, Ordering::Relaxed);
         }
+        lines.push_back(format!("{level}: {message}"));
     }
 
     fn ignored(&self, _plugin: &str, message: &str) {
@@ -384,7 +387,9 @@ impl Workbench {
 
     /// Returns and clears the lines that plugins logged.
     pub fn take_log(&self) -> Vec<String> {
-        std::mem::take(&mut self.meter.lines.lock())
+        let dropped = self.meter.dropped_lines.swap(0, Ordering::Relaxed);
+        let note = (dropped > 0).then(|| format!("warn: ... {dropped} earlier lines were dropped"));
+        note.into_iter().chain(self.meter.lines.lock().drain(..)).collect()
     }
 
     /// Returns and clears the parts of results that a cluster would ignore or refuse.

@@ -7,7 +7,7 @@ use crate::desired::{ObjectId, is_same};
 use crate::filter::{Filter, Property};
 use crate::paths::Paths;
 use futures::{StreamExt, TryStreamExt, stream};
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{Gvr, Object};
 use orlop_client::ApiError;
 use orlop_client::informer::has_same_content;
 use std::collections::{HashMap, HashSet};
@@ -69,6 +69,14 @@ impl ReadSet {
     pub(crate) fn latest(&mut self, id: &ObjectId) -> Option<&Option<Arc<Object>>> {
         self.index();
         self.latest.get(id)
+    }
+
+    /// Returns every version of a resource's objects that the decision has read, and the last that it has written.
+    pub(crate) fn versions<'s>(&'s self, gvr: &'s Gvr) -> impl Iterator<Item = &'s Arc<Object>> {
+        let read =
+            self.reads.iter().filter(move |read| read.shared.gvr == *gvr).flat_map(|read| &read.objects);
+        let written = self.written.iter().filter(move |id| id.gvr == *gvr);
+        read.chain(written.filter_map(|id| self.latest.get(id)?.as_ref()))
     }
 
     /// Records the decision's own write, with the stored object if that is known.

@@ -7,7 +7,7 @@ use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::{ApiError, DeleteOptions, PatchType, Propagation, WriteOptions};
-use orlop_queries::steps::{self, Verb, Write};
+use orlop_queries::steps::{self, SentStatus, Verb, Write};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -83,7 +83,9 @@ impl Writer<'_> {
             return Ok(None);
         }
         let options = WriteOptions { field_manager: field_manager.to_owned(), force: false, dry_run: true };
-        self.send_write(write, &self.target(write), &write.uid, None, &options).await
+        let id = self.target(write);
+        self.check_status(write, &id, &options).await?;
+        self.send_write(write, &id, &write.uid, None, &options).await
     }
 
     fn target(&self, write: &Write) -> ObjectId {
@@ -95,12 +97,36 @@ impl Writer<'_> {
         ObjectId { gvr, namespace, name: write.name.clone() }
     }
 
+    /// Fails if the API server would drop a status, unless the handler has only copied it from an object that it has read.
+    async fn check_status(
+        &self,
+        write: &Write,
+        id: &ObjectId,
+        options: &WriteOptions,
+    ) -> Result<(), ApiError> {
+        let Some(sent) = write.sent_status() else { return Ok(()) };
+        let has_status = |object: &Arc<Object>| sent.is_in(&object.value_at("status"));
+        let is_source = |object: &&Arc<Object>| sent.is_whole_object || ObjectId::of(&id.gvr, object) == *id;
+        if self.reads.versions(&id.gvr).filter(is_source).any(has_status) {
+            return Ok(());
+        }
+
+        // A resource without the subresource stores the status.
+        let options = WriteOptions { dry_run: true, ..options.clone() };
+        match self.send_write(write, id, &write.uid, None, &options).await? {
+            Some(stored) if !has_status(&stored) => Err(Status::bad_request(SentStatus::DROPPED).into()),
+            _ => Ok(()),
+        }
+    }
+
     async fn write_if_unchanged(
         &mut self,
         write: &Write,
         id: &ObjectId,
         options: &WriteOptions,
     ) -> WriteResult {
+        self.check_status(write, id, options).await?;
+
         let seen = match self.reads.latest(id).filter(|_| write.verb != Verb::Create).cloned() {
             None => return self.send_write(write, id, &write.uid, None, options).await,
             Some(None) => return self.send_write(write, id, &write.uid, Some(ABSENT_VERSION), options).await,

@@ -1,6 +1,6 @@
 //! Limits the decisions in progress, so that neither a slow endpoint nor one namespace delays the others.
 //!
-//! A decision holds one slot: in the local lane at first, and then in the lane of the endpoint that it last used.
+//! A decision holds one slot: in the local lane at first, and then in the lane of its last request or sleep.
 
 use parking_lot::Mutex;
 use std::collections::HashMap;
@@ -21,6 +21,7 @@ pub(super) enum Lane {
     /// One of the declared endpoints.
     Endpoint(String),
     Images,
+    Sleep,
 }
 
 pub(super) struct Slot {

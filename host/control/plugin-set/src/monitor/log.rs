@@ -9,16 +9,24 @@ use tokio::sync::broadcast;
 const MAX_LINES: usize = 1000;
 /// Bytes kept.
 const MAX_BYTES: usize = 256 << 10;
+/// In a full log, an object that has more than one of this many parts loses its own oldest line.
+const SHARES: usize = 4;
 /// The number of lines by which a follower may lag.
-const MAX_LAG: usize = 256;
+const MAX_LAG: usize = MAX_LINES;
 
 /// A log.
 #[derive(Debug)]
 pub(super) struct Log {
-    lines: VecDeque<Bytes>,
+    lines: VecDeque<Line>,
     bytes: usize,
     last: Instant,
     followers: Option<broadcast::Sender<Bytes>>,
+}
+
+#[derive(Debug)]
+struct Line {
+    object: Option<Box<str>>,
+    text: Bytes,
 }
 
 impl Default for Log {
@@ -51,7 +59,7 @@ impl LogLines {
 }
 
 impl Log {
-    pub(super) fn push(&mut self, line: Bytes) {
+    pub(super) fn push(&mut self, object: Option<&str>, line: Bytes) {
         self.last = Instant::now();
         self.bytes += line.len();
         if let Some(followers) = &self.followers
@@ -59,10 +67,22 @@ impl Log {
         {
             self.followers = None;
         }
-        self.lines.push_back(line);
+
+        self.lines.push_back(Line { object: object.map(Box::from), text: line });
         while self.lines.len() > MAX_LINES || self.bytes > MAX_BYTES {
-            self.bytes -= self.lines.pop_front().map_or(0, |l| l.len());
+            let oldest = object.and_then(|object| self.oldest_of_flood(object)).unwrap_or(0);
+            self.bytes -= self.lines.remove(oldest).map_or(0, |line| line.text.len());
         }
+    }
+
+    /// Returns the position of an object's oldest line, if the object exceeds its share.
+    fn oldest_of_flood(&self, object: &str) -> Option<usize> {
+        let is_own = |line: &Line| line.object.as_deref() == Some(object);
+        let own = self.lines.iter().filter(|line| is_own(line));
+        let (lines, bytes) = own.fold((0, 0), |(lines, bytes), line| (lines + 1, bytes + line.text.len()));
+
+        let is_flood = lines > MAX_LINES / SHARES || bytes > MAX_BYTES / SHARES;
+        is_flood.then(|| self.lines.iter().position(is_own)).flatten()
     }
 
     pub(super) const fn last(&self) -> Instant {
@@ -71,7 +91,7 @@ impl Log {
 
     pub(super) fn lines(&mut self, tail: usize, follow: bool) -> LogLines {
         let skip = self.lines.len().saturating_sub(tail);
-        let kept = self.lines.iter().skip(skip).cloned().collect();
+        let kept = self.lines.iter().skip(skip).map(|line| line.text.clone()).collect();
         let coming =
             follow.then(|| self.followers.get_or_insert_with(|| broadcast::Sender::new(MAX_LAG)).subscribe());
         LogLines { kept, coming }
@@ -89,4 +109,25 @@ pub(super) fn format(level: u32, message: &str) -> String {
     };
     let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%S%.3fZ");
     format!("{now} {level} {}\n", message.trim_end().replace('\n', "\\n"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_displaces_only_the_lines_of_its_own_object() {
+        for size in [10, 4000] {
+            let mut log = Log::default();
+            log.push(Some("quiet"), "first".into());
+            for _ in 0..3 * MAX_LINES {
+                log.push(Some("busy"), vec![b'x'; size].into());
+            }
+            log.push(Some("busy"), "last".into());
+
+            let kept = log.lines(usize::MAX, false).kept;
+            assert_eq!([kept.front().unwrap(), kept.back().unwrap()], ["first", "last"]);
+            assert!(kept.len() <= MAX_LINES && log.bytes <= MAX_BYTES);
+        }
+    }
 }

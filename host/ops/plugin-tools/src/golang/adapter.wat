@@ -12,6 +12,9 @@
   (import "wasi:io/streams@0.2.0" "[resource-drop]output-stream" (func $close (param i32)))
   (import "wasi:clocks/wall-clock@0.2.0" "now" (func $wall (param i32)))
   (import "wasi:clocks/monotonic-clock@0.2.0" "now" (func $monotonic (result i64)))
+  (import "wasi:clocks/monotonic-clock@0.2.0" "subscribe-duration" (func $timer (param i64) (result i32)))
+  (import "wasi:io/poll@0.2.0" "[method]pollable.block" (func $block (param i32)))
+  (import "wasi:io/poll@0.2.0" "[resource-drop]pollable" (func $drop_timer (param i32)))
   (import "wasi:random/random@0.2.0" "get-random-u64" (func $random (result i64)))
 
   ;; Set by the program while the host allocates memory (`cabi_realloc`), when no import may be called. If Go's
@@ -129,10 +132,22 @@
   (func (export "fd_fdstat_set_flags") (param $fd i32) (param i32) (result i32) (call $standard (local.get $fd)))
   (func (export "fd_close") (param $fd i32) (result i32) (call $standard (local.get $fd)))
 
-  ;; Never blocks: every subscription (48 bytes) gets its event (32 bytes) immediately. File subscriptions get an
-  ;; error. Go checks its timers against the monotonic clock, so it polls until they are due.
+  ;; Sleeps if a subscription is for a relative time, which is the only kind of timeout that Go uses.
+  (func $sleep (param $subscription i32)
+    (local $timer i32)
+    (if (global.get $quiet) (then (return)))
+    (if (i32.load8_u offset=8 (local.get $subscription)) (then (return)))
+    (if (i32.load16_u offset=40 (local.get $subscription)) (then (return)))
+    (if (i64.eqz (i64.load offset=24 (local.get $subscription))) (then (return)))
+    (local.set $timer (call $timer (i64.load offset=24 (local.get $subscription))))
+    (call $block (local.get $timer))
+    (call $drop_timer (local.get $timer)))
+
+  ;; Every subscription (48 bytes) gets its event (32 bytes). File subscriptions get an error at once, so only a single
+  ;; subscription can block.
   (func (export "poll_oneoff") (param $in i32) (param $out i32) (param $count i32) (param $events i32) (result i32)
     (local $type i32)
+    (if (i32.eq (local.get $count) (i32.const 1)) (then (call $sleep (local.get $in))))
     (i32.store (local.get $events) (local.get $count))
     (block $done
       (loop $next

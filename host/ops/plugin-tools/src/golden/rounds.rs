@@ -1,6 +1,7 @@
 //! Plays the host's part in a decision: answers a plugin's queries, and calls it again until it decides.
 
 use super::InputError;
+use super::collections::Collections;
 use super::fixtures::Fixtures;
 use super::steps::{self, Changes};
 use crate::host::check_plan;
@@ -41,6 +42,7 @@ pub(super) struct Rounds<'a> {
     /// Receives the calls of each decision.
     decisions: &'a mut Vec<Vec<Call>>,
     changes: Changes,
+    collections: Collections,
     sent: Vec<Https>,
     samples: Vec<Sample>,
 }
@@ -56,6 +58,7 @@ impl<'a> Rounds<'a> {
             fixtures,
             decisions,
             changes: Changes::default(),
+            collections: Collections::default(),
             sent: Vec::new(),
             samples: Vec::new(),
         }
@@ -124,7 +127,7 @@ impl<'a> Rounds<'a> {
         let query = match step {
             Step::Query(query) => query,
             Step::Write(write) => return Ok(self.changes.write(self.fixtures, write)),
-            Step::Event(_) => return Ok(Reply::Objects(Vec::new())),
+            Step::Event(_) | Step::Sleep(_) => return Ok(Reply::Objects(Vec::new())),
         };
 
         Ok(match (query, self.answer(declared, query)?) {
@@ -241,7 +244,12 @@ impl<'a> Rounds<'a> {
         };
         let repeats = self.sent.iter().filter(is_same).count();
         self.sent.push(query.clone());
-        self.fixtures.https(query, repeats)
+        match self.fixtures.https(query, repeats) {
+            Err(_unanswered) if self.fixtures.is_in_collection(query) => {
+                Ok(self.collections.serve(self.fixtures, query))
+            }
+            scripted => scripted,
+        }
     }
 }
 

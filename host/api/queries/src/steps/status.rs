@@ -1,0 +1,92 @@
+//! The `status` in a patch of an object, which the API server drops if the resource has the status subresource.
+
+use super::{Verb, Write};
+use serde_json::{Value, json};
+
+/// The `status` in the body of a write.
+#[derive(Clone, Copy, Debug)]
+pub struct SentStatus<'w> {
+    value: &'w Value,
+    /// Whether the body is a whole object. It may be a copy of another one, and a typed program adds zero values to it.
+    pub is_whole_object: bool,
+}
+
+impl Write {
+    /// Returns the `status` of a patch or an apply of the object itself, unless it is empty.
+    #[must_use]
+    pub fn sent_status(&self) -> Option<SentStatus<'_>> {
+        let is_patch = matches!(self.verb, Verb::Apply | Verb::MergePatch | Verb::StrategicMergePatch);
+        if !is_patch || !self.subresource.is_empty() {
+            return None;
+        }
+
+        let is_whole_object = self.verb == Verb::Apply || self.body["kind"].is_string();
+        let sent = SentStatus { value: self.body.get("status")?, is_whole_object };
+        let is_empty = if is_whole_object { sent.is_in(&Value::Null) } else { *sent.value == json!({}) };
+        (!is_empty).then_some(sent)
+    }
+}
+
+impl SentStatus<'_> {
+    /// The message with which the host rejects a write whose status would be lost.
+    pub const DROPPED: &'static str = "the API server would drop the `status` of this write; set `ctx.status` \
+        for the handler's own object, or patch it with `subresource=\"status\"`";
+
+    /// Whether a stored status has every field of this one.
+    #[must_use]
+    pub fn is_in(self, stored: &Value) -> bool {
+        self.is_part(self.value, stored)
+    }
+
+    fn is_part(self, sent: &Value, stored: &Value) -> bool {
+        match (sent, stored) {
+            (Value::Object(fields), _) => fields.iter().all(|(name, it)| self.is_part(it, &stored[name])),
+            (Value::Array(sent), Value::Array(stored)) => {
+                sent.len() == stored.len() && sent.iter().zip(stored).all(|(a, b)| self.is_part(a, b))
+            }
+            (Value::Array(sent), Value::Null) => sent.is_empty(),
+            // JavaScript does not distinguish 1.0 from 1.
+            (Value::Number(sent), Value::Number(stored)) => sent.as_f64() == stored.as_f64(),
+            (Value::Null, _) => stored.is_null() || self.is_whole_object,
+            (_, Value::Null) => self.is_whole_object && (*sent == 0 || *sent == false || *sent == ""),
+            _ => sent == stored,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn changes(verb: Verb, body: Value) -> bool {
+        let write = json!({
+            "verb": verb, "apiVersion": "v1", "resource": "pods", "namespace": "", "name": "a", "subresource": "",
+            "uid": "", "body": body,
+        });
+        let write: Write = serde_json::from_value(write).unwrap();
+        let stored = json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] });
+        write.sent_status().is_some_and(|sent| !sent.is_in(&stored))
+    }
+
+    #[test]
+    fn a_patch_changes_the_status_with_any_other_value() {
+        for status in
+            [json!({ "phase": "Failed" }), json!({ "phase": null }), json!({ "ready": false }), json!(null)]
+        {
+            assert!(changes(Verb::MergePatch, json!({ "status": status })), "{status}");
+        }
+        for status in [json!({}), json!({ "phase": "Running" }), json!({ "absent": null })] {
+            assert!(!changes(Verb::MergePatch, json!({ "status": status })), "{status}");
+        }
+    }
+
+    #[test]
+    fn the_zero_values_of_a_typed_object_are_no_change() {
+        let condition = json!({ "type": "Ready", "status": "True", "lastProbeTime": null });
+        let typed =
+            json!({ "phase": "Running", "conditions": [condition], "restarts": 0, "loadBalancer": {} });
+        assert!(!changes(Verb::Apply, json!({ "status": typed })));
+        assert!(!changes(Verb::MergePatch, json!({ "kind": "Pod", "status": typed })));
+        assert!(changes(Verb::Apply, json!({ "status": { "restarts": 1 } })));
+    }
+}

@@ -1,0 +1,75 @@
+//! A handler's sleeps, and the status in its patches.
+
+use crate::scripted::{Scripted, https};
+use orlop_queries::steps::Step;
+use serde_json::{Value, json};
+use std::time::Duration;
+
+fn sleep(seconds: u64) -> Value {
+    json!(Step::Sleep(Duration::from_secs(seconds)))
+}
+
+fn patch(name: &str, subresource: &str, body: Value) -> Value {
+    json!({"write": {
+        "verb": "mergePatch", "apiVersion": "apps/v1", "resource": "deployments", "namespace": "default", "name": name,
+        "subresource": subresource, "uid": "", "body": body,
+    }})
+}
+
+fn done() -> Value {
+    json!({"status": {"done": true}})
+}
+
+#[tokio::test]
+async fn sleeping_handlers_delay_neither_other_objects_nor_a_reload_or_stop() {
+    let [old, new] = ["v1", "v2"].map(Scripted::handler);
+    let cluster = old.start();
+    for i in 0..20 {
+        cluster.script(&format!("deployments/a{i}"), &[sleep(3600)], done());
+    }
+    cluster.until("all have tried to sleep", || old.sent().len() >= 20).await;
+
+    cluster.script("deployments/b", &[https("GET", "fast")], done());
+    cluster.becomes("deployments/b", "/status/done", true).await;
+    assert!((0..20).all(|i| cluster.get(&format!("deployments/a{i}"), "/status/done").is_null()));
+
+    cluster.manager.apply(new.spec());
+    cluster.until("the new revision sleeps", || new.sent().iter().any(|sent| sent == "sleep")).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_handler_continues_after_its_sleep() {
+    let cluster = Scripted::handler("v1").start();
+    let short = json!(Step::Sleep(Duration::from_millis(1)));
+    for i in 0..20 {
+        cluster.script(&format!("deployments/a{i}"), &[short.clone(), https("GET", "fast")], done());
+    }
+    for i in 0..20 {
+        cluster.becomes(&format!("deployments/a{i}"), "/status/done", true).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_patch_whose_status_would_be_dropped_is_rejected_as_a_whole() {
+    let cluster = Scripted::handler("v1").start();
+    cluster.script("deployments/a", &[], json!({"status": {"phase": "Pending"}}));
+    cluster.becomes("deployments/a", "/status/phase", "Pending").await;
+    let body = |label: &str, phase: &str| json!({"metadata": {"labels": {"seen": label}}, "status": {"phase": phase}});
+
+    cluster.script("deployments/a", &[patch("a", "", body("first", "Pending"))], json!({"status": null}));
+    cluster.becomes("deployments/a", "/metadata/labels/seen", "first").await;
+
+    cluster.script("deployments/a", &[patch("a", "", body("second", "Running"))], json!({}));
+    cluster.await_event("ReconcileFailed", "`ctx.status`").await;
+    assert_eq!(cluster.get("deployments/a", "/metadata/labels/seen"), "first");
+
+    cluster.script(
+        "deployments/a",
+        &[patch("a", "status", json!({"status": {"phase": "Running"}}))],
+        json!({}),
+    );
+    cluster.becomes("deployments/a", "/status/phase", "Running").await;
+    cluster.stop().await;
+}
