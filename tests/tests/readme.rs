@@ -111,7 +111,7 @@ fn survives_faults(project: &Project) -> Result<()> {
     fs::write(project.path("tests/new.yaml"), TEST)?;
 
     let report = project.plugin(&["test", "--faults"])?;
-    ensure!(report.contains("1 passed, 0 failed, 3 faults"), "{report}");
+    ensure!(report.contains("1 passed, 0 failed, 6 faults"), "{report}");
     Ok(())
 }
 

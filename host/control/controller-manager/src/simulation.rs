@@ -134,7 +134,7 @@ async fn simulate(
         let queue = queue.clone();
         move |key, _: &Delta| queue.add(key)
     };
-    let kinds = Arc::new(Kinds::new(&declaration, &declaration.name, &caches));
+    let kinds = Arc::new(Kinds::new(&declaration, &declaration.name, "", &caches));
     let _primaries = kinds.watch_primaries(enqueue).await;
 
     let name = declaration.name.clone();
@@ -289,7 +289,7 @@ pub fn mark_as_child(
 ) {
     let metadata = &child["metadata"];
     let at = orlop_client::ResourceRef::new(child_gvr, text(&metadata["namespace"]), text(&metadata["name"]));
-    let annotation = Owner { user, gvr, primary }.annotation(at);
+    let annotation = Owner { user, plugin_uid: "", gvr, primary }.annotation(at);
 
     let mut fields = json!({});
     for field in ["data", "binaryData"] {
@@ -302,6 +302,13 @@ pub fn mark_as_child(
         "fieldsType": "FieldsV1", "fieldsV1": fields,
     }]);
     child["metadata"]["annotations"][OWNER] = annotation.into();
+}
+
+/// Whether an object is a child that the host keeps when its primary is deleted.
+#[must_use]
+pub fn is_retained_child(user: &str, object: &Object) -> bool {
+    object.annotation(OWNER).is_some()
+        && crate::desired::retention::check_live(object, &child_manager(user), false).is_err()
 }
 
 #[cfg(test)]

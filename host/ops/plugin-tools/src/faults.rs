@@ -3,22 +3,28 @@
 //!
 //! Each request of a golden test is a scenario. It first runs several times without a fault, which shows its steps and the
 //! values that the controller generates. It then runs once for each step and fault, and must end in the same state.
+//! Finally its primaries are deleted, which must finish and leave nothing behind.
 
 mod cluster;
+mod deletion;
+mod endpoints;
 mod findings;
 mod injection;
 mod journal;
+mod play;
 mod scenario;
+mod sweep;
 
 use crate::golden::{Golden, GoldenError};
 use crate::workbench::Workbench;
-use cluster::Trial;
-use futures::{StreamExt, TryStreamExt, stream};
-use journal::Injection;
+use deletion::Baseline;
+use futures::future::try_join_all;
+use journal::{Injection, Timing};
 use orlop_pki::Pki;
 use orlop_plugin::{Compiled, Kind};
+use play::{Played, Trial};
 use scenario::Scenario;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 
@@ -26,6 +32,7 @@ use tokio::sync::Semaphore;
 const UNDISTURBED_RUNS: u32 = 3;
 /// The number of further runs before a finding is reported. A value with few alternatives can be equal by chance.
 const CONFIRMING_RUNS: u32 = 8;
+const NO_FAULT: &str = "without any fault";
 /// The number of clusters at a time. They mostly wait for retries.
 const MAX_CLUSTERS: usize = 16;
 
@@ -57,16 +64,24 @@ fn setup<E: Into<Box<dyn std::error::Error + Send + Sync>>>(
 }
 
 /// The result of one scenario.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Report {
     /// The test's name, and the request's title.
     pub title: String,
     /// The number of faults that were injected.
     pub faults: usize,
-    /// The error with which the controller ends even without a fault. The steps after it are not tested.
-    pub error: Option<String>,
+    /// What could not be tested, and why.
+    pub notes: BTreeSet<String>,
     /// What went wrong, each with the faults that caused it.
     pub findings: BTreeMap<String, Vec<String>>,
+}
+
+impl Report {
+    fn add(&mut self, findings: impl IntoIterator<Item = String>, cause: &str) {
+        for finding in findings {
+            self.findings.entry(finding).or_default().push(cause.to_owned());
+        }
+    }
 }
 
 /// Tests all scenarios, and returns their reports in order.
@@ -88,8 +103,7 @@ pub fn run(workbench: &Workbench, plugin: &Compiled, tests: &[Golden]) -> Result
 
     // The caller may be inside another runtime.
     let block = || {
-        let all =
-            futures::future::try_join_all(scenarios.iter().map(|scenario| test(scenario, &pki, &clusters)));
+        let all = try_join_all(scenarios.iter().map(|scenario| test(scenario, &pki, &clusters)));
         let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build();
         runtime.map_err(setup("start a runtime"))?.block_on(all)
     };
@@ -100,40 +114,61 @@ pub fn run(workbench: &Workbench, plugin: &Compiled, tests: &[Golden]) -> Result
 async fn test(scenario: &Arc<Scenario>, pki: &Pki, clusters: &Semaphore) -> Result<Report, FaultsError> {
     let play = |trial: Trial| async move {
         let _permit = clusters.acquire().await;
-        cluster::play(scenario, pki, trial).await
+        play::play(scenario, pki, trial).await
     };
+    let mut report = Report { title: scenario.title.clone(), ..Report::default() };
 
-    let undisturbed = (0..UNDISTURBED_RUNS).map(|number| play(Trial { number, injection: None }));
-    let mut expected = findings::Expected::new(futures::future::try_join_all(undisturbed).await?);
-    let mut report = Report {
-        title: scenario.title.clone(),
-        faults: 0,
-        error: expected.error(),
-        findings: BTreeMap::new(),
-    };
-    for finding in expected.findings() {
-        report.findings.insert(finding, vec!["without any fault".to_owned()]);
-    }
+    let undisturbed = (0..UNDISTURBED_RUNS).map(|number| {
+        let timing = if number == 0 && scenario.has_primaries() { Timing::Settled } else { Timing::Never };
+        play(Trial { number, injection: None, timing })
+    });
+    let mut undisturbed = try_join_all(undisturbed).await?;
+    let baseline = undisturbed.iter_mut().find_map(|it| it.deletion.take()).map(Baseline);
+    let in_deletion: Vec<_> = undisturbed.iter_mut().flat_map(|it| it.in_deletion.drain(..)).collect();
+    let mut expected = findings::Expected::new(undisturbed.into_iter().map(|it| it.run).collect());
+
+    report
+        .notes
+        .extend(expected.error().map(|it| format!("it ends with an error even without a fault: {it}")));
+    report.add(expected.findings(), NO_FAULT);
     if !report.findings.is_empty() {
         return Ok(report);
     }
+    if let Some(baseline) = &baseline {
+        report.add(baseline.findings(), NO_FAULT);
+        report.notes.extend(baseline.notes(&baseline.0));
+    }
+    let baseline = baseline.filter(Baseline::finishes);
 
-    let mut injections = expected.injections();
-    injections.extend(scenario.late_resources().into_iter().map(Injection::LateWatch));
-    let disturbed: Vec<_> =
-        injections.into_iter().map(|it| play(Trial { number: 0, injection: Some(it) })).collect();
-    let runs: Vec<_> = stream::iter(disturbed).buffered(MAX_CLUSTERS).try_collect().await?;
+    // These runs recover from their fault, so their end state is comparable.
+    let timing = if baseline.is_some() { Timing::Settled } else { Timing::Never };
+    let late = scenario.late_resources().into_iter().map(Injection::LateWatch);
+    let recovering = expected.injections().into_iter().chain(late).map(|it| play(Trial::of(it, timing)));
 
-    if runs.iter().any(|run| !expected.compare(run).is_empty()) {
-        let confirming = (0..CONFIRMING_RUNS).map(|_| play(Trial { number: 0, injection: None }));
-        expected.extend(futures::future::try_join_all(confirming).await?);
+    let mut deleting = Vec::new();
+    if baseline.is_some() && !scenario.begins_with_deletion() {
+        deleting.extend(expected.injections().into_iter().map(|it| Trial::of(it, Timing::BeforeRetry)));
+        deleting.extend(in_deletion.into_iter().map(|it| Trial::of(it, Timing::Settled)));
+    }
+    let (recovered, deleted) =
+        futures::try_join!(try_join_all(recovering), try_join_all(deleting.into_iter().map(play)))?;
+
+    if recovered.iter().any(|it| !expected.compare(&it.run).is_empty()) {
+        let confirming = Trial { number: 0, injection: None, timing: Timing::Never };
+        let confirming = try_join_all((0..CONFIRMING_RUNS).map(|_| play(confirming.clone()))).await?;
+        expected.extend(confirming.into_iter().map(|it| it.run).collect());
     }
 
-    for run in &runs {
-        let Some(cause) = &run.injected else { continue };
+    for Played { injected, run, .. } in &recovered {
+        let Some(cause) = injected else { continue };
+        report.add(expected.compare(run), cause);
+    }
+    for Played { injected, deletion, .. } in recovered.iter().chain(&deleted) {
+        let Some(cause) = injected else { continue };
         report.faults += 1;
-        for finding in expected.compare(run) {
-            report.findings.entry(finding).or_default().push(cause.clone());
+        if let Some((baseline, deletion)) = baseline.as_ref().zip(deletion.as_ref()) {
+            report.add(baseline.compare(deletion), cause);
+            report.notes.extend(baseline.notes(deletion));
         }
     }
     Ok(report)

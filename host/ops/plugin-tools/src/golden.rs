@@ -37,6 +37,7 @@
 mod admission;
 mod changes;
 mod cloud;
+pub(crate) mod collections;
 mod controller;
 mod defaults;
 mod diff;
@@ -304,7 +305,9 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
             "deviceclasses",
             "devices",
         ],
-        Kind::Controller => &["config", "now", "requests", "objects", "changes", "https", "images"],
+        Kind::Controller => {
+            &["config", "now", "requests", "objects", "changes", "https", "images", "collections", "remains"]
+        }
         Kind::Admission => &["config", "requests", "now", "objects", "https", "images"],
         Kind::Planner => &["config", "now", "nodes", "queues", "reservations", "usage", "running", "waiting"],
         Kind::Cloud => &["config", "now", "endpoints", "requests"],
@@ -321,6 +324,8 @@ fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
             "memo",
             "children",
             "finalizing",
+            "collections",
+            "remains",
             "objects",
             "https",
             "images",

@@ -34,9 +34,7 @@ pub(super) fn test(
 }
 
 fn details(report: &Report) -> Vec<String> {
-    let error =
-        report.error.iter().map(|it| format!("note: it ends with an error even without a fault: {it}"));
-    let mut lines: Vec<String> = error.collect();
+    let mut lines: Vec<String> = report.notes.iter().map(|note| format!("note: {note}")).collect();
 
     for (finding, causes) in &report.findings {
         lines.push(finding.clone());

@@ -2,7 +2,7 @@
 //!
 //! Whatever differs between the undisturbed runs is generated, and may have any value.
 
-use super::journal::{Fault, Injection, Journal, Sent, StepId};
+use super::journal::{Injection, Journal, Sent};
 use super::scenario::ObjectId;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::Gvr;
@@ -16,11 +16,10 @@ pub(super) const MAX_DECISIONS: usize = 40;
 /// Shorter generated values can be equal by chance.
 const MIN_UNIQUE_LENGTH: usize = 8;
 
-/// How a run ended.
+/// How a run ended, before any deletion of its primaries.
 pub(super) struct Run {
-    pub(super) injected: Option<String>,
     objects: BTreeMap<ObjectId, Value>,
-    steps: Vec<(StepId, &'static [Fault])>,
+    injections: Vec<Injection>,
     error: Option<String>,
     has_failed: bool,
     looping_key: Option<String>,
@@ -42,10 +41,9 @@ impl Run {
         let looping = journal.decisions.iter().find(|(_, decisions)| decisions.total > MAX_DECISIONS);
         Self {
             looping_key: looping.map(|(key, _)| key.clone()),
-            injected: journal.injected.take(),
             objects,
-            steps: take(&mut journal.steps),
-            error: journal.error.take(),
+            injections: journal.take_injections(),
+            error: journal.error.clone(),
             has_failed: journal.has_failed,
             deleted: take(&mut journal.deleted),
             secret_values: take(&mut journal.secret_values),
@@ -107,10 +105,7 @@ impl Expected {
 
     /// Returns each fault at each step.
     pub(super) fn injections(&self) -> Vec<Injection> {
-        let steps = self.0.iter().take(1).flat_map(|run| &run.steps);
-        steps
-            .flat_map(|(step, faults)| faults.iter().map(|fault| Injection::AtStep(step.clone(), *fault)))
-            .collect()
+        self.0.first().map(|run| run.injections.clone()).unwrap_or_default()
     }
 
     /// Returns what is wrong even without a fault.

@@ -1,9 +1,10 @@
 //! Stands between the host and the plugin, the API server and the endpoints, to record steps and to inject faults.
 
+use super::endpoints::describe;
 use super::journal::{Fault, Journal};
 use super::scenario::{ObjectId, Scenario};
+use crate::golden::collections::{decode, idempotency_key};
 use async_trait::async_trait;
-use base64::prelude::{BASE64_STANDARD, Engine};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use orlop_apimachinery::json::pointer::{items, text};
@@ -74,25 +75,18 @@ impl Host {
         let is_unfounded = !was_looked_up && requests.failed.iter().any(is_look_up);
         drop(requests);
 
-        // The test's responses never show what an earlier request has created.
+        // A scripted response never shows what an earlier request has created.
         let is_repeatable = self.scenario.fixtures().is_repeatable(query);
         let is_idempotent = query.method != "POST" || was_looked_up || is_repeatable;
-        let header = query.headers.iter().find(|(name, _)| name.to_ascii_lowercase().contains("idempotency"));
-        let key = if is_idempotent { Some("") } else { header.map(|(_, key)| key.as_str()) };
+        let key = if is_idempotent { Some("") } else { idempotency_key(query) };
 
         let mut journal = self.journal.lock();
         let sent = journal.sent(describe(query), &query.body, key);
         sent.is_unfounded |= is_unfounded;
         if query.method != "POST" && !is_repeatable {
-            let body = BASE64_STANDARD.decode(&query.body).unwrap_or_default();
-            sent.body =
-                Some(serde_json::from_slice(&body).unwrap_or_else(|_| String::from_utf8_lossy(&body).into()));
+            sent.body = Some(decode(&query.body));
         }
     }
-}
-
-fn describe(query: &Https) -> String {
-    format!("{} {} to {}", query.method, query.url, query.endpoint)
 }
 
 #[async_trait]
@@ -120,11 +114,7 @@ impl Outbound for Host {
                 .filter(|earlier| describe(earlier) == describe(query))
                 .count()
         });
-        let outcome = self
-            .scenario
-            .fixtures()
-            .https(query, repeats)
-            .unwrap_or_else(|it| Outcome::Error(it.to_string()));
+        let outcome = self.journal.lock().endpoints.respond(self.scenario.fixtures(), query, repeats);
         if !is_read && matches!(&outcome, Outcome::Result(result) if result["status"].as_u64() < Some(400)) {
             self.record_request(query);
         }
@@ -175,9 +165,19 @@ impl Instance {
         call: impl FnOnce(&mut Slot<ControllerWorld>) -> Result<Vec<u8>, PluginError>,
     ) -> Result<Vec<u8>, PluginFailure> {
         let request: Value = serde_json::from_slice(request).unwrap_or_default();
+        let beginning: Vec<_> = items(&request, "/items").filter(|it| it["answers"][0].is_null()).collect();
+
+        // Only a stopped host is certain to see the deletion before it decides again.
         let mut journal = self.host.journal.lock();
+        if journal.awaits_deletion() && !beginning.is_empty() {
+            journal.generation = self.host.generation + 1;
+        }
+        if journal.generation != self.host.generation {
+            return Err(PluginFailure::Denied(INJECTED.to_owned()));
+        }
+
         journal.calls_in_progress += 1;
-        for item in items(&request, "/items").filter(|item| item["answers"][0].is_null()) {
+        for item in beginning {
             journal.begin_decision(&key(item));
             *self.host.requests.lock() = Requests::default();
         }

@@ -1,5 +1,6 @@
 //! What a controller does during one run, and the fault that one of its steps gets.
 
+use super::endpoints::Endpoints;
 use super::scenario::ObjectId;
 use orlop_apimachinery::{Gvr, Object};
 use serde_json::Value;
@@ -23,6 +24,16 @@ pub(super) enum Fault {
     Conflict,
 }
 
+/// When a run deletes its primaries.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Timing {
+    Never,
+    /// When the controller has settled.
+    Settled,
+    /// Before the decision that follows the fault.
+    BeforeRetry,
+}
+
 /// Identifies a step in all runs, in which the names of objects may differ.
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct StepId {
@@ -30,6 +41,7 @@ pub(super) struct StepId {
     kind: String,
     /// The number of earlier steps of that kind.
     occurrence: usize,
+    is_deleting: bool,
 }
 
 #[derive(Clone)]
@@ -65,11 +77,13 @@ pub(super) struct Sent {
 
 pub(super) struct Journal {
     injection: Option<Injection>,
+    timing: Timing,
+    is_deleting: bool,
     /// Describes the fault, once it has happened.
     pub(super) injected: Option<String>,
     /// The number of crashes. A host of an earlier generation is dead.
     pub(super) generation: u32,
-    pub(super) steps: Vec<(StepId, &'static [Fault])>,
+    steps: Vec<(StepId, &'static [Fault])>,
     occurrences: BTreeMap<String, usize>,
     pub(super) decisions: BTreeMap<String, Decisions>,
     /// Whether the latest decision follows another that changed nothing.
@@ -87,16 +101,19 @@ pub(super) struct Journal {
     /// The values that each key of a Secret has had.
     pub(super) secret_values: BTreeMap<(ObjectId, String), BTreeSet<String>>,
     pub(super) sent: BTreeMap<String, Sent>,
+    pub(super) endpoints: Endpoints,
 }
 
 impl Journal {
-    pub(super) fn new(injection: Option<Injection>) -> Self {
+    pub(super) fn new(injection: Option<Injection>, timing: Timing) -> Self {
         let injected = match &injection {
             Some(Injection::LateWatch(gvr)) => Some(format!("after a stale read of {}", gvr.resource)),
             _ => None,
         };
         Self {
             injection,
+            timing,
+            is_deleting: false,
             injected,
             generation: 0,
             steps: Vec::new(),
@@ -112,13 +129,38 @@ impl Journal {
             deleted: BTreeSet::new(),
             secret_values: BTreeMap::new(),
             sent: BTreeMap::new(),
+            endpoints: Endpoints::default(),
         }
+    }
+
+    /// Whether the primaries must be deleted before the next decision.
+    pub(super) fn awaits_deletion(&self) -> bool {
+        self.timing == Timing::BeforeRetry && self.injected.is_some() && !self.is_deleting
+    }
+
+    /// Counts steps and decisions from the start, so that they do not depend on the retries before the deletion.
+    pub(super) fn begin_deletion(&mut self) {
+        self.is_deleting = true;
+        self.occurrences.clear();
+        self.decisions.clear();
+        self.is_repeating = false;
+        self.endpoints.has_unmodeled_request = false;
+    }
+
+    /// Returns each fault at each of the steps since the last call.
+    pub(super) fn take_injections(&mut self) -> Vec<Injection> {
+        let steps = self.steps.drain(..);
+        steps
+            .flat_map(|(step, faults)| {
+                faults.iter().map(move |fault| Injection::AtStep(step.clone(), *fault))
+            })
+            .collect()
     }
 
     /// Records a step that can have `faults`, and returns the one to inject.
     pub(super) fn step(&mut self, kind: &str, target: &str, faults: &'static [Fault]) -> Option<Fault> {
         let count = self.occurrences.entry(kind.to_owned()).or_default();
-        let id = StepId { kind: kind.to_owned(), occurrence: *count };
+        let id = StepId { kind: kind.to_owned(), occurrence: *count, is_deleting: self.is_deleting };
         *count += 1;
         if !self.is_repeating || id.occurrence == 0 {
             self.steps.push((id.clone(), faults));
@@ -135,8 +177,11 @@ impl Journal {
             Fault::Conflict => "a conflict",
         };
         let number: usize = self.occurrences.values().sum();
-        self.injected =
-            Some(format!("after {cause} at step {number} ({})", format!("{kind} {target}").trim_end()));
+        let step = format!("{kind} {target}");
+        let phase = if self.is_deleting { " of the deletion" } else { "" };
+        let sequel =
+            if self.timing == Timing::BeforeRetry { ", and a deletion before the retry" } else { "" };
+        self.injected = Some(format!("after {cause} at step {number}{phase} ({}){sequel}", step.trim_end()));
         self.changed();
         Some(fault)
     }

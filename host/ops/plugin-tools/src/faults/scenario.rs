@@ -165,6 +165,34 @@ impl Scenario {
         Fixtures::new(&self.input, &self.request, &self.resources)
     }
 
+    /// Only a controller with `primaries` has objects whose deletion ends its work.
+    pub(super) fn has_primaries(&self) -> bool {
+        self.objects.keys().any(|id| self.is_primary_resource(&id.gvr))
+    }
+
+    fn is_primary_resource(&self, gvr: &Gvr) -> bool {
+        self.declaration.primaries.iter().any(|primary| primary.gvr() == *gvr)
+    }
+
+    /// Whether the object is a primary of the test, and not one that the controller has created in its place.
+    pub(super) fn is_given_primary(&self, id: &ObjectId, object: &Object) -> bool {
+        self.is_primary_resource(&id.gvr)
+            && self.objects.get(id).is_some_and(|given| given["metadata"]["uid"] == object.uid())
+    }
+
+    pub(super) fn deletes_namespace(&self, name: &str) -> bool {
+        let id = ObjectId {
+            gvr: Gvr::new("", "v1", "namespaces"),
+            namespace: String::new(),
+            name: name.to_owned(),
+        };
+        self.is_primary_resource(&id.gvr) && self.objects.contains_key(&id)
+    }
+
+    pub(super) fn begins_with_deletion(&self) -> bool {
+        self.request["finalizing"] == true
+    }
+
     /// The resources whose objects may reach the controller after its primary. It always sees its own children.
     pub(super) fn late_resources(&self) -> Vec<Gvr> {
         let Declaration { primaries, owns, .. } = &self.declaration;

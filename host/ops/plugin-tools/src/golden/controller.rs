@@ -14,7 +14,8 @@ use serde_json::{Value, json};
 pub(crate) fn request(now: &Value, item: &Value) -> String {
     let mut item = item.clone();
     if let Some(fields) = item.as_object_mut() {
-        fields.retain(|name, _| !["title", "objects", "https", "images"].contains(&name.as_str()));
+        let of_test = ["title", "objects", "https", "images", "collections", "remains"];
+        fields.retain(|name, _| !of_test.contains(&name.as_str()));
         for (field, default) in
             [("object", Value::Null), ("inputs", json!({})), ("attempt", json!(0)), ("memo", Value::Null)]
         {

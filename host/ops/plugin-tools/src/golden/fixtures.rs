@@ -1,6 +1,6 @@
 //! The `objects`, `https` and `images` of a test, which answer a plugin's queries in place of a cluster and a network.
 
-use super::{InputError, check_names, objects};
+use super::{InputError, check_names, collections, objects};
 use crate::resources::Resources;
 use crate::workbench::CheckObject;
 use base64::prelude::{BASE64_STANDARD, Engine};
@@ -18,6 +18,7 @@ pub(crate) fn prepare(
     check: CheckObject,
 ) -> Result<(), InputError> {
     let prepare_scope = |prefix: &str, scope: &mut Value, only_for_queries: &[&str]| {
+        check_paths(prefix, scope)?;
         if let Some(declared) = &manifest.queries {
             check_responses(prefix, scope)?;
             return prepare_objects(prefix, scope, declared, resources, check);
@@ -29,7 +30,7 @@ pub(crate) fn prepare(
     };
 
     match manifest.kind {
-        Kind::Controller => prepare_scope("", input, &["https", "images"])?,
+        Kind::Controller => prepare_scope("", input, &["https", "images", "collections"])?,
         Kind::Admission => prepare_scope("", input, &["objects", "https", "images"])?,
         _ => return Ok(()),
     }
@@ -39,7 +40,21 @@ pub(crate) fn prepare(
     }
 
     for (i, request) in objects::items(input, "requests", "requests")?.iter_mut().enumerate() {
-        prepare_scope(&format!("requests[{i}]."), request, &["objects", "https", "images"])?;
+        prepare_scope(&format!("requests[{i}]."), request, &["objects", "https", "images", "collections"])?;
+    }
+    Ok(())
+}
+
+fn check_paths(prefix: &str, scope: &Value) -> Result<(), InputError> {
+    if !super::list(scope, "collections")?.iter().all(|it| text(it, "").starts_with('/')) {
+        return Err(InputError::mismatch(
+            format!("{prefix}collections"),
+            "a list of paths, such as /buckets",
+        ));
+    }
+    if super::list(scope, "remains")?.iter().any(|it| text(it, "").is_empty()) {
+        let expected = "a list of paths, resources or objects, such as /audit, jobs or `jobs shop/backup`";
+        return Err(InputError::mismatch(format!("{prefix}remains"), expected));
     }
     Ok(())
 }
@@ -212,10 +227,32 @@ impl<'a> Fixtures<'a> {
         objects.into_iter().find(|object| text(object, "/metadata/name") == name)
     }
 
+    fn entries(self, pointer: &'static str) -> impl Iterator<Item = &'a Value> {
+        [self.request, self.input].into_iter().flat_map(move |scope| items(scope, pointer))
+    }
+
+    /// Returns the scripted responses.
+    pub(crate) fn responses(self) -> impl Iterator<Item = &'a Value> {
+        self.entries("/https")
+    }
+
+    /// Returns the paths of the REST collections.
+    pub(crate) fn collections(self) -> impl Iterator<Item = &'a str> {
+        self.entries("/collections").map(|it| text(it, "").trim_end_matches('/'))
+    }
+
+    pub(crate) fn is_in_collection(self, query: &Https) -> bool {
+        self.collections().any(|it| collections::is_within(collections::path(query), it))
+    }
+
+    /// Returns the paths, resources and objects that may outlive the primary.
+    pub(crate) fn remains(self) -> impl Iterator<Item = &'a str> {
+        self.entries("/remains").map(|it| text(it, "").trim_end_matches('/'))
+    }
+
     /// Whether the test says that sending a request twice does no harm.
     pub(crate) fn is_repeatable(self, query: &Https) -> bool {
-        let mut responses = [self.request, self.input].into_iter().flat_map(|scope| items(scope, "/https"));
-        responses.any(|response| answers(response, query) && response["repeatable"] == true)
+        self.responses().any(|response| answers(response, query) && response["repeatable"] == true)
     }
 
     /// Answers a request whose method and URL were used `repeats` times before.
