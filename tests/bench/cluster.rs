@@ -1,8 +1,10 @@
 //! Benchmarks a whole node: time from pod creation to readiness, memory of the shims and of an idle node, and the cost
-//! of repeated plugin reloads.
+//! of repeated plugin reloads and of Python controllers.
 //!
-//! Run by `cargo xtask bench`, like the scheduler benchmark. Arguments select the parts: `pods`, `memory`, `reloads`.
+//! Run by `cargo xtask bench`, like the scheduler benchmark. Arguments select the parts: `pods`, `memory`, `reloads`,
+//! `handlers`.
 
+mod handlers;
 mod reloads;
 
 use anyhow::{Context, Result};
@@ -22,7 +24,7 @@ const AT_ONCE: usize = 50;
 fn main() -> Result<()> {
     let wanted: Vec<String> = std::env::args().skip(1).filter(|a| !a.starts_with('-')).collect();
     let runs = |name: &str| wanted.is_empty() || wanted.iter().any(|w| w == name);
-    if !["pods", "memory", "reloads"].into_iter().any(runs) {
+    if !["pods", "memory", "reloads", "handlers"].into_iter().any(runs) {
         return Ok(());
     }
     println!("machine noise: {}", noise());
@@ -37,6 +39,9 @@ fn main() -> Result<()> {
     }
     if runs("reloads") {
         reloads::reloads()?;
+    }
+    if runs("handlers") {
+        handlers::handlers()?;
     }
     Ok(())
 }

@@ -12,6 +12,7 @@ pub mod dra_driver;
 pub mod fixture;
 pub mod fleet;
 pub mod guides;
+pub mod handler_memory;
 mod host_dir;
 pub mod install;
 mod kubectl;

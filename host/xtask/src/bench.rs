@@ -15,8 +15,8 @@ const TARGETS: &[&str] =
     &["cluster", "machines", "network", "policies", "services", "size", "store", "traffic"];
 /// The names that select benchmarks within those targets.
 const NAMES: &[&str] = &[
-    "pods", "memory", "reloads", "machines", "network", "policies", "services", "size", "store", "large",
-    "traffic",
+    "pods", "memory", "reloads", "handlers", "machines", "network", "policies", "services", "size", "store",
+    "large", "traffic",
 ];
 /// The scheduler's benchmark, and its parts.
 const SCHEDULER_NAMES: &[&str] = &["scheduler", "plugins", "class", "pod", "engine", "footprint"];

@@ -1,6 +1,7 @@
 //! Compiles a plugin: decodes it, reads the manifest, wraps a core module in a component and checks the imports.
 
 use crate::error::PluginError;
+use crate::images::MemoryImages;
 use crate::loaded::SharedCode;
 use crate::manifest::{self, Kind, Manifest};
 use crate::runtime::Runtime;
@@ -260,6 +261,7 @@ fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
     let mut outline = Outline::default();
     let mut depth = 0_u32;
     let mut core_depth = Vec::new();
+    let mut images = MemoryImages::default();
     for payload in wasmparser::Parser::new(0).parse_all(wasm) {
         match payload.map_err(|e| malformed(e.to_string()))? {
             Payload::Version { encoding, .. } => {
@@ -293,6 +295,7 @@ fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
             Payload::GlobalSection(section) if section.count() > MAX_GLOBALS => {
                 return Err(malformed(format!("a module has more than {MAX_GLOBALS} globals")));
             }
+            Payload::DataSection(section) => images.add(section)?,
             _ => {}
         }
     }

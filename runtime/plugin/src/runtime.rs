@@ -4,6 +4,7 @@ use crate::cache::Cache;
 use crate::compile::Digest;
 use crate::compiler::Compiler;
 use crate::error::PluginError;
+use crate::images::MAX_SPARSE_BYTES;
 use crate::loaded::LoadedCode;
 use crate::manifest::Kind;
 use crate::observer::Observer;
@@ -197,6 +198,7 @@ pub(crate) fn config(metered: bool, address_space: AddressSpace) -> Config {
         .generate_address_map(false)
         // Only external unwinders need this, and each plugin would register all its functions with the C library.
         .native_unwind_info(false)
+        .memory_guaranteed_dense_image_size(MAX_SPARSE_BYTES)
         .max_wasm_stack(512 << 10)
         .parallel_compilation(true);
     if address_space == AddressSpace::Small {
