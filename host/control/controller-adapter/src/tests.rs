@@ -42,6 +42,7 @@ fn revision(compiled: orlop_plugin::Compiled, config: Vec<u8>) -> Arc<ActivePlug
     let options = orlop_plugin::PluginOptions::from_manifest(compiled.manifest());
     Arc::new(ActivePlugin {
         object: "publisher".into(),
+        uid: String::new(),
         revision: 1,
         options: orlop_plugin::PluginOptions { config, ..options },
         failure_policy: orlop_plugin_set::FailurePolicy::Fail,

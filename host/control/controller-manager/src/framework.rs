@@ -150,6 +150,8 @@ pub struct ControllerSpec {
     pub plugin: Arc<dyn ControllerPlugin>,
     /// User on whose behalf it writes.
     pub user: String,
+    /// The UID of its Plugin, which tenants do not know. It authenticates the marks on its children.
+    pub uid: String,
     /// What it may write; checked before RBAC, which checks again.
     pub grants: Vec<Grant>,
     /// The namespaces to which its reads and writes are confined, if it is confined.
@@ -167,7 +169,7 @@ impl ControllerSpec {
             &declaration.service_account
         };
         let user = format!("system:serviceaccount:kube-system:{account}");
-        Self { plugin, user, grants, namespaces: None }
+        Self { plugin, user, uid: String::new(), grants, namespaces: None }
     }
 }
 

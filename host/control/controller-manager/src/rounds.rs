@@ -54,22 +54,24 @@ pub(crate) async fn run(controller: &Arc<Controller>, tasks: &TaskTracker, stopp
     let Some(mut watches) = watches.await else { return };
 
     let tracker = Arc::new(Tracker::new(queue.clone()));
-    let kinds = Arc::new(Kinds::new(controller.declaration(), &spec.user, caches));
+    let kinds = Arc::new(Kinds::new(controller.declaration(), &spec.user, &spec.uid, caches));
     let changed = {
         let tracker = tracker.clone();
         move |key, delta: &Delta| tracker.changed(key, delta)
     };
     let protected = WorkQueue::default();
-    let _children = kinds.watch_children({
-        let changed = changed.clone();
-        let protected = protected.clone();
-        move |key, delta| {
-            if protection::is_requested(delta) {
-                protected.add(key.clone());
+    let _children = kinds
+        .watch_children({
+            let changed = changed.clone();
+            let protected = protected.clone();
+            move |key, delta| {
+                if protection::is_requested(delta) {
+                    protected.add(key.clone());
+                }
+                changed(key, delta);
             }
-            changed(key, delta);
-        }
-    });
+        })
+        .await;
     let _primaries = kinds.watch_primaries(changed).await;
 
     let revision = || Revision::start(spec.plugin.clone(), caches, &tracker, stopped);

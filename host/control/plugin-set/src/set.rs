@@ -37,6 +37,8 @@ const EXCLUSIVE_HOOKS: [&str; 3] = ["queue-sort", "post-filter", "bind"];
 pub struct ActivePlugin {
     /// Name of the `Plugin` object, such as `node-name`.
     pub object: String,
+    /// UID of the `Plugin` object; empty while a built-in plugin has none.
+    pub uid: String,
     /// A number that is unique among the revisions in this process.
     pub revision: u64,
     /// The code, ready to be linked by the adapter of its kind.

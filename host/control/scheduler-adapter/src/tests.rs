@@ -31,6 +31,7 @@ fn revision(runtime: &Runtime, section: &str, bodies: &[(&str, &str)]) -> Arc<Ac
     let options = PluginOptions::from_manifest(compiled.manifest());
     Arc::new(ActivePlugin {
         object: "mine".into(),
+        uid: String::new(),
         revision: 1,
         options: PluginOptions { deadline: Duration::from_secs(10), ..options },
         failure_policy: FailurePolicy::Fail,

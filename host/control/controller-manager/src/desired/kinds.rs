@@ -9,7 +9,7 @@ use crate::released::secrets::ReplacedSecret;
 use orlop_apimachinery::{Gvr, Object, Selector};
 use orlop_client::Delta;
 use parking_lot::Mutex;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::sync::Arc;
 
 /// What an object of a primary kind needs.
@@ -56,6 +56,10 @@ fn has_finalizer(object: &Object, name: &str) -> bool {
     object.meta().finalizers.iter().any(|finalizer| **finalizer == *name)
 }
 
+fn is_orphaning(primary: &Object) -> bool {
+    primary.is_being_deleted() && has_finalizer(primary, "orphan")
+}
+
 /// An existing child.
 #[derive(Clone)]
 pub(crate) struct Child {
@@ -93,17 +97,18 @@ impl Subject {
 /// The `primaries` and `owns` of one controller.
 pub(crate) struct Kinds {
     user: String,
+    plugin_uid: String,
     primaries: Vec<Arc<PrimaryKind>>,
     owned: Vec<Arc<Shared>>,
-    /// The UIDs of primaries that are being deleted without their dependents. The finalizer that says so is soon removed.
-    orphaning: Mutex<HashSet<String>>,
+    /// The primaries that are being deleted without their dependents. The finalizer that says so is soon removed.
+    orphaning: Mutex<HashMap<Key, Arc<Object>>>,
     /// Deleted primaries whose children may remain.
     deleted: Mutex<HashMap<Key, Vec<Arc<Object>>>>,
     replaced: Mutex<HashMap<Key, Vec<ReplacedSecret>>>,
 }
 
 impl Kinds {
-    pub(crate) fn new(declaration: &Declaration, user: &str, caches: &Caches) -> Self {
+    pub(crate) fn new(declaration: &Declaration, user: &str, plugin_uid: &str, caches: &Caches) -> Self {
         let primary = |declared: &Primary| PrimaryKind {
             declared: declared.clone(),
             shared: caches.resource(&declared.gvr()),
@@ -117,6 +122,7 @@ impl Kinds {
         }
         Self {
             user: user.to_owned(),
+            plugin_uid: plugin_uid.to_owned(),
             primaries,
             owned,
             orphaning: Mutex::default(),
@@ -134,20 +140,44 @@ impl Kinds {
             kind: kind.clone(),
             children: self.children(kind, &object),
             is_finalizing: kind.phase(&object) == Phase::Finalizing,
-            is_orphaning: has_finalizer(&object, "orphan") || self.orphaning.lock().contains(object.uid()),
+            is_orphaning: self.is_orphaning(kind, &object),
             object,
         }
     }
 
+    pub(super) fn owner<'o>(&'o self, kind: &'o PrimaryKind, primary: &'o Object) -> Owner<'o> {
+        Owner { user: &self.user, plugin_uid: &self.plugin_uid, gvr: &kind.shared.gvr, primary }
+    }
+
     pub(crate) fn children(&self, kind: &PrimaryKind, primary: &Object) -> Vec<Child> {
-        let owner = Owner { user: &self.user, gvr: &kind.shared.gvr, primary };
-        let mut children = Vec::new();
-        for shared in &self.owned {
-            let claimed = shared.by_index(&IndexKind::Primary, &owner.path());
-            let verified = claimed.into_iter().filter(|object| owner.owns(&shared.gvr, object));
-            children.extend(verified.map(|object| Child { gvr: shared.gvr.clone(), object }));
-        }
+        let owner = self.owner(kind, primary);
+        let mut children = self.claimed(&owner.path());
+        children.retain(|child| owner.owns(&child.gvr, &child.object));
         children
+    }
+
+    /// Returns the objects whose annotation names a primary, without verifying it.
+    pub(super) fn claimed(&self, path: &str) -> Vec<Child> {
+        let mut claimed = Vec::new();
+        for shared in &self.owned {
+            let objects = shared.by_index(&IndexKind::Primary, path).into_iter();
+            claimed.extend(objects.map(|object| Child { gvr: shared.gvr.clone(), object }));
+        }
+        claimed
+    }
+
+    pub(super) fn is_orphaning(&self, kind: &PrimaryKind, primary: &Object) -> bool {
+        is_orphaning(primary)
+            || self.orphaning(&key_of(&kind.shared.gvr, primary)).is_some_and(|it| it.uid() == primary.uid())
+    }
+
+    /// Returns the key's primary if it is, or was, deleted without its dependents.
+    pub(super) fn orphaning(&self, key: &Key) -> Option<Arc<Object>> {
+        self.orphaning.lock().get(key).cloned()
+    }
+
+    pub(super) fn forget_orphaning(&self, key: &Key) {
+        self.orphaning.lock().remove(key);
     }
 
     /// Returns the primaries with this key that were deleted since the last call.
@@ -182,35 +212,39 @@ impl Kinds {
         subscriptions
     }
 
-    /// Returns whether a primary was deleted, and may have left children.
+    /// Returns whether a primary was deleted or is orphaning its children, which then need attention in any phase.
     fn track_deletion(&self, kind: &PrimaryKind, delta: &Delta) -> bool {
-        if self.owned.is_empty() {
-            return false;
-        }
-        if let Some(new) = delta.new.as_ref().filter(|new| has_finalizer(new, "orphan")) {
-            self.orphaning.lock().insert(new.uid().to_owned());
+        let Some(latest) = delta.latest().filter(|_| !self.owned.is_empty()) else { return false };
+        let key = || key_of(&kind.shared.gvr, latest);
+
+        let is_gone = |old: &&Arc<Object>| delta.new.as_ref().is_none_or(|new| new.uid() != old.uid());
+        let gone = delta.old.as_ref().filter(is_gone);
+        if let Some(old) = gone.filter(|old| !self.is_orphaning(kind, old)) {
+            self.deleted.lock().entry(key()).or_default().push(old.clone());
+            self.forget_orphaning(&key());
         }
 
-        let Some(old) = &delta.old else { return false };
-        if delta.new.as_ref().is_some_and(|new| new.uid() == old.uid())
-            || self.orphaning.lock().remove(old.uid())
-        {
-            return false;
+        let orphaning = delta.new.iter().chain(gone).find(|primary| is_orphaning(primary));
+        if let Some(primary) = orphaning {
+            self.orphaning.lock().insert(key(), primary.clone());
+        } else if delta.new.as_ref().is_some_and(|new| !new.is_being_deleted()) {
+            // A successor inherits the children.
+            self.forget_orphaning(&key());
         }
-        self.deleted.lock().entry(key_of(&kind.shared.gvr, old)).or_default().push(old.clone());
-        true
+        gone.is_some() || orphaning.is_some()
     }
 
-    /// Reports every change of a child, with the key of its primary.
-    pub(crate) fn watch_children(
+    /// Reports every existing child, and then every change, with the key of its primary. That may no longer exist.
+    pub(crate) async fn watch_children(
         self: &Arc<Self>,
         changed: impl Fn(Key, &Delta) + Clone + Send + Sync + 'static,
     ) -> Vec<Subscription> {
-        let subscribe = |shared: &Arc<Shared>| {
+        let mut subscriptions = Vec::new();
+        for shared in &self.owned {
             let kinds = self.clone();
             let gvr = shared.gvr.clone();
             let changed = changed.clone();
-            shared.subscribe_to_changes(Arc::new(move |delta| {
+            let subscriber = move |delta: &Delta| {
                 let versions = delta.old.iter().chain(&delta.new);
                 let mut keys: Vec<Key> = versions.filter_map(|child| kinds.primary_of(&gvr, child)).collect();
                 keys.dedup();
@@ -220,19 +254,25 @@ impl Kinds {
                     }
                     changed(key, delta);
                 }
-            }))
-        };
-        self.owned.iter().map(subscribe).collect()
+            };
+            subscriptions.push(shared.subscribe(subscriber).await);
+        }
+        subscriptions
     }
 
     fn primary_of(&self, gvr: &Gvr, child: &Object) -> Option<Key> {
         let claimed = ownership::claimed_primary(child)?;
-        let (resource, rest) = claimed.split_once('/')?;
-        let (namespace, name) = rest.split_once('/')?;
+        let (resource, namespace, name) = ownership::split_path(&claimed)?;
+        let kind = self.primaries.iter().find(|kind| kind.shared.gvr.group_resource() == resource)?;
 
-        let shared = &self.primaries.iter().find(|kind| kind.shared.gvr.group_resource() == resource)?.shared;
-        let primary = shared.cache.get(namespace, name)?;
-        let owner = Owner { user: &self.user, gvr: &shared.gvr, primary: &primary };
-        owner.owns(gvr, child).then(|| key_of(&shared.gvr, &primary))
+        let is_child = match kind.shared.cache.get(namespace, name) {
+            Some(primary) => self.owner(kind, &primary).owns(gvr, child),
+            None => ownership::has_reference(&self.user, child),
+        };
+        is_child.then(|| Key {
+            resource: Some(Box::new(kind.shared.gvr.clone())),
+            namespace: namespace.into(),
+            name: name.into(),
+        })
     }
 }

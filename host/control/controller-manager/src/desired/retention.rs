@@ -3,6 +3,7 @@
 //! A child that must not be pruned gets no owner reference either, so that the garbage collector leaves it alone.
 
 use super::applied;
+use super::collection::is_out_of_scope;
 use super::kinds::Child;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::plan::Failure;
@@ -160,6 +161,19 @@ pub(crate) async fn release_protected(
 pub(crate) async fn prune(
     writer: &mut Writer<'_>,
     primary: &Object,
+    children: Vec<&Child>,
+) -> Result<(), Failure> {
+    prune_for(writer, Some(primary), children).await
+}
+
+/// Like [`prune`], for a primary that no longer exists.
+pub(super) async fn prune_garbage(writer: &mut Writer<'_>, children: Vec<&Child>) -> Result<(), Failure> {
+    prune_for(writer, None, children).await
+}
+
+async fn prune_for(
+    writer: &mut Writer<'_>,
+    primary: Option<&Object>,
     mut children: Vec<&Child>,
 ) -> Result<(), Failure> {
     let controller = writer.controller;
@@ -183,11 +197,7 @@ pub(crate) async fn prune(
         if let Err(reason) = &checked
             && !matches!(reason, Retention::OptedOut | Retention::Unknown(_))
         {
-            controller.applier.warn(
-                Some(primary),
-                "ChildRetained",
-                format!("{id} is kept, because it {reason}"),
-            );
+            controller.applier.warn(primary, "ChildRetained", format!("{id} is kept, because it {reason}"));
         }
 
         let failure = |reason: &str, problem: &str| Failure {
@@ -198,7 +208,7 @@ pub(crate) async fn prune(
         };
         let edit = |latest: &Object| match &checked {
             Err(reason @ Retention::Unknown(_)) => Err(failure("ServiceUnavailable", &reason.to_string())),
-            Err(_) => Ok(remove_reference(latest, primary)),
+            Err(_) => Ok(primary.and_then(|primary| remove_reference(latest, primary))),
             Ok(propagation) if applied::is_same(latest, object) => Ok(Some(Edit::Delete(*propagation))),
             Ok(_) => Err(failure("Conflict", "changed during the decision")),
         };
@@ -216,9 +226,7 @@ pub(crate) async fn delete_unreferenced(
     primary: &Object,
     children: &[Child],
 ) -> Result<(), Failure> {
-    if primary.namespace().is_empty() {
-        return Ok(());
-    }
-    let outside = children.iter().filter(|child| child.object.namespace() != primary.namespace()).collect();
+    let outside =
+        children.iter().filter(|child| is_out_of_scope(primary.namespace(), &child.object)).collect();
     prune(writer, primary, outside).await
 }

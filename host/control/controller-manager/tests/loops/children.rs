@@ -210,7 +210,7 @@ async fn an_apply_needs_both_verbs_and_does_not_own_its_object() {
 }
 
 #[tokio::test]
-async fn a_recreated_primary_inherits_only_the_children_in_its_namespace() {
+async fn a_recreated_primary_inherits_the_children_in_every_namespace() {
     let plugin = Scripted::new("v1");
     let cluster = plugin.start();
     let children =
@@ -222,7 +222,7 @@ async fn a_recreated_primary_inherits_only_the_children_in_its_namespace() {
     cluster.script("deployments/a", &[], json!({}));
     let item = plugin.decided(&cluster, "a", 2).await;
     assert_eq!(item["children"][0]["metadata"]["namespace"], "default");
-    assert!(item["children"][1].is_null() && cluster.exists("secrets/other/s"));
+    assert_eq!(item["children"][1]["metadata"]["namespace"], "other");
     cluster.stop().await;
 }
 

@@ -180,6 +180,7 @@ impl RevisionFactory {
     pub(super) fn renew(&self, plugin: &ActivePlugin) -> ActivePlugin {
         ActivePlugin {
             object: plugin.object.clone(),
+            uid: plugin.uid.clone(),
             revision: self.next_serial(),
             compiled: plugin.compiled.clone(),
             options: plugin.options.clone(),
@@ -396,6 +397,7 @@ impl Stager {
 
         Ok(ActivePlugin {
             object,
+            uid: uid.into(),
             revision,
             compiled,
             options,
