@@ -2,7 +2,7 @@
 //! `apply` to `uninstall`. The acceptance tier has the other scenarios.
 
 use anyhow::Result;
-use orlop_plugin_fixtures::controller::{constant, widgets};
+use orlop_plugin_fixtures::controller::{constant, widgets, widgets_with_finalizer};
 use orlop_tests::attach::{Cluster, Parts};
 use orlop_tests::eventually;
 use serde_json::{Value, json};
@@ -21,6 +21,7 @@ fn controllers_run_with_their_grants_until_orlop_is_uninstalled() -> Result<()> 
     finalize_in_terminating_namespace(&c)?;
     prune_and_roll_back(&c)?;
     assert!(!replica.log()?.contains("plugin was refused"));
+    rename_finalizer(&c)?;
     keep_foreign_role(&c)?;
 
     assert!(c.try_orlop(&["attach", "uninstall"])?.stderr.contains("is running"));
@@ -56,6 +57,13 @@ fn finalize_in_terminating_namespace(c: &Cluster) -> Result<()> {
     c.kubectl(&["delete", "namespace", "shop", "--wait=false"])?;
     c.kubectl(&["delete", "rolebindings", "--all", "--namespace=shop"])?;
     c.kubectl(&["delete", "widgets", "--all", "--namespace=shop", "--timeout=60s"]).map(drop)
+}
+
+fn rename_finalizer(c: &Cluster) -> Result<()> {
+    std::fs::write(c.dir().join("widgets.wasm"), widgets_with_finalizer("color", "example.org/renamed"))?;
+    c.plugin("apply widgets.wasm --namespaces default", 1, "drops the finalizer example.org/cleanup")?;
+    c.plugin("apply widgets.wasm --finalizers=remove", 0, "is active")?;
+    c.wait_for(&["widget", "a"], "{.metadata.finalizers[*]}", "example.org/renamed")
 }
 
 /// Applies a controller that gives each Widget a ConfigMap and a Service with each of these names.

@@ -3,6 +3,7 @@
 mod admission;
 mod applied;
 mod compiler;
+mod finalizers;
 mod frozen;
 mod hostile;
 mod modules;

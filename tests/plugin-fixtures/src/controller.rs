@@ -45,6 +45,11 @@ pub fn constant(manifest: &str, answer: &str) -> Vec<u8> {
 
 /// A controller with a finalizer, a metric, and the CRD of Widgets, which have one string `field`.
 pub fn widgets(field: &str) -> Vec<u8> {
+    widgets_with_finalizer(field, "example.org/cleanup")
+}
+
+/// The same controller with another finalizer, or with none if that is empty.
+pub fn widgets_with_finalizer(field: &str, finalizer: &str) -> Vec<u8> {
     let schema = json!({ "type": "object", "properties": { field: { "type": "string" } } });
     let manifest = json!({
         "manifestVersion": 1, "name": "Widgets", "kind": "controller",
@@ -52,7 +57,7 @@ pub fn widgets(field: &str) -> Vec<u8> {
         "permissions": [{ "apiGroups": ["example.org"], "resources": ["widgets"], "verbs": ["patch"] }],
         "metrics": [{ "name": "widgets_total", "type": "counter" }],
         "controller": { "name": "widgets", "primaries": [{
-            "apiVersion": "example.org/v1", "resource": "widgets", "kind": "Widget", "finalizer": "example.org/cleanup",
+            "apiVersion": "example.org/v1", "resource": "widgets", "kind": "Widget", "finalizer": finalizer,
         }] },
         "customResourceDefinitions": [{
             "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",

@@ -26,6 +26,7 @@ mod results;
 mod show;
 mod spec;
 mod status;
+mod stranded;
 mod streams;
 mod suites;
 mod upload;
@@ -98,6 +99,10 @@ pub(crate) enum PluginCommand {
     ///
     /// If the plugin replaces a built-in one, that is restored.
     Delete(delete::DeleteArgs),
+    /// Remove or keep a finalizer that an update drops, or that the active revision does not handle
+    ///
+    /// This sets `spec.strandedFinalizers`. Objects keep a finalizer wherever an active revision handles it.
+    Finalizers(stranded::FinalizersArgs),
     /// List the revisions of a plugin
     History(ShowArgs),
     /// Activate a shadow or canary revision for all requests immediately
@@ -320,6 +325,10 @@ pub(crate) struct ApplyArgs {
     /// Run this module in shadow mode until `orlop plugin promote`, within the budgets of `spec.rollout`: its decisions are compared but not used
     #[arg(long)]
     shadow: bool,
+    /// What to do with the finalizers that this update drops, unless `spec.strandedFinalizers` names them: `remove` them
+    /// without the plugin's cleanup, or `keep` them [default: the cluster refuses the update if objects have them]
+    #[arg(long, value_name = "ACTION")]
+    finalizers: Option<finalizers::FinalizerAction>,
     #[command(flatten)]
     audit: audit_flags::AuditFlags,
     #[command(flatten)]
@@ -407,6 +416,7 @@ impl PluginCommand {
             | Self::History(ShowArgs { plugin, .. })
             | Self::Grant(endpoints::GrantArgs { plugin, .. })
             | Self::Revoke(endpoints::RevokeArgs { plugin, .. })
+            | Self::Finalizers(stranded::FinalizersArgs { plugin, .. })
             | Self::Delete(delete::DeleteArgs { plugin, .. }) => Some((&mut plugin.name, &plugin.connection)),
             Self::Record(RecordArgs { name, connection, .. })
             | Self::Logs(LogsArgs { name, connection, .. })
@@ -448,6 +458,7 @@ pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
         PluginCommand::Apply(args) => block_on(cluster::apply(args)),
         PluginCommand::List(args) => block_on(list::list(args)),
         PluginCommand::Delete(args) => block_on(delete::delete(args)),
+        PluginCommand::Finalizers(args) => block_on(stranded::decide(args)),
         PluginCommand::History(args) => block_on(cluster::history(args)),
         PluginCommand::Promote(args) => block_on(promotion::promote(args)),
         PluginCommand::Rollback(args) => block_on(cluster::rollback(args)),

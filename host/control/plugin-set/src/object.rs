@@ -35,7 +35,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use source::{FetchError, Fetched, pack, read_module};
 pub use source::{MAX_MODULE, ModuleError, SIGNATURE, Source, unpack, unpack_text};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// `plugins.orlop.dev`
 pub static PLUGINS: Gvr = Gvr::new("orlop.dev", "v1", "plugins");
@@ -64,11 +64,15 @@ pub const INSTALL_FAILED: &str = "InstallFailed";
 pub const ROLLOUT_IMPOSSIBLE: &str = "RolloutImpossible";
 /// The reason why a Plugin is not Ready if `spec.revision` overrides a later change of its spec.
 pub const PINNED: &str = "Pinned";
+/// The reason of the conditions about finalizers that no active revision handles, or would handle after an update.
+pub const STRANDED_FINALIZERS: &str = "StrandedFinalizers";
 
 /// The condition that is false while a master reports that the plugin's RBAC objects are insufficient.
 pub const ROLES_BOUND: &str = "RolesBound";
 /// The condition that is false if the requested revision has refused its configuration.
 pub const CONFIG_ACCEPTED: &str = "ConfigAccepted";
+/// The condition that is false while objects have a stranded finalizer, and unknown while they are being counted.
+pub const FINALIZERS_HANDLED: &str = "FinalizersHandled";
 
 /// The default of `spec.revisionHistoryLimit`.
 const HISTORY: u64 = 10;
@@ -141,6 +145,9 @@ pub enum StageError {
     /// A CRD of the module cannot be installed.
     #[error(transparent)]
     Crd(#[from] CrdError),
+    /// The update drops a finalizer that objects have, or may have, and `spec.strandedFinalizers` does not name it.
+    #[error("{0}")]
+    StrandedFinalizers(String),
     /// The permissions could not be checked. That is no denial, so a running revision keeps running.
     #[error("cannot check the plugin's permissions: {0}")]
     Review(Box<orlop_client::ApiError>),
@@ -190,6 +197,7 @@ impl StageError {
             Self::UnknownScope(_) => NOT_SERVED,
             Self::Crd(error) if error.is_forbidden() => FORBIDDEN,
             Self::Crd(_) => INSTALL_FAILED,
+            Self::StrandedFinalizers(_) => STRANDED_FINALIZERS,
             Self::Review(_) => "ReviewFailed",
             Self::RevisionNotFound { .. } => "RevisionNotFound",
             Self::Rollout(_) => ROLLOUT_IMPOSSIBLE,
@@ -235,6 +243,7 @@ impl StageError {
                 | Self::Prerequisite(_)
                 | Self::UnknownScope(_)
                 | Self::Crd(_)
+                | Self::StrandedFinalizers(_)
                 | Self::Review(_)
                 | Self::RevisionNotFound { .. }
                 | Self::Rollout(RolloutError::SecondPlanner { .. })
@@ -261,6 +270,15 @@ pub struct AuditSpec {
     /// Whether the plugin only reports, and is not called for requests.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub only: bool,
+}
+
+/// What becomes of a finalizer that the active revision does not handle.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum FinalizerPolicy {
+    /// The host removes it, without the plugin's cleanup.
+    Remove,
+    /// Another controller handles it.
+    Keep,
 }
 
 /// `spec`
@@ -313,6 +331,9 @@ pub struct PluginSpec {
     pub revision: Option<u64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub revision_history_limit: Option<u64>,
+    /// By the name of the finalizer.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub stranded_finalizers: BTreeMap<String, FinalizerPolicy>,
 }
 
 impl PluginSpec {
@@ -406,6 +427,7 @@ impl PluginSpec {
             rollout: None,
             shadow_digest: String::new(),
             revision_history_limit: None,
+            stranded_finalizers: BTreeMap::new(),
             enabled: None,
             ..self.clone()
         }

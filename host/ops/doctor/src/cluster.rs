@@ -222,6 +222,12 @@ pub(crate) async fn examine(
 
     let plugins = values(ours("plugins"), all(), report).await;
     objects::plugins(&plugins, report);
+    let stranded = ListOptions {
+        namespace: "kube-system".to_owned(),
+        label_selector: "orlop.dev/stranded-finalizers".to_owned(),
+        ..all()
+    };
+    objects::deleted_plugins(&values(Gvr::new("", "v1", "configmaps"), stranded, report).await, report);
     plugin_chunks(client, &plugins, report).await;
     crate::policies::admission(&plugins, report);
     crate::policies::authorization(client, report).await;

@@ -37,6 +37,19 @@ fn event_age(event: &Value, now: Timestamp) -> Option<i64> {
         .find_map(|time| age(event, time, now))
 }
 
+/// Checks the ConfigMaps that record the finalizers of deleted plugins.
+pub(crate) fn deleted_plugins(records: &[Value], report: &mut Report) {
+    for record in records {
+        let Some(cause) = record["data"]["message"].as_str() else { continue };
+        let subject = format!("deleted plugin {}", text(record, "/data/plugin"));
+        let remedy = format!(
+            "if another controller handles the finalizer, run `kubectl -n kube-system delete configmap {}`",
+            text(record, "/metadata/name")
+        );
+        report.warning("plugin-finalizers", &subject, cause, &remedy);
+    }
+}
+
 pub(crate) fn plugins(all: &[Value], report: &mut Report) {
     for plugin in all {
         let (name, state, message) =
@@ -52,6 +65,15 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
 
         if let Some(cause) = condition(plugin, "CRDsInstalled")["message"].as_str() {
             report.warning("plugin-crds", &subject, cause, &format!("{status} shows more"));
+        }
+        let finalizers = condition(plugin, "FinalizersHandled");
+        if finalizers["status"] == "False" {
+            report.warning(
+                "plugin-finalizers",
+                &subject,
+                text(finalizers, "/message"),
+                &format!("{status} shows more"),
+            );
         }
         if text(plugin, "/status/audit/state") == "Incomplete" {
             let cause = format!("the audit is incomplete: {}", text(plugin, "/status/audit/message"));
@@ -513,6 +535,20 @@ mod tests {
         let mut report = Report::default();
         plugins(&[json!({"status": {"state": "Active", "conditions": [failing]}})], &mut report);
         assert!(report.has("plugin-endpoint"));
+    }
+
+    #[test]
+    fn stranded_finalizers_are_reported_also_for_a_deleted_plugin() {
+        let stranded = json!({"type": "FinalizersHandled", "status": "False", "message": "example.org/a"});
+        let mut report = Report::default();
+        plugins(&[json!({"status": {"state": "Active", "conditions": [stranded]}})], &mut report);
+        assert!(report.has("plugin-finalizers"));
+
+        let mut report = Report::default();
+        deleted_plugins(&[json!({"data": {"plugin": "a"}})], &mut report);
+        assert!(report.findings.is_empty());
+        deleted_plugins(&[json!({"data": {"plugin": "a", "message": "example.org/a"}})], &mut report);
+        assert!(report.has("plugin-finalizers"));
     }
 
     #[test]

@@ -10,7 +10,7 @@ use super::promotion::{self, Pause};
 use super::rbac::{self, Revisions};
 use super::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, revise, signature};
 use super::{ApplyArgs, Output, RollbackArgs, ShowArgs, Verdict, list, show};
-use super::{finalizers, permissions, registry, replacement, upload};
+use super::{permissions, registry, replacement, stranded, upload};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 
@@ -18,7 +18,7 @@ use kube::core::DynamicObject;
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_manager::activations::{ActiveHistory, Previous};
 use orlop_plugin_set::object::controls::{self, ROLLBACK};
-use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS, ROLLOUT_IMPOSSIBLE};
+use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS, ROLLOUT_IMPOSSIBLE, STRANDED_FINALIZERS};
 use serde_json::{Value, json};
 
 use std::collections::BTreeSet;
@@ -42,6 +42,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
         grants: Vec::new(),
         pause: Pause::None,
+        finalizers: args.finalizers,
         audit: args.audit,
         endpoints: args.endpoints.to_change()?,
     };
@@ -83,15 +84,17 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     if args.shadow {
         settings.pause = promotion::pause(&plugins, current.as_ref()).await?;
     }
-    let is_confined = match &settings.confinement {
-        Confinement::Keep => current.as_ref().and_then(namespaces).is_some(),
-        Confinement::Remove => false,
-        Confinement::Set(_) => true,
+    let confined = match &settings.confinement {
+        Confinement::Keep => current.as_ref().and_then(namespaces),
+        Confinement::Remove => None,
+        Confinement::Set(all) => Some(all.iter().map(String::as_str).collect()),
     };
+    let is_confined = confined.is_some();
     if args.grant {
         let has_audit =
             settings.audit.enables(current.as_ref().is_some_and(|it| it.data["spec"]["audit"].is_object()));
-        settings.grants = permissions::requested(&client, &found.manifest, is_confined, has_audit).await?;
+        settings.grants =
+            permissions::requested(&client, &found.manifest, confined.as_deref(), has_audit).await?;
     }
 
     if is_confined || settings.audit.enables(false) || !located.chunks.is_empty() {
@@ -107,10 +110,6 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     let has_new_roles = rbac::write_or_note(&plugins, &name, Revisions::Applied(&found.manifest)).await;
     // Until now nothing referred to the chunks, so a very slow upload may have lost its first ones.
     upload::upload(client, &located.chunks).await?;
-
-    if let (Some(previous), Confinement::Set(remaining)) = (&current, &settings.confinement) {
-        finalizers::warn_of_stranded(&plugins, previous, remaining).await;
-    }
 
     let granted: BTreeSet<_> = settings.grants.iter().map(permissions::format_rule).collect();
     granted.iter().for_each(|rule| println!("granted: {rule}"));
@@ -148,11 +147,10 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
     Ok(verdict)
 }
 
-/// Waits for the cluster to recheck a plugin that lacked a permission or a chunk. Either may have been added since,
-/// without a change to the object.
+/// Waits for the cluster to recheck a plugin that was refused for a cause that can end without a change to the object.
 async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<()> {
-    let lacks =
-        |c: &Value| c["type"] == "Ready" && (c["reason"] == FORBIDDEN || c["reason"] == CHUNK_MISSING);
+    let causes = [FORBIDDEN, CHUNK_MISSING, STRANDED_FINALIZERS];
+    let lacks = |c: &Value| c["type"] == "Ready" && causes.iter().any(|cause| c["reason"] == *cause);
     until(plugins, name, timeout, |p| !items(p, "/status/conditions").iter().any(lacks)).await.map(drop)
 }
 
@@ -199,6 +197,8 @@ pub(super) async fn wait(
             return Ok(Verdict::Failure);
         }
     }
+
+    stranded::warn(plugins, name).await?;
     Ok(Verdict::Success)
 }
 
@@ -538,6 +538,7 @@ async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str, timeout: Durat
         "plugin.orlop.dev/{name} is disabled, because it has no earlier revision that works; enable it again with \
          `orlop plugin rollback {name} --undo`"
     );
+    stranded::warn(plugins, name).await?;
     Ok(Verdict::Success)
 }
 

@@ -1,15 +1,13 @@
 //! Finds and releases the objects that have a plugin's finalizers.
 
-use super::api::{MAX_ATTEMPTS, discover, items, namespaces};
-use super::{format_error, show};
+use super::api::{MAX_ATTEMPTS, discover};
+use super::show;
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ApiResource, DynamicObject, ListParams, Patch, PatchParams, ResourceExt};
 use kube::discovery::Scope;
-use orlop_plugin_manager::finalizers::Finalizer;
-use orlop_plugin_set::access;
-use serde::Deserialize;
+use orlop_plugin_manager::finalizers::{self, Finalizer};
 use serde_json::json;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 
 /// The number of objects that a message lists.
@@ -36,41 +34,42 @@ impl fmt::Display for Holder {
     }
 }
 
-/// Returns the objects in the plugin's namespaces whose finalizer no other Plugin has.
+/// Returns the finalizers that a plugin may have added.
+pub(super) fn recorded(plugin: &DynamicObject) -> Vec<Finalizer> {
+    finalizers::recorded(&plugin.data["status"], &plugin.data["spec"]["namespaces"])
+}
+
+/// Returns the objects with a finalizer that the plugin may have added, and no other Plugin has.
 pub(super) async fn holders(plugins: &Api<DynamicObject>, plugin: &DynamicObject) -> Result<Vec<Holder>> {
     let client = plugins.clone().into_client();
     let mut holders = Vec::new();
 
-    for recorded in items(plugin, "/status/finalizers") {
-        let finalizer = Finalizer::deserialize(recorded).context("invalid status.finalizers")?;
-        let mut others = plugins.list(&ListParams::default()).await?.items;
-        others.retain(|other| {
-            other.uid() != plugin.uid() && items(other, "/status/finalizers").contains(recorded)
-        });
+    for finalizer in recorded(plugin) {
+        let all = plugins.list(&ListParams::default()).await?;
+        let others: Vec<_> =
+            all.iter().filter(|other| other.uid() != plugin.uid()).flat_map(recorded).collect();
+        let shared = finalizer.handled_in(&others);
 
-        let found = list(&client, plugin, &finalizer).await;
+        let found = list(&client, &finalizer).await;
         let mut found = found.with_context(|| format!("cannot list {}", finalizer.resource))?;
-        found.retain(|holder| {
-            holder.is_in_scope(plugin) && !others.iter().any(|other| holder.is_in_scope(other))
-        });
+        found.retain(|holder| !shared.contains(holder.namespace.as_deref().unwrap_or_default()));
         holders.extend(found);
     }
     Ok(holders)
 }
 
-/// Returns the objects with a finalizer of any Plugin, in that Plugin's namespaces.
+/// Returns the objects with a finalizer that any Plugin may have added.
 pub(crate) async fn all_holders(plugins: &Api<DynamicObject>) -> Result<Vec<Holder>> {
     let client = plugins.clone().into_client();
     let mut holders = BTreeMap::new();
 
     for plugin in plugins.list(&ListParams::default()).await? {
-        for recorded in items(&plugin, "/status/finalizers") {
-            let finalizer = Finalizer::deserialize(recorded).context("invalid status.finalizers")?;
-            let found = list(&client, &plugin, &finalizer).await;
+        for finalizer in recorded(&plugin) {
+            let found = list(&client, &finalizer).await;
             let found = found.with_context(|| format!("cannot list {}", finalizer.resource))?;
-
-            let own = found.into_iter().filter(|holder| holder.is_in_scope(&plugin));
-            holders.extend(own.map(|holder| ((holder.to_string(), finalizer.group.clone()), holder)));
+            holders.extend(
+                found.into_iter().map(|holder| ((holder.to_string(), finalizer.group.clone()), holder)),
+            );
         }
     }
     Ok(holders.into_values().collect())
@@ -84,39 +83,14 @@ pub(crate) fn summarize(objects: &[impl fmt::Display]) -> String {
     listed.chain(others).collect::<Vec<_>>().join("\n")
 }
 
-/// Warns of the objects that keep the plugin's finalizers if it is confined to the `remaining` namespaces.
-pub(super) async fn warn_of_stranded(
-    plugins: &Api<DynamicObject>,
-    plugin: &DynamicObject,
-    remaining: &BTreeSet<String>,
-) {
-    if namespaces(plugin).is_some_and(|all| all.into_iter().all(|namespace| remaining.contains(namespace))) {
-        return;
-    }
-
-    let mut stranded = match holders(plugins, plugin).await {
-        Ok(holders) => holders,
-        Err(error) => return eprintln!("warning: cannot check for finalizers: {}", format_error(&error)),
-    };
-    stranded
-        .retain(|holder| !holder.namespace.as_ref().is_some_and(|namespace| remaining.contains(namespace)));
-
-    if let Some(first) = stranded.first() {
-        eprintln!(
-            "warning: objects outside these namespaces keep the plugin's finalizer: {} in all, such as {}; to delete \
-             them, add their namespace again or remove the finalizer with kubectl",
-            stranded.len(),
-            show::printable(&first.to_string())
-        );
-    }
-}
-
-async fn list(client: &kube::Client, plugin: &DynamicObject, finalizer: &Finalizer) -> Result<Vec<Holder>> {
+async fn list(client: &kube::Client, finalizer: &Finalizer) -> Result<Vec<Holder>> {
     let Some((resource, scope)) = discover(client, &finalizer.group, &finalizer.resource).await? else {
         return Ok(Vec::new());
     };
-    let places = match namespaces(plugin).filter(|_| scope == Scope::Namespaced) {
-        Some(namespaces) => namespaces.into_iter().map(Some).collect(),
+    let places = match finalizer.namespaces.names() {
+        // A confined plugin cannot write cluster-scoped objects.
+        Some(_) if scope == Scope::Cluster => Vec::new(),
+        Some(namespaces) => namespaces.iter().map(|namespace| Some(namespace.as_str())).collect(),
         None => vec![None],
     };
 
@@ -142,12 +116,6 @@ fn api(client: &kube::Client, resource: &ApiResource, namespace: Option<&str>) -
 }
 
 impl Holder {
-    fn is_in_scope(&self, plugin: &DynamicObject) -> bool {
-        let is_namespace = access::is_namespaces(&self.resource.group, &self.resource.plural);
-        let namespace = if is_namespace { Some(&self.name) } else { self.namespace.as_ref() };
-        namespaces(plugin).zip(namespace).is_none_or(|(all, namespace)| all.contains(&namespace.as_str()))
-    }
-
     /// Removes the finalizer, and keeps all others.
     pub(crate) async fn release(&self, client: &kube::Client) -> Result<()> {
         let api = api(client, &self.resource, self.namespace.as_deref());

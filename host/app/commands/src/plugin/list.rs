@@ -1,7 +1,7 @@
 //! `orlop plugin list`.
 
 use super::api::{field, is_built_in, plugins};
-use super::{ClusterFlags, Verdict, replacement, show};
+use super::{ClusterFlags, Verdict, replacement, show, stranded};
 use anyhow::{Context, Result};
 use kube::api::ListParams;
 use kube::core::DynamicObject;
@@ -56,10 +56,13 @@ fn row(plugin: &DynamicObject) -> [String; 5] {
     let status = |name: &str| field(plugin, &format!("/status/{name}"));
     let kind =
         Some(status("kind")).filter(|kind| !kind.is_empty()).unwrap_or_else(|| field(plugin, "/spec/kind"));
-    let message = match replacement::describe(plugin) {
+    let mut message = match replacement::describe(plugin) {
         Some(replaces) => format!("{replaces}; {}", status("message")),
         None => status("message"),
     };
+    if let Some(finalizers) = stranded::describe(plugin) {
+        message = format!("{message}; {finalizers}");
+    }
     [name(plugin), kind, status("state"), status("failures"), message]
 }
 

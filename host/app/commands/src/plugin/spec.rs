@@ -118,6 +118,7 @@ pub(super) struct ApplySettings {
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
     pub(super) pause: Pause,
+    pub(super) finalizers: Option<super::finalizers::FinalizerAction>,
     pub(super) audit: super::audit_flags::AuditFlags,
     pub(super) endpoints: super::endpoints::Change,
     /// Added to the existing grants.
@@ -132,6 +133,7 @@ pub(super) fn revise(
     settings: &ApplySettings,
 ) {
     let digest = found.digest.to_string();
+    let previous_namespaces = object["spec"]["namespaces"].clone();
     let is_paused = settings.pause == Pause::Digest || promotion::is_paused(object, &digest);
 
     let annotations = &mut object["metadata"]["annotations"];
@@ -173,6 +175,8 @@ pub(super) fn revise(
     } else if is_paused {
         spec["shadowDigest"] = digest.into();
     }
+
+    super::stranded::revise(object, &found.manifest, settings.finalizers, &previous_namespaces);
 }
 
 /// Parses `--config`, which is a JSON object, a JSON or YAML file, or `-` for standard input.

@@ -31,6 +31,10 @@ pub(super) async fn status(ShowArgs { plugin: args, output }: ShowArgs) -> Resul
         let condition = items(&plugin, "/status/conditions").iter().find(|c| c["type"] == kind);
         lines.extend(condition.map(|condition| (label, text(condition, "/message").to_owned())));
     }
+    if let Some(message) = super::stranded::describe(&plugin) {
+        is_healthy = false;
+        lines.push(("finalizers", message.to_owned()));
+    }
     lines.extend(super::replacement::describe(&plugin).map(|replaces| ("warning", replaces)));
     if let Some(condition) = cluster::disagreement(&plugin) {
         is_healthy = false;
@@ -112,7 +116,8 @@ pub(super) async fn status(ShowArgs { plugin: args, output }: ShowArgs) -> Resul
                 ),
             ] {
                 if !rules.is_empty() {
-                    is_healthy = false;
+                    let mut verbs = rules.iter().flat_map(|rule| &rule.verbs);
+                    is_healthy &= verbs.all(|verb| permissions::is_delegation(verb));
                     lines.extend(rules.iter().map(|rule| ("may not", permissions::format_rule(rule))));
                     lines.push(("", advice));
                 }

@@ -8,7 +8,8 @@ use orlop_apimachinery::UserInfo;
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::user::GROUP_PLUGINS;
 use orlop_plugin::{Kind, Manifest};
-use orlop_plugin_set::access::Requests;
+use orlop_plugin_manager::finalizers::{self, Namespaces};
+use orlop_plugin_set::access::{Requests, grants};
 use orlop_plugin_set::object::PluginSpec;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -29,7 +30,7 @@ pub struct PluginRoles {
     pub(super) finalizing: Rules,
     /// For the host, which cannot run the plugin without them.
     pub(super) host: Rules,
-    /// For the host's work on CRDs, audits and endpoints, whose failures have their own place in the status.
+    /// For the host's work on CRDs, audits, endpoints and finalizers, whose failures have their own place in the status.
     pub(super) optional: Rules,
     /// For the host, in [`SECRETS_NAMESPACE`].
     pub(super) secrets: Rules,
@@ -83,6 +84,15 @@ impl PluginRoles {
             self.finalizing.add_rules(&json!(requests.finalizing));
             self.optional.add(&["impersonate"], "", "groups", Some(&finalizers_group(&self.name)));
             self.optional.add(&["get"], "", "namespaces", None);
+        }
+
+        // The host removes a stranded finalizer itself, because the revision that was allowed to is gone.
+        let finalizing = grants(&requests.finalizing);
+        for finalizer in finalizers::declared(manifest, &Namespaces::default()) {
+            if finalizing.iter().any(|grant| grant.allows("patch", &finalizer.group, &finalizer.resource, ""))
+            {
+                self.optional.add(&["patch"], &finalizer.group, &finalizer.resource, None);
+            }
         }
 
         for crd in &manifest.custom_resource_definitions {

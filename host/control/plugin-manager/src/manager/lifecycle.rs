@@ -20,6 +20,7 @@ mod agreement;
 mod catch_up;
 pub(super) mod crds;
 pub(super) mod enforcement;
+pub(super) mod finalizers;
 mod identity;
 mod latency;
 mod pin;
@@ -210,6 +211,7 @@ pub(super) struct Lifecycle {
     rollback: rollback::Rollback,
     latency: latency::Latency,
     crd_check: Option<crds::CrdCheck>,
+    finalizers: finalizers::Finalizers,
 
     /// The result of the latest transition, without the health of its revisions.
     status: PluginStatus,

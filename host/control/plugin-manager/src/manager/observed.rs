@@ -2,6 +2,7 @@
 
 use super::report::State;
 use crate::activations::ActiveHistory;
+use crate::finalizers::{self, Finalizer};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, number, text};
 use orlop_gateway::Problem;
@@ -160,6 +161,7 @@ pub(super) struct Observed {
     pub(super) is_active: bool,
     pub(super) is_canary: bool,
     pub(super) is_refused: bool,
+    pub(super) finalizers: Vec<Finalizer>,
     /// The most recent report is last.
     pub(super) reports: Vec<MasterReport>,
 }
@@ -176,6 +178,7 @@ struct Fields {
 struct Spec {
     enabled: Value,
     failure_policy: Value,
+    namespaces: Value,
     revision: Value,
     source: Option<Source>,
 }
@@ -227,6 +230,7 @@ impl Observed {
             is_canary: status["state"] == State::Canary.as_str(),
             is_refused: status["state"] == State::Refused.as_str(),
             agreed: Agreed { history, digest: text(&status["activeDigest"]).to_owned(), scope },
+            finalizers: finalizers::recorded(&status, &spec.namespaces),
             reports,
         })
     }

@@ -4,6 +4,7 @@ use super::lifecycle::Deviation;
 use super::observed::{Agreed, MasterReport, PinRecord, RollbackCause};
 use super::revisions::ROLLED_BACK;
 use super::stage::Stage;
+use crate::finalizers::tracker::Summary;
 use crate::finalizers::{self, Finalizer};
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Object, Reason};
@@ -15,7 +16,8 @@ use orlop_plugin::Kind;
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::comparison::Mode;
 use orlop_plugin_set::object::{
-    CONFIG_ACCEPTED, FORBIDDEN, INSTALL_FAILED, NOT_SERVED, PINNED, PLUGINS, ROLES_BOUND, StageError,
+    CONFIG_ACCEPTED, FINALIZERS_HANDLED, FORBIDDEN, INSTALL_FAILED, NOT_SERVED, PINNED, PLUGINS, ROLES_BOUND,
+    STRANDED_FINALIZERS, StageError,
 };
 use orlop_plugin_set::replacement::REPLACES_BUILTIN;
 use serde_json::{Value, json};
@@ -122,6 +124,8 @@ pub(crate) struct PluginStatus {
     pub(crate) crd_error: Option<String>,
     /// The finalizers of the revisions that decide.
     pub(crate) finalizers: Vec<Finalizer>,
+    /// The finalizers that they do not handle.
+    pub(crate) stranded: Summary,
     /// For a built-in admission plugin, why it does not check every request.
     pub(crate) weakened: Option<String>,
     /// If the active revision takes the place of a built-in plugin, the reason and the message of that condition.
@@ -582,7 +586,7 @@ pub(super) fn status_patch(object: &Object, standing: &PluginStatus) -> Value {
         "kind": standing.kind,
         "pin": standing.pin,
         "plugin": standing.plugin,
-        "finalizers": finalizers::record(&before["status"]["finalizers"], &standing.finalizers),
+        "finalizers": finalizers::record(&before, &standing.finalizers, &standing.stranded.gone),
         "failures": standing.failures,
         "profiles": standing.profiles,
         "needs": standing.needs,
@@ -649,6 +653,10 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     }
     if let Some(error) = &standing.crd_error {
         all.push(("CRDsInstalled", "False", INSTALL_FAILED, error.clone()));
+    }
+    if let Some(message) = &standing.stranded.message {
+        let status = if standing.stranded.is_pending { "Unknown" } else { "False" };
+        all.push((FINALIZERS_HANDLED, status, STRANDED_FINALIZERS, message.clone()));
     }
     if !standing.unserved.is_empty() {
         all.push(("ResourcesServed", "False", NOT_SERVED, standing.unserved.clone()));

@@ -6,13 +6,15 @@ mod recording;
 mod start;
 
 use super::jobs::Finished;
-use super::lifecycle::{Event, Lifecycle, Version};
+use super::lifecycle::{Event, Lifecycle, Version, finalizers};
 use super::observed::Observed;
 use super::reconfiguration::Reconfiguration;
 use super::report::{self, PluginStatus, Reporter};
 use super::revisions::RevisionStore;
 use super::{PluginManager, confinement};
 use crate::chunk_collector;
+use crate::finalizers::deleted::DeletedPlugins;
+use crate::finalizers::tracker::Tracker;
 use orlop_apimachinery::Reason;
 use orlop_client::{
     ApiClient, Cache, EventRecorder, EventSource, Informer, ListOptions, ResourceRef, WriteOptions,
@@ -46,6 +48,7 @@ struct Runner<'m> {
     /// The plugins to reconcile with their objects.
     dirty: Arc<Mutex<BTreeSet<String>>>,
     stagings: JoinSet<Finished>,
+    finalizers: Tracker,
     /// The built-in plugins whose objects could not be created.
     uncreated: BTreeSet<String>,
 }
@@ -55,14 +58,20 @@ impl PluginManager {
     pub async fn run(self: Arc<Self>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
         let following_endpoints = self.stager.endpoints.start(client.clone(), &self.changed);
         let dirty: Arc<Mutex<BTreeSet<String>>> = Arc::default();
+        // A host with prerequisites loses its permission to read a plugin's objects when the Plugin is deleted.
+        let deleted = self.stager.environment.prerequisites.is_none().then(Arc::<DeletedPlugins>::default);
         let informer = {
             let dirty = dirty.clone();
+            let deleted = deleted.clone();
             let manager = self.clone();
             Informer::new(client.clone(), PLUGINS.clone(), ListOptions::default()).with_handler(Box::new(
                 move |delta| {
                     manager.stager.endpoints.observe(delta);
                     manager.stager.names.observe(delta);
                     manager.observe(delta);
+                    if let Some(deleted) = &deleted {
+                        deleted.observe(delta);
+                    }
                     dirty.lock().extend(delta.latest().map(|object| object.name().to_owned()));
                     manager.changed.notify_one();
                 },
@@ -80,14 +89,20 @@ impl PluginManager {
         let (leases_synced, following_leases) =
             self.leadership.follow(client.clone(), self.changed.clone(), cancel.clone());
 
-        let reporter = Reporter::new(client.clone(), events);
+        let following_deleted = async {
+            let Some(deleted) = &deleted else { return std::future::pending().await };
+            deleted.run(&*self, client.clone(), events.clone(), cancel.clone()).await;
+        };
+
+        let reporter = Reporter::new(client.clone(), events.clone());
         let runner = Runner {
             manager: &self,
-            client,
+            client: client.clone(),
             cache,
             records,
             dirty,
             stagings: JoinSet::new(),
+            finalizers: Tracker::new(client.clone(), events.clone(), self.changed.clone()),
             uncreated: BTreeSet::new(),
         };
         let work = async {
@@ -103,6 +118,7 @@ impl PluginManager {
             () = following_leases => {}
             () = writing_events => {}
             () = following_endpoints => {}
+            () = following_deleted => {}
             () = work => {}
             () = cancel.cancelled() => {}
         }
@@ -180,13 +196,26 @@ impl Runner<'_> {
         }
         manager.publish_if_outdated();
 
-        reporter.publish(&self.cache, &self.statuses()).await && is_complete
+        let statuses = self.statuses();
+        reporter.publish(&self.cache, &statuses).await && is_complete
     }
 
-    fn statuses(&self) -> Vec<(String, PluginStatus)> {
+    /// Also follows the stranded finalizers, so that no status reports an activation without them.
+    fn statuses(&mut self) -> Vec<(String, PluginStatus)> {
         let cx = self.manager.context(None);
         let plugins = self.manager.plugins.lock();
-        plugins.iter().map(|(name, life)| (name.clone(), self.manager.status(name, life, &cx))).collect()
+        let mut statuses: Vec<_> =
+            plugins.iter().map(|(name, life)| (name.clone(), self.manager.status(name, life, &cx))).collect();
+
+        let led = plugins.values().zip(&statuses).filter(|(_, (_, status))| status.leads);
+        let stranded =
+            led.flat_map(|(life, (_, status))| finalizers::stranded(life, &status.finalizers, &cx));
+        self.finalizers.follow(stranded.collect());
+
+        for (life, (_, status)) in plugins.values().zip(&mut statuses) {
+            status.stranded = self.finalizers.summary(life.uid());
+        }
+        statuses
     }
 
     fn names(&self) -> Vec<String> {

@@ -5,6 +5,7 @@ mod confinement;
 mod controls;
 mod crds;
 mod environments;
+mod finalizers;
 mod identity;
 mod masters;
 mod modules;

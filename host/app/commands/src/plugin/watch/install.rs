@@ -8,9 +8,10 @@ use super::crds;
 use super::output::Output;
 use crate::plugin::api::{condition, field, items, number};
 use crate::plugin::endpoints::{self, Change};
+use crate::plugin::finalizers::FinalizerAction;
 use crate::plugin::profiles::{self, DEFAULT_PROFILE};
 use crate::plugin::spec::{ApplySettings, ModuleLocation, config_file};
-use crate::plugin::{Verdict, cluster, delete, replacement};
+use crate::plugin::{Verdict, cluster, delete, replacement, stranded};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ListParams, ResourceExt};
 use orlop_plugin::{Digest, Manifest};
@@ -206,6 +207,7 @@ impl<'a> Installation<'a> {
             config: new_config,
             endpoints: if endpoints == self.endpoints { Change::Keep } else { endpoints.clone() },
             grants: access::needs(&inspection.manifest),
+            finalizers: Some(FinalizerAction::Remove),
             ..ApplySettings::default()
         };
         let generation = cluster::write(plugins, &name, &inspection, &source, &settings).await?.generation;
@@ -322,6 +324,9 @@ fn describe(plugin: &DynamicObject) -> String {
     }
     if condition(plugin, CONFIG_ACCEPTED).is_some() {
         line += &format!("; the project's {CONFIG_FILE} sets the configuration");
+    }
+    if let Some(finalizers) = stranded::describe(plugin) {
+        line += &format!("; {finalizers}");
     }
     line
 }

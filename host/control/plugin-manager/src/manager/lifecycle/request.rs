@@ -6,7 +6,9 @@ use crate::manager::stage::{Progress, Refusal, Source};
 use orlop_plugin::Digest;
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::names::Names;
-use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, NOT_SERVED, PluginSpec, StageError};
+use orlop_plugin_set::object::{
+    CHUNK_MISSING, FORBIDDEN, NOT_SERVED, PluginSpec, STRANDED_FINALIZERS, StageError,
+};
 use std::mem::take;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -270,8 +272,10 @@ impl Request {
 }
 
 fn delay(error: &StageError, tries: u32) -> Duration {
-    // The user who installs it is probably about to grant it a role, or to create the missing object.
-    if [FORBIDDEN, CHUNK_MISSING, NOT_SERVED].contains(&error.reason()) && tries < FAST_RETRIES {
+    // The user who installs it is probably about to grant it a role, or to create or delete an object.
+    if [FORBIDDEN, CHUNK_MISSING, NOT_SERVED, STRANDED_FINALIZERS].contains(&error.reason())
+        && tries < FAST_RETRIES
+    {
         return FAST_RETRY;
     }
 

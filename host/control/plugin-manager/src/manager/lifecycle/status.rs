@@ -59,7 +59,7 @@ pub(in crate::manager) fn describe(
 
     let deciding =
         life.running().take(if life.status.state == State::Canary { 2 } else { life.active().iter().len() });
-    status.finalizers = deciding.flat_map(|plugin| finalizers::declared(plugin.manifest())).collect();
+    status.finalizers = deciding.flat_map(|plugin| finalizers::of_revision(plugin)).collect();
 
     if let Some(staging) = life.request.staging() {
         status.stage = staging.progress.stage();

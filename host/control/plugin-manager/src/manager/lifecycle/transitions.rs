@@ -17,7 +17,9 @@ use orlop_plugin::Kind;
 use orlop_plugin_set::ActivePlugin;
 use orlop_plugin_set::comparison::Mode;
 use orlop_plugin_set::crds::Changes;
-use orlop_plugin_set::object::{INSTALL_FAILED, PluginSpec, ROLLOUT_IMPOSSIBLE, StageError};
+use orlop_plugin_set::object::{
+    INSTALL_FAILED, PluginSpec, ROLLOUT_IMPOSSIBLE, STRANDED_FINALIZERS, StageError,
+};
 use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::policy::admission::is_on_by_default;
 use orlop_plugin_set::rollout::RolloutError;
@@ -161,6 +163,11 @@ impl Lifecycle {
         // The fingerprint omits the rollout, but that may be why the revision was refused.
         if self.rollout.configure(spec.rollout.clone().unwrap_or_default())
             && self.status.reason == ROLLOUT_IMPOSSIBLE
+        {
+            self.request.invalidate();
+        }
+        if self.finalizers.configure(spec.stranded_finalizers.clone())
+            && self.status.reason == STRANDED_FINALIZERS
         {
             self.request.invalidate();
         }

@@ -2,14 +2,14 @@
 
 use super::Runner;
 use crate::manager::jobs::Finished;
-use crate::manager::lifecycle::{Action, Event, crds};
+use crate::manager::lifecycle::{Action, Event, crds, finalizers};
 use crate::manager::report;
 use crate::manager::stage::{Refusal, Stage};
 use orlop_apimachinery::Object;
 use orlop_client::{PatchType, ResourceRef, WriteOptions};
 use orlop_plugin_set::crds::{Changes, CrdError, Installation};
 use orlop_plugin_set::object::controls::ROLLBACK;
-use orlop_plugin_set::object::{PLUGINS, PluginSpec};
+use orlop_plugin_set::object::{PLUGINS, PluginSpec, StageError};
 use orlop_plugin_set::scope::Scope;
 use orlop_plugin_set::{ActivePlugin, PluginProvider};
 use serde_json::json;
@@ -90,12 +90,30 @@ impl Runner<'_> {
             plugin.number.store(number, Ordering::Relaxed);
         }
 
-        if self.manager.inspect(&name, |life| crds::are_needed(life, serial, plugin)) == Some(true)
+        if let Err(error) = self.check_finalizers(&name, serial, plugin).await {
+            result = Some(Err(Refusal::of(plugin, error, Stage::Warm)));
+        } else if self.manager.inspect(&name, |life| crds::are_needed(life, serial, plugin)) == Some(true)
             && let Err(error) = self.install_crds(plugin, Changes::CreateAndUpdate).await
         {
             result = Some(Err(Refusal::of(plugin, error.into(), Stage::Warm)));
         }
         Event::Staged { serial, result }
+    }
+
+    async fn check_finalizers(
+        &self,
+        name: &str,
+        serial: u64,
+        plugin: &ActivePlugin,
+    ) -> Result<(), StageError> {
+        let dropped = {
+            let cx = self.manager.context(None);
+            self.manager.inspect(name, |life| finalizers::dropped(life, serial, plugin, &cx))
+        };
+        for finalizer in dropped.unwrap_or_default() {
+            finalizer.check_update(&*self.client).await?;
+        }
+        Ok(())
     }
 
     async fn fetch(&self, name: &str, serial: u64, number: u64, needs_scope: bool) -> Event {

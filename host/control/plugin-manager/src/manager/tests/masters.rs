@@ -13,7 +13,7 @@ use orlop_testkit::eventually_async;
 
 const DENIED: &str = "denied by an admission plugin";
 
-fn elect(api: &MemoryApi, holder: &str) {
+pub(super) fn elect(api: &MemoryApi, holder: &str) {
     let name = "kube-controller-manager";
     let spec = json!({ "holderIdentity": holder, "leaseDurationSeconds": 3600 });
     if api.modify(&LEASES, "kube-system", name, |lease| lease["spec"] = spec.clone()).is_none() {

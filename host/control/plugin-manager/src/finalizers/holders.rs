@@ -1,0 +1,292 @@
+//! Finds the objects that have one stranded finalizer, and releases them or reports that their deletion is blocked.
+
+use super::{Finalizer, Namespaces};
+use futures::StreamExt;
+use orlop_apimachinery::{Object, Reason};
+use orlop_client::write::Reference;
+use orlop_client::{
+    ApiClient, ApiError, ApiResource, EventRecorder, ListOptions, ObjectList, Occurrence, PatchType,
+    ResourceRef, WatchEvent, WatchOptions, WriteOptions,
+};
+use orlop_plugin_set::object::StageError;
+use serde_json::json;
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{Notify, watch};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+/// The delay after a failed request.
+const RETRY: Duration = Duration::from_secs(10);
+/// How long an update waits for the objects to be counted. The runner does nothing else meanwhile.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long no object must have a finalizer before it is forgotten. A revision that was just replaced can still add it.
+const DRAIN_PERIOD: Duration = Duration::from_secs(60);
+/// How often the Events are repeated, because they expire.
+const RESYNC: Duration = Duration::from_secs(30 * 60);
+
+/// What resolves a stranded finalizer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Remedy {
+    /// The spec has the host remove it.
+    Remove,
+    /// The user must name it in the spec.
+    Decide,
+    /// The plugin has no active revision.
+    Activate,
+    /// The Plugin was deleted.
+    Install,
+}
+
+/// A finalizer that may be stranded.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Stranded {
+    pub(crate) plugin: String,
+    pub(crate) uid: String,
+    pub(crate) finalizer: Finalizer,
+    /// Where a revision handles it.
+    pub(crate) handled: Namespaces,
+    pub(crate) remedy: Remedy,
+}
+
+impl Stranded {
+    /// Refuses an update after which objects would have the finalizer.
+    pub(crate) async fn check_update(&self, client: &dyn ApiClient) -> Result<(), StageError> {
+        let resource = self.finalizer.qualified_resource();
+        let problem = match timeout(CHECK_TIMEOUT, self.count(client)).await {
+            Ok(Ok(0)) => return Ok(()),
+            Ok(Ok(count)) => format!("which is on {}", self.objects(count)),
+            Ok(Err(error)) => format!("and {resource} cannot be listed: {error}"),
+            Err(_) => format!("and listing {resource} has timed out"),
+        };
+
+        let name = &self.finalizer.name;
+        let advice = self.advice();
+        Err(StageError::StrandedFinalizers(format!(
+            "the update drops the finalizer {name}, {problem}; {advice}"
+        )))
+    }
+
+    /// Returns `None` if there is nothing to report.
+    pub(super) fn describe(&self, holders: &Holders) -> Option<String> {
+        let name = &self.finalizer.name;
+        let resource = self.finalizer.qualified_resource();
+        Some(match holders {
+            Holders::Count(0) | Holders::Gone => return None,
+            Holders::Unknown if self.remedy == Remedy::Remove => {
+                format!("removing the finalizer {name} from {resource}")
+            }
+            Holders::Unknown => format!("looking for the finalizer {name} on {resource}"),
+            Holders::Count(count) => format!(
+                "no active revision handles the finalizer {name}, which blocks the deletion of {}; {}",
+                self.objects(*count),
+                self.advice()
+            ),
+            Holders::Failed(error) => format!(
+                "no active revision handles the finalizer {name}, and a request for {resource} has failed: {error}; {}",
+                self.advice()
+            ),
+        })
+    }
+
+    fn objects(&self, count: usize) -> String {
+        let noun = if count == 1 { "object" } else { "objects" };
+        format!("{count} {noun} of {}", self.finalizer.qualified_resource())
+    }
+
+    fn advice(&self) -> String {
+        let plugin = &self.plugin;
+        let name = &self.finalizer.name;
+        match self.remedy {
+            Remedy::Remove => "its removal is retried".to_owned(),
+            Remedy::Decide => format!(
+                "`orlop plugin finalizers {plugin} --remove {name}` removes it without the plugin's cleanup, and \
+                 `--keep` leaves it to another controller; both set spec.strandedFinalizers"
+            ),
+            Remedy::Activate => {
+                format!(
+                    "activate the plugin again, or run `orlop plugin delete {plugin} --finalizers=remove`"
+                )
+            }
+            Remedy::Install => {
+                format!("install the plugin {plugin} again, or remove the finalizer with `kubectl edit`")
+            }
+        }
+    }
+
+    fn is_on(&self, object: &Object) -> bool {
+        object.meta().finalizers.iter().any(|name| **name == *self.finalizer.name)
+            && self.finalizer.namespaces.contains(object.namespace())
+            && !self.handled.contains(object.namespace())
+    }
+
+    async fn count(&self, client: &dyn ApiClient) -> Result<usize, ApiError> {
+        let listed = self.list(client).await?;
+        Ok(listed.map_or(0, |(_, list)| list.items.iter().filter(|object| self.is_on(object)).count()))
+    }
+
+    /// Returns `None` if the resource is not served.
+    async fn list(&self, client: &dyn ApiClient) -> Result<Option<(ApiResource, ObjectList)>, ApiError> {
+        let Finalizer { group, resource, .. } = &self.finalizer;
+        let served = client.resources().await?.into_iter();
+        let versions = served.filter(|it| it.gvr.group == *group && it.gvr.resource == *resource);
+        let Some(resource) = versions.max_by_key(|it| it.preferred) else { return Ok(None) };
+
+        let list = client.list(&resource.gvr, &ListOptions::default()).await?;
+        Ok(Some((resource, list)))
+    }
+}
+
+/// What is known of the objects that have a stranded finalizer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Holders {
+    Unknown,
+    Count(usize),
+    /// There have been none for the [`DRAIN_PERIOD`].
+    Gone,
+    /// They cannot be listed or released.
+    Failed(String),
+}
+
+/// Follows the objects of one stranded finalizer.
+pub(super) struct Watcher {
+    pub(super) stranded: Stranded,
+    pub(super) client: Arc<dyn ApiClient>,
+    pub(super) events: EventRecorder,
+    pub(super) holders: watch::Sender<Holders>,
+    pub(super) changed: Arc<Notify>,
+}
+
+/// The UIDs of the objects that have the finalizer, and whether each is being deleted.
+type Found = HashMap<String, bool>;
+
+impl Watcher {
+    pub(super) async fn run(self) {
+        loop {
+            if let Err(error) = self.list_and_watch().await {
+                self.publish(Holders::Failed(error.to_string()));
+            }
+            sleep(RETRY).await;
+        }
+    }
+
+    async fn list_and_watch(&self) -> Result<(), ApiError> {
+        let Some((resource, list)) = self.stranded.list(&*self.client).await? else {
+            self.publish(Holders::Count(0));
+            sleep(DRAIN_PERIOD).await;
+            if self.stranded.count(&*self.client).await? == 0 {
+                self.publish(Holders::Gone);
+            }
+            return Ok(());
+        };
+
+        // An object that cannot be released must not keep the finalizer on the others.
+        let mut found = Found::new();
+        let mut result = Ok(());
+        for object in list.items {
+            result = result.and(self.observe(&resource, &object, &mut found).await);
+        }
+        result?;
+
+        let options =
+            WatchOptions { resource_version: Some(list.resource_version), ..WatchOptions::default() };
+        let mut events = self.client.watch(&resource.gvr, &options).await?;
+        self.publish(Holders::Count(found.len()));
+
+        let period = |found: &Found| if found.is_empty() { DRAIN_PERIOD } else { RESYNC };
+        let mut deadline = Instant::now() + period(&found);
+        while let Ok(event) = timeout_at(deadline, events.next()).await {
+            let was_empty = found.is_empty();
+            match event {
+                Some(Ok(WatchEvent::Added(object) | WatchEvent::Modified(object))) => {
+                    self.observe(&resource, &object, &mut found).await?;
+                }
+                Some(Ok(WatchEvent::Deleted(object))) => _ = found.remove(object.uid()),
+                Some(Ok(WatchEvent::Bookmark { .. })) => {}
+                Some(Err(_)) | None => return Ok(()),
+            }
+
+            self.publish(Holders::Count(found.len()));
+            if found.is_empty() != was_empty {
+                deadline = Instant::now() + period(&found);
+            }
+        }
+
+        if found.is_empty() {
+            self.publish(Holders::Gone);
+        }
+        Ok(())
+    }
+
+    async fn observe(
+        &self,
+        resource: &ApiResource,
+        object: &Object,
+        found: &mut Found,
+    ) -> Result<(), ApiError> {
+        if !self.stranded.is_on(object) {
+            found.remove(object.uid());
+            return Ok(());
+        }
+
+        let mut result = Ok(());
+        if self.stranded.remedy == Remedy::Remove {
+            match self.release(resource, object).await {
+                Ok(()) => return Ok(()),
+                // The watch delivers the newer version.
+                Err(error) if error.is(Reason::Conflict) || error.is_not_found() => return Ok(()),
+                Err(error) => result = Err(error),
+            }
+        }
+
+        let is_deleted = object.is_being_deleted();
+        if found.insert(object.uid().to_owned(), is_deleted) != Some(true) && is_deleted {
+            self.report_blocked(resource, object);
+        }
+        result
+    }
+
+    async fn release(&self, resource: &ApiResource, object: &Object) -> Result<(), ApiError> {
+        let all = object.meta().finalizers.iter().map(AsRef::as_ref);
+        let kept: Vec<&str> = all.filter(|name| *name != self.stranded.finalizer.name).collect();
+        let version = object.meta().resource_version.to_string();
+        let patch = json!({ "metadata": { "resourceVersion": version, "finalizers": kept } });
+
+        let at = ResourceRef::new(&resource.gvr, object.namespace(), object.name());
+        self.client
+            .patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default())
+            .await
+            .map(drop)
+    }
+
+    fn report_blocked(&self, resource: &ApiResource, object: &Object) {
+        let Stranded { plugin, finalizer, .. } = &self.stranded;
+        self.events.record(Occurrence {
+            about: Reference {
+                api_version: resource.gvr.api_version(),
+                kind: resource.gvk.kind.to_string(),
+                namespace: object.namespace().to_owned(),
+                name: object.name().to_owned(),
+                uid: object.uid().to_owned(),
+                ..Reference::default()
+            },
+            kind: "Warning".to_owned(),
+            reason: "FinalizerStranded".to_owned(),
+            message: format!(
+                "The finalizer {} of the plugin {plugin} blocks the deletion, and no active revision handles it; {}",
+                finalizer.name,
+                self.stranded.advice()
+            ),
+            at: jiff::Timestamp::now(),
+            ..Occurrence::default()
+        });
+    }
+
+    fn publish(&self, holders: Holders) {
+        // A record can outlast its finalizer, while the plugin's other finalizers remain.
+        let is_still_gone = holders == Holders::Count(0) && *self.holders.borrow() == Holders::Gone;
+        if !is_still_gone && self.holders.send_replace(holders.clone()) != holders {
+            self.changed.notify_one();
+        }
+    }
+}
