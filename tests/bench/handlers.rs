@@ -6,7 +6,6 @@ use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::{PluginOptions, Runtime, RuntimeOptions};
 use orlop_tests::author::plugin_cache;
 use orlop_tests::handler_memory::{HANDLERS, WaitingHandlers};
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 const FURTHER_PLUGINS: u32 = 5;
@@ -30,14 +29,16 @@ pub(crate) fn handlers() -> Result<()> {
     let added = stage.mebibytes()? - before;
     println!("each of {FURTHER_PLUGINS} further plugins: {:.1} MiB", added / f64::from(FURTHER_PLUGINS));
 
-    println!("start of an instance, median of {STARTS}: {:.1?}", median_start(&stage.module())?);
+    let module = stage.install("timed")?;
+    drop(stage);
+    println!("start of an instance, median of {STARTS}: {:.1?}", median_start(&module)?);
     Ok(())
 }
 
-fn median_start(module: &Path) -> Result<Duration> {
+fn median_start(module: &[u8]) -> Result<Duration> {
     let runtime =
         Runtime::new(&RuntimeOptions { cache: Some(plugin_cache()?), ..RuntimeOptions::default() })?;
-    let compiled = runtime.compile(&std::fs::read(module)?)?;
+    let compiled = runtime.compile(module)?;
     let plugin =
         runtime.link::<ControllerWorld>(&compiled, PluginOptions::from_manifest(compiled.manifest()))?;
 

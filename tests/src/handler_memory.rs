@@ -17,23 +17,17 @@ const PER_NAMESPACE: usize = 8;
 pub struct WaitingHandlers {
     cluster: Cluster,
     endpoint: TcpListener,
-    project: Project,
 }
 
 impl WaitingHandlers {
     /// Starts the cluster, and lets the controller handle one object.
     pub fn start() -> Result<Self> {
-        let fixtures = repository().join("tests/fixtures/handlers");
-        let project = Project::new("waiting", "controller", "python")?;
-        fs::copy(fixtures.join("waiting.py"), project.path("plugin.py"))?;
-        project.plugin(&["build"])?;
-
         let cluster = Cluster::dev(&["--nodes=1", "--plugin-cache", &plugin_cache()?.to_string_lossy()])?;
-        cluster.apply(&fs::read_to_string(fixtures.join("crd.yaml"))?)?;
+        cluster.apply(&fs::read_to_string(fixture("crd.yaml"))?)?;
         let endpoint = TcpListener::bind("127.0.0.1:0")?;
         endpoint.set_nonblocking(true)?;
 
-        let stage = Self { cluster, endpoint, project };
+        let stage = Self { cluster, endpoint };
         stage.install("waiting")?;
         stage.cluster.apply(&thing("default", "first"))?;
         respond(stage.next_request()?)?;
@@ -41,18 +35,18 @@ impl WaitingHandlers {
         Ok(stage)
     }
 
-    pub fn module(&self) -> PathBuf {
-        self.project.path("target/orlop/waiting.wasm")
-    }
+    /// Builds and installs the controller under a name, and returns its module.
+    pub fn install(&self, name: &str) -> Result<Vec<u8>> {
+        let project = Project::new(name, "controller", "python")?;
+        fs::copy(fixture("waiting.py"), project.path("plugin.py"))?;
+        project.plugin(&["build"])?;
+        let module = project.path(&format!("target/orlop/{name}.wasm"));
 
-    /// Installs the module as another plugin.
-    pub fn install(&self, name: &str) -> Result<()> {
         let address = self.endpoint.local_addr()?;
         let endpoint = format!("--endpoint=api=http://{address},concurrency={HANDLERS},timeout-seconds=60");
-
         let mut apply = self.cluster.command("orlop");
-        apply.args(["plugin", "apply", "--grant", "--name", name, &endpoint]).arg(self.module());
-        succeed(configure(&mut apply)?).map(drop)
+        succeed(configure(apply.args(["plugin", "apply", "--grant", &endpoint]).arg(&module))?)?;
+        Ok(fs::read(module)?)
     }
 
     /// Returns the master's proportional set size.
@@ -85,6 +79,10 @@ impl WaitingHandlers {
     fn next_request(&self) -> Result<TcpStream> {
         eventually("a handler's request", || Ok(self.endpoint.accept().ok().map(|(stream, _)| stream)))
     }
+}
+
+fn fixture(name: &str) -> PathBuf {
+    repository().join("tests/fixtures/handlers").join(name)
 }
 
 fn thing(namespace: &str, name: &str) -> String {
