@@ -251,6 +251,11 @@ impl PluginAuthorizer {
             return a.verb == "get" && namespaces.contains(a.name);
         }
 
+        // The API server checks this in the namespace of the RoleBinding, even for a ClusterRole.
+        if a.verb == "bind" {
+            return namespaces.contains(a.namespace);
+        }
+
         // An in-process request for a cluster-scoped resource can name a namespace too.
         let api_version = format!("{}/{}", a.group, a.version);
         let gvr = Gvr::from_api_version(api_version.trim_start_matches('/'), a.resource);

@@ -62,6 +62,11 @@ async fn reach(client: &kube::Client, rule: &Permission, is_confined: bool) -> R
         return Ok(Reach::Cluster);
     }
 
+    // The API server checks `bind` in the namespace of the RoleBinding.
+    if rule.verbs == ["bind"] {
+        return Ok(Reach::OwnNamespaces);
+    }
+
     let is_read = rule.verbs.iter().all(|verb| matches!(verb.as_str(), "get" | "list" | "watch"));
     for (group, resource) in pairs(rule) {
         let plural = resource.split('/').next().unwrap_or_default();
@@ -77,9 +82,10 @@ async fn reach(client: &kube::Client, rule: &Permission, is_confined: bool) -> R
 pub(super) async fn requested(
     client: &kube::Client,
     manifest: &Manifest,
-    is_confined: bool,
+    namespaces: Option<&[&str]>,
     has_audit: bool,
 ) -> Result<Vec<Permission>> {
+    let is_confined = namespaces.is_some();
     let needs = orlop_plugin_set::audit::needs(manifest, has_audit);
     let mut rules = Vec::new();
     for rule in if is_confined { split(&needs) } else { needs } {
@@ -93,7 +99,40 @@ pub(super) async fn requested(
             rules.push(rule);
         }
     }
-    Ok(rules)
+    without_denied_delegations(client, rules, namespaces).await
+}
+
+/// Whether a verb only lets a plugin pass on permissions that it lacks itself. It may work without that.
+pub(super) fn is_delegation(verb: &str) -> bool {
+    matches!(verb, "bind" | "escalate")
+}
+
+/// Leaves out, with a note, each `bind` and `escalate` for which the API server would reject the caller's whole grant.
+async fn without_denied_delegations(
+    client: &kube::Client,
+    rules: Vec<Permission>,
+    namespaces: Option<&[&str]>,
+) -> Result<Vec<Permission>> {
+    let (delegating, mut kept): (Vec<_>, Vec<_>) =
+        rules.into_iter().partition(|rule| rule.verbs.iter().any(|verb| is_delegation(verb)));
+
+    for mut rule in split(&delegating) {
+        let mut denied = rule.clone();
+        denied.verbs.retain(|verb| is_delegation(verb));
+        denied.verbs = denied_verbs(client, None, &denied, namespaces.unwrap_or(&[""])).await?;
+        if !denied.verbs.is_empty() {
+            eprintln!(
+                "note: not granted, because you lack it: {}; the plugin can pass on only its own permissions",
+                format_rule(&denied)
+            );
+        }
+
+        rule.verbs.retain(|verb| !denied.verbs.contains(verb));
+        if !rule.verbs.is_empty() {
+            kept.push(rule);
+        }
+    }
+    Ok(kept)
 }
 
 /// The permissions that a plugin needs but has neither from its grants nor from a role.
@@ -208,6 +247,8 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Ver
         missing.retain(|rule| *rule != access::crd_permission());
     }
 
+    let client = plugins.clone().into_client();
+    let missing = without_denied_delegations(&client, missing, namespaces(&plugin).as_deref()).await?;
     if missing.is_empty() {
         if rbac::write(&plugins, &name, Revisions::InUse).await? || rbac::is_lacking(&plugin) {
             let generation = plugin.metadata.generation.unwrap_or(0);
