@@ -2,7 +2,9 @@
 
 mod conformance;
 mod live;
+mod output;
 mod reuse;
+mod writes;
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::author::{DevLoop, Project, edit};
@@ -19,6 +21,9 @@ fn build_and_test(language: &str, kind: &str) -> Result<Project> {
 
     let results = project.plugin(&["test"])?;
     ensure!(results.contains("1 passed, 0 failed"), "{language} {kind}: {results}");
+    if kind == "controller" {
+        project.plugin(&["test", "--faults"])?;
+    }
     Ok(project)
 }
 

@@ -1,11 +1,26 @@
 //! What the handlers of a plugin declare that they read and write, and the permissions that follow.
 
+use crate::kinds::{CLUSTER_ROLE, CLUSTER_ROLE_BINDING, ROLE, ROLE_BINDING};
 use crate::plugin::compact;
 use crate::resource::RuleTarget;
 use crate::{Error, Object, Resource, Result, bail};
 use orlop_sdk::apimachinery::json::text;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
+
+const WITHIN: &str =
+    "`within` is only for the `reads` of scheduling rules: confine this plugin with `spec.namespaces`";
+const TAKE_SUBRESOURCES: [&str; 4] = ["creates", "patches", "validate", "mutate"];
+
+/// A plugin that creates all of these resources needs the verb to pass on permissions that it lacks itself. `escalate` comes
+/// only with a `bind` that is as powerful.
+const DELEGATIONS: [(&[Resource], &str, Resource); 5] = [
+    (&[ROLE_BINDING], "bind", ROLE),
+    (&[ROLE_BINDING], "bind", CLUSTER_ROLE),
+    (&[CLUSTER_ROLE_BINDING], "bind", CLUSTER_ROLE),
+    (&[ROLE_BINDING, ROLE], "escalate", ROLE),
+    (&[CLUSTER_ROLE_BINDING, CLUSTER_ROLE], "escalate", CLUSTER_ROLE),
+];
 
 /// A way to write a resource.
 #[derive(Clone, Copy)]
@@ -30,14 +45,46 @@ pub(crate) struct Access {
     pub(crate) reads: Vec<Resource>,
     writes: BTreeMap<&'static str, Vec<Resource>>,
     verbs: BTreeMap<RuleTarget, BTreeSet<&'static str>>,
+    /// The resources outside `reads`, each with the method that names it.
+    mentions: Vec<(&'static str, Resource)>,
 }
 
 impl Access {
     pub(crate) fn declare(&mut self, how: Use, resources: &[Resource]) {
         self.writes.entry(how.name).or_default().extend(resources);
+        self.mention(how.name, resources);
         for resource in resources {
             self.permit(resource, how.verbs);
         }
+    }
+
+    /// Notes resources for [`Self::check`].
+    pub(crate) fn mention(&mut self, method: &'static str, resources: &[Resource]) {
+        self.mentions.extend(resources.iter().map(|resource| (method, *resource)));
+    }
+
+    /// Rejects a method of [`Resource`] that has no effect where it is used.
+    pub(crate) fn check(&self) -> Result {
+        let reads = self.reads.iter().map(|read| ("reads", *read));
+        for (method, resource) in reads.chain(self.mentions.iter().copied()) {
+            let place = format!("{} in `{method}`", resource.kind);
+            if !resource.namespace.is_empty() && method != "reads" {
+                bail!("{place}: {WITHIN}");
+            }
+            if !resource.subresource.is_empty() && !TAKE_SUBRESOURCES.contains(&method) {
+                bail!("{place}: `sub` is only for `creates`, `patches` and admission handlers");
+            }
+
+            // One value may serve both `reads` and another declaration.
+            let is_same = |read: &Resource| {
+                read.is(&resource) && read.fields == resource.fields && read.indexes == resource.indexes
+            };
+            let is_refined = !resource.fields.is_empty() || !resource.indexes.is_empty();
+            if is_refined && !self.reads.iter().any(is_same) {
+                bail!("{place}: `only` and `indexed` are only for `reads`");
+            }
+        }
+        Ok(())
     }
 
     pub(crate) fn permit(&mut self, resource: &Resource, verbs: &[&'static str]) {
@@ -63,8 +110,19 @@ impl Access {
         if self.verbs.keys().any(|target| target.path.starts_with('*')) {
             bail!("kinds::ANY can only select the requests of an admission handler");
         }
+
+        let mut granted = self.verbs.clone();
+        let is_created = |resource: &Resource| {
+            self.verbs.get(&resource.target()).is_some_and(|verbs| verbs.contains("create"))
+        };
+        for (created, verb, roles) in DELEGATIONS {
+            if created.iter().all(is_created) {
+                granted.entry(roles.target()).or_default().insert(verb);
+            }
+        }
+
         let rule = |(target, verbs): (&RuleTarget, _)| json!({ "apiGroups": [target.group], "resources": [target.path], "verbs": verbs });
-        Ok(self.verbs.iter().map(rule).collect())
+        Ok(granted.iter().map(rule).collect())
     }
 
     /// Returns one entry for each resource, in the order of [`distinct`], which covers all of its declarations.
@@ -88,7 +146,7 @@ impl Access {
 
     pub(crate) fn queries(&self) -> Result<Value> {
         if self.reads.iter().any(|read| !read.namespace.is_empty()) {
-            bail!("`within` is only for scheduling rules: confine this plugin with `spec.namespaces`");
+            bail!("{WITHIN}");
         }
         Ok(compact(
             json!({ "reads": self.merged_reads()?, "endpoints": self.endpoints, "images": self.images }),
@@ -105,4 +163,29 @@ pub(crate) fn distinct(resources: &[Resource]) -> Vec<Resource> {
         }
     }
     distinct
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::kinds::POD;
+
+    #[test]
+    fn a_refinement_without_effect_is_rejected() {
+        let shared = POD.only(&["spec.nodeName"]);
+        for (method, resource, expected) in [
+            ("reconcile", shared, None),
+            ("creates", POD.sub("eviction"), None),
+            ("reconcile", POD.within("shop"), Some("Pod in `reconcile`: `within` is only for")),
+            ("owns", POD.only(&["spec"]), Some("Pod in `owns`: `only` and `indexed` are only for `reads`")),
+            ("deletes", POD.sub("eviction"), Some("Pod in `deletes`: `sub` is only for")),
+        ] {
+            let mut access = Access { reads: vec![shared], ..Access::default() };
+            access.mention(method, &[resource]);
+
+            let error = access.check().err().map(String::from);
+            assert_eq!(error.is_some(), expected.is_some(), "{error:?}");
+            assert!(error.unwrap_or_default().starts_with(expected.unwrap_or_default()), "{expected:?}");
+        }
+    }
 }

@@ -42,6 +42,7 @@ impl<C: 'static> Admission<C> {
         resources: &[Resource],
         handler: fn(T, &mut AdmissionContext<C>) -> Result,
     ) -> AdmissionRule<'_> {
+        self.plugin.access.mention("validate", resources);
         self.declare(Phase::Validate, resources, Box::new(move |object, ctx| handler(object.parse()?, ctx)))
     }
 
@@ -60,6 +61,7 @@ impl<C: 'static> Admission<C> {
             *object = merge::merge(object, &before, &serde_json::to_value(&typed)?, "")?.into();
             Ok(())
         });
+        self.plugin.access.mention("mutate", resources);
         self.declare(Phase::Mutate, resources, handler)
     }
 

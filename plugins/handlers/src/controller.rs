@@ -3,7 +3,7 @@
 mod context;
 mod serve;
 
-pub use context::Context;
+pub use context::{Context, Propagation};
 
 use crate::access::{Access, Use, distinct};
 use crate::export::{Kind, ServeController};
@@ -44,6 +44,7 @@ impl<C: 'static> Controller<C> {
         resources: &[Resource],
         handler: fn(T, &mut Context<C>) -> Result<Children>,
     ) -> Declaration<'_, Reconciler<'_, C>> {
+        self.plugin.access.mention("reconcile", resources);
         for resource in resources {
             let handler: Handler<C> = Box::new(move |ctx| handler(ctx.object.parse()?, ctx));
             if self.primary(resource).reconcile.replace(handler).is_some() {
@@ -71,6 +72,7 @@ impl<C: 'static> Controller<C> {
             self.plugin.errors.push(format!("{} must have only one finalizer, with a name", resource.kind));
         }
 
+        self.plugin.access.mention("finalize", &[resource]);
         self.plugin.access.permit(&resource, &["patch"]);
         Declaration { access: &mut self.plugin.access, handler: () }
     }
@@ -113,7 +115,10 @@ impl<C: DeserializeOwned + 'static> Kind for Controller<C> {
     type Instance = ServeController;
 
     fn empty() -> Self {
-        Self { plugin: Plugin::default(), primaries: Vec::new(), timers: BTreeMap::new() }
+        let mut plugin = Plugin::default();
+        plugin.memory_mib = Some(256);
+        plugin.deadline = Some(Duration::from_secs(10));
+        Self { plugin, primaries: Vec::new(), timers: BTreeMap::new() }
     }
 
     fn manifest(&self) -> Result<Value> {
@@ -171,7 +176,7 @@ impl<H> Declaration<'_, H> {
         self.writes(Use::APPLIES, resources)
     }
 
-    /// Allows [`Context::create`].
+    /// Allows [`Context::create`] and [`Context::create_subresource`].
     pub fn creates(self, resources: &[Resource]) -> Self {
         self.writes(Use::CREATES, resources)
     }
@@ -181,7 +186,7 @@ impl<H> Declaration<'_, H> {
         self.writes(Use::PATCHES, resources)
     }
 
-    /// Allows [`Context::delete`].
+    /// Allows [`Context::delete`] and [`Context::delete_with`].
     pub fn deletes(self, resources: &[Resource]) -> Self {
         self.writes(Use::DELETES, resources)
     }

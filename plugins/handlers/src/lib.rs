@@ -38,7 +38,7 @@ pub mod steps;
 mod values;
 
 pub use admission::{Admission, AdmissionContext, AdmissionRule};
-pub use controller::{Children, Context, Controller, Declaration, Reconciler};
+pub use controller::{Children, Context, Controller, Declaration, Propagation, Reconciler};
 pub use error::{Error, Rejection, Result};
 pub use https::{Endpoint, Request, Response};
 pub use jiff;

@@ -16,9 +16,9 @@ pub struct Plugin {
     pub version: &'static str,
     /// Informational.
     pub description: &'static str,
-    /// Replaces the host's default memory limit.
+    /// The memory limit. It defaults to 256 for a controller, and otherwise to the host's.
     pub memory_mib: Option<u32>,
-    /// Replaces the host's default for the CPU time of one call.
+    /// The CPU time of one call. It defaults to 10 s for a controller, and otherwise to the host's.
     pub deadline: Option<Duration>,
     pub(crate) access: Access,
     /// Invalid declarations, which the build reports.
@@ -55,6 +55,7 @@ impl Plugin {
         if !self.errors.is_empty() {
             return Err(Error::new(self.errors.join("; ")));
         }
+        self.access.check()?;
 
         let limits = json!({
             "memoryBytes": self.memory_mib.map(|mib| u64::from(mib) << 20),

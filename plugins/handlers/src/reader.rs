@@ -46,7 +46,7 @@ impl Reader {
         self.now
     }
 
-    /// Writes to the plugin's log, once for all rounds.
+    /// Writes to the plugin's log. In admission, only the final round does.
     pub fn log(&self, level: Level, message: impl Into<String>) {
         self.round.emit(Output::Log { level, message: message.into() });
     }
@@ -60,6 +60,7 @@ impl Reader {
     /// Like [`Self::get`], in another namespace.
     #[track_caller]
     pub fn get_in(&self, resource: Resource, namespace: &str, name: &str) -> Result<Option<Object>> {
+        check_queried(&resource)?;
         let namespace = self.namespace_of(&resource, namespace)?;
         let query = json!({ "get": resource.locate(json!({ "namespace": namespace, "name": name })) });
         let found: Option<Object> = self.round.ask(query)?;
@@ -87,6 +88,17 @@ impl Reader {
             ("", namespace) | (namespace, _) => Ok(namespace),
         }
     }
+}
+
+#[track_caller]
+fn check_queried(resource: &Resource) -> Result {
+    if resource.namespace.is_empty() && resource.subresource.is_empty() {
+        return Ok(());
+    }
+    let kind = resource.kind;
+    Err(Error::located(format!(
+        "a query cannot use `within` or `sub`: name {kind} itself, and pass a namespace"
+    )))
 }
 
 /// The conditions of a list.
@@ -124,6 +136,7 @@ impl<'a> List<'a> {
     /// Returns the objects, sorted by namespace and name.
     #[track_caller]
     pub fn items(self) -> Result<Vec<Object>> {
+        check_queried(&self.resource)?;
         let namespace = match self.namespace {
             Some(given) => self.reader.namespace_of(&self.resource, given)?,
             None => "",

@@ -52,7 +52,7 @@ impl Resource {
         Self { namespace, ..self }
     }
 
-    /// For an admission handler or in `patches`: selects a subresource, such as `scale`.
+    /// For an admission handler, or in `creates` or `patches`: selects a subresource, such as `scale`.
     pub const fn sub(self, subresource: &'static str) -> Self {
         Self { subresource, ..self }
     }
@@ -89,7 +89,7 @@ impl Resource {
 }
 
 /// A resource as RBAC and admission rules name it.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct RuleTarget {
     pub(crate) group: &'static str,
     /// Such as `pods/status`.

@@ -34,7 +34,7 @@ impl Answer {
     }
 }
 
-/// Something that only the final round emits.
+/// Something that only the final round emits. A controller's log lines are written at once.
 pub(crate) enum Output {
     Log { level: Level, message: String },
     Sample { name: &'static str, labels: Vec<String>, value: f64 },
@@ -80,7 +80,10 @@ impl Round {
     }
 
     pub(crate) fn emit(&self, output: Output) {
-        self.output.borrow_mut().push(output);
+        match output {
+            Output::Log { level, message } if self.answers.is_none() => log::write(level, &message),
+            held => self.output.borrow_mut().push(held),
+        }
     }
 
     pub(crate) fn ask<T: DeserializeOwned>(&self, query: Value) -> Result<T> {

@@ -45,12 +45,14 @@ func lowerBool(value bool) uint32 {
 	return 0
 }
 
-// respond ends a call: it emits the buffered output, and returns the address of the call's result.
+func logToHost(level uint32, text string) {
+	defer release(len(held))
+	message := lowerText(text)
+	hostLog(level, message.at, message.length)
+}
+
+// respond ends a call: it emits the samples, and returns the address of the call's result.
 func respond[T any](value T) unsafe.Pointer {
-	for _, line := range output.lines {
-		message := lowerText(line.message)
-		hostLog(line.level, message.at, message.length)
-	}
 	for _, s := range output.samples {
 		name := lowerText(s.name)
 		labels := lower(each(s.labels, lowerText))

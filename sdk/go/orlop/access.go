@@ -26,16 +26,43 @@ func (r read) declared(identity ...string) *fieldSet {
 	return newFieldSet("Only", slices.Concat(r.Fields, identity, []string{"metadata.name", "metadata.namespace"}))
 }
 
-// use is the name of the method that declares a write.
+// use is the name of the method or function that declares a resource.
 type use string
 
 const (
+	reads   use = "Reads"
 	owns    use = "Owns"
 	applies use = "Applies"
 	creates use = "Creates"
 	patches use = "Patches"
 	deletes use = "Deletes"
+
+	reconciles use = "Reconcile"
+	finalizes  use = "Finalize"
+	admits     use = "Validate or Mutate"
 )
+
+const withinIsForRules = "Within is only for the Reads of scheduling rules: confine this plugin with spec.namespaces"
+
+const rbacGroup = "rbac.authorization.k8s.io"
+
+// A plugin that creates all of these resources needs the verb to pass on permissions that it lacks itself. escalate
+// comes only with a bind that is as powerful.
+var delegations = []struct {
+	created     []string
+	verb, roles string
+}{
+	{[]string{"rolebindings"}, "bind", "roles"},
+	{[]string{"rolebindings"}, "bind", "clusterroles"},
+	{[]string{"clusterrolebindings"}, "bind", "clusterroles"},
+	{[]string{"rolebindings", "roles"}, "escalate", "roles"},
+	{[]string{"clusterrolebindings", "clusterroles"}, "escalate", "clusterroles"},
+}
+
+type mention struct {
+	Resource
+	how use
+}
 
 // access is what all handlers of the plugin read and write.
 type access struct {
@@ -44,9 +71,53 @@ type access struct {
 	endpoints   []string
 	images      bool
 	permissions []permission
+	mentions    []mention
+}
+
+// mention notes resources for checkMentions.
+func (a *access) mention(how use, resources ...Resource) {
+	for _, resource := range resources {
+		a.mentions = append(a.mentions, mention{resource, how})
+	}
+}
+
+// checkMentions rejects a method of [Resource] that has no effect where it is used.
+func (a *access) checkMentions() error {
+	for _, m := range a.mentions {
+		// One value may serve both Reads and another declaration.
+		isRead := slices.ContainsFunc(a.mentions, func(other mention) bool {
+			return other.how == reads && other.id == m.id &&
+				slices.Equal(other.fields, m.fields) && slices.Equal(other.indexes, m.indexes)
+		})
+
+		switch {
+		case m.namespace != "" && m.how != reads:
+			return fmt.Errorf("%s in %s: %s", m.kind, m.how, withinIsForRules)
+		case m.subresource != "" && !slices.Contains([]use{creates, patches, admits}, m.how):
+			return fmt.Errorf("%s in %s: Sub is only for Creates, Patches and admission handlers", m.kind, m.how)
+		case len(m.fields)+len(m.indexes) > 0 && !isRead:
+			return fmt.Errorf("%s in %s: Only and Indexed are only for Reads", m.kind, m.how)
+		}
+	}
+	return nil
+}
+
+// permitDelegations adds the permissions that follow from creating RBAC objects.
+func (a *access) permitDelegations() {
+	isNotCreated := func(plural string) bool {
+		return !slices.ContainsFunc(a.permissions, func(p permission) bool {
+			return p.APIGroups[0] == rbacGroup && p.Resources[0] == plural && slices.Contains(p.Verbs, "create")
+		})
+	}
+	for _, d := range delegations {
+		if !slices.ContainsFunc(d.created, isNotCreated) {
+			a.permit(Resource{id: resourceID{rbacGroup + "/v1", d.roles}}, d.verb)
+		}
+	}
 }
 
 func (a *access) declareReads(resources []Resource) {
+	a.mention(reads, resources...)
 	for _, r := range resources {
 		i := a.readIndex(r)
 		if i < 0 {
@@ -76,6 +147,7 @@ func (a *access) declareWrites(how use, resources []Resource, verbs ...string) {
 		a.writes = map[use][]Resource{}
 	}
 	a.writes[how] = append(a.writes[how], resources...)
+	a.mention(how, resources...)
 	for _, resource := range resources {
 		a.permit(resource, verbs...)
 	}
@@ -116,7 +188,7 @@ func (a *access) mustFind(how use, obj Object, subresource string) Resource {
 
 func (a *access) queries() any {
 	if slices.ContainsFunc(a.reads, func(r read) bool { return r.Namespace != "" }) {
-		invalid("Within is only for scheduling rules: confine this plugin with spec.namespaces")
+		invalid(withinIsForRules)
 	}
 	return struct {
 		Reads     []read   `json:"reads,omitempty"`
@@ -155,7 +227,7 @@ func (a WriteAccess[Handler]) Applies(resources ...Resource) Handler {
 	return a.self
 }
 
-// Creates allows [Context.Create].
+// Creates allows [Context.Create] and [Context.CreateSubresource].
 func (a WriteAccess[Handler]) Creates(resources ...Resource) Handler {
 	plugin.declareWrites(creates, resources, "create")
 	return a.self
@@ -167,7 +239,7 @@ func (a WriteAccess[Handler]) Patches(resources ...Resource) Handler {
 	return a.self
 }
 
-// Deletes allows [Context.Delete].
+// Deletes allows [Context.Delete] and [Context.DeleteWith].
 func (a WriteAccess[Handler]) Deletes(resources ...Resource) Handler {
 	plugin.declareWrites(deletes, resources, "delete")
 	return a.self

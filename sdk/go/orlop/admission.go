@@ -136,6 +136,7 @@ func (a *admissionHandlers) declare(
 		invalid("an admission handler needs at least one resource")
 	}
 
+	plugin.mention(admits, resources...)
 	rule := &AdmissionRule{phase: phase, resources: resources, operations: []Operation{Create, Update}, handler: handler}
 	rule.self = rule
 	a.rules = append(a.rules, rule)

@@ -65,7 +65,20 @@ const (
 	remove
 )
 
+// Propagation is what a deletion does with the object's dependents.
+type Propagation int
+
+const (
+	// Background deletes the dependents after their owner.
+	Background Propagation = iota
+	// Foreground deletes the dependents before their owner.
+	Foreground
+	// Orphan keeps the dependents.
+	Orphan
+)
+
 type write struct {
+	propagation                       Propagation
 	verb                              verb
 	resource                          resourceID
 	namespace, name, subresource, uid string
@@ -123,6 +136,7 @@ func (c *Context) Event(reason, message string) { c.record(false, reason, messag
 func (c *Context) WarningEvent(reason, message string) { c.record(true, reason, message) }
 
 func (c *Context) record(warning bool, reason, message string) {
+	stopIfLate()
 	if !c.hasObject {
 		panic("a timer has no object to record an Event about")
 	}
@@ -158,6 +172,29 @@ func (c *Context) Create(obj any) Object {
 	return c.write(creates, body, write{verb: create, body: body})
 }
 
+// CreateSubresource sends body to a subresource of the object, and returns the response. An eviction needs no body.
+// Creates must declare the subresource with [Resource.Sub].
+func (c *Context) CreateSubresource(obj any, subresource string, body any) Object {
+	target := ToObject(obj)
+	switch {
+	case subresource == "":
+		panic("CreateSubresource needs the name of a subresource")
+	case body == nil && subresource == "eviction":
+		body = eviction(target)
+	case body == nil:
+		panic("the subresource " + subresource + " needs a body")
+	}
+	return c.write(creates, target, write{verb: create, subresource: subresource, body: ToObject(body)})
+}
+
+func eviction(pod Object) Object {
+	body := NewResource("policy/v1", "Eviction").New(pod.Name(), nil)
+	if uid := pod.UID(); uid != "" {
+		body.Set(uid, "deleteOptions", "preconditions", "uid")
+	}
+	return body
+}
+
 // Patch sends a merge patch, in which nil removes a field. It requires Patches.
 func (c *Context) Patch(obj, patch any, options ...PatchOption) Object {
 	target := ToObject(obj)
@@ -172,12 +209,19 @@ func (c *Context) Patch(obj, patch any, options ...PatchOption) Object {
 }
 
 // Delete deletes an object and its dependents, if it exists. It requires Deletes.
-func (c *Context) Delete(obj any) {
+func (c *Context) Delete(obj any) { c.DeleteWith(obj, Background) }
+
+// DeleteWith is like [Context.Delete], and can keep the dependents or delete them first.
+func (c *Context) DeleteWith(obj any, propagation Propagation) {
+	if propagation < Background || propagation > Orphan {
+		panic("the propagation must be Background, Foreground or Orphan")
+	}
 	target := ToObject(obj)
-	c.write(deletes, target, write{verb: remove, uid: target.UID()})
+	c.write(deletes, target, write{verb: remove, uid: target.UID(), propagation: propagation})
 }
 
 func (c *Context) write(how use, target Object, w write) Object {
+	stopIfLate()
 	resource := plugin.mustFind(how, target, w.subresource)
 	w.resource = resource.id
 	w.namespace = c.namespaceOf(resource, target.Namespace())

@@ -47,6 +47,7 @@ func Reconcile[T any](handler func(*Context, T) ([]Object, error), resources ...
 		return nil
 	}
 
+	plugin.mention(reconciles, resources...)
 	r := &Reconciler{primaries: each(resources, controller.declare)}
 	r.self = r
 	for _, p := range r.primaries {
@@ -84,6 +85,7 @@ func (r *Reconciler) Status() *Reconciler {
 // Finalize calls handler before an object is deleted, until it neither fails nor requeues. The finalizer is a name that
 // no other controller uses, such as example.org/dns-record.
 func Finalize[T any](handler func(*Context, T) error, resource Resource, finalizer string) *Task {
+	plugin.mention(finalizes, resource)
 	p := controller.declare(resource)
 	if p.finalize != nil {
 		invalid("%s already has a finalize handler", p.Kind)

@@ -4,7 +4,10 @@ package orlop
 
 import "unsafe"
 
-func init() { captureLogs() }
+func init() {
+	writeLog = logToHost
+	captureLogs()
+}
 
 //go:wasmexport orlop:extensions/description@1.0.0#describe
 func exportDescribe() unsafe.Pointer { return respondResult(generateManifest()) }

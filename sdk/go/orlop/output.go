@@ -15,9 +15,6 @@ const (
 	levelDebug
 )
 
-// The host keeps fewer, and reports that it dropped the rest.
-const maxLogLines = 100
-
 type logLine struct {
 	level   uint32
 	message string
@@ -29,13 +26,17 @@ type sample struct {
 	value  float64
 }
 
-// outputBuffer holds the logs and samples of a call, because only a decision's final round emits them.
+// outputBuffer holds the samples of a call, and the log lines of a round of admission. Only a final round emits them.
 type outputBuffer struct {
+	holds   bool
 	lines   []logLine
 	samples []sample
 }
 
 var output outputBuffer
+
+// writeLog passes a line to the host. A native test has none.
+var writeLog = func(level uint32, message string) {}
 
 // captureLogs redirects package log, and with it the default handler of log/slog.
 func captureLogs() {
@@ -55,9 +56,20 @@ func (b *outputBuffer) Write(line []byte) (int, error) {
 }
 
 func (b *outputBuffer) log(level uint32, message string) {
-	if len(b.lines) < maxLogLines {
+	if b.holds {
 		b.lines = append(b.lines, logLine{level, message})
+	} else {
+		writeLog(level, message)
 	}
+}
+
+// release writes the lines that are held.
+func (b *outputBuffer) release() {
+	for _, line := range b.lines {
+		writeLog(line.level, line.message)
+	}
+	b.holds = false
+	b.lines = nil
 }
 
 type metric struct {

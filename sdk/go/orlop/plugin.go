@@ -17,7 +17,7 @@
 //   - Make reads and requests only on the handler's own goroutine.
 //   - Make the same requests in every round. time.Now and crypto/rand repeat their values; math/rand and the order
 //     of a map do not.
-//   - Write logs with the packages log or log/slog, whose output is kept only in the final round.
+//   - Write logs with the packages log or log/slog, whose output admission keeps only in the final round.
 package orlop
 
 import (
@@ -34,9 +34,9 @@ type Info struct {
 	Name        string
 	Version     string
 	Description string
-	// MemoryMiB defaults to 128.
+	// MemoryMiB defaults to 256 for a controller, and otherwise to 128.
 	MemoryMiB int64
-	// Deadline is the CPU time of one call. It defaults to 5 s for a controller, and otherwise to 1 s.
+	// Deadline is the CPU time of one call. It defaults to 10 s for a controller, and otherwise to 1 s.
 	Deadline time.Duration
 }
 
@@ -92,6 +92,7 @@ func generateManifest() ([]byte, error) {
 		return nil, errors.New("the plugin has no handlers: declare them in func init, because main does not run")
 	}
 
+	plugin.permitDelegations()
 	m := manifest{
 		ManifestVersion: 1,
 		Name:            plugin.info.Name,
@@ -104,12 +105,14 @@ func generateManifest() ([]byte, error) {
 	plugin.handlers.describe(&m)
 
 	deadline := time.Second
+	memoryMiB := int64(128)
 	if m.Controller != nil {
-		deadline = 5 * time.Second
+		deadline = 10 * time.Second
+		memoryMiB = 256
 	}
 	m.Limits = Object{
-		"memoryBytes":          cmp.Or(plugin.info.MemoryMiB, 128) << 20,
+		"memoryBytes":          cmp.Or(plugin.info.MemoryMiB, memoryMiB) << 20,
 		"deadlineMilliseconds": cmp.Or(plugin.info.Deadline, deadline).Milliseconds(),
 	}
-	return mustEncode(m), errors.Join(plugin.errors...)
+	return mustEncode(m), errors.Join(errors.Join(plugin.errors...), plugin.checkMentions())
 }

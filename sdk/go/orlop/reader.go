@@ -56,6 +56,7 @@ func Get[T any](ctx Source, resource Resource, name string) (*T, error) {
 
 // GetIn is like [Reader.GetIn], and decodes the object into a T.
 func GetIn[T any](ctx Source, resource Resource, namespace, name string) (found *T, err error) {
+	checkQueried(resource)
 	query := Object{
 		"apiVersion": resource.id.APIVersion,
 		"resource":   resource.id.Resource,
@@ -71,6 +72,12 @@ func GetIn[T any](ctx Source, resource Resource, namespace, name string) (found 
 	return found, nil
 }
 
+func checkQueried(resource Resource) {
+	if resource.namespace != "" || resource.subresource != "" {
+		panic(fmt.Sprintf("a query cannot use Within or Sub: name %s itself, and pass a namespace", resource.kind))
+	}
+}
+
 // trackResults makes the getters of untyped results check their paths until the handler ends.
 func trackResults[T any](resource Resource, results ...T) {
 	objects, isUntyped := any(results).([]Object)
@@ -84,6 +91,7 @@ func trackResults[T any](resource Resource, results ...T) {
 
 // List is like [Reader.List], and decodes each object into a T.
 func List[T any](ctx Source, resource Resource, options ...ListOption) (found []T, err error) {
+	checkQueried(resource)
 	var o listOptions
 	for _, option := range options {
 		option(&o)

@@ -53,7 +53,7 @@ func (r Resource) Within(namespace string) Resource {
 	return r
 }
 
-// Sub selects a subresource, such as scale, for an admission handler or in Patches.
+// Sub selects a subresource, such as scale, for an admission handler, or in Creates or Patches.
 func (r Resource) Sub(subresource string) Resource {
 	r.subresource = subresource
 	return r

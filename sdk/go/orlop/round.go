@@ -15,6 +15,8 @@ import (
 var errNotDeterministic = errors.New("the handler is not deterministic: it made a different request when it ran again" +
 	" (the order of a map and math/rand differ between runs)")
 
+var errLateGoroutine = errors.New("a goroutine used the SDK after the handler had returned: make the call in the handler")
+
 var errInterrupted = errors.New("the host has ended this run")
 
 // steps are what the host does at once for a controller's handler. Their results are JSON.
@@ -47,6 +49,8 @@ type round struct {
 	answers []answer
 	query   Object
 	err     error
+	// hasReturned is set while goroutines that the handler has left behind run.
+	hasReturned bool
 }
 
 var current *round
@@ -59,7 +63,15 @@ func runRound(answers []answer, handler func() error) *round {
 
 func (r *round) run(handler func() error) {
 	current = r
+	output.holds = r.host == nil
+	goroutines := runtime.NumGoroutine()
 	err := protect(handler)
+
+	// They would otherwise start in a later call, which is for another object, or never.
+	if runtime.NumGoroutine() > goroutines {
+		r.hasReturned = true
+		runtime.Gosched()
+	}
 	current = nil
 	clear(partialObjects)
 
@@ -67,6 +79,15 @@ func (r *round) run(handler func() error) {
 		output = outputBuffer{}
 	} else if r.err == nil {
 		r.err = err
+	}
+	output.release()
+}
+
+// stopIfLate fails the round and ends the calling goroutine, if the handler has returned.
+func stopIfLate() {
+	if current != nil && current.hasReturned {
+		current.err = cmp.Or(current.err, errLateGoroutine)
+		runtime.Goexit()
 	}
 }
 
@@ -81,6 +102,7 @@ func (r *round) check(err error) error {
 
 // ask decodes the result of a query, or ends the round if there is no answer yet.
 func ask(kind string, fields Object, result any) error {
+	stopIfLate()
 	r := current
 	if r == nil {
 		return errors.New("queries are only available inside a controller's or an admission handler")

@@ -16,6 +16,9 @@ func exportReconcile(input unsafe.Pointer) unsafe.Pointer {
 	if err != nil {
 		return respond(lowerOutcome(outcome{err: err}))
 	}
+
+	// The bytes of the children have been parsed.
+	release(0)
 	return respond(lowerOutcome(controller.run(it, hostSteps{})))
 }
 
@@ -37,7 +40,12 @@ func liftItem(input *wireInput) (it item, err error) {
 	if input.memo.some {
 		err = decode(lift[byte](input.memo.value), &it.memo)
 	}
-	return it, errors.Join(err, decode(joinObjects(input.children), &it.children))
+
+	it.children = make([]Object, input.children.length)
+	for i, child := range lift[list](input.children) {
+		err = errors.Join(err, decode(lift[byte](child), &it.children[i]))
+	}
+	return it, err
 }
 
 func lowerOutcome(result outcome) (lowered wireOutcome) {
@@ -115,12 +123,18 @@ var wireVerbs = map[verb]wireVerb{
 	strategicMergePatch: wireVerbStrategicMergePatch,
 }
 
+var wirePropagations = map[Propagation]wirePropagation{
+	Background: wirePropagationBackground,
+	Foreground: wirePropagationForeground,
+	Orphan:     wirePropagationOrphan,
+}
+
 func (hostSteps) write(w write) ([]byte, error) {
 	defer release(len(held))
 	target := wireTarget{lowerText(w.resource.APIVersion), lowerText(w.resource.Resource), lowerText(w.namespace), lowerText(w.name)}
 
 	if w.verb == remove {
-		_, failure := stepDeleteObject(target, lowerText(w.uid), wirePropagationBackground)
+		_, failure := stepDeleteObject(target, lowerText(w.uid), wirePropagations[w.propagation])
 		return []byte("null"), liftError(failure)
 	}
 	body := lower(mustEncode(w.body))

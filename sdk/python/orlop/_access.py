@@ -15,6 +15,19 @@ _VERBS = {
     "deletes": ("delete",),
 }
 _IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace", "metadata.resourceVersion", "metadata.uid")
+_WITHIN = "`within` is only for the `reads` of scheduling rules: confine this plugin with `spec.namespaces`"
+_TAKE_SUBRESOURCES = ("creates", "patches", "validate", "mutate")
+
+# A plugin that creates all of these resources needs the verb to pass on permissions that it lacks itself.
+# `escalate` comes only with a `bind` that is as powerful.
+_RBAC = "rbac.authorization.k8s.io"
+_DELEGATIONS = (
+    (["rolebindings"], "bind", "roles"),
+    (["rolebindings"], "bind", "clusterroles"),
+    (["clusterrolebindings"], "bind", "clusterroles"),
+    (["rolebindings", "roles"], "escalate", "roles"),
+    (["clusterrolebindings", "clusterroles"], "escalate", "clusterroles"),
+)
 
 
 class Uses(TypedDict, total=False):
@@ -34,6 +47,7 @@ class Access:
         self.endpoints: set[str] = set()
         self.resources: dict[str, list[Resource]] = {use: [] for use in ("reads", *_VERBS)}
         self._verbs: dict[tuple[str, str], set[str]] = {}
+        self._mentions: list[tuple[str, Resource]] = []
 
     def declare(self, *, images: bool = False, **uses: Sequence[Resource]) -> None:
         self.images |= images
@@ -42,7 +56,26 @@ class Access:
                 raise TypeError(f"unexpected keyword argument '{use}'")
             for resource in resources:
                 self.resources[use].append(resource)
+                self.mention(use, resource)
                 self.permit(resource, *_VERBS.get(use, ()))
+
+    def mention(self, use: str, *resources: Resource) -> None:
+        """Notes resources for `check`. `use` is the option or the decorator that names them."""
+        self._mentions += [(use, resource) for resource in resources]
+
+    def check(self) -> None:
+        """Rejects a method of `Resource` that has no effect where it is used."""
+        reads = [(read.key, read.fields, read.indexes) for read in self.resources["reads"]]
+        for use, resource in self._mentions:
+            place = f"{resource.kind} in `{use}`"
+            if resource.namespace and use != "reads":
+                raise ValueError(f"{place}: {_WITHIN}")
+            if resource.subresource and use not in _TAKE_SUBRESOURCES:
+                raise ValueError(f"{place}: `sub` is only for `creates`, `patches` and admission handlers")
+
+            # One value may serve both `reads` and another declaration.
+            if (resource.fields or resource.indexes) and (resource.key, resource.fields, resource.indexes) not in reads:
+                raise ValueError(f"{place}: `only` and `indexed` are only for `reads`")
 
     def permit(self, resource: Resource, *verbs: str) -> None:
         if resource.plural == "*":
@@ -58,7 +91,12 @@ class Access:
         raise ValueError(f"{name} is not declared: add it to `{use}`")
 
     def permissions(self) -> list[Json]:
-        rules = sorted(self._verbs.items())
+        granted = dict(self._verbs)
+        for created, verb, roles in _DELEGATIONS:
+            if all("create" in self._verbs.get((_RBAC, plural), ()) for plural in created):
+                granted[_RBAC, roles] = granted.get((_RBAC, roles), set()) | {verb}
+
+        rules = sorted(granted.items())
         return [{"apiGroups": [group], "resources": [path], "verbs": sorted(verbs)} for (group, path), verbs in rules]
 
     def merged_reads(self) -> list[Json]:
@@ -82,5 +120,5 @@ class Access:
 
     def queries(self) -> Json:
         if any(read.namespace for read in self.resources["reads"]):
-            raise ValueError("`within` is only for scheduling rules: confine this plugin with `spec.namespaces`")
+            raise ValueError(_WITHIN)
         return compact({"reads": self.merged_reads(), "endpoints": sorted(self.endpoints), "images": self.images})

@@ -2,12 +2,12 @@
 
 import json
 import math
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable, Iterator, Mapping
 from datetime import datetime, timedelta
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple, get_args
 
 from ._access import Access
-from ._errors import Error, describe
+from ._errors import NOT_ASYNC, Error, describe
 from ._objects import Json, Object, Resource, compact, locate
 from ._output import printable
 from ._queries import Reader
@@ -15,13 +15,16 @@ from ._status import StatusTracker
 from ._steps import Run
 from ._values import to_json
 
+Propagation = Literal["background", "foreground", "orphan"]
+
 
 class Context(Reader):
     """One run of a handler. A write takes effect at once, and returns the stored object or raises `APIError`."""
 
     def __init__(self, access: Access, run: Run, item: Any, status: Json) -> None:
         super().__init__(access, item.key.namespace, item.now)
-        self.children = [Object(json.loads(child)) for child in item.children]
+        # Each child's bytes are freed once it is parsed.
+        self.children = [Object(json.loads(item.children.pop())) for _ in range(len(item.children))][::-1]
         """The children that exist."""
         self.status = status
         """The object's status. Changes are saved even if the handler then fails, and require `status=True`."""
@@ -75,9 +78,20 @@ class Context(Reader):
         """Applies an object server-side without owning it. Requires `applies`."""
         return self._write("APPLY", self._access.find("applies", obj), obj, obj)
 
-    def create(self, obj: Mapping[str, Any]) -> Object:
-        """Creates an object without owning it, and never overwrites one. Requires `creates`."""
-        return self._write("CREATE", self._access.find("creates", obj), obj, obj)
+    def create(self, obj: Mapping[str, Any], *, subresource: str = "", body: Json | None = None) -> Object:
+        """Creates an object without owning it, and never overwrites one. Requires `creates`.
+
+        With `subresource`, it sends `body` to that subresource of the object. An `eviction` needs no body.
+        """
+        resource = self._access.find("creates", obj, subresource)
+        if not subresource:
+            if body is not None:
+                raise TypeError("`body` requires `subresource`")
+            return self._write("CREATE", resource, obj, obj)
+
+        if body is None and subresource != "eviction":
+            raise TypeError(f"the subresource {subresource} needs a body")
+        return self._write("CREATE", resource, obj, _eviction(Object(obj)) if body is None else body)
 
     def patch(self, obj: Mapping[str, Any], patch: Json, *, strategic: bool = False, subresource: str = "") -> Object:
         """Sends a merge patch, in which None removes a field. Requires `patches`."""
@@ -88,10 +102,15 @@ class Context(Reader):
         verb = "STRATEGIC_MERGE_PATCH" if strategic else "MERGE_PATCH"
         return self._write(verb, resource, obj, patch, Object(obj).uid)
 
-    def delete(self, obj: Mapping[str, Any]) -> None:
-        """Deletes an object and its dependents, if it exists. Requires `deletes`."""
+    def delete(self, obj: Mapping[str, Any], *, propagation: Propagation = "background") -> None:
+        """Deletes an object, if it exists. Requires `deletes`.
+
+        Its dependents are deleted after it, before it with `foreground`, or not at all with `orphan`.
+        """
+        if propagation not in get_args(Propagation):
+            raise ValueError("`propagation` must be background, foreground or orphan")
         resource = self._access.find("deletes", obj)
-        self._run.delete(resource, self._target(resource, obj))
+        self._run.delete(resource, self._target(resource, obj), propagation)
 
     def _write(self, verb: str, resource: Resource, obj: Mapping[str, Any], body: object, uid: str = "") -> Object:
         self._written = self._run.write(verb, resource, self._target(resource, obj), body, uid)
@@ -102,9 +121,16 @@ class Context(Reader):
         return Object(metadata={**obj.get("metadata", {}), "namespace": namespace})
 
 
+def _eviction(pod: Object) -> Json:
+    options = pod.uid and {"preconditions": {"uid": pod.uid}}
+    return compact(
+        {"apiVersion": "policy/v1", "kind": "Eviction", "metadata": {"name": pod.name}, "deleteOptions": options}
+    )
+
+
 Reconcile = Callable[[Object, Context], Iterable[Mapping[str, Any]] | Object | None]
-Finalize = Callable[[Object, Context], None]
-Tick = Callable[[Context], None]
+Finalize = Callable[[Object, Context], object]
+Tick = Callable[[Context], object]
 
 
 class Primary:
@@ -177,7 +203,7 @@ class Controller:
         if primary is None:
             if timer := self.timers.get(item.key.name):
                 ctx.requeue(timer.interval)
-                timer.handler(ctx)
+                _check_no_children(timer.handler, timer.handler(ctx), ctx)
             return None
 
         handler = primary.finalize if item.finalizing else primary.reconcile
@@ -186,16 +212,34 @@ class Controller:
 
         # A handler may end with `return ctx.patch(...)`.
         result = handler(obj, ctx)
-        if item.finalizing and isinstance(result, list | Iterator) and result:
-            raise Error(f"{handler.__name__} cannot return or yield children; use ctx.create or ctx.apply")
+        if item.finalizing:
+            _check_no_children(handler, result, ctx)
         if result is None or result is ctx._written or item.finalizing:
             return None
         if isinstance(result, Mapping | str) or not isinstance(result, Iterable):
             raise TypeError(f"{handler.__name__} must return a list of children or None")
 
         children: list[Any] = list(result)
+        # Makes room for the encoded children.
+        ctx.children = []
         for position, child in enumerate(children):
             if not isinstance(child, Mapping):
                 raise Error(f"{handler.__name__} returned {type(child).__name__} as child {position}, not an object")
             self._access.find("owns", child)
         return [to_json(child) for child in children]
+
+
+def _check_no_children(handler: Callable[..., object], result: object, ctx: Context) -> None:
+    """Checks the result of a finalizer or a timer, which may be that of a write or a request."""
+    if isinstance(result, Awaitable | AsyncIterable):
+        raise Error(NOT_ASYNC)
+
+    items = result if isinstance(result, list | tuple) else [result]
+    if isinstance(result, Iterator) or any(item is not ctx._written and _is_new_object(item) for item in items):
+        raise Error(f"{handler.__name__} cannot return or yield children; use ctx.create or ctx.apply")
+
+
+def _is_new_object(value: object) -> bool:
+    if not isinstance(value, Mapping) or not isinstance(metadata := value.get("metadata"), Mapping):
+        return False
+    return bool(value.get("kind") and metadata.get("name") and not metadata.get("uid"))

@@ -10,6 +10,8 @@ _SDK = (os.path.dirname(__file__), "<")
 _LIBRARIES = (*_SDK, "/", "site-packages/")
 _MAX_FRAMES = 12
 
+NOT_ASYNC = "a handler cannot be async: remove `async` and `await`, as reads and requests return their results directly"
+
 
 class Error(Exception):
     """An expected failure. Its message is reported as it is, without a file and line."""

@@ -37,10 +37,10 @@ class Exports:
         except BaseException as error:
             raise self._failure(report(error)) from None
         finally:
-            _output.emit(self._log, self._observe)
+            _output.emit(self._observe)
 
     def load(self) -> None:
-        _output.capture()
+        _output.capture(self._log)
         _randomness.install()
         random.seed(os.urandom(32))
 

@@ -75,6 +75,8 @@ class Endpoint:
 
         fields = {name.lower(): value for name, value in (headers or {}).items()}
         if json is not None:
+            if body:
+                raise TypeError("pass either `json` or `body`")
             body = to_json(json)
             fields.setdefault("content-type", "application/json")
 

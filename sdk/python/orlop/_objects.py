@@ -121,7 +121,7 @@ class Resource:
         return self._replace(namespace=namespace)
 
     def sub(self, subresource: str) -> Self:
-        """For an admission handler or in `patches`: selects a subresource, such as `scale`."""
+        """For an admission handler, or in `creates` or `patches`: selects a subresource, such as `scale`."""
         return self._replace(subresource=subresource)
 
     @property

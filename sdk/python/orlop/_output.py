@@ -1,4 +1,4 @@
-"""Holds the log lines and metric samples of a call, because only a decision's final round emits them."""
+"""Log lines and metric samples. A round of admission holds its lines back, because only the final one emits them."""
 
 import io
 import logging
@@ -7,10 +7,14 @@ from collections.abc import Callable
 
 ERROR, WARNING, INFO, DEBUG = range(4)
 
-# The host keeps fewer, and reports that it dropped the rest.
-_MAX_LINES = 100
 
-_lines: list[tuple[int, str]] = []
+class _Log:
+    def __init__(self) -> None:
+        self.write: Callable[[int, str], None] = lambda *_: None
+        self.held: list[tuple[int, str]] | None = None
+
+
+_log = _Log()
 samples: list[tuple[str, list[str], float]] = []
 
 
@@ -20,8 +24,12 @@ def printable(text: object) -> str:
 
 
 def log(level: int, message: str) -> None:
-    if message and len(_lines) < _MAX_LINES:
-        _lines.append((level, message))
+    if not message:
+        return
+    if _log.held is None:
+        _log.write(level, printable(message))
+    else:
+        _log.held.append((level, message))
 
 
 class _Stream(io.TextIOBase):
@@ -46,24 +54,34 @@ class _Handler(logging.Handler):
         log(level, self.format(record))
 
 
-def capture() -> None:
+def capture(write: Callable[[int, str], None]) -> None:
     """Redirects `print` and `logging`."""
+    _log.write = write
     sys.stdout = _Stream(INFO)
     sys.stderr = _Stream(WARNING)
     logging.basicConfig(level=logging.INFO, format="%(message)s", handlers=[_Handler()])
 
 
-def discard() -> None:
-    emit(lambda *_: None, lambda *_: None)
+def hold() -> None:
+    _log.held = []
 
 
-def emit(write: Callable[[int, str], None], observe: Callable[[str, list[str], float], None]) -> None:
+def release(*, discard: bool = False) -> None:
+    """Writes the lines that are held or unterminated. `discard` drops the held lines and the samples."""
     sys.stdout.flush()
     sys.stderr.flush()
-    for level, message in _lines:
-        write(level, printable(message))
-    _lines.clear()
+    held = _log.held or []
+    _log.held = None
 
+    if discard:
+        samples.clear()
+        return
+    for level, message in held:
+        log(level, message)
+
+
+def emit(observe: Callable[[str, list[str], float], None]) -> None:
+    release()
     for sample in samples:
         observe(*sample)
     samples.clear()

@@ -9,6 +9,7 @@ from ._access import Access, Uses
 from ._admission import Admission, Admit, Operation, Rule
 from ._config import codec
 from ._controller import Controller, Finalize, Reconcile, Tick, Timer
+from ._errors import NOT_ASYNC
 from ._https import Endpoint
 from ._metrics import Counter, Gauge
 from ._objects import Json, Resource, Selector, compact, format_selector
@@ -36,7 +37,7 @@ class Plugin(Generic[Config]):
         name: str = "",
         version: str = "",
         description: str = "",
-        memory_mib: int = 128,
+        memory_mib: int = 0,
         deadline: float = 0,
     ) -> None: ...
 
@@ -48,7 +49,7 @@ class Plugin(Generic[Config]):
         name: str = "",
         version: str = "",
         description: str = "",
-        memory_mib: int = 128,
+        memory_mib: int = 0,
         deadline: float = 0,
     ) -> None: ...
 
@@ -59,7 +60,7 @@ class Plugin(Generic[Config]):
         name: str = "",
         version: str = "",
         description: str = "",
-        memory_mib: int = 128,
+        memory_mib: int = 0,
         deadline: float = 0,
     ) -> None:
         self._codec = codec(config) if config else None
@@ -103,6 +104,7 @@ class Plugin(Generic[Config]):
         The handler returns all children that should exist, or None to leave them as they are.
         """
         _check_resources(resources)
+        self._access.mention("reconcile", *resources)
         self._access.declare(owns=owns, **uses)
 
         def register(handler: Reconcile) -> None:
@@ -123,6 +125,9 @@ class Plugin(Generic[Config]):
 
         `finalizer` is a name that no other controller uses, such as `example.org/dns-record`.
         """
+        if not finalizer or not isinstance(finalizer, str):
+            raise TypeError("the second argument must name the finalizer")
+        self._access.mention("finalize", resource)
         self._access.declare(**uses)
         self._access.permit(resource, "patch")
 
@@ -179,6 +184,7 @@ class Plugin(Generic[Config]):
 
     def filter(self, handler: Filter | None = None, /, *, when: When = None, **inputs: Unpack[Inputs]) -> Any:
         """Calls `handler(pod, node, ctx)` for the pods that `when` selects. It returns a reason to reject the node."""
+        _check_synchronous(when)
         scheduler = self._as(Scheduler)
         scheduler.declare(**inputs)
 
@@ -209,6 +215,7 @@ class Plugin(Generic[Config]):
 
         With `normalize`, it returns any non-negative number, and the host scales it. `reverse` prefers the lowest.
         """
+        _check_synchronous(when)
         scheduler = self._as(Scheduler)
         scheduler.declare(**inputs)
 
@@ -228,6 +235,7 @@ class Plugin(Generic[Config]):
         _check_resources(resources)
         if not operations or not set(operations) <= set(get_args(Operation)):
             raise ValueError("`operations` must be a list of CREATE, UPDATE, DELETE or CONNECT")
+        self._access.mention(phase, *resources)
 
         def register(handler: Admit) -> None:
             self._as(Admission).rules.append(Rule(phase, resources, operations, handler))
@@ -247,12 +255,15 @@ class Plugin(Generic[Config]):
     def _manifest(self) -> Json:
         if self._kind is None:
             raise ValueError("the plugin has no handlers")
+        self._access.check()
 
-        deadline = self._deadline or (5 if isinstance(self._kind, Controller) else 1)
+        is_controller = isinstance(self._kind, Controller)
+        memory_mib = self._memory_mib or (256 if is_controller else 128)
+        deadline = self._deadline or (10 if is_controller else 1)
         general = {
             "manifestVersion": 1,
             **self._about,
-            "limits": {"memoryBytes": self._memory_mib << 20, "deadlineMilliseconds": round(deadline * 1000)},
+            "limits": {"memoryBytes": memory_mib << 20, "deadlineMilliseconds": round(deadline * 1000)},
             "configSchema": self._codec and self._codec.schema,
             "permissions": self._access.permissions(),
             "metrics": self._metrics,
@@ -265,10 +276,14 @@ def _check_resources(resources: Sequence[object]) -> None:
         raise TypeError("expected one or more resources as separate arguments, such as kinds.Pod")
 
 
+def _check_synchronous(function: object) -> None:
+    if inspect.iscoroutinefunction(function) or inspect.isasyncgenfunction(function):
+        raise TypeError(NOT_ASYNC)
+
+
 def _decorator(register: Callable[[_Handler], None], *parameters: str) -> Callable[[_Handler], _Handler]:
     def decorate(handler: _Handler) -> _Handler:
-        if inspect.iscoroutinefunction(handler):
-            raise TypeError("a handler cannot be async: reads and requests return their results directly")
+        _check_synchronous(handler)
         try:
             inspect.signature(handler).bind(*parameters)
         except TypeError:

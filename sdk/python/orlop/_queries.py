@@ -25,6 +25,7 @@ class Reader:
 
     def get(self, resource: Resource, name: str, *, namespace: str = "") -> Object | None:
         """Returns an object of a resource in `reads`, or None if it does not exist."""
+        _check_queried(resource)
         namespace = self._require_namespace(resource, namespace)
         found = ask("get", locate(resource, namespace=namespace, name=name), namespace, name)
         return None if found is None else received(found, self._access.fields.get(resource.key))
@@ -39,6 +40,7 @@ class Reader:
         index: tuple[str, str | int | bool] | None = None,
     ) -> list[Object]:
         """Returns objects of a resource in `reads`. `index` is a path from `Resource.indexed` and a value."""
+        _check_queried(resource)
         namespace = "" if all_namespaces else self._require_namespace(resource, namespace)
         query = locate(resource, namespace=namespace, labelSelector=format_selector(labels), index=None)
         if index:
@@ -59,3 +61,8 @@ class Reader:
         if not namespace and not self.namespace:
             raise ValueError(f"{resource.kind} needs `namespace` here, or `all_namespaces` for a list")
         return namespace or self.namespace
+
+
+def _check_queried(resource: Resource) -> None:
+    if resource.namespace or resource.subresource:
+        raise ValueError(f"a query cannot use `within` or `sub`: name {resource.kind} itself, and pass a namespace")

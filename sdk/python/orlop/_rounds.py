@@ -18,6 +18,7 @@ class Round:
     """One run of a handler. Afterwards, `query` or `error` tells why it did not finish."""
 
     current: ClassVar["Round | None"] = None
+    holds_log: ClassVar[bool] = True
 
     def __init__(self, answers: list[Json]) -> None:
         self._answers = answers
@@ -29,6 +30,8 @@ class Round:
         # The host derives these bytes from the decision's seed.
         random.seed(os.urandom(32))
 
+        if self.holds_log:
+            _output.hold()
         Round.current = self
         try:
             handler()
@@ -38,8 +41,7 @@ class Round:
         finally:
             Round.current = None
 
-        if self.query or self.is_interrupted:
-            _output.discard()
+        _output.release(discard=bool(self.query or self.is_interrupted))
 
     def ask(self, query: Json) -> Any:
         if self.query or self.error:

@@ -12,6 +12,8 @@ from ._values import to_json
 
 
 class Run(Round):
+    holds_log = False
+
     def __init__(self, steps: Any) -> None:
         """`steps` is the module that is generated from `orlop:handler/steps`."""
         super().__init__([])
@@ -46,9 +48,9 @@ class Run(Round):
         arguments = (self._target(resource, target), resource.subresource, uid, to_json(body))
         return Object(json.loads(self._perform(self._steps.write_object, self._steps.Verb[verb], *arguments)))
 
-    def delete(self, resource: Resource, target: Object) -> None:
-        background = self._steps.Propagation.BACKGROUND
-        self._perform(self._steps.delete_object, self._target(resource, target), target.uid, background)
+    def delete(self, resource: Resource, target: Object, propagation: str) -> None:
+        policy = self._steps.Propagation[propagation.upper()]
+        self._perform(self._steps.delete_object, self._target(resource, target), target.uid, policy)
 
     def event(self, warning: bool, reason: str, message: str) -> None:
         self._perform(self._steps.record_event, warning, reason, message)

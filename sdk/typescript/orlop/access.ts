@@ -1,6 +1,7 @@
 // What the handlers of a plugin declare that they read and write, and the permissions that follow.
 
 import { type Fields, only } from "./fields";
+import { ClusterRole, ClusterRoleBinding, Role, RoleBinding } from "./kinds";
 import { type AnyResource, locate } from "./objects";
 import { compact, type Json, unique } from "./values";
 
@@ -23,6 +24,21 @@ const IDENTITY = [
   "metadata.uid",
 ];
 
+const WITHIN = "`within` is only for the `reads` of scheduling rules: confine this plugin with `spec.namespaces`";
+const TAKE_SUBRESOURCES = ["creates", "patches", "validate", "mutate"];
+
+/**
+ * A plugin that creates all of these resources needs the verb to pass on permissions that it lacks itself.
+ * `escalate` comes only with a `bind` that is as powerful.
+ */
+const DELEGATIONS: [created: AnyResource[], verb: string, roles: AnyResource][] = [
+  [[RoleBinding], "bind", Role],
+  [[RoleBinding], "bind", ClusterRole],
+  [[ClusterRoleBinding], "bind", ClusterRole],
+  [[RoleBinding, Role], "escalate", Role],
+  [[ClusterRoleBinding, ClusterRole], "escalate", ClusterRole],
+];
+
 /** What a handler uses. Each key allows the corresponding method of its context. */
 export type Uses = { [use in Use]?: readonly AnyResource[] } & { images?: boolean };
 
@@ -36,6 +52,10 @@ export class Rules {
     const key = `${resource.group}/${resource.path}`;
     const all = unique([...actions, ...(this.rules.get(key)?.[this.field] ?? [])]);
     if (all.length) this.rules.set(key, { apiGroups: [resource.group], resources: [resource.path], [this.field]: all });
+  }
+
+  has(resource: AnyResource, action: string): boolean {
+    return this.rules.get(`${resource.group}/${resource.path}`)?.[this.field].includes(action) ?? false;
   }
 
   list(): Json[] {
@@ -54,6 +74,7 @@ export class Access {
     patches: [],
     deletes: [],
   };
+  private readonly mentions: [use: string, resource: AnyResource][] = [];
   private images = false;
   private fields?: Map<string, Fields | undefined>;
 
@@ -63,9 +84,41 @@ export class Access {
       for (const resource of uses[use] ?? []) {
         if (resource.plural === "*") throw new Error("kinds.ANY can only select the requests of an admission handler");
         this.resources[use].push(resource);
+        this.mention(use, resource);
         this.permissions.add(resource, VERBS[use]);
       }
     }
+  }
+
+  /** Notes resources for `check`. `use` is the option or the method that names them. */
+  mention(use: string, ...resources: AnyResource[]): void {
+    for (const resource of resources) this.mentions.push([use, resource]);
+  }
+
+  /** Rejects a method of `Resource` that has no effect where it is used. */
+  check(): void {
+    const refinement = ({ key, fields, indexes }: AnyResource) => JSON.stringify([key, fields, indexes]);
+    const reads = this.resources.reads.map(refinement);
+
+    for (const [use, resource] of this.mentions) {
+      const place = `${resource.kind} in \`${use}\``;
+      if (resource.namespace && use !== "reads") throw new Error(`${place}: ${WITHIN}`);
+      if (resource.subresource && !TAKE_SUBRESOURCES.includes(use)) {
+        throw new Error(`${place}: \`sub\` is only for \`creates\`, \`patches\` and admission handlers`);
+      }
+
+      // One value may serve both `reads` and another declaration.
+      if ((resource.fields.length || resource.indexes.length) && !reads.includes(refinement(resource))) {
+        throw new Error(`${place}: \`only\` and \`indexed\` are only for \`reads\``);
+      }
+    }
+  }
+
+  listPermissions(): Json[] {
+    for (const [created, verb, roles] of DELEGATIONS) {
+      if (created.every((resource) => this.permissions.has(resource, "create"))) this.permissions.add(roles, [verb]);
+    }
+    return this.permissions.list();
   }
 
   find(use: Use, obj: { apiVersion: string; kind: string }, subresource = ""): AnyResource {
@@ -99,9 +152,7 @@ export class Access {
   }
 
   queries(): Json {
-    if (this.resources.reads.some((read) => read.namespace)) {
-      throw new Error("`within` is only for scheduling rules: confine this plugin with `spec.namespaces`");
-    }
+    if (this.resources.reads.some((read) => read.namespace)) throw new Error(WITHIN);
     return compact({ reads: this.mergedReads(), endpoints: unique(this.endpoints), images: this.images });
   }
 }

@@ -1,9 +1,9 @@
 // Turns the calls of admission handlers into a verdict.
 
 import { type Access, Rules } from "./access";
-import { synchronous } from "./errors";
 import type { AnyResource, ApiObject } from "./objects";
 import { diff } from "./patch";
+import { settle } from "./promises";
 import { Reader } from "./queries";
 import { run } from "./rounds";
 import { compact, fromJson, type Json, snapshot, toJson } from "./values";
@@ -124,7 +124,7 @@ export class Admission {
       const obj = request.object.length ? fromJson(request.object) : (ctx.old ?? {});
       for (const { handler } of rules) {
         // `return false` must not allow a request silently.
-        if (synchronous(handler(obj, ctx)) !== undefined) {
+        if (settle(() => handler(obj, ctx)) !== undefined) {
           throw new TypeError(`a ${phase} handler must return nothing: call ctx.deny(), or change the object in place`);
         }
       }

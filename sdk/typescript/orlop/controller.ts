@@ -1,12 +1,13 @@
 // Runs a controller's handlers.
 
 import type { Access } from "./access";
-import { describe, PluginError, synchronous } from "./errors";
+import { describe, PluginError } from "./errors";
 import { type AnyResource, type ApiObject, locate, type Manifest, type Resource } from "./objects";
+import { settle } from "./promises";
 import { Reader } from "./queries";
 import { run } from "./rounds";
 import { StatusTracker } from "./status";
-import { encodeObject, type Steps, type Verb } from "./steps";
+import { encodeObject, type Propagation, PROPAGATIONS, type Steps, type Verb } from "./steps";
 import { checkOptions, compact, fromJson, type Json, parseDuration, toJson } from "./values";
 
 /** Milliseconds, or a duration such as `5m`. */
@@ -44,7 +45,8 @@ export class Context extends Reader {
     status: Json,
   ) {
     super(access, input.key.namespace, Number(input.now));
-    this.children = input.children.map(fromJson);
+    // Each child's bytes are freed once it is parsed.
+    this.children = Array.from({ length: input.children.length }, () => fromJson(input.children.pop())).reverse();
     this.status = status;
     this.memo = input.memo ? fromJson(input.memo) : {};
     this.attempt = input.attempt;
@@ -90,13 +92,26 @@ export class Context extends Reader {
   }
 
   /** Applies an object server-side without owning it. Requires `applies`. */
-  apply(obj: Manifest): ApiObject {
+  apply(obj: Manifest, options: Record<string, never> = {}): ApiObject {
+    checkOptions(options);
     return this.write("apply", this.access.find("applies", obj), obj, obj);
   }
 
-  /** Creates an object without owning it, and never overwrites one. Requires `creates`. */
-  create(obj: Manifest): ApiObject {
-    return this.write("create", this.access.find("creates", obj), obj, obj);
+  /**
+   * Creates an object without owning it, and never overwrites one. Requires `creates`.
+   * With `subresource`, it sends `body` to that subresource of the object. An `eviction` needs no body.
+   */
+  create(obj: Manifest, options: { subresource?: string; body?: Json } = {}): ApiObject {
+    checkOptions(options, "subresource", "body");
+    const { subresource, body } = options;
+    const resource = this.access.find("creates", obj, subresource);
+    if (!subresource) {
+      if (body) throw new TypeError("`body` requires `subresource`");
+      return this.write("create", resource, obj, obj);
+    }
+
+    if (!body && subresource !== "eviction") throw new TypeError(`the subresource ${subresource} needs a body`);
+    return this.write("create", resource, obj, body ?? eviction(obj));
   }
 
   /** Sends a merge patch, in which `null` removes a field. Requires `patches`. */
@@ -108,10 +123,18 @@ export class Context extends Reader {
     return this.write(verb, resource, obj, patch, obj.metadata.uid);
   }
 
-  /** Deletes an object and its dependents, if it exists. Requires `deletes`. */
-  delete(obj: Manifest): void {
+  /**
+   * Deletes an object, if it exists. Requires `deletes`.
+   * Its dependents are deleted after it, before it with `foreground`, or not at all with `orphan`.
+   */
+  delete(obj: Manifest, options: { propagation?: Propagation } = {}): void {
+    checkOptions(options, "propagation");
+    const { propagation = "background" } = options;
+    if (!PROPAGATIONS.includes(propagation))
+      throw new RangeError("`propagation` must be background, foreground or orphan");
+
     const resource = this.access.find("deletes", obj);
-    this.steps.delete(resource, this.locate(resource, obj));
+    this.steps.delete(resource, this.locate(resource, obj), propagation);
   }
 
   private write(verb: Verb, resource: AnyResource, obj: Manifest, body: Json, uid?: string): ApiObject {
@@ -123,7 +146,14 @@ export class Context extends Reader {
   }
 }
 
-export type Reconcile<T> = (obj: ApiObject<T>, ctx: Context) => Iterable<Manifest> | ApiObject | void;
+function eviction({ metadata: { name, uid } }: Manifest): Json {
+  const deleteOptions = uid && { preconditions: { uid } };
+  return compact({ apiVersion: "policy/v1", kind: "Eviction", metadata: { name }, deleteOptions });
+}
+
+type Children = Iterable<Manifest> | AsyncIterable<Manifest> | ApiObject | void;
+
+export type Reconcile<T> = (obj: ApiObject<T>, ctx: Context) => Children | Promise<Children>;
 export type Finalize<T> = (obj: ApiObject<T>, ctx: Context) => void;
 export type Tick = (ctx: Context) => void;
 
@@ -195,24 +225,20 @@ export class Controller {
     const timer = !primary && this.timers.get(input.key.name);
     if (timer) {
       ctx.requeue(timer.interval);
-      synchronous(timer.handler(ctx));
+      const result = settle(() => timer.handler(ctx));
+      checkNoChildren("a timer", result, draft);
     }
     if (!primary || !obj) return;
 
     // A handler may end with `return ctx.patch(...)`.
     const handler = input.finalizing ? primary.finalize : primary.reconcile;
-    const result: unknown = synchronous(handler?.(obj, ctx));
+    const result: unknown = settle<unknown>(() => handler?.(obj, ctx));
     if (result === undefined || result === null || result === draft.written) return;
-    if (input.finalizing) {
-      const hasChildren = Array.isArray(result) ? result.some(isNewObject) : Symbol.iterator in Object(result);
-      if (hasChildren) throw new TypeError("a finalizer cannot return or yield children; use ctx.create or ctx.apply");
-      return;
-    }
-    if (typeof result !== "object" || !(Symbol.iterator in result)) {
-      throw new TypeError("a reconcile handler must return an array of children or nothing");
-    }
+    if (input.finalizing) return void checkNoChildren("a finalizer", result, draft);
 
-    const children = [...(result as Iterable<Manifest>)];
+    const children = settle(() => collect(result));
+    // Makes room for the encoded children.
+    Object.assign(ctx, { children: [] });
     for (const [position, child] of children.entries()) {
       if (!child) throw new TypeError(`child ${position + 1} is ${child}`);
       this.access.find("owns", child);
@@ -221,7 +247,24 @@ export class Controller {
   }
 }
 
+function collect(result: any): Manifest[] | Promise<Manifest[]> {
+  if (typeof result === "object" && Symbol.iterator in result) return [...result];
+  if (typeof result === "object" && Symbol.asyncIterator in result) return Array.fromAsync<Manifest>(result);
+  throw new TypeError("a reconcile handler must return an array of children or nothing");
+}
+
+/** Checks the result of a finalizer or a timer, which may be that of a write or a request. */
+function checkNoChildren(handler: string, result: any, { written }: Draft): void {
+  const isIterable = Symbol.iterator in Object(result) || Symbol.asyncIterator in Object(result);
+  const isGenerator = isIterable && typeof result.next === "function";
+  const items = Array.isArray(result) || result instanceof Set ? [...result] : [result];
+
+  if (isGenerator || items.some((item) => item !== written && isNewObject(item))) {
+    throw new TypeError(`${handler} cannot return or yield children; use ctx.create or ctx.apply`);
+  }
+}
+
 /** Tells a child from the result of a write or a request. */
 function isNewObject(value: Json | null | undefined): boolean {
-  return Boolean(value?.kind && value.metadata && !value.metadata.uid);
+  return Boolean(value?.kind && value.metadata?.name && !value.metadata.uid);
 }

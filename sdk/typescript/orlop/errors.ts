@@ -18,9 +18,6 @@ export class ApiError extends PluginError {
   }
 }
 
-export const NOT_ASYNC =
-  "a handler cannot be async: remove `async` and `await`, because reads and requests return their results directly";
-
 let places: string[] = [];
 
 /** Sets the author's `file:line` for each line of the bundle. It is empty for the SDK and dependencies. */
@@ -52,10 +49,4 @@ export function describe(error: unknown, rule?: string): string {
 export function report(error: unknown): string {
   if (!(error instanceof PluginError)) console.error([String(error), ...frames(error)].join(" at "));
   return describe(error);
-}
-
-/** Rejects a promise, which would never settle. */
-export function synchronous<T>(result: T): T {
-  if (result instanceof Promise) throw new TypeError(NOT_ASYNC);
-  return result;
 }

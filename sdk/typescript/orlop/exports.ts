@@ -7,6 +7,7 @@ import { Evaluation, guardRandomness } from "./evaluation";
 import type { Delta } from "./nodes";
 import { emit, type Host, installConsole } from "./output";
 import { Plugin } from "./plugin";
+import { installPromises, settle } from "./promises";
 import { Scheduler } from "./scheduler";
 import { type HostSteps, Steps } from "./steps";
 import { fromJson, type Json, mapValues, stringify } from "./values";
@@ -15,14 +16,15 @@ import type { Change } from "./watches";
 /** `evaluate` runs the author's module. It is deferred, so that its errors are reported with their place. */
 export function start(evaluate: () => Json, host: Host & { steps: HostSteps }, places: string[]) {
   setPlaces(places);
-  installConsole();
+  installConsole(host);
+  installPromises();
   guardRandomness();
 
   let plugin: Plugin;
   const scheduler = () => plugin.as(Scheduler);
   const functions: Record<string, (...values: any[]) => unknown> = {
     load() {
-      plugin = evaluate().default;
+      plugin = settle(evaluate).default;
       if (!(plugin instanceof Plugin)) throw new TypeError("the module must end with `export default plugin`");
     },
     describe: () => stringify(plugin.manifest()),

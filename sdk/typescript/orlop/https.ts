@@ -69,6 +69,7 @@ export class Endpoint {
     const headers = Object.fromEntries(Object.entries(options.headers ?? {}).map(([k, v]) => [k.toLowerCase(), v]));
     let body = toBytes(options.body ?? "");
     if (options.json !== undefined) {
+      if (body.length) throw new TypeError("pass either `json` or `body`");
       body = toJson(options.json);
       headers["content-type"] ??= "application/json";
     }

@@ -1,7 +1,7 @@
 // Resources and their objects.
 
 import { Fields } from "./fields";
-import { compact, type Json, mapValues, toBytes, toText } from "./values";
+import { checkOptions, compact, type Json, mapValues, toBytes, toText } from "./values";
 
 interface Metadata extends Json {
   name: string;
@@ -44,6 +44,7 @@ export class Resource<T = Json> {
     readonly kind: string,
     options: { plural?: string; clusterScoped?: boolean } = {},
   ) {
+    checkOptions(options, "plural", "clusterScoped");
     this.group = apiVersion.includes("/") ? apiVersion.split("/")[0] : "";
     this.plural = options.plural ?? pluralize(kind.toLowerCase());
     this.clusterScoped = options.clusterScoped ?? false;
@@ -70,7 +71,7 @@ export class Resource<T = Json> {
     return this.replace({ namespace });
   }
 
-  /** For an admission handler or in `patches`: selects a subresource, such as `scale`. */
+  /** For an admission handler, or in `creates` or `patches`: selects a subresource, such as `scale`. */
   sub(subresource: string): Resource<T> {
     return this.replace({ subresource });
   }

@@ -1,4 +1,4 @@
-// Holds the log lines and metric samples of a call, because only a decision's final round emits them.
+// Log lines and metric samples. A round of admission holds its lines back, because only the final one emits them.
 
 import { describe } from "./errors";
 
@@ -10,25 +10,35 @@ export interface Host {
 const LEVELS = { error: 0, warn: 1, log: 2, info: 2, dir: 2, table: 2, debug: 3, trace: 4 };
 
 let pending: ((host: Host) => void)[] = [];
+let held: (() => void)[] | undefined;
 
 export function observe(name: string, labels: string[], value: number): void {
   pending.push((host) => host.observe(name, labels, value));
 }
 
-export function discard(): void {
-  pending = [];
+export function hold(): void {
+  held = [];
+}
+
+/** Writes the lines that are held. `discard` drops them and the samples instead. */
+export function release(discard: boolean): void {
+  const lines = held ?? [];
+  held = undefined;
+  if (discard) pending = [];
+  else for (const write of lines) write();
 }
 
 export function emit(host: Host): void {
   for (const send of pending.splice(0)) send(host);
 }
 
-export function installConsole(): void {
+export function installConsole(host: Host): void {
   const method =
     (level: number) =>
     (...values: unknown[]) => {
       const message = values.map(format).join(" ").toWellFormed();
-      pending.push((host) => host.log(level, message));
+      if (held) held.push(() => host.log(level, message));
+      else host.log(level, message);
     };
   const methods = Object.entries(LEVELS).map(([name, level]) => [name, method(level)]);
   globalThis.console = Object.fromEntries(methods);

@@ -3,7 +3,7 @@
 import { Access, type Uses } from "./access";
 import { Admission, type Admit, type Operation, OPERATIONS, type Phase } from "./admission";
 import { Controller, type Duration, type Finalize, type Reconcile, type Tick, toMilliseconds } from "./controller";
-import { currentPlace, NOT_ASYNC } from "./errors";
+import { currentPlace } from "./errors";
 import { Endpoint } from "./https";
 import { type AnyResource, formatSelector, Resource, type Selector } from "./objects";
 import { observe } from "./output";
@@ -72,6 +72,7 @@ export class Plugin<Config = unknown> {
   reconcile<T>(resources: Resources<T>, ...rest: Declaration<ReconcileOptions, Reconcile<T>>): void {
     const { labels, status, handler } = this.declare(rest, ...USES, "owns", "labels", "status");
     for (const resource of toList(resources)) {
+      this.access.mention("reconcile", resource);
       const primary = this.as(Controller).primary(resource);
       if (primary.reconcile) throw new Error(`${resource.kind} already has a reconcile handler`);
       Object.assign(primary, { reconcile: handler, labelSelector: formatSelector(labels), status });
@@ -87,6 +88,7 @@ export class Plugin<Config = unknown> {
     if (typeof finalizer !== "string" || !finalizer) throw new TypeError("the second argument must name the finalizer");
     const { handler } = this.declare(rest, ...USES);
     for (const resource of toList(resources)) {
+      this.access.mention("finalize", resource);
       const primary = this.as(Controller).primary(resource);
       if (primary.finalize) throw new Error(`${resource.kind} already has a finalize handler`);
       Object.assign(primary, { finalize: handler, finalizer });
@@ -144,9 +146,11 @@ export class Plugin<Config = unknown> {
   /** @internal */
   manifest(): Json {
     if (!this.kind) throw new Error("the plugin has no handlers");
+    this.access.check();
 
-    const { name, version, description, memoryMiB = 128 } = this.options;
-    const deadline = this.options.deadline ?? (this.kind instanceof Controller ? "5s" : "1s");
+    const isController = this.kind instanceof Controller;
+    const { name, version, description, memoryMiB = isController ? 256 : 128 } = this.options;
+    const deadline = this.options.deadline ?? (isController ? "10s" : "1s");
     const general = compact({
       manifestVersion: 1,
       name,
@@ -154,7 +158,7 @@ export class Plugin<Config = unknown> {
       description,
       limits: { memoryBytes: memoryMiB * 2 ** 20, deadlineMilliseconds: Math.round(toMilliseconds(deadline)) },
       configSchema: this.schema?.json,
-      permissions: this.access.permissions.list(),
+      permissions: this.access.listPermissions(),
       metrics: this.metrics,
     });
     return { ...general, ...this.kind.manifest() };
@@ -164,7 +168,7 @@ export class Plugin<Config = unknown> {
     const options: Partial<Options> = rest.length === 2 ? rest[0] : {};
     const handler = rest.at(-1) as Handler;
     if (typeof handler !== "function") throw new TypeError("the last argument must be the handler");
-    if (handler.constructor.name.startsWith("Async")) throw new TypeError(NOT_ASYNC);
+    if (rest.length > 2) throw new TypeError("expected one object with all options, and then the handler");
 
     checkOptions(options, ...known);
     this.access.declare(options);
@@ -176,6 +180,7 @@ export class Plugin<Config = unknown> {
     if (!operations.length || [...operations].some((operation) => !OPERATIONS.includes(operation))) {
       throw new Error("`operations` must be an array of CREATE, UPDATE, DELETE or CONNECT");
     }
+    this.access.mention(phase, ...toList(resources));
     this.as(Admission).rules.push({ phase, resources: toList(resources), operations, handler });
   }
 

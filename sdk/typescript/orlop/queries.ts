@@ -30,6 +30,7 @@ export class Reader {
   /** Returns an object of a resource in `reads`, if it exists. */
   get<T>(resource: Resource<T>, name: string, options: { namespace?: string } = {}): ApiObject<T> | undefined {
     checkOptions(options, "namespace");
+    checkQueried(resource);
     const namespace = this.requireNamespace(resource, options.namespace);
     return this.access.guard(
       resource,
@@ -40,6 +41,7 @@ export class Reader {
   /** Returns objects of a resource in `reads`. */
   list<T>(resource: Resource<T>, options: ListOptions = {}): ApiObject<T>[] {
     checkOptions(options, "namespace", "allNamespaces", "labels", "index");
+    checkQueried(resource);
     const namespace = options.allNamespaces ? "" : this.requireNamespace(resource, options.namespace);
     const index = options.index ? { path: options.index[0], value: options.index[1].toString() } : null;
     const list = locate(resource, { namespace, labelSelector: formatSelector(options.labels), index });
@@ -60,5 +62,11 @@ export class Reader {
       throw new Error(`${resource.kind} needs \`namespace\` here, or \`allNamespaces\` for a list`);
     }
     return namespace || this.namespace;
+  }
+}
+
+function checkQueried({ kind, namespace, subresource }: AnyResource): void {
+  if (namespace || subresource) {
+    throw new Error(`a query cannot use \`within\` or \`sub\`: name ${kind} itself, and pass a namespace`);
   }
 }

@@ -1,14 +1,15 @@
 // Calls the scheduling rules that apply to one class of pods.
 
-import { describe, PluginError, synchronous } from "./errors";
+import { describe, PluginError } from "./errors";
 import type { Evaluation } from "./evaluation";
 import type { Node } from "./nodes";
 import type { Pod } from "./pods";
+import { settle } from "./promises";
 import { Tracer } from "./reads";
 import { SchedulerContext, type Watch } from "./watches";
 
-export type Filter = (pod: Pod, node: Node, ctx: SchedulerContext) => string | void;
-export type Score = (pod: Pod, node: Node, ctx: SchedulerContext) => number;
+export type Filter = (pod: Pod, node: Node, ctx: SchedulerContext) => string | void | Promise<string | void>;
+export type Score = (pod: Pod, node: Node, ctx: SchedulerContext) => number | Promise<number>;
 
 export interface Rule<Handler> {
   handler: Handler;
@@ -83,7 +84,7 @@ export class PodClass {
   private select<Handler>(rule: Rule<Handler>, evaluation: Evaluation): Rule<Handler | (() => never)> | undefined {
     const { when } = rule;
     try {
-      const applies = !when || synchronous(when(this.pod));
+      const applies = !when || settle(() => when(this.pod));
       if (evaluation.violation) throw evaluation.violation;
       return applies ? rule : undefined;
     } catch (error) {
@@ -119,7 +120,7 @@ export class PodClass {
   private rejection(node: Node, evaluation: Evaluation): string | undefined {
     for (const { handler, place } of this.filters) {
       try {
-        const reason = handler(this.pod, this.reads.node.trace(node), this.ctx);
+        const reason = settle<string | void>(() => handler(this.pod, this.reads.node.trace(node), this.ctx));
         if (evaluation.violation) throw evaluation.violation;
         if (reason === undefined || reason === null) continue;
         if (typeof reason === "string" && reason) return reason;
@@ -133,7 +134,7 @@ export class PodClass {
 
   private score({ handler, place }: Rule<Score>, node: Node, evaluation: Evaluation): number | undefined {
     try {
-      const score = handler(this.pod, this.reads.node.trace(node), this.ctx);
+      const score = settle(() => handler(this.pod, this.reads.node.trace(node), this.ctx));
       if (evaluation.violation) throw evaluation.violation;
       if (typeof score !== "number" || Number.isNaN(score)) throw new TypeError(`the score ${score} is not a number`);
       return score;

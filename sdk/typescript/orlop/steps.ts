@@ -10,6 +10,9 @@ export type HostSteps = Record<string, (...values: any[]) => any>;
 
 export type Verb = "create" | "apply" | "merge-patch" | "strategic-merge-patch";
 
+export const PROPAGATIONS = ["background", "foreground", "orphan"] as const;
+export type Propagation = (typeof PROPAGATIONS)[number];
+
 /** Fails for binary data in a field that holds text, which JSON would alter. */
 export function encodeObject(obj: Json): Uint8Array {
   const text = obj.kind === "ConfigMap" ? obj.data : obj.stringData;
@@ -47,8 +50,8 @@ export class Steps {
     return fromJson(this.perform("writeObject", verb, at, resource.subresource, uid, encodeObject(body)));
   }
 
-  delete(resource: AnyResource, metadata: Manifest["metadata"]): void {
-    this.perform("deleteObject", target(resource, metadata), metadata.uid ?? "", "background");
+  delete(resource: AnyResource, metadata: Manifest["metadata"], propagation: Propagation): void {
+    this.perform("deleteObject", target(resource, metadata), metadata.uid ?? "", propagation);
   }
 
   event(warning: boolean, reason: string, message: string): void {

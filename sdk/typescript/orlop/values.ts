@@ -101,6 +101,10 @@ export function mapValues<T, U>(record: Record<string, T>, map: (value: T, key: 
 
 /** A build does not check types, and a misspelt option such as `labels` would select every object. */
 export function checkOptions(options: object, ...known: string[]): void {
-  const unknown = Object.keys(options).find((key) => !known.includes(key));
-  if (unknown) throw new TypeError(`unknown option \`${unknown}\`: expected an object with ${known.join(", ")}`);
+  const unknown =
+    typeof options === "boolean" ? String(options) : Object.keys(options).find((key) => !known.includes(key));
+  if (!unknown) return;
+
+  const expected = known.length ? `an object with ${known.join(", ")}` : "none";
+  throw new TypeError(`unknown option \`${unknown}\`: expected ${expected}`);
 }

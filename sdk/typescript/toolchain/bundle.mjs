@@ -22,6 +22,8 @@ const { outputFiles, metafile } = await build({
   preserveSymlinks: true,
   sourcemap: "external",
   sourcesContent: false,
+  // See orlop/promises.ts.
+  supported: { "async-await": false, "async-generator": false, "for-await": false },
   target: "es2023",
   write: false,
 }).catch((error) => {

@@ -12,6 +12,13 @@ use std::process::Command;
 /// Parts of the errors for the scheduler's `crash.yaml`: of a pending pod, a placed pod and a watched object.
 const UNDECLARED: [&str; 3] = ["spec.priorityclassname", "metadata.labels.team", "only"];
 
+/// Methods of a resource that have no effect on a primary, each with a part of its error.
+const REFINEMENTS: [(&str, &str); 3] = [
+    ("only('spec')", "Pod in `reconcile`: `only` and `indexed` are only for `reads`"),
+    ("within('shop')", "Pod in `reconcile`: `within` is only for"),
+    ("sub('status')", "Pod in `reconcile`: `sub` is only for"),
+];
+
 /// Creates a project without its template's tests.
 fn new(language: &str, kind: &str) -> Result<Project> {
     let project = Project::new("conformance", kind, language)?;
@@ -91,6 +98,10 @@ fn check_kind(language: &str, kind: &str, source: &str) -> Result<()> {
             && result.contains(&format!("{source}:")),
         "{result}"
     );
+
+    if kind == "controller" {
+        super::output::check(&project, language)?;
+    }
     Ok(())
 }
 
@@ -113,6 +124,13 @@ fn check_interpreter(language: &str, source: &str, mistakes: &[(&str, &str)]) ->
         );
     }
 
+    for (refinement, message) in REFINEMENTS {
+        let handler = if language == "python" { ")(lambda obj, ctx: None)" } else { ", () => {});" };
+        fs::write(&file, format!("{template}plugin.reconcile(kinds.Pod.{refinement}{handler}\n"))?;
+        let built = capture(project.command("orlop")?.args(["plugin", "build"]))?;
+        ensure!(!built.success && built.stderr.contains(message), "{refinement}: {built:?}");
+    }
+
     add(&project, &format!("{language}/library"))?;
     project.plugin(&["test"])?;
 
@@ -128,6 +146,8 @@ fn python() -> Result<()> {
         ("def", "SyntaxError"),
         ("import absent", "No module named 'absent'"),
         ("@plugin.timer(1)\nasync def tick(ctx): pass", "cannot be async"),
+        ("@plugin.timer(1)\nasync def tick(ctx): yield", "cannot be async"),
+        ("plugin.finalize(kinds.Pod, '')", "must name the finalizer"),
         ("plugin.timer(1, read=[])", "unexpected keyword argument 'read'"),
         ("plugin.filter(print)", "separate plugins"),
     ];
@@ -140,7 +160,7 @@ fn typescript() -> Result<()> {
     let mistakes = [
         ("const = 1;", "Expected identifier"),
         ("import 'absent';", "Could not resolve"),
-        ("plugin.timer('tick', 1, async () => {});", "cannot be async"),
+        ("(async () => { await 0; throw new Error('late'); })();", "late"),
         ("plugin.timer('tick', 1, { read: [] }, () => {});", "unknown option `read`"),
         ("plugin.filter(() => {});", "separate plugins"),
     ];

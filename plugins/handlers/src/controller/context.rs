@@ -1,13 +1,24 @@
 //! What a controller's handler can do.
 
 use crate::access::{Access, Use};
-use crate::steps::{self, Condition, Propagation, Target, Verb};
+use crate::steps::{self, Condition, Target, Verb};
 use crate::{Error, Object, Reader, Resource, Result, misuse};
 use jiff::Timestamp;
 use orlop_sdk::controller::Failure;
 use serde_json::{Value, json};
 use std::ops::Deref;
 use std::time::Duration;
+
+/// What a deletion does with the object's dependents.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Propagation {
+    /// They are deleted after their owner.
+    Background,
+    /// They are deleted before their owner.
+    Foreground,
+    /// They are kept.
+    Orphan,
+}
 
 /// One run of a handler. A write takes effect at once, or fails with an [`Error::rejection`].
 pub struct Context<'a, C = ()> {
@@ -102,6 +113,19 @@ impl<'a, C> Context<'a, C> {
         self.write(Verb::Create, &self.target(Use::CREATES, &object, "")?, "", "", &object)
     }
 
+    /// Sends `body` to a subresource that `creates` declares with [`Resource::sub`]. An `eviction` needs no body.
+    #[track_caller]
+    pub fn create_subresource(&mut self, object: &Object, subresource: &str, body: Option<Value>) -> Result {
+        let target = self.target(Use::CREATES, object, subresource)?;
+        let body = match (subresource, body) {
+            ("", _) => return Err(Error::located("`create_subresource` needs the name of a subresource")),
+            (_, Some(body)) => body,
+            ("eviction", None) => eviction(object),
+            (_, None) => return Err(Error::located(format!("the subresource {subresource} needs a body"))),
+        };
+        self.write(Verb::Create, &target, subresource, "", &body)
+    }
+
     /// Sends a merge patch, in which null removes a field. Requires `patches`.
     #[track_caller]
     pub fn patch(&mut self, object: &Object, patch: Value) -> Result {
@@ -123,8 +147,19 @@ impl<'a, C> Context<'a, C> {
     /// Deletes an object and its dependents, if it exists. Requires `deletes`.
     #[track_caller]
     pub fn delete(&mut self, object: &Object) -> Result {
+        self.delete_with(object, Propagation::Background)
+    }
+
+    /// Like [`Self::delete`], and can keep the dependents or delete them first.
+    #[track_caller]
+    pub fn delete_with(&mut self, object: &Object, propagation: Propagation) -> Result {
         let target = self.target(Use::DELETES, object, "")?;
-        self.round.check(steps::delete_object(&target, object.uid(), Propagation::Background))
+        let propagation = match propagation {
+            Propagation::Background => steps::Propagation::Background,
+            Propagation::Foreground => steps::Propagation::Foreground,
+            Propagation::Orphan => steps::Propagation::Orphan,
+        };
+        self.round.check(steps::delete_object(&target, object.uid(), propagation))
     }
 
     /// The object that the latest successful apply, create or patch has stored, or null.
@@ -167,6 +202,15 @@ impl<'a, C> Context<'a, C> {
             name: object.name().to_owned(),
         })
     }
+}
+
+fn eviction(pod: &Object) -> Value {
+    let mut body =
+        json!({ "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": pod.name() } });
+    if !pod.uid().is_empty() {
+        body["deleteOptions"] = json!({ "preconditions": { "uid": pod.uid() } });
+    }
+    body
 }
 
 impl<C> Deref for Context<'_, C> {

@@ -37,7 +37,7 @@ impl<C> Controller<C> {
 
         let object: Object = parse(input.object.as_deref())?;
         let children: Vec<Object> =
-            input.children.iter().map(|json| parse(Some(json))).collect::<Result<_>>()?;
+            input.children.into_iter().map(|json| parse(Some(&json))).collect::<Result<_>>()?;
         let now = Timestamp::from_millisecond(input.now.try_into()?)?;
         let mut ctx = Context {
             config,
@@ -90,8 +90,15 @@ impl<C> Controller<C> {
         for child in &children {
             self.access.find(Use::OWNS, child, "")?;
         }
-        Ok(Some(children.iter().map(serde_json::to_vec).collect::<Result<_, _>>()?))
+        Ok(Some(children.into_iter().map(encode).collect::<Result<_, _>>()?))
     }
+}
+
+/// Frees the object and the buffer's spare capacity, because the children can take most of the memory.
+fn encode(child: Object) -> Result<Vec<u8>> {
+    let mut json = serde_json::to_vec(&child)?;
+    json.shrink_to_fit();
+    Ok(json)
 }
 
 /// Returns `None` if nothing has changed.

@@ -42,14 +42,17 @@ var (
 )
 
 func init() {
+	orlop.Describe(orlop.Info{Deadline: 500 * time.Millisecond})
 	records := orlop.NewResource("dns.example.org/v1", "Record")
 	orlop.Reconcile(publish, records).Reads(kinds.Service).Owns(kinds.ConfigMap, kinds.Secret).
 		Creates(kinds.ConfigMap).Status()
 	orlop.Finalize(remove, records, "dns.example.org/record")
 
 	workloads := []orlop.Resource{kinds.Deployment, kinds.StatefulSet}
-	orlop.Reconcile(expire, workloads...).Labels("expires=true").Patches(workloads...).Deletes(workloads...)
-	orlop.Timer(census, "census", time.Minute).Reads(kinds.Service).Applies(kinds.ConfigMap).Creates(kinds.Namespace)
+	orlop.Reconcile(expire, workloads...).Labels("expires=true").Patches(workloads...).Deletes(workloads...).
+		Creates(kinds.Pod.Sub("eviction"))
+	orlop.Timer(census, "census", time.Minute).Reads(kinds.Service).Applies(kinds.ConfigMap).
+		Creates(kinds.Namespace, kinds.Role, kinds.RoleBinding, kinds.ClusterRole)
 }
 
 func main() {}
@@ -130,6 +133,27 @@ func special(ctx *orlop.Context, mode string) error {
 		var rejected *orlop.APIError
 		if errors.As(ctx.Try(create), &rejected) {
 			ctx.Condition("Ready", false, rejected.Reason, fmt.Sprintf("%d %s", rejected.Code, rejected.Message))
+		}
+	case "restart":
+		ctx.CreateSubresource(kinds.Pod.New("web-0", nil).Set("u2", "metadata", "uid"), "eviction", nil)
+		eviction := orlop.NewResource("policy/v1", "Eviction").New("web-1", nil)
+		ctx.CreateSubresource(kinds.Pod.New("web-1", nil), "eviction", eviction.Set(1, "deleteOptions", "gracePeriodSeconds"))
+		ctx.DeleteWith(kinds.StatefulSet.New("web", nil), orlop.Orphan)
+		ctx.DeleteWith(kinds.Deployment.New("web", nil), orlop.Foreground)
+	case "flood":
+		for number := range 200 {
+			log.Printf("checked record %d", number)
+		}
+		panic(mode)
+	case "spin":
+		log.Print("entering the loop")
+		for {
+		}
+	case "sleep":
+		for range 3 {
+			time.Sleep(50 * time.Second)
+			log.Printf("awake after %.0f s", time.Since(ctx.Now).Seconds())
+			ctx.Event("Awake", "")
 		}
 	case "memo":
 		ctx.Memo["count"] = ctx.Memo.Int("count") + int64(ctx.Attempt)

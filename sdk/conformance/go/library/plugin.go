@@ -21,6 +21,7 @@ var runs int
 
 func init() {
 	orlop.Timer(check, "check", time.Minute).Reads(kinds.Namespace)
+	orlop.Timer(leaveGoroutine, "goroutine", time.Minute).Deletes(kinds.Namespace)
 }
 
 func main() {}
@@ -51,5 +52,10 @@ func check(ctx *orlop.Context) error {
 	ctx.Memo["runs"] = runs
 	ctx.Memo["winter"] = time.Now().In(zone)
 	ctx.Memo["summer"] = ctx.Now.AddDate(0, 6, 0).In(zone)
+	return nil
+}
+
+func leaveGoroutine(ctx *orlop.Context) error {
+	go ctx.Delete(kinds.Namespace.New("late", nil))
 	return nil
 }

@@ -1,6 +1,7 @@
 """The controller of the conformance suite."""
 
 import contextlib
+import time
 from dataclasses import dataclass, field
 
 from orlop import (
@@ -26,7 +27,7 @@ class Settings:
     extra_labels: dict[str, str] = field(default_factory=dict)
 
 
-plugin = Plugin(config=Settings)
+plugin = Plugin(config=Settings, deadline=0.5)
 dns = plugin.endpoint("dns")
 updates = plugin.counter("updates_total", "Records published.", labels=["zone"])
 services = plugin.gauge("services", "Public Services.")
@@ -87,6 +88,27 @@ def special(mode: str, ctx: Context) -> list[Object] | None:
                 ctx.create(kinds.ConfigMap("lock"))
             except APIError as error:
                 ctx.condition("Ready", False, error.reason, f"{error.code} {error.message}")
+        case "restart":
+            ctx.create(kinds.Pod("web-0", metadata={"uid": "u2"}), subresource="eviction")
+            options = {"apiVersion": "policy/v1", "kind": "Eviction", "deleteOptions": {"gracePeriodSeconds": 1}}
+            ctx.create(kinds.Pod("web-1"), subresource="eviction", body=options | {"metadata": {"name": "web-1"}})
+            ctx.delete(kinds.StatefulSet("web"), propagation="orphan")
+            ctx.delete(kinds.Deployment("web"), propagation="foreground")
+        case "flood":
+            for number in range(200):
+                print(f"checked record {number}")
+            raise KeyError(mode)
+        case "spin":
+            print("entering the loop")
+            while True:
+                pass
+        case "sleep":
+            for _ in range(3):
+                time.sleep(50)
+                print(f"awake after {time.time() - ctx.now.timestamp():.0f} s")
+                ctx.event("Awake", "")
+        case "status":
+            ctx.patch(kinds.Deployment("web"), {"status": {"replicas": 1}})
         case "memo":
             ctx.memo["count"] = ctx.memo.get("count", 0) + ctx.attempt
             ctx.requeue(5)
@@ -106,7 +128,9 @@ def remove(obj: Object, ctx: Context) -> None:
 WORKLOADS = [kinds.Deployment, kinds.StatefulSet]
 
 
-@plugin.reconcile(*WORKLOADS, labels={"expires": "true"}, patches=WORKLOADS, deletes=WORKLOADS)
+@plugin.reconcile(
+    *WORKLOADS, labels={"expires": "true"}, patches=WORKLOADS, deletes=WORKLOADS, creates=[kinds.Pod.sub("eviction")]
+)
 def expire(obj: Object, ctx: Context) -> None:
     expiry = obj.created + parse_duration(obj.annotations["ttl"])
     if expiry <= ctx.now:
@@ -116,7 +140,12 @@ def expire(obj: Object, ctx: Context) -> None:
         ctx.requeue(expiry)
 
 
-@plugin.timer(60, reads=[kinds.Service], applies=[kinds.ConfigMap], creates=[kinds.Namespace])
+@plugin.timer(
+    60,
+    reads=[kinds.Service],
+    applies=[kinds.ConfigMap],
+    creates=[kinds.Namespace, kinds.Role, kinds.RoleBinding, kinds.ClusterRole],
+)
 def census(ctx: Context) -> None:
     public = ctx.list(kinds.Service, all_namespaces=True, labels={"public": "true"})
     services.set(len(public))

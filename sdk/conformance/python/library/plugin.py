@@ -2,6 +2,7 @@
 
 import importlib
 import logging
+from collections.abc import Iterator
 from dataclasses import dataclass
 from datetime import timedelta
 from typing import Literal
@@ -39,7 +40,19 @@ def check(obj: Object, ctx: Context) -> None:
             ctx.memo["result"] = [[found.kind, found.name, found["spec"]] for found in ctx.list(kinds.Service)]
         case "undeclared-read":
             ctx.memo["result"] = [found.labels.get("app") for found in ctx.list(kinds.Service)]
+        case "query-within":
+            ctx.list(kinds.Service.within("b"))
         case "not-json":
             ctx.memo["result"] = b""
         case name:
             ctx.memo["result"] = getattr(importlib.import_module("checks.modules"), name)()
+
+
+@plugin.timer(60)
+def returning(ctx: Context) -> list[Object]:
+    return [kinds.ConfigMap("child")]
+
+
+@plugin.timer(60)
+def yielding(ctx: Context) -> Iterator[Object]:
+    yield kinds.ConfigMap("child")

@@ -9,10 +9,10 @@ const approvals = plugin.endpoint("approvals");
 
 const HOST = "spec.rules[].host";
 
-plugin.mutate(kinds.Pod, { operations: ["CREATE"], images: true }, (pod, ctx) => {
+plugin.mutate(kinds.Pod, { operations: ["CREATE"], images: true }, async (pod, ctx) => {
   for (const container of containers(pod)) {
     if (container.image.includes("@")) continue;
-    const image = ctx.image(container.image, { publicKeys: plugin.config.publicKeys });
+    const image = await ctx.image(container.image, { publicKeys: plugin.config.publicKeys });
     if (!image.verified) ctx.deny(`${container.image} is not signed`);
     container.image += `@${image.digest}`;
   }

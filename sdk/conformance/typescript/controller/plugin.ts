@@ -17,6 +17,7 @@ import {
 } from "orlop";
 
 const plugin = new Plugin({
+  deadline: "500ms",
   config: {
     zone: schema.string(),
     ttlSeconds: schema.integer().default(300),
@@ -96,6 +97,26 @@ function special(mode: string, ctx: Context) {
         ctx.condition("Ready", false, error.reason, `${error.code} ${error.message}`);
       }
       break;
+    case "restart":
+      ctx.create(kinds.Pod.build("web-0", { metadata: { uid: "u2" } }), { subresource: "eviction" });
+      ctx.create(kinds.Pod.build("web-1"), {
+        subresource: "eviction",
+        body: {
+          apiVersion: "policy/v1",
+          kind: "Eviction",
+          metadata: { name: "web-1" },
+          deleteOptions: { gracePeriodSeconds: 1 },
+        },
+      });
+      ctx.delete(kinds.StatefulSet.build("web"), { propagation: "orphan" });
+      ctx.delete(kinds.Deployment.build("web"), { propagation: "foreground" });
+      break;
+    case "flood":
+      for (let number = 0; number < 200; number++) console.log(`checked record ${number}`);
+      throw new RangeError(mode);
+    case "spin":
+      console.log("entering the loop");
+      for (;;);
     case "memo":
       ctx.memo.count = (ctx.memo.count ?? 0) + ctx.attempt;
       ctx.requeue("5s");
@@ -106,14 +127,15 @@ function special(mode: string, ctx: Context) {
   }
 }
 
-plugin.finalize(Record, "dns.example.org/record", (obj, ctx) => {
-  const response = dns.delete(`/zones/${plugin.config.zone}/${obj.metadata.name}`, { check: false });
+plugin.finalize(Record, "dns.example.org/record", async (obj, ctx) => {
+  const response = await dns.delete(`/zones/${plugin.config.zone}/${obj.metadata.name}`, { check: false });
   if (!response.ok && response.status !== 404) ctx.requeue("10s");
 });
 
 const workloads = [kinds.Deployment, kinds.StatefulSet];
+const writes = { patches: workloads, deletes: workloads, creates: [kinds.Pod.sub("eviction")] };
 
-plugin.reconcile(workloads, { labels: { expires: "true" }, patches: workloads, deletes: workloads }, (obj, ctx) => {
+plugin.reconcile(workloads, { labels: { expires: "true" }, ...writes }, (obj, ctx) => {
   const { creationTimestamp, annotations } = obj.metadata;
   const expiry = new Date(parseTime(creationTimestamp).getTime() + parseDuration(annotations?.ttl ?? ""));
   if (expiry <= ctx.now) return ctx.delete(obj);
@@ -125,7 +147,11 @@ plugin.reconcile(workloads, { labels: { expires: "true" }, patches: workloads, d
 plugin.timer(
   "census",
   "1m",
-  { reads: [kinds.Service], applies: [kinds.ConfigMap], creates: [kinds.Namespace] },
+  {
+    reads: [kinds.Service],
+    applies: [kinds.ConfigMap],
+    creates: [kinds.Namespace, kinds.Role, kinds.RoleBinding, kinds.ClusterRole],
+  },
   (ctx) => {
     const found = ctx.list(kinds.Service, { allNamespaces: true, labels: { public: "true" } });
     const names = found.map((service) => service.metadata.name).join(",");

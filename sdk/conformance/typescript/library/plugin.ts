@@ -1,14 +1,17 @@
 // Runs the check that a ConfigMap's name selects, and returns its result in the memo.
 
 import { kinds, parseQuantity, Plugin, schema } from "orlop";
+import { asynchronous } from "./asynchronous";
 import { checks } from "./checks";
 
 const window = schema.object({ length: schema.duration(), day: schema.enum("Sat", "Sun").optional() });
 const plugin = new Plugin({ config: { windows: schema.array(window) } });
 
-plugin.reconcile(kinds.ConfigMap, { reads: [kinds.Service.only("spec.ports[].port")] }, (obj, ctx) => {
+const uses = { reads: [kinds.Service.only("spec.ports[].port")], owns: [kinds.Secret] };
+
+plugin.reconcile(kinds.ConfigMap, uses, (obj, ctx) => {
   const { name } = obj.metadata;
-  if (name === "promise") return Promise.resolve([]) as never;
+  if (name in asynchronous) return asynchronous[name](ctx);
 
   const all: typeof checks = {
     ...checks,
@@ -18,11 +21,20 @@ plugin.reconcile(kinds.ConfigMap, { reads: [kinds.Service.only("spec.ports[].por
     "undeclared-status": () => (ctx.status.ready = true),
     "declared-read": () => ctx.list(kinds.Service).map(({ kind, metadata, spec }) => [kind, metadata.name, spec]),
     "undeclared-read": () => ctx.list(kinds.Service).map(({ metadata }) => metadata.labels?.app),
+    "query-within": () => ctx.list(kinds.Service.within("b")),
     "not-json": () => 1n,
     // @ts-expect-error: JavaScript has no such check.
     misspelt: () => ctx.list(kinds.ConfigMap, { label: "a=b" }),
   };
   ctx.memo.result = all[name]();
+});
+
+plugin.timer("returning", "1m", () => [kinds.ConfigMap.build("child")]);
+plugin.timer("yielding", "1m", async function* () {
+  yield kinds.ConfigMap.build("child");
+});
+plugin.timer("awaiting", "1m", async (ctx) => {
+  ctx.memo.result = await Promise.resolve("done");
 });
 
 export default plugin;

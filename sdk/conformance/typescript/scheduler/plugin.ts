@@ -45,7 +45,7 @@ plugin.filter({ when: mistake }, (pod, node, ctx) => {
 
 const reads = [kinds.ConfigMap.within("kube-system").only("data")];
 
-plugin.score({ when: (pod) => pod.metadata.namespace !== "batch", reads }, (_, node, ctx) => {
+plugin.score({ when: (pod) => pod.metadata.namespace !== "batch", reads }, async (_, node, ctx) => {
   const ratings = ctx.get(kinds.ConfigMap, "ratings");
   return ratings ? Number(ratings.data[node.labels[plugin.config.label]] ?? 1) : ctx.list(kinds.ConfigMap).length;
 });

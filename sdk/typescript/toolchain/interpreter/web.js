@@ -40,5 +40,4 @@ Object.assign(globalThis, {
   fetch: unavailable("fetch", "plugin.endpoint()"),
   setTimeout: unavailable("setTimeout", "ctx.requeue()"),
   setInterval: unavailable("setInterval", "plugin.timer()"),
-  queueMicrotask: unavailable("queueMicrotask", "a direct call"),
 });

@@ -39,3 +39,5 @@ requests:
         annotations: {ttl: soon}
   - title: a timer
     key: {name: census}
+  - title: evictions, and deletions that keep or wait for dependents
+    object: {apiVersion: dns.example.org/v1, kind: Record, metadata: {name: www, namespace: shop}, spec: {mode: restart}}

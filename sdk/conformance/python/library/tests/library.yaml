@@ -19,3 +19,6 @@ requests:
   - {title: declared-read, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: declared-read, namespace: a}}}
   - {title: undeclared-read, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: undeclared-read, namespace: a}}}
   - {title: hostname, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: hostname, namespace: a}}}
+  - {title: query-within, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: query-within, namespace: a}}}
+  - {title: returning, key: {name: returning}}
+  - {title: yielding, key: {name: yielding}}

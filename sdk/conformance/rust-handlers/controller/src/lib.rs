@@ -1,8 +1,8 @@
 //! The controller of the conformance suite.
 
 use orlop_handlers::{
-    Children, Context, Controller, Counter, Endpoint, Error, Gauge, Level, Meta, Object, Resource, Result,
-    bail, format_time, json, kinds, parse_duration,
+    Children, Context, Controller, Counter, Endpoint, Error, Gauge, Level, Meta, Object, Propagation,
+    Resource, Result, bail, format_time, json, kinds, parse_duration,
 };
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -46,6 +46,7 @@ struct Reply {
 orlop_handlers::export_controller!(declare);
 
 fn declare(plugin: &mut Controller<Settings>) {
+    plugin.deadline = Some(Duration::from_millis(500));
     plugin.endpoint(DNS).counter(UPDATES).gauge(SERVICES);
     plugin
         .reconcile(&[RECORD], publish)
@@ -54,12 +55,17 @@ fn declare(plugin: &mut Controller<Settings>) {
         .creates(&[kinds::CONFIG_MAP])
         .status();
     plugin.finalize(RECORD, "dns.example.org/record", remove);
-    plugin.reconcile(WORKLOADS, expire).labels("expires=true").patches(WORKLOADS).deletes(WORKLOADS);
+    plugin
+        .reconcile(WORKLOADS, expire)
+        .labels("expires=true")
+        .patches(WORKLOADS)
+        .deletes(WORKLOADS)
+        .creates(&[kinds::POD.sub("eviction")]);
     plugin
         .timer("census", Duration::from_secs(60), census)
         .reads(&[kinds::SERVICE])
         .applies(&[kinds::CONFIG_MAP])
-        .creates(&[kinds::NAMESPACE]);
+        .creates(&[kinds::NAMESPACE, kinds::ROLE, kinds::ROLE_BINDING, kinds::CLUSTER_ROLE]);
 }
 
 fn publish(record: Record, ctx: &mut Context<Settings>) -> Result<Children> {
@@ -126,6 +132,29 @@ fn special(mode: &str, ctx: &mut Context<Settings>) -> Result<Children> {
                     &rejected.reason,
                     format!("{} {}", rejected.code, rejected.message),
                 );
+            }
+        }
+        "restart" => {
+            let pod = kinds::POD.object("web-0").with("metadata", json!({ "name": "web-0", "uid": "u2" }));
+            ctx.create_subresource(&pod, "eviction", None)?;
+            let eviction = json!({
+                "apiVersion": "policy/v1", "kind": "Eviction", "metadata": { "name": "web-1" },
+                "deleteOptions": { "gracePeriodSeconds": 1 },
+            });
+            ctx.create_subresource(&kinds::POD.object("web-1"), "eviction", Some(eviction))?;
+            ctx.delete_with(&kinds::STATEFUL_SET.object("web"), Propagation::Orphan)?;
+            ctx.delete_with(&kinds::DEPLOYMENT.object("web"), Propagation::Foreground)?;
+        }
+        "flood" => {
+            for number in 0..200 {
+                ctx.log(Level::Info, format!("checked record {number}"));
+            }
+            panic!("{mode}");
+        }
+        "spin" => {
+            ctx.log(Level::Info, "entering the loop");
+            loop {
+                std::hint::spin_loop();
             }
         }
         "memo" => {

@@ -23,3 +23,14 @@ requests:
   - {title: undeclared-read, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: undeclared-read, namespace: a}}}
   - {title: collation, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: collation, namespace: a}}}
   - {title: grouping, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: grouping, namespace: a}}}
+  - {title: generator, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: generator, namespace: a}}}
+  - {title: combinators, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: combinators, namespace: a}}}
+  - {title: floating, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: floating, namespace: a}}}
+  - {title: rejected, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: rejected, namespace: a}}}
+  - {title: unhandled, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: unhandled, namespace: a}}}
+  - {title: pending, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: pending, namespace: a}}}
+  - {title: sleeping, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: sleeping, namespace: a}}}
+  - {title: query-within, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: query-within, namespace: a}}}
+  - {title: returning, key: {name: returning}}
+  - {title: yielding, key: {name: yielding}}
+  - {title: awaiting, key: {name: awaiting}}

@@ -1,0 +1,31 @@
+package orlop
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestARefinementWithoutEffectIsRejected(t *testing.T) {
+	pods := NewResource("v1", "Pod")
+	shared := pods.Only("spec.nodeName")
+
+	for _, test := range []struct {
+		mention
+		want string
+	}{
+		{mention{shared, reconciles}, ""},
+		{mention{pods.Sub("eviction"), creates}, ""},
+		{mention{pods.Within("shop"), reconciles}, "Pod in Reconcile: Within is only for"},
+		{mention{pods.Only("spec"), owns}, "Pod in Owns: Only and Indexed are only for Reads"},
+		{mention{pods.Sub("status"), reads}, "Pod in Reads: Sub is only for"},
+	} {
+		var declared access
+		declared.declareReads([]Resource{shared})
+		declared.mention(test.how, test.Resource)
+
+		err := declared.checkMentions()
+		if (err == nil) != (test.want == "") || err != nil && !strings.HasPrefix(err.Error(), test.want) {
+			t.Errorf("got %v, want %q", err, test.want)
+		}
+	}
+}
