@@ -75,6 +75,9 @@ fn every_rust_template_builds_and_passes_its_tests_unchanged() -> Result<()> {
         says(&made, "manifest.json")?;
         says(&author.works(&["build", &name])?, &format!("{name}.wasm"))?;
         says(&author.works(&["test", &name])?, "1 passed, 0 failed")?;
+        if kind == "controller" {
+            author.works(&["test", &name, "--faults"])?;
+        }
         let figures = author.works(&["bench", &name, "--nodes", "300"])?;
         says(&figures, "NS/UNIT")?;
         let hook = if kind == "scheduler" {

@@ -57,6 +57,16 @@ fn apply(c: &Cluster, name: &str, config: Option<&str>) -> Result<()> {
 }
 
 #[test]
+fn the_controllers_survive_faults() -> Result<()> {
+    for name in ["copies", "website-controller"] {
+        built(name)?;
+        let report = works(&["test", "--faults", &format!("examples/plugins/{name}")])?;
+        ensure!(!report.contains(", 0 faults injected"), "{name}: {report}");
+    }
+    Ok(())
+}
+
+#[test]
 fn every_example_builds_and_passes_its_golden_tests() -> Result<()> {
     let mut names = Vec::new();
     for entry in fs::read_dir(repository().join("examples/plugins"))? {

@@ -34,9 +34,12 @@ fn test_guide(page: &str, language: &str, source: &str, input: &str) -> Result<(
     let is_controller =
         |line: &String| line.contains("plugin.reconcile(") || line.contains("orlop.Reconcile(");
     let block = blocks(&page).into_iter().find(|block| block.lines.iter().any(is_controller));
+    let block = block.context("the guide has no controller")?.lines.join("\n");
 
+    // A tutorial writes the file with a here-document.
+    let code = block.split_once("<<'END'\n").map_or(block.as_str(), |(_, code)| code.trim_end_matches("END"));
     let project = Project::new("guide", "controller", language)?;
-    fs::write(project.path(source), block.context("the guide has no controller")?.lines.join("\n"))?;
+    fs::write(project.path(source), code)?;
     set_test(&project, "guide", input)?;
 
     let report = project.plugin(&["test", "--faults"])?;
@@ -58,6 +61,13 @@ const ZONE: &str = "config: {zone: example.org}";
 #[test]
 fn the_python_guide_passes() -> Result<()> {
     test_guide("python.md", "python", "plugin.py", &format!("{ZONE}{RECORD}"))
+}
+
+#[test]
+fn the_first_tutorial_passes() -> Result<()> {
+    const ACCOUNT: &str = "requests: [{object: {apiVersion: v1, kind: ServiceAccount, \
+                           metadata: {name: web, namespace: shop, labels: {token: 'true'}}}}]";
+    test_guide("tutorials/your-first-plugin.md", "python", "plugin.py", ACCOUNT)
 }
 
 #[test]
@@ -154,6 +164,9 @@ fn deletions_must_finish_and_leave_nothing() -> Result<()> {
     let report = scenario("notify");
     ensure!(report.starts_with("ok") && report.contains("POST /notify to api is not checked"), "{output}");
     ensure!(!report.contains("/token"), "{output}");
+
+    let report = scenario("reload");
+    ensure!(report.starts_with("ok") && report.contains("status.reloaded is true"), "{output}");
     Ok(())
 }
 

@@ -153,7 +153,10 @@ async fn test(scenario: &Arc<Scenario>, pki: &Pki, clusters: &Semaphore) -> Resu
     let (recovered, deleted) =
         futures::try_join!(try_join_all(recovering), try_join_all(deleting.into_iter().map(play)))?;
 
-    if recovered.iter().any(|it| !expected.compare(&it.run).is_empty()) {
+    if recovered
+        .iter()
+        .any(|it| !expected.compare(&it.run).is_empty() || !expected.questions(&it.run).is_empty())
+    {
         let confirming = Trial { number: 0, injection: None, timing: Timing::Never };
         let confirming = try_join_all((0..CONFIRMING_RUNS).map(|_| play(confirming.clone()))).await?;
         expected.extend(confirming.into_iter().map(|it| it.run).collect());
@@ -162,6 +165,11 @@ async fn test(scenario: &Arc<Scenario>, pki: &Pki, clusters: &Semaphore) -> Resu
     for Played { injected, run, .. } in &recovered {
         let Some(cause) = injected else { continue };
         report.add(expected.compare(run), cause);
+        for difference in expected.questions(run) {
+            report.notes.insert(format!(
+                "{difference} {cause}; this is correct only if their creation should cause it"
+            ));
+        }
     }
     for Played { injected, deletion, .. } in recovered.iter().chain(&deleted) {
         let Some(cause) = injected else { continue };

@@ -1,6 +1,6 @@
 //! The examples in a cluster of the real binary.
 
-use super::{built, examples, toolchains};
+use super::{built, examples, toolchains, works};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Options, binary, capture, eventually, repository};
 use std::fs;
@@ -131,6 +131,7 @@ fn a_filter_in_c_keeps_headroom_on_every_node() -> Result<()> {
 fn a_controller_in_javascript_deletes_pods_in_time() -> Result<()> {
     let tools = toolchains::node(&examples()?.join("js-time-to-live"))?;
     let module = built(&examples()?, "js-time-to-live", Some(&tools))?;
+    works(&examples()?, Some(&tools), &["test", "--faults", "js-time-to-live"])?;
     let c = cluster()?;
     apply(&c, "js-time-to-live", &module)?;
     pod(&c, "stays", "", "1m")?;

@@ -19,6 +19,9 @@ const MIN_UNIQUE_LENGTH: usize = 8;
 /// How a run ended, before any deletion of its primaries.
 pub(super) struct Run {
     objects: BTreeMap<ObjectId, Value>,
+    /// Whether a handler has seen objects appear that otherwise exist from the start. It may rightly react to that change,
+    /// as one that restarts a workload does.
+    pub(super) has_other_history: bool,
     injections: Vec<Injection>,
     error: Option<String>,
     has_failed: bool,
@@ -42,6 +45,7 @@ impl Run {
         Self {
             looping_key: looping.map(|(key, _)| key.clone()),
             objects,
+            has_other_history: false,
             injections: journal.take_injections(),
             error: journal.error.clone(),
             has_failed: journal.has_failed,
@@ -126,8 +130,15 @@ impl Expected {
 
         let mut found = self.compare_history(run);
         found.extend(self.compare_requests(run));
-        found.extend(self.compare_objects(run));
+        if !run.has_other_history {
+            found.extend(self.compare_objects(run));
+        }
         found
+    }
+
+    /// Returns the differences that only the author can judge.
+    pub(super) fn questions(&self, run: &Run) -> Vec<String> {
+        if run.has_other_history { self.compare_objects(run) } else { Vec::new() }
     }
 
     /// Whether the object exists at the end of every undisturbed run, so that its name is not generated.

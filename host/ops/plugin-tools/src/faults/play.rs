@@ -58,6 +58,7 @@ pub(super) async fn play(scenario: &Arc<Scenario>, pki: &Pki, trial: Trial) -> R
     if let Some(Injection::LateWatch(gvr)) = &trial.injection {
         outdated = Some((gvr.clone(), cluster.list(gvr).await?));
     }
+    let has_other_history = outdated.is_some() && scenario.plugin.manifest().is_handler();
     let mut journal = Journal::new(trial.injection, trial.timing);
     cluster.seed(scenario, &mut journal).await?;
 
@@ -74,7 +75,8 @@ pub(super) async fn play(scenario: &Arc<Scenario>, pki: &Pki, trial: Trial) -> R
 
     player.settle().await;
     let objects = cluster.read_written(&journal).await?.into_iter().map(|(id, it)| (id, it.to_value()));
-    let run = Run::new(objects.collect(), &mut journal.lock());
+    let mut run = Run::new(objects.collect(), &mut journal.lock());
+    run.has_other_history = has_other_history;
 
     let deletion = if trial.timing == Timing::Never { None } else { Some(player.delete().await?) };
     let mut journal = journal.lock();
