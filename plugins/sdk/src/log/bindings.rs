@@ -15,9 +15,9 @@ pub mod orlop {
             ///
             /// `level`: 0 error, 1 warn, 2 info, 3 debug, 4 trace. Any other value means trace.
             ///
-            /// `message`: UTF-8, truncated to 4,096 bytes. The first 64 lines of a call are kept; further lines are counted and
-            /// dropped. The last line of level 0 before a trap is included in the failure that the user sees, so a panic handler
-            /// should log its message here.
+            /// `message`: UTF-8, truncated to 4,096 bytes. A call keeps 64 lines of levels 0 and 1, and 64 of the others. Further
+            /// lines are counted and dropped, except for the last 32 of levels 0 and 1. The last line of level 0 before a trap is
+            /// included in the failure that the user sees, so a panic handler should log its message here.
             #[allow(async_fn_in_trait)]
             pub fn log(level: u32, message: &str) -> () {
                 unsafe {
