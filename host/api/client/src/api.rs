@@ -112,6 +112,8 @@ pub struct WriteOptions {
     pub force: bool,
     /// `dryRun=All`
     pub dry_run: bool,
+    /// `fieldValidation=Strict`: an unknown field is an error, instead of being dropped.
+    pub strict: bool,
 }
 
 /// Options of delete.

@@ -7,7 +7,7 @@ mod status;
 use crate::{Outcome, Query};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-pub use status::SentStatus;
+pub use status::Droppable;
 use std::time::Duration;
 
 /// Performs a step, and blocks until it has a reply.

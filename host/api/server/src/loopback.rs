@@ -96,7 +96,7 @@ fn write_query(options: &WriteOptions) -> WriteQuery {
     WriteQuery {
         dry_run: options.dry_run,
         field_manager: options.field_manager.clone(),
-        field_validation: FieldValidation::Warn,
+        field_validation: if options.strict { FieldValidation::Strict } else { FieldValidation::Warn },
         force: options.force.then_some(true),
         patch_bytes: 0,
     }

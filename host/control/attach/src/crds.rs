@@ -51,7 +51,7 @@ pub enum InstallError {
 /// # Errors
 /// See [`InstallError`].
 pub async fn install(client: &dyn ApiClient, installation: &Installation) -> Result<(), InstallError> {
-    let options = WriteOptions { field_manager: NAME.to_owned(), force: true, dry_run: false };
+    let options = WriteOptions { field_manager: NAME.to_owned(), force: true, dry_run: false, strict: false };
     for name in NAMES {
         let mut crd = definition(name).ok_or(InstallError::NoSchema(name))?;
         if name == PLUGINS {

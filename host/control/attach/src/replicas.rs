@@ -128,8 +128,12 @@ impl Membership {
         });
 
         let at = ResourceRef::new(&LEASES, &self.namespace, &name);
-        let options =
-            WriteOptions { field_manager: crate::installation::NAME.to_owned(), force: true, dry_run: false };
+        let options = WriteOptions {
+            field_manager: crate::installation::NAME.to_owned(),
+            force: true,
+            dry_run: false,
+            strict: false,
+        };
         self.client.patch(at, PatchType::Apply, lease.to_string().into(), &options).await.map(drop)
     }
 

@@ -294,7 +294,8 @@ impl Applier {
             merge_patch(&mut body, &json!({ "metadata": { field: value } }));
         }
 
-        let options = WriteOptions { field_manager: self.manager.clone(), force: true, dry_run: false };
+        let options =
+            WriteOptions { field_manager: self.manager.clone(), force: true, dry_run: false, strict: false };
         self.client.patch(at, PatchType::Apply, body.to_string().into(), &options).await
     }
 

@@ -17,6 +17,7 @@ pub(crate) mod primary;
 pub(crate) mod readiness;
 mod replacement;
 pub(crate) mod retention;
+mod successors;
 mod writer;
 mod writes;
 
@@ -25,6 +26,7 @@ pub(crate) use children::AppliedChildren;
 pub(crate) use failures::Failures;
 pub(crate) use kinds::{Child, Kinds, Phase, Subject};
 pub(crate) use primary::StatusUpdate;
+pub(crate) use successors::Successors;
 pub(crate) use writer::{Edit, ObjectId, OwnWrites, Transition, Writer};
 pub(crate) use writes::field_manager;
 
@@ -47,6 +49,7 @@ pub(crate) async fn commit(
     subject: &Subject,
     plan: &mut Plan,
     applied: &mut AppliedChildren,
+    successors: &mut Successors,
     unsaved: &mut Option<StatusUpdate>,
 ) -> Result<(), Failures> {
     let mut status = StatusUpdate::of_handler(subject, plan, writer);
@@ -54,7 +57,7 @@ pub(crate) async fn commit(
 
     let mut failures = Failures::default();
     if let Some(bodies) = plan.children.take().filter(|_| has_returned) {
-        failures = child_set::commit(writer, subject, bodies, applied, &mut status).await;
+        failures = child_set::commit(writer, subject, bodies, applied, successors, &mut status).await;
     }
     if let Some(failure) = failures.first() {
         status.omit_observed_generation();

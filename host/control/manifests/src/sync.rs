@@ -182,6 +182,7 @@ async fn apply(client: &dyn ApiClient, target: &mut Target<'_>) -> Result<Arc<Ob
     if is_own {
         manifest.object["metadata"]["annotations"][SOURCE] = manifest.file.as_str().into();
     }
-    let options = WriteOptions { field_manager: FIELD_MANAGER.to_owned(), force: true, dry_run: false };
+    let options =
+        WriteOptions { field_manager: FIELD_MANAGER.to_owned(), force: true, dry_run: false, strict: false };
     client.patch(at, PatchType::Apply, manifest.object.to_string().into(), &options).await
 }

@@ -91,6 +91,7 @@ impl Target {
         self.with("fieldManager", &options.field_manager)
             .with("force", if options.force { "true" } else { "" })
             .with("dryRun", if options.dry_run { "All" } else { "" })
+            .with("fieldValidation", if options.strict { "Strict" } else { "" })
     }
 
     pub(super) fn as_str(&self) -> &str {
@@ -156,11 +157,12 @@ mod tests {
             target.as_str(),
             "/api/v1/pods?labelSelector=a%20in%20%28b%2C%20c%29%2Cd%3De&resourceVersion=0"
         );
-        let options = WriteOptions { field_manager: "me & you".into(), force: true, dry_run: true };
+        let options =
+            WriteOptions { field_manager: "me & you".into(), force: true, dry_run: true, strict: true };
         let target = Target::collection(&PODS, "shop").writing(&options);
         assert_eq!(
             target.as_str(),
-            "/api/v1/namespaces/shop/pods?fieldManager=me%20%26%20you&force=true&dryRun=All"
+            "/api/v1/namespaces/shop/pods?fieldManager=me%20%26%20you&force=true&dryRun=All&fieldValidation=Strict"
         );
         let body = deletion(&DeleteOptions {
             uid: "u".into(),

@@ -1,38 +1,60 @@
-//! The `status` in a patch of an object, which the API server drops if the resource has the status subresource.
+//! What the status subresource makes the API server drop: `status` in a patch of an object, and `spec` in one of its status.
 
 use super::{Verb, Write};
 use serde_json::{Value, json};
 
-/// The `status` in the body of a write.
+/// The `status` or `spec` in the body of a write that may not change it.
 #[derive(Clone, Copy, Debug)]
-pub struct SentStatus<'w> {
+pub struct Droppable<'w> {
+    field: &'static str,
     value: &'w Value,
-    /// Whether the body is a whole object. It may be a copy of another one, and a typed program adds zero values to it.
-    pub is_whole_object: bool,
+    /// Whether the body is a whole object, to which a typed program adds zero values.
+    is_whole_object: bool,
 }
 
 impl Write {
-    /// Returns the `status` of a patch or an apply of the object itself, unless it is empty.
+    /// Returns the field of a patch or an apply that the API server may drop, unless it is empty.
     #[must_use]
-    pub fn sent_status(&self) -> Option<SentStatus<'_>> {
+    pub fn droppable(&self) -> Option<Droppable<'_>> {
         let is_patch = matches!(self.verb, Verb::Apply | Verb::MergePatch | Verb::StrategicMergePatch);
-        if !is_patch || !self.subresource.is_empty() {
-            return None;
-        }
+        let field = match self.subresource.as_str() {
+            "" if is_patch => "status",
+            "status" if is_patch => "spec",
+            _ => return None,
+        };
 
         let is_whole_object = self.verb == Verb::Apply || self.body["kind"].is_string();
-        let sent = SentStatus { value: self.body.get("status")?, is_whole_object };
+        let sent = Droppable { field, value: self.body.get(field)?, is_whole_object };
         let is_empty = if is_whole_object { sent.is_in(&Value::Null) } else { *sent.value == json!({}) };
         (!is_empty).then_some(sent)
     }
 }
 
-impl SentStatus<'_> {
-    /// The message with which the host rejects a write whose status would be lost.
-    pub const DROPPED: &'static str = "the API server would drop the `status` of this write; set `ctx.status` \
-        for the handler's own object, or patch it with `subresource=\"status\"`";
+impl Droppable<'_> {
+    /// `status` or `spec`.
+    #[must_use]
+    pub const fn field(self) -> &'static str {
+        self.field
+    }
 
-    /// Whether a stored status has every field of this one.
+    /// Whether the value may just have come along with a copy of another object.
+    #[must_use]
+    pub fn may_be_from_another_object(self) -> bool {
+        self.is_whole_object && self.field == "status"
+    }
+
+    /// The message with which the host rejects the write if the field would be lost.
+    #[must_use]
+    pub fn message(self) -> &'static str {
+        if self.field == "spec" {
+            return "the API server would drop the `spec` of this write to the `status` subresource; patch it \
+                without `subresource`, or leave it out";
+        }
+        "the API server would drop the `status` of this write; set `ctx.status` for the handler's own object, or \
+            patch it with `subresource=\"status\"`"
+    }
+
+    /// Whether the stored value of the field has everything in this one.
     #[must_use]
     pub fn is_in(self, stored: &Value) -> bool {
         self.is_part(self.value, stored)
@@ -65,7 +87,7 @@ mod tests {
         });
         let write: Write = serde_json::from_value(write).unwrap();
         let stored = json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] });
-        write.sent_status().is_some_and(|sent| !sent.is_in(&stored))
+        write.droppable().is_some_and(|sent| !sent.is_in(&stored))
     }
 
     #[test]

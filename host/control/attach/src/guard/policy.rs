@@ -246,7 +246,7 @@ async fn apply(
     object: &Value,
     dry_run: bool,
 ) -> Result<(), ApiError> {
-    let options = WriteOptions { field_manager: NAME.to_owned(), force: true, dry_run };
+    let options = WriteOptions { field_manager: NAME.to_owned(), force: true, dry_run, strict: false };
     client.patch(at, PatchType::Apply, object.to_string().into(), &options).await.map(drop)
 }
 

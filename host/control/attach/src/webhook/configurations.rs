@@ -116,7 +116,8 @@ async fn adopt(client: &dyn ApiClient, phase: Phase, namespace: &str) -> Result<
     let metadata =
         json!({ "name": NAME, "ownerReferences": Vec::from_iter((!is_rendered).then_some(owner)) });
     let object = json!({ "apiVersion": at.gvr.api_version(), "kind": kind(phase), "metadata": metadata });
-    let options = WriteOptions { field_manager: format!("{NAME}-owner"), force: true, dry_run: false };
+    let options =
+        WriteOptions { field_manager: format!("{NAME}-owner"), force: true, dry_run: false, strict: false };
     client.patch(at, PatchType::Apply, object.to_string().into(), &options).await
 }
 
@@ -132,7 +133,7 @@ async fn patch(
     body: Value,
     dry_run: bool,
 ) -> Result<Arc<Object>, ApiError> {
-    let options = WriteOptions { field_manager: NAME.to_owned(), force: false, dry_run };
+    let options = WriteOptions { field_manager: NAME.to_owned(), force: false, dry_run, strict: false };
     client.patch(reference(phase), PatchType::Merge, body.to_string().into(), &options).await
 }
 

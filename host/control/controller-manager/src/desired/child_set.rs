@@ -12,6 +12,7 @@ use super::kinds::{Child, Subject};
 use super::primary::StatusUpdate;
 use super::replacement::{self, NotReplaced};
 use super::retention;
+use super::successors::Successors;
 use super::writer::{ObjectId, Writer};
 use serde_json::Value;
 use std::collections::HashSet;
@@ -24,24 +25,24 @@ pub(super) async fn commit(
     subject: &Subject,
     bodies: Vec<Value>,
     applied: &mut AppliedChildren,
+    successors: &mut Successors,
     status: &mut StatusUpdate,
 ) -> Failures {
     let (desired, rejected) = identity::identify(writer.controller, subject, bodies);
     let mut obsolete = children::obsolete(subject, &desired);
 
     let mut failures = Failures::default();
-    let mut unapplied = HashSet::new();
+    let mut unapplied = Vec::new();
     for Rejected { identity, failure } in rejected {
         failures.add(failure);
-        unapplied.insert(identity);
+        unapplied.push(identity);
     }
-    obsolete.retain(|child| !unapplied.contains(&Identity::Object(id_of(child))));
+    let rejected: HashSet<_> = unapplied.iter().collect();
+    obsolete.retain(|child| !rejected.contains(&Identity::Object(id_of(child))));
 
     if children::may_write(writer, subject) {
         let mut children = Children::new(writer, subject, applied);
-        if let Err(conflict) = children.claim_names(&desired).await {
-            return conflict.into();
-        }
+        children.claim_names(&desired).await;
 
         let failed = apply(children, subject, desired, &mut failures).await;
         unapplied.extend(failed.into_iter().map(Identity::Object));
@@ -52,7 +53,8 @@ pub(super) async fn commit(
         status.set_not_ready("ChildRetained", message);
     }
 
-    let (kept, obsolete) = split_by_successor(subject, obsolete, &unapplied);
+    record_run(successors, subject, unapplied, &obsolete);
+    let (kept, obsolete) = successors.split(obsolete);
     if failures.first().is_some_and(|failure| !failure.is_conflict()) {
         report_kept(writer, subject, &kept);
     }
@@ -93,29 +95,17 @@ async fn apply(
     failed
 }
 
-/// Returns the obsolete children whose successor may be missing, and the others.
-fn split_by_successor<'s>(
-    subject: &Subject,
-    obsolete: Vec<&'s Child>,
-    unapplied: &HashSet<Identity>,
-) -> (Vec<&'s Child>, Vec<&'s Child>) {
-    let existing = children::by_id(subject);
-    let missing: HashSet<_> = unapplied
-        .iter()
-        .filter_map(|identity| match identity {
-            Identity::Object(id) if !existing.contains_key(id) => Some((&id.gvr, id.namespace.as_str())),
-            _ => None,
-        })
-        .collect();
+fn record_run(successors: &mut Successors, subject: &Subject, unapplied: Vec<Identity>, obsolete: &[&Child]) {
+    let mut returned = children::by_id(subject);
+    let exists = |identity: &Identity| matches!(identity, Identity::Object(id) if returned.contains_key(id));
+    let missing: Vec<_> = unapplied.into_iter().filter(|identity| !exists(identity)).collect();
 
-    obsolete.into_iter().partition(|Child { gvr, object }| {
-        missing.contains(&(gvr, object.namespace()))
-            || unapplied.contains(&Identity::Kind(gvr.clone()))
-            || unapplied.contains(&Identity::Unknown)
-    })
+    for child in obsolete {
+        returned.remove(&id_of(child));
+    }
+    successors.record(missing.into_iter(), returned.into_keys(), obsolete);
 }
 
-/// A kept child may grant access that the handler has revoked.
 fn report_kept(writer: &Writer<'_>, subject: &Subject, kept: &[&Child]) {
     let mut names: Vec<String> =
         kept.iter().map(|child| format!("{:.150}", id_of(child).to_string())).collect();

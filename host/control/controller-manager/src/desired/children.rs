@@ -64,7 +64,7 @@ pub(crate) struct Children<'c, 'w> {
     subject: &'c Subject,
     before: AppliedChildren,
     applied: &'c mut AppliedChildren,
-    /// The children whose name another object has.
+    /// The children whose name an object has that the decision has not seen as a child.
     taken: HashMap<ObjectId, Failure>,
 }
 
@@ -77,10 +77,9 @@ impl<'c, 'w> Children<'c, 'w> {
         Self { writer, subject, before: std::mem::take(applied), applied, taken: HashMap::new() }
     }
 
-    /// Must precede the writes. After an error, which is a conflict, nothing may be applied or pruned.
-    pub(crate) async fn claim_names(&mut self, desired: &[Desired]) -> Result<(), Failure> {
-        self.taken = adoption::claim(self.writer, self.subject, desired).await?;
-        Ok(())
+    /// Must precede the writes.
+    pub(crate) async fn claim_names(&mut self, desired: &[Desired]) {
+        self.taken = adoption::claim(self.writer, self.subject, desired).await;
     }
 
     /// Creates or updates a child. `seen` is the existing one, as the decision saw it.
@@ -164,6 +163,9 @@ impl<'c, 'w> Children<'c, 'w> {
         });
         merge_patch(&mut body, &json!({ "metadata": metadata }));
         merge_patch(&mut body, &Owner::of(self.writer.controller, self.subject).marks(id.at()));
+        if !self.writer.is_released {
+            super::writes::remove_zero_timestamps(&mut body);
+        }
         if body["apiVersion"] == "v1" && body["kind"] == "Secret" {
             encode_string_data(&mut body);
         }

@@ -3,16 +3,20 @@
 //! No `Status` marks a field as immutable. Two dry runs show it: the API server rejects fields of the update, and accepts the
 //! same object as a new one.
 
+use super::adoption;
 use super::applied;
 use super::children::{Children, Desired, refused};
 use super::retention;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::apply;
 use crate::plan::{Failure, Op};
+use orlop_apimachinery::json::list;
+use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Object, Reason};
 use orlop_client::{ApiError, PatchType, Propagation, WriteOptions};
 use orlop_retention::{PRUNE, managed_fields};
-use serde_json::Value;
+use serde_json::{Value, json};
+use std::collections::HashSet;
 use std::sync::Arc;
 
 const REPLACE: &str = "orlop.dev/replace";
@@ -51,13 +55,16 @@ pub(super) async fn replace(
 
     let manager = writer.child_manager();
     let is_requested = is_requested(&update, &live, &manager);
-    let advice = match try_creating(writer, id, &new).await {
-        Err(error) if is_requested && !error.is(Reason::Invalid) => {
-            let rejected = apply::failure(Op::Create, &id.gvr.resource, &error);
-            Some(format!("its replacement would fail too: {:.150}", rejected.public_message()))
-        }
+    let probe = without_held_values(new.clone(), &live);
+    let may_delete = may_delete(&update, live, &manager);
+    let advice = match try_creating(writer, id, &probe).await {
+        Err(error) if is_requested => Some(explain_rejection(id, &error, may_delete)),
         Err(_) => Some(String::new()),
-        Ok(()) if !may_delete(&update, live, &manager) => Some(format!(
+        Ok(()) if adoption::is_pending(seen) => Some(
+            "the field is immutable, and an adopted object is not recreated before it was applied; delete it yourself"
+                .to_owned(),
+        ),
+        Ok(()) if !may_delete => Some(format!(
             "the field is immutable; recreating the child may lose data, and needs the annotations {REPLACE}=true and \
              {PRUNE}=true"
         )),
@@ -88,6 +95,51 @@ pub(super) async fn replace(
     }
 }
 
+/// A quota counts the old child too, and no `Status` tells that from another denial.
+fn explain_rejection(id: &ObjectId, error: &ApiError, may_delete: bool) -> String {
+    let rejected = apply::failure(Op::Create, &id.gvr.resource, error);
+    let advice = if may_delete && error.is(Reason::Forbidden) {
+        "if the old child uses up a quota, raise the quota or delete the child yourself"
+    } else {
+        "the old child stays until that is fixed"
+    };
+    format!("its replacement would fail too: {:.150}; {advice}", rejected.public_message())
+}
+
+/// Leaves out the addresses and ports that the deletion of the old Service frees. A value stays where it is invalid anyway.
+fn without_held_values(mut new: Value, old: &Value) -> Value {
+    if new["apiVersion"] != "v1" || new["kind"] != "Service" || !new["spec"].is_object() {
+        return new;
+    }
+    let old = &old["spec"];
+    let spec = &mut new["spec"];
+
+    let is_unchanged = |field: &str| spec[field].is_null() || spec[field] == old[field];
+    let keeps_addresses =
+        ["clusterIP", "clusterIPs", "ipFamilies", "ipFamilyPolicy"].into_iter().all(is_unchanged);
+    if keeps_addresses && spec["clusterIP"] != "None" && spec["type"] != "ExternalName" {
+        merge_patch(spec, &json!({ "clusterIP": null, "clusterIPs": null }));
+    }
+
+    let has_health_check = spec["type"] == "LoadBalancer" && spec["externalTrafficPolicy"] == "Local";
+    if has_health_check && spec["healthCheckNodePort"] == old["healthCheckNodePort"] {
+        merge_patch(spec, &json!({ "healthCheckNodePort": null }));
+    }
+
+    if spec["type"] == "NodePort" || spec["type"] == "LoadBalancer" {
+        let key = |port: &Value| {
+            Some((port["nodePort"].as_u64()?, port["protocol"].as_str().unwrap_or("TCP").to_owned()))
+        };
+        let mut held: HashSet<_> = list(&old["ports"]).iter().filter_map(key).collect();
+        for port in spec.get_mut("ports").and_then(Value::as_array_mut).into_iter().flatten() {
+            if key(port).is_some_and(|key| held.remove(&key)) {
+                merge_patch(port, &json!({ "nodePort": null }));
+            }
+        }
+    }
+    new
+}
+
 /// A user's annotation takes precedence over the handler's.
 fn is_requested(desired: &Value, live: &Value, manager: &str) -> bool {
     let is_own =
@@ -105,7 +157,7 @@ fn may_delete(update: &Value, mut live: Value, manager: &str) -> bool {
 }
 
 fn dry_run(writer: &Writer<'_>, force: bool) -> WriteOptions {
-    WriteOptions { field_manager: writer.child_manager(), force, dry_run: true }
+    WriteOptions { field_manager: writer.child_manager(), force, dry_run: true, strict: true }
 }
 
 /// Whether validation rejects the update. An admission policy can also answer `Invalid`, but names no field, and a

@@ -157,7 +157,11 @@ impl<'w> Writer<'w> {
 
     /// Creates a child. Unlike an apply, this fails if the cache has missed an object with its name.
     pub(crate) async fn create(&mut self, id: &ObjectId, body: &Value) -> Result<Arc<Object>, Failure> {
-        let options = WriteOptions { field_manager: self.child_manager(), ..WriteOptions::default() };
+        let options = WriteOptions {
+            field_manager: self.child_manager(),
+            strict: !self.is_released,
+            ..WriteOptions::default()
+        };
         let request = self.controller.applier.client.create(id.at(), body.to_string().into(), &options);
 
         let created = self.send(Op::Create, id, "", request).await?;
@@ -212,7 +216,7 @@ impl<'w> Writer<'w> {
 
         let force = kind == PatchType::Apply;
         let field_manager = if force { self.child_manager() } else { self.controller.name.clone() };
-        let options = WriteOptions { field_manager, force, dry_run: false };
+        let options = WriteOptions { field_manager, force, dry_run: false, strict: false };
         let request = client.patch(id.at().subresource(subresource), kind, body.to_string().into(), &options);
 
         let new = self.send(Op::Patch, id, subresource, request).await?;

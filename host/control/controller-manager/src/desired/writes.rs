@@ -7,7 +7,7 @@ use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::{ApiError, DeleteOptions, PatchType, Propagation, WriteOptions};
-use orlop_queries::steps::{self, SentStatus, Verb, Write};
+use orlop_queries::steps::{self, Verb, Write};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ impl Writer<'_> {
             self.verify_reads().await?;
         }
 
-        let options = WriteOptions { field_manager: field_manager.to_owned(), ..WriteOptions::default() };
+        let options = handler_options(field_manager);
         let result = self.write_if_unchanged(write, &id, &options).await;
         if result.as_ref().is_err_and(|error| error.is_conflict() || has_unknown_result(error)) {
             self.unseen.insert(id.clone(), None);
@@ -82,9 +82,9 @@ impl Writer<'_> {
         if matches!(write.verb, Verb::Delete(_)) {
             return Ok(None);
         }
-        let options = WriteOptions { field_manager: field_manager.to_owned(), force: false, dry_run: true };
+        let options = WriteOptions { dry_run: true, ..handler_options(field_manager) };
         let id = self.target(write);
-        self.check_status(write, &id, &options).await?;
+        self.check_dropped(write, &id, &options).await?;
         self.send_write(write, &id, &write.uid, None, &options).await
     }
 
@@ -97,24 +97,25 @@ impl Writer<'_> {
         ObjectId { gvr, namespace, name: write.name.clone() }
     }
 
-    /// Fails if the API server would drop a status, unless the handler has only copied it from an object that it has read.
-    async fn check_status(
+    /// Fails if the API server would drop a status or a spec, unless the handler has only copied it from what it has read.
+    async fn check_dropped(
         &self,
         write: &Write,
         id: &ObjectId,
         options: &WriteOptions,
     ) -> Result<(), ApiError> {
-        let Some(sent) = write.sent_status() else { return Ok(()) };
-        let has_status = |object: &Arc<Object>| sent.is_in(&object.value_at("status"));
-        let is_source = |object: &&Arc<Object>| sent.is_whole_object || ObjectId::of(&id.gvr, object) == *id;
-        if self.reads.versions(&id.gvr).filter(is_source).any(has_status) {
+        let Some(sent) = write.droppable() else { return Ok(()) };
+        let has_sent = |object: &Arc<Object>| sent.is_in(&object.value_at(sent.field()));
+        let is_source =
+            |object: &&Arc<Object>| sent.may_be_from_another_object() || ObjectId::of(&id.gvr, object) == *id;
+        if self.reads.versions(&id.gvr).filter(is_source).any(has_sent) {
             return Ok(());
         }
 
         // A resource without the subresource stores the status.
         let options = WriteOptions { dry_run: true, ..options.clone() };
         match self.send_write(write, id, &write.uid, None, &options).await? {
-            Some(stored) if !has_status(&stored) => Err(Status::bad_request(SentStatus::DROPPED).into()),
+            Some(stored) if !has_sent(&stored) => Err(Status::bad_request(sent.message()).into()),
             _ => Ok(()),
         }
     }
@@ -125,7 +126,7 @@ impl Writer<'_> {
         id: &ObjectId,
         options: &WriteOptions,
     ) -> WriteResult {
-        self.check_status(write, id, options).await?;
+        self.check_dropped(write, id, options).await?;
 
         let seen = match self.reads.latest(id).filter(|_| write.verb != Verb::Create).cloned() {
             None => return self.send_write(write, id, &write.uid, None, options).await,
@@ -176,9 +177,12 @@ impl Writer<'_> {
         let at = id.at().subresource(&write.subresource);
         let _permit = self.admit(verbs, at).await?;
 
+        let mut body = write.body.clone();
+        remove_zero_timestamps(&mut body);
+
         let client = &self.controller.applier.client;
         let patch_type = match write.verb {
-            Verb::Create => return client.create(at, write.body.to_string().into(), options).await.map(Some),
+            Verb::Create => return client.create(at, body.to_string().into(), options).await.map(Some),
             Verb::Delete(propagation) => {
                 return match client.delete(at, &delete_options(propagation, uid, version)).await {
                     Err(error) if !error.is_not_found() => Err(error),
@@ -191,9 +195,25 @@ impl Writer<'_> {
             Verb::JsonPatch => PatchType::Json,
         };
 
-        let body = with_preconditions(write.body.clone(), uid, version).to_string();
+        let body = with_preconditions(body, uid, version).to_string();
         let options = WriteOptions { force: patch_type == PatchType::Apply, ..options.clone() };
         client.patch(at, patch_type, body.into(), &options).await.map(Some)
+    }
+}
+
+fn handler_options(field_manager: &str) -> WriteOptions {
+    WriteOptions { field_manager: field_manager.to_owned(), strict: true, ..WriteOptions::default() }
+}
+
+/// Go encodes an empty `ObjectMeta` with a null `creationTimestamp`, which the templates in most CRDs do not declare.
+pub(super) fn remove_zero_timestamps(value: &mut Value) {
+    if let Some(metadata) = value.get_mut("metadata").and_then(Value::as_object_mut) {
+        metadata.retain(|field, value| field != "creationTimestamp" || !value.is_null());
+    }
+    match value {
+        Value::Object(fields) => fields.values_mut().for_each(remove_zero_timestamps),
+        Value::Array(items) => items.iter_mut().for_each(remove_zero_timestamps),
+        _ => {}
     }
 }
 

@@ -3,7 +3,7 @@
 //! Invariant: every change after [`Tracker::begin_reading`] leads to another decision, unless the key itself made it.
 
 use super::dependencies::Dependency;
-use crate::desired::{AppliedChildren, ObjectId, OwnWrites, StatusUpdate, Transition};
+use crate::desired::{AppliedChildren, ObjectId, OwnWrites, StatusUpdate, Successors, Transition};
 use crate::keys::Key;
 use crate::released::replay::Replay;
 use crate::released::secrets::ReplacedSecret;
@@ -29,6 +29,7 @@ pub(super) struct History {
     pub(super) attempt: u32,
     pub(super) dependencies: Vec<Dependency>,
     pub(super) applied: AppliedChildren,
+    pub(super) successors: Successors,
     /// See [`crate::desired::Writer`].
     pub(super) unseen: BTreeMap<ObjectId, Option<u64>>,
     pub(super) unsaved_status: Option<StatusUpdate>,

@@ -1,11 +1,11 @@
-//! Adds `managedFields` and server-side apply to the in-memory API, with the API server's own code.
+//! Adds `managedFields`, strict field validation and server-side apply to the in-memory API, with the API server's own code.
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::managed_fields::{Writer, track_update};
-use orlop_apimachinery::schema::TypeId;
-use orlop_apimachinery::{Gvk, Gvr, Object, apply};
+use orlop_apimachinery::schema::{Decoded, TypeId};
+use orlop_apimachinery::{Gvk, Gvr, Object, Status, apply};
 use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchOptions, WatchStream, WriteOptions,
@@ -23,6 +23,18 @@ fn type_of(object: &Value) -> TypeId {
 
 fn writer(manager: &str) -> Writer<'_> {
     Writer { manager, subresource: "", api_version: "v1", now: "2026-01-01T00:00:00Z" }
+}
+
+/// Only core kinds are checked, because the primaries contain their scripts.
+fn check_fields(gvr: &Gvr, body: &[u8], options: &WriteOptions) -> Result<(), ApiError> {
+    let core = crate::harness::resources().into_iter().find(|it| it.gvr == *gvr && gvr.group.is_empty());
+    let Some(resource) = core.filter(|_| options.strict) else { return Ok(()) };
+
+    let id = schemas().by_kind(&resource.gvk).unwrap();
+    match schemas().decode(id, body).map(Decoded::strict) {
+        Ok(Err(error)) => Err(Status::bad_request(error.to_string()).into()),
+        _ => Ok(()),
+    }
 }
 
 /// Changes an object as another field manager.
@@ -56,6 +68,7 @@ impl ApiClient for FieldManagers {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
+        check_fields(at.gvr, &body, options)?;
         let mut object: Value = serde_json::from_slice(&body).unwrap();
         if object["kind"].is_string() && !options.field_manager.is_empty() {
             track_update(
@@ -86,6 +99,7 @@ impl ApiClient for FieldManagers {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
+        check_fields(at.gvr, &body, options)?;
         if patch != PatchType::Apply {
             return self.0.patch(at, patch, body, options).await;
         }

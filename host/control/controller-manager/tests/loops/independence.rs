@@ -1,10 +1,11 @@
 //! A handler's children fail one at a time, and a failed run leaves its primary not ready.
 
-use crate::harness::Cluster;
+use crate::harness::{Cluster, ROLES};
 use crate::scripted::{Scripted, child, https};
 use orlop_apimachinery::field::{self, Path};
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Reason, Status};
+use orlop_controller_manager::Declaration;
 use orlop_testkit::Verb;
 use serde_json::{Value, json};
 
@@ -107,6 +108,78 @@ async fn only_a_missing_successor_delays_pruning_and_an_event_says_so() {
 }
 
 #[tokio::test]
+async fn a_child_that_failed_beside_the_old_one_is_not_its_successor() {
+    let children = [map("alice", "1"), map("old", "1")];
+    let cluster = start(&Scripted::handler("v1"), &children).await;
+    cluster.script("deployments/a", &[], plan(&[map("alice", "1"), map("old", "1"), map("bob", "denied")]));
+    cluster.await_event("ReconcileFailed", "default/bob").await;
+
+    cluster.script("deployments/a", &[], plan(&[map("old", "1"), map("bob", "denied")]));
+    cluster.becomes("configmaps/alice", "", Value::Null).await;
+
+    cluster.script("deployments/a", &[], plan(&[map("new", "denied"), map("bob", "denied")]));
+    cluster.await_event("ChildRetained", "created: configmaps default/old;").await;
+    cluster.script("deployments/a", &[], plan(&[map("new", "denied"), map("bob", "1")]));
+    cluster.becomes("configmaps/bob", "/data/value", "1").await;
+    cluster.drain().await;
+    assert!(cluster.exists("configmaps/old"));
+
+    cluster.script("deployments/a", &[], plan(&[map("new", "1")]));
+    cluster.becomes("configmaps/old", "", Value::Null).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn access_is_revoked_even_if_a_successor_is_missing() {
+    let rbac = "rbac.authorization.k8s.io/v1";
+    let section = json!({
+        "name": "scripted",
+        "primaries": [{"apiVersion": "apps/v1", "resource": "deployments", "kind": "Deployment"}],
+        "owns": [{"apiVersion": rbac, "resource": "clusterroles", "kind": "ClusterRole"}],
+    });
+    let declaration = Declaration::parse(&section).unwrap().for_handler().unwrap();
+    let role = |name| json!({"apiVersion": rbac, "kind": "ClusterRole", "metadata": {"name": name}});
+    let cluster = start(&Scripted { declaration, ..Scripted::handler("v1") }, &[role("alice")]).await;
+    let has_alice = || cluster.api.peek(&ROLES, "", "alice").is_some();
+    assert!(has_alice());
+
+    cluster.script("deployments/a", &[], plan(&[role("bob"), role("bob")]));
+    cluster.await_event("ReconcileFailed", "is listed twice").await;
+    assert!(!has_alice());
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_service_is_replaced_with_its_own_node_port_but_not_with_a_taken_one() {
+    let service = |ip: &str, node_port: u16| {
+        let ports = json!([{"port": 80, "protocol": "TCP", "nodePort": node_port}]);
+        let spec = json!({"type": "NodePort", "clusterIP": ip, "ports": ports});
+        annotated(child("Service", "s", json!({"spec": spec})), &["replace"])
+    };
+    let cluster = start(&Scripted::handler("v1"), &[service("10.0.0.1", 30001)]).await;
+    let api = cluster.api.clone();
+    cluster.api.intercept(move |call| {
+        let node_port = &call.body["spec"]["ports"][0]["nodePort"];
+        let is_held = *node_port == 30001 && api.peek(&call.gvr, "default", "s").is_some();
+        let problem = match call.verb {
+            Verb::Update if call.body["spec"]["clusterIP"] == "10.0.0.2" => "is immutable",
+            Verb::Create if is_held || *node_port == 30002 => "is allocated",
+            _ => return Ok(()),
+        };
+        Err(Status::invalid("", "Service", "s", vec![field::invalid(&Path::new("spec"), "", problem)]).into())
+    });
+
+    cluster.script("deployments/a", &[], plan(&[service("10.0.0.2", 30002)]));
+    cluster.await_event("ReconcileFailed", "is allocated; the old child stays").await;
+    assert_eq!(cluster.get("services/s", "/spec/clusterIP"), "10.0.0.1");
+
+    cluster.script("deployments/a", &[], plan(&[service("10.0.0.2", 30001)]));
+    cluster.becomes("services/s", "/spec/clusterIP", "10.0.0.2").await;
+    assert_eq!(cluster.get("services/s", "/spec/ports/0/nodePort"), 30001);
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_child_is_replaced_only_on_request_and_if_that_is_safe() {
     let secret = |value| child("Secret", "s", json!({"data": {"value": value}}));
     let cluster = start(&Scripted::handler("v1"), &[map("c", "1"), secret("YQ==")]).await;
@@ -116,7 +189,10 @@ async fn a_child_is_replaced_only_on_request_and_if_that_is_safe() {
     let replaceable = |value| annotated(map("c", value), &["replace"]);
     for (children, error) in [
         ([map("c", "frozen"), secret("YQ==")], "annotate the child with orlop.dev/replace=true"),
-        ([replaceable("full"), secret("YQ==")], "its replacement would fail too: exceeded quota"),
+        (
+            [replaceable("full"), secret("YQ==")],
+            "its replacement would fail too: exceeded quota; if the old child uses up a quota",
+        ),
         ([replaceable("policy"), secret("YQ==")], "a policy forbids it"),
         (
             [replaceable("denied"), annotated(secret("frozen"), &["replace"])],

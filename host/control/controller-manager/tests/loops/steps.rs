@@ -1,6 +1,6 @@
 //! A handler's sleeps, and the status in its patches.
 
-use crate::scripted::{Scripted, https};
+use crate::scripted::{Scripted, child, https};
 use orlop_queries::steps::Step;
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -72,4 +72,45 @@ async fn a_patch_whose_status_would_be_dropped_is_rejected_as_a_whole() {
     );
     cluster.becomes("deployments/a", "/status/phase", "Running").await;
     cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_status_patch_may_contain_only_a_copy_of_the_spec() {
+    let cluster = Scripted::handler("v1").start();
+    cluster.set("deployments/b", json!({"spec": {"replicas": 1, "plan": {}}}));
+    let write = |replicas: u32| {
+        patch("b", "status", json!({"spec": {"replicas": replicas}, "status": {"replicas": replicas}}))
+    };
+
+    cluster.script("deployments/a", &[write(1)], json!({}));
+    cluster.becomes("deployments/b", "/status/replicas", 1).await;
+
+    cluster.script("deployments/a", &[write(2)], json!({}));
+    cluster.await_event("ReconcileFailed", "would drop the `spec`").await;
+    assert_eq!(cluster.get("deployments/b", "/status/replicas"), 1);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_misspelt_field_is_rejected_in_a_handlers_children_and_writes() {
+    let cluster = Scripted::handler("v1").start();
+    let misspelt = |field: &str| child("ConfigMap", "c", json!({field: {"a": "b"}}));
+    cluster.script("deployments/a", &[], json!({"children": [misspelt("date")]}));
+    cluster.await_event("ReconcileFailed", r#"unknown field "date""#).await;
+    assert!(!cluster.exists("configmaps/c"));
+
+    for (verb, field) in [("create", "dada"), ("mergePatch", "dta")] {
+        let write = json!({"write": {
+            "verb": verb, "apiVersion": "v1", "resource": "configmaps", "namespace": "default", "name": "c",
+            "subresource": "", "uid": "", "body": misspelt(field),
+        }});
+        cluster.script("deployments/a", &[write], json!({}));
+        cluster.await_event("ReconcileFailed", &format!("unknown field {field:?}")).await;
+    }
+    cluster.stop().await;
+
+    let released = Scripted::new("v1").start();
+    released.script("deployments/a", &[], json!({"children": [misspelt("date")]}));
+    released.until("a plan's child is created", || released.exists("configmaps/c")).await;
+    released.stop().await;
 }

@@ -6,7 +6,7 @@ use orlop_apimachinery::json::pointer::{items, text};
 use orlop_apimachinery::{Gvr, Status};
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::{PluginError, Slot};
-use orlop_queries::steps::{Rejection, Reply, SentStatus, Step, Verb, Write};
+use orlop_queries::steps::{Droppable, Rejection, Reply, Step, Verb, Write};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::sync::mpsc;
@@ -69,11 +69,11 @@ impl Changes {
         list.sort_by_key(|object| identity(object));
     }
 
-    /// Rejects only the creation of an existing object, and a status that would be dropped. A test need not have the target
+    /// Rejects only the creation of an existing object, and a status or spec that would be dropped. A test need not have the target
     /// of a write.
     pub(super) fn write(&mut self, fixtures: Fixtures<'_>, write: &Write) -> Reply {
-        if self.drops_status(fixtures, write) {
-            let Status { code, reason, message, .. } = Status::bad_request(SentStatus::DROPPED);
+        if let Some(sent) = write.droppable().filter(|sent| self.drops(fixtures, write, *sent)) {
+            let Status { code, reason, message, .. } = Status::bad_request(sent.message());
             return Reply::Rejected(Rejection { code, reason, message });
         }
 
@@ -113,19 +113,18 @@ impl Changes {
         reply
     }
 
-    fn drops_status(&self, fixtures: Fixtures<'_>, write: &Write) -> bool {
-        let Some(sent) = write.sent_status() else { return false };
+    fn drops(&self, fixtures: Fixtures<'_>, write: &Write, sent: Droppable<'_>) -> bool {
         let row = fixtures.resources.find(&write.api_version, &write.resource);
         if row.is_none_or(|row| row.subresource("status").is_none()) {
             return false;
         }
 
         let mut sources: Vec<&Value> = self.existing(fixtures, write).into_iter().collect();
-        if sent.is_whole_object {
+        if sent.may_be_from_another_object() {
             sources.extend(items(fixtures.request, "/children").chain([&fixtures.request["object"]]));
             sources.extend(fixtures.list(&write.api_version, &write.resource, None));
         }
-        !sources.iter().any(|object| sent.is_in(&object["status"]))
+        !sources.iter().any(|object| sent.is_in(&object[sent.field()]))
     }
 
     fn existing<'v>(&'v self, fixtures: Fixtures<'v>, write: &Write) -> Option<&'v Value> {

@@ -35,7 +35,15 @@ const KNOWN: &[Keys] = &[
     Keys {
         place: Place::Anywhere,
         labels: &[orlop_batch::QUEUE_LABEL, "orlop.dev/probe"],
-        annotations: &["orlop.dev/manifest", "orlop.dev/prune"],
+        annotations: &[
+            "orlop.dev/applied-fields",
+            "orlop.dev/manifest",
+            "orlop.dev/owner",
+            "orlop.dev/owner-digest",
+            "orlop.dev/owner-reference",
+            "orlop.dev/prune",
+            "orlop.dev/replace",
+        ],
     },
     Keys {
         place: Place::Workloads,
@@ -105,6 +113,7 @@ const KNOWN: &[Keys] = &[
             "orlop.dev/forwarded-headers-from",
             "orlop.dev/node-selector",
             "orlop.dev/proxy-protocol-from",
+            "orlop.dev/shared-ports",
         ],
     },
 ];

@@ -161,6 +161,11 @@ fn a_misspelt_or_misplaced_key_gets_a_warning() {
             says(&warnings(&f.post(&dry_run, &with(job("j", json!({})), map, key, "1")).await), advice);
         }
 
+        for key in ["orlop.dev/replace", "orlop.dev/owner", "orlop.dev/applied-fields"] {
+            let child = with(job("j", json!({})), "annotations", key, "true");
+            is_accepted_silently(f.post(&dry_run, &child).await);
+        }
+
         let labelled = |key| job("j", json!({"template": with(json!({}), "labels", key, "0.5")}));
         is_accepted_silently(f.post(&dry_run, &labelled("orlop.dev/gpu-fraction")).await);
         let made = f.post(JOBS, &labelled("orlop.dev/gpu-fractoin")).await;

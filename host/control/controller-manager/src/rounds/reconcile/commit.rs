@@ -122,8 +122,9 @@ impl Attempt<'_> {
 
         let mut result = Ok(());
         if let Some(subject) = &input.subject {
-            let History { applied, unsaved_status, .. } = self.history;
-            result = desired::commit(&mut self.writer, subject, plan, applied, unsaved_status).await;
+            let History { applied, successors, unsaved_status, .. } = self.history;
+            result =
+                desired::commit(&mut self.writer, subject, plan, applied, successors, unsaved_status).await;
         }
 
         if let Some(rejected) = self.transcript.rejected.as_ref().filter(|_| !plan.error.is_empty()) {
