@@ -83,6 +83,14 @@ impl Access {
             if is_refined && !self.reads.iter().any(is_same) {
                 bail!("{place}: `only` and `indexed` are only for `reads`");
             }
+
+            let is_adopted = self.written(Use::OWNS).iter().any(|owned| owned.is(&resource) && owned.adopt);
+            if resource.adopt && !is_adopted {
+                bail!("{place}: `adopting` is only for `owns`");
+            }
+            if method == Use::OWNS.name && !resource.adopt && is_adopted {
+                bail!("{place}: `adopting` applies to the whole plugin, so every `owns` must have it");
+            }
         }
         Ok(())
     }
@@ -168,7 +176,7 @@ pub(crate) fn distinct(resources: &[Resource]) -> Vec<Resource> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::kinds::POD;
+    use crate::kinds::{POD, SECRET};
 
     #[test]
     fn a_refinement_without_effect_is_rejected() {
@@ -179,8 +187,12 @@ mod tests {
             ("reconcile", POD.within("shop"), Some("Pod in `reconcile`: `within` is only for")),
             ("owns", POD.only(&["spec"]), Some("Pod in `owns`: `only` and `indexed` are only for `reads`")),
             ("deletes", POD.sub("eviction"), Some("Pod in `deletes`: `sub` is only for")),
+            ("creates", SECRET.adopting(), None),
+            ("creates", POD.adopting(), Some("Pod in `creates`: `adopting` is only for `owns`")),
+            ("owns", SECRET, Some("Secret in `owns`: `adopting` applies to the whole plugin")),
         ] {
             let mut access = Access { reads: vec![shared], ..Access::default() };
+            access.declare(Use::OWNS, &[SECRET.adopting()]);
             access.mention(method, &[resource]);
 
             let error = access.check().err().map(String::from);

@@ -131,7 +131,9 @@ impl<C: DeserializeOwned + 'static> Kind for Controller<C> {
                 json!({ "kind": resource.kind, "labelSelector": selector, "finalizer": finalizer }),
             ))
         };
-        let owned = |resource: &Resource| resource.locate(json!({ "kind": resource.kind }));
+        let owned = |resource: &Resource| {
+            resource.locate(compact(json!({ "kind": resource.kind, "adopt": resource.adopt })))
+        };
         let section = json!({
             "primaries": Vec::from_iter(self.primaries.iter().map(primary)),
             "owns": Vec::from_iter(distinct(self.access.written(Use::OWNS)).iter().map(owned)),

@@ -15,6 +15,7 @@ pub struct Resource {
     pub(crate) namespace: &'static str,
     pub(crate) indexes: &'static [&'static str],
     pub(crate) fields: &'static [&'static str],
+    pub(crate) adopt: bool,
 }
 
 impl Resource {
@@ -29,6 +30,7 @@ impl Resource {
             namespace: "",
             indexes: &[],
             fields: &[],
+            adopt: false,
         }
     }
 
@@ -45,6 +47,11 @@ impl Resource {
     /// In `reads`: receives only these fields of each object, and its identity.
     pub const fn only(self, fields: &'static [&'static str]) -> Self {
         Self { fields, ..self }
+    }
+
+    /// In `owns`: takes over an existing object without an owner that has the name of a child.
+    pub const fn adopting(self) -> Self {
+        Self { adopt: true, ..self }
     }
 
     /// In the `reads` of a scheduling rule: watches only this namespace.

@@ -89,6 +89,9 @@ func (a *access) checkMentions() error {
 			return other.how == reads && other.id == m.id &&
 				slices.Equal(other.fields, m.fields) && slices.Equal(other.indexes, m.indexes)
 		})
+		isAdopted := slices.ContainsFunc(a.mentions, func(other mention) bool {
+			return other.how == owns && other.id == m.id && other.adopt
+		})
 
 		switch {
 		case m.namespace != "" && m.how != reads:
@@ -97,6 +100,10 @@ func (a *access) checkMentions() error {
 			return fmt.Errorf("%s in %s: Sub is only for Creates, Patches and admission handlers", m.kind, m.how)
 		case len(m.fields)+len(m.indexes) > 0 && !isRead:
 			return fmt.Errorf("%s in %s: Only and Indexed are only for Reads", m.kind, m.how)
+		case m.adopt && !isAdopted:
+			return fmt.Errorf("%s in %s: Adopting is only for Owns", m.kind, m.how)
+		case m.how == owns && !m.adopt && isAdopted:
+			return fmt.Errorf("%s in %s: Adopting applies to the whole plugin, so every Owns must have it", m.kind, m.how)
 		}
 	}
 	return nil

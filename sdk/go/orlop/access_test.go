@@ -8,6 +8,7 @@ import (
 func TestARefinementWithoutEffectIsRejected(t *testing.T) {
 	pods := NewResource("v1", "Pod")
 	shared := pods.Only("spec.nodeName")
+	secrets := NewResource("v1", "Secret")
 
 	for _, test := range []struct {
 		mention
@@ -18,9 +19,13 @@ func TestARefinementWithoutEffectIsRejected(t *testing.T) {
 		{mention{pods.Within("shop"), reconciles}, "Pod in Reconcile: Within is only for"},
 		{mention{pods.Only("spec"), owns}, "Pod in Owns: Only and Indexed are only for Reads"},
 		{mention{pods.Sub("status"), reads}, "Pod in Reads: Sub is only for"},
+		{mention{secrets.Adopting(), reads}, ""},
+		{mention{pods.Adopting(), creates}, "Pod in Creates: Adopting is only for Owns"},
+		{mention{secrets, owns}, "Secret in Owns: Adopting applies to the whole plugin"},
 	} {
 		var declared access
 		declared.declareReads([]Resource{shared})
+		declared.mention(owns, secrets.Adopting())
 		declared.mention(test.how, test.Resource)
 
 		err := declared.checkMentions()

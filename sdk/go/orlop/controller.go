@@ -143,6 +143,11 @@ type primary struct {
 	finalize  controllerFunc
 }
 
+type ownedKind struct {
+	kindID
+	Adopt bool `json:"adopt,omitempty"`
+}
+
 type controllerHandlers struct {
 	primaries []*primary
 	timers    map[string]controllerFunc
@@ -168,10 +173,10 @@ func (c *controllerHandlers) declare(resource Resource) *primary {
 }
 
 func (c *controllerHandlers) describe(m *manifest) {
-	var owned []kindID
+	var owned []ownedKind
 	for _, resource := range plugin.writes[owns] {
-		if id := (kindID{resource.id, resource.kind}); !slices.Contains(owned, id) {
-			owned = append(owned, id)
+		if entry := (ownedKind{kindID{resource.id, resource.kind}, resource.adopt}); !slices.Contains(owned, entry) {
+			owned = append(owned, entry)
 		}
 	}
 
@@ -179,9 +184,9 @@ func (c *controllerHandlers) describe(m *manifest) {
 	m.World = "orlop:handler/controller@1.0.0"
 	m.Queries = plugin.queries()
 	m.Controller = struct {
-		Primaries []*primary `json:"primaries,omitempty"`
-		Owns      []kindID   `json:"owns,omitempty"`
-		Start     []string   `json:"start,omitempty"`
+		Primaries []*primary  `json:"primaries,omitempty"`
+		Owns      []ownedKind `json:"owns,omitempty"`
+		Start     []string    `json:"start,omitempty"`
 	}{c.primaries, owned, slices.Sorted(maps.Keys(c.timers))}
 }
 

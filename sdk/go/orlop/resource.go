@@ -16,6 +16,7 @@ type Resource struct {
 	namespace     string
 	indexes       []string
 	fields        []string
+	adopt         bool
 }
 
 // NewResource declares a namespaced resource with a regular plural.
@@ -44,6 +45,12 @@ func (r Resource) Indexed(paths ...string) Resource {
 // Only, in Reads, receives only these fields of each object, and its identity.
 func (r Resource) Only(paths ...string) Resource {
 	r.fields = union(r.fields, paths)
+	return r
+}
+
+// Adopting, in Owns, takes over an existing object without an owner that has the name of a child.
+func (r Resource) Adopting() Resource {
+	r.adopt = true
 	return r
 }
 

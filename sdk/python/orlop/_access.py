@@ -66,6 +66,7 @@ class Access:
     def check(self) -> None:
         """Rejects a method of `Resource` that has no effect where it is used."""
         reads = [(read.key, read.fields, read.indexes) for read in self.resources["reads"]]
+        adopted = {owned.key for owned in self.resources["owns"] if owned.adopt}
         for use, resource in self._mentions:
             place = f"{resource.kind} in `{use}`"
             if resource.namespace and use != "reads":
@@ -76,6 +77,10 @@ class Access:
             # One value may serve both `reads` and another declaration.
             if (resource.fields or resource.indexes) and (resource.key, resource.fields, resource.indexes) not in reads:
                 raise ValueError(f"{place}: `only` and `indexed` are only for `reads`")
+            if resource.adopt and resource.key not in adopted:
+                raise ValueError(f"{place}: `adopting` is only for `owns`")
+            if use == "owns" and not resource.adopt and resource.key in adopted:
+                raise ValueError(f"{place}: `adopting` applies to the whole plugin, so every `owns` must have it")
 
     def permit(self, resource: Resource, *verbs: str) -> None:
         if resource.plural == "*":

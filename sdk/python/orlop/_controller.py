@@ -162,7 +162,7 @@ class Controller:
             compact(locate(p.resource, kind=p.resource.kind, labelSelector=p.selector, finalizer=p.finalizer))
             for p in self._primaries.values()
         ]
-        owns = {owned.key: locate(owned, kind=owned.kind) for owned in self._access.resources["owns"]}
+        owns = {it.key: compact(locate(it, kind=it.kind, adopt=it.adopt)) for it in self._access.resources["owns"]}
         return {
             "kind": "controller",
             "world": "orlop:handler/controller@1.0.0",

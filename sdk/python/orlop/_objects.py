@@ -87,6 +87,7 @@ class Resource:
         self.namespace = ""
         self.indexes: tuple[str, ...] = ()
         self.fields: tuple[str, ...] = ()
+        self.adopt = False
 
     def __call__(
         self,
@@ -115,6 +116,10 @@ class Resource:
     def only(self, *paths: str) -> Self:
         """In `reads`: receives only these fields of each object, and its identity. Reading another is an error."""
         return self._replace(fields=self.fields + paths)
+
+    def adopting(self) -> Self:
+        """In `owns`: takes over an existing object without an owner that has the name of a child."""
+        return self._replace(adopt=True)
 
     def within(self, namespace: str) -> Self:
         """In the `reads` of a scheduling rule: watches only this namespace."""

@@ -99,6 +99,7 @@ export class Access {
   check(): void {
     const refinement = ({ key, fields, indexes }: AnyResource) => JSON.stringify([key, fields, indexes]);
     const reads = this.resources.reads.map(refinement);
+    const adopted = this.resources.owns.filter((owned) => owned.adopt).map((owned) => owned.key);
 
     for (const [use, resource] of this.mentions) {
       const place = `${resource.kind} in \`${use}\``;
@@ -110,6 +111,12 @@ export class Access {
       // One value may serve both `reads` and another declaration.
       if ((resource.fields.length || resource.indexes.length) && !reads.includes(refinement(resource))) {
         throw new Error(`${place}: \`only\` and \`indexed\` are only for \`reads\``);
+      }
+      if (resource.adopt && !adopted.includes(resource.key)) {
+        throw new Error(`${place}: \`adopting\` is only for \`owns\``);
+      }
+      if (use === "owns" && !resource.adopt && adopted.includes(resource.key)) {
+        throw new Error(`${place}: \`adopting\` applies to the whole plugin, so every \`owns\` must have it`);
       }
     }
   }

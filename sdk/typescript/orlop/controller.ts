@@ -182,7 +182,9 @@ export class Controller {
     const primaries = [...this.primaries.values()].map(({ resource, labelSelector, finalizer }) =>
       compact(locate(resource, { kind: resource.kind, labelSelector, finalizer })),
     );
-    const owns = new Map(this.access.resources.owns.map((owned) => [owned.key, locate(owned, { kind: owned.kind })]));
+    const owns = new Map(
+      this.access.resources.owns.map((it) => [it.key, compact(locate(it, { kind: it.kind, adopt: it.adopt }))]),
+    );
     return {
       kind: "controller",
       world: "orlop:handler/controller@1.0.0",

@@ -38,6 +38,7 @@ export class Resource<T = Json> {
   readonly namespace: string = "";
   readonly indexes: string[] = [];
   readonly fields: string[] = [];
+  readonly adopt: boolean = false;
 
   constructor(
     readonly apiVersion: string,
@@ -64,6 +65,11 @@ export class Resource<T = Json> {
   /** In `reads`: receives only these fields of each object, and its identity. Reading another is an error. */
   only(...paths: string[]): Resource<T> {
     return this.replace({ fields: [...this.fields, ...paths] });
+  }
+
+  /** In `owns`: takes over an existing object without an owner that has the name of a child. */
+  adopting(): Resource<T> {
+    return this.replace({ adopt: true });
   }
 
   /** In the `reads` of a scheduling rule: watches only this namespace. */

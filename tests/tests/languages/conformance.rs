@@ -13,7 +13,8 @@ use std::process::Command;
 const UNDECLARED: [&str; 3] = ["spec.priorityclassname", "metadata.labels.team", "only"];
 
 /// Methods of a resource that have no effect on a primary, each with a part of its error.
-const REFINEMENTS: [(&str, &str); 3] = [
+const REFINEMENTS: [(&str, &str); 4] = [
+    ("adopting()", "Pod in `reconcile`: `adopting` is only for `owns`"),
     ("only('spec')", "Pod in `reconcile`: `only` and `indexed` are only for `reads`"),
     ("within('shop')", "Pod in `reconcile`: `within` is only for"),
     ("sub('status')", "Pod in `reconcile`: `sub` is only for"),

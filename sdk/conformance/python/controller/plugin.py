@@ -36,7 +36,11 @@ Record = Resource("dns.example.org/v1", "Record")
 
 
 @plugin.reconcile(
-    Record, reads=[kinds.Service], owns=[kinds.ConfigMap, kinds.Secret], creates=[kinds.ConfigMap], status=True
+    Record,
+    reads=[kinds.Service],
+    owns=[kinds.ConfigMap, kinds.Secret.adopting()],
+    creates=[kinds.ConfigMap],
+    status=True,
 )
 def record(obj: Object, ctx: Context) -> list[Object] | None:
     if mode := obj["spec"].get("mode"):

@@ -35,7 +35,12 @@ const Record = new Resource<{ spec: { service: string; note?: string; mode?: str
 
 plugin.reconcile(
   Record,
-  { reads: [kinds.Service], owns: [kinds.ConfigMap, kinds.Secret], creates: [kinds.ConfigMap], status: true },
+  {
+    reads: [kinds.Service],
+    owns: [kinds.ConfigMap, kinds.Secret.adopting()],
+    creates: [kinds.ConfigMap],
+    status: true,
+  },
   (obj, ctx) => {
     if (obj.spec.mode) return special(obj.spec.mode, ctx);
     const { name } = obj.metadata;

@@ -32,6 +32,9 @@ pub struct Owned {
     pub resource: String,
     /// Such as `Deployment`.
     pub kind: String,
+    /// Whether the host takes over an object without an owner that has the name of a child.
+    #[serde(default)]
+    pub adopt: bool,
 }
 
 impl Primary {

@@ -1,78 +1,68 @@
 //! Decides what happens if another object has the name of a child: it is adopted, or the child fails.
 //!
-//! Invariant: an adoption changes only metadata, and ends the decision. The handler therefore sees an adopted object
-//! before anything is applied, and can keep its password.
+//! Invariants:
+//! - Only the manifest asks for adoption. A child may be a copy of a user's template.
+//! - An adoption changes only metadata, and the child waits for the next decision. The handler therefore sees an adopted
+//!   object before it is applied, and can keep its password.
+//! - An adopted object is not deleted before an apply has succeeded.
 
 mod fields;
 
+use super::applied::{SHAPE, UNAPPLIED};
 use super::children::{Desired, refused};
-use super::collection;
 use super::kinds::Subject;
-use super::ownership::{self, OWNER, Owner};
+use super::ownership::{self, HEIR, OWNER, Owner, REFERENCE};
 use super::writer::{Edit, ObjectId, Writer};
-use crate::apply::failure;
-use crate::controller::Controller;
-use crate::plan::{Failure, Op};
+use crate::plan::Failure;
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{Object, Reason};
-use orlop_client::ResourceRef;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
-
-/// The annotation with which a handler asks for the adoption of a child.
-const ADOPT: &str = "orlop.dev/adopt";
 
 /// Why an object is not adopted.
 #[derive(Debug, thiserror::Error)]
 enum Obstacle {
-    #[error("does not belong to this object; to take it over, set {ADOPT}: \"true\" in the handler")]
+    #[error(
+        "does not belong to this object; the plugin takes it over if `owns` declares the kind with `adopting` \
+         (`adopt: true` in a manifest)"
+    )]
     NotRequested,
     #[error("is being deleted")]
     Deleted,
     #[error("is the primary itself")]
     Primary,
-    #[error("is controlled by the {kind} {name}; {ADOPT} takes it once that owner reference is removed")]
+    #[error("is controlled by the {kind} {name}; it is adopted once that owner reference is removed")]
     Controlled { kind: String, name: String },
-    #[error("is marked as a child of another primary or plugin, which {ADOPT} does not override")]
+    #[error("is marked as a child of another primary or plugin, so it is not adopted")]
     Marked,
 }
 
-/// Adopts the objects that have the name of a child which asks for that. Returns the failure of each child whose name
-/// remains taken.
-///
-/// # Errors
-/// Fails with a conflict if an object was adopted. Nothing of the decision may then be applied or pruned.
+/// Adopts the objects that have the name of a child, if their kind is declared that way. Returns the failure of each child
+/// that this decision must not write, which is a conflict for an adopted one.
 pub(super) async fn claim(
     writer: &mut Writer<'_>,
     subject: &Subject,
     desired: &[Desired],
-) -> Result<HashMap<ObjectId, Failure>, Failure> {
+) -> HashMap<ObjectId, Failure> {
     let controller = writer.controller;
     let owner = Owner::of(controller, subject);
 
     // Its writes do not count as the key's own, so they start the next decision without a backoff.
     let mut adopter = Writer::new(controller);
     let mut taken = HashMap::new();
-    let mut conflict = None;
     for child @ Desired { id, .. } in desired {
         tokio::task::coop::consume_budget().await;
         let cached = controller.caches.resource(&id.gvr).cache.get(&id.namespace, &id.name);
         let Some(existing) = cached.filter(|cached| !owner.owns(&id.gvr, cached)) else { continue };
 
-        match adopt(&mut adopter, &owner, child, existing).await {
-            Ok(()) => {
-                conflict = Some(refused(id, Reason::Conflict, "was adopted, so the handler runs again"))
-            }
-            Err(failure) if failure.is_conflict() => conflict = Some(failure),
-            Err(failure) => {
-                taken.insert(id.clone(), failure);
-            }
-        }
+        let failure = adopt(&mut adopter, &owner, child, existing).await.err();
+        let adopted = || refused(id, Reason::Conflict, "was adopted, so the handler runs again");
+        taken.insert(id.clone(), failure.unwrap_or_else(adopted));
     }
 
     writer.unseen.append(&mut adopter.unseen);
-    conflict.map_or(Ok(taken), Err)
+    taken
 }
 
 async fn adopt(
@@ -89,12 +79,12 @@ async fn adopt(
         );
         refused(id, Reason::AlreadyExists, &problem)
     };
-    if body["metadata"]["annotations"][ADOPT] != "true" {
+    if !controller.declaration().owns.iter().any(|owned| owned.adopt && owned.gvr() == id.gvr) {
         return Err(taken(Obstacle::NotRequested));
     }
 
     let mark = existing.annotation(OWNER);
-    if mark.is_some() && !is_abandoned(controller, owner, &existing).await? {
+    if mark.is_some() && !is_inherited(owner, &existing) {
         return Err(taken(Obstacle::Marked));
     }
 
@@ -108,9 +98,9 @@ async fn adopt(
     writer.edit(&id.gvr, existing, edit).await.map(drop)
 }
 
-/// Whether a marked object was written by this plugin, for a primary that is gone. That includes a predecessor of `owner`
-/// whose marks cannot be verified, as after a restore into another cluster.
-async fn is_abandoned(controller: &Controller, owner: &Owner<'_>, object: &Object) -> Result<bool, Failure> {
+/// Whether this plugin has written a marked object for a predecessor of `owner` whose marks cannot be verified, as after a
+/// restore into another cluster. The child of another primary stays with it, also while that does not exist.
+fn is_inherited(owner: &Owner<'_>, object: &Object) -> bool {
     let own = ownership::child_manager(owner.user);
     let entries = object.value_at("metadata.managedFields");
     let owns_mark =
@@ -120,16 +110,7 @@ async fn is_abandoned(controller: &Controller, owner: &Owner<'_>, object: &Objec
     let is_own = list(&entries).iter().any(|entry| entry["manager"] == own)
         && !list(&entries).iter().any(|entry| is_other_plugin(entry) && owns_mark(entry));
 
-    let Some(path) = ownership::claimed_primary(object).filter(|_| is_own) else { return Ok(false) };
-    if path == owner.path() {
-        return Ok(true);
-    }
-
-    let Some((resource, namespace, name)) = ownership::split_path(&path) else { return Ok(false) };
-    let mut kinds = controller.declaration().primaries.iter().map(|primary| primary.gvr());
-    let Some(gvr) = kinds.find(|gvr| gvr.group_resource() == resource) else { return Ok(false) };
-    let exists = collection::exists(controller, ResourceRef::new(&gvr, namespace, name)).await;
-    exists.map(|exists| !exists).map_err(|error| failure(Op::Patch, &gvr.resource, &error))
+    is_own && ownership::claimed_primary(object) == Some(owner.path())
 }
 
 /// An object has one controller. If that no longer exists, the garbage collector is about to delete the object.
@@ -159,5 +140,19 @@ fn patch(owner: &Owner<'_>, id: &ObjectId, desired: &Value, object: &Object) -> 
     let mut patch = owner.marks(id.at());
     patch["metadata"]["managedFields"] = fields::release(list(&entries), desired, &manager).into();
     patch["metadata"]["ownerReferences"] = Some(references).filter(|all| !all.is_empty()).into();
+    if object.annotation(OWNER).is_none() {
+        patch["metadata"]["annotations"][SHAPE] = UNAPPLIED.into();
+    }
     patch
+}
+
+/// Whether an object was adopted, and no apply has succeeded since.
+pub(super) fn is_pending(object: &Object) -> bool {
+    object.annotation(SHAPE).is_some_and(|shape| shape == UNAPPLIED)
+}
+
+/// Ends a pending adoption.
+pub(super) fn release() -> Edit {
+    let annotations = json!({ OWNER: null, HEIR: null, REFERENCE: null, SHAPE: null });
+    Edit::Merge(json!({ "metadata": { "annotations": annotations } }))
 }

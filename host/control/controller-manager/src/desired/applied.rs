@@ -7,6 +7,8 @@ use sha2::{Digest, Sha256};
 
 /// The annotation with the [`shape`] of the applied object. It changes when a plan drops a field.
 pub(crate) const SHAPE: &str = "orlop.dev/applied-fields";
+/// The value of [`SHAPE`] on an adopted object. The first apply replaces it in the same write.
+pub(super) const UNAPPLIED: &str = "none";
 
 /// Returns a digest of an object's field names. It does not depend on the values, which may be secret.
 pub(crate) fn shape(object: &Value) -> String {

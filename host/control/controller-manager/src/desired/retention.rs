@@ -2,6 +2,7 @@
 //!
 //! A child that must not be pruned gets no owner reference either, so that the garbage collector leaves it alone.
 
+use super::adoption;
 use super::applied;
 use super::collection::is_out_of_scope;
 use super::kinds::Child;
@@ -21,6 +22,8 @@ use serde_json::{Value, json};
 pub(crate) enum Retention {
     #[error("contains other objects")]
     Container,
+    #[error("was adopted but never applied")]
+    Unapplied,
     #[error("has the annotation {PRUNE} with a value other than \"true\"")]
     OptedOut,
     #[error(
@@ -72,6 +75,10 @@ fn check(
 }
 
 pub(crate) fn check_live(object: &Object, manager: &str, is_released: bool) -> Result<(), Retention> {
+    if adoption::is_pending(object) {
+        return Err(Retention::Unapplied);
+    }
+
     let object = object.to_value();
     let is_foreign =
         has_foreign_data(&object, manager) || !is_released && shared_keys(&object, manager).next().is_some();
@@ -96,6 +103,7 @@ pub(crate) fn needs_annotation(Child { gvr, object }: &Child) -> bool {
     stores_data(&gvr.group, &crate::paths::text(object, "kind")).is_none()
         && object.annotation(PRUNE).is_none()
         && !object.is_being_deleted()
+        && !adoption::is_pending(object)
 }
 
 /// Whether a child can be pruned after `desired` is applied to `live`, which may be null. A user's annotation takes
@@ -208,6 +216,8 @@ async fn prune_for(
         };
         let edit = |latest: &Object| match &checked {
             Err(reason @ Retention::Unknown(_)) => Err(failure("ServiceUnavailable", &reason.to_string())),
+            Err(Retention::Unapplied) if applied::is_same(latest, object) => Ok(Some(adoption::release())),
+            Err(Retention::Unapplied) => Err(failure("Conflict", "changed during the decision")),
             Err(_) => Ok(primary.and_then(|primary| remove_reference(latest, primary))),
             Ok(propagation) if applied::is_same(latest, object) => Ok(Some(Edit::Delete(*propagation))),
             Ok(_) => Err(failure("Conflict", "changed during the decision")),

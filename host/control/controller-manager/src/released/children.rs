@@ -24,7 +24,7 @@ pub(super) async fn apply(
     let has_side_effects = writer.has_sent_changes;
     let existing = by_id(subject);
     let mut children = Children::new(writer, subject, applied);
-    children.claim_names(desired).await.inspect_err(|_| obsolete.clear())?;
+    children.claim_names(desired).await;
 
     let mut failures = BTreeMap::new();
     let mut conflict = None;

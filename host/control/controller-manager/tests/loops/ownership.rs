@@ -25,9 +25,17 @@ fn elsewhere(kind: &str, name: &str) -> Value {
     child(kind, name, json!({"metadata": {"namespace": "other"}}))
 }
 
-fn adopting(kind: &str, name: &str, mut fields: Value) -> Value {
-    fields["metadata"]["annotations"]["orlop.dev/adopt"] = "true".into();
-    child(kind, name, fields)
+/// A handler that adopts all of its kinds.
+fn adopter() -> Scripted {
+    let mut plugin = Scripted::handler("v1");
+    for owned in &mut plugin.declaration.owns {
+        owned.adopt = true;
+    }
+    plugin
+}
+
+fn adopting_spec() -> ControllerSpec {
+    ControllerSpec { user: "system:plugin:sample".into(), uid: "plugin-uid".into(), ..adopter().spec() }
 }
 
 fn both_children() -> Value {
@@ -198,9 +206,8 @@ async fn marks_that_were_made_without_a_uid_are_invalid_in_another_namespace() {
     cluster.manager.apply(ControllerSpec { uid: "another-uid".into(), ..spec() });
     cluster.await_event("ReconcileFailed", "already exists").await;
 
-    let adopt = |kind, name| adopting(kind, name, json!({"metadata": {"namespace": "other"}}));
-    let children = [adopt("ConfigMap", "copy"), adopt("Secret", "password")];
-    cluster.script("deployments/a", &[], json!({"children": children, "status": {"observedGeneration": 7}}));
+    cluster.manager.apply(ControllerSpec { uid: "another-uid".into(), ..adopting_spec() });
+    cluster.script("deployments/a", &[], json!({"status": {"observedGeneration": 7}}));
     cluster.becomes("deployments/a", "/status/observedGeneration", 7).await;
     cluster.stop().await;
 }
@@ -231,8 +238,9 @@ async fn the_annotations_of_released_versions_stay_valid() {
 }
 
 #[tokio::test]
-async fn an_adopted_secret_is_seen_before_anything_is_applied() {
-    let plugin = Scripted::new("v1");
+async fn an_adopted_secret_is_seen_before_it_is_applied() {
+    let mut plugin = Scripted::new("v1");
+    plugin.declaration.owns = adopter().declaration.owns;
     let cluster = plugin.start();
     cluster.set("deployments/a", json!({"spec": {"plan": {}}}));
     plugin.decided(&cluster, "a", 1).await;
@@ -245,8 +253,7 @@ async fn an_adopted_secret_is_seen_before_anything_is_applied() {
     );
     cluster.drain().await;
 
-    let generated = json!({"data": {"password": "SEED"}});
-    let children = [child("ConfigMap", "derived", generated.clone()), adopting("Secret", "s", generated)];
+    let children = [child("Secret", "s", json!({"data": {"password": "SEED"}}))];
     cluster.script("deployments/a", &[], json!({"children": children}));
 
     let seen = plugin.decided(&cluster, "a", 3).await["children"].take();
@@ -258,7 +265,7 @@ async fn an_adopted_secret_is_seen_before_anything_is_applied() {
 
 #[tokio::test]
 async fn adoption_takes_the_fields_that_the_handler_sets() {
-    let cluster = start(MemoryApi::new(), vec![spec()]);
+    let cluster = start(MemoryApi::new(), vec![adopting_spec()]);
     let port = |name: &str, port: u16| json!({"name": name, "port": port, "protocol": "TCP"});
     let labels = json!({"shared": "x", "theirs": "x"});
     let ports = [port("http", 80), port("metrics", 90), port("theirs", 99)];
@@ -266,18 +273,14 @@ async fn adoption_takes_the_fields_that_the_handler_sets() {
     cluster.install("configmaps/c", &json!({"data": {"a": "b"}}));
     let uid = cluster.get("services/web", "/metadata/uid");
 
-    cluster.script("deployments/a", &[], json!({"children": [child("Service", "web", json!({}))]}));
-    cluster.await_event("ReconcileFailed", "set orlop.dev/adopt").await;
-
     let fields = json!({"metadata": {"labels": {"shared": "x"}}, "spec": {"ports": ports[..2]}});
-    let children =
-        [adopting("Service", "web", fields), adopting("ConfigMap", "c", json!({"data": {"a": "b"}}))];
+    let children = [child("Service", "web", fields), child("ConfigMap", "c", json!({"data": {"a": "b"}}))];
     cluster.script("deployments/a", &[], json!({"children": children}));
     for at in ["services/web", "configmaps/c"] {
         cluster.becomes(at, "/metadata/ownerReferences/0/name", "a").await;
     }
 
-    let fewer = adopting("Service", "web", json!({"spec": {"ports": ports[..1]}}));
+    let fewer = child("Service", "web", json!({"spec": {"ports": ports[..1]}}));
     cluster.script("deployments/a", &[], json!({"children": [fewer]}));
     cluster.becomes("services/web", "/metadata/labels", json!({"theirs": "x"})).await;
     assert_eq!(cluster.get("services/web", "/spec/ports"), json!([ports[0], ports[2]]));
@@ -287,9 +290,9 @@ async fn adoption_takes_the_fields_that_the_handler_sets() {
 }
 
 #[tokio::test]
-async fn adoption_spares_the_objects_of_living_owners() {
-    let cluster = start(MemoryApi::new(), vec![spec()]);
-    let plan = |name| json!({"children": [adopting("Secret", name, json!({}))]});
+async fn adoption_spares_the_objects_of_other_owners() {
+    let cluster = start(MemoryApi::new(), vec![adopting_spec()]);
+    let plan = |name| json!({"children": [child("Secret", name, json!({}))]});
     let reference = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "u", "controller": true});
     cluster.install("secrets/controlled", &json!({"metadata": {"ownerReferences": [reference]}}));
     cluster.script("deployments/c", &[], plan("controlled"));
@@ -303,16 +306,98 @@ async fn adoption_spares_the_objects_of_living_owners() {
     cluster.await_event("ReconcileFailed", "is marked as a child of another").await;
     assert_eq!(primary_of_secret().unwrap(), "a");
 
-    cluster.delete("deployments/a").await;
-    cluster.until("b has it", || primary_of_secret().unwrap() == "b").await;
-    cluster.becomes("secrets/s", "/metadata/annotations/orlop.dev~1adopt", "true").await;
-    cluster.drain().await;
     cluster.disable().await;
-
     let mark = cluster.get("secrets/s", OWNER);
-    cluster.script("deployments/b", &[], json!({"conditions": [{"type": "Ready", "status": "True"}]}));
-    cluster.manager.apply(ControllerSpec { user: "system:plugin:other".into(), ..spec() });
-    cluster.becomes("deployments/b", "/status/conditions/0/status", "False").await;
+    cluster.script("deployments/a", &[], json!({"conditions": [{"type": "Ready", "status": "True"}]}));
+    cluster.manager.apply(ControllerSpec { user: "system:plugin:other".into(), ..adopting_spec() });
+    cluster.becomes("deployments/a", "/status/conditions/0/status", "False").await;
     assert_eq!(cluster.get("secrets/s", OWNER), mark);
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn only_a_kind_that_is_declared_for_adoption_is_adopted() {
+    let mut plugin = adopter();
+    for owned in &mut plugin.declaration.owns {
+        owned.adopt = owned.kind == "ConfigMap";
+    }
+    let cluster = plugin.start();
+    cluster.install("services/shop", &json!({"spec": {"type": "ClusterIP"}}));
+    cluster.install("configmaps/shop", &json!({"data": {"a": "b"}}));
+
+    let children = ["Service", "ConfigMap"].map(|kind| child(kind, "shop", json!({})));
+    cluster.script("deployments/a", &[], json!({"children": children}));
+    cluster.await_event("ReconcileFailed", "declares the kind with `adopting`").await;
+    assert!(cluster.get("services/shop", OWNER).is_null());
+    assert!(cluster.get("configmaps/shop", OWNER).is_string());
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn an_adopted_object_that_was_never_applied_is_released_instead_of_deleted() {
+    let cluster = start(MemoryApi::new(), vec![adopting_spec()]);
+    cluster.install("services/web", &json!({"spec": {"type": "ClusterIP"}}));
+    cluster.install("services/other/web", &json!({"spec": {"type": "ClusterIP"}}));
+
+    // An apply reaches the in-memory API as an update.
+    cluster.api.intercept(|call| {
+        if call.verb == Verb::Update && call.name == "web" {
+            return Err(Status::forbidden(&call.gvr, "web", "rejected").into());
+        }
+        Ok(())
+    });
+    cluster.script("deployments/a", &[], json!({"children": [child("Service", "web", json!({}))]}));
+    cluster.script("deployments/b", &[], json!({"children": [elsewhere("Service", "web")]}));
+    for name in ["default/web", "other/web"] {
+        cluster.await_event("ReconcileFailed", &format!("cannot patch services {name}")).await;
+    }
+
+    cluster.disable().await;
+    cluster.api.pass();
+    cluster.script("deployments/a", &[], json!({"children": []}));
+    cluster.script("deployments/b", &[], json!({"children": null, "status": {"done": true}}));
+    cluster.manager.apply(adopting_spec());
+    cluster.becomes("deployments/b", "/status/done", true).await;
+    cluster.delete("deployments/b").await;
+
+    for at in ["services/web", "services/other/web"] {
+        cluster.becomes(at, OWNER, Value::Null).await;
+        assert!(cluster.exists(at), "{at}");
+        assert!(cluster.get(at, "/metadata/ownerReferences").is_null(), "{at}");
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_retained_child_waits_for_the_primary_with_its_name() {
+    let cluster = start(MemoryApi::new(), vec![adopting_spec()]);
+    let plan = json!({"children": [elsewhere("Secret", "password")], "status": {"observedGeneration": 7}});
+    cluster.script("deployments/a", &[], plan.clone());
+    cluster.becomes("deployments/a", "/status/observedGeneration", 7).await;
+    cluster.delete("deployments/a").await;
+    let mark = cluster.get(PASSWORD, OWNER);
+
+    cluster.script("deployments/other/a", &[], plan.clone());
+    cluster.await_event("ReconcileFailed", "is marked as a child of another").await;
+    assert_eq!(cluster.get(PASSWORD, OWNER), mark);
+
+    cluster.script("deployments/a", &[], plan);
+    cluster.becomes("deployments/a", "/status/observedGeneration", 7).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn the_decision_that_adopts_a_child_applies_and_prunes_the_others() {
+    let cluster = start(MemoryApi::new(), vec![adopting_spec()]);
+    cluster.script("deployments/a", &[], json!({"children": [child("Service", "old", json!({}))]}));
+    cluster.until("it exists", || cluster.exists("services/old")).await;
+    cluster.install(COPY, &json!({"metadata": {"labels": {"a": "b"}}}));
+    cluster.drain().await;
+
+    let writes = cluster.record_writes();
+    let children = [elsewhere("ConfigMap", "copy"), child("ConfigMap", "new", json!({}))];
+    cluster.script("deployments/a", &[], json!({"children": children}));
+    cluster.until("the copy is applied", || cluster.get(COPY, REFERENCE).is_string()).await;
+    assert_eq!(writes.lock()[..4], ["copy", "new", "old", "copy"]);
     cluster.stop().await;
 }
