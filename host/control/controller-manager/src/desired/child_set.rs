@@ -2,8 +2,8 @@
 //!
 //! Invariants:
 //! - Every child is tried, whatever happens to the others.
-//! - An obsolete child is kept only for a returned child that could not be created and may be its successor. A rejected
-//!   update keeps nothing.
+//! - An obsolete child is kept only for a returned child that is not applied. That it exists is not enough: it may be
+//!   terminating, or still refer to the obsolete one.
 
 use super::children::{self, AppliedChildren, Children, Desired};
 use super::failures::Failures;
@@ -44,8 +44,8 @@ pub(super) async fn commit(
         let mut children = Children::new(writer, subject, applied);
         children.claim_names(&desired).await;
 
-        let failed = apply(children, subject, desired, &mut failures).await;
-        unapplied.extend(failed.into_iter().map(Identity::Object));
+        let outstanding = apply(children, subject, desired, &mut failures).await;
+        unapplied.extend(outstanding.into_iter().map(Identity::Object));
     }
 
     if let Some(child) = obsolete.iter().find(|child| retention::needs_annotation(child)) {
@@ -55,7 +55,7 @@ pub(super) async fn commit(
 
     record_run(successors, subject, unapplied, &obsolete);
     let (kept, obsolete) = successors.split(obsolete);
-    if failures.first().is_some_and(|failure| !failure.is_conflict()) {
+    if failures.first().is_none_or(|failure| !failure.is_conflict()) {
         report_kept(writer, subject, &kept);
     }
     if let Err(failure) = retention::prune(writer, &subject.object, obsolete).await {
@@ -68,7 +68,7 @@ fn id_of(child: &Child) -> ObjectId {
     ObjectId::of(&child.gvr, &child.object)
 }
 
-/// Returns the children that have failed.
+/// Returns the children that are not applied.
 async fn apply(
     mut children: Children<'_, '_>,
     subject: &Subject,
@@ -76,11 +76,15 @@ async fn apply(
     failures: &mut Failures,
 ) -> Vec<ObjectId> {
     let existing = children::by_id(subject);
-    let mut failed = Vec::new();
+    let mut outstanding = Vec::new();
 
     for child in desired {
         tokio::task::coop::consume_budget().await;
         let live = existing.get(&child.id).copied();
+        if live.is_some_and(|live| live.is_being_deleted()) {
+            outstanding.push(child.id);
+            continue;
+        }
         let Err(failure) = children.write(&child, live).await else { continue };
 
         let result = match live {
@@ -89,21 +93,18 @@ async fn apply(
         };
         if let Err(NotReplaced { failure, advice }) = result {
             failures.add_child(&child.id, failure, &advice);
-            failed.push(child.id);
+            outstanding.push(child.id);
         }
     }
-    failed
+    outstanding
 }
 
 fn record_run(successors: &mut Successors, subject: &Subject, unapplied: Vec<Identity>, obsolete: &[&Child]) {
     let mut returned = children::by_id(subject);
-    let exists = |identity: &Identity| matches!(identity, Identity::Object(id) if returned.contains_key(id));
-    let missing: Vec<_> = unapplied.into_iter().filter(|identity| !exists(identity)).collect();
-
     for child in obsolete {
         returned.remove(&id_of(child));
     }
-    successors.record(missing.into_iter(), returned.into_keys(), obsolete);
+    successors.record(unapplied.into_iter(), returned.into_keys(), obsolete);
 }
 
 fn report_kept(writer: &Writer<'_>, subject: &Subject, kept: &[&Child]) {
@@ -119,7 +120,7 @@ fn report_kept(writer: &Writer<'_>, subject: &Subject, kept: &[&Child]) {
     }
 
     let message = format!(
-        "not pruned, because a new child that may be a successor cannot be created: {}; fix that child, or delete these yourself",
+        "not pruned, because they may serve until another child is applied: {}; fix that child, or delete these yourself",
         names.join(", ")
     );
     writer.controller.applier.warn(Some(&subject.object), "ChildRetained", message);

@@ -1,4 +1,4 @@
-//! Decides which obsolete children stay, because a child that cannot be created may be their successor. Pure.
+//! Decides which obsolete children stay, because a child that is not applied may succeed them or refer to them. Pure.
 //!
 //! Invariants:
 //! - An RBAC object never stays: the handler may have revoked the access that it grants.
@@ -12,11 +12,11 @@ use std::collections::HashMap;
 
 const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 
-/// The history of one primary's children. It is empty unless a child cannot be created.
+/// The history of one primary's children. It is empty while all of them are applied.
 #[derive(Default)]
 pub(crate) struct Successors {
     run: u64,
-    /// The run since which each child has been missing. Children without a name are told apart by counting them.
+    /// The run since which each child has not been applied. Children without a name are told apart by counting them.
     missing_since: HashMap<(Identity, usize), u64>,
     /// The last run that returned each existing child.
     last_returned: HashMap<ObjectId, u64>,
@@ -25,7 +25,7 @@ pub(crate) struct Successors {
 /// The children that a missing child may succeed.
 #[derive(PartialEq, Eq, Hash)]
 enum Scope<'s> {
-    Namespace(&'s Gvr, &'s str),
+    Namespace(&'s str),
     Kind(&'s Gvr),
     All,
 }
@@ -64,7 +64,7 @@ impl Successors {
         let mut newest = HashMap::<Scope<'_>, u64>::new();
         for ((identity, _), since) in &self.missing_since {
             let scope = match identity {
-                Identity::Object(id) => Scope::Namespace(&id.gvr, &id.namespace),
+                Identity::Object(id) => Scope::Namespace(&id.namespace),
                 Identity::Kind(gvr) => Scope::Kind(gvr),
                 Identity::Unknown => Scope::All,
             };
@@ -74,7 +74,7 @@ impl Successors {
 
         obsolete.into_iter().partition(|Child { gvr, object }| {
             let last_returned = self.last_returned.get(&ObjectId::of(gvr, object)).copied().unwrap_or(0);
-            let scopes = [Scope::Namespace(gvr, object.namespace()), Scope::Kind(gvr), Scope::All];
+            let scopes = [Scope::Namespace(object.namespace()), Scope::Kind(gvr), Scope::All];
             let has_successor = |scope| newest.get(scope).is_some_and(|since| *since > last_returned);
             gvr.group != RBAC_GROUP && scopes.iter().any(has_successor)
         })

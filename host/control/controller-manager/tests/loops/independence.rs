@@ -77,27 +77,28 @@ async fn rejected_children_hold_back_neither_others_nor_the_handler() {
 }
 
 #[tokio::test]
-async fn only_a_missing_successor_delays_pruning_and_an_event_says_so() {
+async fn only_an_unapplied_child_delays_pruning_and_an_event_says_so() {
     let in_other = |name| child("ConfigMap", name, json!({"metadata": {"namespace": "other"}}));
     let service = child("Service", "s", json!({}));
-    let children = [map("a", "1"), map("left", "1"), map("old", "1"), service.clone(), in_other("copy")];
+    let children = [map("a", "1"), map("old", "1"), service, in_other("copy"), in_other("left")];
     let cluster = start(&Scripted::handler("v1"), &children).await;
 
-    let children = [map("a", "frozen"), map("old", "1"), service, in_other("copy")];
-    cluster.script("deployments/a", &[], plan(&children));
-    cluster.becomes("configmaps/left", "", Value::Null).await;
-    cluster.becomes("deployments/a", READY, "False").await;
+    // The stored version of a child whose update is rejected may refer to any other in its namespace.
+    cluster.script("deployments/a", &[], plan(&[map("a", "frozen"), map("old", "1"), in_other("copy")]));
+    cluster.becomes("configmaps/other/left", "", Value::Null).await;
+    cluster.await_event("ChildRetained", "applied: services default/s;").await;
+    assert!(cluster.exists("services/s"));
+
+    cluster.script("deployments/a", &[], plan(&[map("a", "2"), map("old", "1"), in_other("copy")]));
+    cluster.becomes("services/s", "", Value::Null).await;
 
     // A child that is refused stays, and one of an unknown kind may succeed any other.
     let unreadable = child("ConfigMap", "a", json!({"metadata": {"annotations": {"number": 1}}}));
     cluster.script("deployments/a", &[], plan(&[unreadable.clone(), child("Pod", "p", json!({}))]));
-    cluster
-        .await_event("ChildRetained", "configmaps default/old, configmaps other/copy, services default/s;")
-        .await;
+    cluster.await_event("ChildRetained", "configmaps default/old, configmaps other/copy;").await;
 
     cluster.script("deployments/a", &[], plan(&[unreadable, map("new", "denied")]));
-    cluster.await_event("ChildRetained", "created: configmaps default/old;").await;
-    cluster.becomes("services/s", "", Value::Null).await;
+    cluster.await_event("ChildRetained", "applied: configmaps default/old;").await;
     cluster.becomes("configmaps/other/copy", "", Value::Null).await;
     assert!(cluster.exists("configmaps/old") && cluster.exists("configmaps/a"));
 
@@ -118,7 +119,7 @@ async fn a_child_that_failed_beside_the_old_one_is_not_its_successor() {
     cluster.becomes("configmaps/alice", "", Value::Null).await;
 
     cluster.script("deployments/a", &[], plan(&[map("new", "denied"), map("bob", "denied")]));
-    cluster.await_event("ChildRetained", "created: configmaps default/old;").await;
+    cluster.await_event("ChildRetained", "applied: configmaps default/old;").await;
     cluster.script("deployments/a", &[], plan(&[map("new", "denied"), map("bob", "1")]));
     cluster.becomes("configmaps/bob", "/data/value", "1").await;
     cluster.drain().await;
@@ -126,6 +127,22 @@ async fn a_child_that_failed_beside_the_old_one_is_not_its_successor() {
 
     cluster.script("deployments/a", &[], plan(&[map("new", "1")]));
     cluster.becomes("configmaps/old", "", Value::Null).await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_terminating_child_is_no_successor() {
+    let mut blue = map("blue", "1");
+    blue["metadata"]["finalizers"] = json!(["example.org/slow"]);
+    let cluster = start(&Scripted::handler("v1"), std::slice::from_ref(&blue)).await;
+
+    cluster.script("deployments/a", &[], plan(&[map("green", "1")]));
+    let is_terminating = || cluster.get("configmaps/blue", "/metadata/deletionTimestamp").is_string();
+    cluster.until("blue is pruned", is_terminating).await;
+
+    cluster.script("deployments/a", &[], plan(&[blue]));
+    cluster.await_event("ChildRetained", "applied: configmaps default/green;").await;
+    assert!(cluster.exists("configmaps/green"));
     cluster.stop().await;
 }
 
