@@ -163,7 +163,8 @@ impl Rollout {
             changed |= self.resize_if_other(*at, size);
             down += count;
         }
-        let available: i64 = self.sets.iter().map(|s| s.status.available_replicas).sum();
+        // The status of a set that was just scaled down still counts the pods that it is about to delete.
+        let available: i64 = self.sets.iter().map(|s| s.status.available_replicas.min(s.replicas())).sum();
         let mut rest = available - least;
         for at in &old {
             let count = self.replicas(*at).min(rest);
