@@ -19,10 +19,12 @@ pub(super) fn an_immutable_field_stops_no_pruning_and_can_be_replaced(stage: &St
     set(&[frozen("demoted", "role", "edit", "false"), frozen("left", "role", "admin", "false")])?;
     stored("edit admin")?;
 
-    set(&[frozen("demoted", "role", "view", "false")])?;
-    stored("edit")?;
+    set(&[frozen("demoted", "role", "view", "false"), frozen("left", "role", "admin", "false")])?;
     wait_for_ready(stage, "team", "False")?;
     stage.wait_for_event("team", "orlop.dev/replace=true")?;
+
+    set(&[frozen("demoted", "role", "view", "false")])?;
+    stored("edit")?;
 
     let uid = || stage.c.jsonpath(&["configmap", "demoted"], "{.metadata.uid}");
     let before = uid()?;
