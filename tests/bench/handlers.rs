@@ -10,10 +10,12 @@ use std::time::{Duration, Instant};
 
 const FURTHER_PLUGINS: u32 = 5;
 const STARTS: usize = 51;
+/// The allocator returns the memory of an upload within this time.
+const SETTLING: Duration = Duration::from_secs(15);
 
 pub(crate) fn handlers() -> Result<()> {
     let stage = WaitingHandlers::start()?;
-    let with_one = stage.mebibytes()?;
+    let with_one = settled(&stage)?;
     println!("master with one Python controller: {with_one:.0} MiB proportional");
 
     let added = stage.cost_of_waiting()?;
@@ -22,17 +24,22 @@ pub(crate) fn handlers() -> Result<()> {
     // The instances of those handlers would expire during the next measurement.
     drop(stage);
     let stage = WaitingHandlers::start()?;
-    let before = stage.mebibytes()?;
+    let before = settled(&stage)?;
     for number in 0..FURTHER_PLUGINS {
         stage.install(&format!("further-{number}"))?;
     }
-    let added = stage.mebibytes()? - before;
+    let added = settled(&stage)? - before;
     println!("each of {FURTHER_PLUGINS} further plugins: {:.1} MiB", added / f64::from(FURTHER_PLUGINS));
 
     let module = stage.install("timed")?;
     drop(stage);
     println!("start of an instance, median of {STARTS}: {:.1?}", median_start(&module)?);
     Ok(())
+}
+
+fn settled(stage: &WaitingHandlers) -> Result<f64> {
+    std::thread::sleep(SETTLING);
+    stage.mebibytes()
 }
 
 fn median_start(module: &[u8]) -> Result<Duration> {

@@ -145,6 +145,7 @@ fn special(mode: &str, ctx: &mut Context<Settings>) -> Result<Children> {
             ctx.delete_with(&kinds::STATEFUL_SET.object("web"), Propagation::Orphan)?;
             ctx.delete_with(&kinds::DEPLOYMENT.object("web"), Propagation::Foreground)?;
         }
+        #[expect(clippy::panic, reason = "the message of a panic must survive a flood of log lines")]
         "flood" => {
             for number in 0..200 {
                 ctx.log(Level::Info, format!("checked record {number}"));
