@@ -70,7 +70,7 @@ pub(crate) struct Ports<'a> {
 }
 
 impl Ports<'_> {
-    /// A port belongs to whoever had it first. A pod's host port gets the traffic even if the ingress listens too.
+    /// The first user of a port keeps it. A pod's host port gets the traffic even if the ingress listens too.
     pub(crate) fn status(&self) -> IngressStatus {
         let diverts = |port: &&PodPort| port.address.is_none() || port.address == self.node_address;
         let diverted = self.of_pods.iter().filter(diverts).map(|port| port.number).collect();
@@ -154,7 +154,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_port_belongs_to_whoever_had_it_first() {
+    fn the_first_user_of_a_port_keeps_it() {
         let pod =
             |number, address: &str| PodPort { number, address: address.parse().ok(), namespace: "a".into() };
         let ports = Ports {

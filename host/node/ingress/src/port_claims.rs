@@ -17,6 +17,7 @@ pub(crate) const ANNOTATION: &str = "orlop.dev/claimed-ports";
 /// The namespaces that have a claim to each port.
 pub(crate) type Claims = BTreeMap<u16, BTreeSet<String>>;
 
+/// An invalid annotation grants no port. The leader writes it again from the nodes' reports.
 pub(crate) fn recorded(class: Option<&Object>) -> Claims {
     let annotation = class.and_then(|class| class.annotation(ANNOTATION));
     annotation.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()

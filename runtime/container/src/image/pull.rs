@@ -232,7 +232,8 @@ impl Puller {
         let size = manifest.layers.iter().map(|l| l.size).fold(config.len() as u64, u64::saturating_add);
         let tags = tags_of(name);
         let digests = vec![name.with_digest(top_digest)];
-        let (store, bytes) = (self.store.clone(), bytes.clone());
+        let store = self.store.clone();
+        let bytes = bytes.clone();
         let record = blocking(move || {
             let imported = false;
             store.commit(NewImage { config: &config, manifest: Some(&bytes), tags, digests, size, imported })

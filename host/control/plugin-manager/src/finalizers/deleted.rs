@@ -114,8 +114,8 @@ impl DeletedPlugins {
     }
 }
 
-fn finalizers(record: &Object) -> Vec<Finalizer> {
-    serde_json::from_str(text(&record.value_at("data.finalizers"))).unwrap_or_default()
+fn finalizers(record: &Object) -> serde_json::Result<Vec<Finalizer>> {
+    serde_json::from_str(text(&record.value_at("data.finalizers")))
 }
 
 fn stranded(record: &Object, plugins: &impl PluginProvider) -> Vec<Stranded> {
@@ -127,7 +127,8 @@ fn stranded(record: &Object, plugins: &impl PluginProvider) -> Vec<Stranded> {
         finalizer,
         remedy: Remedy::Install,
     };
-    finalizers(record).into_iter().map(stranded).collect()
+    // `update` reports a record that cannot be parsed.
+    finalizers(record).into_iter().flatten().map(stranded).collect()
 }
 
 /// Writes the message for `orlop doctor`, or deletes a record that has no use any more.
@@ -135,13 +136,29 @@ async fn update(client: &dyn ApiClient, record: &Object, tracker: &Tracker) -> R
     let summary = tracker.summary(record.uid());
     let at = ResourceRef::new(&CONFIG_MAPS, NAMESPACE, record.name());
 
-    let result = if !summary.gone.is_empty() && summary.gone.len() == finalizers(record).len() {
-        client.delete(at, &DeleteOptions::default()).await
-    } else if !summary.is_pending && record.value_at("data.message") != json!(summary.message) {
-        let patch = json!({ "data": { "message": summary.message } });
-        client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
-    } else {
-        Ok(())
+    let result = match finalizers(record) {
+        Err(error) => {
+            let name = record.name();
+            let message = format!(
+                "`finalizers` in the ConfigMap {NAMESPACE}/{name} is invalid: {error}; correct it, or delete the ConfigMap"
+            );
+            set_message(client, record, Some(&message)).await
+        }
+        Ok(all) if !all.is_empty() && summary.gone.len() == all.len() => {
+            client.delete(at, &DeleteOptions::default()).await
+        }
+        Ok(_) if summary.is_pending => Ok(()),
+        Ok(_) => set_message(client, record, summary.message.as_deref()).await,
     };
     result.or_else(|error| if error.is_not_found() { Ok(()) } else { Err(error) })
+}
+
+async fn set_message(client: &dyn ApiClient, record: &Object, message: Option<&str>) -> Result<(), ApiError> {
+    if record.value_at("data.message") == json!(message) {
+        return Ok(());
+    }
+
+    let at = ResourceRef::new(&CONFIG_MAPS, NAMESPACE, record.name());
+    let patch = json!({ "data": { "message": message } });
+    client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
 }
