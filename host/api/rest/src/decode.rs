@@ -147,12 +147,7 @@ pub async fn applied(
     };
     let (value, duplicates, unknown) = offload(body.len(), read).await?;
     let value = typed(gvk, value, body)?;
-    if !unknown.is_empty() {
-        let path = |error: &String| error.trim_start_matches("unknown field ").trim_matches('"').to_owned();
-        let undeclared = unknown.iter().map(|f| format!(".{}: field not declared in schema", path(f)));
-        let refusal = apply::untypable(&value, &undeclared.collect::<Vec<_>>());
-        return Err(Status::bad_request(refusal.to_string()));
-    }
+    reject_undeclared(&value, &unknown)?;
     if validation == FieldValidation::Strict && !duplicates.is_empty() {
         return Err(Status::bad_request(format!(
             "error strict decoding YAML: error converting YAML to JSON: {}",
@@ -161,6 +156,17 @@ pub async fn applied(
     }
     apply_field_validation(cx, gvk, &duplicates, validation)?;
     Ok(value)
+}
+
+/// A server-side apply may have no unknown fields, whatever its `fieldValidation`.
+pub(crate) fn reject_undeclared(value: &Value, unknown: &[String]) -> Result<(), Status> {
+    if unknown.is_empty() {
+        return Ok(());
+    }
+    let path = |error: &String| error.trim_start_matches("unknown field ").trim_matches('"').to_owned();
+    let undeclared = unknown.iter().map(|f| format!(".{}: field not declared in schema", path(f)));
+    let refusal = apply::untypable(value, &undeclared.collect::<Vec<_>>());
+    Err(Status::bad_request(refusal.to_string()))
 }
 
 fn configuration(kind: &Kind, decoded: Decoded, body: &[u8]) -> Result<Read, Status> {
@@ -191,13 +197,13 @@ pub async fn patch(body: &Bytes) -> Result<Decoded, Status> {
 ///
 /// # Errors
 /// 400 if the body is invalid.
-pub(crate) async fn scale_patch(kind: PatchType, body: &Bytes) -> Result<Value, Status> {
+pub(crate) async fn scale_patch(kind: PatchType, body: &Bytes) -> Result<Decoded, Status> {
     if kind != PatchType::Apply {
-        return patch(body).await.map(|decoded| decoded.value);
+        return patch(body).await;
     }
     let text = body.clone();
     let read = move || yaml(&text).map_err(|e| Status::bad_request(format!("error decoding YAML: {e}")));
-    offload(body.len(), read).await.map(|decoded| decoded.value)
+    offload(body.len(), read).await
 }
 
 /// Parses a body as an object of `kind` and checks its kind, types and fields. Defaults are not applied. Unknown and

@@ -8,10 +8,12 @@ use orlop_admission::change::{DesiredObject, Part};
 use orlop_admission::context::RequestCx;
 use orlop_admission::managed::WriteKind;
 use orlop_admission::metadata;
-use orlop_admission::query::WriteQuery;
+use orlop_admission::query::{FieldValidation, WriteQuery};
 use orlop_admission::scale::{replicas, scale_value};
+use orlop_admission::schema;
 use orlop_admission::target::Target;
-use orlop_apimachinery::{Object, Status, patch};
+use orlop_apimachinery::schema::Decoded;
+use orlop_apimachinery::{Gvk, Object, Status, field, patch};
 use orlop_client::PatchType;
 use orlop_registry::{ScalePaths, at, set_dotted};
 use serde_json::{Value, json};
@@ -50,7 +52,11 @@ impl Writer {
         let transform = |old: Option<&Value>| {
             let old = old.ok_or_else(|| target.not_found())?;
             let scale = match (&patch, input) {
-                (Some((kind, patch)), _) => patch_scale(old, paths, *kind, patch)?,
+                (Some((kind, patch)), _) => {
+                    let mut scale = patch_scale(old, paths, *kind, &patch.value)?;
+                    check_fields(cx, &mut scale, *kind, patch, query.field_validation)?;
+                    scale
+                }
                 (None, ScaleInput::Whole(scale)) => scale.clone(),
                 (None, ScaleInput::Patch(..)) => return Err(Status::internal("the patch was not decoded")),
             };
@@ -69,7 +75,7 @@ impl Writer {
             }
             if let Some((PatchType::Apply, applied)) = &patch {
                 let mut config = json!({"apiVersion": old["apiVersion"], "kind": old["kind"]});
-                if at(applied, &["spec", "replicas"]).is_some() {
+                if at(&applied.value, &["spec", "replicas"]).is_some() {
                     set_dotted(&mut config, &paths.spec_replicas, replicas.into());
                 }
                 let mut desired =
@@ -100,6 +106,33 @@ pub(crate) enum ScaleInput<'a> {
 
 fn scale_object(object: &Value, paths: &ScalePaths) -> Result<Arc<Object>, Status> {
     Object::from_value(&scale_value(object, paths)).map(Arc::new).map_err(|e| Status::internal(e.to_string()))
+}
+
+/// Reports the duplicate fields of a patch and the unknown fields of the Scale that results from it.
+fn check_fields(
+    cx: &RequestCx,
+    scale: &mut Value,
+    kind: PatchType,
+    patch: &Decoded,
+    validation: FieldValidation,
+) -> Result<(), Status> {
+    let gvk = Gvk::from_api_version("autoscaling/v1", "Scale");
+    let unknown = schema::normalize(&gvk.clone().into(), scale).map_err(|error| {
+        Status::bad_request(format!("Scale in version \"v1\" cannot be handled as a Scale: {error}"))
+    })?;
+    if kind == PatchType::Apply {
+        decode::reject_undeclared(scale, &unknown)?;
+        return decode::apply_field_validation(cx, &gvk, &patch.faults, validation);
+    }
+
+    let errors = [patch.faults.as_slice(), &unknown].concat();
+    if validation == FieldValidation::Strict && !errors.is_empty() {
+        let detail = format!("strict decoding error: {}", errors.join(", "));
+        let cause =
+            field::invalid(&field::Path::new("patch"), format!("{:.500}", patch.value.to_string()), &detail);
+        return Err(Status::invalid("autoscaling", "Scale", metadata::text(scale, "name"), vec![cause]));
+    }
+    decode::apply_field_validation(cx, &gvk, &errors, validation)
 }
 
 fn patch_scale(object: &Value, paths: &ScalePaths, kind: PatchType, patch: &Value) -> Result<Value, Status> {

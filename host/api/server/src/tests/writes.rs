@@ -275,3 +275,30 @@ fn no_endpoint_adds_an_immutable_pod_annotation() {
         assert!(f.get(&format!("{PODS}/p")).await.ok()["metadata"]["annotations"].is_null());
     });
 }
+
+#[test]
+fn a_patch_of_a_scale_is_checked_for_unknown_fields() {
+    run(async {
+        let f = start().await;
+        f.post(DEPLOYMENTS, &deployment("d")).await.ok();
+        let path = format!("{DEPLOYMENTS}/d/scale");
+        let strict = format!("{path}?fieldValidation=Strict");
+
+        let misspelt = json!({"spec": {"replica": 0}});
+        let operations = json!([{"op": "add", "path": "/spec/replica", "value": 0}]);
+        for (media, patch) in [
+            ("merge-patch+json", &misspelt),
+            ("strategic-merge-patch+json", &misspelt),
+            ("json-patch+json", &operations),
+        ] {
+            let refused = f.patch(&strict, media, patch).await.refused(422);
+            assert!(refused.contains("strict decoding error: unknown field"), "{refused}");
+            f.patch(&path, media, patch).await.ok();
+        }
+
+        let applied = json!({"apiVersion": "autoscaling/v1", "kind": "Scale", "spec": {"replica": 0}});
+        f.patch(&format!("{path}?fieldManager=scaler"), "apply-patch+yaml", &applied).await.refused(400);
+        f.patch(&strict, "merge-patch+json", &json!({"spec": {"replicas": 0}})).await.ok();
+        assert_eq!(f.get(&format!("{DEPLOYMENTS}/d")).await.ok()["spec"]["replicas"], 0);
+    });
+}
