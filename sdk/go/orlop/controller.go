@@ -41,7 +41,6 @@ func Reconcile[T any](handler func(*Context, T) ([]Object, error), resources ...
 
 		ctx.children = [][]byte{}
 		for _, child := range children {
-			plugin.mustFind(owns, child, "")
 			ctx.children = append(ctx.children, mustEncode(child))
 		}
 		return nil

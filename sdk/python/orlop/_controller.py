@@ -8,8 +8,9 @@ from typing import Any, Literal, NamedTuple, get_args
 
 from ._access import Access
 from ._errors import NOT_ASYNC, Error, describe
+from ._https import Response
 from ._objects import Json, Object, Resource, compact, locate
-from ._output import printable
+from ._output import WARNING, log, printable
 from ._queries import Reader
 from ._status import StatusTracker
 from ._steps import Run
@@ -203,7 +204,7 @@ class Controller:
         if primary is None:
             if timer := self.timers.get(item.key.name):
                 ctx.requeue(timer.interval)
-                _check_no_children(timer.handler, timer.handler(ctx), ctx)
+                _check_unused_result(timer.handler, timer.handler(ctx), ctx)
             return None
 
         handler = primary.finalize if item.finalizing else primary.reconcile
@@ -213,7 +214,7 @@ class Controller:
         # A handler may end with `return ctx.patch(...)`.
         result = handler(obj, ctx)
         if item.finalizing:
-            _check_no_children(handler, result, ctx)
+            _check_unused_result(handler, result, ctx)
         if result is None or result is ctx._written or item.finalizing:
             return None
         if isinstance(result, Mapping | str) or not isinstance(result, Iterable):
@@ -225,11 +226,10 @@ class Controller:
         for position, child in enumerate(children):
             if not isinstance(child, Mapping):
                 raise Error(f"{handler.__name__} returned {type(child).__name__} as child {position}, not an object")
-            self._access.find("owns", child)
         return [to_json(child) for child in children]
 
 
-def _check_no_children(handler: Callable[..., object], result: object, ctx: Context) -> None:
+def _check_unused_result(handler: Callable[..., object], result: object, ctx: Context) -> None:
     """Checks the result of a finalizer or a timer, which may be that of a write or a request."""
     if isinstance(result, Awaitable | AsyncIterable):
         raise Error(NOT_ASYNC)
@@ -237,6 +237,10 @@ def _check_no_children(handler: Callable[..., object], result: object, ctx: Cont
     items = result if isinstance(result, list | tuple) else [result]
     if isinstance(result, Iterator) or any(item is not ctx._written and _is_new_object(item) for item in items):
         raise Error(f"{handler.__name__} cannot return or yield children; use ctx.create or ctx.apply")
+
+    if not (result is None or result is ctx._written or isinstance(result, Response)):
+        advice = "use ctx.requeue to run again, or raise an error to fail"
+        log(WARNING, f"the return value of a finalizer or a timer is ignored; {advice}")
 
 
 def _is_new_object(value: object) -> bool:

@@ -2,6 +2,7 @@
 
 import type { Access } from "./access";
 import { describe, PluginError } from "./errors";
+import { Response } from "./https";
 import { type AnyResource, type ApiObject, locate, type Manifest, type Resource } from "./objects";
 import { settle } from "./promises";
 import { Reader } from "./queries";
@@ -228,7 +229,7 @@ export class Controller {
     if (timer) {
       ctx.requeue(timer.interval);
       const result = settle(() => timer.handler(ctx));
-      checkNoChildren("a timer", result, draft);
+      checkUnusedResult("a timer", result, draft);
     }
     if (!primary || !obj) return;
 
@@ -236,14 +237,13 @@ export class Controller {
     const handler = input.finalizing ? primary.finalize : primary.reconcile;
     const result: unknown = settle<unknown>(() => handler?.(obj, ctx));
     if (result === undefined || result === null || result === draft.written) return;
-    if (input.finalizing) return void checkNoChildren("a finalizer", result, draft);
+    if (input.finalizing) return void checkUnusedResult("a finalizer", result, draft);
 
     const children = settle(() => collect(result));
     // Makes room for the encoded children.
     Object.assign(ctx, { children: [] });
     for (const [position, child] of children.entries()) {
       if (!child) throw new TypeError(`child ${position + 1} is ${child}`);
-      this.access.find("owns", child);
     }
     return children;
   }
@@ -256,13 +256,17 @@ function collect(result: any): Manifest[] | Promise<Manifest[]> {
 }
 
 /** Checks the result of a finalizer or a timer, which may be that of a write or a request. */
-function checkNoChildren(handler: string, result: any, { written }: Draft): void {
+function checkUnusedResult(handler: string, result: any, { written }: Draft): void {
   const isIterable = Symbol.iterator in Object(result) || Symbol.asyncIterator in Object(result);
   const isGenerator = isIterable && typeof result.next === "function";
   const items = Array.isArray(result) || result instanceof Set ? [...result] : [result];
 
   if (isGenerator || items.some((item) => item !== written && isNewObject(item))) {
     throw new TypeError(`${handler} cannot return or yield children; use ctx.create or ctx.apply`);
+  }
+
+  if (result !== undefined && result !== null && result !== written && !(result instanceof Response)) {
+    console.warn(`the return value of ${handler} is ignored; use ctx.requeue to run again, or throw an error to fail`);
   }
 }
 

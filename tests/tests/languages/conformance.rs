@@ -133,7 +133,8 @@ fn check_interpreter(language: &str, source: &str, mistakes: &[(&str, &str)]) ->
     }
 
     add(&project, &format!("{language}/library"))?;
-    project.plugin(&["test"])?;
+    let tested = capture(project.command("orlop")?.args(["plugin", "test", "--log"]))?;
+    ensure!(tested.success && tested.stderr.matches("a timer is ignored").count() == 1, "{tested:?}");
 
     let rules = new(language, "scheduler")?;
     add(&rules, &format!("{language}/rules"))?;

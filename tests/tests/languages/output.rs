@@ -42,6 +42,9 @@ pub(super) fn check(project: &Project, language: &str) -> Result<()> {
     )?;
     expect(project, "spin", &["shop/www: entering the loop", "Deadline"])?;
 
+    // This is the host's message. An SDK's own error would stop the other children too.
+    expect(project, "unowned", &["v1 Pod", "which are not in `owns`"])?;
+
     // The third sleep exceeds the limit. The line after it is from an interrupted run.
     if matches!(language, "python" | "go") {
         expect(

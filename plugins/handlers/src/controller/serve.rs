@@ -1,7 +1,6 @@
 //! Runs a controller's handler for an input, and builds the outcome.
 
 use super::{Children, Context, Controller, Primary};
-use crate::access::Use;
 use crate::round::{Interruption, Round};
 use crate::steps::{Input, Outcome};
 use crate::{Error, Object, Reader, Result};
@@ -58,7 +57,7 @@ impl<C> Controller<C> {
             requeue_after: None,
             written: Object::default(),
         };
-        let result = handler(&mut ctx).and_then(|children| self.check_children(children));
+        let result = handler(&mut ctx).and_then(encode_children);
 
         let Context { reader, status, conditions, memo, requeue_after, .. } = ctx;
         let result = reader.round.finish(result);
@@ -84,14 +83,10 @@ impl<C> Controller<C> {
         }
         Ok(outcome)
     }
+}
 
-    fn check_children(&self, children: Children) -> Result<Option<Vec<Vec<u8>>>> {
-        let Some(children) = children else { return Ok(None) };
-        for child in &children {
-            self.access.find(Use::OWNS, child, "")?;
-        }
-        Ok(Some(children.into_iter().map(encode).collect::<Result<_, _>>()?))
-    }
+fn encode_children(children: Children) -> Result<Option<Vec<Vec<u8>>>> {
+    children.map(|children| children.into_iter().map(encode).collect()).transpose()
 }
 
 /// Frees the object and the buffer's spare capacity, because the children can take most of the memory.

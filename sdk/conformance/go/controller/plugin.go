@@ -61,6 +61,9 @@ func publish(ctx *orlop.Context, record *Record) ([]orlop.Object, error) {
 	if record.Spec.Mode == "prune" {
 		return []orlop.Object{}, nil
 	}
+	if record.Spec.Mode == "unowned" {
+		return []orlop.Object{kinds.Pod.New("web", nil)}, nil
+	}
 	if record.Spec.Mode != "" {
 		return nil, special(ctx, record.Spec.Mode)
 	}

@@ -73,6 +73,8 @@ def special(mode: str, ctx: Context) -> list[Object] | None:
     match mode:
         case "prune":
             return []
+        case "unowned":
+            return [kinds.Pod("web")]
         case "repeat":
             ctx.status["nonces"] = [dns.head("/nonce").headers["replay-nonce"] for _ in range(2)]
         case "recover":

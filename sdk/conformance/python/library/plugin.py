@@ -56,3 +56,8 @@ def returning(ctx: Context) -> list[Object]:
 @plugin.timer(60)
 def yielding(ctx: Context) -> Iterator[Object]:
     yield kinds.ConfigMap("child")
+
+
+@plugin.timer(60)
+def delaying(ctx: Context) -> int:
+    return 5

@@ -73,6 +73,8 @@ function special(mode: string, ctx: Context) {
   switch (mode) {
     case "prune":
       return [];
+    case "unowned":
+      return [kinds.Pod.build("web")];
     case "repeat":
       ctx.status.nonces = [1, 2].map(() => dns.head("/nonce").headers["replay-nonce"]);
       break;

@@ -36,5 +36,6 @@ plugin.timer("yielding", "1m", async function* () {
 plugin.timer("awaiting", "1m", async (ctx) => {
   ctx.memo.result = await Promise.resolve("done");
 });
+plugin.timer("delaying", "1m", () => 5);
 
 export default plugin;

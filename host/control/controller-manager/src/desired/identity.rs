@@ -69,7 +69,7 @@ fn resolve(
         message: error.to_string(),
     };
     let Some(owned) = controller.declaration().owned(body) else {
-        return reject(Identity::Unknown, invalid("children", PlanError::NotOwned(position)));
+        return reject(Identity::Unknown, invalid("children", PlanError::not_owned(position, body)));
     };
     let gvr = owned.gvr();
     let checked = check_metadata(position, body).map_err(|error| invalid(&gvr.resource, error));

@@ -2,6 +2,7 @@
 
 use super::Plan;
 use crate::declaration::Declaration;
+use orlop_apimachinery::json::text;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -60,14 +61,28 @@ pub enum PlanError {
     #[error("a plan can have at most {MAX_CHILDREN} children and {MAX_CONDITIONS} conditions")]
     TooLong,
     /// The child at this position has an undeclared kind.
-    #[error("`children[{0}]` has an `apiVersion` and `kind` that are not in `owns`")]
-    NotOwned(usize),
+    #[error(
+        "`children[{position}]` has the `apiVersion` and `kind` \"{kind:.200}\", which are not in `owns`"
+    )]
+    NotOwned {
+        /// The index in `children`.
+        position: usize,
+        /// The child's `apiVersion` and `kind`.
+        kind: String,
+    },
     /// The child at this position has no name.
     #[error("`children[{0}]` has no `metadata.name`")]
     Unnamed(usize),
     /// The child at this position has a field that the host cannot read.
     #[error("`children[{0}]` has a namespace, an annotation or `stringData` that is not a string")]
     NotAString(usize),
+}
+
+impl PlanError {
+    pub(crate) fn not_owned(position: usize, child: &Value) -> Self {
+        let kind = format!("{} {}", text(&child["apiVersion"]), text(&child["kind"]));
+        Self::NotOwned { position, kind }
+    }
 }
 
 fn has_only_strings(map: &Value) -> bool {
@@ -108,7 +123,7 @@ impl Plan {
     pub fn check(&self, declaration: &Declaration) -> Result<(), PlanError> {
         self.check_fields(declaration)?;
         for (position, child) in self.children.iter().flatten().enumerate() {
-            declaration.owned(child).ok_or(PlanError::NotOwned(position))?;
+            declaration.owned(child).ok_or_else(|| PlanError::not_owned(position, child))?;
             check_metadata(position, child)?;
         }
         Ok(())

@@ -22,3 +22,4 @@ requests:
   - {title: query-within, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: query-within, namespace: a}}}
   - {title: returning, key: {name: returning}}
   - {title: yielding, key: {name: yielding}}
+  - {title: delaying, key: {name: delaying}}

@@ -106,6 +106,7 @@ fn publish(record: Record, ctx: &mut Context<Settings>) -> Result<Children> {
 fn special(mode: &str, ctx: &mut Context<Settings>) -> Result<Children> {
     match mode {
         "prune" => return Ok(Some(Vec::new())),
+        "unowned" => return Ok(Some(vec![kinds::POD.object("web")])),
         "repeat" => {
             let nonce = || DNS.head("/nonce").send(ctx).map(|mut reply| reply.headers.remove("replay-nonce"));
             ctx.status["nonces"] = json!([nonce()?, nonce()?]);

@@ -34,3 +34,4 @@ requests:
   - {title: returning, key: {name: returning}}
   - {title: yielding, key: {name: yielding}}
   - {title: awaiting, key: {name: awaiting}}
+  - {title: delaying, key: {name: delaying}}
