@@ -215,6 +215,14 @@ impl LoadedController {
     }
 }
 
+impl WasmController {
+    /// Returns the revision that decides for a key.
+    fn deciding<'a>(&'a self, trial: Option<&'a Trial>, key: &str) -> Option<&'a Linked> {
+        let canary = trial.filter(|trial| !trial.is_shadow() && trial.candidate.decides(key));
+        canary.map(|trial| &trial.linked).or(self.active.as_ref())
+    }
+}
+
 impl ControllerPlugin for WasmController {
     fn declaration(&self) -> &Declaration {
         &self.declaration
@@ -241,10 +249,16 @@ impl ControllerPlugin for WasmController {
         }
     }
 
+    fn warn(&self, key: &str, message: &str) {
+        let trial = self.trial.current.read().clone();
+        if let Some(linked) = self.deciding(trial.as_deref(), key) {
+            linked.plugin.log_warning(&format!("{key}: {message}"));
+        }
+    }
+
     fn plan_failed(&self, key: &str, message: &str) {
         let trial = self.trial.current.read().clone();
-        let canary = trial.as_ref().filter(|trial| !trial.is_shadow() && trial.candidate.decides(key));
-        let Some(linked) = canary.map(|trial| &trial.linked).or(self.active.as_ref()) else { return };
+        let Some(linked) = self.deciding(trial.as_deref(), key) else { return };
 
         linked.plugin.log_error(&format!("{key}: {message}"));
         // Built-in controllers meet quotas and policies all the time, and report that on the object.

@@ -56,6 +56,9 @@ pub trait ControllerPlugin: Send + Sync + 'static {
     /// `namespace/name`, or only the name.
     fn plan_failed(&self, _key: &str, _message: &str) {}
 
+    /// Logs a mistake that does not count as a failure of the plugin.
+    fn warn(&self, _key: &str, _message: &str) {}
+
     /// Reports whether keys keep failing while no other plan completes a write.
     fn set_degraded(&self, _is_degraded: bool) {}
 

@@ -1,15 +1,22 @@
-//! What the status subresource makes the API server drop: `status` in a patch of an object, and `spec` in one of its status.
+//! What the status subresource makes the API server drop: `status` in a write of an object, and `spec` or metadata in one
+//! of its status.
 
 use super::{Verb, Write};
 use serde_json::{Value, json};
 
-/// The `status` or `spec` in the body of a write that may not change it.
+/// The metadata that a client can change.
+const METADATA: [&str; 4] =
+    ["metadata.labels", "metadata.annotations", "metadata.finalizers", "metadata.ownerReferences"];
+
+/// A field in the body of a write that may not change it.
 #[derive(Clone, Copy, Debug)]
 pub struct Droppable<'w> {
     field: &'static str,
     value: &'w Value,
     /// Whether the body is a whole object, to which a typed program adds zero values.
     is_whole_object: bool,
+    /// Whether the items of lists are added to the stored ones.
+    merges_lists: bool,
 }
 
 impl Write {
@@ -23,15 +30,43 @@ impl Write {
             _ => return None,
         };
 
-        let is_whole_object = self.verb == Verb::Apply || self.body["kind"].is_string();
-        let sent = Droppable { field, value: self.body.get(field)?, is_whole_object };
-        let is_empty = if is_whole_object { sent.is_in(&Value::Null) } else { *sent.value == json!({}) };
-        (!is_empty).then_some(sent)
+        Droppable::new(&self.body, field, self.is_whole_object())
+    }
+
+    /// Returns the other fields that the API server may drop. Released plugins send them, so they cause only a warning.
+    #[must_use]
+    pub fn ignorable(&self) -> Vec<Droppable<'_>> {
+        match (self.verb, self.subresource.as_str()) {
+            (Verb::Create, "") => Vec::from_iter(Droppable::status_of(&self.body)),
+            (Verb::Apply | Verb::MergePatch | Verb::StrategicMergePatch, "status") => METADATA
+                .into_iter()
+                .filter_map(|field| Droppable::new(&self.body, field, self.is_whole_object()))
+                .map(|sent| Droppable { merges_lists: self.verb != Verb::MergePatch, ..sent })
+                .collect(),
+            _ => Vec::new(),
+        }
+    }
+
+    fn is_whole_object(&self) -> bool {
+        self.verb == Verb::Apply || self.body["kind"].is_string()
     }
 }
 
-impl Droppable<'_> {
-    /// `status` or `spec`.
+impl<'w> Droppable<'w> {
+    fn new(body: &'w Value, field: &'static str, is_whole_object: bool) -> Option<Self> {
+        let value = field.split('.').try_fold(body, |parent, name| parent.get(name))?;
+        let sent = Self { field, value, is_whole_object, merges_lists: false };
+        let is_empty = if is_whole_object { sent.is_in(&Value::Null) } else { *value == json!({}) };
+        (!is_empty).then_some(sent)
+    }
+
+    /// Returns the status of a whole object, unless it is empty.
+    #[must_use]
+    pub fn status_of(object: &'w Value) -> Option<Self> {
+        Self::new(object, "status", true)
+    }
+
+    /// The dotted path of the field.
     #[must_use]
     pub const fn field(self) -> &'static str {
         self.field
@@ -54,6 +89,19 @@ impl Droppable<'_> {
             patch it with `subresource=\"status\"`"
     }
 
+    /// The warning about an object that was stored without the field.
+    #[must_use]
+    pub fn warning(self, object: &str) -> String {
+        let advice = match self.field {
+            "status" => "patch it with `subresource=\"status\"`",
+            _ => "patch it without `subresource`",
+        };
+        format!(
+            "the API server ignored `{}` in the write of {object:.400}; {advice}, or leave it out",
+            self.field
+        )
+    }
+
     /// Whether the stored value of the field has everything in this one.
     #[must_use]
     pub fn is_in(self, stored: &Value) -> bool {
@@ -63,6 +111,9 @@ impl Droppable<'_> {
     fn is_part(self, sent: &Value, stored: &Value) -> bool {
         match (sent, stored) {
             (Value::Object(fields), _) => fields.iter().all(|(name, it)| self.is_part(it, &stored[name])),
+            (Value::Array(sent), Value::Array(stored)) if self.merges_lists => {
+                sent.iter().all(|item| stored.iter().any(|it| self.is_part(item, it)))
+            }
             (Value::Array(sent), Value::Array(stored)) => {
                 sent.len() == stored.len() && sent.iter().zip(stored).all(|(a, b)| self.is_part(a, b))
             }
@@ -88,6 +139,22 @@ mod tests {
         let write: Write = serde_json::from_value(write).unwrap();
         let stored = json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] });
         write.droppable().is_some_and(|sent| !sent.is_in(&stored))
+    }
+
+    #[test]
+    fn only_a_merge_patch_of_the_status_replaces_the_finalizers() {
+        for (verb, is_stored) in
+            [(Verb::MergePatch, false), (Verb::StrategicMergePatch, true), (Verb::Apply, true)]
+        {
+            let write = json!({
+                "verb": verb, "apiVersion": "v1", "resource": "pods", "namespace": "", "name": "a",
+                "subresource": "status", "uid": "", "body": { "metadata": { "finalizers": ["b"] } },
+            });
+            let write: Write = serde_json::from_value(write).unwrap();
+            let sent = write.ignorable()[0];
+            assert_eq!(sent.is_in(&json!(["a", "b"])), is_stored, "{verb:?}");
+            assert!(!sent.is_in(&json!(["a"])), "{verb:?}");
+        }
     }
 
     #[test]

@@ -98,6 +98,8 @@ pub(crate) struct Writer<'w> {
     pub(crate) is_released: bool,
     /// The path of a status field that the API server has not stored.
     pub(crate) dropped_field: Option<String>,
+    /// The warning about the first field of a write or a child that the API server has ignored.
+    pub(crate) ignored_field: Option<String>,
 }
 
 impl<'w> Writer<'w> {
@@ -110,6 +112,7 @@ impl<'w> Writer<'w> {
             has_sent_changes: false,
             is_released: true,
             dropped_field: None,
+            ignored_field: None,
         }
     }
 

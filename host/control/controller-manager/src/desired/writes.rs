@@ -7,7 +7,7 @@ use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::{ApiError, DeleteOptions, PatchType, Propagation, WriteOptions};
-use orlop_queries::steps::{self, Verb, Write};
+use orlop_queries::steps::{self, Droppable, Verb, Write};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::sync::Arc;
@@ -52,6 +52,9 @@ impl Writer<'_> {
         let stored = response.clone().filter(|_| matches!(write.subresource.as_str(), "" | "status"));
         if let Some(stored) = &stored {
             stored.name().clone_into(&mut id.name);
+            for sent in write.ignorable() {
+                self.note_if_ignored(sent, &id, stored);
+            }
         }
         self.own.revisions.extend(response.iter().map(|object| object.meta().resource_version));
         self.note(&id, stored);
@@ -97,6 +100,19 @@ impl Writer<'_> {
         ObjectId { gvr, namespace, name: write.name.clone() }
     }
 
+    /// Keeps a warning if `stored` lacks a field that the handler has sent, and has not just copied.
+    pub(super) fn note_if_ignored(&mut self, sent: Droppable<'_>, id: &ObjectId, stored: &Object) {
+        if self.ignored_field.is_none() && !is_in(sent, stored) && !self.is_copied(sent, id) {
+            self.ignored_field = Some(sent.warning(&id.to_string()));
+        }
+    }
+
+    fn is_copied(&self, sent: Droppable<'_>, id: &ObjectId) -> bool {
+        let is_source =
+            |object: &&Arc<Object>| sent.may_be_from_another_object() || ObjectId::of(&id.gvr, object) == *id;
+        self.reads.versions(&id.gvr).filter(is_source).any(|object| is_in(sent, object))
+    }
+
     /// Fails if the API server would drop a status or a spec, unless the handler has only copied it from what it has read.
     async fn check_dropped(
         &self,
@@ -104,18 +120,12 @@ impl Writer<'_> {
         id: &ObjectId,
         options: &WriteOptions,
     ) -> Result<(), ApiError> {
-        let Some(sent) = write.droppable() else { return Ok(()) };
-        let has_sent = |object: &Arc<Object>| sent.is_in(&object.value_at(sent.field()));
-        let is_source =
-            |object: &&Arc<Object>| sent.may_be_from_another_object() || ObjectId::of(&id.gvr, object) == *id;
-        if self.reads.versions(&id.gvr).filter(is_source).any(has_sent) {
-            return Ok(());
-        }
+        let Some(sent) = write.droppable().filter(|sent| !self.is_copied(*sent, id)) else { return Ok(()) };
 
         // A resource without the subresource stores the status.
         let options = WriteOptions { dry_run: true, ..options.clone() };
         match self.send_write(write, id, &write.uid, None, &options).await? {
-            Some(stored) if !has_sent(&stored) => Err(Status::bad_request(sent.message()).into()),
+            Some(stored) if !is_in(sent, &stored) => Err(Status::bad_request(sent.message()).into()),
             _ => Ok(()),
         }
     }
@@ -179,6 +189,12 @@ impl Writer<'_> {
 
         let mut body = write.body.clone();
         remove_zero_timestamps(&mut body);
+        // A handler may apply an object that it has read.
+        if write.verb == Verb::Apply
+            && let Some(metadata) = body.get_mut("metadata").and_then(Value::as_object_mut)
+        {
+            metadata.remove("managedFields");
+        }
 
         let client = &self.controller.applier.client;
         let patch_type = match write.verb {
@@ -199,6 +215,10 @@ impl Writer<'_> {
         let options = WriteOptions { force: patch_type == PatchType::Apply, ..options.clone() };
         client.patch(at, patch_type, body.into(), &options).await.map(Some)
     }
+}
+
+fn is_in(sent: Droppable<'_>, object: &Object) -> bool {
+    sent.is_in(&object.value_at(sent.field()))
 }
 
 fn handler_options(field_manager: &str) -> WriteOptions {

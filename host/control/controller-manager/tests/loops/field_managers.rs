@@ -70,6 +70,9 @@ impl ApiClient for FieldManagers {
     ) -> Result<Arc<Object>, ApiError> {
         check_fields(at.gvr, &body, options)?;
         let mut object: Value = serde_json::from_slice(&body).unwrap();
+        if at.gvr.resource == "services" {
+            object.as_object_mut().unwrap().remove("status");
+        }
         if object["kind"].is_string() && !options.field_manager.is_empty() {
             track_update(
                 schemas(),

@@ -114,3 +114,73 @@ async fn a_misspelt_field_is_rejected_in_a_handlers_children_and_writes() {
     released.until("a plan's child is created", || released.exists("configmaps/c")).await;
     released.stop().await;
 }
+
+fn write(verb: &str, resource: &str, body: Value) -> Value {
+    json!({"write": {
+        "verb": verb, "apiVersion": "v1", "resource": resource, "namespace": "default",
+        "name": body["metadata"]["name"], "subresource": "", "uid": "", "body": body,
+    }})
+}
+
+#[tokio::test]
+async fn an_ignored_field_causes_a_warning_unless_it_is_copied_or_empty() {
+    let mut plugin = Scripted::handler("v1");
+    let reads = json!({"reads": [{"apiVersion": "v1", "resource": "services"}]});
+    plugin.declaration = plugin.declaration.with_queries(serde_json::from_value(reads).unwrap());
+    let cluster = plugin.start();
+    let service = |name, status| child("Service", name, json!({"status": status}));
+    let status = |ip: &str| json!({"loadBalancer": {"ingress": [{"ip": ip}]}});
+
+    cluster.set("services/source", json!({"status": status("10.0.0.1")}));
+    cluster.drain().await;
+    let get = json!({"get": {"apiVersion": "v1", "resource": "services", "namespace": "default", "name": "source"}});
+    let children = [service("copied", status("10.0.0.1")), service("typed", json!({"loadBalancer": {}}))];
+    cluster.script("deployments/quiet", &[get], json!({"children": children}));
+    cluster
+        .until("the children exist", || cluster.exists("services/copied") && cluster.exists("services/typed"))
+        .await;
+
+    cluster.script("deployments/a", &[], json!({"children": [service("child", status("10.0.0.2"))]}));
+    cluster.await_event("FieldIgnored", "`status` in the write of services default/child").await;
+
+    let create = write("create", "services", service("created", status("10.0.0.3")));
+    cluster.script("deployments/b", &[create], done());
+    cluster.await_event("FieldIgnored", "`status` in the write of services default/created").await;
+    cluster.becomes("deployments/b", "/status/done", true).await;
+
+    let labelled = json!({"metadata": {"labels": {"a": "b"}}, "status": {"phase": "Up"}});
+    cluster.script("deployments/c", &[patch("c", "status", labelled)], json!({}));
+    cluster.await_event("FieldIgnored", "`metadata.labels` in the write of deployments.apps default/c").await;
+    assert_eq!(cluster.get("deployments/c", "/status/phase"), "Up");
+
+    assert!(cluster.events("FieldIgnored").iter().all(|event| event["involvedObject"]["name"] != "quiet"));
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn an_object_that_was_read_can_be_applied() {
+    let cluster = Scripted::handler("v1").start();
+    let apply = |body| [write("apply", "configmaps", body)];
+    cluster.script("deployments/a", &apply(child("ConfigMap", "c", json!({"data": {"a": "b"}}))), done());
+    cluster.becomes("deployments/a", "/status/done", true).await;
+
+    let mut copy = cluster.get("configmaps/c", "");
+    assert!(copy["metadata"]["managedFields"].is_array());
+    copy["data"]["c"] = "d".into();
+    cluster.script("deployments/a", &apply(copy), done());
+    cluster.becomes("configmaps/c", "/data/c", "d").await;
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_child_of_an_undeclared_kind_is_rejected_alone() {
+    let cluster = Scripted::handler("v1").start();
+    let children = [child("LimitRange", "x", json!({})), child("ConfigMap", "sibling", json!({}))];
+    let ready = json!({"type": "Ready", "status": "True", "reason": "Done"});
+    cluster.script("deployments/a", &[], json!({"children": children, "conditions": [ready]}));
+
+    cluster.await_event("ReconcileFailed", r#""v1 LimitRange", which are not in `owns`"#).await;
+    cluster.becomes("deployments/a", "/status/conditions/0/status", "False").await;
+    assert!(cluster.exists("configmaps/sibling"));
+    cluster.stop().await;
+}

@@ -66,6 +66,7 @@ impl Attempt<'_> {
             status.failures_in_a_row = 0;
         });
         self.report_dropped_field();
+        self.report_ignored_field();
 
         let failure = result.as_ref().err().and_then(KeyError::failure).cloned();
         self.after = plan.after_milliseconds.map(Duration::from_millis).filter(|_| failure.is_none());
@@ -165,6 +166,14 @@ impl Attempt<'_> {
     fn keep_responses(&mut self, input: &Input) {
         let answers = std::mem::take(&mut self.transcript.answers);
         self.history.replay = self.context.replays.keep(input.now, answers, self.history.replay.take());
+    }
+
+    fn report_ignored_field(&mut self) {
+        let (Some(message), Some(revision)) = (self.writer.ignored_field.take(), &self.revision) else {
+            return;
+        };
+        revision.plugin.warn(&self.key.path(), &message);
+        self.controller.applier.warn(self.object.as_deref(), "FieldIgnored", message);
     }
 
     fn report_dropped_field(&mut self) {
