@@ -14,7 +14,11 @@ fn add_widget(c: &Cluster, name: &str) -> Result<()> {
 /// Deletes a Widget, and waits until its Event and `orlop doctor` give this advice.
 fn delete_blocked(c: &Cluster, name: &str, advice: &str) -> Result<()> {
     c.kubectl(&["delete", "widget", name, "--wait=false"])?;
+    wait_for_report(c, name, advice)
+}
 
+/// Waits until an Event about the object `name` and `orlop doctor` contain `advice`.
+fn wait_for_report(c: &Cluster, name: &str, advice: &str) -> Result<()> {
     let selector = format!("--field-selector=reason=FinalizerStranded,involvedObject.name={name}");
     eventually("the Event and the finding", || {
         let events = c.jsonpath(&["events", &selector], "{.items[*].message}")?;
@@ -34,11 +38,19 @@ fn a_stranded_finalizer_is_reported_until_the_user_resolves_it() -> Result<()> {
     c.plugin("apply plain.wasm --grant", 0, "is active")?;
     c.plugin("apply cleanup.wasm", 0, "is active")?;
     add_widget(&c, "a")?;
+    c.kubectl(&["create", "namespace", "team"])?;
+    c.apply("apiVersion: example.org/v1\nkind: Widget\nmetadata: {name: w, namespace: team}")?;
+    c.wait_for(&["widget", "w", "--namespace=team"], "{.metadata.finalizers[*]}", CLEANUP)?;
 
-    c.plugin("rollback widgets", 0, "blocks the deletion of 1 object of widgets.example.org")?;
+    c.plugin("rollback widgets", 0, "blocks the deletion of 2 objects of widgets.example.org")?;
     c.plugin("status widgets", 1, CLEANUP)?;
     c.kill()?;
     c.restart()?;
+
+    // A terminating namespace accepts no Events.
+    c.kubectl(&["delete", "namespace", "team", "--wait=false"])?;
+    wait_for_report(&c, "team", "team/w")?;
+
     delete_blocked(&c, "a", "orlop plugin finalizers widgets --remove")?;
     c.plugin("finalizers widgets --remove example.org/typo", 2, "has no finalizer")?;
     c.plugin("finalizers widgets --remove example.org/cleanup", 0, "rolled back to revision 1")?;

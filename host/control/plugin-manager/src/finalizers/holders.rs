@@ -2,7 +2,7 @@
 
 use super::{Finalizer, Namespaces};
 use futures::StreamExt;
-use orlop_apimachinery::{Object, Reason};
+use orlop_apimachinery::{Gvr, Object, Reason};
 use orlop_client::write::Reference;
 use orlop_client::{
     ApiClient, ApiError, ApiResource, EventRecorder, ListOptions, ObjectList, Occurrence, PatchType,
@@ -10,11 +10,13 @@ use orlop_client::{
 };
 use orlop_plugin_set::object::StageError;
 use serde_json::json;
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
+
+static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 /// The delay after a failed request.
 const RETRY: Duration = Duration::from_secs(10);
@@ -82,6 +84,11 @@ impl Stranded {
                 self.objects(*count),
                 self.advice()
             ),
+            Holders::Terminating { count, terminating, first } => {
+                let others =
+                    if *terminating > 1 { format!(" and {} more", terminating - 1) } else { String::new() };
+                format!("{}; stuck in deletion: {first}{others}", self.describe(&Holders::Count(*count))?)
+            }
             Holders::Failed(error) => format!(
                 "no active revision handles the finalizer {name}, and a request for {resource} has failed: {error}; {}",
                 self.advice()
@@ -141,7 +148,14 @@ impl Stranded {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Holders {
     Unknown,
+    /// None of them is being deleted.
     Count(usize),
+    /// Some are being deleted, of which `first` is named.
+    Terminating {
+        count: usize,
+        terminating: usize,
+        first: String,
+    },
     /// There have been none for the [`DRAIN_PERIOD`].
     Gone,
     /// They cannot be listed or released.
@@ -157,8 +171,46 @@ pub(super) struct Watcher {
     pub(super) changed: Arc<Notify>,
 }
 
-/// The UIDs of the objects that have the finalizer, and whether each is being deleted.
-type Found = HashMap<String, bool>;
+/// The objects that have the finalizer, each by its [`path`].
+#[derive(Default)]
+struct Found {
+    all: HashSet<String>,
+    terminating: BTreeSet<String>,
+}
+
+impl Found {
+    /// Returns whether the object has begun to terminate.
+    fn insert(&mut self, object: &Object) -> bool {
+        self.all.insert(path(object));
+        object.is_being_deleted() && self.terminating.insert(path(object))
+    }
+
+    fn remove(&mut self, object: &Object) {
+        let path = path(object);
+        self.all.remove(&path);
+        self.terminating.remove(&path);
+    }
+
+    fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    fn holders(&self) -> Holders {
+        let count = self.all.len();
+        self.terminating.first().map_or(Holders::Count(count), |first| Holders::Terminating {
+            count,
+            terminating: self.terminating.len(),
+            first: first.clone(),
+        })
+    }
+}
+
+fn path(object: &Object) -> String {
+    match object.namespace() {
+        "" => object.name().to_owned(),
+        namespace => format!("{namespace}/{}", object.name()),
+    }
+}
 
 impl Watcher {
     pub(super) async fn run(self) {
@@ -181,7 +233,7 @@ impl Watcher {
         };
 
         // An object that cannot be released must not keep the finalizer on the others.
-        let mut found = Found::new();
+        let mut found = Found::default();
         let mut result = Ok(());
         for object in list.items {
             result = result.and(self.observe(&resource, &object, &mut found).await);
@@ -191,7 +243,7 @@ impl Watcher {
         let options =
             WatchOptions { resource_version: Some(list.resource_version), ..WatchOptions::default() };
         let mut events = self.client.watch(&resource.gvr, &options).await?;
-        self.publish(Holders::Count(found.len()));
+        self.publish(found.holders());
 
         let period = |found: &Found| if found.is_empty() { DRAIN_PERIOD } else { RESYNC };
         let mut deadline = Instant::now() + period(&found);
@@ -201,12 +253,12 @@ impl Watcher {
                 Some(Ok(WatchEvent::Added(object) | WatchEvent::Modified(object))) => {
                     self.observe(&resource, &object, &mut found).await?;
                 }
-                Some(Ok(WatchEvent::Deleted(object))) => _ = found.remove(object.uid()),
+                Some(Ok(WatchEvent::Deleted(object))) => found.remove(&object),
                 Some(Ok(WatchEvent::Bookmark { .. })) => {}
                 Some(Err(_)) | None => return Ok(()),
             }
 
-            self.publish(Holders::Count(found.len()));
+            self.publish(found.holders());
             if found.is_empty() != was_empty {
                 deadline = Instant::now() + period(&found);
             }
@@ -225,7 +277,7 @@ impl Watcher {
         found: &mut Found,
     ) -> Result<(), ApiError> {
         if !self.stranded.is_on(object) {
-            found.remove(object.uid());
+            found.remove(object);
             return Ok(());
         }
 
@@ -239,9 +291,8 @@ impl Watcher {
             }
         }
 
-        let is_deleted = object.is_being_deleted();
-        if found.insert(object.uid().to_owned(), is_deleted) != Some(true) && is_deleted {
-            self.report_blocked(resource, object);
+        if found.insert(object) {
+            self.report_blocked(resource, object).await;
         }
         result
     }
@@ -259,22 +310,38 @@ impl Watcher {
             .map(drop)
     }
 
-    fn report_blocked(&self, resource: &ApiResource, object: &Object) {
+    /// Returns the object's namespace if that is known to be terminating.
+    async fn terminating_namespace(&self, object: &Object) -> Option<Arc<Object>> {
+        let name = Some(object.namespace()).filter(|name| !name.is_empty())?;
+        let namespace = self.client.get(ResourceRef::new(&NAMESPACES, "", name)).await.ok()?;
+        namespace.is_being_deleted().then_some(namespace)
+    }
+
+    /// A terminating namespace accepts no Events. Those about the Namespace itself are stored in `default`.
+    async fn report_blocked(&self, resource: &ApiResource, object: &Object) {
+        let reference = |gvr: &Gvr, kind: &str, object: &Object| Reference {
+            api_version: gvr.api_version(),
+            kind: kind.to_owned(),
+            namespace: object.namespace().to_owned(),
+            name: object.name().to_owned(),
+            uid: object.uid().to_owned(),
+            ..Reference::default()
+        };
+        let about = self.terminating_namespace(object).await.map_or_else(
+            || reference(&resource.gvr, &resource.gvk.kind, object),
+            |namespace| reference(&NAMESPACES, "Namespace", &namespace),
+        );
+
         let Stranded { plugin, finalizer, .. } = &self.stranded;
         self.events.record(Occurrence {
-            about: Reference {
-                api_version: resource.gvr.api_version(),
-                kind: resource.gvk.kind.to_string(),
-                namespace: object.namespace().to_owned(),
-                name: object.name().to_owned(),
-                uid: object.uid().to_owned(),
-                ..Reference::default()
-            },
+            about,
             kind: "Warning".to_owned(),
             reason: "FinalizerStranded".to_owned(),
             message: format!(
-                "The finalizer {} of the plugin {plugin} blocks the deletion, and no active revision handles it; {}",
+                "The finalizer {} of the plugin {plugin} blocks the deletion of the {} {}, and no active revision handles it; {}",
                 finalizer.name,
+                resource.gvk.kind,
+                path(object),
                 self.stranded.advice()
             ),
             at: jiff::Timestamp::now(),
