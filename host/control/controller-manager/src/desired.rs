@@ -6,12 +6,14 @@
 
 mod adoption;
 mod applied;
+mod bindings;
 mod child_set;
 pub(crate) mod children;
 pub(crate) mod collection;
 mod failures;
 pub(crate) mod identity;
 mod kinds;
+mod owner_references;
 pub(crate) mod ownership;
 pub(crate) mod primary;
 pub(crate) mod readiness;

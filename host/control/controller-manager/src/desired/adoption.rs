@@ -4,14 +4,14 @@
 //! - Only the manifest asks for adoption. A child may be a copy of a user's template.
 //! - An adoption changes only metadata, and the child waits for the next decision. The handler therefore sees an adopted
 //!   object before it is applied, and can keep its password.
-//! - An adopted object is not deleted before an apply has succeeded.
+//! - Before an apply has succeeded, an adopted object is not deleted, and its former managers keep their fields.
 
 mod fields;
 
 use super::applied::{SHAPE, UNAPPLIED};
 use super::children::{Desired, refused};
 use super::kinds::Subject;
-use super::ownership::{self, HEIR, OWNER, Owner, REFERENCE};
+use super::ownership::{self, ADOPTING, HEIR, OWNER, Owner, REFERENCE};
 use super::writer::{Edit, ObjectId, Writer};
 use crate::plan::Failure;
 use orlop_apimachinery::json::{list, text};
@@ -51,12 +51,12 @@ pub(super) async fn claim(
     // Its writes do not count as the key's own, so they start the next decision without a backoff.
     let mut adopter = Writer::new(controller);
     let mut taken = HashMap::new();
-    for child @ Desired { id, .. } in desired {
+    for Desired { id, .. } in desired {
         tokio::task::coop::consume_budget().await;
         let cached = controller.caches.resource(&id.gvr).cache.get(&id.namespace, &id.name);
         let Some(existing) = cached.filter(|cached| !owner.owns(&id.gvr, cached)) else { continue };
 
-        let failure = adopt(&mut adopter, &owner, child, existing).await.err();
+        let failure = adopt(&mut adopter, &owner, id, existing).await.err();
         let adopted = || refused(id, Reason::Conflict, "was adopted, so the handler runs again");
         taken.insert(id.clone(), failure.unwrap_or_else(adopted));
     }
@@ -68,7 +68,7 @@ pub(super) async fn claim(
 async fn adopt(
     writer: &mut Writer<'_>,
     owner: &Owner<'_>,
-    Desired { id, body }: &Desired,
+    id: &ObjectId,
     existing: Arc<Object>,
 ) -> Result<(), Failure> {
     let controller = writer.controller;
@@ -93,7 +93,7 @@ async fn adopt(
             return Err(refused(id, Reason::Conflict, "changed during the decision"));
         }
         check(latest, owner.primary).map_err(taken)?;
-        Ok(Some(Edit::Merge(patch(owner, id, body, latest))))
+        Ok(Some(Edit::Merge(patch(owner, id, latest))))
     };
     writer.edit(&id.gvr, existing, edit).await.map(drop)
 }
@@ -130,15 +130,13 @@ fn check(object: &Object, primary: &Object) -> Result<(), Obstacle> {
 
 /// Returns the merge patch that makes an object a child. An earlier operator's reference to the primary is removed,
 /// because it would have a Secret deleted that the host keeps.
-fn patch(owner: &Owner<'_>, id: &ObjectId, desired: &Value, object: &Object) -> Value {
+fn patch(owner: &Owner<'_>, id: &ObjectId, object: &Object) -> Value {
     let mut references = list(&object.value_at("metadata.ownerReferences")).to_vec();
     references.retain(|reference| reference["uid"] != owner.primary.uid());
 
-    let entries = object.value_at("metadata.managedFields");
-    let manager = ownership::child_manager(owner.user);
-
     let mut patch = owner.marks(id.at());
-    patch["metadata"]["managedFields"] = fields::release(list(&entries), desired, &manager).into();
+    patch["metadata"]["annotations"][ADOPTING] =
+        ownership::reference(owner.user, &owner.path(), object).into();
     patch["metadata"]["ownerReferences"] = Some(references).filter(|all| !all.is_empty()).into();
     if object.annotation(OWNER).is_none() {
         patch["metadata"]["annotations"][SHAPE] = UNAPPLIED.into();
@@ -151,8 +149,32 @@ pub(super) fn is_pending(object: &Object) -> bool {
     object.annotation(SHAPE).is_some_and(|shape| shape == UNAPPLIED)
 }
 
-/// Ends a pending adoption.
+/// Whether this plugin has a pending adoption of the object, which must not outlast the primary.
+pub(super) fn is_pending_for(user: &str, object: &Object) -> bool {
+    is_pending(object) && ownership::has_valid(ADOPTING, user, object)
+}
+
+/// Completes the adoption of an applied child. Returns the result, or `None` if there was nothing to complete.
+pub(super) async fn finish(
+    writer: &mut Writer<'_>,
+    id: &ObjectId,
+    child: Arc<Object>,
+) -> Result<Option<Arc<Object>>, Failure> {
+    if child.annotation(ADOPTING).is_none() || is_pending(&child) {
+        return Ok(None);
+    }
+
+    let manager = writer.child_manager();
+    let edit = |latest: &Object| {
+        let entries = fields::take(&latest.to_value(), &manager);
+        let metadata = json!({ "annotations": { ADOPTING: null }, "managedFields": entries });
+        Ok(Some(Edit::Merge(json!({ "metadata": metadata }))))
+    };
+    writer.edit(&id.gvr, child, edit).await
+}
+
+/// Abandons a pending adoption.
 pub(super) fn release() -> Edit {
-    let annotations = json!({ OWNER: null, HEIR: null, REFERENCE: null, SHAPE: null });
+    let annotations = json!({ OWNER: null, HEIR: null, REFERENCE: null, ADOPTING: null, SHAPE: null });
     Edit::Merge(json!({ "metadata": { "annotations": annotations } }))
 }

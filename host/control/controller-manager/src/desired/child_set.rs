@@ -9,6 +9,7 @@ use super::children::{self, AppliedChildren, Children, Desired};
 use super::failures::Failures;
 use super::identity::{self, Identity, Rejected};
 use super::kinds::{Child, Subject};
+use super::owner_references;
 use super::primary::StatusUpdate;
 use super::replacement::{self, NotReplaced};
 use super::retention;
@@ -41,6 +42,8 @@ pub(super) async fn commit(
     obsolete.retain(|child| !rejected.contains(&Identity::Object(id_of(child))));
 
     if children::may_write(writer, subject) {
+        owner_references::report_dropped(writer, subject, &desired);
+
         let mut children = Children::new(writer, subject, applied);
         children.claim_names(&desired).await;
 

@@ -6,7 +6,8 @@
 use super::adoption;
 use super::applied::{self, SHAPE};
 use super::kinds::{Child, Subject};
-use super::ownership::Owner;
+use super::owner_references;
+use super::ownership::{ADOPTING, Owner};
 use super::retention;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::plan::Failure;
@@ -15,6 +16,7 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Object, Reason};
+use orlop_queries::steps::Droppable;
 use orlop_retention::{PRUNE, managed_fields};
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
@@ -88,7 +90,15 @@ impl<'c, 'w> Children<'c, 'w> {
         match seen {
             // It is created again when it is gone.
             Some(seen) if seen.is_being_deleted() => Ok(()),
-            Some(seen) => self.update(id, body.clone(), seen).await,
+            Some(seen) => {
+                let updated = self.update(id, body.clone(), seen).await?;
+
+                // An adopted ConfigMap gets its owner reference only when it shares no keys.
+                match adoption::finish(self.writer, id, updated).await? {
+                    Some(adopted) => self.update(id, body.clone(), &adopted).await.map(drop),
+                    None => Ok(()),
+                }
+            }
             None => self.create(id, body.clone()).await,
         }
     }
@@ -99,21 +109,36 @@ impl<'c, 'w> Children<'c, 'w> {
         }
 
         let body = self.complete(id, body, &Value::Null);
-        let created =
-            self.writer.create(id, &body).await.map_err(|failure| match failure.reason.as_str() {
-                "AlreadyExists" => refused(id, Reason::Conflict, "was created during the decision"),
-                _ => failure,
-            })?;
+        let created = self.send_new(id, &body).await.map_err(|failure| match failure.reason.as_str() {
+            "AlreadyExists" => refused(id, Reason::Conflict, "was created during the decision"),
+            _ => failure,
+        })?;
+        self.check_status(id, &body, &created);
         self.applied.insert(applied::fingerprint(&body, &created));
         Ok(())
     }
 
-    async fn update(&mut self, id: &ObjectId, body: Value, seen: &Arc<Object>) -> Result<(), Failure> {
+    /// Creates a child from its [`Self::complete`] body.
+    pub(super) async fn send_new(&mut self, id: &ObjectId, body: &Value) -> Result<Arc<Object>, Failure> {
+        let result = self.writer.create(id, body).await;
+        match owner_references::fallback(&result, body, &Value::Null) {
+            Some(body) => self.writer.create(id, &body).await,
+            None => result,
+        }
+    }
+
+    /// Returns the resulting object.
+    async fn update(
+        &mut self,
+        id: &ObjectId,
+        body: Value,
+        seen: &Arc<Object>,
+    ) -> Result<Arc<Object>, Failure> {
         let manager = self.writer.child_manager();
         let live = seen.to_value();
         // Applying it would claim the fields that the API server has defaulted, which a later apply could not remove.
         if !self.writer.is_released && applied::is_copy(&body, seen) {
-            return Ok(());
+            return Ok(seen.clone());
         }
         let body = self.complete(id, body, &live);
 
@@ -122,7 +147,7 @@ impl<'c, 'w> Children<'c, 'w> {
             || applied::is_applied(&body, &live, managed_fields(&live, &manager))
         {
             self.applied.insert(fingerprint);
-            return Ok(());
+            return Ok(seen.clone());
         }
 
         if self.writer.is_released && would_empty_secret(&body, &live, &manager) {
@@ -140,16 +165,28 @@ impl<'c, 'w> Children<'c, 'w> {
         };
         let upgraded = self.writer.edit(&id.gvr, seen.clone(), upgrade).await?.ok_or_else(changed)?;
 
-        let apply = |latest: &Object| {
-            if applied::is_same_for(&body, latest, &upgraded) {
+        let apply = |body: &Value, latest: &Object| {
+            if applied::is_same_for(body, latest, &upgraded) {
                 Ok(Some(Edit::Apply(body.clone())))
             } else {
                 Err(changed())
             }
         };
-        let result = self.writer.edit(&id.gvr, upgraded.clone(), apply).await?.ok_or_else(changed)?;
-        self.applied.insert(applied::fingerprint(&body, &result));
-        Ok(())
+        let mut result = self.writer.edit(&id.gvr, upgraded.clone(), |latest| apply(&body, latest)).await;
+        if let Some(body) = owner_references::fallback(&result, &body, &live) {
+            result = self.writer.edit(&id.gvr, upgraded.clone(), |latest| apply(&body, latest)).await;
+        }
+
+        let updated = result?.ok_or_else(changed)?;
+        self.check_status(id, &body, &updated);
+        self.applied.insert(applied::fingerprint(&body, &updated));
+        Ok(updated)
+    }
+
+    fn check_status(&mut self, id: &ObjectId, body: &Value, stored: &Object) {
+        if let Some(status) = Droppable::status_of(body) {
+            self.writer.note_if_ignored(status, id, stored);
+        }
     }
 
     /// Returns the object to write. `live` is null if the child does not exist.
@@ -157,7 +194,7 @@ impl<'c, 'w> Children<'c, 'w> {
         // A plugin may return an object that it has read.
         let metadata = json!({
             "namespace": Some(&id.namespace).filter(|namespace| !namespace.is_empty()),
-            "annotations": { SHAPE: null },
+            "annotations": { SHAPE: null, ADOPTING: null },
             "uid": null, "resourceVersion": null, "generation": null, "managedFields": null, "ownerReferences": null,
             "creationTimestamp": null, "deletionTimestamp": null, "deletionGracePeriodSeconds": null,
         });
@@ -180,6 +217,7 @@ impl<'c, 'w> Children<'c, 'w> {
         }
 
         body["metadata"]["annotations"][SHAPE] = applied::shape(&body).into();
+        owner_references::block(&mut body, live);
         body
     }
 }

@@ -5,6 +5,7 @@
 //!
 //! Invariant: a child is deleted only if the API server has stated that its primary does not exist.
 
+use super::adoption;
 use super::kinds::{Child, Kinds, PrimaryKind};
 use super::ownership::{self, HEIR, OWNER, Owner, REFERENCE};
 use super::retention;
@@ -71,8 +72,8 @@ fn mark(owner: &Owner<'_>, gvr: &Gvr, child: &Object, is_collected: bool) -> Opt
     Some(Edit::Merge(json!({ "metadata": { "annotations": annotations } })))
 }
 
-/// Deletes the children of a key's primary if it does not exist. `deleted` has the primaries whose deletion the
-/// controller has observed, and whose newest children may lack the annotation.
+/// Deletes the children of a key's primary if it does not exist, and abandons its pending adoptions. `deleted` has the
+/// primaries whose deletion the controller has observed, and whose newest children may lack the annotation.
 pub(crate) async fn collect(
     writer: &mut Writer<'_>,
     kinds: &Kinds,
@@ -89,19 +90,22 @@ pub(crate) async fn collect(
     }
 
     // The primary is no longer cached, so any event that has announced its orphaning was handled.
-    if let Some(orphaning) = kinds.orphaning(key) {
-        update_marks(writer, kinds, kind, &orphaning).await?;
+    let orphaning = kinds.orphaning(key);
+    if let Some(orphaning) = &orphaning {
+        update_marks(writer, kinds, kind, orphaning).await?;
         kinds.forget_orphaning(key);
-        return Ok(());
     }
 
     let is_garbage = |Child { gvr, object }: &&Child| {
-        is_out_of_scope(at.namespace, object)
+        orphaning.is_none()
+            && is_out_of_scope(at.namespace, object)
             && (ownership::has_reference(&controller.spec.user, object)
                 || deleted.iter().any(|primary| kinds.owner(kind, primary).owns(gvr, object)))
     };
     let claimed = kinds.claimed(&ownership::path(at.gvr, at.namespace, at.name));
-    let garbage: Vec<&Child> = claimed.iter().filter(is_garbage).collect();
+    let is_abandoned = |child: &Child| adoption::is_pending_for(&controller.spec.user, &child.object);
+    let garbage: Vec<&Child> =
+        claimed.iter().filter(|child| is_garbage(child) || is_abandoned(child)).collect();
     if garbage.is_empty() {
         return Ok(());
     }

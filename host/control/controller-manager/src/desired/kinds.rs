@@ -1,5 +1,6 @@
 //! Finds and watches the primaries of a controller, and their children.
 
+use super::adoption;
 use super::applied;
 use super::ownership::{self, Owner};
 use crate::cache::{Caches, IndexKind, Shared, Subscription};
@@ -267,7 +268,9 @@ impl Kinds {
 
         let is_child = match kind.shared.cache.get(namespace, name) {
             Some(primary) => self.owner(kind, &primary).owns(gvr, child),
-            None => ownership::has_reference(&self.user, child),
+            None => {
+                ownership::has_reference(&self.user, child) || adoption::is_pending_for(&self.user, child)
+            }
         };
         is_child.then(|| Key {
             resource: Some(Box::new(kind.shared.gvr.clone())),

@@ -20,6 +20,8 @@ pub(super) const HEIR: &str = "orlop.dev/owner-digest";
 /// Stands in for an owner reference where Kubernetes allows none. It covers the child's UID, so it is invalid on a
 /// restored child, whose primary may be restored later.
 pub(super) const REFERENCE: &str = "orlop.dev/owner-reference";
+/// Is on an adopted object until it has taken its fields from their former managers. It has the value of a [`REFERENCE`].
+pub(super) const ADOPTING: &str = "orlop.dev/adopting";
 
 /// Returns `RESOURCE/NAMESPACE/NAME` from an object's annotation, without verifying it.
 pub(crate) fn claimed_primary(object: &Object) -> Option<String> {
@@ -52,7 +54,12 @@ pub(super) fn reference(user: &str, path: &str, child: &Object) -> String {
 
 /// Whether a plugin's child is to be deleted with the primary that it names.
 pub(super) fn has_reference(user: &str, child: &Object) -> bool {
-    child.annotation(REFERENCE).is_some_and(|stored| {
+    has_valid(REFERENCE, user, child)
+}
+
+/// Whether an annotation has the [`reference`] for this plugin and the primary that the child names.
+pub(super) fn has_valid(annotation: &str, user: &str, child: &Object) -> bool {
+    child.annotation(annotation).is_some_and(|stored| {
         claimed_primary(child).is_some_and(|path| stored == reference(user, &path, child))
     })
 }

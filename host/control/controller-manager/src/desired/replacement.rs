@@ -1,11 +1,13 @@
-//! Deletes and recreates a child whose immutable field has changed, if the child asks for that.
+//! Deletes and recreates a child whose immutable field has changed, if the child asks for that or is an RBAC binding.
 //!
 //! No `Status` marks a field as immutable. Two dry runs show it: the API server rejects fields of the update, and accepts the
 //! same object as a new one.
 
 use super::adoption;
 use super::applied;
+use super::bindings;
 use super::children::{Children, Desired, refused};
+use super::owner_references::unblocked;
 use super::retention;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::apply;
@@ -37,16 +39,32 @@ impl From<Failure> for NotReplaced {
 /// Replaces a child after its update has ended with `failure`.
 pub(super) async fn replace(
     children: &mut Children<'_, '_>,
-    Desired { id, body }: &Desired,
+    child @ Desired { id, body }: &Desired,
     seen: &Arc<Object>,
     failure: Failure,
 ) -> Result<(), NotReplaced> {
+    if failure.is_conflict() {
+        return Err(failure.into());
+    }
+
+    // This comes first, because the replacement may be rejected too, or wait for a finalizer.
+    let seen = &match bindings::revoke(children.writer, child, seen).await {
+        Ok(revoked) => revoked,
+        Err(error) if error.is_conflict() => return Err(error.into()),
+        Err(error) => {
+            let advice = format!(
+                "its former subjects keep their access until you delete it: {:.150}",
+                error.public_message()
+            );
+            return Err(NotReplaced { failure, advice });
+        }
+    };
     if failure.reason != Reason::Invalid.as_str() {
         return Err(failure.into());
     }
 
     let live = seen.to_value();
-    let update = children.complete(id, body.clone(), &live);
+    let update = unblocked(children.complete(id, body.clone(), &live));
     let new = children.complete(id, body.clone(), &Value::Null);
     let writer = &mut *children.writer;
     if !has_invalid_fields(writer, id, &update).await {
@@ -54,8 +72,8 @@ pub(super) async fn replace(
     }
 
     let manager = writer.child_manager();
-    let is_requested = is_requested(&update, &live, &manager);
-    let probe = without_held_values(new.clone(), &live);
+    let is_requested = requested(&update, &live, &manager).unwrap_or_else(|| bindings::is_binding(&id.gvr));
+    let probe = without_held_values(unblocked(new.clone()), &live);
     let may_delete = may_delete(&update, live, &manager);
     let advice = match try_creating(writer, id, &probe).await {
         Err(error) if is_requested => Some(explain_rejection(id, &error, may_delete)),
@@ -87,7 +105,7 @@ pub(super) async fn replace(
     writer.edit(&id.gvr, seen.clone(), delete).await?;
 
     // If a finalizer delays the deletion, the end of the deletion causes another run.
-    match writer.create(id, &new).await {
+    match children.send_new(id, &new).await {
         Err(failure) if failure.reason == Reason::AlreadyExists.as_str() => {
             Err(refused(id, Reason::Conflict, "is still being deleted").into())
         }
@@ -141,11 +159,11 @@ fn without_held_values(mut new: Value, old: &Value) -> Value {
 }
 
 /// A user's annotation takes precedence over the handler's.
-fn is_requested(desired: &Value, live: &Value, manager: &str) -> bool {
+fn requested(desired: &Value, live: &Value, manager: &str) -> Option<bool> {
     let is_own =
         managed_fields(live, manager)["f:metadata"]["f:annotations"][format!("f:{REPLACE}")].is_object();
     let by_user = live["metadata"]["annotations"][REPLACE].as_str().filter(|_| !is_own);
-    by_user.or_else(|| desired["metadata"]["annotations"][REPLACE].as_str()) == Some("true")
+    by_user.or_else(|| desired["metadata"]["annotations"][REPLACE].as_str()).map(|value| value == "true")
 }
 
 /// Whether the existing child may be pruned. The rejected update may be the first with the handler's annotation.

@@ -4,13 +4,12 @@
 //! - An RBAC object never stays: the handler may have revoked the access that it grants.
 //! - A child that already failed while the handler returned the obsolete one is not its successor. Without history, it may be.
 
+use super::bindings::RBAC_GROUP;
 use super::identity::Identity;
 use super::kinds::Child;
 use super::writer::ObjectId;
 use orlop_apimachinery::Gvr;
 use std::collections::HashMap;
-
-const RBAC_GROUP: &str = "rbac.authorization.k8s.io";
 
 /// The history of one primary's children. It is empty while all of them are applied.
 #[derive(Default)]

@@ -94,6 +94,7 @@ pub(crate) fn resources() -> Vec<ApiResource> {
         resource("resource.k8s.io", "resourceslices", "ResourceSlice", false),
         resource("policy", "poddisruptionbudgets", "PodDisruptionBudget", true),
         resource("rbac.authorization.k8s.io", "clusterroles", "ClusterRole", false),
+        resource("rbac.authorization.k8s.io", "rolebindings", "RoleBinding", true),
         resource("discovery.k8s.io", "endpointslices", "EndpointSlice", true),
         resource("coordination.k8s.io", "leases", "Lease", true),
     ]

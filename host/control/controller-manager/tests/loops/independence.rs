@@ -167,6 +167,67 @@ async fn access_is_revoked_even_if_a_successor_is_missing() {
 }
 
 #[tokio::test]
+async fn a_binding_is_replaced_by_default_and_loses_its_former_subjects_in_any_case() {
+    const TEAM: &str = "rolebindings/team";
+    let rbac = "rbac.authorization.k8s.io/v1";
+    let section = json!({
+        "name": "scripted",
+        "primaries": [{"apiVersion": "apps/v1", "resource": "deployments", "kind": "Deployment"}],
+        "owns": [{"apiVersion": rbac, "resource": "rolebindings", "kind": "RoleBinding"}],
+    });
+    let declaration = Declaration::parse(&section).unwrap().for_handler().unwrap();
+    let users =
+        |names: &str| -> Value { names.chars().map(|name| json!({"kind": "User", "name": name})).collect() };
+    let binding = |role: &str, names: &str| {
+        json!({"apiVersion": rbac, "kind": "RoleBinding", "metadata": {"name": "team", "labels": {"a": "b"}},
+            "roleRef": {"kind": "ClusterRole", "name": role}, "subjects": users(names)})
+    };
+    let plugin = Scripted { declaration, ..Scripted::handler("v1") };
+    let cluster = start(&plugin, &[binding("edit", "abcde")]).await;
+    let metadata = || {
+        ["uid", "labels", "annotations", "ownerReferences"]
+            .map(|field| cluster.get(TEAM, &format!("/metadata/{field}")))
+    };
+    let before = metadata();
+
+    let api = cluster.api.clone();
+    cluster.api.intercept(move |call| {
+        let role = &call.body["roleRef"]["name"];
+        let is_changed = || {
+            api.peek(&call.gvr, "default", "team").is_some_and(|old| old.value_at("roleRef.name") != *role)
+        };
+        let immutable = field::invalid(&Path::new("roleRef"), "", "cannot change roleRef");
+        match (text(role), call.verb) {
+            ("admin", _) | ("updates-only", Verb::Create) => {
+                Err(Status::forbidden(&call.gvr, "team", "no").into())
+            }
+            ("", _) => Ok(()),
+            (_, Verb::Update) if is_changed() => {
+                Err(Status::invalid("", "RoleBinding", "team", vec![immutable]).into())
+            }
+            _ => Ok(()),
+        }
+    });
+
+    let mut opted_out = binding("view", "abx");
+    opted_out["metadata"]["annotations"]["orlop.dev/replace"] = "false".into();
+    for (child, remaining) in
+        [(binding("admin", "abcdx"), "abcd"), (binding("updates-only", "abcx"), "abc"), (opted_out, "ab")]
+    {
+        cluster.script("deployments/a", &[], plan(&[child]));
+        cluster.becomes(TEAM, "/subjects", users(remaining)).await;
+        cluster.becomes("deployments/a", READY, "False").await;
+        assert_eq!(metadata(), before, "{remaining}");
+    }
+
+    cluster.script("deployments/a", &[], plan(&[binding("view", "ax")]));
+    cluster.becomes("deployments/a", READY, "True").await;
+    assert_eq!(cluster.get(TEAM, "/roleRef/name"), "view");
+    assert_eq!(cluster.get(TEAM, "/subjects"), users("ax"));
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_service_is_replaced_with_its_own_node_port_but_not_with_a_taken_one() {
     let service = |ip: &str, node_port: u16| {
         let ports = json!([{"port": 80, "protocol": "TCP", "nodePort": node_port}]);

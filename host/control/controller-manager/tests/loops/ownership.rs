@@ -369,6 +369,86 @@ async fn an_adopted_object_that_was_never_applied_is_released_instead_of_deleted
 }
 
 #[tokio::test]
+async fn a_rejected_adoption_takes_no_fields_and_ends_with_its_primary() {
+    let cluster = start(MemoryApi::new(), vec![adopting_spec()]);
+    cluster.api.intercept(|call| {
+        if call.verb == Verb::Update && call.body["metadata"]["labels"]["rejected"].is_string() {
+            return Err(Status::forbidden(&call.gvr, &call.name, "rejected").into());
+        }
+        Ok(())
+    });
+
+    for name in ["running", "disabled"] {
+        let primary = format!("deployments/{name}");
+        let at = format!("services/{name}");
+        cluster.install(&at, &json!({"spec": {"type": "ClusterIP"}}));
+        let managers = cluster.get(&at, "/metadata/managedFields");
+        let fields = json!({"metadata": {"labels": {"rejected": "yes"}}, "spec": {"type": "ClusterIP"}});
+        cluster.script(&primary, &[], json!({"children": [child("Service", name, fields)]}));
+        cluster.await_event("ReconcileFailed", &format!("cannot patch services default/{name}")).await;
+
+        if name == "disabled" {
+            cluster.disable().await;
+            cluster.delete(&primary).await;
+            cluster.manager.apply(adopting_spec());
+        } else {
+            cluster.delete(&primary).await;
+        }
+        cluster.becomes(&at, "/metadata/annotations", json!({})).await;
+        assert_eq!(cluster.get(&at, "/metadata/managedFields"), managers);
+
+        cluster.script("deployments/next", &[], json!({"children": [child("Service", name, json!({}))]}));
+        cluster.becomes(&at, "/metadata/ownerReferences/0/name", "next").await;
+        cluster.becomes(&at, "/metadata/annotations/orlop.dev~1adopting", Value::Null).await;
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn a_new_owner_reference_blocks_the_deletion_if_the_plugin_may_set_that() {
+    const BLOCKS: &str = "/metadata/ownerReferences/0/blockOwnerDeletion";
+    let cluster = start(MemoryApi::new(), vec![adopting_spec()]);
+    cluster.install("services/adopted", &json!({}));
+    cluster.api.intercept(|call| {
+        if call.name != "allowed" && call.body.pointer(BLOCKS).is_some() {
+            return Err(Status::forbidden(&call.gvr, &call.name, "cannot set blockOwnerDeletion").into());
+        }
+        Ok(())
+    });
+
+    let names = ["allowed", "created", "adopted"];
+    for version in ["1", "2"] {
+        let children =
+            names.map(|name| child("Service", name, json!({"metadata": {"labels": {"v": version}}})));
+        cluster.script("deployments/a", &[], json!({"children": children}));
+        for name in names {
+            let at = format!("services/{name}");
+            cluster.becomes(&at, "/metadata/labels/v", version).await;
+            assert_eq!(cluster.get(&at, "/metadata/ownerReferences/0/name"), "a");
+            assert_eq!(cluster.get(&at, BLOCKS) == true, name == "allowed", "{name}");
+        }
+    }
+    cluster.stop().await;
+}
+
+#[tokio::test]
+async fn an_owner_reference_of_the_handler_is_reported() {
+    let cluster = start(MemoryApi::new(), vec![spec()]);
+    cluster.script("deployments/a", &[], json!({}));
+    let owned_by = |name: &str, uid: Value| {
+        let reference = json!({"apiVersion": "apps/v1", "kind": "Deployment", "name": name, "uid": uid});
+        child("Secret", name, json!({"metadata": {"ownerReferences": [reference]}}))
+    };
+
+    let children = [owned_by("a", cluster.get("deployments/a", "/metadata/uid")), owned_by("b", "u".into())];
+    cluster.script("deployments/a", &[], json!({"children": children}));
+    cluster.await_event("OwnerReferenceDropped", "secrets default/b to the Deployment b").await;
+    cluster.until("it exists", || cluster.exists("secrets/b")).await;
+    assert!(cluster.get("secrets/b", "/metadata/ownerReferences").is_null());
+    cluster.stop().await;
+}
+
+#[tokio::test]
 async fn a_retained_child_waits_for_the_primary_with_its_name() {
     let cluster = start(MemoryApi::new(), vec![adopting_spec()]);
     let plan = json!({"children": [elsewhere("Secret", "password")], "status": {"observedGeneration": 7}});

@@ -36,6 +36,7 @@ const KNOWN: &[Keys] = &[
         place: Place::Anywhere,
         labels: &[orlop_batch::QUEUE_LABEL, "orlop.dev/probe"],
         annotations: &[
+            "orlop.dev/adopting",
             "orlop.dev/applied-fields",
             "orlop.dev/manifest",
             "orlop.dev/owner",
