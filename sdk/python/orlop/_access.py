@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from functools import cached_property
 from typing import Any, TypedDict
 
+from ._errors import caller
 from ._fields import Fields
 from ._objects import Json, Resource, compact, locate
 
@@ -47,7 +48,7 @@ class Access:
         self.endpoints: set[str] = set()
         self.resources: dict[str, list[Resource]] = {use: [] for use in ("reads", *_VERBS)}
         self._verbs: dict[tuple[str, str], set[str]] = {}
-        self._mentions: list[tuple[str, Resource]] = []
+        self._mentions: list[tuple[str, Resource, str]] = []
 
     def declare(self, *, images: bool = False, **uses: Sequence[Resource]) -> None:
         self.images |= images
@@ -61,26 +62,26 @@ class Access:
 
     def mention(self, use: str, *resources: Resource) -> None:
         """Notes resources for `check`. `use` is the option or the decorator that names them."""
-        self._mentions += [(use, resource) for resource in resources]
+        self._mentions += [(use, resource, caller()) for resource in resources]
 
     def check(self) -> None:
         """Rejects a method of `Resource` that has no effect where it is used."""
         reads = [(read.key, read.fields, read.indexes) for read in self.resources["reads"]]
         adopted = {owned.key for owned in self.resources["owns"] if owned.adopt}
-        for use, resource in self._mentions:
+        for use, resource, line in self._mentions:
             place = f"{resource.kind} in `{use}`"
             if resource.namespace and use != "reads":
-                raise ValueError(f"{place}: {_WITHIN}")
+                raise ValueError(f"{place}: {_WITHIN}{line}")
             if resource.subresource and use not in _TAKE_SUBRESOURCES:
-                raise ValueError(f"{place}: `sub` is only for `creates`, `patches` and admission handlers")
+                raise ValueError(f"{place}: `sub` is only for `creates`, `patches` and admission handlers{line}")
 
             # One value may serve both `reads` and another declaration.
             if (resource.fields or resource.indexes) and (resource.key, resource.fields, resource.indexes) not in reads:
-                raise ValueError(f"{place}: `only` and `indexed` are only for `reads`")
+                raise ValueError(f"{place}: `only` and `indexed` are only for `reads`{line}")
             if resource.adopt and resource.key not in adopted:
-                raise ValueError(f"{place}: `adopting` is only for `owns`")
+                raise ValueError(f"{place}: `adopting` is only for `owns`{line}")
             if use == "owns" and not resource.adopt and resource.key in adopted:
-                raise ValueError(f"{place}: `adopting` applies to the whole plugin, so every `owns` must have it")
+                raise ValueError(f"{place}: `adopting` applies to the whole plugin, so every `owns` must have it{line}")
 
     def permit(self, resource: Resource, *verbs: str) -> None:
         if resource.plural == "*":
@@ -113,9 +114,12 @@ class Access:
             if all(read.fields for read in reads):
                 entry["fields"] = sorted({path for read in reads for path in read.fields})
             if len({read.namespace for read in reads}) > 1:
-                raise ValueError(f"all `reads` of {reads[0].kind} must have the same `within`")
+                raise ValueError(f"all `reads` of {reads[0].kind} must have the same `within`{self._line(reads[-1])}")
             entries.append(compact(entry | {"namespace": reads[0].namespace}))
         return entries
+
+    def _line(self, resource: Resource) -> str:
+        return next((line for _, mentioned, line in self._mentions if mentioned is resource), "")
 
     @cached_property
     def fields(self) -> dict[tuple[str, str], Fields]:
@@ -124,6 +128,7 @@ class Access:
         return {(read["apiVersion"], read["resource"]): Fields("only", [*read["fields"], *_IDENTITY]) for read in reads}
 
     def queries(self) -> Json:
-        if any(read.namespace for read in self.resources["reads"]):
-            raise ValueError(_WITHIN)
+        for read in self.resources["reads"]:
+            if read.namespace:
+                raise ValueError(_WITHIN + self._line(read))
         return compact({"reads": self.merged_reads(), "endpoints": sorted(self.endpoints), "images": self.images})

@@ -1,6 +1,7 @@
 """The SDK's exceptions, and how an exception is reported."""
 
 import os
+import sys
 import traceback
 
 from . import _output
@@ -32,6 +33,14 @@ class APIError(Error):
         self.message = message
 
 
+def caller() -> str:
+    """Returns " at FILE:LINE" for the innermost line of the author's code that is running."""
+    for frame, line in traceback.walk_stack(sys._getframe()):
+        if not frame.f_code.co_filename.startswith(_LIBRARIES):
+            return f" at {frame.f_code.co_filename}:{line}"
+    return ""
+
+
 def describe(error: BaseException, handler: object = None) -> str:
     """Returns the message, with the innermost line of the author's code if the error is unexpected.
 
@@ -41,7 +50,7 @@ def describe(error: BaseException, handler: object = None) -> str:
     if isinstance(error, Error) and not handler:
         # The host treats an empty message as success.
         return _output.printable(str(error)) or name
-    if isinstance(error, SyntaxError) and error.filename:
+    if isinstance(error, SyntaxError) and error.filename and not error.filename.startswith(_LIBRARIES):
         return f"{name}: {error.msg} at {error.filename}:{error.lineno}"
 
     code = getattr(handler, "__code__", None)

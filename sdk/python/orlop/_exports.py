@@ -1,6 +1,5 @@
 """The functions that the interpreter calls. Records are passed in as objects, and returned as dictionaries."""
 
-import importlib
 import json
 import os
 import random
@@ -10,7 +9,7 @@ from typing import Any
 from . import _output, _randomness
 from ._admission import Admission
 from ._controller import Controller
-from ._errors import report
+from ._errors import Error, report
 from ._evaluation import Evaluation
 from ._objects import Json
 from ._plugin import Plugin
@@ -39,15 +38,28 @@ class Exports:
         finally:
             _output.emit(self._observe)
 
-    def load(self) -> None:
+    def load(self, main: str, run: Callable[[], None]) -> None:
+        """Finds the plugin of a program. `run` executes its main file."""
         _output.capture(self._log)
         _randomness.install()
         random.seed(os.urandom(32))
 
-        plugin = getattr(importlib.import_module("plugin"), "plugin", None)
-        if not isinstance(plugin, Plugin):
-            raise TypeError("plugin.py must define `plugin = Plugin()`")
-        self._plugin = plugin
+        created: list[Plugin[Any]] = []
+        Plugin._created = created
+        try:
+            run()
+        except Error as error:
+            # No failure is expected here, so it needs its line.
+            raise RuntimeError(error).with_traceback(error.__traceback__) from None
+        finally:
+            Plugin._created = None
+
+        if not created:
+            raise Error(f"{main} defines no plugin: add `plugin = Plugin()` and a handler")
+        if len(created) > 1:
+            places = " and".join(plugin._place for plugin in created)
+            raise Error(f"{main} must define one plugin, but `Plugin()` is called{places}; give each its own file")
+        self._plugin = created[0]
 
     def describe(self) -> str:
         return to_json(self._plugin._manifest()).decode()

@@ -3,13 +3,13 @@
 import inspect
 from collections.abc import Callable, Sequence
 from datetime import timedelta
-from typing import Any, Generic, Literal, TypeVar, Unpack, get_args, overload
+from typing import Any, ClassVar, Generic, Literal, TypeVar, Unpack, get_args, overload
 
 from ._access import Access, Uses
 from ._admission import Admission, Admit, Operation, Rule
 from ._config import codec
 from ._controller import Controller, Finalize, Reconcile, Tick, Timer
-from ._errors import NOT_ASYNC
+from ._errors import NOT_ASYNC, caller
 from ._https import Endpoint
 from ._metrics import Counter, Gauge
 from ._objects import Json, Resource, Selector, compact, format_selector
@@ -24,10 +24,11 @@ _Normalize = Literal["default", "reverse"] | None
 class Plugin(Generic[Config]):
     """A controller, an admission plugin or a scheduler plugin, depending on its handlers.
 
-    `plugin.py` must have one in the variable `plugin`. `config` is a dataclass, and `deadline` is the CPU time of
-    one call in seconds.
+    A program creates exactly one. `config` is a dataclass, and `deadline` is the CPU time of one call in seconds.
     """
 
+    _created: ClassVar[list["Plugin[Any]"] | None] = None
+    """Collects the instances while a program is loaded."""
     _config: Config
 
     @overload
@@ -70,6 +71,9 @@ class Plugin(Generic[Config]):
         self._access = Access()
         self._metrics: list[Json] = []
         self._kind: Controller | Admission | Scheduler | None = None
+        self._place = caller()
+        if Plugin._created is not None:
+            Plugin._created.append(self)
 
     @property
     def config(self) -> Config:
@@ -254,7 +258,7 @@ class Plugin(Generic[Config]):
 
     def _manifest(self) -> Json:
         if self._kind is None:
-            raise ValueError("the plugin has no handlers")
+            raise ValueError(f"the plugin has no handlers{self._place}")
         self._access.check()
 
         is_controller = isinstance(self._kind, Controller)

@@ -1,5 +1,6 @@
 """Imports modules, their data and their metadata from ZIP archives in memory, because a plugin has no files."""
 
+import io
 import marshal
 import re
 from collections.abc import Iterator
@@ -7,7 +8,13 @@ from importlib.machinery import ModuleSpec
 from importlib.util import decode_source
 from types import ModuleType
 from typing import Any, NamedTuple
-from zipfile import Path
+from zipfile import Path, ZipFile
+
+
+def open_archive(data: bytes, name: str) -> Path:
+    archive = ZipFile(io.BytesIO(data))
+    archive.filename = name
+    return Path(archive)
 
 
 class Root(NamedTuple):
@@ -17,6 +24,8 @@ class Root(NamedTuple):
     prefix: str
     """Precedes the names of the archive's files in tracebacks."""
     suffix: str = ".py"
+    hidden: str = ""
+    """A file that no import finds."""
 
 
 class Loader:
@@ -55,7 +64,7 @@ class Finder:
         for root in self._roots:
             for ending in ("/__init__", ""):
                 file = root.directory / (stem + ending + root.suffix)
-                if file.exists():
+                if file.exists() and file.at != root.hidden:
                     loader: Any = Loader(root, file)
                     spec = ModuleSpec(name, loader, origin=loader.origin, is_package=bool(ending))
                     spec.has_location = True

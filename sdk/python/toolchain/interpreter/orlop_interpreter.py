@@ -4,15 +4,14 @@ componentize-py runs the top level during the build, and saves the resulting mem
 instance compiles only the program.
 """
 
-import io
 import sys
 from importlib.machinery import PathFinder
 from typing import Any
-from zipfile import Path, ZipFile
 
 import orlop_library
 from componentize_py_types import Err
-from orlop_importer import Finder, Root
+from orlop_importer import Finder, Root, open_archive
+from orlop_program import Program
 from wit_world.exports import orlop_admission_plugin as admission
 from wit_world.exports.evaluations import Evaluation, Failure, Lookup
 from wit_world.exports.handler import Condition, Outcome
@@ -22,14 +21,7 @@ from wit_world.imports import log, metrics, steps
 from orlop._exports import Exports
 from orlop._output import printable
 
-
-def _open(data: bytes, name: str) -> Path:
-    archive = ZipFile(io.BytesIO(data))
-    archive.filename = name
-    return Path(archive)
-
-
-_library = _open(orlop_library.archive(), "/python")
+_library = open_archive(orlop_library.archive(), "/python")
 _bundled = _library / "site-packages/"
 _sdk = Exports(log.log, metrics.observe, Err)
 orlop_library.preload()
@@ -37,14 +29,18 @@ orlop_library.preload()
 
 class Interpreter:
     def load(self, source: bytes) -> None:
-        program = _open(source, ".")
+        try:
+            program = Program(source)
+        except Exception as error:
+            raise Err(f"cannot read the program: {error}") from None
+
         sys.meta_path[sys.meta_path.index(PathFinder)] = Finder(
             Root(_library, "/python/", ".pyc"),
-            Root(program, ""),
-            Root(program / "site-packages/", ""),
+            Root(program.directory, "", hidden=program.main),
+            Root(program.directory / "site-packages/", ""),
             Root(_bundled, "/python/"),
         )
-        _sdk.call("load")
+        _sdk.call("load", program.main, program.run)
 
 
 class Description:
