@@ -104,6 +104,7 @@ impl Runtime {
             manifest: Arc::new(manifest),
             code,
             source: source.map(Arc::from),
+            _interpreter: None,
         })
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::error::PluginError;
 use crate::images::MemoryImages;
+use crate::interpreter::Interpreter;
 use crate::loaded::SharedCode;
 use crate::manifest::{self, Kind, Manifest};
 use crate::runtime::Runtime;
@@ -94,6 +95,8 @@ pub struct Compiled {
     pub(crate) code: SharedCode,
     /// The content of the source section.
     pub(crate) source: Option<Arc<[u8]>>,
+    /// Keeps the interpreter available for other programs.
+    pub(crate) _interpreter: Option<Arc<Interpreter>>,
 }
 
 impl Compiled {
@@ -140,20 +143,19 @@ pub fn manifest_of(wasm: &[u8]) -> Result<Manifest, PluginError> {
 
 /// Returns whether the bytes are a component, the manifest, and the names of all imports.
 fn read(wasm: &[u8]) -> Result<(bool, Manifest, Vec<String>), PluginError> {
-    if wasm.len() > MAX_WASM_BYTES {
-        return Err(malformed(format!(
-            "the module is {} bytes, which exceeds the limit of {MAX_WASM_BYTES}",
-            wasm.len()
-        )));
-    }
-    if !wasm.starts_with(b"\0asm") {
-        return Err(malformed("the module does not begin with \"\\0asm\""));
-    }
-    let is_component = wasmparser::Parser::is_component(wasm);
     let outline = outline(wasm)?;
     ModuleParts::split(wasm)?;
     let section = outline.manifest.ok_or(manifest::ManifestError::Missing)?;
-    Ok((is_component, Manifest::parse(section)?, outline.imports))
+    Ok((wasmparser::Parser::is_component(wasm), Manifest::parse(section)?, outline.imports))
+}
+
+pub(crate) fn check_size(bytes: usize) -> Result<(), PluginError> {
+    if bytes > MAX_WASM_BYTES {
+        return Err(malformed(format!(
+            "the module is {bytes} bytes, which exceeds the limit of {MAX_WASM_BYTES}"
+        )));
+    }
+    Ok(())
 }
 
 impl Runtime {
@@ -177,7 +179,13 @@ impl Runtime {
         let code_digest = if source.is_some() { Digest::of(code) } else { digest };
         let code = self.shared_code(manifest.kind, &code_digest, || Ok(code.into()))?;
 
-        Ok(Compiled { digest, manifest: Arc::new(manifest), code, source: source.map(Arc::from) })
+        Ok(Compiled {
+            digest,
+            manifest: Arc::new(manifest),
+            code,
+            source: source.map(Arc::from),
+            _interpreter: None,
+        })
     }
 
     /// Returns the code with this digest. `wasm` is called only if it must be compiled.
@@ -239,7 +247,7 @@ pub(crate) fn to_component(module: &[u8]) -> Result<Cow<'_, [u8]>, PluginError> 
     encoder.encode().map(Cow::Owned).map_err(incompatible)
 }
 
-fn malformed(message: impl Into<String>) -> PluginError {
+pub(crate) fn malformed(message: impl Into<String>) -> PluginError {
     PluginError::Malformed { message: message.into() }
 }
 
@@ -251,13 +259,18 @@ pub(crate) fn chain(error: &wasmtime::Error) -> String {
 
 /// The relevant parts of a module or component, read without validating its code.
 #[derive(Default)]
-struct Outline<'a> {
-    manifest: Option<&'a [u8]>,
-    imports: Vec<String>,
+pub(crate) struct Outline<'a> {
+    pub(crate) manifest: Option<&'a [u8]>,
+    pub(crate) imports: Vec<String>,
 }
 
-fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
+pub(crate) fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
     use wasmparser::{ComponentExternName, Payload};
+    check_size(wasm.len())?;
+    if !wasm.starts_with(b"\0asm") {
+        return Err(malformed("the module does not begin with \"\\0asm\""));
+    }
+
     let mut outline = Outline::default();
     let mut depth = 0_u32;
     let mut core_depth = Vec::new();
@@ -304,7 +317,7 @@ fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
 
 /// A component may import type-only interfaces from `orlop:types` and from its world's package. An interface with
 /// functions must be on the allowlist.
-fn check_imports(imports: &[String], kind: Kind) -> Result<(), PluginError> {
+pub(crate) fn check_imports(imports: &[String], kind: Kind) -> Result<(), PluginError> {
     let lacks = |name: &&str| !(is_offered(name) || kind == Kind::Cloud && name.starts_with(HTTPS));
     let missing: Vec<&str> = imports.iter().map(String::as_str).filter(lacks).collect();
     if missing.is_empty() {

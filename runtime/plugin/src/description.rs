@@ -1,25 +1,37 @@
 //! Asks a module for its manifest, through `orlop:extensions/description`.
 
 use crate::compile::{Compiled, Digest};
+use crate::controller::ControllerWorld;
 use crate::error::PluginError;
-use crate::instance::{PluginOptions, Store, World, exported, refused};
+use crate::instance::{HostState, PluginOptions, Store, World, exported, refused};
 use crate::manifest::{Kind, Manifest};
 use crate::runtime::Runtime;
 use crate::source::ModuleParts;
+use std::marker::PhantomData;
 use std::sync::Arc;
-use wasmtime::component::{Instance, TypedFunc};
+use std::time::Duration;
+use wasmtime::component::{Instance, Linker, TypedFunc};
 
 /// Provides the limits of a module that has no manifest yet.
 const PROVISIONAL: &[u8] = br#"{"manifestVersion": 1, "name": "build", "kind": "controller", "controller": {},
     "world": "orlop:controller/controller@1.0.0", "limits": {"memoryBytes": 536870912, "deadlineMilliseconds": 30000}}"#;
 
-struct Description(TypedFunc<(), (Result<String, String>,)>);
+/// A plugin's own deadline is meant for its decisions, and may be a few milliseconds.
+const MIN_DEADLINE: Duration = Duration::from_secs(5);
 
-impl World for Description {
-    const KIND: Kind = Kind::Controller;
+/// The export `describe` of a module that runs as a plugin of the world `W`.
+struct Description<W>(TypedFunc<(), (Result<String, String>,)>, PhantomData<fn() -> W>);
+
+impl<W: World> World for Description<W> {
+    const KIND: Kind = W::KIND;
+
+    fn offer(linker: &mut Linker<HostState>) -> wasmtime::Result<()> {
+        W::offer(linker)
+    }
 
     fn new(store: &mut Store, instance: &Instance, _manifest: &Manifest) -> wasmtime::Result<Self> {
-        exported(store, instance, "orlop:extensions/description@1.0.0", "describe").map(Self)
+        exported(store, instance, "orlop:extensions/description@1.0.0", "describe")
+            .map(|describe| Self(describe, PhantomData))
     }
 }
 
@@ -35,11 +47,27 @@ impl Runtime {
         let compiled = Compiled {
             digest,
             manifest: Arc::new(Manifest::parse(PROVISIONAL)?),
-            code: self.shared_code(Description::KIND, &digest, || Ok(code.into()))?,
+            code: self.shared_code(ControllerWorld::KIND, &digest, || Ok(code.into()))?,
             source: source.map(Arc::from),
+            _interpreter: None,
         };
-        let plugin =
-            self.link::<Description>(&compiled, PluginOptions::from_manifest(compiled.manifest()))?;
+        self.describe_compiled::<ControllerWorld>(
+            &compiled,
+            PluginOptions::from_manifest(compiled.manifest()),
+        )
+    }
+
+    /// Like [`Self::describe`], for a plugin that is compiled, and within its own limits.
+    ///
+    /// # Errors
+    /// See [`Self::describe`].
+    pub fn describe_compiled<W: World>(
+        &self,
+        compiled: &Compiled,
+        options: PluginOptions,
+    ) -> Result<String, PluginError> {
+        let deadline = options.deadline.max(MIN_DEADLINE);
+        let plugin = self.link::<Description<W>>(compiled, PluginOptions { deadline, ..options })?;
 
         let (manifest,) = plugin.start(None)?.call(|world, store| world.0.call(store, ()))?;
         manifest.map_err(|message| refused("describe", &message))

@@ -30,7 +30,6 @@ impl<'a> ModuleParts<'a> {
     /// # Errors
     /// Fails if a section is truncated, or if anything but the manifest follows the source section.
     pub fn split(wasm: &'a [u8]) -> Result<Self, PluginError> {
-        let malformed = |error: BinaryReaderError| PluginError::Malformed { message: error.to_string() };
         let mut reader = BinaryReader::new(wasm, 0);
         reader.read_bytes(HEADER_BYTES).map_err(malformed)?;
 
@@ -51,6 +50,26 @@ impl<'a> ModuleParts<'a> {
         }
         Ok(parts)
     }
+
+    /// Returns the content of the last section if that is the manifest.
+    ///
+    /// # Errors
+    /// Fails if a section is truncated.
+    pub fn trailing_manifest(wasm: &[u8]) -> Result<Option<&[u8]>, PluginError> {
+        let mut reader = BinaryReader::new(wasm, 0);
+        reader.read_bytes(HEADER_BYTES).map_err(malformed)?;
+
+        let mut last = None;
+        while !reader.eof() {
+            last = read_section(&mut reader).map_err(malformed)?;
+        }
+        Ok(last.filter(|section| section.name == manifest::SECTION).map(|section| section.data))
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map_err`")]
+fn malformed(error: BinaryReaderError) -> PluginError {
+    PluginError::Malformed { message: error.to_string() }
 }
 
 /// Reads the next section, and returns it if it is a custom one.

@@ -2,6 +2,7 @@
 //!
 //! - [`PluginSet`]: the immutable snapshot, which a [`PluginProvider`] publishes
 //! - [`object`], [`chunks`]: the `Plugin` object and its module, and large modules that are stored in the API
+//! - [`program`]: plugins that an interpreter runs from their source files
 //! - [`policy`]: the operator's plugin policy
 //! - [`names`]: the names of a plugin, which must be unique
 //! - [`replacement`]: which module may replace a built-in plugin
@@ -41,6 +42,7 @@ pub mod names;
 pub mod object;
 pub mod planner;
 pub mod policy;
+pub mod program;
 mod provider;
 pub mod record;
 pub mod replacement;

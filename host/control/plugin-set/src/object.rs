@@ -13,6 +13,7 @@
 pub mod controls;
 mod embedded;
 mod module;
+mod program;
 mod source;
 
 use super::access::Denied;
@@ -31,6 +32,7 @@ use orlop_config_schema::ConfigError;
 use orlop_gateway::Endpoint;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Digest, PluginError, hinted};
+pub use program::Program;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 pub use source::{FetchError, Fetched, pack, read_module};
@@ -178,6 +180,12 @@ pub enum StageError {
     /// The object has the name of a built-in plugin, for which the module is not a replacement.
     #[error(transparent)]
     NameConflict(#[from] NameConflict),
+    /// The code of a program declares something else than its manifest.
+    #[error(
+        "spec.source.program.manifest does not match the code: {differences}; generate the object again with `orlop \
+         plugin apply --grant {main} --dry-run -o yaml`, and review its grants"
+    )]
+    ManifestMismatch { main: String, differences: String },
     /// The code is refused.
     #[error(transparent)]
     Plugin(#[from] PluginError),
@@ -203,6 +211,7 @@ impl StageError {
             Self::Rollout(_) => ROLLOUT_IMPOSSIBLE,
             Self::UserPluginsDisabled | Self::NameTaken { .. } => "NotAllowed",
             Self::NameConflict(_) => NAME_CONFLICT,
+            Self::ManifestMismatch { .. } => "ManifestMismatch",
             Self::Plugin(error) => error.reason(),
         }
     }

@@ -1,6 +1,6 @@
 //! A module in memory.
 
-use orlop_plugin::{BundledModule, Compiled, Digest, Manifest, PluginError, Runtime};
+use orlop_plugin::{BundledModule, Compiled, Digest, InterpretedModule, Manifest, PluginError, Runtime};
 
 /// A module that is ready to be verified and compiled.
 pub enum Module {
@@ -8,6 +8,8 @@ pub enum Module {
     Bytes(Vec<u8>),
     /// A built-in plugin that shares its code with others.
     Bundled(BundledModule),
+    /// A program that shares its interpreter with others.
+    Interpreted(InterpretedModule),
 }
 
 impl Module {
@@ -19,6 +21,7 @@ impl Module {
         match self {
             Self::Bytes(bytes) => Ok(Digest::of(bytes)),
             Self::Bundled(module) => module.digest(),
+            Self::Interpreted(module) => Ok(module.digest()),
         }
     }
 
@@ -30,6 +33,7 @@ impl Module {
         match self {
             Self::Bytes(bytes) => orlop_plugin::manifest_of(bytes),
             Self::Bundled(module) => module.manifest(),
+            Self::Interpreted(module) => Ok(module.manifest().clone()),
         }
     }
 
@@ -41,15 +45,16 @@ impl Module {
         match self {
             Self::Bytes(bytes) => runtime.compile_known(bytes, digest),
             Self::Bundled(module) => runtime.compile_bundled(*module),
+            Self::Interpreted(module) => runtime.compile_interpreted(module),
         }
     }
 
-    /// Returns the bytes, unless the module is bundled. The cluster never stores such a module.
+    /// Returns the bytes, unless the module shares its code. The cluster never stores such a module in one piece.
     #[must_use]
     pub fn bytes(&self) -> Option<&[u8]> {
         match self {
             Self::Bytes(bytes) => Some(bytes),
-            Self::Bundled(_) => None,
+            Self::Bundled(_) | Self::Interpreted(_) => None,
         }
     }
 }

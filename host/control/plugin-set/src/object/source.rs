@@ -1,6 +1,6 @@
 //! Where a module comes from: `spec.source`.
 
-use super::{EmbeddedModule, Module, SpecError, StageError};
+use super::{EmbeddedModule, Module, Program, SpecError, StageError};
 use crate::chunks::{self, ChunkError};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -35,6 +35,8 @@ pub struct Source {
     pub builtin: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub image: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub program: Option<Program>,
 }
 
 /// A module, and the signature that came with it.
@@ -51,23 +53,24 @@ impl Fetched {
 
 impl Source {
     pub(super) fn check(&self) -> Result<(), SpecError> {
-        let Self { inline, chunks, file, builtin, image } = self;
+        let Self { inline, chunks, file, builtin, image, program } = self;
         let given = [inline, file, builtin, image].iter().filter(|s| s.is_some()).count();
-        if given + usize::from(chunks.is_some()) != 1 {
+        if given + usize::from(chunks.is_some()) + usize::from(program.is_some()) != 1 {
             return Err(SpecError::Field {
                 path: "source",
-                message: "exactly one of inline, chunks, file, image and builtin must be set; to remove the source and \
-                          the digest that `orlop plugin apply` has set, use `kubectl replace`"
+                message: "exactly one of program, inline, chunks, file, image and builtin must be set; to remove the \
+                          source and the digest that `orlop plugin apply` has set, use `kubectl replace`"
                     .to_owned(),
             });
         }
 
+        program.as_ref().map_or(Ok(()), Program::check)?;
         let checked = chunks.as_deref().map_or(Ok(()), chunks::check_names);
         checked.map_err(|error| SpecError::Field { path: "source", message: error.to_string() })
     }
 
-    /// Returns `image`, `file` or `inline`, or `None` for a built-in plugin. Chunks count as `inline`, because both
-    /// come from API clients.
+    /// Returns `image`, `file` or `inline`, or `None` for a built-in plugin. Chunks and programs count as `inline`,
+    /// because they also come from API clients.
     pub const fn kind(&self) -> Option<&'static str> {
         match self {
             Self { builtin: Some(_), .. } => None,
@@ -80,6 +83,11 @@ impl Source {
     /// Whether the module is external, so that it may disappear or change.
     pub const fn is_fetched(&self) -> bool {
         self.image.is_some() || self.file.is_some()
+    }
+
+    /// Whether the module is assembled from `PluginChunk` objects, so that a `PluginRevision` does not hold it.
+    pub const fn has_chunks(&self) -> bool {
+        self.chunks.is_some() || self.program.is_some()
     }
 
     /// Fetches the bytes. Cancel-safe.
