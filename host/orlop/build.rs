@@ -1,4 +1,4 @@
-//! Embeds the built-in plugins, their native code, the Rego interpreter and the pod shim that `cargo xtask` built, and
+//! Embeds the built-in plugins, their native code, the interpreters and the pod shim that `cargo xtask` built, and
 //! records the commit.
 //!
 //! A release build that does not go through `cargo xtask`, such as `cargo install`, builds them here. Any other build
@@ -10,6 +10,10 @@ use std::fmt::Write;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+
+/// The variable with which `cargo xtask package` passes the directory of the other interpreters. See
+/// `host/xtask/src/interpreters.rs` for its files.
+const PACKAGED: &str = "ORLOP_INTERPRETERS";
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("cargo::rerun-if-env-changed=CARGO_TARGET_DIR");
@@ -27,12 +31,23 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let artifacts = if is_alone { build(&manifest.join("../.."))? } else { target }.join("orlop");
     let plugins_dir = artifacts.join("embedded");
     let cross_target = env::var("TARGET").ok().filter(|target| env::var("HOST").as_ref() != Ok(target));
-    let native = artifacts.join(cross_target.unwrap_or_default());
+    let native = artifacts.join(cross_target.as_deref().unwrap_or_default());
     let shim = native.join("orlop-shim");
-    let precompiled = native.join("precompiled");
-    let rego = artifacts.join("rego.zst");
+    let mut precompiled = native.join("precompiled");
+
+    let mut interpreters = vec![("Rego", artifacts.join("rego.zst"))];
+    println!("cargo::rerun-if-env-changed={PACKAGED}");
+    if let Some(directory) = env::var_os(PACKAGED).map(PathBuf::from) {
+        interpreters.push(("JavaScript", directory.join("javascript.zst")));
+        interpreters.push(("Python", directory.join("python.zst")));
+        precompiled = directory.join(cross_target.unwrap_or_default()).join("precompiled");
+        literal(&precompiled).map_err(|error| format!("{PACKAGED}: {}: {error}", precompiled.display()))?;
+    }
+
     if !is_alone {
-        println!("cargo::rerun-if-changed={}", rego.display());
+        for (_, file) in &interpreters {
+            println!("cargo::rerun-if-changed={}", file.display());
+        }
         println!("cargo::rerun-if-changed={}", plugins_dir.display());
         println!("cargo::rerun-if-changed={}", shim.display());
         println!("cargo::rerun-if-changed={}", precompiled.display());
@@ -56,11 +71,27 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
             if file.is_file() { format!("include_bytes!({})", literal(&file)?) } else { "&[]".into() };
         writeln!(out, "pub(crate) static {name}: &[u8] = {bytes};")?;
     }
+    out.push_str(&interpreter_table(&interpreters)?);
     fs::write(PathBuf::from(env::var("OUT_DIR")?).join("embedded.rs"), out)?;
-
-    let rego = if rego.is_file() { format!("include_bytes!({})", literal(&rego)?) } else { "&[]".into() };
-    fs::write(PathBuf::from(env::var("OUT_DIR")?).join("rego.rs"), rego)?;
     Ok(())
+}
+
+/// Returns `INTERPRETERS` as Rust source. Each entry is a variant of `Language` and a file, which may be missing.
+fn interpreter_table(interpreters: &[(&str, PathBuf)]) -> Result<String, std::io::Error> {
+    const MODULE: &str = "orlop_plugin_set::interpreter";
+
+    let mut elements = Vec::new();
+    for (language, file) in interpreters.iter().filter(|(_, file)| file.is_file()) {
+        let module = format!("EmbeddedModule::Compressed(include_bytes!({}))", literal(file)?);
+        elements
+            .push(format!("{MODULE}::EmbeddedInterpreter::new({MODULE}::Language::{language}, {module})"));
+    }
+
+    let length = elements.len();
+    Ok(format!(
+        "static INTERPRETERS: [{MODULE}::EmbeddedInterpreter; {length}] = [{}];\n",
+        elements.join(", ")
+    ))
 }
 
 /// The built-in plugins as Rust source.

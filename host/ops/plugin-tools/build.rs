@@ -22,10 +22,21 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let made = PathBuf::from(env::var("OUT_DIR")?);
     table(&mut out, "SDK", &sdk(&here.join("../../.."), &made.join("sdk"))?)?;
     fs::write(made.join("embedded.rs"), out)?;
+    fs::write(made.join("sdks.rs"), interpreted_sdks(&here.join("../../../sdk"))?)?;
     let adapter = here.join("src/golang/adapter.wat");
     println!("cargo::rerun-if-changed={}", adapter.display());
     fs::write(made.join("golang-adapter.wasm"), wat::parse_file(adapter)?)?;
     Ok(())
+}
+
+/// Returns the tables of the SDKs that are part of an interpreter.
+fn interpreted_sdks(all: &Path) -> Result<String, Box<dyn std::error::Error>> {
+    let mut out = String::new();
+    for language in ["python", "typescript"] {
+        println!("cargo::rerun-if-changed={}", all.join(language).display());
+        table(&mut out, &language.to_uppercase(), &[(all.join(language), String::new())])?;
+    }
+    Ok(out)
 }
 
 /// Lists the files of the projects `examples/GROUP/NAME`.

@@ -1,4 +1,4 @@
-//! The built-in plugins, their native code and the shim, which `cargo xtask` builds and `build.rs` embeds.
+//! The built-in plugins, their native code, the interpreters and the shim, which `cargo xtask` builds and `build.rs` embeds.
 
 use orlop_plugin::Precompiled;
 use orlop_plugin_set::object::{Builtins, EmbeddedModule};
@@ -7,12 +7,10 @@ use orlop_roles::embedded::Embedded;
 include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
 pub(crate) fn contents() -> Embedded {
-    let rego = include!(concat!(env!("OUT_DIR"), "/rego.rs"));
-
     Embedded {
         plugins: PLUGINS,
         precompiled: precompiled(),
-        rego_interpreter: EmbeddedModule::Compressed(rego),
+        interpreters: &INTERPRETERS,
         shim: SHIM,
         git_commit: env!("ORLOP_GIT_COMMIT"),
         git_tree_state: env!("ORLOP_GIT_TREE_STATE"),

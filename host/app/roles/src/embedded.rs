@@ -1,10 +1,11 @@
-//! What only the final binary has: the built-in plugins, their native code, the shim, the commit and the allocator.
+//! What only the final binary has: the built-in plugins, their native code, interpreters, the shim, the commit and the allocator.
 //!
 //! The binary registers them at run time, so that a new plugin or commit recompiles no library.
 
 use anyhow::{Context, Result, bail};
 use orlop_plugin::Precompiled;
-use orlop_plugin_set::object::{Builtins, EmbeddedModule};
+use orlop_plugin_set::interpreter::Interpreters;
+use orlop_plugin_set::object::Builtins;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
@@ -14,10 +15,10 @@ static EMBEDDED: OnceLock<Embedded> = OnceLock::new();
 /// Anything that the build did not provide is empty.
 pub struct Embedded {
     pub plugins: Builtins,
-    /// The native code of `plugins`.
+    /// The native code of `plugins`, and in a package that of `interpreters`.
     pub precompiled: Option<Precompiled>,
-    /// The interpreter that `orlop plugin build` puts into the module of a Rego project. A server does not use this copy.
-    pub rego_interpreter: EmbeddedModule,
+    /// Rego's, and in a package also those of Python and JavaScript.
+    pub interpreters: Interpreters,
     pub shim: &'static [u8],
     pub git_commit: &'static str,
     pub git_tree_state: &'static str,
@@ -37,7 +38,7 @@ pub fn get() -> &'static Embedded {
     static NOTHING: Embedded = Embedded {
         plugins: &[],
         precompiled: None,
-        rego_interpreter: EmbeddedModule::Plain(&[]),
+        interpreters: &[],
         shim: &[],
         git_commit: "",
         git_tree_state: "",

@@ -12,12 +12,16 @@ use base64::engine::general_purpose::STANDARD;
 use flate2::Compression;
 use flate2::read::{GzEncoder, MultiGzDecoder};
 use futures::{StreamExt, TryStreamExt};
+use orlop_apimachinery::status::Reason;
 use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_plugin::Digest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io::{self, Read};
+use std::num::NonZero;
+use std::sync::Arc;
+use std::thread;
 
 /// `pluginchunks.orlop.dev`
 pub static CHUNKS: Gvr = Gvr::new("orlop.dev", "v1", "pluginchunks");
@@ -28,7 +32,7 @@ pub const UNUSED: &str = "orlop.dev/unused";
 /// The maximum size of a chunk after decompression.
 pub const CHUNK_BYTES: usize = 1 << 20;
 const MAX_CHUNKS: u64 = MAX_MODULE / CHUNK_BYTES as u64;
-const CONCURRENT_READS: usize = 4;
+const CONCURRENT_REQUESTS: usize = 4;
 
 /// A module cannot be assembled from its chunks.
 #[derive(Debug, thiserror::Error)]
@@ -42,6 +46,9 @@ pub enum ChunkError {
     /// The request for the chunk with this name has failed. Retryable.
     #[error("cannot read the PluginChunk {0}")]
     Api(String, #[source] Box<ApiError>),
+    /// The chunk with this name cannot be created or kept. Retryable.
+    #[error("cannot store the PluginChunk {0}")]
+    Store(String, #[source] Box<ApiError>),
     /// The chunk with this name is corrupt or too large.
     #[error("the PluginChunk {0} is invalid")]
     Invalid(String, #[source] io::Error),
@@ -60,6 +67,18 @@ pub struct Chunk {
 }
 
 impl Chunk {
+    /// Names data that is already compressed.
+    #[must_use]
+    pub fn from_data(data: Vec<u8>) -> Self {
+        Self { name: Digest::of(&data).hex(), data }
+    }
+
+    pub(crate) fn compress(part: &[u8]) -> io::Result<Self> {
+        let mut data = Vec::new();
+        GzEncoder::new(part, Compression::new(3)).read_to_end(&mut data)?;
+        Ok(Self::from_data(data))
+    }
+
     /// Returns the API object.
     #[must_use]
     pub fn to_object(&self) -> Value {
@@ -72,17 +91,24 @@ impl Chunk {
     }
 }
 
-/// Cuts a module into chunks.
+/// Cuts a module into chunks, on all CPUs.
 ///
 /// # Errors
 /// If the compressor fails.
 pub fn split(module: &[u8]) -> io::Result<Vec<Chunk>> {
-    let compress = |part| {
-        let mut data = Vec::new();
-        GzEncoder::new(part, Compression::new(3)).read_to_end(&mut data)?;
-        Ok(Chunk { name: Digest::of(&data).hex(), data })
-    };
-    module.chunks(CHUNK_BYTES).map(compress).collect()
+    let threads = thread::available_parallelism().map_or(1, NonZero::get);
+    let share = module.len().div_ceil(threads).max(1).next_multiple_of(CHUNK_BYTES);
+    let compress =
+        |share: &[u8]| share.chunks(CHUNK_BYTES).map(Chunk::compress).collect::<io::Result<Vec<_>>>();
+
+    thread::scope(|scope| {
+        let spawn = |share| thread::Builder::new().spawn_scoped(scope, move || compress(share));
+        let mut chunks = Vec::new();
+        for worker in module.chunks(share).map(spawn).collect::<io::Result<Vec<_>>>()? {
+            chunks.extend(worker.join().map_err(|_| io::Error::other("the compressor panicked"))??);
+        }
+        Ok(chunks)
+    })
 }
 
 pub(crate) fn check_names(names: &[String]) -> Result<(), ChunkError> {
@@ -97,8 +123,55 @@ pub(crate) fn check_names(names: &[String]) -> Result<(), ChunkError> {
 pub async fn read(client: &dyn ApiClient, names: &[String]) -> Result<Vec<u8>, ChunkError> {
     check_names(names)?;
 
-    let reads: Vec<_> = names.iter().map(|name| read_one(client, name)).collect();
-    futures::stream::iter(reads).buffered(CONCURRENT_READS).try_concat().await
+    let reads = names.iter().map(|name| async move { unpack(get_object(client, name).await?).await });
+    futures::stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_REQUESTS).try_concat().await
+}
+
+/// Like [`read`], and keeps the collector from deleting chunks that it has found unused. Cancel-safe.
+///
+/// # Errors
+/// See [`ChunkError`].
+pub async fn retain_and_read(client: &dyn ApiClient, names: &[String]) -> Result<Vec<u8>, ChunkError> {
+    check_names(names)?;
+
+    let reads = names.iter().map(|name| async move { unpack(retain(client, name).await?).await });
+    futures::stream::iter(Vec::from_iter(reads)).buffered(CONCURRENT_REQUESTS).try_concat().await
+}
+
+/// Returns a chunk's object, after removing the label [`UNUSED`] from it.
+pub(crate) async fn retain(client: &dyn ApiClient, name: &str) -> Result<Arc<Object>, ChunkError> {
+    let object = get_object(client, name).await?;
+    if object.label(UNUSED).is_none() {
+        return Ok(object);
+    }
+
+    let at = ResourceRef::new(&CHUNKS, "", name);
+    let patch = json!({ "metadata": { "labels": { UNUSED: null } } }).to_string();
+    match client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await {
+        Ok(_) => Ok(object),
+        Err(error) if error.is_not_found() => Err(ChunkError::Missing(name.to_owned())),
+        Err(error) => Err(ChunkError::Store(name.to_owned(), Box::new(error))),
+    }
+}
+
+/// Creates the chunks that the cluster lacks, and retains the others. Cancel-safe.
+pub(crate) async fn store(client: &dyn ApiClient, chunks: &[Chunk]) -> Result<(), ChunkError> {
+    let writes = Vec::from_iter(chunks.iter().map(|chunk| store_one(client, chunk)));
+    futures::stream::iter(writes).buffer_unordered(CONCURRENT_REQUESTS).try_collect().await
+}
+
+async fn store_one(client: &dyn ApiClient, chunk: &Chunk) -> Result<(), ChunkError> {
+    match retain(client, &chunk.name).await {
+        Err(ChunkError::Missing(_)) => {}
+        result => return result.map(drop),
+    }
+
+    let body = chunk.to_object().to_string();
+    match client.create(ResourceRef::new(&CHUNKS, "", ""), body.into(), &WriteOptions::default()).await {
+        Ok(_) => Ok(()),
+        Err(error) if error.is(Reason::AlreadyExists) => Ok(()),
+        Err(error) => Err(ChunkError::Store(chunk.name.clone(), Box::new(error))),
+    }
 }
 
 /// Sets `module` in the spec of a `PluginRevision` whose source is chunks, as if the module were inline.
@@ -115,18 +188,27 @@ pub async fn embed(client: &dyn ApiClient, spec: &mut Value) -> Result<(), Chunk
     Ok(())
 }
 
-async fn read_one(client: &dyn ApiClient, name: &str) -> Result<Vec<u8>, ChunkError> {
-    let object = match client.get(ResourceRef::new(&CHUNKS, "", name)).await {
-        Ok(object) => object,
-        Err(error) if error.is_not_found() => return Err(ChunkError::Missing(name.to_owned())),
-        Err(error) => return Err(ChunkError::Api(name.to_owned(), Box::new(error))),
-    };
-
-    let part = tokio::task::spawn_blocking(move || decode(&object)).await?;
-    part.map_err(|error| ChunkError::Invalid(name.to_owned(), error))
+/// Returns a chunk as it is stored.
+pub(crate) async fn get(client: &dyn ApiClient, name: &str) -> Result<Chunk, ChunkError> {
+    let object = get_object(client, name).await?;
+    decode(&object).map_err(|error| ChunkError::Invalid(name.to_owned(), error))
 }
 
-fn decode(object: &Object) -> io::Result<Vec<u8>> {
+async fn get_object(client: &dyn ApiClient, name: &str) -> Result<Arc<Object>, ChunkError> {
+    match client.get(ResourceRef::new(&CHUNKS, "", name)).await {
+        Ok(object) => Ok(object),
+        Err(error) if error.is_not_found() => Err(ChunkError::Missing(name.to_owned())),
+        Err(error) => Err(ChunkError::Api(name.to_owned(), Box::new(error))),
+    }
+}
+
+async fn unpack(object: Arc<Object>) -> Result<Vec<u8>, ChunkError> {
+    let name = object.name().to_owned();
+    let part = tokio::task::spawn_blocking(move || decompress(&decode(&object)?.data)).await?;
+    part.map_err(|error| ChunkError::Invalid(name, error))
+}
+
+fn decode(object: &Object) -> io::Result<Chunk> {
     #[derive(Deserialize)]
     struct Fields {
         data: String,
@@ -134,10 +216,11 @@ fn decode(object: &Object) -> io::Result<Vec<u8>> {
 
     // Only Orlop's own API server checks the name.
     let data = STANDARD.decode(object.parse::<Fields>()?.data).map_err(io::Error::other)?;
-    if Digest::of(&data).hex() != object.name() {
+    let chunk = Chunk::from_data(data);
+    if chunk.name != object.name() {
         return Err(io::Error::other("its name is not the SHA-256 of its data"));
     }
-    decompress(&data)
+    Ok(chunk)
 }
 
 /// Decompresses the data of one chunk.

@@ -3,6 +3,7 @@
 //! - [`PluginSet`]: the immutable snapshot, which a [`PluginProvider`] publishes
 //! - [`object`], [`chunks`]: the `Plugin` object and its module, and large modules that are stored in the API
 //! - [`program`]: plugins that an interpreter runs from their source files
+//! - [`interpreter`]: the interpreters of programs, which are stored as chunks
 //! - [`policy`]: the operator's plugin policy
 //! - [`names`]: the names of a plugin, which must be unique
 //! - [`replacement`]: which module may replace a built-in plugin
@@ -34,6 +35,7 @@ pub mod custom_metrics;
 pub mod discovery;
 pub mod health;
 pub mod ignored;
+pub mod interpreter;
 pub mod latency;
 pub mod manifest_names;
 pub mod masters;

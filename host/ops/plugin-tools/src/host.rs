@@ -23,7 +23,8 @@ pub const HOST: Host = Host {
     check_object,
     wakes: wakes::wakes,
     scheduler_plugins: || orlop_simulator::Modules::new([], None, None),
-    rego_interpreter: orlop_plugin_set::object::EmbeddedModule::Plain(&[]),
+    interpreters: &[],
+    precompiled: None,
 };
 
 /// Does not count failures, because the caller sees each one. Rejects writes that a user's plugin may not make.

@@ -1,6 +1,7 @@
 //! Runs a plugin outside a cluster, in the same runtime that a cluster uses.
 
 use crate::golden::InputError;
+use crate::interpreters::InterpreterStore;
 use orlop_config_schema::ConfigError;
 use orlop_controller_manager::plan::Response;
 use orlop_plugin::admission::AdmissionWorld;
@@ -12,8 +13,8 @@ use orlop_plugin::{
     RuntimeOptions, Sample, Slot, World,
 };
 use orlop_plugin_set::ignored;
+use orlop_plugin_set::interpreter::Interpreters;
 use orlop_plugin_set::monitor::{answers, reconciled};
-use orlop_plugin_set::object::EmbeddedModule;
 use orlop_plugin_set::record::{Call, Failure, Outcome, perform};
 use orlop_plugin_set::vocabulary::NameError;
 use orlop_scheduler::framework::{self, PluginFactory, SchedulerPlugin};
@@ -93,8 +94,10 @@ pub struct Host {
     pub wakes: Wakes,
     /// Loads the built-in scheduler plugins, which evaluate the steps of a planner.
     pub scheduler_plugins: fn() -> Result<Modules, SimulatorError>,
-    /// The code of every Rego plugin.
-    pub rego_interpreter: EmbeddedModule,
+    /// The interpreters in the binary.
+    pub interpreters: Interpreters,
+    /// The native code in the binary, which may include theirs.
+    pub precompiled: Option<orlop_plugin::Precompiled>,
 }
 
 /// Why the host would reject a controller's response.
@@ -195,7 +198,7 @@ impl Workbench {
     /// If the runtime cannot start.
     pub fn deterministic(host: Host, cache: Option<PathBuf>) -> Result<Self, RuntimeError> {
         let workbench = Self::new(host, cache.clone(), Some(FUEL_PER_MILLISECOND), 1)?;
-        Ok(Self { unmetered: Some(runtime(&workbench.meter, cache, None)?), ..workbench })
+        Ok(Self { unmetered: Some(runtime(&host, &workbench.meter, cache, None)?), ..workbench })
     }
 
     /// Creates a workbench for measuring the fuel of any module.
@@ -219,7 +222,7 @@ impl Workbench {
     ) -> Result<Self, RuntimeError> {
         let meter = Arc::new(Meter::default());
         Ok(Self {
-            runtime: runtime(&meter, cache, fuel_per_millisecond)?,
+            runtime: runtime(&host, &meter, cache, fuel_per_millisecond)?,
             unmetered: None,
             meter,
             host,
@@ -356,8 +359,10 @@ impl Workbench {
         (self.host.check_plan)(manifest, answer)
     }
 
-    pub(crate) const fn rego_interpreter(&self) -> EmbeddedModule {
-        self.host.rego_interpreter
+    /// Returns the interpreters of the host's binary and of the directory `cache`.
+    #[must_use]
+    pub fn interpreters(&self, cache: Option<&std::path::Path>) -> InterpreterStore {
+        InterpreterStore::new(self.host.interpreters, cache.map(PathBuf::from))
     }
 
     /// Returns the host's check for objects.
@@ -412,12 +417,14 @@ impl Workbench {
 }
 
 fn runtime(
+    host: &Host,
     meter: &Arc<Meter>,
     cache: Option<PathBuf>,
     fuel_per_millisecond: Option<u64>,
 ) -> Result<Runtime, RuntimeError> {
     Runtime::new(&RuntimeOptions {
         cache,
+        precompiled: host.precompiled.filter(|_| fuel_per_millisecond.is_none()),
         fuel_per_millisecond,
         predictable_random: true,
         observer: Some(meter.clone()),

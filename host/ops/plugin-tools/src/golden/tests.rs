@@ -18,7 +18,8 @@ fn frozen(workbench: &Workbench, name: &str) -> Compiled {
 /// A host without scheduler plugins or schemas that accepts everything.
 const HOST: Host = Host {
     scheduler_plugins: crate::host::HOST.scheduler_plugins,
-    rego_interpreter: crate::host::HOST.rego_interpreter,
+    interpreters: &[],
+    precompiled: None,
     open_scheduler: |_, _, _, _| {
         Err(PluginError::Refused { message: "no scheduler plugins here".to_owned() })
     },
