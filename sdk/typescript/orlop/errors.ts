@@ -18,16 +18,39 @@ export class ApiError extends PluginError {
   }
 }
 
-let places: string[] = [];
+/** A file cannot be loaded. `place` is its `file:line`. */
+export class SourceError extends PluginError {
+  constructor(cause: unknown, place: string) {
+    super(`${cause} at ${place}`);
+  }
 
-/** Sets the author's `file:line` for each line of the bundle. It is empty for the SDK and dependencies. */
-export function setPlaces(table: string[]): void {
-  places = table;
+  /** Converts an error of Sucrase or Acorn. Both append the line and the column to the message. */
+  static ofParser(file: string, error: Error & { loc?: { line: number } }): SourceError {
+    const message = error.message.replace(/ \(\d+:\d+\)$/, "");
+    return new SourceError(`SyntaxError: ${message}`, error.loc ? `${file}:${error.loc.line}` : file);
+  }
+}
+
+// The engine gives all evaluated code the same name, so each source gets its own range of line numbers. The first range
+// is for code that the program itself evaluates.
+const sources: { file?: string; start: number }[] = [{ start: 0 }];
+let nextStart = 10_000;
+
+/** Returns the number of empty lines that must precede `code`. Dependencies have no `file`. */
+export function addSource(file: string | undefined, code: string): number {
+  const start = nextStart;
+  sources.push({ file, start });
+  nextStart += code.split(/[\n\r\u2028\u2029]/).length + 1;
+  return start;
 }
 
 function frames(error: unknown): string[] {
   const stack = error instanceof Error ? (error.stack ?? "") : "";
-  return [...stack.matchAll(/<input>:(\d+)/g)].map((match) => places[Number(match[1]) - 1]).filter(Boolean);
+  return [...stack.matchAll(/\(<input>:(\d+)/g)].flatMap((match) => {
+    const line = Number(match[1]);
+    const source = sources.findLast(({ start }) => start < line);
+    return source?.file ? [`${source.file}:${line - source.start}`] : [];
+  });
 }
 
 /** Returns the innermost line of the author's code that is running. */

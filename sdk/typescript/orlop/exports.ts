@@ -2,20 +2,19 @@
 
 import { Admission, type Request } from "./admission";
 import { Controller } from "./controller";
-import { report, setPlaces } from "./errors";
+import { report } from "./errors";
 import { Evaluation, guardRandomness } from "./evaluation";
 import type { Delta } from "./nodes";
 import { emit, type Host, installConsole } from "./output";
-import { Plugin } from "./plugin";
+import type { Plugin } from "./plugin";
 import { installPromises, settle } from "./promises";
 import { Scheduler } from "./scheduler";
 import { type HostSteps, Steps } from "./steps";
 import { fromJson, type Json, mapValues, stringify } from "./values";
 import type { Change } from "./watches";
 
-/** `evaluate` runs the author's module. It is deferred, so that its errors are reported with their place. */
-export function start(evaluate: () => Json, host: Host & { steps: HostSteps }, places: string[]) {
-  setPlaces(places);
+/** `evaluate` runs a program, and returns its plugin. */
+export function start(evaluate: (program: Uint8Array) => Plugin, host: Host & { steps: HostSteps }) {
   installConsole(host);
   installPromises();
   guardRandomness();
@@ -23,9 +22,8 @@ export function start(evaluate: () => Json, host: Host & { steps: HostSteps }, p
   let plugin: Plugin;
   const scheduler = () => plugin.as(Scheduler);
   const functions: Record<string, (...values: any[]) => unknown> = {
-    load() {
-      plugin = settle(evaluate).default;
-      if (!(plugin instanceof Plugin)) throw new TypeError("the module must end with `export default plugin`");
+    load(program: Uint8Array) {
+      plugin = settle(() => evaluate(program));
     },
     describe: () => stringify(plugin.manifest()),
     init: (config: Uint8Array) => plugin.configure(fromJson(config)),

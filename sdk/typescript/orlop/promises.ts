@@ -1,7 +1,8 @@
 // Promises whose callbacks run before a handler returns to the host.
 //
 // The engine runs the callbacks of its own promises only in an asynchronous export, and a plugin has none. So
-// `toolchain/bundle.mjs` compiles `async` and `await` to generators and calls of the global `Promise`, which this replaces.
+// all `async` functions are rewritten as generators and calls of the global `Promise`, which this replaces. The
+// interpreter's `lowering.js` rewrites the author's, and esbuild those of the SDK and of npm packages.
 
 type Callback = ((value: any) => unknown) | null | undefined;
 type Outcome = { isRejected: boolean; value: unknown };

@@ -1,5 +1,6 @@
 // Kubernetes' text formats: quantities, durations, timestamps and JSON.
 
+// @ts-ignore: the interpreter has this package, but an author's editor may not.
 import * as sha2 from "@noble/hashes/sha2.js";
 import { PluginError } from "./errors";
 

@@ -1,45 +1,56 @@
-// Bundles the plugin, the SDK and their dependencies into target/program.js.
+// Prints a CommonJS module with the npm packages that a plugin imports, or nothing if it imports none.
 //
-// The first line of the result is a JSON array with the author's `file:line` for each following line.
+// Orlop runs this in the plugin's directory, after the text of `interpreter/licences.mjs`. The argument is the main
+// file. The module's default export has the exports of each specifier.
 
-import { mkdirSync, writeFileSync } from "node:fs";
-import { SourceMap } from "node:module";
 import { build } from "esbuild";
-import { licences } from "./interpreter/licences.mjs";
 
-const entry = `
-  import { start } from "./orlop/exports";
-  globalThis.startProgram = (host, places) => start(() => require(${JSON.stringify(`./${process.argv[2]}`)}), host, places);
-`;
+const OPTIONS = { bundle: true, metafile: true, preserveSymlinks: true, tsconfigRaw: {}, write: false };
 
-const { outputFiles, metafile } = await build({
-  stdin: { contents: entry, resolveDir: ".", sourcefile: "orlop/entry.js" },
-  alias: { orlop: "./orlop" },
-  banner: { js: '"use strict";' },
-  bundle: true,
-  metafile: true,
-  outfile: "program.js",
-  preserveSymlinks: true,
-  sourcemap: "external",
-  sourcesContent: false,
-  // See orlop/promises.ts.
-  supported: { "async-await": false, "async-generator": false, "for-await": false },
-  target: "es2023",
-  write: false,
-}).catch((error) => {
-  // esbuild has printed the errors in the sources.
-  if (error.errors?.length) process.exit(1);
-  throw error;
-});
+async function run(options) {
+  try {
+    return await build({ ...OPTIONS, logLevel: "error", ...options });
+  } catch (error) {
+    // esbuild has printed the errors in the sources.
+    if (error.errors?.length) process.exit(1);
+    throw error;
+  }
+}
 
-const output = (suffix) => outputFiles.find((file) => file.path.endsWith(suffix)).text;
-const code = output(".js");
-const map = new SourceMap(JSON.parse(output(".map")));
-const places = code.split("\n").map((line, number) => {
-  const { generatedLine, originalSource, originalLine } = map.findEntry(number, Math.max(0, line.search(/\S/)));
-  const isAuthors = generatedLine === number && !/^orlop\/|node_modules\//.test(originalSource);
-  return isAuthors ? `${originalSource}:${originalLine + 1}` : "";
-});
+/** Leaves out the packages that exist. esbuild then reports a missing one at the author's line. */
+const externalPackages = {
+  name: "external-packages",
+  setup({ onResolve, resolve }) {
+    onResolve({ filter: /^[^./]/ }, async ({ path, kind, resolveDir, pluginData }) => {
+      if (pluginData) return;
+      const { errors } =
+        path === "orlop" ? { errors: [] } : await resolve(path, { kind, resolveDir, pluginData: true });
+      if (!errors.length) return { path, external: true };
+    });
+  },
+};
 
-mkdirSync("target", { recursive: true });
-writeFileSync("target/program.js", `${JSON.stringify(places)}\n${code}\n${licences(metafile).replace(/^/gm, "// ")}\n`);
+// Only a parser knows which imports remain without the types.
+const program = await run({ entryPoints: [`./${process.argv.at(-1)}`], format: "esm", plugins: [externalPackages] });
+const imports = Object.values(program.metafile.outputs).flatMap((output) => output.imports);
+const specifiers = [...new Set(imports.map(({ path }) => path))].filter((path) => path !== "orlop");
+
+if (specifiers.length) {
+  const names = specifiers.map((specifier) => JSON.stringify(specifier));
+  const contents = `
+    ${names.map((name, index) => `import * as package${index} from ${name};`).join("\n")}
+    export default { ${names.map((name, index) => `${name}: package${index}`)} };
+  `;
+
+  const { outputFiles, metafile } = await run({
+    stdin: { contents, resolveDir: ".", sourcefile: "packages.mjs" },
+    banner: { js: '"use strict";' },
+    external: ["orlop"],
+    format: "cjs",
+    minifyWhitespace: true,
+    // See orlop/promises.ts.
+    supported: { "async-await": false, "async-generator": false, "for-await": false },
+    target: "es2023",
+  });
+  process.stdout.write(`${outputFiles[0].text}\n${licences(metafile).replace(/^/gm, "// ")}\n`);
+}

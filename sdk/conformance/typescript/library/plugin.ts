@@ -3,6 +3,7 @@
 import { kinds, parseQuantity, Plugin, schema } from "orlop";
 import { asynchronous } from "./asynchronous";
 import { checks } from "./checks";
+import { language } from "./language";
 
 const window = schema.object({ length: schema.duration(), day: schema.enum("Sat", "Sun").optional() });
 const plugin = new Plugin({ config: { windows: schema.array(window) } });
@@ -12,6 +13,7 @@ const uses = { reads: [kinds.Service.only("spec.ports[].port")], owns: [kinds.Se
 plugin.reconcile(kinds.ConfigMap, uses, (obj, ctx) => {
   const { name } = obj.metadata;
   if (name in asynchronous) return asynchronous[name](ctx);
+  if (name in language) return language[name](ctx);
 
   const all: typeof checks = {
     ...checks,

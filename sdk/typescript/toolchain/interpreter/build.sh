@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds target/interpreter.wasm. `orlop plugin build` runs this once, and shares the result between projects.
+# Builds target/interpreter.wasm. Run it in sdk/typescript, or in a copy of that directory.
 set -eu
 
 work=$PWD/target/interpreter
@@ -7,6 +7,7 @@ trap 'rm -rf "$work"' EXIT
 rm -rf "$work"
 mkdir -p target
 cp -RL "$(dirname "$0")" "$work"
+cp -RL orlop "$work"
 [ ! -f .npmrc ] || cp .npmrc "$work"
 
 cd "$work"

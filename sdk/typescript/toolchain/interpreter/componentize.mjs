@@ -1,4 +1,4 @@
-// Builds the interpreter from QuickJS and main.js.
+// Builds the interpreter from QuickJS, main.js and the SDK.
 
 import { writeFileSync } from "node:fs";
 import { componentize } from "componentize-qjs";
@@ -7,12 +7,16 @@ import { licences } from "./licences.mjs";
 
 const { outputFiles, metafile } = await build({
   entryPoints: ["main.js"],
+  alias: { orlop: "./orlop" },
   bundle: true,
   external: ["orlop:*", "wasi:*"],
   format: "esm",
   metafile: true,
   minifyWhitespace: true,
+  // See orlop/promises.ts.
+  supported: { "async-await": false, "async-generator": false, "for-await": false },
   target: "es2023",
+  tsconfigRaw: {},
   write: false,
 });
 

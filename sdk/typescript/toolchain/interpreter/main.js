@@ -1,4 +1,4 @@
-// The component's exports. They load a program, and forward each call to the SDK that the program contains.
+// The component's exports. They forward each call to the SDK.
 //
 // componentize-qjs runs the top level during the build, and saves the resulting memory.
 
@@ -8,26 +8,14 @@ import logging from "orlop:types/log@1.0.0";
 import "./encoding.js";
 import "./intl.js";
 import "./web.js";
+import { start } from "orlop/exports";
+import { load } from "./modules.js";
 
-let sdk;
+const sdk = start(load, { log: logging.log, observe: metrics.observe, steps });
 
 const forward = (...names) => Object.fromEntries(names.map((name) => [name, (...values) => sdk[name](...values)]));
 
-export const interpreter = {
-  load(source) {
-    try {
-      const text = new TextDecoder().decode(source);
-      const end = text.indexOf("\n");
-      globalThis.eval(text.slice(end + 1));
-      const host = { log: logging.log, observe: metrics.observe, steps };
-      sdk = globalThis.startProgram(host, JSON.parse(text.slice(0, end)));
-    } catch (error) {
-      throw `cannot load target/program.js: ${error}\n${error.stack}`;
-    }
-    sdk.load();
-  },
-};
-
+export const interpreter = forward("load");
 export const description = forward("describe");
 export const lifecycle = { ...forward("init"), selfTest() {} };
 export const handler = forward("reconcile");

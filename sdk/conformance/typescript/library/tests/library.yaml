@@ -35,3 +35,4 @@ requests:
   - {title: yielding, key: {name: yielding}}
   - {title: awaiting, key: {name: awaiting}}
   - {title: delaying, key: {name: delaying}}
+  - {title: syntax, object: {apiVersion: v1, kind: ConfigMap, metadata: {name: syntax, namespace: a}}}
