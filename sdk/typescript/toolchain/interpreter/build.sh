@@ -11,5 +11,7 @@ cp -RL orlop "$work"
 [ ! -f .npmrc ] || cp .npmrc "$work"
 
 cd "$work"
+echo "downloading QuickJS and its libraries with npm"
 npm install --ignore-scripts --no-audit --no-fund --loglevel=error
+echo "loading the SDK into QuickJS"
 node componentize.mjs ../interpreter.wasm

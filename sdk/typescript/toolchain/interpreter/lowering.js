@@ -14,6 +14,8 @@ const OPTIONS = {
   // The range of an expression then includes its parentheses.
   preserveParens: true,
 };
+/** A node without any of these words is copied at once, which saves time and stack. */
+const RELEVANT = /async|await|yield|this|super|arguments|target/;
 const FUNCTIONS = ["FunctionDeclaration", "FunctionExpression"];
 /** Like functions, these have their own `this`. */
 const CLASS_MEMBERS = ["PropertyDefinition", "StaticBlock"];
@@ -39,12 +41,15 @@ class Lowering {
   }
 
   render(node, scope) {
+    const text = this.code.slice(node.start, node.end);
+    if (!RELEVANT.test(text)) return text;
+
     switch (node.type) {
       case "Identifier":
         if (node.name === "arguments" && scope.isLoweredArrow) {
           this.refuse(node, "an async arrow function cannot use `arguments`: use a rest parameter");
         }
-        return this.code.slice(node.start, node.end);
+        return text;
       case "MetaProperty":
         if (scope.isLoweredArrow) this.refuse(node, "an async arrow function cannot use `new.target`");
         break;

@@ -6,12 +6,19 @@ import { IdentifierRole } from "sucrase/dist/esm/parser/tokenizer/index.js";
 import { ContextualKeyword } from "sucrase/dist/esm/parser/tokenizer/keywords.js";
 import { TokenType } from "sucrase/dist/esm/parser/tokenizer/types.js";
 import { state } from "sucrase/dist/esm/parser/traverser/base.js";
+import TokenProcessor from "sucrase/dist/esm/TokenProcessor.js";
 import { lowerAsync } from "./lowering.js";
 
 const NAMESPACES = [ContextualKeyword._namespace, ContextualKeyword._module];
 /** The tokens that can precede the braces of an `import`. */
 const IMPORT_CLAUSE = [TokenType.name, TokenType.comma];
 const USES = [IdentifierRole.Access, IdentifierRole.ObjectShorthand];
+
+// Sucrase keeps the line breaks between the tokens that it removes, but not those within a template literal type.
+TokenProcessor.prototype.removeToken = function () {
+  const isTemplate = this.matches1(TokenType.template);
+  this.replaceTokenTrimmingLeftWhitespace(isTemplate ? this.currentTokenCode().replace(/[^\n]/g, "") : "");
+};
 
 /** Returns the code, and the names that it imports as values. */
 export function transform(file, source) {
