@@ -2,7 +2,7 @@
 //!
 //! The first line is the manifest. Each call logs its input, and returns the next of the other lines, in a cycle. For
 //! admission, a line is a patch if it begins with `[`, and otherwise the status of a denial. A program that begins with
-//! `!` is a syntax error.
+//! `!` is a syntax error. In the format `orlop:files/1`, the program is in the place of the dependencies.
 
 use crate::{repository, section};
 use wit_component::{StringEncoding, embed_component_metadata};
@@ -59,9 +59,12 @@ pub fn code(first: &str) -> Vec<u8> {
                 (if (i32.eqz (i32.load8_u (global.get $next))) (then (global.set $next (global.get $second)))))
             (func (export "orlop:extensions/interpreter@1.0.0#load") (param i32 i32) (result i32)
                 (memory.copy (i32.const 1024) (local.get 0) (local.get 1))
+                (if (i32.eq (i32.load8_u (i32.const 1024)) (i32.const 111)) (then
+                    (call $line (i32.const 52))
+                    (call $line (i32.const 52))))
                 (call $line (i32.const 52))
                 (global.set $second (global.get $next))
-                (i32.store8 (i32.const 48) (i32.eq (i32.load8_u (i32.const 1024)) (i32.const 33)))
+                (i32.store8 (i32.const 48) (i32.eq (i32.load8_u (i32.load (i32.const 52))) (i32.const 33)))
                 (i32.const 48))
             (func (export "orlop:extensions/description@1.0.0#describe") (result i32) (i32.const 48))
             (func (export "orlop:types/lifecycle@1.0.0#init") (param i32 i32) (result i32) (i32.const 32))

@@ -20,6 +20,7 @@ mod leadership;
 mod lifecycle;
 mod metrics;
 mod observed;
+mod programs;
 mod publication;
 mod reconfiguration;
 mod replacement;
@@ -139,6 +140,7 @@ impl PluginManager {
                 discovery: Arc::default(),
                 client: std::sync::OnceLock::new(),
                 modules: Arc::new(modules),
+                interpreters: programs::LoadedInterpreters::default(),
                 room: StagingLimits::default(),
                 environment,
             }),
@@ -161,6 +163,12 @@ impl PluginManager {
             profiles: Mutex::default(),
             registrations: Mutex::default(),
         }
+    }
+
+    /// Sets the interpreters that this master stores in the cluster when a program names them.
+    pub(crate) fn with_interpreters(self, embedded: orlop_plugin_set::interpreter::Interpreters) -> Self {
+        self.stager.interpreters.set_embedded(embedded);
+        self
     }
 
     /// Sets how long startup waits for modules that must be fetched.

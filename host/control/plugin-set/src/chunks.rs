@@ -174,20 +174,6 @@ async fn store_one(client: &dyn ApiClient, chunk: &Chunk) -> Result<(), ChunkErr
     }
 }
 
-/// Sets `module` in the spec of a `PluginRevision` whose source is chunks, as if the module were inline.
-///
-/// # Errors
-/// See [`ChunkError`].
-pub async fn embed(client: &dyn ApiClient, spec: &mut Value) -> Result<(), ChunkError> {
-    let names =
-        Option::<Vec<String>>::deserialize(&spec["source"]["chunks"]).map_err(|_| ChunkError::Names)?;
-    if let Some(names) = names {
-        let module = read(client, &names).await?;
-        spec["module"] = tokio::task::spawn_blocking(|| STANDARD.encode(module)).await?.into();
-    }
-    Ok(())
-}
-
 /// Returns a chunk as it is stored.
 pub(crate) async fn get(client: &dyn ApiClient, name: &str) -> Result<Chunk, ChunkError> {
     let object = get_object(client, name).await?;

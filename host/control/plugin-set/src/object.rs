@@ -19,6 +19,7 @@ mod source;
 use super::access::Denied;
 use super::chunks::ChunkError;
 use super::crds::CrdError;
+use super::interpreter::InterpreterError;
 use super::policy::signature::SignatureError;
 use super::policy::{LimitsSpec, check_limits, parse_failure_policy};
 use super::replacement::{NAME_CONFLICT, NameConflict};
@@ -35,7 +36,7 @@ use orlop_plugin::{Digest, PluginError, hinted};
 pub use program::Program;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
-pub use source::{FetchError, Fetched, pack, read_module};
+pub use source::{FetchError, Fetched, embed_module, pack, read_module};
 pub use source::{MAX_MODULE, ModuleError, SIGNATURE, Source, unpack, unpack_text};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -182,10 +183,10 @@ pub enum StageError {
     NameConflict(#[from] NameConflict),
     /// The code of a program declares something else than its manifest.
     #[error(
-        "spec.source.program.manifest does not match the code: {differences}; generate the object again with `orlop \
-         plugin apply --grant {main} --dry-run -o yaml`, and review its grants"
+        "spec.source.program.manifest does not match the code: {differences}; change the source file instead, \
+         and generate the object again with `orlop plugin apply --grant {path} --dry-run -o yaml`"
     )]
-    ManifestMismatch { main: String, differences: String },
+    ManifestMismatch { path: String, differences: String },
     /// The code is refused.
     #[error(transparent)]
     Plugin(#[from] PluginError),
@@ -196,7 +197,10 @@ impl StageError {
     pub const fn reason(&self) -> &'static str {
         match self {
             Self::Spec(_) => "InvalidSpec",
-            Self::Fetch(FetchError::Chunks(ChunkError::Missing(_))) => CHUNK_MISSING,
+            Self::Fetch(
+                FetchError::Chunks(ChunkError::Missing(_))
+                | FetchError::Interpreter(InterpreterError::Missing(_)),
+            ) => CHUNK_MISSING,
             Self::Fetch(_) => "FetchFailed",
             Self::Digest { .. } => "DigestMismatch",
             Self::Signature(_) => "SignatureRefused",
@@ -332,7 +336,7 @@ pub struct PluginSpec {
     /// How a change is rolled out. By default it takes effect immediately.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub rollout: Option<Rollout>,
-    /// While this equals `digest`, a new revision stays in shadow.
+    /// Keeps a new revision in shadow; see [`controls`].
     #[serde(skip_serializing_if = "String::is_empty")]
     pub shadow_digest: String,
     /// Pins a `PluginRevision`; see the module documentation.

@@ -6,8 +6,8 @@ use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::{Gvr, Reason, Status};
 use orlop_client::ResourceRef;
 use orlop_client::authorization::Attributes;
-use orlop_plugin_set::chunks::{self, ChunkError};
-use orlop_plugin_set::object::{EmbeddedModule, unpack_text};
+use orlop_plugin_set::chunks::ChunkError;
+use orlop_plugin_set::object::{EmbeddedModule, FetchError, embed_module, unpack_text};
 use orlop_responses::plugins::PluginModule;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -74,9 +74,9 @@ pub(crate) async fn runnable_revision(user_request: &UserRequest<'_>) -> Result<
         return Err(Status::bad_request("the revision was rejected, so it cannot run on a master"));
     }
 
-    match chunks::embed(user_request.client().as_ref(), &mut revision["spec"]).await {
+    match embed_module(user_request.client().as_ref(), &mut revision["spec"]).await {
         Ok(()) => Ok(revision),
-        Err(ChunkError::Api(_, error)) => Err(status(*error)),
+        Err(FetchError::Chunks(ChunkError::Api(_, error))) => Err(status(*error)),
         Err(error) => Err(Status::failure(Reason::NotFound, error.to_string())),
     }
 }

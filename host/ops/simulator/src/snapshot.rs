@@ -309,7 +309,7 @@ async fn plugins(client: &dyn ApiClient, kind: &str) -> Result<(Vec<ClusterPlugi
         };
         let mut active = revisions.iter().find(is_active).unwrap_or(spec).clone();
         // Without the module, the simulator asks for --module, and only if a profile enables the plugin.
-        let _ = orlop_plugin_set::chunks::embed(client, &mut active).await;
+        let _ = orlop_plugin_set::object::embed_module(client, &mut active).await;
         let module = [&active["module"], &active["source"]["inline"]]
             .into_iter()
             .map(text)

@@ -119,8 +119,8 @@ pub(super) async fn fetch(
 ) -> Result<Option<Vec<u8>>> {
     let wasm = if let Some(text) = &spec.source.inline {
         unpack_text(text)?
-    } else if let Some(names) = &spec.source.chunks {
-        orlop_plugin_set::chunks::read(&api_client(&connect.await?), names).await?
+    } else if spec.source.has_chunks() {
+        spec.source.assemble(&api_client(&connect.await?)).await?
     } else if let Some(image) = &spec.source.image {
         registry::load(format!("oci://{}", image.trim_start_matches("oci://")).as_ref()).await?.0
     } else if let Some((_, wasm)) = orlop_roles::embedded::get()

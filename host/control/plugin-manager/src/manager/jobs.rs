@@ -86,7 +86,7 @@ async fn stage(
 
     let (spec, module, number) = match (source, recorded) {
         (Source::Spec { spec, .. }, Some((Some(module), recorded)))
-            if spec.source.is_fetched() || spec.source.chunks.is_some() =>
+            if spec.source.is_fetched() || spec.source.has_chunks() =>
         {
             (recorded, Some(module), number)
         }

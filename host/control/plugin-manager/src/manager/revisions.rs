@@ -154,7 +154,7 @@ impl RevisionStore {
         }
         let module = spec.get("module").and_then(Value::as_str);
         let module =
-            module.filter(|m| !m.is_empty() && !spec_of.is_builtin() && spec_of.source.chunks.is_none());
+            module.filter(|m| !m.is_empty() && !spec_of.is_builtin() && !spec_of.source.has_chunks());
         let kept = module.and_then(|text| unpack_text(text).ok()).map(Fetched::owned);
         Some((spec_of, kept))
     }

@@ -1,19 +1,22 @@
 //! The stages that a revision passes before activation: fetch, verify, compile, link, self-test and warm.
 
+use super::programs::{self, LoadedInterpreters};
 use super::replacement::{Established, Replaceable};
 use super::{Builtins, confinement};
 use crate::endpoints::{self, Endpoints};
 use crate::environment::{Environment, Revision};
 use crate::modules::ModuleStore;
 use orlop_client::ApiClient;
-use orlop_plugin::{Compiled, Kind, Manifest, PluginError, PluginOptions, Runtime, World};
+use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime, World};
 use orlop_plugin_set::access::{Access, Reader};
 use orlop_plugin_set::custom_metrics::CustomMetrics;
 use orlop_plugin_set::discovery::Discovery;
 use orlop_plugin_set::health::Health;
 use orlop_plugin_set::manifest_names;
 use orlop_plugin_set::names::{NameRegistry, Names};
-use orlop_plugin_set::object::{FetchError, Fetched, Module, PluginSpec, SpecError, StageError, pack};
+use orlop_plugin_set::object::{
+    FetchError, Fetched, Module, PluginSpec, Program, SpecError, StageError, pack,
+};
 use orlop_plugin_set::policy::PluginName;
 use orlop_plugin_set::policy::PluginPolicy;
 use orlop_plugin_set::sections;
@@ -237,6 +240,7 @@ pub(super) struct Stager {
     /// Set when the manager starts to read `Plugin` objects.
     pub(super) client: OnceLock<Arc<dyn ApiClient>>,
     pub(super) modules: Arc<ModuleStore>,
+    pub(super) interpreters: LoadedInterpreters,
     pub(super) room: StagingLimits,
     pub(super) environment: Environment,
 }
@@ -274,16 +278,19 @@ impl Stager {
         if let Some(name) = spec.source.builtin.as_ref().filter(|name| self.excludes_builtin(name)) {
             return Err(StageError::BuiltinNotEnabled(name.clone()));
         }
-        spec.source.fetch(self.builtins, self.client.get().map(Arc::as_ref)).await
+
+        let client = self.client.get().map(Arc::as_ref);
+        match spec.source.program.as_ref().zip(client) {
+            Some((program, client)) => self.interpreters.fetch(client, program).await,
+            None => spec.source.fetch(self.builtins, client).await,
+        }
     }
 
     /// Returns the module of a `PluginRevision` from the API or the disk, without contacting an external source.
     pub(super) async fn kept(&self, recorded: &PluginSpec, module: Option<Fetched>) -> Option<Fetched> {
         match module {
             Some(module) => Some(module),
-            None if recorded.is_builtin() || recorded.source.chunks.is_some() => {
-                self.fetch(recorded).await.ok()
-            }
+            None if recorded.is_builtin() || recorded.source.has_chunks() => self.fetch(recorded).await.ok(),
             None => self.modules.recall(recorded).await,
         }
     }
@@ -390,7 +397,8 @@ impl Stager {
         progress.enter(Stage::Link);
         let (runtime, code, wanted) = (self.runtime.clone(), compiled.clone(), options.clone());
         let inner = progress.clone();
-        blocking(move || Ok(test(&runtime, &code, &wanted, &inner)?)).await?;
+        let program = spec.source.program.clone();
+        blocking(move || test(&runtime, &code, &wanted, program.as_ref(), &inner)).await?;
         if let Some(storing) = storing {
             storing.await.map_err(|error| StageError::Fetch(FetchError::Aborted(error)))?;
         }
@@ -430,10 +438,10 @@ pub(crate) fn check_settings(
     options: &PluginOptions,
 ) -> Result<(), StageError> {
     check_config(compiled.manifest(), options)?;
-    Ok(test(runtime, compiled, options, &Progress::default())?)
+    test(runtime, compiled, options, None, &Progress::default())
 }
 
-async fn blocking<T: Send + 'static>(
+pub(super) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, StageError> + Send + 'static,
 ) -> Result<T, StageError> {
     let aborted = |e: tokio::task::JoinError| StageError::Fetch(FetchError::Aborted(e));
@@ -504,19 +512,26 @@ fn verify(
     Ok((facts, manifest))
 }
 
-/// Link, self-test, warm.
+/// Link, self-test, warm. A `program` must first describe itself as its manifest does.
 fn test(
     runtime: &Runtime,
     compiled: &Compiled,
     options: &PluginOptions,
+    program: Option<&Program>,
     progress: &Progress,
-) -> Result<(), PluginError> {
+) -> Result<(), StageError> {
     fn as_world<W: World>(
         runtime: &Runtime,
         compiled: &Compiled,
         options: &PluginOptions,
+        program: Option<&Program>,
         progress: &Progress,
-    ) -> Result<(), PluginError> {
+    ) -> Result<(), StageError> {
+        if let Some(program) = program {
+            let described = runtime.describe_compiled::<W>(compiled, options.clone())?;
+            programs::check_description(&options.name, program, &described)?;
+        }
+
         let plugin = runtime.link::<W>(compiled, options.clone())?;
         progress.enter(Stage::SelfTest);
         let tested = plugin.self_test()?;
@@ -529,17 +544,19 @@ fn test(
     }
     match compiled.manifest().kind {
         Kind::Admission => {
-            as_world::<orlop_plugin::admission::AdmissionWorld>(runtime, compiled, options, progress)
+            as_world::<orlop_plugin::admission::AdmissionWorld>(runtime, compiled, options, program, progress)
         }
-        Kind::Cloud => as_world::<orlop_plugin::cloud::CloudWorld>(runtime, compiled, options, progress),
+        Kind::Cloud => {
+            as_world::<orlop_plugin::cloud::CloudWorld>(runtime, compiled, options, program, progress)
+        }
         Kind::Planner => {
-            as_world::<orlop_plugin::planner::PlannerWorld>(runtime, compiled, options, progress)
+            as_world::<orlop_plugin::planner::PlannerWorld>(runtime, compiled, options, program, progress)
         }
         Kind::Scheduler => {
-            as_world::<orlop_plugin::scheduler::SchedulerWorld>(runtime, compiled, options, progress)
+            as_world::<orlop_plugin::scheduler::SchedulerWorld>(runtime, compiled, options, program, progress)
         }
-        Kind::Controller => {
-            as_world::<orlop_plugin::controller::ControllerWorld>(runtime, compiled, options, progress)
-        }
+        Kind::Controller => as_world::<orlop_plugin::controller::ControllerWorld>(
+            runtime, compiled, options, program, progress,
+        ),
     }
 }

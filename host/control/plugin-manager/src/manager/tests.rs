@@ -12,6 +12,7 @@ mod modules;
 mod newcomers;
 mod outbound;
 mod planners;
+mod programs;
 mod replacements;
 mod reporting;
 mod rollback;

@@ -32,7 +32,9 @@ pub fn rollback_target(value: &str) -> Option<u64> {
 
 /// Turns `spec.rollout` into the rollout of the object's current generation.
 pub(super) fn apply(spec: &mut PluginSpec, object: &Object) {
-    if !spec.shadow_digest.is_empty() && spec.shadow_digest == spec.digest {
+    // An edit of a program's files changes its digest, and must not activate what was applied as a shadow.
+    let is_editable = spec.source.program.is_some() && spec.digest.is_empty();
+    if !spec.shadow_digest.is_empty() && (spec.shadow_digest == spec.digest || is_editable) {
         spec.rollout = Some(spec.rollout.take().unwrap_or_default().paused_in_shadow());
     } else if object.annotation(PROMOTED) == Some(promotion(object.uid(), object.meta().generation)) {
         spec.rollout = spec.rollout.take().map(|rollout| rollout.without_stages());

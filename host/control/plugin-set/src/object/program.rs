@@ -1,8 +1,8 @@
 //! `spec.source.program`: a program's readable source, from which [`crate::program::join`] makes its module.
 
-use super::SpecError;
-use crate::chunks::{self, ChunkError};
-use crate::program::{Files, check_files};
+use super::{FetchError, SpecError};
+use crate::program::{self, Files, check_files};
+use crate::{chunks, interpreter};
 use orlop_client::ApiClient;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -27,10 +27,8 @@ impl Program {
     pub(super) fn check(&self) -> Result<(), SpecError> {
         let invalid = |path, message| SpecError::Field { path, message };
 
-        if !self.interpreter.strip_prefix("sha256:").is_some_and(chunks::is_hex) {
-            let message = "must be `sha256:` and 64 hexadecimal digits".to_owned();
-            return Err(invalid("source.program.interpreter", message));
-        }
+        interpreter::index_name(&self.interpreter)
+            .map_err(|error| invalid("source.program", error.to_string()))?;
         if !self.dependencies.is_empty() {
             chunks::check_names(&self.dependencies)
                 .map_err(|error| invalid("source.program.dependencies", error.to_string()))?;
@@ -38,15 +36,22 @@ impl Program {
         check_files(&self.main, &self.files).map_err(|error| invalid("source.program", error.to_string()))
     }
 
-    /// Returns the files, with the dependencies from their chunks. Cancel-safe.
-    ///
-    /// # Errors
-    /// See [`ChunkError`].
-    pub async fn read_files(&self, client: &dyn ApiClient) -> Result<Files, ChunkError> {
+    /// Returns what follows the interpreter in the module. `dependencies` is the content of their chunks.
+    #[must_use]
+    pub fn sections(&self, dependencies: Vec<u8>) -> Vec<u8> {
+        let files = Files { main: self.main.clone(), files: self.files.clone(), dependencies };
+        program::sections(&files, &self.manifest)
+    }
+
+    /// Returns the whole module. Cancel-safe.
+    pub(super) async fn join(&self, client: &dyn ApiClient) -> Result<Vec<u8>, FetchError> {
+        let mut module = interpreter::read(client, &self.interpreter).await?;
         let dependencies = match self.dependencies.as_slice() {
             [] => Vec::new(),
-            names => chunks::read(client, names).await?,
+            names => chunks::read(client, names).await.map_err(FetchError::Chunks)?,
         };
-        Ok(Files { main: self.main.clone(), files: self.files.clone(), dependencies })
+
+        module.extend(self.sections(dependencies));
+        Ok(module)
     }
 }

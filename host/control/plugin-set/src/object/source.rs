@@ -2,6 +2,7 @@
 
 use super::{EmbeddedModule, Module, Program, SpecError, StageError};
 use crate::chunks::{self, ChunkError};
+use crate::interpreter::InterpreterError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::future::BoxFuture;
@@ -9,6 +10,7 @@ use orlop_client::ApiClient;
 use orlop_container::Registries;
 use orlop_container::image::artifact;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use std::io::Read;
 use std::time::Duration;
 
@@ -90,6 +92,19 @@ impl Source {
         self.chunks.is_some() || self.program.is_some()
     }
 
+    /// Returns the module of a source that [has chunks](Self::has_chunks). Cancel-safe.
+    ///
+    /// # Errors
+    /// Fails if a chunk is missing, invalid or cannot be read.
+    pub async fn assemble(&self, client: &dyn ApiClient) -> Result<Vec<u8>, FetchError> {
+        match &self.program {
+            Some(program) => program.join(client).await,
+            None => chunks::read(client, self.chunks.as_deref().unwrap_or_default())
+                .await
+                .map_err(FetchError::Chunks),
+        }
+    }
+
     /// Fetches the bytes. Cancel-safe.
     pub fn fetch<'a>(
         &'a self,
@@ -112,10 +127,9 @@ impl Source {
             let module = blocking(move || module.load()).await.map_err(unreadable)?;
             return Ok(Fetched { module, signature: None });
         }
-        if let Some(names) = &self.chunks {
+        if self.has_chunks() {
             let client = client.ok_or_else(|| failed(FetchError::SourceTimeout))?;
-            let module = chunks::read(client, names).await;
-            return module.map(Fetched::owned).map_err(|error| failed(FetchError::Chunks(error)));
+            return self.assemble(client).await.map(Fetched::owned).map_err(failed);
         }
         if let Some(image) = &self.image {
             let artifact = tokio::time::timeout(
@@ -140,6 +154,20 @@ impl Source {
     }
 }
 
+/// Sets `module` in the spec of a `PluginRevision` whose source has chunks, as if the module were inline.
+///
+/// # Errors
+/// See [`Source::assemble`].
+pub async fn embed_module(client: &dyn ApiClient, spec: &mut Value) -> Result<(), FetchError> {
+    let source = Option::<Source>::deserialize(&spec["source"]).map_err(FetchError::Syntax)?;
+    if let Some(source) = source.filter(Source::has_chunks) {
+        let module = source.assemble(client).await?;
+        let encoded = tokio::task::spawn_blocking(|| STANDARD.encode(module)).await;
+        spec["module"] = encoded.map_err(FetchError::Aborted)?.into();
+    }
+    Ok(())
+}
+
 /// A module could not be obtained from its source. Staging is retried with backoff.
 #[derive(Debug, thiserror::Error)]
 pub enum FetchError {
@@ -153,6 +181,10 @@ pub enum FetchError {
     Module(ModuleError),
     #[error(transparent)]
     Chunks(ChunkError),
+    #[error(transparent)]
+    Interpreter(InterpreterError),
+    #[error("invalid spec.source")]
+    Syntax(#[source] serde_json::Error),
     #[error("its source does not respond")]
     SourceTimeout,
     #[error("staging was aborted")]
@@ -161,6 +193,15 @@ pub enum FetchError {
     Panicked,
     #[error("staging was aborted for a newer spec")]
     Superseded,
+}
+
+impl From<InterpreterError> for FetchError {
+    fn from(error: InterpreterError) -> Self {
+        match error {
+            InterpreterError::Chunk(error) => Self::Chunks(error),
+            error => Self::Interpreter(error),
+        }
+    }
 }
 
 /// A module could not be read or decoded.

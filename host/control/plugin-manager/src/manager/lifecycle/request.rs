@@ -5,9 +5,10 @@ use super::{Action, Context, Job};
 use crate::manager::stage::{Progress, Refusal, Source};
 use orlop_plugin::Digest;
 use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::interpreter::InterpreterError;
 use orlop_plugin_set::names::Names;
 use orlop_plugin_set::object::{
-    CHUNK_MISSING, FORBIDDEN, NOT_SERVED, PluginSpec, STRANDED_FINALIZERS, StageError,
+    CHUNK_MISSING, FORBIDDEN, FetchError, NOT_SERVED, PluginSpec, STRANDED_FINALIZERS, StageError,
 };
 use std::mem::take;
 use std::sync::Arc;
@@ -279,6 +280,11 @@ fn delay(error: &StageError, tries: u32) -> Duration {
         return FAST_RETRY;
     }
 
-    let limit = if matches!(error, StageError::Prerequisite(_)) { PREREQUISITE_RETRY } else { LAST_RETRY };
+    let limit = match error {
+        StageError::Prerequisite(_) => PREREQUISITE_RETRY,
+        // The upload does not change the Plugin either, and a retry costs one request.
+        StageError::Fetch(FetchError::Interpreter(InterpreterError::Missing(_))) => FIRST_RETRY,
+        _ => LAST_RETRY,
+    };
     (FIRST_RETRY * 2u32.pow(tries.min(10))).min(limit)
 }

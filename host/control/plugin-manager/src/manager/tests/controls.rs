@@ -38,7 +38,7 @@ impl Cluster {
     }
 
     /// Waits until the current generation is Ready with this reason, or is not.
-    async fn until_ready(&self, status: &str, reason: &str) {
+    pub(super) async fn until_ready(&self, status: &str, reason: &str) {
         let is_reached = || {
             let ready = &self.status("mine", "conditions")[0];
             ready["observedGeneration"] == self.generation()
