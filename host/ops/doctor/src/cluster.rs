@@ -151,7 +151,7 @@ async fn list(client: &HttpsClient, gvr: Gvr, options: ListOptions, report: &mut
 }
 
 async fn plugin_chunks(client: &HttpsClient, plugins: &[Value], report: &mut Report) {
-    if !plugins.iter().any(|plugin| plugin["spec"]["source"]["chunks"].is_array()) {
+    if !plugins.iter().any(|plugin| objects::chunks_of(plugin).next().is_some()) {
         return;
     }
 

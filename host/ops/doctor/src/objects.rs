@@ -129,11 +129,18 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
     }
 }
 
+/// Returns the chunks that a plugin's spec names. For an interpreter, that is its index.
+pub(crate) fn chunks_of(plugin: &Value) -> impl Iterator<Item = &str> {
+    let source = &plugin["spec"]["source"];
+    let lists = items(&source["chunks"]).chain(items(&source["program"]["dependencies"]));
+    let index = text(source, "/program/interpreter").strip_prefix("sha256:");
+    lists.filter_map(Value::as_str).chain(index)
+}
+
 /// Reports the plugins that lack a chunk. They run from memory, so their status does not show it.
 pub(crate) fn plugin_chunks(plugins: &[Value], stored: &[&str], report: &mut Report) {
     for plugin in plugins {
-        let mut chunks = items(&plugin["spec"]["source"]["chunks"]).filter_map(Value::as_str);
-        let Some(missing) = chunks.find(|chunk| !stored.contains(chunk)) else { continue };
+        let Some(missing) = chunks_of(plugin).find(|chunk| !stored.contains(chunk)) else { continue };
 
         report.warning(
             "plugin-chunk-missing",
@@ -566,6 +573,28 @@ mod tests {
         plugin_chunks(&all, &["a"], &mut report);
         for code in ["plugin-crds", "plugin-audit", "plugin-chunk-missing"] {
             assert!(report.has(code), "{code}");
+        }
+    }
+
+    #[test]
+    fn a_program_is_reported_if_it_lacks_its_interpreter_or_a_dependency() {
+        let all =
+            [json!({"spec": {"source": {"program": {"interpreter": "sha256:a", "dependencies": ["b"]}}}})];
+        for (stored, is_reported) in [(&["a", "b"][..], false), (&["a"], true), (&["b"], true)] {
+            let mut report = Report::default();
+            plugin_chunks(&all, stored, &mut report);
+            assert_eq!(report.has("plugin-chunk-missing"), is_reported, "{stored:?}");
+        }
+    }
+
+    #[test]
+    fn a_program_needs_its_interpreter_and_its_dependencies() {
+        let all =
+            [json!({"spec": {"source": {"program": {"interpreter": "sha256:a", "dependencies": ["b"]}}}})];
+        for (stored, is_reported) in [(["a", "b"], false), (["a", "c"], true), (["b", "c"], true)] {
+            let mut report = Report::default();
+            plugin_chunks(&all, &stored, &mut report);
+            assert_eq!(report.has("plugin-chunk-missing"), is_reported, "{stored:?}");
         }
     }
 

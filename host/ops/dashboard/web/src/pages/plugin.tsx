@@ -157,7 +157,9 @@ export function Plugin({ plugin }: { plugin: Json }) {
     Plugin: status.plugin,
     Kind: status.kind,
     Plan: isPlanner && <a href="#/queues">Queues</a>,
-    Source: spec.source?.builtin ? "built in" : (spec.source?.image ?? spec.source?.file ?? "inline"),
+    Source: spec.source?.builtin
+      ? "built in"
+      : (spec.source?.program?.main ?? spec.source?.image ?? spec.source?.file ?? "inline"),
     Profiles: status.profiles && (status.profiles.join(", ") || `none: orlop plugin enable ${plugin.metadata.name}`),
     Failures: status.failures,
     Message: status.message,
