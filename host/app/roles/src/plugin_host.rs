@@ -34,6 +34,7 @@ pub(super) fn create(options: Options, clients: Clients, tasks: &Tasks) -> Resul
     let plugins = PluginSystem::start(orlop_plugin_manager::Options {
         builtins: embedded::plugins()?,
         precompiled: embedded::get().precompiled,
+        interpreters: embedded::get().interpreters,
         compiler: Some(vec!["/proc/self/exe".into(), "compile-plugin".into()]),
         cache: options.cache,
         modules: options.modules,

@@ -1,4 +1,4 @@
-//! Deletes the chunks that no `Plugin` or `PluginRevision` uses.
+//! Deletes the chunks that no `Plugin` or `PluginRevision` uses, and restores those of the binary's interpreters.
 //!
 //! An unused chunk first gets the label [`UNUSED`], and is deleted if it is unchanged [`GRACE_PERIOD`] later. An upload
 //! that reuses the chunk removes the label, so the deletion's precondition fails. Every pass reads the store, not a cache.
@@ -6,11 +6,12 @@
 use crate::manager::REVISIONS;
 use orlop_apimachinery::{ErrorChain, Object, ObjectError};
 use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
-use orlop_plugin_set::chunks::{CHUNKS, UNUSED};
+use orlop_plugin_set::chunks::{CHUNKS, ChunkError, UNUSED};
+use orlop_plugin_set::interpreter::{self, InterpreterError, Interpreters};
 use orlop_plugin_set::object::PLUGINS;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,6 +23,8 @@ const GRACE_PERIOD: Duration = Duration::from_hours(1);
 enum CollectError {
     #[error(transparent)]
     Api(#[from] ApiError),
+    #[error(transparent)]
+    Interpreter(#[from] InterpreterError),
     #[error("invalid list of PluginChunks")]
     List(#[source] ObjectError),
     #[error("cannot parse the source of {object}")]
@@ -33,8 +36,8 @@ enum CollectError {
 }
 
 /// Collects chunks periodically, while this master `leads`. Never returns. Cancel-safe.
-pub(crate) async fn run(client: Arc<dyn ApiClient>, leads: impl Fn() -> bool) {
-    let mut collector = Collector::default();
+pub(crate) async fn run(client: Arc<dyn ApiClient>, embedded: Interpreters, leads: impl Fn() -> bool) {
+    let mut collector = Collector { embedded, ..Collector::default() };
     loop {
         tokio::time::sleep(INTERVAL).await;
         if leads()
@@ -47,6 +50,7 @@ pub(crate) async fn run(client: Arc<dyn ApiClient>, leads: impl Fn() -> bool) {
 
 #[derive(Default)]
 struct Collector {
+    embedded: Interpreters,
     /// When this process first saw each labeled chunk, by name and resourceVersion.
     labeled_since: HashMap<(String, u64), Instant>,
 }
@@ -54,10 +58,17 @@ struct Collector {
 impl Collector {
     async fn collect(&mut self, client: &dyn ApiClient, now: Instant) -> Result<(), CollectError> {
         let chunks = list_chunks(client).await?;
-        if chunks.is_empty() {
-            return Ok(());
+        let References { chunks: mut used, interpreters } = references(client).await?;
+
+        let stored: HashSet<_> = chunks.iter().map(|chunk| chunk.name()).collect();
+        for digest in &interpreters {
+            let mut names = interpreter_chunks(client, digest).await?;
+            if names.iter().any(|name| !stored.contains(name.as_str())) {
+                self.restore(client, digest).await;
+                names = interpreter_chunks(client, digest).await?;
+            }
+            used.extend(names);
         }
-        let used = used_chunks(client).await?;
 
         let mut labeled_since = HashMap::new();
         for chunk in chunks {
@@ -83,6 +94,28 @@ impl Collector {
 
         self.labeled_since = labeled_since;
         Ok(())
+    }
+
+    /// Running plugins do not need the chunks, but a master that restarts with another binary does.
+    async fn restore(&self, client: &dyn ApiClient, digest: &str) {
+        if let Err(error) = interpreter::restore(client, digest, self.embedded).await {
+            tracing::warn!(error = %ErrorChain(&error), "an interpreter is incomplete");
+        }
+    }
+}
+
+/// Returns the chunks to keep for an interpreter. Anyone who may write a Plugin can name a missing or invalid index, so
+/// that must not stop the collection.
+async fn interpreter_chunks(client: &dyn ApiClient, digest: &str) -> Result<Vec<String>, CollectError> {
+    let Ok(index) = interpreter::index_name(digest) else { return Ok(Vec::new()) };
+
+    match interpreter::chunk_names(client, digest).await {
+        Err(
+            InterpreterError::Missing(_)
+            | InterpreterError::NotAnIndex(_)
+            | InterpreterError::Chunk(ChunkError::Invalid(..)),
+        ) => Ok(vec![index.to_owned()]),
+        names => Ok(names?),
     }
 }
 
@@ -122,7 +155,15 @@ async fn list_chunks(client: &dyn ApiClient) -> Result<Vec<Arc<Object>>, Collect
     }
 }
 
-async fn used_chunks(client: &dyn ApiClient) -> Result<HashSet<String>, CollectError> {
+/// What Plugins and their revisions name.
+#[derive(Default)]
+struct References {
+    /// The chunks of modules and of dependencies.
+    chunks: HashSet<String>,
+    interpreters: BTreeSet<String>,
+}
+
+async fn references(client: &dyn ApiClient) -> Result<References, CollectError> {
     #[derive(Deserialize)]
     struct Fields {
         spec: Option<Spec>,
@@ -134,17 +175,29 @@ async fn used_chunks(client: &dyn ApiClient) -> Result<HashSet<String>, CollectE
     #[derive(Deserialize)]
     struct Source {
         chunks: Option<Vec<String>>,
+        program: Option<Program>,
+    }
+    #[derive(Deserialize)]
+    struct Program {
+        interpreter: Option<String>,
+        dependencies: Option<Vec<String>>,
     }
 
     // References move from Plugins to their revisions, so this order misses none.
-    let mut used = HashSet::new();
+    let mut used = References::default();
     for gvr in [&PLUGINS, &REVISIONS] {
         for object in client.list(gvr, &ListOptions::default()).await?.items {
             let fields: Fields = object.parse().map_err(|source| CollectError::Source {
                 object: format!("{}/{}", gvr.resource, object.name()),
                 source,
             })?;
-            used.extend(fields.spec.and_then(|spec| spec.source?.chunks).into_iter().flatten());
+            let Some(source) = fields.spec.and_then(|spec| spec.source) else { continue };
+
+            used.chunks.extend(source.chunks.into_iter().flatten());
+            if let Some(program) = source.program {
+                used.chunks.extend(program.dependencies.into_iter().flatten());
+                used.interpreters.extend(program.interpreter);
+            }
         }
     }
     Ok(used)

@@ -55,6 +55,8 @@ pub struct Options {
     pub builtins: Builtins,
     /// Their native code.
     pub precompiled: Option<orlop_plugin::Precompiled>,
+    /// The interpreters embedded in the binary.
+    pub interpreters: orlop_plugin_set::interpreter::Interpreters,
     /// The command that compiles a plugin; see [`orlop_plugin::compile_from_stdin`]. `None` compiles in-process.
     pub compiler: Option<Vec<OsString>>,
     /// The directory of compiled plugins.
@@ -177,7 +179,7 @@ impl PluginSystem {
         let preflight = Preflight { runtime: runtime.clone(), builtins: options.builtins };
         let sources = PolicySources::new(options.policy_file.clone(), host_config, preflight)?;
         let policy = &sources.policy;
-        let manager = Arc::new(PluginManager::with_access(
+        let manager = PluginManager::with_access(
             runtime.clone(),
             options.builtins,
             policy.subscribe(),
@@ -185,7 +187,8 @@ impl PluginSystem {
             ModuleStore::open(options.modules.clone()),
             &options.election.identity,
             options.environment.clone(),
-        ));
+        );
+        let manager = Arc::new(manager.with_interpreters(options.interpreters));
         let admission = PluginAdmission::start(
             runtime.clone(),
             &*manager,

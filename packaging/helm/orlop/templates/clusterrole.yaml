@@ -29,7 +29,7 @@ rules:
   - {apiGroups: [orlop.dev], resources: [plugins, pluginrevisions], verbs: [get, list, watch, create, delete]}
   - {apiGroups: [orlop.dev], resources: [plugins, plugins/status, pluginrevisions/status], verbs: [patch]}
   - {apiGroups: [orlop.dev], resources: [plugins/finalizers, pluginpolicies/status], verbs: [update]}
-  - {apiGroups: [orlop.dev], resources: [pluginchunks], verbs: [get, list, patch, delete]}
+  - {apiGroups: [orlop.dev], resources: [pluginchunks], verbs: [get, list, create, patch, delete]}
   - {apiGroups: [orlop.dev], resources: [pluginpolicies], verbs: [list, watch]}
   - {apiGroups: [apiextensions.k8s.io], resources: [customresourcedefinitions], verbs: [get, list, watch]}
   - {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}

@@ -95,7 +95,7 @@ fn plugin_manager() -> Vec<Rule> {
         (ORLOP, &["plugins", "pluginrevisions"], &["get", "list", "watch", "create", "delete"]),
         (ORLOP, &["plugins/status", "pluginrevisions/status"], &["patch"]),
         (ORLOP, &["plugins/finalizers", "pluginpolicies/status"], &["update"]),
-        (ORLOP, &["pluginchunks"], &["get", "list", "patch", "delete"]),
+        (ORLOP, &["pluginchunks"], &["get", "list", "create", "patch", "delete"]),
         (ORLOP, &["pluginpolicies"], WATCH),
         (EXTENSIONS, &["customresourcedefinitions"], READ),
         ("authorization.k8s.io", &["subjectaccessreviews"], &["create"]),

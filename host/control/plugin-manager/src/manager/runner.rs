@@ -82,7 +82,9 @@ impl PluginManager {
 
         self.stager.client.get_or_init(|| client.clone());
         let discovering = self.stager.discovery.follow(client.clone(), &self.changed, cancel.clone());
-        let collecting = chunk_collector::run(client.clone(), || self.leads_for(Kind::Controller));
+        let interpreters = self.stager.interpreters.embedded();
+        let collecting =
+            chunk_collector::run(client.clone(), interpreters, || self.leads_for(Kind::Controller));
         let (records, recording) = RevisionStore::new(client.clone(), self.changed.clone(), cancel.clone());
         let source = EventSource { component: report::MANAGER.to_owned(), host: String::new() };
         let (events, writing_events) = EventRecorder::new(client.clone(), source);
