@@ -2,7 +2,7 @@
 //! kubelet, fuzzing, publishing, the slowest end-to-end tests, and the long forms of three others.
 
 use crate::shell::{self, root, step};
-use crate::{fuzz, prerequisites, publishing, releases, suite};
+use crate::{artifacts, fuzz, prerequisites, publishing, releases, suite};
 use anyhow::{Result, ensure};
 use std::fs;
 
@@ -12,6 +12,7 @@ const FLEET: &str = "fleet";
 const FUZZ: &str = "fuzz";
 const GROWTH: &str = "growth";
 const NODE: &str = "node";
+const PACKAGE: &str = "package";
 const PUBLISHING: &str = "publishing";
 const QUEUE: &str = "queue";
 const SIMULATION: &str = "simulation";
@@ -71,6 +72,8 @@ fn run_tests(part: &str, filter: &[String]) -> Result<()> {
     let mut runner = suite::runner("acceptance", threads)?;
     if part == FLEET {
         runner.env("ORLOP_PREVIOUS_BIN", releases::build(releases::PREVIOUS)?);
+    } else if part == PACKAGE {
+        runner.env("ORLOP_BIN", artifacts::dev_with_interpreters()?);
     }
 
     if part == SIMULATION {

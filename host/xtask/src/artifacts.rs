@@ -3,10 +3,12 @@
 //! - `plugins`, `code`, `embedded`: [the built-in plugins](crate::modules)
 //! - `precompiled`: their native code, and `<target>/precompiled` for another architecture
 //! - `rego.wasm`, `rego.zst`: the interpreter of Rego plugins, plain and compressed
+//! - `interpreters`: [those of Python and JavaScript](crate::interpreters), for packages
 //! - `orlop-shim`: the per-pod shim, and `<target>/orlop-shim` for another architecture
 //! - `busybox.tar`: a small OCI image, built from Debian's busybox-static
 
 use crate::architecture::Architecture;
+use crate::interpreters::Interpreters;
 use crate::lints::cargo_with_clippy;
 use crate::shell::{cargo, root, run, step, target, which};
 use crate::{modules, progress};
@@ -70,7 +72,7 @@ pub(crate) fn embedded_files() -> Result<()> {
 /// Builds the binary, the artifacts that it embeds, and the test image.
 pub(crate) fn build(profile: Profile) -> Result<()> {
     match profile {
-        Profile::Release => release_for(Architecture::HOST).map(drop),
+        Profile::Release => release_for(Architecture::HOST, None).map(drop),
         Profile::Dev => {
             prepare_dev(|| Ok(()))?;
 
@@ -97,12 +99,31 @@ fn dev_build(package: &str, executable: &str) -> Result<()> {
     progress::follow(executable, &[format!("--package={package}")], &mut command)
 }
 
+/// Builds a development binary with the interpreters of a package, and returns its path. Needs [`prepare_dev`].
+pub(crate) fn dev_with_interpreters() -> Result<PathBuf> {
+    let interpreters = Interpreters::build()?;
+    interpreters.precompile(Architecture::HOST, &target().join("debug"))?;
+
+    step("building orlop with the interpreters");
+    run(cargo_with_clippy(&["build", "--workspace", "--bin", "orlop"])?.envs([interpreters.variable()]))?;
+    let packaged = directory().join("packaged");
+    copy_if_changed(&binary(Profile::Dev), &packaged)?;
+
+    // Other tests must get the binary without them.
+    dev_build("orlop", "orlop")?;
+    Ok(packaged)
+}
+
 /// Builds the release binary for an architecture, and returns its path.
-pub(crate) fn release_for(architecture: Architecture) -> Result<PathBuf> {
+pub(crate) fn release_for(
+    architecture: Architecture,
+    interpreters: Option<&Interpreters>,
+) -> Result<PathBuf> {
     let packages = [release_packages()?, architecture.cargo_args()].concat();
     let release_build = |package: &str, executable: &str| {
         let mut command = cargo();
         command.args(["build", "--release", "--bin", executable]).args(&packages);
+        command.envs(interpreters.map(Interpreters::variable));
         progress::follow(executable, &[format!("--package={package}")], &mut command)
     };
 
@@ -114,6 +135,9 @@ pub(crate) fn release_for(architecture: Architecture) -> Result<PathBuf> {
 
     let output = target().join(architecture.cross_target().unwrap_or_default()).join("release");
     precompile(architecture, &output)?;
+    if let Some(interpreters) = interpreters {
+        interpreters.precompile(architecture, &output)?;
+    }
 
     step("building orlop (release)");
     release_build("orlop", "orlop")?;
@@ -137,18 +161,23 @@ pub(crate) fn precompile_with(build: &mut Command) -> Result<()> {
     precompile(Architecture::HOST, &target().join("debug"))
 }
 
-/// Runs the compiler in the directory `binaries`, under emulation if it is for another architecture.
 fn precompile(architecture: Architecture, binaries: &Path) -> Result<()> {
     step("compiling the plugins to native code");
+    run(&mut precompiler(architecture, binaries, &precompiled_file(architecture))?)
+}
+
+/// Returns the command that compiles the built-in plugins, and any further arguments, into `archive`. It runs the
+/// compiler in the directory `binaries`, under emulation if that is for another architecture.
+pub(crate) fn precompiler(architecture: Architecture, binaries: &Path, archive: &Path) -> Result<Command> {
     let mut command = architecture.command(&binaries.join(PRECOMPILER));
-    command.arg(precompiled_file(architecture));
+    command.arg(archive);
     for entry in fs::read_dir(directory().join(modules::CODE))? {
         command.arg(entry?.path());
     }
-    run(&mut command)
+    Ok(command)
 }
 
-fn precompiled_file(architecture: Architecture) -> PathBuf {
+pub(crate) fn precompiled_file(architecture: Architecture) -> PathBuf {
     shim_file(architecture).with_file_name("precompiled")
 }
 

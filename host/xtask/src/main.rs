@@ -17,6 +17,7 @@ mod fuzz;
 mod github;
 mod golang;
 mod image;
+mod interpreters;
 mod layers;
 mod lints;
 mod modules;
@@ -95,6 +96,10 @@ enum Command {
         #[arg(long)]
         precompile: bool,
     },
+    /// Build the interpreters that packages embed, and print the variable with which `cargo build` embeds them
+    ///
+    /// Run `cargo xtask plugins --precompile` first.
+    Interpreters,
     /// Build a Debian package, an RPM and a tarball
     Package(package::Args),
     /// Build the packages, container image, Helm chart, SBOM, notices and checksums into target/release-files/
@@ -145,6 +150,14 @@ fn run(command: Command) -> Result<()> {
         Command::Verify => suite::verify(),
         Command::Advisories => dependencies::check_advisories(),
         Command::Fix => suite::fix(),
+        Command::Interpreters => {
+            let interpreters = interpreters::Interpreters::build()?;
+            interpreters.precompile(architecture::Architecture::HOST, &shell::target().join("debug"))?;
+
+            let (name, directory) = interpreters.variable();
+            println!("{name}={}", directory.display());
+            Ok(())
+        }
         Command::Package(args) => package::make(args),
         Command::Release(args) => release::make(&args),
         Command::TestChart { binary, out } => release::make_test_chart(&binary, &out),

@@ -3,6 +3,7 @@
 
 use crate::architecture::Architecture;
 use crate::artifacts;
+use crate::interpreters::Interpreters;
 use crate::shell::{cargo, git, output, root, run, step, target, which};
 use crate::{pgo, prerequisites, third_party};
 use anyhow::{Context, Result, ensure};
@@ -21,7 +22,7 @@ pub(crate) struct Args {
     /// CPU architecture of the packages
     #[arg(long, value_enum, default_value_t = Architecture::HOST)]
     arch: Architecture,
-    /// Package this binary instead of building one, with faster compression
+    /// Package this binary instead of building one, with faster compression; no interpreter is added to it
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
     /// Use profile-guided and link-time optimization. Builds twice, needs root, and cannot cross-compile
@@ -49,12 +50,13 @@ pub(crate) fn make(args: Args) -> Result<()> {
 
 /// Builds the binary, and returns its path.
 pub(crate) fn build(arch: Architecture, uses_pgo: bool) -> Result<PathBuf> {
+    let interpreters = Interpreters::build()?;
     if uses_pgo {
-        return pgo::build(arch);
+        return pgo::build(arch, &interpreters);
     }
     prerequisites::packages_to_run()?;
     prerequisites::wasm_target()?;
-    artifacts::release_for(arch)
+    artifacts::release_for(arch, Some(&interpreters))
 }
 
 /// Builds the documentation that [`Packing::gather`] copies.

@@ -3,6 +3,7 @@
 use crate::architecture::Architecture;
 use crate::artifacts::Profile;
 use crate::bench::versus;
+use crate::interpreters::Interpreters;
 use crate::shell::{cargo, output, root, run, step, target, which};
 use crate::{artifacts, prerequisites, progress};
 use anyhow::{Context, Result, ensure};
@@ -28,7 +29,7 @@ const COMMON_FLAGS: [&str; 4] = [
 ];
 
 /// Returns the path of the optimized binary.
-pub(crate) fn build(architecture: Architecture) -> Result<PathBuf> {
+pub(crate) fn build(architecture: Architecture, interpreters: &Interpreters) -> Result<PathBuf> {
     ensure!(
         architecture == Architecture::HOST,
         "--pgo runs the binary, so it cannot cross-compile; build on an {} host, or omit --pgo",
@@ -46,6 +47,8 @@ pub(crate) fn build(architecture: Architecture) -> Result<PathBuf> {
     let profdata = llvm_profdata()?;
     artifacts::embedded()?;
     artifacts::precompile_with(cargo().args(["build", "--quiet", "--workspace"]))?;
+    interpreters.precompile(architecture, &target().join("debug"))?;
+    let compile = |flags: &[&str]| compile(flags, interpreters);
 
     // Profiles of another binary must not be merged in.
     let work = std::path::absolute(target().join("pgo"))?;
@@ -74,14 +77,17 @@ pub(crate) fn build(architecture: Architecture) -> Result<PathBuf> {
 }
 
 /// Builds the `dist` profile. With an explicit target, the flags do not apply to build scripts and macros.
-fn compile(flags: &[&str]) -> Result<PathBuf> {
+fn compile(flags: &[&str], interpreters: &Interpreters) -> Result<PathBuf> {
     let triple = Architecture::HOST.target();
     let packages = [artifacts::release_packages()?, vec![format!("--target={triple}")]].concat();
     let flags = format!(
         "--config=target.{triple}.rustflags={}",
         serde_json::to_string(&[flags, &COMMON_FLAGS].concat())?
     );
-    progress::build("orlop", &packages, &["--profile=dist", "--bin=orlop", &flags])?;
+
+    let mut command = cargo();
+    command.arg("build").args(&packages).args(["--profile=dist", "--bin=orlop", &flags]);
+    progress::follow("orlop", &packages, command.envs([interpreters.variable()]))?;
     Ok(target().join(triple).join("dist/orlop"))
 }
 

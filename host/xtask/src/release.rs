@@ -31,7 +31,8 @@ const TOOLS: [(&str, &str); 5] = [
 ];
 
 /// The directories that the packages or the binary contain with all their files.
-const SHIPPED_DIRECTORIES: [&str; 10] = [
+const SHIPPED_DIRECTORIES: [&str; 13] = [
+    "catalog",
     "docs",
     "host/api/machinery/src",
     "host/ops/plugin-tools/templates",
@@ -41,6 +42,8 @@ const SHIPPED_DIRECTORIES: [&str; 10] = [
     "plugins/sdk/src",
     "policies",
     "sdk/go",
+    "sdk/python",
+    "sdk/typescript",
     "wit",
 ];
 
@@ -58,7 +61,7 @@ pub(crate) struct Args {
     /// Upload the files to a new draft release of the GitHub repository `origin`, with `gh`
     #[arg(long, requires = "tag")]
     publish: bool,
-    /// Use this binary instead of building one, with faster compression
+    /// Use this binary instead of building one, with faster compression; no interpreter is added to it
     #[arg(long, value_name = "FILE", conflicts_with = "tag")]
     binary: Option<PathBuf>,
     /// Use profile-guided optimization for this host's architecture. Builds twice, and needs root

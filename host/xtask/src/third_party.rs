@@ -2,6 +2,7 @@
 
 mod bundled;
 mod crates;
+mod interpreters;
 mod toolchain;
 
 use crate::architecture::Architecture;
@@ -18,8 +19,8 @@ const PREAMBLE: &str = "\
 Third-party notices for Orlop
 
 Orlop is licensed under Apache-2.0. The orlop binary, with its built-in plugins,
-shim and dashboard, contains the software and data below. Where a component
-offers a choice of licences, Orlop uses it under a permissive one.
+interpreters, shim and dashboard, contains the software and data below. Where a
+component offers a choice of licences, Orlop uses it under a permissive one.
 
 The fonts and scripts of the SDK's documentation have their licences in
 share/doc/orlop/sdk/static.files. The container image has the licences of its
@@ -71,8 +72,15 @@ impl Text {
     }
 }
 
-/// Lists the components of the binary for `arch`. Fails if one has no licence text.
+/// Lists the components of a package for `arch`. Fails if one has no licence text. Needs access to PyPI and npm.
 pub(crate) fn collect(arch: Architecture) -> Result<Vec<Component>> {
+    crate::interpreters::install_tools()?;
+    let mut components = of_every_binary(arch)?;
+    components.extend(interpreters::collect(&Toolchain::find()?)?);
+    Ok(components)
+}
+
+fn of_every_binary(arch: Architecture) -> Result<Vec<Component>> {
     let toolchain = Toolchain::find()?;
     let mut components = crates::collect(arch, &toolchain)?;
     components.extend(bundled::dashboard()?);
@@ -121,7 +129,7 @@ mod tests {
     /// This also finds a new dependency without a licence text long before a release.
     #[test]
     fn the_notices_cover_what_ships_and_nothing_else() {
-        let components = collect(Architecture::HOST).unwrap();
+        let components = of_every_binary(Architecture::HOST).unwrap();
         let find = |name: &str| components.iter().find(|component| component.name == name);
 
         for (name, part) in [
