@@ -249,7 +249,7 @@ pub(crate) fn imported<'a>(module: &'a Module, name: &str) -> Option<Reference<'
 }
 
 /// Expands an import at the start of a reference.
-fn resolve<'a>(module: &'a Module, expr: &'a Expr) -> Reference<'a> {
+pub(crate) fn resolve<'a>(module: &'a Module, expr: &'a Expr) -> Reference<'a> {
     let reference = Reference::new(expr);
     let Some(mut target) = reference.variable().and_then(|name| imported(module, name)) else {
         return reference;

@@ -59,6 +59,15 @@ pub(crate) fn normalize(source: &Source) -> Result<String> {
     Ok(out + &text[copied..])
 }
 
+/// Whether a module has the keyword `if`.
+pub(crate) fn has_if(source: &Source) -> bool {
+    let mut lexer = Lexer::new(source);
+    lexer.set_max_col(NonZeroU32::MAX);
+
+    let tokens = std::iter::from_fn(|| lexer.next_token().ok());
+    tokens.take_while(|token| token.0 != TokenKind::Eof).any(|token| symbol(&token) == "if")
+}
+
 /// The text of a token that is not a string.
 fn symbol(Token(kind, span): &Token) -> &str {
     if matches!(kind, TokenKind::String | TokenKind::RawString) { "" } else { span.text() }

@@ -1,7 +1,7 @@
 //! An admission plugin that evaluates Gatekeeper's ConstraintTemplates and Constraints with regorus.
 //!
-//! The [`program`] is the module's source section. A module without one runs the tests of gator suites: its configuration
-//! is the program, so that it is compiled only once for all tests.
+//! The [`program`] comes from the [`files`] in the module's source section. A module without one runs the tests of gator
+//! suites: its configuration is the program, so that it is compiled only once for all tests.
 //!
 //! This crate runs only in the sandbox. Its tests are in `host/ops/plugin-tools/src/rego`.
 
@@ -10,7 +10,9 @@ mod analysis;
 #[rustfmt::skip]
 mod bindings;
 mod builtins;
+mod conventions;
 mod edits;
+mod files;
 mod forms;
 mod grammar;
 mod heads;
@@ -22,6 +24,7 @@ mod patterns;
 mod policies;
 mod program;
 mod review;
+mod source;
 mod subresource;
 mod syntax;
 mod template;
@@ -48,9 +51,9 @@ const _: () = {
     bindings::export!(Plugin with_types_in bindings);
 };
 
-fn load(program: &[u8], mode: Mode) -> Result<(), String> {
+fn load(source: &[u8], mode: Mode) -> Result<(), String> {
     std::panic::set_hook(Box::new(|info| log(LOG_ERROR, &info.to_string())));
-    POLICIES.set(Some(Policies::load(program, mode).map_err(|error| format!("{error:#}"))?));
+    POLICIES.set(Some(Policies::load(source, mode).map_err(|error| format!("{error:#}"))?));
     Ok(())
 }
 

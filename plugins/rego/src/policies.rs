@@ -6,7 +6,7 @@ use crate::program::{Action, Constraint, EnforcementPoint, Program, SyncedKind};
 use crate::review::Review;
 use crate::template::Evaluator;
 use crate::verdict::{self, Findings};
-use crate::{Request, Verdict, builtins, json};
+use crate::{Request, Verdict, builtins, files, json};
 use anyhow::Result;
 use regorus::Value;
 use serde_json::json;
@@ -41,7 +41,11 @@ struct Evaluation<'a> {
 
 impl Policies {
     pub(crate) fn load(source: &[u8], mode: Mode) -> Result<Self> {
-        let program: Program = serde_json::from_slice(source)?;
+        let program = match mode {
+            Mode::Cluster => files::read(source)?,
+            Mode::Suite => serde_json::from_slice(source)?,
+        };
+
         let mut evaluators = program.templates.iter().map(Evaluator::new).collect::<Result<Vec<_>>>()?;
         if mode == Mode::Suite {
             evaluators.iter_mut().for_each(Evaluator::enable_print);
@@ -80,7 +84,7 @@ impl Policies {
             }
 
             if template.constraints.iter().any(|constraint| constraint.criteria.namespace_selector.is_some())
-                || template.modules.iter().any(|text| text.contains("namespaceObject"))
+                || template.modules.iter().any(|module| module.text.contains("namespaceObject"))
             {
                 manifest["admission"]["context"] = json!([{
                     "name": "namespace", "apiVersion": "v1", "resource": "namespaces",

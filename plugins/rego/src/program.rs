@@ -1,7 +1,7 @@
-//! The source section: a project's templates and constraints as JSON, after validation and defaulting.
+//! A plugin's templates and constraints, after validation and defaulting.
 //!
-//! `orlop-plugin-tools` includes this file to write the section. A module contains the interpreter that reads it, so the
-//! format can change in any release.
+//! `orlop-plugin-tools` includes this file to write them. A plugin names the interpreter that reads them, so the format can
+//! change in any release.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -19,11 +19,30 @@ pub(crate) struct Program {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Template {
     pub(crate) file: String,
-    pub(crate) is_rego_v1: bool,
+    /// `None` for a Rego file, whose syntax decides.
+    pub(crate) is_rego_v1: Option<bool>,
     /// The module with the rule `violation`, followed by the libraries.
-    pub(crate) modules: Vec<String>,
+    pub(crate) modules: Vec<Module>,
     pub(crate) operations: Vec<String>,
     pub(crate) constraints: Vec<Constraint>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Module {
+    pub(crate) file: String,
+    /// `None` if the whole file is the module.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) field: Option<Field>,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) text: String,
+}
+
+/// A string in a YAML or JSON file.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Field {
+    /// The index of its object in the file.
+    pub(crate) object: usize,
+    pub(crate) pointer: String,
 }
 
 #[derive(Serialize, Deserialize)]

@@ -1,25 +1,28 @@
-//! Rego projects: Gatekeeper's ConstraintTemplates and Constraints, and the test suites of its tool gator.
+//! Rego plugins: Rego files, Gatekeeper's ConstraintTemplates and Constraints, and the test suites of its tool gator.
 //!
-//! This module validates their files, and converts them to the program of the interpreter in `plugins/rego`. Only
-//! that interpreter parses and evaluates Rego, in the sandbox.
+//! This module validates the files, and adds the program of the interpreter in `plugins/rego` to them. Only that
+//! interpreter parses and evaluates Rego, in the sandbox.
 
+mod annotation;
 mod constraint;
 mod files;
+mod generated;
 mod policies;
 #[path = "../../../../plugins/rego/src/program.rs"]
 mod program;
 mod resources;
 mod schema;
+#[path = "../../../../plugins/rego/src/source.rs"]
+mod source;
 pub mod suite;
 mod template;
 
-use crate::project::Project;
+use crate::languages::Source;
 use crate::sections;
 use crate::workbench::Workbench;
-use files::{Files, Sources};
+use files::Files;
 use orlop_plugin::PluginError;
 use policies::Policies;
-use serde_json::json;
 use std::io;
 use std::path::PathBuf;
 
@@ -38,7 +41,7 @@ pub enum RegoError {
     #[error("{object}: {reason}")]
     Invalid { object: String, reason: String },
     #[error(
-        "the project has no Constraint that can match a request; add one for a ConstraintTemplate, outside tests/"
+        "no policy can match a request; check its kinds, or add a Constraint to the file or directory of its ConstraintTemplate"
     )]
     NoConstraints,
     #[error(
@@ -56,24 +59,19 @@ pub enum RegoError {
     Interpreter(#[source] PluginError),
 }
 
-/// Returns the interpreter with a project's policies as its source section. Warnings go to standard error.
-pub(crate) fn assemble(project: &Project, workbench: &Workbench) -> Result<Vec<u8>, RegoError> {
-    let plan = &project.plan;
-    if !plan.build.is_empty()
-        || !plan.artifact.is_empty()
-        || plan.interpreter.is_some()
-        || plan.world.is_some()
-    {
-        return Err(RegoError::BuildSettings);
-    }
-
-    let excluded = [plan.ignore.as_slice(), &["tests".into()]].concat();
-    let Sources { documents, warnings } = Files::scan(&project.directory, &excluded)?.into_sources()?;
-    for warning in warnings {
+/// Returns the files of a plugin. Warnings go to standard error.
+pub(crate) fn files(source: &Source) -> Result<orlop_plugin_set::program::Files, RegoError> {
+    let found = if source.is_directory {
+        Files::scan(&source.directory, &[source.ignore.as_slice(), &["tests".into()]].concat())?
+    } else {
+        Files::one(&source.directory, &source.main)?
+    };
+    let sources = found.into_sources()?;
+    for warning in &sources.warnings {
         eprintln!("warning: {warning}");
     }
 
-    let Policies { program, warnings } = Policies::new(&documents)?;
+    let Policies { program, warnings } = Policies::new(&sources)?;
     for warning in warnings {
         eprintln!("warning: {warning}");
     }
@@ -81,11 +79,11 @@ pub(crate) fn assemble(project: &Project, workbench: &Workbench) -> Result<Vec<u
     if program.rules.is_empty() {
         return Err(RegoError::NoConstraints);
     }
-    with_interpreter(workbench, json!(program).to_string().as_bytes())
+    generated::files(&sources, program)
 }
 
 fn with_interpreter(workbench: &Workbench, source: &[u8]) -> Result<Vec<u8>, RegoError> {
-    match workbench.rego_interpreter().unpack() {
+    match workbench.interpreters(None).get(crate::interpreters::Language::Rego) {
         Ok(code) if !code.is_empty() => Ok(sections::with_source(code, source)),
         _ => Err(RegoError::NoInterpreter),
     }

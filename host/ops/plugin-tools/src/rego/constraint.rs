@@ -17,10 +17,14 @@ pub(super) fn read(document: &Document, template: &Template) -> Result<Constrain
         return Err(document.invalid(format!("the template defines the kind {}", template.kind)));
     }
 
-    let spec = schema::validate(document, &template.schema)?;
+    from_spec(document, &schema::validate(document, &template.schema)?)
+}
+
+/// `spec` must have passed its schema.
+pub(super) fn from_spec(document: &Document, spec: &Value) -> Result<Constraint, RegoError> {
     for field in ["labelSelector", "namespaceSelector"] {
         if let Some(Err(error)) = spec["match"].get(field).map(Selector::from_label_selector) {
-            return Err(document.invalid(format!("spec.match.{field}: {error}")));
+            return Err(document.invalid(format!("invalid {field}: {error}")));
         }
     }
 
@@ -28,7 +32,7 @@ pub(super) fn read(document: &Document, template: &Template) -> Result<Constrain
         name: document.name().to_owned(),
         criteria: document.decode(&spec["match"])?,
         parameters: spec.get("parameters").cloned().unwrap_or(json!({})),
-        actions: actions(document, &spec)?,
+        actions: actions(document, spec)?,
     })
 }
 

@@ -1,12 +1,13 @@
-//! Finds and reads YAML and JSON files. Anything unreadable is an error, because skipping it would relax the policy.
+//! Finds and reads Rego, YAML and JSON files. Anything unreadable is an error, because skipping it would relax the policy.
 
 use super::RegoError;
+use super::source::{self, GENERATED, Part};
 use super::suite::Suite;
 use crate::project::Format;
 use crate::sources::is_ignored;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::pointer::text;
-use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -25,15 +26,27 @@ pub(super) struct Document {
     /// The path in messages. It is relative, so that a module does not depend on where it was built.
     pub(super) file: String,
     line: u64,
-    contents: Rc<str>,
+    /// Its position among the objects of the file.
+    pub(super) index: usize,
+    pub(super) contents: Rc<str>,
     pub(super) value: Value,
+}
+
+/// A policy or a library in a file of its own.
+pub(super) struct RegoFile {
+    pub(super) path: PathBuf,
+    /// The relative path.
+    pub(super) name: String,
+    pub(super) text: String,
 }
 
 /// The objects in all YAML and JSON files below a directory.
 #[derive(Default)]
 pub(super) struct Files {
     pub(super) suites: Vec<Suite>,
+    root: PathBuf,
     others: Vec<Document>,
+    rego: Vec<PathBuf>,
     /// The files that are not read because of their names.
     unread: Vec<PathBuf>,
     /// The errors of JSON files. They do not stop a search for suites, whose directory can have any other JSON.
@@ -43,6 +56,7 @@ pub(super) struct Files {
 /// The objects that a plugin is built from.
 pub(super) struct Sources {
     pub(super) documents: Vec<Document>,
+    pub(super) rego: Vec<RegoFile>,
     /// Names what is left out, although it may be meant as a policy.
     pub(super) warnings: Vec<String>,
 }
@@ -64,24 +78,20 @@ impl Document {
         RegoError::Invalid { object: self.to_string(), reason: reason.to_string() }
     }
 
+    pub(super) fn is_gatekeeper(&self) -> bool {
+        self.group().ends_with(DOMAIN)
+    }
+
     /// Whether this is JSON for another tool. A project may have such files, unlike such YAML.
     fn is_unrelated_json(&self) -> bool {
         Format::of(&self.path) == Some(Format::Json)
-            && !self.group().ends_with(DOMAIN)
+            && !self.is_gatekeeper()
             && self.kind() != "CustomResourceDefinition"
     }
 
     /// Converts a part of this document that has passed its schema.
     pub(super) fn decode<T: DeserializeOwned>(&self, part: &Value) -> Result<T, RegoError> {
         T::deserialize(part).map_err(|error| self.invalid(error))
-    }
-
-    /// Puts empty lines before the text of a block scalar, so that its line numbers are those of the file.
-    pub(super) fn align(&self, block: &str) -> String {
-        let lines: Vec<_> = self.contents.lines().map(str::trim).collect();
-        let wanted: Vec<_> = block.lines().map(str::trim).collect();
-        let start = (0..lines.len()).find(|start| lines[*start..].starts_with(&wanted));
-        "\n".repeat(start.unwrap_or(0)) + block
     }
 }
 
@@ -91,16 +101,46 @@ impl fmt::Display for Document {
     }
 }
 
+impl RegoFile {
+    fn read(root: &Path, path: PathBuf) -> Result<Self, RegoError> {
+        let text = fs::read_to_string(&path).map_err(unreadable(&path))?;
+        Ok(Self { name: relative_name(root, &path), path, text })
+    }
+
+    pub(super) fn invalid(&self, line: u64, reason: impl fmt::Display) -> RegoError {
+        RegoError::Invalid { object: format!("{}:{line}", self.name), reason: reason.to_string() }
+    }
+
+    /// Returns an object that stands for an annotation of this file.
+    pub(super) fn document(&self, line: u64, value: Value) -> Document {
+        Document {
+            path: self.path.clone(),
+            file: self.name.clone(),
+            line,
+            index: 0,
+            contents: Rc::default(),
+            value,
+        }
+    }
+}
+
 impl Files {
+    /// Reads one file of a directory.
+    pub(super) fn one(root: &Path, name: &str) -> Result<Self, RegoError> {
+        let mut files = Self { root: root.to_owned(), ..Self::default() };
+        files.add(root.join(name))?;
+        Ok(files)
+    }
+
     /// `root` can also be one file. `excluded` is relative to it.
     pub(super) fn scan(root: &Path, excluded: &[PathBuf]) -> Result<Self, RegoError> {
         let excluded = excluded
             .iter()
             .map(|path| root.join(path))
-            .chain(["target", "orlop-plugin.json"].map(|name| root.join(name)));
+            .chain(["target", "orlop-plugin.json", GENERATED].map(|name| root.join(name)));
         let mut visited: BTreeSet<_> = excluded.flat_map(fs::canonicalize).collect();
         let mut pending = BTreeSet::from([root.to_owned()]);
-        let mut files = Self::default();
+        let mut files = Self { root: root.to_owned(), ..Self::default() };
 
         while let Some(path) = pending.pop_first() {
             if !visited.insert(fs::canonicalize(&path).map_err(unreadable(&path))?) {
@@ -120,19 +160,23 @@ impl Files {
                     }
                 }
             } else {
-                files.add(root, path)?;
+                files.add(path)?;
             }
         }
         Ok(files)
     }
 
-    fn add(&mut self, root: &Path, path: PathBuf) -> Result<(), RegoError> {
+    fn add(&mut self, path: PathBuf) -> Result<(), RegoError> {
+        if source::is_rego(&path.to_string_lossy()) {
+            self.rego.push(path);
+            return Ok(());
+        }
         let Some(format) = Format::of(&path) else {
             self.unread.push(path);
             return Ok(());
         };
 
-        match read(root, &path) {
+        match read(&self.root, &path) {
             Ok(documents) => {
                 for document in documents {
                     match (document.group(), document.kind()) {
@@ -147,7 +191,9 @@ impl Files {
         Ok(())
     }
 
-    /// Returns the objects that are not test data of a suite.
+    /// Returns the objects that are not test data of a suite, and the Rego files that are not unit tests.
+    ///
+    /// In a directory with `orlop-plugin.json`, Rego files beside a ConstraintTemplate are what it was generated from.
     pub(super) fn into_sources(self) -> Result<Sources, RegoError> {
         if let Some(error) = self.json_errors.into_iter().next() {
             return Err(error);
@@ -174,7 +220,26 @@ impl Files {
                 path.display()
             )
         });
-        Ok(Sources { documents, warnings: unrelated.chain(unread).collect() })
+        let mut warnings: Vec<_> = unrelated.chain(unread).collect();
+
+        let has_templates = documents.iter().any(|document| document.kind() == "ConstraintTemplate");
+        let is_generated = has_templates && self.root.join("orlop-plugin.json").exists();
+        let mut rego = Vec::new();
+        for path in self.rego {
+            let reason = if is_generated {
+                "the project has ConstraintTemplates"
+            } else if path.file_stem().is_some_and(|stem| stem.to_string_lossy().ends_with("_test")) {
+                "it has unit tests, which only `opa test` runs"
+            } else {
+                rego.push(RegoFile::read(&self.root, path)?);
+                continue;
+            };
+            warnings.push(format!(
+                "{} is skipped, because {reason}; move it to tests/, or list it under `ignore` in orlop-plugin.json",
+                path.display()
+            ));
+        }
+        Ok(Sources { documents, rego, warnings })
     }
 }
 
@@ -191,56 +256,35 @@ fn mentions_gatekeeper(path: &Path) -> bool {
 /// Reads the objects of a file, including the items of a list as `kubectl get` prints it.
 pub(super) fn read(root: &Path, path: &Path) -> Result<Vec<Document>, RegoError> {
     let bytes = fs::read(path).map_err(unreadable(path))?;
-    let contents: Rc<str> = String::from_utf8_lossy(&bytes).into();
-    if contents.trim().is_empty() {
+    if bytes.trim_ascii().is_empty() {
         return Err(RegoError::EmptyFile { path: path.to_owned() });
     }
 
-    let file = path.strip_prefix(root).ok().filter(|_| path != root).unwrap_or(path);
-    let malformed = |source| RegoError::Yaml { path: path.to_owned(), source };
+    let objects =
+        source::objects(&bytes).map_err(|source| RegoError::Yaml { path: path.to_owned(), source })?;
+    // A Plugin holds UTF-8, so the objects of a file in UTF-16 are written again.
+    let contents: Rc<str> = match String::from_utf8(bytes) {
+        Ok(text) if !text.contains('\0') => text.into(),
+        _ => objects
+            .iter()
+            .map(|object| format!("---\n{}", orlop_yaml::to_string(&object.value)))
+            .collect::<String>()
+            .into(),
+    };
 
-    let mut documents = Vec::new();
-    for part in split_json_stream(&bytes).unwrap_or_else(|| vec![bytes.clone()]) {
-        for document in orlop_yaml::documents(&part) {
-            let document = document.map_err(malformed)?;
-            let objects = flatten(document.parse().map_err(malformed)?);
-
-            documents.extend(objects.into_iter().map(|value| Document {
-                path: path.to_owned(),
-                file: file.display().to_string(),
-                line: document.line(),
-                contents: contents.clone(),
-                value,
-            }));
-        }
-    }
-    Ok(documents)
+    let document = |(index, Part { line, value })| Document {
+        path: path.to_owned(),
+        file: relative_name(root, path),
+        line,
+        index,
+        contents: contents.clone(),
+        value,
+    };
+    Ok(objects.into_iter().enumerate().map(document).collect())
 }
 
-/// Splits JSON values that follow each other, as `jq` prints them. Each part keeps its line numbers. Returns `None` if
-/// the text is not JSON.
-fn split_json_stream(bytes: &[u8]) -> Option<Vec<Vec<u8>>> {
-    let mut stream = serde_json::Deserializer::from_slice(bytes).into_iter::<IgnoredAny>();
-    let mut parts = Vec::new();
-    let mut earlier_lines = Vec::new();
-    let mut start = 0;
-
-    while stream.next().transpose().ok()?.is_some() {
-        let value = bytes.get(start..stream.byte_offset())?;
-        parts.push([&earlier_lines, value].concat());
-        earlier_lines.extend(value.iter().filter(|byte| **byte == b'\n'));
-        start = stream.byte_offset();
-    }
-    Some(parts)
-}
-
-/// Replaces a list, such as a `List` or a `ConstraintTemplateList`, by its items.
-fn flatten(mut value: Value) -> Vec<Value> {
-    let is_list = text(&value, "/kind").ends_with("List");
-    match value.get_mut("items") {
-        Some(Value::Array(items)) if is_list => std::mem::take(items).into_iter().flat_map(flatten).collect(),
-        _ => vec![value],
-    }
+fn relative_name(root: &Path, path: &Path) -> String {
+    path.strip_prefix(root).ok().filter(|_| path != root).unwrap_or(path).display().to_string()
 }
 
 fn unreadable(path: &Path) -> impl FnOnce(io::Error) -> RegoError {

@@ -1,20 +1,17 @@
 //! Combines the objects of a project into the interpreter's program.
 
-use super::files::Document;
+use super::files::{Document, Sources};
 use super::program::{self, Action, EnforcementPoint, Kinds, Program};
 use super::resources::{self, GroupResource, Resources};
 use super::schema::{self, SPECS, items};
-use super::template::Template;
-use super::{RegoError, constraint};
+use super::template::{DEFAULT_OPERATIONS, Template};
+use super::{RegoError, annotation, constraint, source};
 use orlop_apimachinery::Gvk;
 use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::manifest::MAX_ITEMS;
 use orlop_plugin::manifest::admission::Filter;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// The operations that Gatekeeper's webhook receives by default.
-const DEFAULT_OPERATIONS: [&str; 2] = ["CREATE", "UPDATE"];
 
 /// Larger rules lose their filters, so that they fit in a webhook.
 const MAX_FILTERED_BYTES: usize = 24 << 10;
@@ -27,14 +24,14 @@ pub(super) struct Policies {
 }
 
 impl Policies {
-    pub(super) fn new(documents: &[Document]) -> Result<Self, RegoError> {
+    pub(super) fn new(sources: &Sources) -> Result<Self, RegoError> {
         let mut policies = Self::default();
         let mut templates = BTreeMap::new();
         let mut constraints = BTreeMap::new();
         let mut resources = Resources::default();
         let mut synced = BTreeSet::new();
 
-        for document in documents {
+        for document in &sources.documents {
             let duplicate = |file: &str| document.invalid(format!("it is also defined in {file}"));
             match (document.group(), document.kind()) {
                 ("templates.gatekeeper.sh", "ConstraintTemplate") => {
@@ -70,7 +67,16 @@ impl Policies {
             template.compiled.constraints.push(constraint);
         }
 
-        for Template { kind, compiled, .. } in templates.values() {
+        let mut templates: Vec<_> = templates.into_values().collect();
+        for annotation::Policy { template, document } in annotation::read(&sources.rego)? {
+            for constraint in &template.compiled.constraints {
+                policies.check_kinds(&document, &constraint.criteria.kinds, &resources);
+            }
+            synced.extend(template.synced.clone());
+            templates.push(template);
+        }
+
+        for Template { kind, compiled, .. } in &templates {
             if compiled.constraints.is_empty() {
                 policies.warnings.push(format!(
                     "{}: {kind} is not enforced, because no file has a Constraint for it",
@@ -78,15 +84,17 @@ impl Policies {
                 ));
             }
             for operation in uncalled_operations(compiled) {
-                policies.warnings.push(format!(
-                    "{}: {kind} mentions {operation}, but is not called for it; list it in spec.targets[0].operations",
-                    compiled.file
-                ));
+                let file = &compiled.file;
+                policies.warnings.push(if source::is_rego(file) {
+                    format!("{file} mentions {operation}, but is not called for it; list it in custom.operations")
+                } else {
+                    format!("{file}: {kind} mentions {operation}, but is not called for it; list it in spec.targets[0].operations")
+                });
             }
         }
 
         let program = &mut policies.program;
-        program.templates = templates.into_values().map(|template| template.compiled).collect();
+        program.templates = templates.into_iter().map(|template| template.compiled).collect();
         program.synced = synced.iter().filter_map(|gvk| resources.synced(gvk)).collect();
         program.rules = rules(program, &resources, true);
         if program.rules.len() > MAX_ITEMS || json!(program.rules).to_string().len() > MAX_FILTERED_BYTES {
@@ -134,7 +142,7 @@ impl Policies {
 fn uncalled_operations(template: &program::Template) -> impl Iterator<Item = &'static str> {
     ["DELETE", "CONNECT"].into_iter().filter(|operation| {
         let literal = format!("\"{operation}\"");
-        let mut lines = template.modules.iter().flat_map(|module| module.lines());
+        let mut lines = template.modules.iter().flat_map(|module| module.text.lines());
         !template.operations.iter().any(|it| it == operation)
             && lines.any(|line| line.contains(&literal) && !line.contains("!="))
     })

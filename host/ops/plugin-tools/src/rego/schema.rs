@@ -17,7 +17,12 @@ const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 
 /// Returns the object's `spec` with its defaults.
 pub(super) fn validate(document: &Document, spec: &Value) -> Result<Value, RegoError> {
-    let schema = json!({"type": "object", "required": ["spec"], "properties": {"spec": spec, "status": {PRESERVE: true}}});
+    validate_field(document, "spec", spec)
+}
+
+/// Returns a field with its defaults. The object can have no other one, except for its metadata and status.
+pub(super) fn validate_field(document: &Document, field: &str, schema: &Value) -> Result<Value, RegoError> {
+    let schema = json!({"type": "object", "required": [field], "properties": {field: schema, "status": {PRESERVE: true}}});
     let mut object = document.value.clone();
 
     let unknown = structural::prune(&schema, &mut object);
@@ -40,7 +45,7 @@ pub(super) fn validate(document: &Document, spec: &Value) -> Result<Value, RegoE
     }
 
     if errors.is_empty() {
-        Ok(object["spec"].take())
+        Ok(object[field].take())
     } else {
         Err(RegoError::Schema { object: document.to_string(), errors })
     }

@@ -39,7 +39,7 @@ ConstraintTemplate:
           target: {type: string, enum: [admission.k8s.gatekeeper.sh]}
           rego: *string
           libs: *strings
-          operations: {type: array, default: [], items: {type: string, enum: [CREATE, UPDATE, DELETE, CONNECT, "*"]}}
+          operations: &operations {type: array, default: [], items: {type: string, enum: [CREATE, UPDATE, DELETE, CONNECT, "*"]}}
           code:
             type: array
             x-kubernetes-list-type: map
@@ -69,7 +69,7 @@ Constraint:
                 name:
                   type: string
                   enum: [validation.gatekeeper.sh, audit.gatekeeper.sh, gator.gatekeeper.sh, vap.k8s.io, "*"]
-    match:
+    match: &match
       type: object
       default: {}
       properties:
@@ -82,6 +82,17 @@ Constraint:
         name: *wildcard
         # Without ExpansionTemplates, no object is generated, and these two are equal.
         source: {type: string, enum: [All, Original]}
+
+# The field `custom` in the annotation of a Rego file.
+Annotation:
+  type: object
+  properties:
+    matchers: *match
+    enforcement: {type: string, default: deny, enum: [deny, warn, dryrun]}
+    operations: *operations
+    parameters: {type: object, default: {}, additionalProperties: {type: object, x-kubernetes-preserve-unknown-fields: true}}
+    annotations: {type: object, additionalProperties: *string}
+    labels: {type: object, additionalProperties: *string}
 
 Config:
   type: object

@@ -22,6 +22,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+const TEMPLATES: &str = "templates.gatekeeper.sh";
+const CONSTRAINTS: &str = "constraints.gatekeeper.sh";
 const OPERATIONS: [&str; 4] = ["CREATE", "UPDATE", "DELETE", "CONNECT"];
 
 /// The manifest of the interpreter without a program.
@@ -143,6 +145,15 @@ impl Suite {
         }
     }
 
+    /// Reads a template or a constraint, which can share a file with objects of other API groups.
+    fn read_policy(&self, file: &Path, group: &str) -> Result<Document, RegoError> {
+        let documents = self.read(file)?.into_iter().filter(|document| document.group() == group);
+        match <[_; 1]>::try_from(documents.collect::<Vec<_>>()) {
+            Ok([document]) => Ok(document),
+            Err(_) => self.read_one(file),
+        }
+    }
+
     fn inventory(&self, case: &Case) -> Result<Vec<Value>, RegoError> {
         let files = case.inventory.iter().map(|file| self.read(file)).collect::<Result<Vec<_>, _>>()?;
         Ok(files.into_iter().flatten().map(|document| document.value).collect())
@@ -191,8 +202,8 @@ impl<'a> Runner<'a> {
     }
 
     fn start(&self, suite: &Suite, test: &Test) -> Result<Slot<AdmissionWorld>, RegoError> {
-        let mut template = Template::new(&suite.read_one(&test.template)?, &OPERATIONS)?;
-        let constraint = constraint::read(&suite.read_one(&test.constraint)?, &template)?;
+        let mut template = Template::new(&suite.read_policy(&test.template, TEMPLATES)?, &OPERATIONS)?;
+        let constraint = constraint::read(&suite.read_policy(&test.constraint, CONSTRAINTS)?, &template)?;
         template.compiled.constraints.push(constraint);
 
         // Every object of an inventory is synced. Its kind serves as the name of its resource.
@@ -217,8 +228,8 @@ impl<'a> Runner<'a> {
 }
 
 fn expect_invalid(suite: &Suite, test: &Test) -> Result<Outcome, RegoError> {
-    let template = Template::new(&suite.read_one(&test.template)?, &OPERATIONS)?;
-    match constraint::read(&suite.read_one(&test.constraint)?, &template) {
+    let template = Template::new(&suite.read_policy(&test.template, TEMPLATES)?, &OPERATIONS)?;
+    match constraint::read(&suite.read_policy(&test.constraint, CONSTRAINTS)?, &template) {
         Err(RegoError::Schema { .. }) => Ok(Outcome::Passed),
         Err(other) => Err(other),
         Ok(_) => Ok(Outcome::Failed("the test has `invalid: true`, but the constraint is valid".to_owned())),

@@ -2,12 +2,16 @@
 
 use super::files::Document;
 use super::schema::{self, SPECS, items};
-use super::{RegoError, program};
+use super::{RegoError, program, source};
 use orlop_apimachinery::Gvk;
 use orlop_apimachinery::json::pointer::text;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+/// The operations that Gatekeeper's webhook receives by default.
+pub(super) const DEFAULT_OPERATIONS: [&str; 2] = ["CREATE", "UPDATE"];
+
+const TARGET: &str = "/spec/targets/0";
 const SYNC_ANNOTATION: &str = "metadata.gatekeeper.sh/requires-sync-data";
 
 pub(super) struct Template {
@@ -29,6 +33,9 @@ struct Source {
     libs: Vec<String>,
     #[serde(default)]
     version: String,
+    /// Its location in the template.
+    #[serde(skip)]
+    pointer: String,
 }
 
 #[derive(Deserialize)]
@@ -50,44 +57,68 @@ impl Template {
         }
 
         let target = &spec["targets"][0];
-        let mut operations: Vec<String> = document.decode(&target["operations"])?;
-        if program::is_any(&operations) {
-            if operations.len() > 1 {
-                return Err(document.invalid("if '*' is present, must not specify other operations"));
-            }
-            operations = default_operations.iter().map(ToString::to_string).collect();
-        }
-
+        let operations = operations(document, &target["operations"], default_operations)?;
         let source = rego_source(document, target)?;
         let compiled = program::Template {
             file: document.file.clone(),
-            is_rego_v1: source.version == "v1",
-            modules: [&source.rego]
-                .into_iter()
-                .chain(&source.libs)
-                .map(|module| document.align(module))
-                .collect(),
+            is_rego_v1: Some(source.version == "v1"),
+            modules: source.modules(document),
             operations,
             constraints: Vec::new(),
         };
 
+        let synced = required_kinds(document, &document.value["metadata"]["annotations"])?;
         let schema = constraint_schema(document, &spec["crd"]["spec"]["validation"]);
-        Ok(Self { kind: kind.to_owned(), schema, synced: required_kinds(document)?, compiled })
+        Ok(Self { kind: kind.to_owned(), schema, synced, compiled })
     }
+}
+
+impl Source {
+    fn modules(&self, document: &Document) -> Vec<program::Module> {
+        let module = |field: &str, text: &str| program::Module {
+            file: document.file.clone(),
+            field: Some(program::Field {
+                object: document.index,
+                pointer: format!("{}/{field}", self.pointer),
+            }),
+            text: source::align(text, &document.contents),
+        };
+
+        let libraries =
+            self.libs.iter().enumerate().map(|(index, text)| module(&format!("libs/{index}"), text));
+        std::iter::once(module("rego", &self.rego)).chain(libraries).collect()
+    }
+}
+
+/// Returns the operations of a list, or `defaults` if it names none.
+pub(super) fn operations(
+    document: &Document,
+    list: &Value,
+    defaults: &[&str],
+) -> Result<Vec<String>, RegoError> {
+    let operations: Vec<String> = document.decode(list)?;
+    if !program::is_any(&operations) {
+        return Ok(operations);
+    }
+    if operations.len() > 1 {
+        return Err(document.invalid("if '*' is present, must not specify other operations"));
+    }
+    Ok(defaults.iter().map(ToString::to_string).collect())
 }
 
 /// As in Gatekeeper, the field `rego` takes precedence over `code`.
 fn rego_source(document: &Document, target: &Value) -> Result<Source, RegoError> {
     if !text(target, "/rego").is_empty() {
-        return document.decode(&json!({"rego": target["rego"], "libs": target["libs"]}));
+        let source = document.decode(&json!({"rego": target["rego"], "libs": target["libs"]}))?;
+        return Ok(Source { pointer: TARGET.to_owned(), ..source });
     }
 
-    let Some(code) = items(&target["code"]).iter().find(|code| code["engine"] == "Rego") else {
+    let Some(index) = items(&target["code"]).iter().position(|code| code["engine"] == "Rego") else {
         return Err(document.invalid("the template has no Rego; use a ValidatingAdmissionPolicy for CEL"));
     };
-    let source: Source = document.decode(&code["source"])?;
+    let source: Source = document.decode(&target["code"][index]["source"])?;
     match source.version.as_str() {
-        "" | "v0" | "v1" => Ok(source),
+        "" | "v0" | "v1" => Ok(Source { pointer: format!("{TARGET}/code/{index}/source"), ..source }),
         other => Err(document.invalid(format!("the Rego version must be v0 or v1, not \"{other}\""))),
     }
 }
@@ -107,8 +138,8 @@ fn constraint_schema(document: &Document, validation: &Value) -> Value {
 }
 
 /// The annotation lists alternatives, all of which are returned.
-fn required_kinds(document: &Document) -> Result<Vec<Gvk>, RegoError> {
-    let Some(annotation) = document.value["metadata"]["annotations"][SYNC_ANNOTATION].as_str() else {
+pub(super) fn required_kinds(document: &Document, annotations: &Value) -> Result<Vec<Gvk>, RegoError> {
+    let Some(annotation) = annotations[SYNC_ANNOTATION].as_str() else {
         return Ok(Vec::new());
     };
     let clauses: Vec<Vec<SyncClause>> = serde_json::from_str(annotation.trim().trim_matches('"'))

@@ -2,9 +2,10 @@
 
 mod sandbox;
 
+use super::files::Sources;
 use super::*;
 use orlop_apimachinery::ErrorChain;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fs;
 use tempfile::TempDir;
@@ -49,7 +50,7 @@ fn directory(objects: &[Value]) -> TempDir {
 }
 
 fn read(objects: &[Value]) -> Result<Policies, RegoError> {
-    Policies::new(&Files::scan(directory(objects).path(), &[])?.into_sources()?.documents)
+    Policies::new(&Files::scan(directory(objects).path(), &[])?.into_sources()?)
 }
 
 #[test]
@@ -143,7 +144,7 @@ fn scan(files: &[(&str, String)]) -> Result<(Vec<String>, Vec<String>), RegoErro
     for (name, contents) in files {
         fs::write(directory.path().join(name), contents).unwrap();
     }
-    let Sources { documents, warnings } = Files::scan(directory.path(), &[])?.into_sources()?;
+    let Sources { documents, warnings, .. } = Files::scan(directory.path(), &[])?.into_sources()?;
     Ok((documents.iter().map(|document| document.name().to_owned()).collect(), warnings))
 }
 

@@ -1,28 +1,37 @@
 //! Tests of the interpreter. They share its native code through the plugin cache.
 
+mod one_file;
+
 use super::*;
 use crate::host::HOST;
+use crate::project::Project;
 use crate::rego::suite::{Outcome, Runner};
 use crate::template::{New, Origin};
 use crate::workbench::Host;
 use crate::{builder, golden};
 use orlop_plugin::admission::{AdmissionWorld, Request, operation};
 use orlop_plugin::{Compiled, Kind};
+use orlop_plugin_set::interpreter::{EmbeddedInterpreter, Language};
 use orlop_plugin_set::object::EmbeddedModule;
 use std::path::Path;
 use std::sync::LazyLock;
 
 static WORKBENCH: LazyLock<Workbench> = LazyLock::new(|| {
-    let rego_interpreter = EmbeddedModule::Plain(orlop_plugin_fixtures::rego_interpreter());
-    Workbench::deterministic(Host { rego_interpreter, ..HOST }, Some(orlop_plugin_fixtures::compiled()))
-        .unwrap()
+    let module = EmbeddedModule::Plain(orlop_plugin_fixtures::rego_interpreter());
+    let interpreters = vec![EmbeddedInterpreter::new(Language::Rego, module)].leak();
+    Workbench::deterministic(Host { interpreters, ..HOST }, Some(orlop_plugin_fixtures::compiled())).unwrap()
 });
 
 fn build_project(directory: &Path) -> Result<Compiled, builder::BuildError> {
     let project = Project::load(directory)?;
     builder::build(
         &project,
-        builder::Options { workbench: &WORKBENCH, interpreters: None, records_sources: false },
+        builder::Options {
+            workbench: &WORKBENCH,
+            interpreters: None,
+            dependencies: None,
+            records_sources: false,
+        },
     )?;
     Ok(WORKBENCH.load(&fs::read(project.module()).unwrap())?)
 }

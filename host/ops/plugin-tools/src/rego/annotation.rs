@@ -1,0 +1,154 @@
+//! Turns Rego files into templates and constraints.
+//!
+//! A policy describes its constraint in OPA's `METADATA` annotation, with the fields that Konstraint reads from it. A file
+//! whose package starts with `lib` is a library of all policies.
+
+use super::files::{Document, RegoFile};
+use super::schema::{self, SPECS};
+use super::template::{self, Template};
+use super::{RegoError, constraint, program, source};
+use serde_json::{Value, json};
+
+const EXAMPLE: &str = "# METADATA
+# custom:
+#   matchers:
+#     kinds:
+#     - {apiGroups: [\"\"], kinds: [Pod]}";
+
+/// The fields that OPA defines besides `custom`. They are documentation.
+const DOCUMENTATION: [&str; 8] = [
+    "authors",
+    "description",
+    "entrypoint",
+    "organizations",
+    "related_resources",
+    "schemas",
+    "scope",
+    "title",
+];
+
+/// A template with its only constraint.
+pub(super) struct Policy {
+    pub(super) template: Template,
+    /// Names the annotation in messages.
+    pub(super) document: Document,
+}
+
+pub(super) fn read(files: &[RegoFile]) -> Result<Vec<Policy>, RegoError> {
+    let mut libraries = Vec::new();
+    let mut annotated = Vec::new();
+    for file in files {
+        let package = Package::of(file)?;
+        match read_annotation(file, &package)? {
+            Some(document) => annotated.push((file, document)),
+            None if package.is_library => libraries.push(file),
+            None => {
+                let reason = format!(
+                    "the policy does not say what it matches; write this above `package`:\n{EXAMPLE}"
+                );
+                return Err(file.invalid(package.line, reason));
+            }
+        }
+    }
+
+    if let Some(library) = libraries.first().filter(|_| annotated.is_empty()) {
+        let reason = "no .rego file uses this library; a ConstraintTemplate has its libraries under `libs`";
+        return Err(library.invalid(Package::of(library)?.line, reason));
+    }
+    annotated.into_iter().map(|(file, document)| policy(file, document, &libraries)).collect()
+}
+
+/// The `package` line of a file. The interpreter checks its syntax.
+struct Package {
+    line: u64,
+    is_library: bool,
+}
+
+impl Package {
+    fn of(file: &RegoFile) -> Result<Self, RegoError> {
+        let mut lines = (1..).zip(file.text.trim_start_matches('\u{feff}').lines().map(str::trim));
+        let (line, text) =
+            lines.find(|(_, text)| !text.is_empty() && !text.starts_with('#')).unwrap_or((1, ""));
+
+        let name = text.strip_prefix("package");
+        let name = name.ok_or_else(|| file.invalid(line, "a Rego file must begin with `package NAME`"))?;
+        Ok(Self { line, is_library: name.trim_start().split(['.', '[', ' ', '#']).next() == Some("lib") })
+    }
+}
+
+/// Returns the annotation that has `custom.matchers`, as an object with the field `custom`.
+fn read_annotation(file: &RegoFile, package: &Package) -> Result<Option<Document>, RegoError> {
+    let malformed = |source| RegoError::Yaml { path: file.path.clone(), source };
+    let mut found = None;
+
+    for source::Part { line, mut value } in source::annotations(&file.text).map_err(malformed)? {
+        let is_policy = line < package.line && !package.is_library && found.is_none();
+        if !is_policy {
+            let settings = ["enforcement", "matchers", "operations", "parameters"];
+            if let Some(name) = settings.iter().find(|name| value["custom"].get(name).is_some()) {
+                let reason =
+                    format!("custom.{name} must be in the first annotation above a policy's `package`");
+                return Err(file.invalid(line, reason));
+            }
+            continue;
+        }
+
+        let mut fields = value.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
+        if let Some(name) = fields.find(|name| *name != "custom" && !DOCUMENTATION.contains(name)) {
+            return Err(
+                file.invalid(line, format!("unknown field \"{name}\"; settings belong under `custom`"))
+            );
+        }
+        if value["custom"]["matchers"].as_object().is_some_and(|matchers| !matchers.is_empty()) {
+            let name = file.name.rsplit_once('.').map_or(&*file.name, |(stem, _)| stem);
+            let object =
+                json!({"kind": "policy", "metadata": {"name": name}, "custom": value["custom"].take()});
+            found = Some(file.document(line, object));
+        } else {
+            return Err(
+                file.invalid(line, format!("the annotation needs custom.matchers, as in:\n{EXAMPLE}"))
+            );
+        }
+    }
+    Ok(found)
+}
+
+fn policy(file: &RegoFile, document: Document, libraries: &[&RegoFile]) -> Result<Policy, RegoError> {
+    let custom = schema::validate_field(&document, "custom", &SPECS["Annotation"])?;
+    let spec = json!({
+        "enforcementAction": custom["enforcement"],
+        "match": custom["matchers"],
+        "parameters": parameters(&document, &custom["parameters"])?,
+    });
+
+    let module =
+        |file: &RegoFile| program::Module { file: file.name.clone(), field: None, text: file.text.clone() };
+    let compiled = program::Template {
+        file: file.name.clone(),
+        is_rego_v1: None,
+        modules: std::iter::once(file).chain(libraries.iter().copied()).map(module).collect(),
+        operations: template::operations(&document, &custom["operations"], &template::DEFAULT_OPERATIONS)?,
+        constraints: vec![constraint::from_spec(&document, &spec)?],
+    };
+
+    let synced = template::required_kinds(&document, &custom["annotations"])?;
+    Ok(Policy {
+        template: Template { kind: file.name.clone(), schema: Value::Null, synced, compiled },
+        document,
+    })
+}
+
+/// The annotation has the schema of each parameter. There is no Constraint to set one, so its value is its default.
+fn parameters(document: &Document, schemas: &Value) -> Result<Value, RegoError> {
+    let mut declared = schemas.as_object().into_iter().flatten();
+    if let Some((name, _)) = declared.find(|(_, schema)| schema["default"].is_null()) {
+        return Err(
+            document.invalid(format!("custom.parameters.{name} needs a `default`, which is its value"))
+        );
+    }
+
+    let mut defaults = document.clone();
+    defaults.value =
+        json!({"kind": document.kind(), "metadata": document.value["metadata"], "parameters": {}});
+    schema::validate_field(&defaults, "parameters", &json!({"type": "object", "properties": schemas}))
+}
