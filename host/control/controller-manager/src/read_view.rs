@@ -7,6 +7,9 @@ use orlop_apimachinery::Object;
 use orlop_queries::Read;
 use std::collections::BTreeSet;
 
+const LABELS: &str = "metadata.labels.";
+const ANNOTATIONS: &str = "metadata.annotations.";
+
 /// The parsed `fields` of a [`Read`].
 pub struct ReadFields(Paths);
 
@@ -24,9 +27,22 @@ impl ReadFields {
     }
 }
 
+/// Whether an index is that of a label or an annotation, whose key may contain dots.
+#[must_use]
+pub fn is_metadata_index(path: &str) -> bool {
+    path.starts_with(LABELS) || path.starts_with(ANNOTATIONS)
+}
+
 /// Returns the values under which the index `path` finds an object.
 #[must_use]
 pub fn index_values(object: &Object, path: &str) -> BTreeSet<String> {
+    if let Some(key) = path.strip_prefix(LABELS) {
+        return object.label(key).map(str::to_owned).into_iter().collect();
+    }
+    if let Some(key) = path.strip_prefix(ANNOTATIONS) {
+        return object.annotation(key).into_iter().collect();
+    }
+
     let text = object.bytes();
     let values = names::fields(object, &text, path).into_iter().filter_map(|json| match json.first()? {
         b'"' => serde_json::from_slice(json).ok(),

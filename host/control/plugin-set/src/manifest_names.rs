@@ -14,6 +14,7 @@ use orlop_apimachinery::Gvr;
 use orlop_apimachinery::schema::TypeId;
 use orlop_controller_manager::Declaration;
 use orlop_controller_manager::declaration::{Input, InputRule, KeyRule, REQUESTED_CLAIMS, Watch};
+use orlop_controller_manager::read_view::is_metadata_index;
 use orlop_controller_manager::simulation::named_resources;
 use orlop_plugin::manifest::admission::Rule;
 use orlop_plugin::manifest::{AdmissionManifest, Permission, SchedulerManifest};
@@ -206,10 +207,11 @@ impl Found {
         self.note(&format!("{at}.resource"), vocabulary::resource(&read.api_version, &read.resource));
 
         let of = type_of(&read.api_version, &read.resource);
-        for (list, paths) in [("indexes", &read.indexes), ("fields", &read.fields)] {
-            for (i, path) in paths.iter().enumerate() {
-                self.path(&format!("{at}.{list}[{i}]"), of, path, Lists::Filtered);
-            }
+        for (i, path) in read.indexes.iter().enumerate().filter(|(_, path)| !is_metadata_index(path)) {
+            self.path(&format!("{at}.indexes[{i}]"), of, path, Lists::Filtered);
+        }
+        for (i, path) in read.fields.iter().enumerate() {
+            self.path(&format!("{at}.fields[{i}]"), of, path, Lists::Filtered);
         }
     }
 
