@@ -1,0 +1,189 @@
+"""Scales workloads down outside working hours, with the annotations of kube-downscaler.
+
+On a Deployment, StatefulSet or HorizontalPodAutoscaler (HPA), or on their Namespace as a default:
+
+    downscaler/uptime: Mon-Fri 07:30-20:30 Europe/Berlin   scaled down at all other times
+    downscaler/downtime: Sat-Sun 00:00-24:00 UTC           scaled down at these times
+    downscaler/downtime-replicas: "1"                      by default 0
+    downscaler/force-uptime: "true"                        or times. On a running Pod, "true" keeps its namespace up
+    downscaler/exclude: "true"                             or times
+    downscaler/exclude-until: 2026-03-01T18:00:00Z         also 2026-03-01, in UTC
+
+Times are `always`, `never`, or a list with commas of weekly ranges and of ranges such as
+`2026-12-24T00:00:00+01:00-2026-12-27T00:00:00+01:00`. Write a range across midnight as two.
+
+The count is saved in `downscaler/original-replicas`, and restored when the downtime ends or its annotation is removed.
+**Deleting this plugin restores nothing.** A new object is left alone for 15 minutes.
+To scale to 0, annotate the workload, which pauses its HPA. For more replicas, annotate the HPA, to lower `minReplicas`.
+Any other annotation of kube-downscaler, or an invalid value, causes a Warning Event, and counts as uptime.
+
+Settings:
+
+    exemptNamespaces: [kube-system]                        nothing is scaled down in these
+"""
+
+import re
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+from zoneinfo import ZoneInfo
+
+from orlop import Context, Error, Object, Plugin, kinds, parse_time
+
+HPA = kinds.HorizontalPodAutoscaler
+KINDS = [kinds.Deployment, kinds.StatefulSet, HPA]
+PREFIX = "downscaler/"
+ORIGINAL = PREFIX + "original-replicas"
+SUPPORTED = {"uptime", "downtime", "downtime-replicas", "force-uptime", "exclude", "exclude-until", "original-replicas"}
+GRACE_PERIOD = timedelta(minutes=15)
+
+DAYS = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"]
+DAY = f"({'|'.join(DAYS)})"
+CLOCK = r"((?:[01]\d|2[0-3]):[0-5]\d|24:00)"
+WEEKLY = re.compile(rf"{DAY}-{DAY} {CLOCK}-{CLOCK} ([\w/+-]+)", re.ASCII | re.IGNORECASE)
+INSTANT = r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d))"
+
+FORCING = f"metadata.annotations.{PREFIX}force-uptime"
+TARGET = "spec.scaleTargetRef.name"
+READS = [
+    kinds.Namespace.only("metadata.annotations"),
+    kinds.Pod.indexed(FORCING).only("status.phase"),
+    HPA.indexed(TARGET).only("spec.scaleTargetRef"),
+]
+
+
+@dataclass
+class Settings:
+    exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
+
+
+plugin = Plugin(config=Settings)
+
+
+@plugin.reconcile(*KINDS, reads=READS, patches=KINDS)
+def scale(obj: Object, ctx: Context) -> None:
+    namespace = ctx.get(kinds.Namespace, obj.namespace)
+    if namespace is None or obj.deleting:
+        return
+
+    count = "minReplicas" if HPA.matches(obj) else "replicas"
+    current = obj["spec"].get(count, 1)
+    original = None
+    try:
+        if ORIGINAL in obj.annotations:
+            original = parse_count(obj.annotations[ORIGINAL])
+        limit = find_limit(obj, options(namespace), options(obj), ctx)
+    except ValueError as error:
+        ctx.event("InvalidAnnotation", f"not scaling down: {error}", warning=True)
+        limit = None
+
+    # One patch changes the count and its record, so a failover cannot lose the original.
+    if limit is not None and current > limit:
+        saved = str(current if original is None else original)
+        ctx.patch(obj, {"metadata": {"annotations": {ORIGINAL: saved}}, "spec": {count: limit}})
+        ctx.event("ScaledDown", f"{count} changed from {current} to {limit}")
+    elif limit is None and original is not None:
+        restored = max(current, original)
+        ctx.patch(obj, {"metadata": {"annotations": {ORIGINAL: None}}, "spec": {count: restored}})
+        ctx.event("ScaledUp", f"{count} changed from {current} to {restored}")
+
+
+@plugin.reconcile(kinds.CronJob, kinds.DaemonSet, kinds.Job)
+def report_unsupported(obj: Object, ctx: Context) -> None:
+    if options(obj):
+        ctx.event("InvalidAnnotation", f"not scaling down: a {obj.kind} is not supported", warning=True)
+
+
+def options(obj: Object) -> dict[str, str]:
+    return {key.removeprefix(PREFIX): value for key, value in obj.annotations.items() if key.startswith(PREFIX)}
+
+
+def find_limit(obj: Object, inherited: dict[str, str], own: dict[str, str], ctx: Context) -> int | None:
+    """Returns the number of replicas during downtime, and None during uptime. Raises `ValueError` for a mistake."""
+    merged = inherited | own
+    if unsupported := merged.keys() - SUPPORTED:
+        raise ValueError(f"unsupported annotation {PREFIX}{min(unsupported)}")
+
+    # These are lists, so that each value is checked at any time of day.
+    limit = parse_count(merged.get("downtime-replicas", "0"))
+    working = [is_now(merged.get("uptime", "always"), ctx), not is_now(merged.get("downtime", "never"), ctx)]
+    held = [is_now(it.get(name, "never"), ctx) for it in (inherited, own) for name in ("exclude", "force-uptime")]
+    held += [is_before(parse_instant(it["exclude-until"]), ctx) for it in (inherited, own) if "exclude-until" in it]
+    if all(working) or any(held) or is_before(obj.created + GRACE_PERIOD, ctx):
+        return None
+
+    if obj.namespace in plugin.config.exempt_namespaces:
+        raise ValueError(f"{obj.namespace} is in the downscaler's exemptNamespaces")
+    if conflict := find_hpa_conflict(obj, limit, ctx):
+        # A namespace's annotations reach both a workload and its HPA, and always suit one of them.
+        if own.keys() & {"uptime", "downtime"}:
+            raise ValueError(conflict)
+        return None
+
+    pods = ctx.list(kinds.Pod, index=(FORCING, "true"))
+    return None if any(pod.at("status", "phase") not in ("Succeeded", "Failed") for pod in pods) else limit
+
+
+def find_hpa_conflict(obj: Object, limit: int, ctx: Context) -> str | None:
+    if HPA.matches(obj):
+        return None if limit else f"an HPA needs {PREFIX}downtime-replicas of at least 1"
+
+    autoscalers = ctx.list(HPA, index=(TARGET, obj.name)) if limit else []
+    if any(obj.kind == hpa.at("spec", "scaleTargetRef", "kind") for hpa in autoscalers):
+        return "its HPA would scale it up again: annotate the HPA instead"
+    return None
+
+
+def is_now(times: str, ctx: Context) -> bool:
+    """Whether it is one of these times. Like the functions below, it requeues for when that may change."""
+    if times in ("always", "true", "never", "false"):
+        return times in ("always", "true")
+    if times.count(",") >= 50:
+        raise ValueError("more than 50 time ranges")
+
+    matches = [is_in_range(text.strip(), ctx) for text in times.split(",")]
+    return any(matches)
+
+
+def is_in_range(text: str, ctx: Context) -> bool:
+    if match := re.fullmatch(f"{INSTANT}-{INSTANT}", text):
+        start, end = map(parse_instant, match.groups())
+        if start < end:
+            return not is_before(start, ctx) and is_before(end, ctx)
+    elif (match := WEEKLY.fullmatch(text)) and match[3] < match[4]:
+        return is_in_weekly_range(match, ctx)
+    raise ValueError(f"invalid time range {text[:100]!r}")
+
+
+def is_in_weekly_range(match: re.Match[str], ctx: Context) -> bool:
+    first, last, start, end, zone = match.groups()
+    try:
+        now = ctx.now.astimezone(ZoneInfo(zone))
+    except (ImportError, KeyError, OSError, TypeError, ValueError):
+        raise ValueError(f"unknown time zone {zone[:100]!r}") from None
+
+    # Checking at these minutes of every hour also catches the changes of daylight saving time.
+    for minute in (0, int(start[3:]), int(end[3:])):
+        ctx.requeue(3600 - ((now.minute - minute) * 60 + now.second) % 3600)
+
+    offset = DAYS.index(first.lower())
+    is_day = (now.weekday() - offset) % 7 <= (DAYS.index(last.lower()) - offset) % 7
+    return is_day and start <= f"{now:%H:%M}" < end
+
+
+def is_before(time: datetime, ctx: Context) -> bool:
+    if ctx.now < time:
+        ctx.requeue(time)
+    return ctx.now < time
+
+
+def parse_instant(text: str) -> datetime:
+    try:
+        return parse_time(text)
+    except Error as error:
+        raise ValueError(error) from None
+
+
+def parse_count(text: str) -> int:
+    if not re.fullmatch("[0-9]{1,9}", text):
+        raise ValueError(f"invalid number of replicas {text[:100]!r}")
+    return int(text)

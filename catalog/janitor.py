@@ -1,0 +1,104 @@
+"""Deletes objects after a time to live, with the annotations of kube-janitor.
+
+    janitor/ttl: 24h                        the time since its creation, in s, m, h, d or w; or `forever`
+    janitor/expires: 2026-03-01T18:00:00Z   also 2026-03-01T18:00 or 2026-03-01, in UTC
+
+With both, the earlier one applies. Any other annotation of kube-janitor, an invalid value, or `forever` together with
+`expires` causes a Warning Event, and the object is kept.
+
+**Whoever can annotate an object can delete it**, and a Namespace is deleted with its contents.
+Only the kinds in `KINDS` are watched. To add others, such as a CRD, copy this plugin. There is no rules file.
+
+Settings:
+
+    exemptNamespaces: [kube-system]         these namespaces and their objects are never deleted
+"""
+
+import re
+from dataclasses import dataclass, field
+from datetime import datetime, timedelta
+
+from orlop import Context, Error, Object, Plugin, format_time, kinds, parse_duration, parse_time
+
+# ReplicaSets are left out: they inherit their Deployment's annotations, and keep those that it has dropped.
+KINDS = [
+    kinds.ConfigMap,
+    kinds.CronJob,
+    kinds.DaemonSet,
+    kinds.Deployment,
+    kinds.HorizontalPodAutoscaler,
+    kinds.Ingress,
+    kinds.Job,
+    kinds.Namespace,
+    kinds.NetworkPolicy,
+    kinds.PersistentVolumeClaim,
+    kinds.Pod,
+    kinds.PodDisruptionBudget,
+    kinds.Role,
+    kinds.RoleBinding,
+    kinds.Secret,
+    kinds.Service,
+    kinds.ServiceAccount,
+    kinds.StatefulSet,
+]
+TTL = "janitor/ttl"
+EXPIRES = "janitor/expires"
+
+# The valid values, as regular expressions.
+SYNTAX = {
+    TTL: r"[0-9]+[smhdw]|forever",
+    EXPIRES: r"[0-9]{4}-[0-9]{2}-[0-9]{2}(T[0-9]{2}:[0-9]{2}(:[0-9]{2}Z)?)?",
+}
+
+# Without this, a controller that recreates an expired object would do so in a tight loop.
+MIN_AGE = timedelta(seconds=30)
+
+
+@dataclass
+class Settings:
+    exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
+
+
+plugin = Plugin(config=Settings)
+
+
+@plugin.reconcile(*KINDS, deletes=KINDS)
+def clean_up(obj: Object, ctx: Context) -> None:
+    try:
+        expiry = find_expiry(obj)
+    except Error as error:
+        ctx.event("InvalidAnnotation", f"not deleting: {error}", warning=True)
+        return
+
+    if expiry is None or obj.deleting:
+        return
+    if (namespace := obj.namespace or obj.name) in plugin.config.exempt_namespaces:
+        ctx.event("NamespaceExempt", f"not deleting: {namespace} is in the janitor's exemptNamespaces", warning=True)
+    elif ctx.now < expiry:
+        ctx.requeue(expiry)
+    else:
+        # The host deletes the object only if it is still the one that this run has read.
+        ctx.delete(obj)
+        ctx.event("Expired", f"deleted, because it expired at {format_time(expiry)}")
+
+
+def find_expiry(obj: Object) -> datetime | None:
+    """Returns when an object expires, or raises if its annotations leave any doubt."""
+    for key, value in obj.annotations.items():
+        if key.startswith("janitor/") and not (key in SYNTAX and re.fullmatch(SYNTAX[key], value)):
+            raise Error(f"unsupported annotation {key}: {value[:100]!r}")
+
+    ttl = obj.annotations.get(TTL)
+    expires = obj.annotations.get(EXPIRES)
+    if ttl == "forever" and expires:
+        raise Error(f"{EXPIRES} contradicts {TTL}: forever")
+
+    times = []
+    if ttl and ttl != "forever":
+        try:
+            times.append(obj.created + parse_duration(ttl))
+        except OverflowError:
+            raise Error(f"{TTL} is too long: write `forever`") from None
+    if expires:
+        times.append(max(parse_time(expires), obj.created + MIN_AGE))
+    return min(times, default=None)
