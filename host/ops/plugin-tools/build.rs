@@ -65,7 +65,10 @@ fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
 /// Whether an example can be built outside this repository. One in Rust gets the build files of a template.
 fn is_portable(example: &Path) -> bool {
     let plan = fs::read_to_string(example.join("orlop-plugin.json"));
-    plan.is_ok_and(|plan| !plan.contains("../../..") || example.join("Cargo.toml").exists())
+    plan.map_or_else(
+        |_| ["plugin.py", "plugin.ts", "plugin.js"].iter().any(|main| example.join(main).exists()),
+        |plan| !plan.contains("../../..") || example.join("Cargo.toml").exists(),
+    )
 }
 
 /// Lists the SDK's directories. Writes its Cargo manifests to `made`, with inherited workspace values filled in.

@@ -14,6 +14,9 @@
 //! | `{{sdk}}` | the directory of the Rust SDK |
 //! | `{{handlers}}` | the directory of the Rust crate for handlers |
 
+pub mod types;
+pub mod upgrade;
+
 use orlop_plugin::Kind;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -24,6 +27,10 @@ include!(concat!(env!("OUT_DIR"), "/embedded.rs"));
 
 /// The template directory that all languages share.
 const ANY: &str = "any";
+
+/// The languages whose SDK is part of an interpreter, with their main files.
+const INTERPRETED: [(&str, &str); 3] =
+    [("python", "plugin.py"), ("typescript", "plugin.ts"), ("js", "plugin.js")];
 
 /// Why a project cannot be created. The user must change the arguments.
 #[derive(Debug, thiserror::Error)]
@@ -222,7 +229,7 @@ impl New {
         }
 
         let mut files = self.fill(language, kind.as_str());
-        if language != "rego" {
+        if has_interfaces(language) {
             add_wit(&mut files, kind);
         }
         // It would not follow the permissions that the code declares.
@@ -235,6 +242,10 @@ impl New {
     fn example(&self, name: &str) -> Result<Files, TemplateError> {
         let mut files: Files =
             below(EXAMPLES, name).map(|(path, bytes)| (path.to_owned(), bytes.to_vec())).collect();
+        if let Some((language, _)) = INTERPRETED.iter().find(|(_, main)| files.contains_key(*main)) {
+            files = self.fill(language, "all").into_iter().chain(files).collect();
+        }
+
         let plan = files
             .get_mut("orlop-plugin.json")
             .ok_or_else(|| TemplateError::UnknownExample(name.to_owned()))?;
@@ -292,6 +303,10 @@ impl New {
         }
         files
     }
+}
+
+fn has_interfaces(language: &str) -> bool {
+    language != "rego" && INTERPRETED.iter().all(|(interpreted, _)| *interpreted != language)
 }
 
 /// Returns the files below a directory of an embedded table.
@@ -391,7 +406,9 @@ mod tests {
 
             let module = format!("target/orlop/{name}.wasm");
             assert!(project.module().ends_with(&module), "{language}");
-            assert!(fs::read_to_string(project.directory.join("README.md")).unwrap().contains(&module));
+            if has_interfaces(language) {
+                assert!(fs::read_to_string(project.directory.join("README.md")).unwrap().contains(&module));
+            }
 
             let written = project.manifest.map(|manifest| manifest.parsed.name);
             assert_eq!(written.or(project.plan.manifest_name).unwrap_or(project.plan.name), expected);
@@ -406,13 +423,14 @@ mod tests {
                 let kind: Kind = serde_json::from_value(kind.into()).unwrap();
                 let (directory, files) =
                     new(&format!("{language}-{kind}"), language, kind, parent.path()).make().unwrap();
-                for wanted in ["orlop-plugin.json", "README.md"] {
-                    assert!(files.iter().any(|f| f == wanted), "{language}/{kind}: {wanted}");
-                }
+                assert!(files.iter().any(|f| f == "orlop-plugin.json"), "{language}/{kind}");
                 assert!(files.iter().any(|f| f.starts_with("tests/")), "{language}/{kind}: a golden test");
                 let interfaces = [format!("wit/{kind}.wit"), "wit/handler.wit".to_owned()];
-                assert_eq!(interfaces.iter().any(|it| directory.join(it).is_file()), language != "rego");
-                assert_eq!(directory.join("wit/deps/types/types.wit").is_file(), language != "rego");
+                assert_eq!(
+                    interfaces.iter().any(|it| directory.join(it).is_file()),
+                    has_interfaces(language)
+                );
+                assert_eq!(directory.join("wit/deps/types/types.wit").is_file(), has_interfaces(language));
                 for file in files.iter().filter(|f| !f.starts_with("wit/")) {
                     let text = fs::read_to_string(directory.join(file)).unwrap();
                     for word in ["name", "snake", "camel", "kind", "sdk", "handlers"] {
@@ -424,6 +442,12 @@ mod tests {
                 }
                 let manifest = Project::load(&directory).unwrap().manifest;
                 assert!(manifest.as_ref().is_none_or(|manifest| manifest.parsed.kind == kind));
+                if INTERPRETED.iter().any(|(interpreted, _)| *interpreted == language) {
+                    // The source, a test with its expected output, and two more.
+                    assert!(files.len() <= 5, "{files:?}");
+                    continue;
+                }
+
                 let readme = fs::read_to_string(directory.join("README.md")).unwrap();
                 match kind {
                     Kind::Scheduler => {

@@ -1,0 +1,73 @@
+//! Collects the files and dependencies of a plugin in Python. Only installing dependencies needs Python on this host.
+
+mod archive;
+mod imports;
+mod metadata;
+mod modules;
+mod pip;
+#[cfg(test)]
+mod tests;
+mod version;
+
+use super::{Source, SourceError};
+use orlop_plugin_set::program::Files;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// A larger data file travels with the dependencies, so that the Plugin object stays small.
+const MAX_TEXT_DATA: usize = 64 * 1024;
+
+/// Why the files or dependencies cannot be collected. The plugin's author must act.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PythonError {
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    #[error("cannot access {}", .path.display())]
+    Io { path: PathBuf, source: io::Error },
+    #[error("{}:{line}: {message}", .path.display())]
+    Metadata { path: PathBuf, line: usize, message: String },
+    #[error(
+        "{place}: dependencies need pip: run `apt-get install python3 python3-pip`, or create a virtual environment \
+         in .venv"
+    )]
+    MissingPip { place: String },
+    #[error(
+        "{place}: pip cannot install the dependencies: each needs a wheel for Python {}",
+        version::SERIES
+    )]
+    Install { place: String },
+    #[error("the dependencies exceed 65,535 files or 4 GiB")]
+    TooLarge,
+}
+
+pub(super) fn files(source: &Source, cache: Option<&Path>) -> Result<Files, PythonError> {
+    let path = source.directory.join(&source.main);
+    let metadata = metadata::parse(&path, &source.read(&source.main)?)?;
+    let mut archive = pip::install(source, &metadata, cache)?;
+
+    let mut files = BTreeMap::new();
+    for name in modules::collect(source)? {
+        if name == source.main || name.ends_with(".py") {
+            files.insert(name.clone(), source.read(&name)?);
+            continue;
+        }
+
+        let data = read(&source.directory.join(&name))?;
+        match std::str::from_utf8(&data) {
+            Ok(text) if text.len() <= MAX_TEXT_DATA && !text.contains('\0') => {
+                files.insert(name, text.to_owned());
+            }
+            _ => archive.add(&name, &data)?,
+        }
+    }
+    Ok(Files { main: source.main.clone(), files, dependencies: archive.encode()? })
+}
+
+fn read(path: &Path) -> Result<Vec<u8>, PythonError> {
+    fs::read(path).map_err(inaccessible(path))
+}
+
+fn inaccessible(path: &Path) -> impl FnOnce(io::Error) -> PythonError {
+    move |source| PythonError::Io { path: path.to_owned(), source }
+}

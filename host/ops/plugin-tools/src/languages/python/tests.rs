@@ -1,0 +1,172 @@
+use super::*;
+use crate::interpreters::Language;
+use archive::Archive;
+use tempfile::TempDir;
+
+fn directory(files: &[(&str, &str)]) -> TempDir {
+    let directory = tempfile::tempdir().unwrap();
+    for (name, text) in files {
+        let path = directory.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, text).unwrap();
+    }
+    directory
+}
+
+fn source(directory: &TempDir, is_directory: bool) -> Source {
+    Source {
+        language: Language::Python,
+        directory: directory.path().to_owned(),
+        main: "random.py".to_owned(),
+        is_directory,
+        ignore: vec!["./scripts".into()],
+    }
+}
+
+fn names(files: &Files) -> String {
+    Vec::from_iter(files.files.keys().map(String::as_str)).join(" ")
+}
+
+fn parse(text: &str) -> Result<metadata::Metadata, PythonError> {
+    metadata::parse(Path::new("rule.py"), text)
+}
+
+/// Writes a wheel with the module `greeting` to the directory `wheels`.
+fn write_wheel(directory: &TempDir, text: &str) {
+    let mut wheel = Archive::default();
+    for (name, text) in [
+        ("greeting.py", text),
+        ("fast.so", ""),
+        ("greeting-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: greeting\nVersion: 1\n"),
+        ("greeting-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"),
+        ("greeting-1.dist-info/RECORD", ""),
+    ] {
+        wheel.add(name, text.as_bytes()).unwrap();
+    }
+
+    fs::create_dir_all(directory.path().join("wheels")).unwrap();
+    fs::write(directory.path().join("wheels/greeting-1-py3-none-any.whl"), wheel.encode().unwrap()).unwrap();
+}
+
+fn contains(files: &Files, text: &str) -> bool {
+    String::from_utf8_lossy(&files.dependencies).contains(text)
+}
+
+#[test]
+fn a_file_has_what_it_imports_and_a_directory_has_all_modules() {
+    let main = "'''\nimport private\n'''\nimport secrets, orlop, first as one # import private\n\
+        from space import (\n  inner,\n)\nif True: x = \"\\\"\"; import \\\n package.deep\n";
+    let directory = directory(&[
+        ("random.py", main),
+        ("first.py", "def f():\n    from second import *\n"),
+        ("second.py", "import first"),
+        ("space/inner.py", "from . import relative"),
+        ("space/relative.py", ""),
+        ("space/other.py", ""),
+        ("space/notes.txt", ""),
+        ("package/__init__.py", ""),
+        ("package/data.txt", ""),
+        ("private.py", ""),
+        ("secrets.py", ""),
+        ("test_rule.py", ""),
+        ("orlop/__init__.py", ""),
+        ("scripts/release.py", ""),
+        ("env/pyvenv.cfg", ""),
+        ("env/site.py", ""),
+        ("requirements.txt", "# none\n"),
+    ]);
+    fs::write(directory.path().join("package/image.png"), b"\xff\xfe").unwrap();
+    std::os::unix::fs::symlink("..", directory.path().join("package/up")).unwrap();
+
+    let single = files(&source(&directory, false), None).unwrap();
+    assert_eq!(
+        names(&single),
+        "first.py package/__init__.py package/data.txt random.py second.py space/inner.py space/relative.py"
+    );
+    assert!(contains(&single, "package/image.png"));
+
+    let whole = files(&source(&directory, true), None).unwrap();
+    let added = Vec::from_iter(whole.files.keys().filter(|name| !single.files.contains_key(*name)));
+    assert_eq!(added, ["private.py", "secrets.py", "space/other.py"]);
+}
+
+#[test]
+fn metadata_is_read_as_specified() {
+    let block = "# /// script\n# requires-python = '>=3.11'\n#\n# dependencies = [\n#   'a[b]>=1',\n# ]\n\
+        # [tool.x]\n# text = '''\n# ///\n# '''\n# ///\n# A comment.\n";
+    for text in [block.to_owned(), format!("\u{feff}{}", block.replace('\n', "\r\n"))] {
+        assert_eq!(
+            parse(&text).unwrap(),
+            metadata::Metadata { dependencies: vec!["a[b]>=1".into()], line: 5 }
+        );
+    }
+
+    for ignored in ["# /// script\n# dependencies = ['a']\n\n# ///\n", "# /// other\n# ?\n# ///\n"] {
+        assert_eq!(parse(ignored).unwrap(), metadata::Metadata::default());
+    }
+}
+
+#[test]
+fn an_error_in_the_metadata_has_its_line() {
+    for (content, expected) in [
+        ("# dependencies = [a]", 4),
+        ("# dependencies = 'a'", 4),
+        ("# dependencies = [\n#   'a',\n#   '--index-url=x',\n# ]", 6),
+        ("# dependencies = ['Orlop>=1']", 4),
+        ("# dependencies = []\n# dependency = []", 5),
+        ("# requires-python = '<3.13'", 4),
+        ("# requires-python = '3.14'", 4),
+        ("# ///\n\n# /// script", 6),
+    ] {
+        let error = parse(&format!("import os\n# /// script\n#\n{content}\n# ///\n")).unwrap_err();
+        assert!(
+            matches!(error, PythonError::Metadata { line, .. } if line == expected),
+            "{content}: {error}"
+        );
+    }
+}
+
+#[test]
+fn version_specifiers_are_evaluated() {
+    for specifiers in
+        ["", ">=3.9, <4", "==3.14.*", "~=3.12", "!=3.13.*", ">3.14.0rc1", ">= 3", "<3.14.9.post1"]
+    {
+        assert_eq!(version::satisfies(specifiers), Some(true), "{specifiers}");
+    }
+    for specifiers in [">=3.15", "~=3.12.1", "!=3.*", ">=3.9,<3.14", "==3.13", "===3"] {
+        assert_eq!(version::satisfies(specifiers), Some(false), "{specifiers}");
+    }
+    for specifiers in ["3.14", "^3.9", ">=3.*", "~=3", ">=three", ">=3.15,?"] {
+        assert_eq!(version::satisfies(specifiers), None, "{specifiers}");
+    }
+}
+
+#[test]
+fn pip_runs_only_when_the_dependencies_change() {
+    let contents = [
+        ("random.py", "# /// script\n# dependencies = ['greeting']\n# ///\nraise SystemExit(1)"),
+        ("requirements.txt", "-r more.txt"),
+        ("more.txt", "--no-index\n--find-links wheels"),
+    ];
+    let project = directory(&contents);
+    let other = directory(&contents);
+    let cache = tempfile::tempdir().unwrap();
+    let collect = |directory| files(&source(directory, true), Some(cache.path()));
+    write_wheel(&project, "hello");
+    write_wheel(&other, "hello");
+
+    let first = collect(&project).unwrap();
+    assert!(contains(&first, "site-packages/greeting.py") && !contains(&first, "fast.so"));
+    assert_eq!(files(&source(&other, true), None).unwrap(), first, "another directory gives the same bytes");
+
+    // This environment has no Python.
+    fs::create_dir_all(project.path().join(".venv/bin")).unwrap();
+    fs::write(project.path().join(".venv/bin/pip"), "").unwrap();
+    assert_eq!(collect(&project).unwrap(), first);
+
+    write_wheel(&project, "goodbye");
+    assert!(matches!(collect(&project), Err(PythonError::MissingPip { .. })));
+
+    fs::remove_dir_all(other.path().join("wheels")).unwrap();
+    assert!(matches!(collect(&other), Err(PythonError::Install { place }) if place.contains("random.py:2")));
+}

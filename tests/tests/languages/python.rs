@@ -1,0 +1,72 @@
+//! How the Python interpreter loads a file, and the types for editors.
+
+use anyhow::{Result, ensure};
+use orlop_tests::author::Project;
+use orlop_tests::{Output, binary, capture};
+use std::fs;
+
+const RULE: &str =
+    "from orlop import Plugin, kinds\nrule = Plugin()\nrule.validate(kinds.Pod)(lambda pod, ctx: None)\n";
+
+/// Builds a single file on a host without Python.
+fn build(project: &Project, name: &str, text: &str) -> Result<Output> {
+    fs::write(project.path(name), text)?;
+    let mut orlop = project.command(&binary()?.canonicalize()?.to_string_lossy())?;
+    capture(orlop.args(["plugin", "build", name]).env("PATH", project.dir()))
+}
+
+#[test]
+fn a_file_is_loaded_and_its_errors_have_its_lines() -> Result<()> {
+    let project = Project::new("owner", "admission", "python")?;
+    // The first build may have to make the interpreter.
+    project.plugin(&["build"])?;
+
+    fs::create_dir(project.path("data"))?;
+    fs::write(
+        project.path("data/__init__.py"),
+        "from importlib.resources import files\nROOT = files('data')",
+    )?;
+    fs::write(project.path("data/binary"), b"\xff")?;
+    fs::write(project.path("broken.py"), "\n1 / 0")?;
+    fs::write(project.path("cycle.py"), "from circular import rule")?;
+    for (name, code) in [
+        ("my-rule.py", "import data; assert (data.ROOT / 'binary').read_bytes() == b'\\xff'"),
+        ("secrets.py", "import secrets; secrets.token_hex()"),
+        ("calendar.py", "import calendar; calendar.isleap(1)"),
+        ("circular.py", "import cycle; assert cycle.rule is rule"),
+    ] {
+        let built = build(&project, name, &format!("{RULE}{code}"))?;
+        ensure!(built.success, "{name}: {built:?}");
+    }
+
+    for (text, message) in [
+        (format!("{RULE}def"), "at wrong.py:4"),
+        (format!("{RULE}import broken"), "ZeroDivisionError: division by zero at broken.py:2"),
+        (format!("{RULE}import orlop; raise orlop.Error('no')"), "no at wrong.py:4"),
+        (format!("{RULE}rule = Plugin()"), "at wrong.py:2 and at wrong.py:4"),
+        (RULE.replace("Pod", "Pod.adopting()"), "only for `owns` at wrong.py:3"),
+        ("import orlop\norlop.Plugin()".to_owned(), "no handlers at wrong.py:2"),
+        ("import orlop".to_owned(), "wrong.py defines no plugin"),
+        (
+            format!("# /// script\n# dependencies = ['orlop-absent']\n# ///\n{RULE}"),
+            "wrong.py:2: dependencies need pip",
+        ),
+    ] {
+        let built = build(&project, "wrong.py", &text)?;
+        ensure!(!built.success && built.stderr.contains(message), "{text}: {built:?}");
+        ensure!(!built.stderr.contains("orlop_") && !built.stderr.contains("orlop/_"), "{built:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn the_types_can_be_imported_and_are_not_packed() -> Result<()> {
+    let project = Project::new("owner", "admission", "python")?;
+    let module = project.plugin(&["build"])?;
+
+    project.plugin(&["types"])?;
+    let imported = capture(project.command("python3")?.arg("plugin.py"))?;
+    ensure!(imported.success, "{imported:?}");
+    ensure!(project.plugin(&["build"])? == module, "the module's digest has changed");
+    Ok(())
+}
