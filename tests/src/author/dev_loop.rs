@@ -4,6 +4,7 @@ use super::Project;
 use crate::{Output, Running, capture, eventually, kubectl, succeed, within};
 use anyhow::{Context, Result, bail, ensure};
 use std::fs::{self, File};
+use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 use tempfile::TempDir;
@@ -40,10 +41,14 @@ impl DevLoop {
         self.wait_for_output(&format!("is Active (revision {revision})"))
     }
 
+    pub fn kubeconfig(&self) -> PathBuf {
+        self.directory.path().join("data/admin.kubeconfig")
+    }
+
     /// Runs kubectl, regardless of its exit code. The arguments are separated by spaces.
     pub fn try_kubectl(&self, line: &str) -> Result<Output> {
         let mut kubectl = kubectl::with_fast_start(Command::new("kubectl"));
-        kubectl.env("KUBECONFIG", self.directory.path().join("data/admin.kubeconfig"));
+        kubectl.env("KUBECONFIG", self.kubeconfig());
         capture(kubectl.env("HOME", self.directory.path()).args(line.split(' ')))
     }
 

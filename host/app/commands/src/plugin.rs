@@ -5,17 +5,22 @@
 //! the plugin); 2 if the command could not run.
 
 pub(super) mod api;
+mod apply;
 pub(super) mod attached;
 mod audit;
 mod audit_flags;
 mod author;
+mod catalog;
 mod cluster;
 mod delete;
+mod dry_run;
 mod endpoints;
 mod faults;
 pub(super) mod finalizers;
 mod inspect;
+mod interpreters;
 mod list;
+pub(crate) mod module;
 mod permissions;
 mod profiles;
 mod promotion;
@@ -23,6 +28,7 @@ mod rbac;
 mod registry;
 mod replacement;
 mod results;
+mod sdk;
 mod show;
 mod spec;
 mod status;
@@ -45,9 +51,27 @@ use std::time::Duration;
 pub(crate) enum PluginCommand {
     /// Create a plugin project from a template that builds and passes its tests
     New(NewArgs),
-    /// Build a plugin project into target/orlop/NAME.wasm, with its manifest embedded
+    /// Write the types of the Python or TypeScript SDK for editors and type checkers
+    ///
+    /// They are written to `orlop/` beside the source, which Git and builds ignore. TypeScript and JavaScript also get a
+    /// `tsconfig.json` if they have none. Repeat the command after you upgrade Orlop.
+    Types {
+        /// Source file, or a directory of them
+        #[arg(default_value = ".")]
+        path: PathBuf,
+    },
+    /// Upgrade a project to the SDK of this release
+    ///
+    /// In Go, Rust and C, this replaces the project's copy of the SDK and its interfaces. A Python, TypeScript or
+    /// JavaScript project loses its copy, and uses Orlop's interpreter. The previous files are kept in `.orlop-backup`.
+    Upgrade {
+        /// Project directory
+        #[arg(default_value = ".")]
+        directory: PathBuf,
+    },
+    /// Build a plugin into target/orlop/NAME.wasm, with its manifest embedded
     Build(BuildArgs),
-    /// Run a project's golden tests in the real plugin runtime and show the differences
+    /// Run a plugin's golden tests in the real plugin runtime and show the differences
     Test(TestArgs),
     /// Measure the time, fuel and memory of each hook, and compare them with saved results
     Bench(BenchArgs),
@@ -66,6 +90,8 @@ pub(crate) enum PluginCommand {
     /// A module replaces a built-in plugin only if its manifest has the same kind and name, such as `NodeAffinity`. Any
     /// other module is rejected under the name of a built-in plugin.
     Apply(ApplyArgs),
+    /// List the ready plugins that come with Orlop, install one, or copy its source
+    Catalog(catalog::CatalogArgs),
     /// Enable a scheduler plugin in a scheduler profile
     Enable(profiles::EnableArgs),
     /// Disable a scheduler plugin in a scheduler profile
@@ -95,6 +121,8 @@ pub(crate) enum PluginCommand {
     },
     /// List the plugins in the cluster, custom plugins first, and show which of them replace a built-in plugin
     List(list::ListArgs),
+    /// List the interpreters of Python, JavaScript and Rego plugins in this binary, your cache and the cluster
+    Interpreters(interpreters::InterpretersArgs),
     /// Delete a plugin and its revisions, and remove it from the scheduler profiles
     ///
     /// If the plugin replaces a built-in one, that is restored.
@@ -117,7 +145,7 @@ pub(crate) enum PluginCommand {
     Logs(LogsArgs),
     /// Show a module's digest, imports and manifest; no cluster is needed
     Inspect {
-        /// Core module or component, optionally gzip-compressed, or oci://REFERENCE
+        /// Source file, directory, module (optionally gzip-compressed), or oci://REFERENCE
         file: PathBuf,
         #[command(flatten)]
         output: Output,
@@ -173,8 +201,8 @@ pub(crate) struct NewArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct BuildArgs {
-    /// Project directory
-    #[arg(default_value = ".")]
+    /// Source file or directory of the plugin
+    #[arg(value_name = "PATH", default_value = ".")]
     directory: PathBuf,
     /// Skip the self-test, and stop when standard input is closed (used internally by `orlop dev`)
     #[arg(long, hide = true)]
@@ -184,18 +212,21 @@ pub(crate) struct BuildArgs {
     plugin_cache: Option<PathBuf>,
 }
 
-/// Selects the module to run.
+/// Selects the module to run, and its tests.
 #[derive(Args, Debug)]
 pub(crate) struct ModuleArgs {
-    /// Module to use [default: target/orlop/NAME.wasm in the project, which is built if it is missing or out of date]
+    /// Module or source file to use [default: the plugin in PATH, which is built if necessary]
     #[arg(long, value_name = "FILE")]
     module: Option<PathBuf>,
+    /// Directory of the golden tests [default: tests/ in a directory, and tests/NAME/ beside a single file]
+    #[arg(long, value_name = "DIR")]
+    tests: Option<PathBuf>,
 }
 
 #[derive(Args, Debug)]
 pub(crate) struct TestArgs {
-    /// Project directory, or a file or directory with gator suites
-    #[arg(default_value = ".")]
+    /// Source file or directory of the plugin, or a file or directory with gator suites
+    #[arg(value_name = "PATH", default_value = ".")]
     directory: PathBuf,
     #[command(flatten)]
     module: ModuleArgs,
@@ -217,8 +248,8 @@ pub(crate) struct TestArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct BenchArgs {
-    /// Project directory; its golden tests are the inputs
-    #[arg(default_value = ".")]
+    /// Source file or directory of the plugin; its golden tests are the inputs
+    #[arg(value_name = "PATH", default_value = ".")]
     directory: PathBuf,
     #[command(flatten)]
     module: ModuleArgs,
@@ -265,7 +296,7 @@ pub(crate) struct RecordArgs {
 pub(crate) struct ReplayArgs {
     /// File written by `orlop plugin record`
     recording: PathBuf,
-    /// Module to replay the calls against
+    /// Source file, directory or module to replay the calls against
     module: PathBuf,
     #[command(flatten)]
     output: Output,
@@ -273,14 +304,14 @@ pub(crate) struct ReplayArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct DiffArgs {
-    /// Old version of the module
+    /// Old version: a source file, directory or module
     old: PathBuf,
-    /// New version of the module
+    /// New version: a source file, directory or module
     new: PathBuf,
     /// Compare on this file written by `orlop plugin record`
     #[arg(long, value_name = "FILE", conflicts_with = "tests")]
     recording: Option<PathBuf>,
-    /// Compare on the golden tests in this directory [default: tests]
+    /// Compare on the golden tests in this directory [default: those of the new version, or tests]
     #[arg(long, value_name = "DIR")]
     tests: Option<PathBuf>,
     #[command(flatten)]
@@ -289,7 +320,7 @@ pub(crate) struct DiffArgs {
 
 #[derive(Args, Debug)]
 pub(crate) struct ApplyArgs {
-    /// Core module or component, optionally gzip-compressed, or oci://REFERENCE
+    /// Source file, directory, module (optionally gzip-compressed), or oci://REFERENCE
     file: PathBuf,
     /// Name of the Plugin object [default: the existing object of this plugin, or a name derived from the manifest]
     #[arg(long)]
@@ -329,6 +360,14 @@ pub(crate) struct ApplyArgs {
     /// without the plugin's cleanup, or `keep` them [default: the cluster refuses the update if objects have them]
     #[arg(long, value_name = "ACTION")]
     finalizers: Option<finalizers::FinalizerAction>,
+    /// Print the objects for git or kubectl instead of applying them; no cluster is needed
+    #[arg(long, value_name = "client", num_args = 0..=1, require_equals = true, default_missing_value = "client", value_parser = ["client"], hide_possible_values = true, conflicts_with = "finalizers")]
+    dry_run: Option<String>,
+    /// Whether to enable a scheduler plugin that is in no profile.
+    #[arg(skip)]
+    enables: bool,
+    #[command(flatten)]
+    output: Output,
     #[command(flatten)]
     audit: audit_flags::AuditFlags,
     #[command(flatten)]
@@ -437,6 +476,8 @@ pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
 
     let ended = match command {
         PluginCommand::New(args) => author::new(args),
+        PluginCommand::Types { path } => sdk::types(&path),
+        PluginCommand::Upgrade { directory } => sdk::upgrade(&directory),
         PluginCommand::Build(args) if args.supervised => watch::build::run_in_child(args),
         PluginCommand::Build(args) => author::build(&args),
         PluginCommand::Test(args) => author::test(&args),
@@ -455,8 +496,10 @@ pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
         PluginCommand::Search { place, output } => block_on(registry::search(&place, output)),
         PluginCommand::Record(args) => block_on(streams::record(args)),
         PluginCommand::Logs(args) => block_on(streams::logs(args)),
-        PluginCommand::Apply(args) => block_on(cluster::apply(args)),
+        PluginCommand::Apply(args) => block_on(apply::apply(args)),
+        PluginCommand::Catalog(args) => catalog::run(args),
         PluginCommand::List(args) => block_on(list::list(args)),
+        PluginCommand::Interpreters(args) => block_on(interpreters::run(args)),
         PluginCommand::Delete(args) => block_on(delete::delete(args)),
         PluginCommand::Finalizers(args) => block_on(stranded::decide(args)),
         PluginCommand::History(args) => block_on(cluster::history(args)),

@@ -4,11 +4,13 @@ mod progress;
 mod what_if;
 
 use super::{ApiAccess, Effect, block_on, terminal};
+use crate::plugin::module;
 use anyhow::{Context, Result};
 use bytes::Bytes;
 use http::Method;
 use orlop_responses::plugins::PluginModule;
 use orlop_simulator::{Experiment, Format, Input, Modules, PluginChange, Snapshot, Span, Variant};
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{BufWriter, Write};
 use std::num::NonZeroUsize;
@@ -51,7 +53,7 @@ pub(crate) struct SimulateArgs {
     /// KubeSchedulerConfiguration of the baseline [default: the cluster's with --history, otherwise the built-in one]
     #[arg(long, value_name = "FILE")]
     scheduler_config: Option<PathBuf>,
-    /// Module of a plugin that the baseline's configuration enables; can be repeated
+    /// Source file, directory or module of a plugin that the baseline's configuration enables; can be repeated
     #[arg(long = "module", value_name = "FILE")]
     modules: Vec<PathBuf>,
     /// First seed for generated workloads and for ties between nodes; a cluster breaks ties with 0
@@ -119,12 +121,14 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<()> {
         .flatten()
         .try_for_each(|path| check_output(path, args))?;
     let mut variants = args.what_if.variants()?;
+    let mut built = BTreeMap::new();
+    build_projects(args, &variants, &mut built)?;
     let mut input = match &args.file {
         Some(file) => {
             let fill = args.fill.map(|percent| f64::from(percent) / 100.0);
             Input::read(file, args.format.map(Into::into), args.nodes.as_deref(), fill)?
         }
-        None => Input::from_snapshot(block_on(fetch(args, &variants))?)?,
+        None => Input::from_snapshot(block_on(fetch(args, &variants, &built))?)?,
     };
     if let Some(factor) = args.load_factor {
         input.set_load_factor(factor)?;
@@ -140,13 +144,14 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<()> {
         }
     }
     let builtins = orlop_roles::embedded::plugins()?.iter().map(|(_, wasm)| *wasm);
+    let cache = args.plugin_cache.clone().or_else(orlop_roles::user_cache::plugins);
+    let mut modules = Modules::new(builtins, orlop_roles::embedded::get().precompiled, cache)?;
+    build_projects(args, &variants, &mut built)?;
+    modules.built = built.into();
+
     let experiment = Experiment {
         input,
-        modules: Modules::new(
-            builtins,
-            orlop_roles::embedded::get().precompiled,
-            args.plugin_cache.clone().or_else(orlop_roles::user_cache::plugins),
-        )?,
+        modules,
         module_files: args.modules.clone(),
         scheduler_config: args.scheduler_config.clone(),
         variants,
@@ -169,6 +174,25 @@ pub(crate) fn run(args: &SimulateArgs) -> Result<()> {
     }
     write(args.html.as_deref(), |file| file.write_all(report.html().as_bytes()))?;
     write(args.placements.as_deref(), |file| report.placements_csv(file))
+}
+
+fn plugin_files<'a>(args: &'a SimulateArgs, variants: &'a [Variant]) -> impl Iterator<Item = &'a Path> {
+    let files = variants.iter().flat_map(|variant| &variant.plugins).filter_map(PluginChange::file);
+    files.chain(args.modules.iter().map(PathBuf::as_path))
+}
+
+/// Builds the source files and projects that are not in `built` yet.
+fn build_projects(
+    args: &SimulateArgs,
+    variants: &[Variant],
+    built: &mut BTreeMap<PathBuf, Vec<u8>>,
+) -> Result<()> {
+    for path in plugin_files(args, variants) {
+        if module::is_project(path) && !built.contains_key(path) {
+            built.insert(path.to_owned(), module::load(path)?.0);
+        }
+    }
+    Ok(())
 }
 
 /// Finds a mistake in an output path before the simulation rather than after it.
@@ -196,10 +220,16 @@ fn write(
 }
 
 /// Reads the cluster's history, with the modules and objects that the variants need.
-async fn fetch(args: &SimulateArgs, variants: &[Variant]) -> Result<Snapshot> {
-    let files = variants.iter().flat_map(|variant| &variant.plugins).filter_map(PluginChange::file);
-    let read = |file: &Path| std::fs::read(file).with_context(|| format!("cannot read {}", file.display()));
-    let modules = files.chain(args.modules.iter().map(PathBuf::as_path)).map(read).collect::<Result<_>>()?;
+async fn fetch(
+    args: &SimulateArgs,
+    variants: &[Variant],
+    built: &BTreeMap<PathBuf, Vec<u8>>,
+) -> Result<Snapshot> {
+    let read = |file: &Path| match built.get(file) {
+        Some(wasm) => Ok(wasm.clone()),
+        None => std::fs::read(file).with_context(|| format!("cannot read {}", file.display())),
+    };
+    let modules = plugin_files(args, variants).map(read).collect::<Result<_>>()?;
     let client = args.api.kubeconfigs(Effect::Read).await?.https_client().await?;
     let snapshot = Snapshot::fetch(&client, args.history.unwrap_or_default(), jiff::Timestamp::now()).await;
     let mut snapshot = snapshot.context("cannot read the cluster's history")?;

@@ -19,6 +19,11 @@ pub fn interpreters() -> Option<PathBuf> {
     directory("interpreters")
 }
 
+/// Returns this user's cache directory for the packages that plugins depend on.
+pub fn dependencies() -> Option<PathBuf> {
+    directory("dependencies")
+}
+
 fn directory(name: &str) -> Option<PathBuf> {
     let set = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let caches = set("XDG_CACHE_HOME").or_else(|| Some(set("HOME")?.join(".cache")))?;

@@ -2,9 +2,11 @@
 
 mod interpreter;
 mod manifest;
+mod program;
 
 use crate::golang;
-use crate::project::{Project, ProjectError, Requirement};
+use crate::languages::SourceError;
+use crate::project::{CRD_FILE, Project, ProjectError, Requirement};
 use crate::sections::{self, SectionError};
 use crate::sources::Snapshot;
 use crate::workbench::Workbench;
@@ -23,6 +25,12 @@ pub enum BuildError {
     /// The directory is not a plugin project.
     #[error(transparent)]
     Project(#[from] ProjectError),
+    /// The source files cannot be collected.
+    #[error(transparent)]
+    Source(#[from] SourceError),
+    /// The language's interpreter is not available.
+    #[error(transparent)]
+    Interpreter(#[from] crate::interpreters::InterpreterError),
     /// A tool that the language needs is not installed.
     #[error("missing tools to build a plugin in {language}:\n  {}", .missing.join("\n  "))]
     Missing {
@@ -87,7 +95,7 @@ pub enum BuildError {
     #[error("cannot generate the manifest")]
     Describe(#[source] PluginError),
     /// A cluster would reject the manifest, or one of its CRDs.
-    #[error("invalid manifest {}", .path.display())]
+    #[error("invalid manifest in {}", .path.display())]
     Manifest {
         /// The written or generated file.
         path: PathBuf,
@@ -154,6 +162,8 @@ pub struct Options<'a> {
     pub workbench: &'a Workbench,
     /// The user's cache of interpreters. If it is absent or unusable, the project has its own.
     pub interpreters: Option<&'a Path>,
+    /// The user's cache of packages that plugins depend on.
+    pub dependencies: Option<&'a Path>,
     /// Whether to read all sources, for a later [`is_current`].
     pub records_sources: bool,
 }
@@ -163,15 +173,11 @@ pub struct Options<'a> {
 /// # Errors
 /// [`BuildError`]
 pub fn build(project: &Project, options: Options<'_>) -> Result<(), BuildError> {
-    check_manifest(project)?;
-    check_requirements(project, &project.plan.requires)?;
-    for (path, name) in project.misnamed_files() {
-        eprintln!(
-            "warning: {} is not used as {name}; rename it, or list it under `ignore` in orlop-plugin.json",
-            path.display()
-        );
+    if project.source.is_some() {
+        return save(project, &module(project, options)?);
     }
 
+    check(project)?;
     let output = project.output();
     fs::create_dir_all(&output).map_err(inaccessible(&output))?;
     let _lock = lock(&output.join("lock"), "this project")?;
@@ -185,6 +191,49 @@ pub fn build(project: &Project, options: Options<'_>) -> Result<(), BuildError> 
     write(&sources_file(project), b"")?;
     write(&project.module(), &wasm)?;
     write(&sources_file(project), sources.unwrap_or_default().as_bytes())
+}
+
+/// Builds a project, and returns its module. Nothing is written beside [`Project::source`].
+///
+/// # Errors
+/// [`BuildError`]
+pub fn module(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildError> {
+    let Some(source) = &project.source else {
+        build(project, options)?;
+        return fs::read(project.module()).map_err(inaccessible(&project.module()));
+    };
+
+    check(project)?;
+    program::assemble(project, source, options)
+}
+
+/// Writes the result of [`module`] to [`Project::module`], and its manifest beside it for review.
+///
+/// # Errors
+/// If the directory is not writable.
+pub fn save(project: &Project, wasm: &[u8]) -> Result<(), BuildError> {
+    let output = project.output();
+    fs::create_dir_all(&output).map_err(inaccessible(&output))?;
+    let _lock = lock(&output.join("lock"), "this project")?;
+
+    write(&output.join("manifest.json"), &sections::manifest(wasm)?.unwrap_or_default())?;
+    write(&project.module(), wasm)
+}
+
+fn check(project: &Project) -> Result<(), BuildError> {
+    check_manifest(project)?;
+    check_requirements(project, &project.plan.requires)?;
+
+    for (path, name) in project.misnamed_files() {
+        eprintln!(
+            "warning: {} is not used as {name}; rename it, or list it under `ignore` in orlop-plugin.json",
+            path.display()
+        );
+    }
+    if project.own_directory().is_none() && project.directory.join(CRD_FILE).exists() {
+        eprintln!("note: {CRD_FILE} is not part of a single file; to include it, specify the directory");
+    }
+    Ok(())
 }
 
 /// Whether the project's module is known to be built from sources with the current contents.
@@ -206,14 +255,9 @@ fn sources_digest(project: &Project) -> Option<String> {
 
 fn assemble(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildError> {
     let plan = &project.plan;
-    let artifact = if plan.rego {
-        crate::rego::assemble(project, options.workbench)?
-    } else {
-        run(project, &plan.build, &plan.artifact)?
-    };
+    let artifact = run(project, &plan.build, &plan.artifact)?;
 
     let wasm = match &plan.interpreter {
-        _ if plan.rego => artifact,
         Some(_) if artifact.is_empty() => return Err(BuildError::EmptyProgram(plan.artifact.clone())),
         Some(interpreter) => {
             let code = interpreter::get_or_build(project, interpreter, options.interpreters)?;
@@ -226,7 +270,7 @@ fn assemble(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildErr
 
     let Some(written) = &project.manifest else {
         let generated = manifest::generate(project, options.workbench, &wasm)?;
-        return Ok(sections::with_manifest(wasm, &generated));
+        return Ok(sections::with_manifest(wasm, generated.to_string().as_bytes()));
     };
     match sections::manifest(&wasm)? {
         None => Ok(sections::with_manifest(wasm, &written.json)),
@@ -237,6 +281,13 @@ fn assemble(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildErr
 
 /// Runs commands in the project directory, and returns the file that they produce.
 fn run(project: &Project, commands: &[Vec<String>], artifact: &str) -> Result<Vec<u8>, BuildError> {
+    run_commands(project, commands)?;
+
+    let artifact = project.directory.join(expand(artifact));
+    fs::read(&artifact).map_err(inaccessible(&artifact))
+}
+
+fn run_commands(project: &Project, commands: &[Vec<String>]) -> Result<(), BuildError> {
     for words in commands {
         let words: Vec<String> = words.iter().map(|word| expand(word)).collect();
         let Some((program, arguments)) = words.split_first() else { continue };
@@ -253,9 +304,7 @@ fn run(project: &Project, commands: &[Vec<String>], artifact: &str) -> Result<Ve
             return Err(BuildError::Failed { command: shown, status });
         }
     }
-
-    let artifact = project.directory.join(expand(artifact));
-    fs::read(&artifact).map_err(inaccessible(&artifact))
+    Ok(())
 }
 
 /// Adds what the language's tools omit: the types of the world and, for Go, the conversion to a component.

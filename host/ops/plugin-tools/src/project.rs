@@ -1,10 +1,12 @@
-//! A plugin project: a directory with `orlop-plugin.json`, the source files and, unless it is generated, `manifest.json`.
+//! A plugin project: a source file, a directory of source files, or a directory with `orlop-plugin.json`.
 //!
 //! `orlop-plugin.json` specifies how the plugin is built, and the author may edit it:
 //!
 //! - `name`: the name of the module that `orlop plugin build` produces
 //! - `manifestName`: the name in a generated manifest, if it is not `name`
 //! - `language`: a display name
+//! - `main`: the Python, TypeScript or JavaScript file that defines the plugin. Such a project has a generated manifest,
+//!   and no `artifact`, `interpreter` or `world`
 //! - `requires`: the required tools, each with `shell`, a command that succeeds if the tool is installed, and
 //!   `install`, the instructions to show otherwise
 //! - `build`: commands, each a list of arguments, that run in the project directory
@@ -16,13 +18,20 @@
 //!
 //! In `build` and `artifact`, `{target}` is cargo's target directory (`CARGO_TARGET_DIR`, or `target`).
 
+mod discovery;
+
+use crate::interpreters::Language;
 use crate::json_file;
+use crate::languages::{Source, find_plugins, language_of};
 use orlop_plugin::{Manifest, ManifestError};
 use serde::Deserialize;
 use serde_json::Value;
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
+
+/// The file that specifies how a project is built.
+pub const PLAN_FILE: &str = "orlop-plugin.json";
 
 /// The file that holds a project's CustomResourceDefinitions.
 pub const CRD_FILE: &str = "crd.yaml";
@@ -54,7 +63,7 @@ impl Format {
 #[derive(Debug, thiserror::Error)]
 pub enum ProjectError {
     /// A file is missing or cannot be read.
-    #[error("cannot read {}; is this a plugin directory? `orlop plugin new` creates one", .path.display())]
+    #[error("cannot read {}", .path.display())]
     Io {
         /// The file.
         path: PathBuf,
@@ -62,6 +71,26 @@ pub enum ProjectError {
         #[source]
         source: io::Error,
     },
+    /// The file has another extension.
+    #[error("{} is not a plugin; expected a .py, .ts, .js or .rego file, Gatekeeper's YAML, or a directory", .0.display())]
+    NotAPlugin(PathBuf),
+    /// Nothing in this directory defines a plugin.
+    #[error(
+        "{} has no orlop-plugin.json and no file that defines a plugin; is this a plugin directory? `orlop plugin new` creates one",
+        .0.display()
+    )]
+    NoPlugin(PathBuf),
+    /// The directory has more than one plugin.
+    #[error("{} has several plugins: {}; specify one of these files", .directory.display(), .names.join(", "))]
+    SeveralPlugins {
+        /// The directory.
+        directory: PathBuf,
+        /// The main file of each plugin.
+        names: Vec<String>,
+    },
+    /// A plugin cannot be named after this file or directory.
+    #[error("cannot name a plugin after {}; rename it to at most 63 ASCII letters, digits and `-`", .0.display())]
+    Name(PathBuf),
     /// The file is not as described in [`crate::project`].
     #[error("{} is malformed", .path.display())]
     Malformed {
@@ -133,7 +162,7 @@ pub enum ManifestOrigin {
 }
 
 /// The contents of `orlop-plugin.json`.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct BuildPlan {
     /// The module's name.
@@ -141,7 +170,10 @@ pub struct BuildPlan {
     /// The name in a generated manifest, if it is not that of the module.
     pub manifest_name: Option<String>,
     /// The language's display name.
+    #[serde(default)]
     pub language: String,
+    /// The source file that defines the plugin, if an interpreter of Orlop runs it.
+    pub main: Option<String>,
     /// The required tools.
     #[serde(default)]
     pub requires: Vec<Requirement>,
@@ -175,6 +207,10 @@ pub struct Project {
     pub plan: BuildPlan,
     /// Absent if the manifest is generated.
     pub manifest: Option<ManifestFile>,
+    /// Set if an interpreter of Orlop runs the plugin.
+    pub source: Option<Source>,
+    /// Whether `plan` was read from `orlop-plugin.json`.
+    pub has_plan_file: bool,
 }
 
 /// A valid `manifest.json`.
@@ -223,25 +259,55 @@ pub fn read_crds(directory: &Path) -> Result<Vec<Value>, ProjectError> {
 impl BuildPlan {
     /// Loads the `orlop-plugin.json` in a directory.
     pub(crate) fn load(directory: &Path) -> Result<Self, ProjectError> {
-        let path = directory.join("orlop-plugin.json");
+        let path = directory.join(PLAN_FILE);
         let text = fs::read(&path).map_err(|source| ProjectError::Io { path: path.clone(), source })?;
-        let plan = json_file::parse(&text).and_then(|plan: Self| {
-            if plan.rego || !plan.artifact.is_empty() {
-                Ok(plan)
-            } else {
-                Err(serde::de::Error::missing_field("artifact"))
-            }
-        });
-        plan.map_err(|source| ProjectError::Malformed { path, source })
+        json_file::parse(&text)
+            .and_then(Self::checked)
+            .map_err(|source| ProjectError::Malformed { path, source })
+    }
+
+    fn checked(self) -> Result<Self, serde_json::Error> {
+        use serde::de::Error;
+
+        let Some(main) = &self.main else {
+            let has_product = self.rego || !self.artifact.is_empty();
+            return if has_product { Ok(self) } else { Err(Error::missing_field("artifact")) };
+        };
+        if self.rego || !self.artifact.is_empty() || self.interpreter.is_some() || self.world.is_some() {
+            return Err(Error::custom("`main` excludes `artifact`, `interpreter`, `rego` and `world`"));
+        }
+        if language_of(Path::new(main)).is_none() {
+            return Err(Error::custom("`main` must be a .py, .ts, .js or .rego file"));
+        }
+        Ok(Self { manifest: ManifestOrigin::Generated, ..self })
+    }
+
+    fn source(&self, directory: &Path) -> Option<Source> {
+        let main = self.main.clone().unwrap_or_default();
+        let language = if self.rego { Language::Rego } else { language_of(Path::new(&main))? };
+        let ignore = self.ignore.clone();
+        Some(Source { language, directory: directory.to_owned(), main, is_directory: true, ignore })
     }
 }
 
 impl Project {
-    /// Loads the project in a directory.
+    /// Loads the project in a file or directory.
     ///
     /// # Errors
     /// [`ProjectError`]
-    pub fn load(directory: &Path) -> Result<Self, ProjectError> {
+    pub fn load(path: &Path) -> Result<Self, ProjectError> {
+        let metadata =
+            path.metadata().map_err(|source| ProjectError::Io { path: path.to_owned(), source })?;
+        if !metadata.is_dir() {
+            discovery::file(path)
+        } else if path.join(PLAN_FILE).exists() {
+            Self::with_plan_file(path)
+        } else {
+            discovery::directory(path)
+        }
+    }
+
+    fn with_plan_file(directory: &Path) -> Result<Self, ProjectError> {
         let plan = BuildPlan::load(directory)?;
         let path = directory.join("manifest.json");
         let manifest = match plan.manifest {
@@ -252,7 +318,40 @@ impl Project {
             ManifestOrigin::Generated if path.exists() => return Err(ProjectError::UnusedManifest(path)),
             ManifestOrigin::Generated => None,
         };
-        Ok(Self { directory: directory.to_owned(), plan, manifest })
+        let source = plan.source(directory);
+        Ok(Self { directory: directory.to_owned(), plan, manifest, source, has_plan_file: true })
+    }
+
+    /// Returns the source if the project is a single file.
+    fn single_file(&self) -> Option<&Source> {
+        self.source.as_ref().filter(|source| !source.is_directory)
+    }
+
+    /// Returns the directory of the optional files, such as [`CRD_FILE`]. A single file has none, because it can share
+    /// its directory with anything.
+    #[must_use]
+    pub fn own_directory(&self) -> Option<&Path> {
+        self.single_file().is_none().then_some(&self.directory)
+    }
+
+    /// Whether the project consists of Rego policies.
+    #[must_use]
+    pub fn is_rego(&self) -> bool {
+        self.source.as_ref().is_some_and(|source| source.language == Language::Rego)
+    }
+
+    /// Returns the project's file or directory.
+    #[must_use]
+    pub fn path(&self) -> PathBuf {
+        self.single_file().map_or_else(|| self.directory.clone(), |source| self.directory.join(&source.main))
+    }
+
+    /// Returns the project's CRDs.
+    ///
+    /// # Errors
+    /// See [`read_crds`].
+    pub fn crds(&self) -> Result<Vec<Value>, ProjectError> {
+        self.own_directory().map_or(Ok(Vec::new()), read_crds)
     }
 
     /// Returns the files that are named almost like an optional file which the project lacks, each with that name.
@@ -260,13 +359,19 @@ impl Project {
         let intended = |path: &Path| match path.file_stem()?.to_ascii_lowercase().to_str()? {
             "crd" | "crds" => Some(CRD_FILE),
             // A Rego project reads Gatekeeper's Config from a file of any name.
-            "config" if !self.plan.rego => Some(CONFIG_FILE),
+            "config" if !self.is_rego() => Some(CONFIG_FILE),
             "endpoint" | "endpoints" => Some(ENDPOINTS_FILE),
             _ => None,
         };
         let is_ignored = |path: &Path| self.plan.ignore.iter().any(|it| self.directory.join(it) == path);
 
-        let files = fs::read_dir(&self.directory).into_iter().flatten().flatten().map(|entry| entry.path());
+        let files = self
+            .own_directory()
+            .into_iter()
+            .flat_map(fs::read_dir)
+            .flatten()
+            .flatten()
+            .map(|entry| entry.path());
         files
             .filter(|path| Format::of(path).is_some() && !is_ignored(path))
             .filter_map(|path| intended(&path).map(|name| (path, name)))
@@ -286,28 +391,21 @@ impl Project {
         self.output().join(format!("{}.wasm", self.plan.name))
     }
 
-    /// Returns the directory of the golden tests.
+    /// Returns the directory of the golden tests. That of a single file is named after it, which is optional if it is
+    /// the only plugin in its directory.
     #[must_use]
     pub fn tests(&self) -> PathBuf {
-        self.directory.join("tests")
+        let tests = self.directory.join("tests");
+        let Some(source) = self.single_file() else { return tests };
+
+        let own = tests.join(Path::new(&source.main).file_stem().unwrap_or_default());
+        let is_alone = || {
+            !self.directory.join(PLAN_FILE).exists()
+                && find_plugins(&self.directory) == [source.main.as_str()]
+        };
+        if !own.exists() && tests.is_dir() && is_alone() { tests } else { own }
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn an_optional_file_with_another_spelling_is_found() {
-        let directory = tempfile::tempdir().unwrap();
-        let plan = r#"{"name": "t", "language": "C", "artifact": "t.wasm", "manifest": "generated",
-            "ignore": ["config.json"]}"#;
-        for name in ["orlop-plugin.json", "CRDs.yml", "crd.py", "config.json", "endpoints.yaml"] {
-            fs::write(directory.path().join(name), plan).unwrap();
-        }
-
-        let project = Project::load(directory.path()).unwrap();
-
-        assert_eq!(project.misnamed_files(), [(directory.path().join("CRDs.yml"), CRD_FILE)]);
-    }
-}
+mod tests;

@@ -3,9 +3,10 @@
 //! Unlike inotify, this works in directories that are shared with a virtual machine, and needs no special cases for
 //! files and directories that are replaced.
 
+use crate::languages::language_of;
 use crate::project::BuildPlan;
 use orlop_plugin::Digest;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fs::{self, Metadata};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -13,6 +14,8 @@ use std::time::SystemTime;
 
 /// The maximum number of watched files and directories.
 const MAX_ENTRIES: usize = 20_000;
+/// The number of files and directories that are examined around a single source file.
+const MAX_NEIGHBORS: usize = 500;
 /// Larger files are compared only by their metadata.
 const MAX_HASHED_BYTES: u64 = 16 << 20;
 
@@ -101,6 +104,48 @@ impl Snapshot {
             }
         }
         Ok(Self(files))
+    }
+
+    /// Like [`Self::rescan`] for a single source file, whose directory may hold anything. The snapshot has the files that
+    /// it `imports`, and the nearest files in its language, which it may begin to import.
+    #[must_use]
+    pub fn rescan_around(&self, file: &Path, imports: &BTreeSet<PathBuf>) -> Self {
+        let directory = file.parent().unwrap_or(file);
+        let mut names = imports.clone();
+        names.extend(file.file_name().map(PathBuf::from));
+
+        let mut budget = MAX_NEIGHBORS;
+        let mut pending = VecDeque::from([PathBuf::new()]);
+        while let Some(relative) = pending.pop_front() {
+            for entry in fs::read_dir(directory.join(&relative)).into_iter().flatten().flatten().take(budget)
+            {
+                budget -= 1;
+                let name = relative.join(entry.file_name());
+                if is_ignored(&entry.file_name().to_string_lossy()) {
+                    continue;
+                }
+
+                if entry.file_type().is_ok_and(|kind| kind.is_dir()) {
+                    pending.push_back(name);
+                } else if language_of(&name) == language_of(file) {
+                    names.insert(name);
+                }
+            }
+        }
+
+        let version = |name: PathBuf| {
+            let path = directory.join(&name);
+            let metadata = fs::metadata(&path).ok().filter(Metadata::is_file)?;
+            let version = read_version(&path, &metadata, self.0.get(&name));
+            Some((name, version))
+        };
+        Self(names.into_iter().filter_map(version).collect())
+    }
+
+    /// Returns the part of the snapshot that has these names.
+    #[must_use]
+    pub fn only(&self, names: &BTreeSet<PathBuf>) -> Self {
+        Self(names.iter().filter_map(|name| Some((name.clone(), *self.0.get(name)?))).collect())
     }
 
     /// Returns a file that was added, removed or saved, even with the same contents.

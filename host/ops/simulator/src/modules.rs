@@ -39,6 +39,8 @@ pub struct Modules {
     configs: BTreeMap<String, Value>,
     /// The plugins of a cluster whose modules are not available, with their digests.
     missing: BTreeMap<String, String>,
+    /// The modules that were built from source files and projects, by their paths.
+    pub built: Arc<BTreeMap<PathBuf, Vec<u8>>>,
     /// The name of the planner in use.
     pub(crate) planner: Option<String>,
 }
@@ -66,6 +68,7 @@ impl Modules {
             modules: BTreeMap::new(),
             configs: BTreeMap::new(),
             missing: BTreeMap::new(),
+            built: Arc::default(),
             planner: None,
         };
         let builtins = builtins.into_iter().filter_map(|module| module.load().ok());
@@ -81,7 +84,10 @@ impl Modules {
     /// # Errors
     /// If the file is not a scheduler or planner plugin.
     pub fn add_file(&mut self, path: &Path) -> Result<String, Error> {
-        let wasm = std::fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
+        let wasm = match self.built.get(path) {
+            Some(wasm) => wasm.clone(),
+            None => std::fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })?,
+        };
         self.add(object::Module::Bytes(wasm), &path.display().to_string(), false)
     }
 

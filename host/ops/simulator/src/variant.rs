@@ -84,8 +84,9 @@ impl PluginChange {
     #[must_use]
     pub fn file(&self) -> Option<&Path> {
         let path = Path::new(&self.name);
-        (self.name.contains('/') || path.extension().is_some_and(|extension| extension == "wasm"))
-            .then_some(path)
+        let extension = path.extension().and_then(|extension| extension.to_str());
+        let is_file = matches!(extension, Some("wasm" | "py" | "ts" | "mts" | "js" | "mjs"));
+        (is_file || self.name.contains('/') || self.name == ".").then_some(path)
     }
 }
 

@@ -78,8 +78,8 @@ const WITHOUT_FORMATS: &str = "server, agent, dev, attach run, attach observe, a
     master remove, master lead, certs renew, certs rotate, certs retire, certs revoke, backup create, backup restore, \
     backup restore-volumes, store snapshot save, store snapshot restore, store recover, store env, store credentials, \
     store encryption rewrite, store migrate, image import, image pull, image remove, volume accept, stop, \
-    plugin new, plugin build, plugin finalizers, \
-    plugin record, plugin apply, plugin enable, plugin disable, plugin grant, \
+    plugin new, plugin types, plugin upgrade, plugin build, plugin finalizers, plugin interpreters upload, plugin catalog copy, \
+    plugin record, plugin enable, plugin disable, plugin grant, \
     plugin revoke, plugin push, plugin delete, plugin promote, plugin rollback, plugin logs, rejoin, reset, completion";
 
 #[test]

@@ -1,9 +1,9 @@
 //! The plugin commands that need no cluster: new, build, test, bench, replay and diff.
 
-use super::inspect::load;
 use super::results::{Status, indented};
 use super::{
-    BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, replacement, show,
+    BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, inspect, module,
+    replacement, show,
 };
 use anyhow::{Context, Result, bail};
 use orlop_plugin::{Compiled, Kind};
@@ -13,7 +13,7 @@ use orlop_plugin_tools::builder;
 use orlop_plugin_tools::compare::{self, Comparison};
 use orlop_plugin_tools::golden::{self, difference};
 use orlop_plugin_tools::host::HOST;
-use orlop_plugin_tools::project::Project;
+use orlop_plugin_tools::project::{PLAN_FILE, Project};
 use orlop_plugin_tools::replay;
 use orlop_plugin_tools::template::{New, Origin, find_sdk};
 use orlop_plugin_tools::workbench::{Host, Workbench};
@@ -60,7 +60,7 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
             new.name
         );
     }
-    for file in files {
+    for file in &files {
         writeln!(stdout(), "{}", directory.join(file).display())?;
     }
     let dir = directory.display();
@@ -68,6 +68,9 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     if !matches!(new.origin, Origin::Template { kind: Kind::Cloud, .. }) {
         writeln!(stdout(), "  orlop plugin bench")?;
         writeln!(stdout(), "  orlop dev --plugin .")?;
+    }
+    if files.iter().any(|file| ["plugin.py", "plugin.ts", "plugin.js"].contains(&file.as_str())) {
+        writeln!(stdout(), "  orlop plugin types    # for your editor")?;
     }
     Ok(Verdict::Success)
 }
@@ -82,38 +85,17 @@ fn template_language(language: String, kind: Kind, is_raw: bool) -> Result<Strin
     }
 }
 
-/// Checks a project and runs its build commands.
-pub(super) fn build_module(project: &Project, workbench: &Workbench, records_sources: bool) -> Result<()> {
-    if builder::has_fixed_random(project) {
-        eprintln!(
-            "warning: Math.random() repeats the same numbers in every instance of this plugin; add random.js \
-             as described under \"Random numbers\" in the manual's page \"Languages\""
-        );
-    }
-
-    let interpreters = user_cache::interpreters();
-    let options = builder::Options { workbench, interpreters: interpreters.as_deref(), records_sources };
-    let result = builder::build(project, options);
-
-    // The log has the stack trace of a plugin that failed while it generated its manifest.
-    let log = workbench.take_log();
-    if let Err(error) = &result {
-        let message = error.to_string();
-        for line in log.iter().filter(|line| !line.ends_with(&message)) {
-            eprintln!("{}", show::printable(line));
-        }
-    }
-    Ok(result?)
-}
-
 pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
-    let project = Project::load(&args.directory)?;
+    let project = module::project(&args.directory)?;
     let workbench = workbench()?;
-    build_module(&project, &workbench, true)?;
+    let wasm = module::build(&project, &workbench, true)?;
+    if project.source.is_some() {
+        builder::save(&project, &wasm)?;
+    }
 
     // A module that links and passes its self-test here also does so in a cluster.
     let module = project.module();
-    let (wasm, found) = load(&module)?;
+    let (wasm, found) = inspect::checked(&module, wasm)?;
     let compiled = workbench.load(&wasm).context("the host would reject this module")?;
     match workbench.self_test(&compiled, &Value::Null) {
         Ok(()) => {}
@@ -136,7 +118,8 @@ fn host() -> Host {
             user_cache::plugins(),
         )
     };
-    Host { scheduler_plugins, rego_interpreter: embedded::get().rego_interpreter, ..HOST }
+    let binary = embedded::get();
+    Host { scheduler_plugins, interpreters: binary.interpreters, precompiled: binary.precompiled, ..HOST }
 }
 
 /// Creates a workbench with a compilation cache if possible, because a plugin that embeds an interpreter takes many
@@ -149,40 +132,51 @@ pub(super) fn workbench_with_cache(cache: Option<PathBuf>) -> Result<Workbench> 
     Workbench::deterministic(host(), cache).context("cannot start the plugin runtime")
 }
 
-/// Returns the path of the module to run. The project's own module is built first if it is missing or stale.
-fn module(project: &Project, args: &ModuleArgs, workbench: &Workbench) -> Result<PathBuf> {
-    if let Some(module) = &args.module {
-        return Ok(module.clone());
+impl ModuleArgs {
+    fn load(&self, project: &Project, workbench: &Workbench) -> Result<Vec<u8>> {
+        let (wasm, _) = match &self.module {
+            Some(path) => module::load(path)?,
+            None => inspect::checked(&project.path(), module::of_project(project, workbench)?)?,
+        };
+        Ok(wasm)
     }
 
-    let module = project.module();
-    if !builder::is_current(project) {
-        let state = if module.is_file() { "out of date" } else { "missing" };
-        eprintln!("{} is {state}; building", module.display());
-        build_module(project, workbench, true)?;
+    fn tests(&self, project: &Project) -> PathBuf {
+        self.tests.clone().unwrap_or_else(|| project.tests())
     }
-    Ok(module)
 }
 
-fn compile(workbench: &Workbench, module: &Path) -> Result<Compiled> {
-    let (wasm, _) = load(module)?;
-    workbench.load(&wasm).with_context(|| format!("the host would reject {}", module.display()))
+fn compile(workbench: &Workbench, path: &Path) -> Result<Compiled> {
+    let (wasm, _) = module::load(path)?;
+    workbench.load(&wasm).with_context(|| format!("the host would reject {}", path.display()))
 }
 
 pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
-    if !args.faults && !args.directory.join("orlop-plugin.json").exists() {
-        return super::suites::test(args);
-    }
-
-    let project = Project::load(&args.directory)?;
-    builder::check_manifest(&project)?;
-    let suites = super::suites::load(&project)?;
-    let tests = match golden::load_except(&project.tests(), &suites) {
-        Err(golden::GoldenError::Nothing { .. }) if !suites.is_empty() => Vec::new(),
+    let project = match module::project(&args.directory) {
+        Err(error) if !args.faults && !args.directory.join(PLAN_FILE).exists() => {
+            return super::suites::test_instead(args, error);
+        }
         loaded => loaded?,
     };
+    builder::check_manifest(&project)?;
+
     let workbench = workbench()?;
-    let plugin = compile(&workbench, &module(&project, &args.module, &workbench)?)?;
+    let suites = super::suites::load(&project)?;
+    let tests = match golden::load_except(&args.module.tests(&project), &suites) {
+        // A suite names its own policies, which need not form a plugin.
+        Err(golden::GoldenError::Nothing { .. }) if !suites.is_empty() && !project.has_plan_file => {
+            return super::suites::test(args, &suites);
+        }
+        Err(golden::GoldenError::Nothing { .. }) if !suites.is_empty() => Ok(Vec::new()),
+        loaded => loaded,
+    };
+
+    // An error in the source is more urgent than the lack of tests.
+    let wasm = args.module.load(&project, &workbench)?;
+    let tests = tests?;
+    let path = args.module.module.as_ref().unwrap_or(&args.directory);
+    let plugin =
+        workbench.load(&wasm).with_context(|| format!("the host would reject {}", path.display()))?;
     if args.faults {
         return super::faults::test(args, &workbench, &plugin, &tests);
     }
@@ -250,10 +244,10 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
 }
 
 pub(super) fn bench(args: &BenchArgs) -> Result<Verdict> {
-    let project = Project::load(&args.directory)?;
-    let tests = golden::load_except(&project.tests(), &super::suites::load(&project)?)?;
+    let project = module::project(&args.directory)?;
+    let tests = golden::load_except(&args.module.tests(&project), &super::suites::load(&project)?)?;
     let before = args.against.as_deref().map(Report::read).transpose()?;
-    let (wasm, _) = load(&module(&project, &args.module, &workbench()?)?)?;
+    let wasm = args.module.load(&project, &workbench()?)?;
     let bench = Bench {
         wasm: &wasm,
         tests: &tests,
@@ -411,7 +405,11 @@ pub(super) fn diff(args: &DiffArgs) -> Result<Verdict> {
     let comparison = match &args.recording {
         Some(file) => compare::over_recording(&workbench, &old, &new, record::open(file)?)?,
         None => {
-            let directory = args.tests.clone().unwrap_or_else(|| PathBuf::from("tests"));
+            let directory = match &args.tests {
+                Some(directory) => directory.clone(),
+                None if module::is_project(&args.new) => Project::load(&args.new)?.tests(),
+                None => PathBuf::from("tests"),
+            };
             compare::over_golden(&workbench, &old, &new, &golden::load(&directory)?)?
         }
     };

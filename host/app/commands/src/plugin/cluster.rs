@@ -1,27 +1,21 @@
-//! Plugin objects of a running cluster: apply, history, rollback.
+//! Plugin objects of a running cluster: writing, waiting, history, rollback.
 
 use super::api::{
-    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, condition, field, get, is_built_in, items, namespaces, number,
-    plugins, until,
+    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, condition, field, get, is_built_in, items, number, plugins,
 };
 use super::attached::{self, Liveness};
-use super::inspect::warn;
-use super::promotion::{self, Pause};
 use super::rbac::{self, Revisions};
-use super::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, revise, signature};
-use super::{ApplyArgs, Output, RollbackArgs, ShowArgs, Verdict, list, show};
-use super::{permissions, registry, replacement, stranded, upload};
+use super::spec::{ApplySettings, ResolvedSource, new_object, revise};
+use super::{Output, RollbackArgs, ShowArgs, Verdict, list, replacement, show, stranded};
 use anyhow::{Context, Result, bail};
 use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
 
 use kube::core::DynamicObject;
-use orlop_plugin::{Inspection, Kind};
+use orlop_plugin::Inspection;
 use orlop_plugin_manager::activations::{ActiveHistory, Previous};
 use orlop_plugin_set::object::controls::{self, ROLLBACK};
-use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, PLUGINS, ROLLOUT_IMPOSSIBLE, STRANDED_FINALIZERS};
 use serde_json::{Value, json};
 
-use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
@@ -30,129 +24,7 @@ pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a plugin may load before its progress is shown.
 const QUIET: Duration = Duration::from_secs(2);
 /// The longest time until the cluster rechecks a plugin that lacked a permission.
-const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
-
-pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
-    let (wasm, found) = registry::load(&args.file).await?;
-    let signed = args.key.map(|key| registry::sign(&key, found.digest)).transpose()?;
-    warn(&found);
-    let mut settings = ApplySettings {
-        confinement: Confinement::from_flags(args.namespaces, args.all_namespaces, found.manifest.kind)?,
-        config: args.config.as_deref().map(config).transpose()?,
-        signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
-        grants: Vec::new(),
-        pause: Pause::None,
-        finalizers: args.finalizers,
-        audit: args.audit,
-        endpoints: args.endpoints.to_change()?,
-    };
-    if matches!(settings.endpoints, super::endpoints::Change::Replace(_))
-        && found.manifest.kind != Kind::Cloud
-    {
-        bail!("--endpoint must be NAME=URL, with a name that the plugin declares");
-    }
-    if args.shadow && found.manifest.kind == Kind::Cloud {
-        anyhow::bail!(
-            "--shadow is not supported for cloud plugins, because their calls change the provider's state"
-        );
-    }
-    if settings.audit.enables(false) && found.manifest.kind != Kind::Admission {
-        bail!("only admission plugins can audit objects");
-    }
-    let place = match (args.at, args.image.or(registry::reference(&args.file).map(str::to_owned))) {
-        (Some(path), _) => ModuleLocation::File(path),
-        (None, Some(reference)) => ModuleLocation::Image(reference),
-        (None, None) => ModuleLocation::Inline,
-    };
-    let mut located = place.locate(&wasm)?;
-    let plugins = plugins(&args.connection).await?;
-    let name = match args.name {
-        Some(name) => name,
-        None => object_name(&plugins, &found.manifest.name).await?,
-    };
-    if let Some(conflict) = replacement::conflict(&plugins, &name, &found.manifest).await? {
-        eprintln!("error: {conflict}");
-        return Ok(Verdict::Failure);
-    }
-
-    let client = plugins.clone().into_client();
-    if attached::is_attached(&client).await? {
-        located.fit_kubernetes(&wasm)?;
-    }
-
-    let current = plugins.get_opt(&name).await?;
-    if args.shadow {
-        settings.pause = promotion::pause(&plugins, current.as_ref()).await?;
-    }
-    let confined = match &settings.confinement {
-        Confinement::Keep => current.as_ref().and_then(namespaces),
-        Confinement::Remove => None,
-        Confinement::Set(all) => Some(all.iter().map(String::as_str).collect()),
-    };
-    let is_confined = confined.is_some();
-    if args.grant {
-        let has_audit =
-            settings.audit.enables(current.as_ref().is_some_and(|it| it.data["spec"]["audit"].is_object()));
-        settings.grants =
-            permissions::requested(&client, &found.manifest, confined.as_deref(), has_audit).await?;
-    }
-
-    if is_confined || settings.audit.enables(false) || !located.chunks.is_empty() {
-        upload::ensure_one_version(client.clone()).await?;
-    }
-    let uploaded = upload::upload(client.clone(), &located.chunks).await?;
-    if uploaded > 0 {
-        println!("uploaded {uploaded} of the module's {} chunks", located.chunks.len());
-    }
-
-    let Written { generation, is_change, kept_config } =
-        write(&plugins, &name, &found, &located, &settings).await?;
-    let has_new_roles = rbac::write_or_note(&plugins, &name, Revisions::Applied(&found.manifest)).await;
-    // Until now nothing referred to the chunks, so a very slow upload may have lost its first ones.
-    upload::upload(client, &located.chunks).await?;
-
-    let granted: BTreeSet<_> = settings.grants.iter().map(permissions::format_rule).collect();
-    granted.iter().for_each(|rule| println!("granted: {rule}"));
-    if !is_change {
-        // A master retries an active revision that lacked a chunk less often than a new one.
-        wait_for_recheck(&plugins, &name, if uploaded > 0 { TIMEOUT } else { RECHECK_TIMEOUT }).await?;
-    }
-    if has_new_roles {
-        rbac::wait_until_noticed(&plugins, &name, generation, args.wait.timeout).await?;
-    }
-    let wanted = found.digest.to_string();
-    let is_expected = |plugin: &DynamicObject| field(plugin, "/status/activeDigest") == wanted;
-    let verdict = wait(&plugins, &name, generation, args.wait.timeout, is_expected).await?;
-    if matches!(verdict, Verdict::Failure)
-        && args.shadow
-        && condition(&get(&plugins, &name).await?, "Ready")
-            .is_some_and(|it| it["reason"] == ROLLOUT_IMPOSSIBLE)
-    {
-        eprintln!("note: --shadow is a rollout too; apply the module without it");
-    }
-    if matches!(verdict, Verdict::Failure) && kept_config {
-        eprintln!("note: the previous version's configuration was kept; replace it with --config");
-    }
-    if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Planner && !args.shadow {
-        // The message says which planner is in use.
-        println!("status: {}", show::printable(&field(&get(&plugins, &name).await?, "/status/message")));
-    }
-    if matches!(verdict, Verdict::Success) && found.manifest.kind == Kind::Scheduler {
-        let known =
-            until(&plugins, &name, RECHECK_TIMEOUT, |p| p.data["status"]["profiles"].is_array()).await?;
-        if known.is_some_and(|plugin| items(&plugin, "/status/profiles").is_empty()) {
-            println!("note: no profile enables it; run `orlop plugin enable {name}`");
-        }
-    }
-    Ok(verdict)
-}
-
-/// Waits for the cluster to recheck a plugin that was refused for a cause that can end without a change to the object.
-async fn wait_for_recheck(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<()> {
-    let causes = [FORBIDDEN, CHUNK_MISSING, STRANDED_FINALIZERS];
-    let lacks = |c: &Value| c["type"] == "Ready" && causes.iter().any(|cause| c["reason"] == *cause);
-    until(plugins, name, timeout, |p| !items(p, "/status/conditions").iter().any(lacks)).await.map(drop)
-}
+pub(super) const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Waits as [`settle`] does, and prints the result.
 pub(super) async fn wait(
@@ -302,9 +174,9 @@ pub(super) struct Written {
     pub(super) generation: i64,
 
     /// Whether the write changed the spec.
-    is_change: bool,
+    pub(super) is_change: bool,
     /// Whether an existing configuration was kept.
-    kept_config: bool,
+    pub(super) kept_config: bool,
 }
 
 /// Creates or updates the Plugin object.
@@ -331,11 +203,7 @@ pub(super) async fn write(
                 })
             }
             None => {
-                let mut object = json!({
-                    "apiVersion": PLUGINS.api_version(),
-                    "kind": "Plugin",
-                    "metadata": { "name": name },
-                });
+                let mut object = new_object(name);
                 revise(&mut object, found, located, settings);
                 let params =
                     PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
@@ -385,7 +253,7 @@ pub(super) async fn object_name(plugins: &Api<DynamicObject>, plugin: &str) -> R
 }
 
 /// Converts `NodeName` to `node-name`.
-fn kebab(name: &str) -> String {
+pub(super) fn kebab(name: &str) -> String {
     let mut out = String::new();
     for c in name.chars() {
         if c.is_ascii_uppercase() && !out.is_empty() && !out.ends_with('-') {

@@ -1,6 +1,6 @@
 //! Pushes, pulls, lists and signs modules in OCI registries.
 
-use super::{Output, Verdict, inspect, show};
+use super::{Output, Verdict, inspect, module, show};
 use anyhow::{Context, Result, ensure};
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey;
@@ -20,7 +20,7 @@ const DESCRIPTION: &str = "org.opencontainers.image.description";
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct PushArgs {
-    /// Module to push
+    /// Source file, directory or module to push
     file: PathBuf,
     /// Destination, such as oci://registry.example.org/team/quota:1.2
     reference: String,
@@ -34,13 +34,18 @@ pub(super) fn reference(file: &Path) -> Option<&str> {
     file.to_str().filter(|text| text.starts_with("oci://"))
 }
 
-/// Reads a module from a file or a registry.
+/// Returns the module of a path or of a registry reference.
 pub(super) async fn load(file: &Path) -> Result<(Vec<u8>, Inspection)> {
-    let Some(reference) = reference(file) else { return inspect::load(file) };
+    let Some(reference) = reference(file) else { return load_local(file).await };
     inspect::checked(
         file,
         artifact::pull_module(reference, &Registries::from_host(), MAX_MODULE).await?.module,
     )
+}
+
+async fn load_local(path: &Path) -> Result<(Vec<u8>, Inspection)> {
+    let path = path.to_owned();
+    tokio::task::spawn_blocking(move || module::load(&path)).await?
 }
 
 pub(super) fn sign(file: &Path, digest: Digest) -> Result<String> {
@@ -68,7 +73,7 @@ fn check_host(place: &str) -> Result<()> {
 
 pub(super) async fn push(args: PushArgs) -> Result<Verdict> {
     check_host(args.reference.trim_start_matches("oci://").rsplit_once('/').unwrap_or_default().0)?;
-    let (wasm, found) = inspect::load(&args.file)?;
+    let (wasm, found) = load_local(&args.file).await?;
     let manifest = &found.manifest;
     let mut annotations = BTreeMap::from([
         (KIND, manifest.kind.as_str().to_owned()),

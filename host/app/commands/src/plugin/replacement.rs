@@ -16,8 +16,7 @@ pub(super) async fn conflict(
     name: &str,
     manifest: &Manifest,
 ) -> Result<Option<NameConflict>> {
-    let builtin = Builtin::find(embedded::get().plugins, name);
-    let Some(Err(conflict)) = builtin.map(|builtin| builtin.check(manifest)) else { return Ok(None) };
+    let Some(conflict) = conflict_with_binary(name, manifest) else { return Ok(None) };
 
     let is_refused = match plugins.get_opt(name).await? {
         Some(plugin) if is_update(&plugin, manifest) => false,
@@ -26,6 +25,11 @@ pub(super) async fn conflict(
         _ => !attached::is_attached(&plugins.clone().into_client()).await?,
     };
     Ok(is_refused.then_some(conflict))
+}
+
+/// The same for a new cluster of this binary.
+pub(super) fn conflict_with_binary(name: &str, manifest: &Manifest) -> Option<NameConflict> {
+    Builtin::find(embedded::get().plugins, name)?.check(manifest).err()
 }
 
 /// Whether the object already runs this plugin. The status of a disabled plugin has no kind.

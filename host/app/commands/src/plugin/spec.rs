@@ -13,8 +13,11 @@ use flate2::write::GzEncoder;
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_set::chunks::{self, Chunk};
 use orlop_plugin_set::object::controls::{PROMOTED, ROLLBACK};
-use orlop_plugin_set::object::{MODULE, check_namespaces};
+use orlop_plugin_set::object::{MODULE, PLUGINS, Program, check_namespaces};
+use orlop_plugin_set::program::{self, Parts};
+use orlop_plugin_tools::interpreters::{InterpreterStore, Packed};
 use orlop_plugin_tools::json_file;
+use orlop_roles::{embedded, user_cache};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -29,9 +32,14 @@ const MAX_CONFIG: usize = 3 << 20;
 /// The length of an ed25519 signature.
 const SIGNATURE_BYTES: usize = 64;
 
+/// The annotation with which `orlop dev` records the project that a Plugin was built from.
+pub(super) const DEV_PROJECT: &str = "orlop.dev/dev-project";
+
 /// Where the masters find the module.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ModuleLocation {
+    /// As source files in the object if the module is a program that fits there, and otherwise `Inline`.
+    Program,
     /// Embedded in the object, or in PluginChunks if it is too large for that.
     Inline,
     /// In this file on each master.
@@ -43,10 +51,12 @@ pub(super) enum ModuleLocation {
 /// The value of `spec.source`, and the encoded module if it is embedded.
 #[derive(Debug)]
 pub(super) struct ResolvedSource {
-    source: Value,
+    pub(super) source: Value,
     module: Option<String>,
     /// The chunks that must be uploaded.
     pub(super) chunks: Vec<Chunk>,
+    /// Set for a program.
+    pub(super) interpreter: Option<Packed>,
 }
 
 impl ResolvedSource {
@@ -60,7 +70,33 @@ impl ResolvedSource {
 
     fn from_chunks(chunks: Vec<Chunk>) -> Self {
         let names: Vec<_> = chunks.iter().map(|chunk| &chunk.name).collect();
-        Self { source: json!({ "chunks": names }), module: None, chunks }
+        Self { source: json!({ "chunks": names }), module: None, chunks, interpreter: None }
+    }
+
+    /// Returns `None` unless the module is a program that an object can hold.
+    pub(super) fn from_program(wasm: &[u8]) -> Result<Option<Self>> {
+        let Some(Parts { interpreter, files, manifest }) = program::split(wasm)? else { return Ok(None) };
+        if let Err(error) = files.check() {
+            eprintln!("note: the object holds a module instead of source files: {error}");
+            return Ok(None);
+        }
+
+        let store = InterpreterStore::new(embedded::get().interpreters, user_cache::interpreters());
+        let interpreter = store.pack(interpreter)?;
+        let chunks = chunks::split(&files.dependencies)?;
+        let program = Program {
+            interpreter: interpreter.digest.clone(),
+            main: files.main,
+            files: files.files,
+            dependencies: chunks.iter().map(|chunk| chunk.name.clone()).collect(),
+            manifest: manifest.to_owned(),
+        };
+        Ok(Some(Self {
+            source: json!({ "program": program }),
+            module: None,
+            chunks,
+            interpreter: Some(interpreter),
+        }))
     }
 }
 
@@ -70,8 +106,10 @@ impl ModuleLocation {
     /// # Errors
     /// If the path is relative.
     pub(super) fn locate(self, wasm: &[u8]) -> Result<ResolvedSource> {
-        let elsewhere = |source| ResolvedSource { source, module: None, chunks: Vec::new() };
+        let elsewhere =
+            |source| ResolvedSource { source, module: None, chunks: Vec::new(), interpreter: None };
         Ok(match self {
+            Self::Program => ResolvedSource::from_program(wasm)?.map_or_else(|| in_cluster(wasm), Ok)?,
             Self::Inline => in_cluster(wasm)?,
             Self::File(path) if !Path::new(&path).is_absolute() => {
                 bail!("--at {path}: expected the absolute path of the file on the masters")
@@ -123,6 +161,13 @@ pub(super) struct ApplySettings {
     pub(super) endpoints: super::endpoints::Change,
     /// Added to the existing grants.
     pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
+    /// The value of [`DEV_PROJECT`], which is never kept.
+    pub(super) dev_project: Option<String>,
+}
+
+/// Returns a Plugin object without a spec.
+pub(super) fn new_object(name: &str) -> Value {
+    json!({ "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "metadata": { "name": name } })
 }
 
 /// Writes a module and its settings into a new or existing object.
@@ -138,21 +183,27 @@ pub(super) fn revise(
 
     let annotations = &mut object["metadata"]["annotations"];
     if let Some(annotations) = annotations.as_object_mut() {
-        annotations.retain(|key, _| ![MODULE, PROMOTED, ROLLBACK].contains(&key.as_str()));
+        annotations.retain(|key, _| ![MODULE, PROMOTED, ROLLBACK, DEV_PROJECT].contains(&key.as_str()));
     }
     if let Some(module) = &located.module {
         annotations[MODULE] = module.as_str().into();
     }
+    if let Some(project) = &settings.dev_project {
+        annotations[DEV_PROJECT] = project.as_str().into();
+    }
 
     let spec = &mut object["spec"];
     if let Some(spec) = spec.as_object_mut() {
-        for of_the_version_before in ["signature", "revision", "enabled", "shadowDigest"] {
+        for of_the_version_before in ["digest", "signature", "revision", "enabled", "shadowDigest"] {
             spec.remove(of_the_version_before);
         }
     }
     spec["kind"] = found.manifest.kind.as_str().into();
     spec["world"] = found.manifest.world.as_str().into();
-    spec["digest"] = digest.as_str().into();
+    // Without a digest, a program can be edited in the object.
+    if located.interpreter.is_none() {
+        spec["digest"] = digest.as_str().into();
+    }
     spec["source"] = located.source.clone();
     match &settings.confinement {
         Confinement::Keep => {}
@@ -250,6 +301,7 @@ fn in_cluster(wasm: &[u8]) -> Result<ResolvedSource> {
                 source: json!({ "inline": "" }),
                 module: Some(text),
                 chunks: Vec::new(),
+                interpreter: None,
             });
         }
     }

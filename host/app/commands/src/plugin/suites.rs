@@ -2,13 +2,21 @@
 
 use super::results::{Results, Status, indented};
 use super::{TestArgs, Verdict, show};
-use anyhow::{Context, Result, ensure};
-use orlop_plugin_tools::project::Project;
+use anyhow::{Result, ensure};
+use orlop_plugin_tools::project::{Project, ProjectError};
 use orlop_plugin_tools::rego::suite::{self, CaseResult, Outcome, Runner, Suite};
 use orlop_plugin_tools::workbench::Workbench;
 
 pub(super) fn load(project: &Project) -> Result<Vec<Suite>> {
-    Ok(if project.plan.rego { suite::load(&project.directory)? } else { Vec::new() })
+    if !project.is_rego() {
+        return Ok(Vec::new());
+    }
+
+    let mut suites = suite::load(&project.path())?;
+    if project.own_directory().is_none() && project.tests().is_dir() {
+        suites.extend(suite::load(&project.tests())?);
+    }
+    Ok(suites)
 }
 
 pub(super) fn run(args: &TestArgs, workbench: &Workbench, suites: &[Suite]) -> Result<Results> {
@@ -33,18 +41,27 @@ pub(super) fn run(args: &TestArgs, workbench: &Workbench, suites: &[Suite]) -> R
     Ok(results)
 }
 
-/// Runs the suites in a file, or in a directory that is not a project.
-pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
-    let missing = || {
-        format!(
-            "{} has no orlop-plugin.json; is this a plugin directory? `orlop plugin new` creates one",
-            args.directory.display()
-        )
-    };
-    ensure!(!args.update && args.module.module.is_none(), missing());
-    let suites =
-        suite::load(&args.directory).context("cannot search it for gator suites").with_context(missing)?;
-    ensure!(!suites.is_empty(), missing());
+/// Runs suites without a plugin.
+pub(super) fn test(args: &TestArgs, suites: &[Suite]) -> Result<Verdict> {
+    ensure!(
+        !args.update && !args.faults && args.module.module.is_none(),
+        "{} has only gator suites; --update, --faults and --module are for golden tests",
+        args.directory.display()
+    );
+    run(args, &super::author::workbench()?, suites)?.finish("")
+}
 
-    run(args, &super::author::workbench()?, &suites)?.finish("")
+/// Runs the suites in a path that is not a plugin. `error` is the result if it has none.
+pub(super) fn test_instead(args: &TestArgs, error: anyhow::Error) -> Result<Verdict> {
+    if !matches!(error.downcast_ref(), Some(ProjectError::NoPlugin(_) | ProjectError::Name(_))) {
+        return Err(error);
+    }
+
+    match suite::load(&args.directory) {
+        Ok(suites) if suites.is_empty() => Err(error),
+        Ok(suites) => test(args, &suites),
+        Err(cause) => {
+            Err(anyhow::Error::new(cause).context("cannot search it for gator suites").context(error))
+        }
+    }
 }

@@ -1,6 +1,8 @@
-//! Uploads the chunks of a large module. Chunks that the cluster has are skipped, so an interrupted upload resumes.
+//! Uploads the chunks of modules, dependencies and interpreters. Chunks that the cluster has are skipped, so an interrupted upload resumes.
 
-use super::api::{FIELD_MANAGER, api, field};
+use super::api::{FIELD_MANAGER, api, field, items};
+use super::promotion::Support;
+use super::spec::ResolvedSource;
 use anyhow::{Context, Result, bail, ensure};
 use futures::TryStreamExt;
 use kube::api::{
@@ -9,7 +11,8 @@ use kube::api::{
 };
 use orlop_apimachinery::node_network::CONTROL_PLANE;
 use orlop_plugin_set::chunks::{CHUNKS, Chunk, UNUSED};
-use serde_json::json;
+use orlop_plugin_set::object::PLUGINS;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
 const CONCURRENT_UPLOADS: usize = 4;
@@ -23,6 +26,49 @@ pub(super) async fn upload(client: kube::Client, chunks: &[Chunk]) -> Result<usi
         futures::stream::iter(uploads).try_buffer_unordered(CONCURRENT_UPLOADS).try_collect::<Vec<_>>();
     let created = created.await.context("cannot upload the module")?;
     Ok(created.into_iter().filter(|is_created| *is_created).count())
+}
+
+/// Uploads the interpreter of a program, and returns whether the cluster lacked it.
+pub(super) async fn interpreter(client: &kube::Client, located: &ResolvedSource) -> Result<bool> {
+    let Some(interpreter) = &located.interpreter else { return Ok(false) };
+    match upload(client.clone(), &interpreter.chunks).await {
+        // The cluster may have it anyway. If not, the plugin's status says so.
+        Err(error) if matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 403) => {
+            Ok(false)
+        }
+        created => Ok(created? > 0),
+    }
+}
+
+/// Whether all masters know `spec.source.program`. They are those that know `spec.shadowDigest`.
+pub(super) async fn supports_programs(
+    plugins: &Api<DynamicObject>,
+    current: Option<&DynamicObject>,
+) -> Result<bool> {
+    let has_reports = |plugin: &DynamicObject| !items(plugin, "/status/masters").is_empty();
+    let reported = match current.filter(|plugin| has_reports(plugin)) {
+        Some(plugin) => vec![plugin.clone()],
+        None => match plugins.list(&ListParams::default()).await {
+            Err(kube::Error::Api(status)) if status.code == 403 => Vec::new(),
+            all => all.context("cannot list the cluster's plugins")?.items,
+        },
+    };
+    if reported.iter().any(has_reports) {
+        return Ok(Support::of(&reported) == Support::All);
+    }
+
+    // Every user may read the schema.
+    let request =
+        http::Request::get(format!("/openapi/v3/apis/{}", PLUGINS.api_version())).body(Vec::new())?;
+    let document: Value =
+        plugins.clone().into_client().request(request).await.context("cannot read the schema of Plugins")?;
+    Ok(declares_program(&document))
+}
+
+fn declares_program(schema: &Value) -> bool {
+    let has_field = |name| schema["properties"][name].is_object();
+    (has_field("program") && has_field("inline"))
+        || schema.as_object().is_some_and(|members| members.values().any(declares_program))
 }
 
 async fn upload_one(api: &Api<DynamicObject>, chunk: &Chunk) -> Result<bool> {

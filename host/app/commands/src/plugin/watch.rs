@@ -1,4 +1,4 @@
-//! `orlop dev --plugin`: keeps a cluster's plugins up to date with their project directories.
+//! `orlop dev --plugin`: keeps a cluster's plugins up to date with their source files and directories.
 //!
 //! Each project has its own loop, which builds, installs, and waits for a change. No failure ends that loop.
 
@@ -13,6 +13,8 @@ use anyhow::{Result, ensure};
 use changes::Changes;
 use futures::future::{BoxFuture, join, join_all};
 use install::{Cluster, Installation};
+use orlop_plugin_tools::languages::language_of;
+use orlop_plugin_tools::project::Project;
 use orlop_roles::dev::watch::Options;
 use output::Output;
 use std::collections::BTreeSet;
@@ -43,11 +45,25 @@ pub(crate) fn start(
 }
 
 async fn connect(options: &Options) -> Result<Cluster> {
-    let resolve = |directory: &PathBuf| directory.canonicalize().or_else(|_| absolute(directory));
-    let projects = options.directories.iter().map(resolve).collect::<Result<BTreeSet<_>, _>>()?;
+    let projects =
+        options.directories.iter().map(|path| resolve(path)).collect::<Result<BTreeSet<_>, _>>()?;
 
     let plugins = api::plugins(&ClusterFlags::file(options.kubeconfig.clone())).await?;
     Ok(Cluster::new(plugins, projects, absolute(&options.modules)?))
+}
+
+/// Returns the absolute path of a project, which need not exist yet. A link to a file is kept, as it names the plugin.
+fn resolve(path: &Path) -> std::io::Result<PathBuf> {
+    let path = absolute(Project::load(path).map_or_else(|_| path.to_owned(), |project| project.path()))?;
+    let canonical = match (path.parent(), path.file_name()) {
+        (Some(parent), Some(name)) if is_single_file(&path) => parent.canonicalize().map(|it| it.join(name)),
+        _ => path.canonicalize(),
+    };
+    Ok(canonical.unwrap_or(path))
+}
+
+fn is_single_file(project: &Path) -> bool {
+    !project.is_dir() && language_of(project).is_some()
 }
 
 async fn watch_all(options: &Options, cluster: &Cluster, first_load: oneshot::Sender<Result<()>>) {
@@ -115,6 +131,7 @@ async fn reload(
     output: &Output,
 ) -> bool {
     let built = build::build(project, plugin_cache).await;
+    changes.set_result(built.as_ref().ok().map(|module| &module.files[..]));
     changes.skip_regenerated().await;
 
     let result = match built {

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 /// All flags but `--variants` and `--no-baseline` together describe one variant.
 #[derive(clap::Args, Debug)]
 pub(super) struct WhatIf {
-    /// Enable a plugin in every profile, by its name or from a .wasm file, which replaces the plugin of the same name.
+    /// Enable a plugin in every profile, by its name or from a source file, directory or module, which replaces the plugin of the same name.
     /// A planner, such as BatchPlanner, puts the jobs in a batch queue; can be repeated
     #[arg(long = "plugin", value_name = "NAME|FILE")]
     plugins: Vec<String>,

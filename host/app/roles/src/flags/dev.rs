@@ -43,8 +43,8 @@ pub struct DevArgs {
     /// [default: the built-in policies]
     #[arg(long, value_name = "DIR")]
     pub(crate) policies: Option<PathBuf>,
-    /// Plugin project to build and load, and to reload on each save; may be repeated
-    #[arg(long, value_name = "DIR")]
+    /// Source file or directory of a plugin to load, and to reload on each save; may be repeated
+    #[arg(long, value_name = "PATH")]
     pub(crate) plugin: Vec<PathBuf>,
     /// Cache directory for compiled plugins, accessible only to you [default: ~/.cache/orlop/plugins with --plugin
     /// or a binary from `cargo install`, otherwise DATA_DIR/plugin-cache]

@@ -1,12 +1,13 @@
 //! Generates a project's manifest, and checks it as a cluster would.
 
 use super::{BuildError, write};
-use crate::project::{Project, read_crds};
+use crate::project::Project;
 use crate::resources;
 use crate::workbench::Workbench;
 use orlop_plugin::{Manifest, PluginError};
+use orlop_plugin_set::program::manifest::{Completion, complete, to_text};
 use orlop_plugin_set::{manifest_names, sections};
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 use std::error::Error;
 use std::path::Path;
 
@@ -20,36 +21,30 @@ pub fn check(project: &Project) -> Result<(), BuildError> {
 }
 
 /// Returns the module's own manifest, completed with the project's name and CRDs.
-pub(super) fn generate(project: &Project, workbench: &Workbench, wasm: &[u8]) -> Result<Vec<u8>, BuildError> {
-    let crds = read_crds(&project.directory)?;
+pub(super) fn generate(project: &Project, workbench: &Workbench, wasm: &[u8]) -> Result<Value, BuildError> {
+    let crds = project.crds()?;
     let described = workbench.describe(wasm).map_err(|error| match error {
         PluginError::Refused { message, .. } => BuildError::Program(message),
         other => BuildError::Describe(other),
     })?;
-    let mut fields: Map<String, Value> = serde_json::from_str(&described)
+
+    let plan = &project.plan;
+    let name = plan.manifest_name.as_ref().unwrap_or(&plan.name);
+    let completion = Completion { name, overrides_name: plan.manifest_name.is_some(), crds };
+    let manifest = complete(&described, completion)
         .map_err(|error| BuildError::Describe(PluginError::bad_output(error.to_string())))?;
+    let text = to_text(&manifest);
 
-    let name = json!(project.plan.manifest_name.as_ref().unwrap_or(&project.plan.name));
-    if let Some(Value::Object(controller)) = fields.get_mut("controller") {
-        controller.entry("name").or_insert_with(|| name.clone());
-    }
-    if project.plan.manifest_name.is_some() || !fields.contains_key("name") {
-        fields.insert("name".to_owned(), name);
-    }
-    if !crds.is_empty()
-        && let Value::Array(declared) = fields.entry("customResourceDefinitions").or_insert(json!([]))
-    {
-        declared.extend(crds);
-    }
-
-    // The file is for review, and errors refer to it.
-    let manifest = Value::Object(fields);
-    let path = project.output().join("manifest.json");
-    write(&path, format!("{manifest:#}\n").as_bytes())?;
-
-    let compact = manifest.to_string().into_bytes();
-    check_parsed(&Manifest::parse(&compact).map_err(|error| invalid(&path, error))?, &path)?;
-    Ok(compact)
+    let path = if let Some(source) = &project.source {
+        source.directory.join(&source.main)
+    } else {
+        // The file is for review, and errors refer to it.
+        let path = project.output().join("manifest.json");
+        write(&path, text.as_bytes())?;
+        path
+    };
+    check_parsed(&Manifest::parse(text.as_bytes()).map_err(|error| invalid(&path, error))?, &path)?;
+    Ok(manifest)
 }
 
 fn check_parsed(manifest: &Manifest, path: &Path) -> Result<(), BuildError> {

@@ -10,7 +10,12 @@ fn build(project: &Project) -> Result<Manifest, BuildError> {
     let cache = project.directory.with_file_name("cache");
     super::build(
         project,
-        Options { workbench: &workbench, interpreters: Some(&cache), records_sources: true },
+        Options {
+            workbench: &workbench,
+            interpreters: Some(&cache),
+            dependencies: None,
+            records_sources: true,
+        },
     )?;
     Ok(orlop_plugin::manifest_of(&fs::read(project.module()).unwrap())?)
 }

@@ -2,14 +2,16 @@
 //!
 //! The child kills its group when its standard input is closed. That covers a dropped future and a killed parent alike.
 
-use crate::plugin::{BuildArgs, Verdict, author, inspect};
+use crate::plugin::spec::ResolvedSource;
+use crate::plugin::{BuildArgs, Verdict, author, inspect, module};
 use anyhow::{Context, Result, ensure};
+use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::unistd::{Pid, setsid};
 use orlop_plugin::Inspection;
-use orlop_plugin_tools::project::Project;
-use std::io;
-use std::path::Path;
+use std::fs::File;
+use std::io::{self, Read, Seek, Write};
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use tokio::process::Command;
 
@@ -17,30 +19,51 @@ use tokio::process::Command;
 pub(super) struct Module {
     pub(super) wasm: Vec<u8>,
     pub(super) inspection: Inspection,
+    /// Set if the Plugin object can hold the source files.
+    pub(super) program: Option<ResolvedSource>,
+    /// The names of the source files in the module.
+    pub(super) files: Vec<PathBuf>,
+}
+
+impl Module {
+    fn new(project: &Path, wasm: Vec<u8>) -> Result<Self> {
+        let (wasm, inspection) = inspect::checked(project, wasm)?;
+        let parts = orlop_plugin_set::program::split(&wasm)?;
+        let files =
+            parts.into_iter().flat_map(|parts| parts.files.files.into_keys()).map(PathBuf::from).collect();
+        Ok(Self { program: ResolvedSource::from_program(&wasm)?, wasm, inspection, files })
+    }
 }
 
 /// Builds a project. The compiler's messages go to standard error. Cancel-safe.
 pub(super) async fn build(project: &Path, plugin_cache: &Path) -> Result<Module> {
-    ensure!(project.is_dir(), "the directory {} does not exist", project.display());
+    let what = if super::is_single_file(project) { "file" } else { "directory" };
+    ensure!(project.exists(), "the {what} {} does not exist", project.display());
+    let mut output = File::from(memfd_create("module", MFdFlags::MFD_CLOEXEC)?);
 
     let mut command = Command::new("/proc/self/exe");
     command
         .arg0("orlop")
         .args(["plugin", "build", "--supervised", "--plugin-cache"])
         .args([plugin_cache, project]);
-    command.stdin(Stdio::piped()).stdout(Stdio::null());
+    command.stdin(Stdio::piped()).stdout(output.try_clone()?);
     let mut child = command.spawn().context("cannot start `orlop plugin build`")?;
 
     // `wait` would close the pipe.
     let _pipe = child.stdin.take();
     ensure!(child.wait().await?.success(), "the build failed, so the cluster was not changed");
 
-    let file = Project::load(project)?.module();
-    let (wasm, inspection) = tokio::task::spawn_blocking(move || inspect::load(&file)).await??;
-    Ok(Module { wasm, inspection })
+    let project = project.to_owned();
+    let read = move || {
+        let mut wasm = Vec::new();
+        output.rewind()?;
+        output.read_to_end(&mut wasm)?;
+        Module::new(&project, wasm)
+    };
+    tokio::task::spawn_blocking(read).await?
 }
 
-/// The child's side of [`build`]. The self-test is left to the cluster, so that the module is compiled only once.
+/// The child's side of [`build`], which writes the module to standard output. The self-test is left to the cluster, so that the module is compiled only once.
 pub(in crate::plugin) fn run_in_child(args: BuildArgs) -> Result<Verdict> {
     // In a background process group, a tool that uses the terminal would be stopped forever.
     setsid().context("cannot detach the build from the terminal")?;
@@ -54,6 +77,8 @@ pub(in crate::plugin) fn run_in_child(args: BuildArgs) -> Result<Verdict> {
 
     // The sources are not recorded, because the cluster's data directory may be among them.
     let workbench = author::workbench_with_cache(args.plugin_cache)?;
-    author::build_module(&Project::load(&args.directory)?, &workbench, false)?;
+    let wasm = module::build(&module::project(&args.directory)?, &workbench, false)?;
+    io::stdout().write_all(&wasm)?;
+    io::stdout().flush()?;
     Ok(Verdict::Success)
 }

@@ -3,6 +3,7 @@
 use super::output::Output;
 use anyhow::Result;
 use orlop_plugin_tools::sources::Snapshot;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,6 +21,10 @@ const PAUSE_FACTOR: u32 = 20;
 pub(super) struct Changes {
     project: PathBuf,
     excluded: Vec<PathBuf>,
+    /// The files of the last module, if the project is a single file.
+    imports: Option<BTreeSet<PathBuf>>,
+    /// Whether the last build has failed. Any neighbor of a single file may then be the cause.
+    has_failed: bool,
     /// The sources of the last build.
     built: Arc<Snapshot>,
     /// Whether a file was saved during the last build, although all contents were the same afterwards.
@@ -32,6 +37,8 @@ impl Changes {
         Self {
             project: project.to_owned(),
             excluded,
+            imports: super::is_single_file(project).then(BTreeSet::new),
+            has_failed: false,
             built: Arc::default(),
             was_rewritten: false,
             is_failing: false,
@@ -63,7 +70,18 @@ impl Changes {
         }
         self.is_failing = result.is_err();
 
-        self.built.saved_since(&before)
+        match &self.imports {
+            Some(imports) if !self.has_failed => self.built.only(imports).saved_since(&before.only(imports)),
+            _ => self.built.saved_since(&before),
+        }
+    }
+
+    /// Records the source files of a new module, or `None` if the build has failed.
+    pub(super) fn set_result(&mut self, files: Option<&[PathBuf]>) {
+        self.has_failed = files.is_none();
+        if let (Some(imports), Some(files)) = (&mut self.imports, files) {
+            *imports = files.iter().cloned().chain(self.project.file_name().map(PathBuf::from)).collect();
+        }
     }
 
     /// Disregards the files that a build has written again with the same contents. An edit during the build remains
@@ -97,7 +115,12 @@ impl Changes {
         let built = self.built.clone();
         let project = self.project.clone();
         let excluded = self.excluded.clone();
-        Ok(tokio::task::spawn_blocking(move || built.rescan(&project, &excluded)).await??)
+        let imports = self.imports.clone();
+        let scan = move || match imports {
+            Some(imports) => Ok(built.rescan_around(&project, &imports)),
+            None => built.rescan(&project, &excluded),
+        };
+        Ok(tokio::task::spawn_blocking(scan).await??)
     }
 }
 

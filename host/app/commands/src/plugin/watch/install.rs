@@ -1,7 +1,8 @@
 //! Installs a project's module in the cluster, and reports the plugin's status.
 //!
-//! The cluster reads each module from a file, so the size limit of objects does not apply. Each project has its own
-//! directory for these files. `spec.source.file` therefore tells which project a Plugin belongs to, even after a restart.
+//! The object of a program holds its source files. The cluster reads any other module from a file in the project's own
+//! directory, so the size limit of objects does not apply. An annotation tells which project a Plugin belongs to, even
+//! after a restart.
 
 use super::build::Module;
 use super::crds;
@@ -10,8 +11,8 @@ use crate::plugin::api::{condition, field, items, number};
 use crate::plugin::endpoints::{self, Change};
 use crate::plugin::finalizers::FinalizerAction;
 use crate::plugin::profiles::{self, DEFAULT_PROFILE};
-use crate::plugin::spec::{ApplySettings, ModuleLocation, config_file};
-use crate::plugin::{Verdict, cluster, delete, replacement, stranded};
+use crate::plugin::spec::{ApplySettings, DEV_PROJECT, ModuleLocation, ResolvedSource, config_file};
+use crate::plugin::{Verdict, cluster, delete, replacement, stranded, upload};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ListParams, ResourceExt};
 use orlop_plugin::{Digest, Manifest};
@@ -50,13 +51,21 @@ impl Cluster {
     }
 
     fn modules_of(&self, project: &Path) -> PathBuf {
-        self.modules.join(Digest::of(project.as_os_str().as_encoded_bytes()).hex())
+        self.modules.join(project_id(project))
     }
 
     fn project_of(&self, plugin: &DynamicObject) -> Option<&Path> {
+        // Releases up to 0.3.0 wrote no annotation.
         let file = PathBuf::from(field(plugin, "/spec/source/file"));
-        self.projects().find(|project| file.starts_with(self.modules_of(project)))
+        self.projects().find(|project| {
+            plugin.annotations().get(DEV_PROJECT) == Some(&project_id(project))
+                || file.starts_with(self.modules_of(project))
+        })
     }
+}
+
+fn project_id(project: &Path) -> String {
+    Digest::of(project.as_os_str().as_encoded_bytes()).hex()
 }
 
 /// A project's objects in the cluster.
@@ -100,9 +109,10 @@ impl<'a> Installation<'a> {
 
     /// Applies the module with the project's CRDs and configuration, and prints the resulting status.
     pub(super) async fn update(&mut self, module: Module) -> Result<Verdict> {
-        let config = read_config(self.project).with_context(|| format!("cannot use {CONFIG_FILE}"))?;
+        let config = self.directory().map_or(Ok(None), read_config);
+        let config = config.with_context(|| format!("cannot use {CONFIG_FILE}"))?;
         let crds = match &module.inspection.manifest.custom_resource_definitions[..] {
-            [] => read_crds(self.project)?,
+            [] => self.directory().map_or(Ok(Vec::new()), read_crds)?,
             carried => carried.to_vec(),
         };
 
@@ -138,6 +148,11 @@ impl<'a> Installation<'a> {
 
         self.show(describe(&plugin)).await;
         Ok(if is_running { Verdict::Success } else { Verdict::Failure })
+    }
+
+    /// Returns the directory of the optional files, which a single file does not have.
+    fn directory(&self) -> Option<&Path> {
+        (!super::is_single_file(self.project)).then_some(self.project)
     }
 
     async fn show(&mut self, status: String) {
@@ -178,10 +193,10 @@ impl<'a> Installation<'a> {
     /// Writes the Plugin object, and waits until the cluster has accepted or refused it.
     async fn apply_module(
         &mut self,
-        Module { wasm, inspection }: Module,
+        Module { wasm, inspection, program, .. }: Module,
         config: Option<Value>,
     ) -> Result<()> {
-        let endpoints = endpoints::read_project(self.project)?;
+        let endpoints = self.directory().map_or(Ok(Change::Keep), endpoints::read_project)?;
         let plugins = &self.cluster.plugins;
         let writing = self.cluster.writing.lock().await;
         let name = cluster::object_name(plugins, &inspection.manifest.name).await?;
@@ -192,22 +207,28 @@ impl<'a> Installation<'a> {
 
         let file = self.cluster.modules_of(self.project).join(format!("{}.wasm", inspection.digest.hex()));
         let path = file.to_str().context("the path of the data directory is not UTF-8")?;
+        let source = program.map_or_else(|| ModuleLocation::File(path.to_owned()).locate(&wasm), Ok)?;
         let new_config = config.clone().filter(|_| config != self.config);
 
         // Writing the same module again would undo the user's rollback.
-        let is_installed = existing.is_some_and(|plugin| field(&plugin, "/spec/source/file") == path);
+        let is_installed =
+            existing.as_ref().is_some_and(|plugin| plugin.data["spec"]["source"] == source.source);
         if is_installed && new_config.is_none() && endpoints == self.endpoints && self.followed.is_some() {
             self.output.print("the module is unchanged").await;
             return Ok(());
         }
 
-        let source = ModuleLocation::File(path.to_owned()).locate(&wasm)?;
-        store_module(file.clone(), wasm).await.with_context(|| format!("cannot write {path}"))?;
+        if source.interpreter.is_some() {
+            self.upload(&source, existing.as_ref()).await?;
+        } else {
+            store_module(file.clone(), wasm).await.with_context(|| format!("cannot write {path}"))?;
+        }
         let settings = ApplySettings {
             config: new_config,
             endpoints: if endpoints == self.endpoints { Change::Keep } else { endpoints.clone() },
             grants: access::needs(&inspection.manifest),
             finalizers: Some(FinalizerAction::Remove),
+            dev_project: Some(project_id(self.project)),
             ..ApplySettings::default()
         };
         let generation = cluster::write(plugins, &name, &inspection, &source, &settings).await?.generation;
@@ -227,6 +248,23 @@ impl<'a> Installation<'a> {
         cluster::settle(plugins, &name, generation, Duration::ZERO, is_expected).await.map(drop)
     }
 
+    /// Uploads the chunks of a program, except those that the cluster keeps for the existing object.
+    async fn upload(&self, program: &ResolvedSource, existing: Option<&DynamicObject>) -> Result<()> {
+        let is_new = |field: &str| {
+            existing.is_none_or(|it| {
+                it.data["spec"]["source"]["program"][field] != program.source["program"][field]
+            })
+        };
+
+        if is_new("interpreter") {
+            upload::interpreter(&self.cluster.client(), program).await?;
+        }
+        if is_new("dependencies") {
+            upload::upload(self.cluster.client(), &program.chunks).await?;
+        }
+        Ok(())
+    }
+
     /// Checks that no other project has a plugin of this name, and deletes this project's plugin if it has another
     /// name or kind. Returns the project's remaining plugin.
     async fn claim(&mut self, name: &str, manifest: &Manifest) -> Result<Option<DynamicObject>> {
@@ -242,7 +280,7 @@ impl<'a> Installation<'a> {
             && owner != self.project
         {
             bail!(
-                "the plugin in {} is also called {name}; change `name` in one manifest.json or orlop-plugin.json",
+                "the plugin in {} is also called {name}; rename one file, or change `name` in one manifest.json or orlop-plugin.json",
                 owner.display()
             );
         }
