@@ -4,6 +4,7 @@ mod attach;
 mod author;
 mod bad_input;
 mod batch;
+mod catalog;
 mod cloud;
 mod crash;
 mod crd;

@@ -1,4 +1,4 @@
-//! Formats, lints and type-checks the Python and TypeScript of the SDKs, the templates and the examples.
+//! Formats, lints and type-checks the Python and TypeScript of the SDKs, the templates, the catalog and the examples.
 //!
 //! The tools' versions and settings are in `sdk/`.
 
@@ -9,9 +9,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The projects in `examples/languages` stay as released versions created them.
 const DIRECTORIES: [&str; 5] =
-    ["sdk", "tests/versus", "host/ops/plugin-tools/templates", "examples", ":!examples/languages"];
+    ["sdk", "tests/versus", "host/ops/plugin-tools/templates", "catalog", "examples"];
 const PYTHON: &[&str] = &["py"];
 const TYPESCRIPT: &[&str] = &["ts", "js", "mjs"];
 
@@ -22,6 +21,8 @@ pub(crate) fn check() -> Result<()> {
     run(&mut ruff("check")?)?;
     run(prettier()?.arg("--check"))?;
     run(&mut node_tool("tsc"))?;
+
+    run(mypy(&root().join("catalog")).arg("."))?;
 
     // Each project has a module named `plugin`, so they cannot be checked together.
     run(mypy(&sdk()).args(["python", "conformance"]))?;

@@ -87,6 +87,12 @@ pub(super) async fn enable(args: EnableArgs) -> Result<Verdict> {
     change(&args.target, true, &edit).await
 }
 
+/// Enables a plugin in the cluster's default profile.
+pub(super) async fn enable_by_default(name: String, connection: ClusterFlags) -> Result<Verdict> {
+    let target = Target { name, profile: Profile::Default, connection };
+    enable(EnableArgs { target, weight: None, config: None }).await
+}
+
 pub(super) async fn disable(target: Target) -> Result<Verdict> {
     change(&target, false, &profile_spec::disable).await
 }
