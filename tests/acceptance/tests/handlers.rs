@@ -1,5 +1,5 @@
-//! The plugins in `examples/handlers` on three masters, with PowerDNS, Pebble, docker-registry and cosign. The checks are
-//! shell scripts, because they are the commands that a user would type.
+//! The plugins in `examples/handlers` and the catalog's `reloader` on three masters, with PowerDNS, Pebble,
+//! docker-registry and cosign. The checks are shell scripts, because they are the commands that a user would type.
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::install::{apt, conda};
@@ -8,7 +8,8 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
-const EXAMPLES: [&str; 5] = ["certificates", "config-restart", "dns-records", "passwords", "pin-images"];
+const RELOADER: &str = "reloader";
+const EXAMPLES: [&str; 5] = ["certificates", RELOADER, "dns-records", "passwords", "pin-images"];
 const MASTERS: u8 = 3;
 /// The host of the servers and the clients. It does not join the cluster.
 const OUTSIDE: u8 = MASTERS;
@@ -30,17 +31,20 @@ fn build(example: &str, parent: &Path, programs: &Path) -> Result<()> {
         succeed(&mut command)
     };
 
-    plugin(&["new", example, "--example", example])?;
-    let project = parent.join(example);
-    if project.join("package.json").exists() {
-        succeed(Command::new("npm").args(["install", "--no-audit", "--no-fund"]).current_dir(&project))?;
-    }
-    plugin(&["test", example])?;
+    let (source, project) = if example == RELOADER {
+        plugin(&["catalog", "copy", example])?;
+        (format!("{example}.py"), parent.to_owned())
+    } else {
+        plugin(&["new", example, "--example", example])?;
+        (example.to_owned(), parent.join(example))
+    };
+    plugin(&["build", &source])?;
+    plugin(&["test", &source])?;
     let module = project.join(format!("target/orlop/{example}.wasm"));
     let first = fs::read(&module)?;
 
-    edit(&project)?;
-    plugin(&["build", example])?;
+    edit(&parent.join(&source))?;
+    plugin(&["build", &source])?;
     let second = fs::read(&module)?;
     ensure!(first != second, "the edit did not change the module of {example}");
 
@@ -51,7 +55,9 @@ fn build(example: &str, parent: &Path, programs: &Path) -> Result<()> {
 /// Changes a project's module, but not its decisions.
 fn edit(project: &Path) -> Result<()> {
     let crd = project.join("crd.yaml");
-    if crd.exists() {
+    if project.is_file() {
+        fs::write(project, fs::read_to_string(project)? + "# second\n")?;
+    } else if crd.exists() {
         fs::write(&crd, fs::read_to_string(&crd)?.replace("names: {", "names: {categories: [second], "))?;
     } else {
         let source = project.join("plugin.ts");

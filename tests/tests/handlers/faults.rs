@@ -11,7 +11,7 @@ use std::process::Command;
 
 #[test]
 fn the_examples_pass() -> Result<()> {
-    for name in ["passwords", "config-restart", "dns-records", "certificates"] {
+    for name in ["passwords", "dns-records", "certificates"] {
         let project = Project::example(name)?;
         project.plugin(&["test"])?;
 

@@ -41,7 +41,7 @@ workload() {
   must kubectl apply -n "${3-shop}" -f - <<END
 apiVersion: apps/v1
 kind: $1
-metadata: {name: $2, labels: {example.org/restart: "true"}}
+metadata: {name: $2, annotations: {reloader.stakater.com/auto: "true"}}
 spec:
   selector: {matchLabels: {app: $2}}
   template:
@@ -74,7 +74,7 @@ must kubectl create namespace pinned
 must kubectl config set-context --current --namespace shop
 must kubectl -n kube-system create secret generic powerdns --from-literal=token="$API_KEY" \
   --from-literal=header=X-API-Key --from-literal=hosts="$HOST:8443" --from-literal=plugins=dns-records
-install config-restart
+install reloader
 install passwords
 install dns-records --config dns-records/config.yaml --endpoint "powerdns=$POWERDNS,secret=powerdns,ca=ca.pem,timeout-seconds=60"
 install certificates --config certificates/config.yaml --endpoint "acme=https://$HOST,ca=ca.pem,timeout-seconds=5"
@@ -181,7 +181,7 @@ expect "unsigned:1@$DIGEST$" run unsigned:1
 jq -Rs '{publicKeys: [.]}' cosign.pub >keys.json
 install pin-images --config keys.json
 expect 'not signed by a trusted key' run unsigned:1
-for plugin in config-restart passwords dns-records certificates; do install $plugin; done
+for plugin in reloader passwords dns-records certificates; do install $plugin; done
 expect '(second.*){3}' get crds '{.items[*].spec.names.categories[*]}'
 all_work reloaded
 expect unchanged unchanged

@@ -4,17 +4,18 @@ use super::{built, examples, toolchains, works};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Options, binary, capture, eventually, repository};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+/// The directory of the projects that run componentize-py or componentize-qjs themselves, as releases created them.
+fn without_sdk() -> Result<PathBuf> {
+    Ok(repository().canonicalize()?.join("tests/fixtures/without-sdk"))
+}
 
 fn cluster() -> Result<Cluster> {
     Cluster::start_with(Options { without_image: true, ..Options::default() })
 }
 
 fn apply(c: &Cluster, name: &str, module: &Path) -> Result<()> {
-    let rbac = examples()?.join(name).join("rbac.yaml");
-    if rbac.is_file() {
-        c.apply(&fs::read_to_string(rbac)?)?;
-    }
     let out = capture(c.command(binary()?).args(["plugin", "apply", "--name", name]).arg(module))?;
     let active = format!("plugin.orlop.dev/{name} is active");
     ensure!(out.success && out.stdout.contains(&active), "{name}: {out:?}\n{}", c.log_tail());
@@ -129,10 +130,11 @@ fn a_filter_in_c_keeps_headroom_on_every_node() -> Result<()> {
 
 #[test]
 fn a_controller_in_javascript_deletes_pods_in_time() -> Result<()> {
-    let tools = toolchains::node(&examples()?.join("js-time-to-live"))?;
-    let module = built(&examples()?, "js-time-to-live", Some(&tools))?;
-    works(&examples()?, Some(&tools), &["test", "--faults", "js-time-to-live"])?;
+    let tools = toolchains::node(&without_sdk()?.join("js-time-to-live"))?;
+    let module = built(&without_sdk()?, "js-time-to-live", Some(&tools))?;
+    works(&without_sdk()?, Some(&tools), &["test", "--faults", "js-time-to-live"])?;
     let c = cluster()?;
+    c.apply(&fs::read_to_string(without_sdk()?.join("js-time-to-live/rbac.yaml"))?)?;
     apply(&c, "js-time-to-live", &module)?;
     pod(&c, "stays", "", "1m")?;
     pod(&c, "wrong", "time-to-live: soon", "1m")?;
@@ -153,8 +155,8 @@ fn a_controller_in_javascript_deletes_pods_in_time() -> Result<()> {
 
 #[test]
 fn an_admission_check_in_python_requires_image_versions() -> Result<()> {
-    let tools = toolchains::python(&examples()?.join("python-image-policy"))?;
-    let module = built(&examples()?, "python-image-policy", Some(&tools))?;
+    let tools = toolchains::python(&without_sdk()?.join("python-image-policy"))?;
+    let module = built(&without_sdk()?, "python-image-policy", Some(&tools))?;
     let c = cluster()?;
     // With its interpreter, the module is too large for an API object.
     let wanted = ["plugin", "apply", "--name", "python-image-policy"];
