@@ -19,8 +19,8 @@ const TUTORIALS: [&str; 8] = [
     "ship-a-plugin",
     "write-a-controller",
     "write-a-planner",
-    "write-a-scheduling-plugin",
-    "write-an-admission-check",
+    "write-a-policy",
+    "write-a-rule",
     "your-first-plugin",
 ];
 
@@ -123,8 +123,8 @@ fn a_first_plugin() -> Result<()> {
 }
 
 #[test]
-fn a_scheduling_plugin() -> Result<()> {
-    works("write-a-scheduling-plugin")
+fn a_rule() -> Result<()> {
+    works("write-a-rule")
 }
 
 #[test]
@@ -143,8 +143,8 @@ fn a_planner() -> Result<()> {
 }
 
 #[test]
-fn an_admission_check() -> Result<()> {
-    works("write-an-admission-check")
+fn a_policy() -> Result<()> {
+    works("write-a-policy")
 }
 
 #[test]
