@@ -160,8 +160,16 @@ fn python() -> Result<()> {
 fn typescript() -> Result<()> {
     check("typescript", "plugin.ts")?;
     let mistakes = [
-        ("const = 1;", "Expected identifier"),
-        ("import 'absent';", "Could not resolve"),
+        ("const = 1;", "SyntaxError"),
+        ("let twice, twice;", "redefinition"),
+        ("import './absent';", "no such file"),
+        ("import 'node:fs';", "no Node.js modules"),
+        ("import { sha255 } from 'orlop'; const later = () => sha255('');", "does not export `sha255`"),
+        ("namespace Limits { export const cpu = 1; }", "`namespace` is not supported"),
+        ("await 1;", "only supported in an async function"),
+        ("const all = async () => arguments;", "use a rest parameter"),
+        ("JSON.parse('\\n{');", "in JSON"),
+        ("import 'absent';", "npm install"),
         ("(async () => { await 0; throw new Error('late'); })();", "late"),
         ("plugin.timer('tick', 1, { read: [] }, () => {});", "unknown option `read`"),
         ("plugin.filter(() => {});", "separate plugins"),
