@@ -20,13 +20,17 @@ fn the_tarball_the_package_and_the_image_have_notices_and_run_without_root() -> 
 
     run("sha256sum --check --strict SHA256SUMS
         tar -tf orlop-*.tgz orlop/Chart.yaml
-        grep -q '^wasmtime ' orlop-*.notices.txt
+        for name in wasmtime cpython quickjs-ng core-js; do grep -qw ^$name orlop-*.notices.txt; done
         as_user tar -xf /in/orlop-*.tar.gz
         cmp orlop-*.notices.txt $home/orlop-*/share/orlop/THIRD-PARTY-NOTICES.txt
         deploy_with $home/orlop-*/bin/orlop")?;
 
     root.install("apt-get update; apt-get install -y --no-install-recommends ./orlop_*.deb")?;
     run("cmp orlop-*.notices.txt /usr/share/orlop/THIRD-PARTY-NOTICES.txt; deploy_with orlop")?;
+
+    std::fs::write(root.path("plugins.sh"), include_str!("package/plugins.sh"))?;
+    run("as_user sh /plugins.sh
+        as_user orlop plugin interpreters | grep -w binary >interpreters")?;
 
     let rpm = succeed(Command::new("sh").args(["-c", "rpm -qlp orlop-*.rpm"]).current_dir(root.path("in")))?;
     ensure!(rpm.contains("/usr/share/orlop/THIRD-PARTY-NOTICES.txt"), "{rpm}");

@@ -25,6 +25,9 @@ client() { nsenter --net --target "$(cat pid)" kubectl --kubeconfig volume/clust
 orlop simulate node-outage.yaml >report
 grep Rebalancer report
 
+# The test has listed those of the Debian package.
+orlop plugin interpreters | grep -w binary | cmp interpreters -
+
 orlop dev --data-dir /tmp/cluster &
 timeout 600 sh -ec "until [ -e volume/cluster/admin.kubeconfig ]; do kill -0 $!; sleep 1; done"
 client create deployment web --image=web:1 --replicas=3

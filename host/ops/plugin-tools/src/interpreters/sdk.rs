@@ -65,7 +65,9 @@ impl Recipe {
             return Err(InterpreterError::MissingTool { language, install });
         }
 
-        eprintln!("building the {language} interpreter, which takes about a minute; later commands reuse it");
+        eprintln!(
+            "building the {language} interpreter, which can take a few minutes; later commands reuse it"
+        );
         let started = Instant::now();
         let directory = tempfile::tempdir().map_err(failed)?;
         let status = self.run_in(directory.path()).map_err(failed)?;
