@@ -101,6 +101,9 @@ fn commands_without_a_cluster_take_a_file() -> Result<()> {
     ensure!(yaml.len() < 10_000 && !yaml.contains("unrelated") && !yaml.contains("null"), "{yaml}");
     ensure!(!directory.path("target").exists());
 
+    fs::write(directory.path("rule.yaml"), &yaml)?;
+    ensure!(directory.succeed("plugin rbac -f rule.yaml --host-user orlop")?.contains("my-rule"));
+
     directory.succeed("plugin build My_Rule.py")?;
     ensure!(directory.succeed("plugin apply target/orlop/my-rule.wasm --grant --dry-run -o yaml")? == yaml);
 

@@ -66,10 +66,11 @@ fn try_run(args: &DevArgs, stand_in: Option<&ApiServerSettings>, watcher: Watche
     embedded::plugins()?;
     let filter = log::filter(&args.log)?;
     let nodes = Cluster { ignores_missing_secrets: args.ignore_missing_secrets, ..simulated_nodes(args)? };
-    for (flag, directories) in [("--policies", args.policies.as_slice()), ("--plugin", &args.plugin)] {
-        if let Some(missing) = directories.iter().find(|directory| !directory.is_dir()) {
-            bail!("{flag} {}: no such directory", missing.display());
-        }
+    if let Some(missing) = args.policies.as_ref().filter(|directory| !directory.is_dir()) {
+        bail!("--policies {}: no such directory", missing.display());
+    }
+    if let Some(missing) = args.plugin.iter().find(|path| !path.exists()) {
+        bail!("--plugin {}: no such file or directory", missing.display());
     }
 
     // From here on there is something to clean up.

@@ -230,6 +230,9 @@ fn check(project: &Project) -> Result<(), BuildError> {
             path.display()
         );
     }
+    if !project.has_plan_file && project.own_directory().is_some_and(|it| it.join("manifest.json").exists()) {
+        eprintln!("warning: manifest.json is not used, because the manifest of source files is generated");
+    }
     if project.own_directory().is_none() && project.directory.join(CRD_FILE).exists() {
         eprintln!("note: {CRD_FILE} is not part of a single file; to include it, specify the directory");
     }

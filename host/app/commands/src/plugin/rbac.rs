@@ -3,7 +3,7 @@
 use super::api::{client, condition, field, get, namespaces, number, plugins, until};
 use super::attached::{NOT_ATTACHED, is_attached};
 use super::promotion::Support;
-use super::{ClusterFlags, Verdict, audit, cluster, format_error, permissions, registry, show, spec};
+use super::{ClusterFlags, Verdict, audit, cluster, format_error, permissions, registry, show};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ResourceExt};
 use orlop_apimachinery::{Object, Reason, UserInfo};
@@ -14,7 +14,7 @@ use orlop_attach::installation::DiscoverError;
 use orlop_kubeconfig::api_client;
 use orlop_plugin::{Manifest, manifest_of};
 use orlop_plugin_set::object::{FORBIDDEN, PluginSpec, ROLES_BOUND, unpack_text};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::PathBuf;
@@ -179,7 +179,11 @@ async fn roles(
     }
 
     for spec in specs.iter().filter(|spec| spec.source.builtin.is_none()) {
-        roles.add(&manifest_of(&module(client, spec, &recorded).await?)?, spec)?;
+        let manifest = match &spec.source.program {
+            Some(program) => Manifest::parse(program.manifest.as_bytes())?,
+            None => manifest_of(&module(client, spec, &recorded).await?)?,
+        };
+        roles.add(&manifest, spec)?;
     }
     Ok(roles)
 }
@@ -253,12 +257,24 @@ pub(super) async fn print(args: RbacArgs) -> Result<Verdict> {
     Ok(Verdict::Success)
 }
 
+/// Reads a Plugin object, which may come with its chunks, as `orlop plugin apply --dry-run` prints them.
+fn read_plugin(file: &str) -> Result<Value> {
+    let text = match file {
+        "-" => std::io::read_to_string(std::io::stdin())?.into_bytes(),
+        path => std::fs::read(path).context("cannot read the file")?,
+    };
+    let objects = orlop_yaml::documents(&text).map(|document| document?.parse());
+    let mut objects: Vec<Value> = objects.collect::<Result<_, _>>()?;
+    objects.retain(|object| object["kind"] != "PluginChunk");
+
+    match <[Value; 1]>::try_from(objects) {
+        Ok([plugin]) if plugin["kind"] == "Plugin" && plugin["metadata"]["name"].is_string() => Ok(plugin),
+        _ => bail!("expected a Plugin with a name"),
+    }
+}
+
 async fn roles_from_file(file: &str, args: &RbacArgs) -> Result<PluginRoles> {
-    let value = spec::config_file(file)?;
-    ensure!(
-        value["kind"] == "Plugin" && value["metadata"]["name"].is_string(),
-        "expected a Plugin with a name"
-    );
+    let value = read_plugin(file)?;
     let plugin = Object::from_value(&value)?;
     let spec = PluginSpec::of(&plugin)?;
     ensure!(
@@ -267,7 +283,9 @@ async fn roles_from_file(file: &str, args: &RbacArgs) -> Result<PluginRoles> {
     );
 
     let mut roles = PluginRoles::new(plugin.name(), &spec);
-    if spec.source.builtin.is_none() {
+    if let Some(program) = spec.source.program.as_ref().filter(|_| args.module.is_none()) {
+        roles.add(&Manifest::parse(program.manifest.as_bytes())?, &spec)?;
+    } else if spec.source.builtin.is_none() {
         let wasm = match &args.module {
             Some(module) => Some(registry::load(module).await?.0),
             None => audit::fetch(&spec, client(&args.connection)).await?,

@@ -45,8 +45,7 @@ pub(crate) fn start(
 }
 
 async fn connect(options: &Options) -> Result<Cluster> {
-    let projects =
-        options.directories.iter().map(|path| resolve(path)).collect::<Result<BTreeSet<_>, _>>()?;
+    let projects = options.paths.iter().map(|path| resolve(path)).collect::<Result<BTreeSet<_>, _>>()?;
 
     let plugins = api::plugins(&ClusterFlags::file(options.kubeconfig.clone())).await?;
     Ok(Cluster::new(plugins, projects, absolute(&options.modules)?))

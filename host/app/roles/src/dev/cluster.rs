@@ -279,7 +279,7 @@ async fn watch_plugins(session: &Session<'_>, pki: &Pki, url: &str) -> Result<()
     }
 
     let options = watch::Options {
-        directories: args.plugin.clone(),
+        paths: args.plugin.clone(),
         kubeconfig: directory.layout.data().join("plugin-watch.kubeconfig"),
         plugin_cache: plugin_cache(session),
         modules: directory.layout.data().join("plugin-builds"),

@@ -12,8 +12,8 @@ pub type Watcher = fn(Options, oneshot::Sender<Result<()>>, CancellationToken) -
 /// The projects to watch, and the cluster that runs them.
 #[derive(Debug)]
 pub struct Options {
-    /// The project directories.
-    pub directories: Vec<PathBuf>,
+    /// The source files and directories.
+    pub paths: Vec<PathBuf>,
     /// An administrator's kubeconfig, which is read once at the start.
     pub kubeconfig: PathBuf,
     /// The cluster's cache of compiled plugins. It is not watched, even if it is inside a project.
