@@ -17,6 +17,7 @@ mod images;
 pub mod members;
 pub mod mutate;
 pub mod plans;
+mod policies;
 pub mod random;
 mod requests;
 mod reviews;

@@ -31,11 +31,12 @@ pub struct Target {
 }
 
 /// All targets.
-pub const ALL: [Target; 28] = [
+pub const ALL: [Target; 29] = [
     Target { name: "manifest", seeds: seeds::manifests, run: manifest },
     Target { name: "schema", seeds: seeds::schemas, run: schema },
     Target { name: "inspect", seeds: seeds::frozen, run: inspect },
     Target { name: "chunk", seeds: chunk_seeds, run: chunk },
+    Target { name: "rego", seeds: crate::policies::seeds, run: crate::policies::run },
     Target { name: "source", seeds: crate::sources::seeds, run: crate::sources::run },
     Target { name: "load", seeds: seeds::plugins, run: load },
     Target { name: "answer", seeds: seeds::answers, run: answer },

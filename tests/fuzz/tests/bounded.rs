@@ -35,6 +35,11 @@ fn chunks() -> Result<()> {
 }
 
 #[test]
+fn rego_files() -> Result<()> {
+    bounded("rego", 4_000)
+}
+
+#[test]
 fn source_sections() -> Result<()> {
     bounded("source", 4_000)
 }
