@@ -8,6 +8,10 @@ use std::fs;
 const RULE: &str =
     "from orlop import Plugin, kinds\nrule = Plugin()\nrule.validate(kinds.Pod)(lambda pod, ctx: None)\n";
 
+/// The version that the build assumes must be the interpreter's.
+const VERSION: &str = "# /// script\n# requires-python = '===3.14.0'\n# ///\n\
+    import sys; assert sys.version_info[:3] == (3, 14, 0)";
+
 /// Builds a single file on a host without Python.
 fn build(project: &Project, name: &str, text: &str) -> Result<Output> {
     fs::write(project.path(name), text)?;
@@ -33,6 +37,7 @@ fn a_file_is_loaded_and_its_errors_have_its_lines() -> Result<()> {
         ("my-rule.py", "import data; assert (data.ROOT / 'binary').read_bytes() == b'\\xff'"),
         ("secrets.py", "import secrets; secrets.token_hex()"),
         ("calendar.py", "import calendar; calendar.isleap(1)"),
+        ("version.py", VERSION),
         ("circular.py", "import cycle; assert cycle.rule is rule"),
     ] {
         let built = build(&project, name, &format!("{RULE}{code}"))?;

@@ -15,6 +15,9 @@ const MARKER: &str =
     "# Written by `orlop plugin types`, which overwrites edits. Builds do not use these files.";
 const TSCONFIG: &str = "tsconfig.json";
 
+/// The SDK is checked with mypy. Where Pyright disagrees, it must not fail the check of the user's directory.
+const PYRIGHT_SETTINGS: &str = "\n# pyright: basic, reportArgumentType=false, reportAttributeAccessIssue=false, reportReturnType=false\n";
+
 /// Why the types cannot be written. The user must act.
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "the messages document the variants and their fields")]
@@ -94,9 +97,10 @@ fn write_sdk(types: &Path, language: Language) -> Result<(), TypesError> {
         fs::remove_file(stale).map_err(inaccessible(stale))?;
     }
 
+    let footer = if language == Language::Python { PYRIGHT_SETTINGS } else { "" };
     for (name, bytes) in super::below(sdk_files(language), DIRECTORY) {
         let path = types.join(name);
-        write_unsynced(&path, bytes, PUBLIC).map_err(inaccessible(&path))?;
+        write_unsynced(&path, [bytes, footer.as_bytes()].concat(), PUBLIC).map_err(inaccessible(&path))?;
     }
     Ok(())
 }
