@@ -28,14 +28,20 @@ pub(crate) fn read(section: &[u8]) -> Result<Program> {
     check_settings(&files, &generated)?;
 
     let mut program = generated.program;
-    for module in program.templates.iter_mut().flat_map(|template| &mut template.modules) {
-        let contents = files.get(&module.file).with_context(|| format!("{} is missing", module.file))?;
-        module.text = if module.field.is_some() {
-            let block = source::take_rego(&mut source::objects(contents.as_bytes())?, module);
-            source::align(&block.with_context(|| format!("{} has no Rego", module.file))?, contents)
-        } else {
-            contents.trim_start_matches('\u{feff}').to_owned()
-        };
+    for (file, contents) in &files {
+        let modules = program.templates.iter_mut().flat_map(|template| &mut template.modules);
+        let modules = modules.filter(|module| module.file == *file);
+        if source::is_rego(file) {
+            modules.for_each(|module| module.text = contents.trim_start_matches('\u{feff}').to_owned());
+            continue;
+        }
+
+        let mut objects = source::objects(contents.as_bytes())?;
+        for module in modules {
+            let block =
+                source::take_rego(&mut objects, module).with_context(|| format!("{file} has no Rego"))?;
+            module.text = source::align(&block, contents);
+        }
     }
     Ok(program)
 }

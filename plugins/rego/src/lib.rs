@@ -53,14 +53,26 @@ const _: () = {
 
 fn load(source: &[u8], mode: Mode) -> Result<(), String> {
     std::panic::set_hook(Box::new(|info| log(LOG_ERROR, &info.to_string())));
-    POLICIES.set(Some(Policies::load(source, mode).map_err(|error| format!("{error:#}"))?));
+    POLICIES.set(Some(Policies::load(source, mode).map_err(explain)?));
     Ok(())
 }
 
 fn with_policies<T>(call: impl FnOnce(&mut Policies) -> anyhow::Result<T>) -> Result<T, String> {
     POLICIES.with_borrow_mut(|policies| {
-        call(policies.as_mut().ok_or("the module has no policies")?).map_err(|error| format!("{error:#}"))
+        call(policies.as_mut().ok_or("the module has no policies")?).map_err(explain)
     })
+}
+
+/// regorus starts an error with an empty line and an excerpt. A table shows only the first line, so that gets the position
+/// and the reason.
+fn explain(error: anyhow::Error) -> String {
+    let text = format!("{error:#}");
+    let reordered = text.split_once("\n--> ").and_then(|(_, rest)| {
+        let (position, rest) = rest.split_once('\n')?;
+        let (excerpt, reason) = rest.split_once("\nerror: ")?;
+        Some(format!("{position}: {reason}\n{excerpt}"))
+    });
+    reordered.unwrap_or(text)
 }
 
 impl interpreter::Guest for Plugin {

@@ -146,7 +146,7 @@ fn other_edits_are_refused_with_their_line() {
         (replace(&gatekeeper, "policy.yaml", "\"web\"", "web()"), "policy.yaml:22:"),
     ] {
         let error = load_error(&wasm);
-        assert!(error.contains(expected), "{expected}: {error}");
+        assert!(error.lines().next().unwrap().contains(expected), "{expected}: {error}");
     }
 }
 
