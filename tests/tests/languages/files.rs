@@ -96,8 +96,9 @@ fn commands_without_a_cluster_take_a_file() -> Result<()> {
     )?;
     ensure!(directory.succeed("simulate scenario.yaml --plugin levels.py")?.contains("levels"));
 
-    let yaml = directory.succeed("plugin apply My_Rule.py --grant --dry-run -o yaml")?;
+    let yaml = directory.succeed("plugin apply My_Rule.py --audit --grant --dry-run -o yaml")?;
     ensure!(yaml.contains("  name: my-rule\n") && yaml.contains("\n          plugin = Plugin()\n"), "{yaml}");
+    ensure!(yaml.contains("  grants:\n"), "{yaml}");
     ensure!(yaml.len() < 10_000 && !yaml.contains("unrelated") && !yaml.contains("null"), "{yaml}");
     ensure!(!directory.path("target").exists());
 
@@ -105,7 +106,10 @@ fn commands_without_a_cluster_take_a_file() -> Result<()> {
     ensure!(directory.succeed("plugin rbac -f rule.yaml --host-user orlop")?.contains("my-rule"));
 
     directory.succeed("plugin build My_Rule.py")?;
-    ensure!(directory.succeed("plugin apply target/orlop/my-rule.wasm --grant --dry-run -o yaml")? == yaml);
+    ensure!(
+        directory.succeed("plugin apply target/orlop/my-rule.wasm --audit --grant --dry-run -o yaml")?
+            == yaml
+    );
 
     fs::copy(directory.path("levels.py"), directory.path("node_affinity.py"))?;
     ensure!(directory.succeed("plugin inspect node_affinity.py")?.contains("custom-node-affinity"));

@@ -2,6 +2,7 @@
 
 use orlop_plugin::SOURCE_SECTION;
 use orlop_plugin::manifest::SECTION;
+use orlop_plugin_set::program::append_section;
 use std::path::Path;
 use wasmparser::{Parser, Payload};
 use wit_component::StringEncoding;
@@ -70,26 +71,8 @@ pub fn with_source(wasm: Vec<u8>, source: &[u8]) -> Vec<u8> {
 }
 
 fn with_section(mut wasm: Vec<u8>, name: &str, data: &[u8]) -> Vec<u8> {
-    let mut body = Vec::new();
-    leb128(&mut body, name.len());
-    body.extend_from_slice(name.as_bytes());
-    body.extend_from_slice(data);
-    wasm.push(0);
-    leb128(&mut wasm, body.len());
-    wasm.extend_from_slice(&body);
+    append_section(&mut wasm, name, data);
     wasm
-}
-
-fn leb128(to: &mut Vec<u8>, mut value: usize) {
-    loop {
-        let byte = u8::try_from(value & 0x7f).unwrap_or(0);
-        value >>= 7;
-        if value == 0 {
-            to.push(byte);
-            return;
-        }
-        to.push(byte | 0x80);
-    }
 }
 
 /// Embeds the types of `world` in a core module, so that the host can convert it into a component. Returns components,
