@@ -30,6 +30,30 @@ fn controllers_run_with_their_grants_until_orlop_is_uninstalled() -> Result<()> 
     uninstall(&c)
 }
 
+#[test]
+fn a_program_from_git_is_enforced_without_drift() -> Result<()> {
+    let c = Cluster::start(Parts::ApiServer)?;
+    let _replica = c.attach("admission", &[])?;
+
+    let source = c.dir().join("door.rego");
+    std::fs::write(&source, crate::plugins::programs::POLICY)?;
+    let generated =
+        c.orlop(&["plugin", "apply", "--grant", &source.to_string_lossy(), "--dry-run", "-o", "yaml"])?;
+
+    let file = c.dir().join("door.yaml");
+    for (revision, message) in [("1", "the first version"), ("2", "the second version")] {
+        std::fs::write(&file, generated.replace("the first version", message))?;
+        c.kubectl(&["apply", "--server-side", "-f", &file.to_string_lossy()])?;
+        c.wait_for(&["plugin", "door"], "{.status.activeRevision}", revision)?;
+        eventually(message, || {
+            let out = c.try_kubectl(&["create", "configmap", "denied", "--dry-run=server"])?;
+            Ok(out.stderr.contains(message).then_some(()))
+        })?;
+        c.kubectl(&["diff", "--server-side", "-f", &file.to_string_lossy()])?;
+    }
+    c.plugin("rollback door", 0, "revision 1 is active").map(drop)
+}
+
 fn install_with_crd(c: &Cluster) -> Result<()> {
     // It is too large for an annotation.
     let noise = std::iter::successors(Some(1u32), |n| Some(n.wrapping_mul(1_664_525).wrapping_add(1)));

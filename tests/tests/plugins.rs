@@ -8,6 +8,7 @@ mod frozen;
 mod hostile;
 mod modules;
 mod operator;
+pub(crate) mod programs;
 mod reloads;
 mod replacement;
 mod rollout;
@@ -61,6 +62,7 @@ fn cases_with_an_admission_plugin() -> Result<()> {
         operator::a_failing_plugin_reports_a_remedy,
         applied::an_applied_plugin_is_described_copied_and_replaced,
         applied::unknown_names_produce_a_warning,
+        programs::a_program_is_applied_edited_and_rolled_back_with_kubectl,
         admission::identical_pods_follow_the_current_admission_state,
         admission::misbehaving_admission_plugins_are_rolled_back,
         admission::a_plugin_that_denies_everything_can_be_removed,

@@ -1,0 +1,94 @@
+//! A Plugin with readable source, managed only with kubectl.
+
+use super::delete_door;
+use anyhow::{Context, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use orlop_plugin_fixtures::admission;
+use orlop_tests::{Cluster, binary, capture, eventually};
+use serde_json::json;
+use std::fs;
+
+pub(crate) const POLICY: &str = r#"# METADATA
+# custom:
+#   matchers:
+#     kinds:
+#     - {apiGroups: [""], kinds: [ConfigMap]}
+package door
+
+violation contains {"msg": "the first version"} if {
+    input.review.object.metadata.name == "denied"
+}
+"#;
+
+fn await_denial(c: &Cluster, message: &str) -> Result<()> {
+    eventually(&format!("a denial by {message}"), || {
+        let out = c.try_kubectl(&["create", "configmap", "denied", "--dry-run=server"])?;
+        Ok(out.stderr.contains(message).then_some(()))
+    })
+}
+
+fn await_status(c: &Cluster, words: &str) -> Result<()> {
+    let message = || c.jsonpath(&["plugin", "door"], "{.status.message}");
+    eventually(words, || Ok(message()?.contains(words).then_some(())))
+        .with_context(|| format!("{:?}", message()))
+}
+
+pub(super) fn a_program_is_applied_edited_and_rolled_back_with_kubectl(c: &Cluster) -> Result<()> {
+    fs::write(c.dir().join("door.rego"), POLICY)?;
+    let arguments = ["plugin", "apply", "--grant", "door.rego", "--dry-run", "-o", "yaml"];
+    let out = capture(c.command(binary()?).args(arguments).current_dir(c.dir()))?;
+    ensure!(out.success, "{out:?}");
+    let generated = out.stdout;
+    ensure!(generated.len() < 10_000, "{generated}");
+
+    let compiled = STANDARD.encode(admission::plugin("door", admission::ALLOW));
+    let other_kind = json!({
+        "apiVersion": "orlop.dev/v1",
+        "kind": "Plugin",
+        "metadata": { "name": "door" },
+        "spec": { "source": { "inline": compiled } },
+    });
+
+    for mode in ["--server-side=false", "--server-side=true"] {
+        let file = c.dir().join("door.yaml");
+        let path = file.to_string_lossy();
+        let apply = |object: &str| {
+            fs::write(&file, object)?;
+            c.kubectl(&["apply", mode, "-f", &path])
+        };
+
+        apply(&other_kind.to_string())?;
+        c.wait_for(&["plugin", "door"], "{.status.activeRevision}", "1")?;
+
+        // The master stores the interpreter from its own binary. It runs only once the stray file is removed.
+        apply(&generated.replace("      files:\n", "      files:\n        notes.txt: removed later\n"))?;
+        await_status(c, "notes.txt")?;
+        eventually("the refused revision", || {
+            Ok(c.try_kubectl(&["get", "pluginrevision", "door-2"])?.success.then_some(()))
+        })?;
+        apply(&generated)?;
+        c.wait_for(&["plugin", "door"], "{.status.activeRevision}", "3")?;
+        await_denial(c, "the first version")?;
+
+        let edited = generated.replace("the first version", "the second version");
+        apply(&edited)?;
+        await_denial(c, "the second version")?;
+
+        // It fails if anything differs.
+        c.kubectl(&["diff", mode, "-f", &path])?;
+
+        apply(&edited.replace("== \"denied\"", "== == \"denied\""))?;
+        await_status(c, "door.rego:9")?;
+        apply(&edited.replace("\"configmaps\"", "\"secrets\""))?;
+        await_status(c, "admission.rules[0].resources is [\"configmaps\"] in the code")?;
+        await_denial(c, "the second version")?;
+
+        apply(&edited)?;
+        c.wait_for(&["plugin", "door"], "{.status.state}", "Active")?;
+        c.kubectl(&["patch", "plugin", "door", "--type=merge", "-p", r#"{"spec": {"revision": 3}}"#])?;
+        await_denial(c, "the first version")?;
+        delete_door(c)?;
+    }
+    Ok(())
+}
