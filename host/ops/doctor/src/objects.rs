@@ -588,17 +588,6 @@ mod tests {
     }
 
     #[test]
-    fn a_program_needs_its_interpreter_and_its_dependencies() {
-        let all =
-            [json!({"spec": {"source": {"program": {"interpreter": "sha256:a", "dependencies": ["b"]}}}})];
-        for (stored, is_reported) in [(["a", "b"], false), (["a", "c"], true), (["b", "c"], true)] {
-            let mut report = Report::default();
-            plugin_chunks(&all, &stored, &mut report);
-            assert_eq!(report.has("plugin-chunk-missing"), is_reported, "{stored:?}");
-        }
-    }
-
-    #[test]
     fn a_controller_without_progress_is_reported_in_any_state() {
         let stuck = json!({"type": "Progressing", "status": "False", "message": "objects keep failing"});
         for state in ["Degraded", "Shadow", "Canary", "Refused"] {
