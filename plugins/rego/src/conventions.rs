@@ -1,93 +1,139 @@
 //! Checks that a Rego file follows Gatekeeper's conventions.
 //!
-//! Conftest and OPA's own webhook use the same language with other rules and another `input`. Such a policy would compile,
-//! and allow every request. A ConstraintTemplate is known to be written for Gatekeeper, and is not checked.
+//! An undefined reference is no error in Rego, so a policy with a wrong name, or one for Conftest or OPA's own webhook,
+//! would compile and allow every request. Therefore `violation` must reach each rule of the policy, and each constant path
+//! that it reaches must exist. A ConstraintTemplate is known to be written for Gatekeeper, and is not checked.
 
-use crate::analysis::resolve;
+use crate::definitions::{self, Definition, Use, reachable};
 use crate::program::Constraint;
-use crate::syntax::{Node, Reference, Step, descendants, rule_name};
+use crate::review;
+use crate::syntax::{Step, rule_name};
 use anyhow::{Result, bail};
-use regorus::unstable::{Expr, Module};
-use std::collections::BTreeSet;
-
-/// The rules that other tools query. Conftest also queries them with a suffix, as in `deny_root`.
-const DECISIONS: [&str; 4] = ["allow", "deny", "violation", "warn"];
+use regorus::unstable::{Module, Rule, RuleHead};
+use std::collections::BTreeMap;
 
 /// The first module is the policy, and the others are libraries.
 pub(crate) fn check(modules: &[Module], constraints: &[Constraint]) -> Result<()> {
-    let Some((policy, libraries)) = modules.split_first() else { return Ok(()) };
-    check_decisions(policy)?;
+    let definitions = definitions::collect(modules);
+    check_reachability(&definitions)?;
 
-    for expr in expressions(policy) {
-        check_input(policy, expr, constraints)?;
+    // Policies share libraries, so a library's other rules can need other parameters.
+    for index in reachable(&definitions, |used| !used.is_shadowed) {
+        definitions[index].uses.iter().filter(|used| !used.is_shadowed).try_for_each(check_library)?;
     }
-    for module in modules {
-        for expr in expressions(module) {
-            check_library(module, expr, libraries)?;
+    for index in reachable(&definitions, sees_request) {
+        for used in definitions[index].uses.iter().filter(|used| sees_request(used)) {
+            check_input(used, constraints)?;
         }
     }
-    Ok(())
+    check_foreign_input(&definitions)
 }
 
-/// Fails if a rule looks like a decision, but nothing refers to it.
-fn check_decisions(policy: &Module) -> Result<()> {
-    let names = expressions(policy).map(|expr| if let Expr::Call { fcn, .. } = expr { &**fcn } else { expr });
-    let used: BTreeSet<_> =
-        names.filter_map(|name| Reference::new(name).variable()).chain(["violation"]).collect();
+/// Whether a use is certain to have its global meaning, and to be evaluated with the original `input`.
+fn sees_request(used: &Use<'_>) -> bool {
+    !used.is_shadowed && !used.context.replaces_input
+}
 
-    for head in policy.policy.iter().map(|rule| rule_name(rule)) {
-        let name = Reference::new(head).variable().unwrap_or_default();
-        let stem = name.split_once('_').map_or(name, |(stem, _)| stem);
-        if DECISIONS.contains(&stem) && !used.contains(name) {
-            bail!(head.span().error(&format!(
-                "`{name}` would never be evaluated; write `violation contains {{\"msg\": msg}} if {{ … }}` for each reason \
-                 to reject `input.review.object`, and `enforcement: warn` under `custom` in METADATA to only warn"
+fn check_reachability(definitions: &[Definition<'_>]) -> Result<()> {
+    let reached = reachable(definitions, |_| true);
+    for (index, definition) in definitions.iter().enumerate() {
+        if !definition.is_library && !reached.contains(&index) && !is_constant(definition) {
+            bail!(rule_name(definition.rule).span().error(&format!(
+                "`{}` would never be evaluated, because `violation` does not use it; remove it, or write \
+                 `violation contains {{\"msg\": msg}} if {{ … }}` for each reason to reject `input.review.object`, and \
+                 `enforcement: warn` under `custom` in METADATA to only warn",
+                definition.name()
             )));
         }
     }
     Ok(())
 }
 
-fn check_input(policy: &Module, expr: &Expr, constraints: &[Constraint]) -> Result<()> {
-    let reference = resolve(policy, expr);
-    if reference.variable() != Some("input") {
-        return Ok(());
-    }
-
-    let is_set = |name: &str| constraints.iter().any(|constraint| constraint.parameters.get(name).is_some());
-    match reference.steps.as_slice() {
-        [Step::Field("parameters"), Step::Field(name), ..] if !is_set(name) => bail!(expr.span().error(&format!(
-            "the parameter `{name}` is never set; declare it with a `default` under `custom.parameters` in METADATA"
-        ))),
-        [Step::Field(name), ..] if !["review", "parameters"].contains(name) => bail!(expr.span().error(&format!(
-            "`input.{name}` is never defined; the request is `input.review`, and its object is `input.review.object`"
-        ))),
-        _ => Ok(()),
-    }
+/// A constant decides nothing, and can be meant for another tool, as Konstraint's `policyID` is.
+fn is_constant(definition: &Definition<'_>) -> bool {
+    definition.uses.is_empty()
+        && matches!(definition.rule, Rule::Spec { head: RuleHead::Compr { .. }, bodies, .. } if bodies.is_empty())
 }
 
-/// Fails if an expression refers to a library that the plugin does not have.
-fn check_library(module: &Module, expr: &Expr, libraries: &[Module]) -> Result<()> {
-    let reference = resolve(module, expr);
-    if reference.variable() != Some("data") || !matches!(reference.steps.first(), Some(Step::Field("lib"))) {
-        return Ok(());
-    }
-
-    let provides = |library: &Module| {
-        let package = Reference::new(&library.package.refr).path().unwrap_or_default();
-        package.iter().zip(&reference.steps).all(|(name, step)| match step {
-            Step::Field(field) => field == name,
-            Step::Index(_) => true,
-        })
-    };
-    if !libraries.iter().any(provides) {
-        bail!(expr.span().error(
-            "no file has this library; put the policy and its libraries in a directory, and use that as the plugin"
+fn check_library(used: &Use<'_>) -> Result<()> {
+    let is_library = used.reference.variable() == Some("data")
+        && matches!(used.reference.steps.first(), Some(Step::Field("lib")));
+    if is_library && used.targets.is_empty() {
+        bail!(used.expr.span().error(
+            "no file has this library rule; correct the name, or put the policy and its libraries in a directory, and \
+             use that as the plugin"
         ));
     }
     Ok(())
 }
 
-fn expressions(module: &Module) -> impl Iterator<Item = &Expr> {
-    descendants(module).filter_map(|node| if let Node::Expr(expr) = node { Some(expr) } else { None })
+fn check_input(used: &Use<'_>, constraints: &[Constraint]) -> Result<()> {
+    let is_set = |name: &str| constraints.iter().any(|constraint| constraint.parameters.get(name).is_some());
+    let reason = match input_steps(used) {
+        [Step::Field("parameters"), Step::Field(name), ..] if !is_set(name) => format!(
+            "the parameter `{name}` is never set; declare it with a `default` under `custom.parameters` in METADATA"
+        ),
+        [Step::Field("review"), Step::Field(name), ..] if !review::FIELDS.contains(name) => format!(
+            "`input.review.{name}` is never defined; the object is `input.review.object`, and the request's fields are {}",
+            review::FIELDS.join(", ")
+        ),
+        _ => return Ok(()),
+    };
+    bail!(used.expr.span().error(&reason))
+}
+
+/// Fails if the policy depends on the input of another tool. A library can support several tools, with a definition of
+/// the same rule for each.
+fn check_foreign_input(definitions: &[Definition<'_>]) -> Result<()> {
+    // For each definition that cannot work, the use that is the cause.
+    let mut causes = BTreeMap::new();
+    let reached = reachable(definitions, sees_request);
+
+    loop {
+        let mut remaining = reached.iter().filter(|index| !causes.contains_key(*index));
+        let found = remaining.find_map(|&index| Some((index, foreign_cause(definitions, index, &causes)?)));
+        let Some((index, cause)) = found else { return Ok(()) };
+
+        if !definitions[index].is_library {
+            bail!(cause.expr.span().error(&format!(
+                "`input.{}` is never defined; the request is `input.review`, and its object is `input.review.object`",
+                foreign_field(cause).unwrap_or_default()
+            )));
+        }
+        causes.insert(index, cause);
+    }
+}
+
+/// Finds a use of a foreign field in a definition, or in all definitions of a rule that it uses.
+fn foreign_cause<'a>(
+    definitions: &'a [Definition<'a>],
+    index: usize,
+    causes: &BTreeMap<usize, &'a Use<'a>>,
+) -> Option<&'a Use<'a>> {
+    let definition = &definitions[index];
+    let alternatives =
+        definitions.iter().filter(|other| other.path == definition.path && !other.is_default());
+
+    // Among alternatives, a negation selects the one for this input.
+    let can_probe = definition.is_library && alternatives.count() > 1;
+    let mut uses =
+        definition.uses.iter().filter(|used| sees_request(used) && !(can_probe && used.context.is_negated));
+
+    uses.find_map(|used| {
+        if foreign_field(used).is_some() {
+            return Some(used);
+        }
+        let targets = used.targets.iter().filter(|target| !definitions[**target].is_default());
+        let inherited: Option<Vec<_>> = targets.map(|target| causes.get(target).copied()).collect();
+        inherited?.first().copied()
+    })
+}
+
+/// Returns the field of `input` that a use reads, if Gatekeeper has no such field.
+fn foreign_field<'a>(used: &Use<'a>) -> Option<&'a str> {
+    input_steps(used).first()?.field().filter(|name| !["review", "parameters"].contains(name))
+}
+
+fn input_steps<'u, 'a>(used: &'u Use<'a>) -> &'u [Step<'a>] {
+    if used.reference.variable() == Some("input") { &used.reference.steps } else { &[] }
 }

@@ -11,6 +11,7 @@ mod analysis;
 mod bindings;
 mod builtins;
 mod conventions;
+mod definitions;
 mod edits;
 mod files;
 mod forms;

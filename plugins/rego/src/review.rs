@@ -7,6 +7,26 @@ use crate::subresource;
 use anyhow::Result;
 use regorus::Value;
 
+/// The fields that [`Review::from_request`] can set.
+pub(crate) const FIELDS: [&str; 16] = [
+    "uid",
+    "kind",
+    "requestKind",
+    "resource",
+    "requestResource",
+    "subResource",
+    "requestSubResource",
+    "name",
+    "namespace",
+    "namespaceObject",
+    "operation",
+    "userInfo",
+    "object",
+    "oldObject",
+    "dryRun",
+    "options",
+];
+
 pub(crate) struct Review {
     /// `input.review`
     pub(crate) value: Value,

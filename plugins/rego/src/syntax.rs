@@ -124,6 +124,12 @@ pub(crate) enum Step<'a> {
     Index(&'a Expr),
 }
 
+impl<'a> Step<'a> {
+    pub(crate) fn field(self) -> Option<&'a str> {
+        if let Self::Field(name) = self { Some(name) } else { None }
+    }
+}
+
 impl<'a> Reference<'a> {
     pub(crate) fn new(expr: &'a Expr) -> Self {
         let (parent, step) = match expr {
@@ -146,8 +152,7 @@ impl<'a> Reference<'a> {
 
     /// The root and the steps, if all are names.
     pub(crate) fn path(&self) -> Option<Vec<&'a str>> {
-        let fields =
-            self.steps.iter().map(|step| if let Step::Field(name) = step { Some(*name) } else { None });
+        let fields = self.steps.iter().map(|step| step.field());
         std::iter::once(self.variable()).chain(fields).collect()
     }
 

@@ -177,6 +177,10 @@ fn a_policy_that_would_not_work_as_written_is_refused() {
         (rule, "\ndeny contains", 8, "`deny` would never be evaluated"),
         (rule, "warn_name contains 1 if true\nviolation contains", 7, "`warn_name` would never"),
         (rule, "default allow := false\nviolation contains", 7, "`allow` would never"),
+        (rule, "violations contains 1 if true\nviolation contains", 7, "`violations` would never"),
+        (rule, "a if b\nb if input.review.dryRun\nviolation contains", 7, "`a` would never"),
+        ("review.object", "review", 9, "`input.review.metadata` is never defined"),
+        (".review.object", "[\"review\"][\"objects\"]", 9, "`input.review.objects` is never defined"),
         ("input.review", "input.request", 9, "`input.request` is never defined"),
         ("\"web\"", "input.parameters.prefix", 9, "`prefix` is never set"),
         ("\"web\"", "data.lib.names.prefix", 9, "no file has this library"),
@@ -186,8 +190,56 @@ fn a_policy_that_would_not_work_as_written_is_refused() {
         assert!(error.contains(&format!("policy.rego:{line}:")) && error.contains(reason), "{to}: {error}");
     }
 
-    let error = module_of_file("policy.rego", &POLICY.replace(rule, "\nother contains")).err().unwrap();
+    let (without_rules, _) = POLICY.split_once(rule).unwrap();
+    let error = module_of_file("policy.rego", without_rules).err().unwrap();
     assert!(error.contains("policy.rego: no rule `violation`"), "{error}");
+}
+
+/// Builds a policy that reads the object from a library, whose rules start on line 2.
+fn module_with_library(rules: &str) -> Result<Vec<u8>, String> {
+    let policy = POLICY.replace("input.review.object", "data.lib.core.resource") + "policyID := \"P1\"\n";
+    module(write(&[("policy.rego", &policy), ("core.rego", &format!("package lib.core\n{rules}"))]).path())
+}
+
+#[test]
+fn a_path_that_does_not_exist_is_refused_in_a_library() {
+    for (rules, position, reason) in [
+        ("resource := input.request.object", "core.rego:2:", "`input.request` is never"),
+        (
+            "default resource := {}\nresource := a.object\na := input.request",
+            "core.rego:4:",
+            "`input.request` is never",
+        ),
+        ("resource := input.review.object if not input.spec.a", "core.rego:2:", "`input.spec` is never"),
+        ("resource := input.review.object if input.parameters.on", "core.rego:2:", "`on` is never set"),
+        (
+            "import input.review\nresource := review.objects",
+            "core.rego:3:",
+            "`input.review.objects` is never",
+        ),
+        ("resources := input.review.object", "policy.rego:9:", "no file has this library rule"),
+    ] {
+        let error = module_with_library(rules).map(drop).expect_err(rules);
+        assert!(error.contains(position) && error.contains(reason), "{rules}: {error}");
+    }
+}
+
+#[test]
+fn a_library_can_also_serve_other_tools_and_policies() {
+    for rules in [
+        "resource := input.review.object if input.review\nresource := input if not input.review",
+        "plain if input.kind\nresource := input if plain\nresource := input.review.object if not plain",
+        "resource := input.request.object if input.request else := input.review.object",
+        "resource := input.review.object\nunused := [input.parameters.other, input.request]",
+        "kind := input.kind\nsame(kind) := kind\nresource := same(input.review.object)",
+        "plain := {\"metadata\": input.metadata}\nresource := a if { a := plain with input as input.review.object }",
+    ] {
+        assert_eq!(
+            decide_with(&module_with_library(rules).expect(rules), pod())["message"],
+            "[policy] no",
+            "{rules}"
+        );
+    }
 }
 
 #[test]
