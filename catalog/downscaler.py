@@ -12,7 +12,8 @@ On a Deployment, StatefulSet or HorizontalPodAutoscaler (HPA), or on their Names
 Times are `always`, `never`, or a list with commas of weekly ranges and of ranges such as
 `2026-12-24T00:00:00+01:00-2026-12-27T00:00:00+01:00`. Write a range across midnight as two.
 
-The count is saved in `downscaler/original-replicas`, and restored when the downtime ends or its annotation is removed.
+The count is saved in a label, and restored when the downtime ends or its annotation is removed. A count that you set
+during downtime replaces the saved one, unless it equals `downtime-replicas`.
 **Deleting this plugin restores nothing.** A new object is left alone for 15 minutes.
 To scale to 0, annotate the workload, which pauses its HPA. For more replicas, annotate the HPA, to lower `minReplicas`.
 Any other annotation of kube-downscaler, or an invalid value, causes a Warning Event, and counts as uptime.
@@ -32,10 +33,13 @@ from orlop import Context, Error, Object, Plugin, kinds, parse_time
 HPA = kinds.HorizontalPodAutoscaler
 KINDS = [kinds.Deployment, kinds.StatefulSet, HPA]
 PREFIX = "downscaler/"
-ORIGINAL = PREFIX + "original-replicas"
+ORIGINAL = PREFIX + "original-replicas"  # Left behind by kube-downscaler.
+# A value such as `5-to-0`. It is a label, because `kubectl rollout undo` restores old annotations.
+SCALED = "downscaler.orlop.dev/scaled"
 SUPPORTED = {"uptime", "downtime", "downtime-replicas", "force-uptime", "exclude", "exclude-until", "original-replicas"}
 GRACE_PERIOD = timedelta(minutes=15)
 
+COUNT = "[0-9]{1,9}"
 DAYS = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"]
 DAY = f"({'|'.join(DAYS)})"
 CLOCK = r"((?:[01]\d|2[0-3]):[0-5]\d|24:00)"
@@ -67,24 +71,32 @@ def scale(obj: Object, ctx: Context) -> None:
 
     count = "minReplicas" if HPA.matches(obj) else "replicas"
     current = obj["spec"].get(count, 1)
-    original = None
+    wanted = find_wanted(obj, current)
     try:
-        if ORIGINAL in obj.annotations:
-            original = parse_count(obj.annotations[ORIGINAL])
         limit = find_limit(obj, options(namespace), options(obj), ctx)
     except ValueError as error:
         ctx.event("InvalidAnnotation", f"not scaling down: {error}", warning=True)
         limit = None
 
+    target = wanted if limit is None else min(wanted, limit)
+    record = f"{wanted}-to-{target}" if target < wanted else None
+    if target == current and record == obj.labels.get(SCALED):
+        return
+
     # One patch changes the count and its record, so a failover cannot lose the original.
-    if limit is not None and current > limit:
-        saved = str(current if original is None else original)
-        ctx.patch(obj, {"metadata": {"annotations": {ORIGINAL: saved}}, "spec": {count: limit}})
-        ctx.event("ScaledDown", f"{count} changed from {current} to {limit}")
-    elif limit is None and original is not None:
-        restored = max(current, original)
-        ctx.patch(obj, {"metadata": {"annotations": {ORIGINAL: None}}, "spec": {count: restored}})
-        ctx.event("ScaledUp", f"{count} changed from {current} to {restored}")
+    metadata = {"labels": {SCALED: record}, "annotations": {ORIGINAL: None}}
+    ctx.patch(obj, {"metadata": metadata, "spec": {count: target}})
+    if target != current:
+        ctx.event("ScaledDown" if target < current else "ScaledUp", f"{count} changed from {current} to {target}")
+
+
+def find_wanted(obj: Object, current: int) -> int:
+    """Returns the count for uptime: the saved one, unless somebody else has scaled the object since."""
+    if match := re.fullmatch(f"({COUNT})-to-({COUNT})", obj.labels.get(SCALED, "")):
+        return int(match[1]) if int(match[2]) == current else current
+
+    original = obj.annotations.get(ORIGINAL, "")
+    return max(current, int(original)) if re.fullmatch(COUNT, original) else current
 
 
 @plugin.reconcile(kinds.CronJob, kinds.DaemonSet, kinds.Job)
@@ -104,6 +116,7 @@ def find_limit(obj: Object, inherited: dict[str, str], own: dict[str, str], ctx:
         raise ValueError(f"unsupported annotation {PREFIX}{min(unsupported)}")
 
     # These are lists, so that each value is checked at any time of day.
+    parse_count(own.get("original-replicas", "0"))
     limit = parse_count(merged.get("downtime-replicas", "0"))
     working = [is_now(merged.get("uptime", "always"), ctx), not is_now(merged.get("downtime", "never"), ctx)]
     held = [is_now(it.get(name, "never"), ctx) for it in (inherited, own) for name in ("exclude", "force-uptime")]
@@ -184,6 +197,6 @@ def parse_instant(text: str) -> datetime:
 
 
 def parse_count(text: str) -> int:
-    if not re.fullmatch("[0-9]{1,9}", text):
+    if not re.fullmatch(COUNT, text):
         raise ValueError(f"invalid number of replicas {text[:100]!r}")
     return int(text)

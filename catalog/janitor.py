@@ -6,6 +6,9 @@
 With both, the earlier one applies. Any other annotation of kube-janitor, an invalid value, or `forever` together with
 `expires` causes a Warning Event, and the object is kept.
 
+An object is kept for 30 s after the janitor first sees its expiry, with a Warning Event if that delays the deletion.
+`kubectl rollout undo` restores a Deployment's old annotations, and so can bring back a TTL that has expired.
+
 **Whoever can annotate an object can delete it**, and a Namespace is deleted with its contents.
 Only the kinds in `KINDS` are watched. To add others, such as a CRD, copy this plugin. There is no rules file.
 
@@ -50,8 +53,8 @@ SYNTAX = {
     EXPIRES: r"[0-9]{4}-[0-9]{2}-[0-9]{2}(T[0-9]{2}:[0-9]{2}(:[0-9]{2}Z)?)?",
 }
 
-# Without this, a controller that recreates an expired object would do so in a tight loop.
-MIN_AGE = timedelta(seconds=30)
+# Time to remove an unintended annotation. It also slows the loop with a controller that recreates expired objects.
+NOTICE = timedelta(seconds=30)
 
 
 @dataclass
@@ -64,6 +67,7 @@ plugin = Plugin(config=Settings)
 
 @plugin.reconcile(*KINDS, deletes=KINDS)
 def clean_up(obj: Object, ctx: Context) -> None:
+    noticed = ctx.memo.pop(obj.uid, {})
     try:
         expiry = find_expiry(obj)
     except Error as error:
@@ -74,8 +78,17 @@ def clean_up(obj: Object, ctx: Context) -> None:
         return
     if (namespace := obj.namespace or obj.name) in plugin.config.exempt_namespaces:
         ctx.event("NamespaceExempt", f"not deleting: {namespace} is in the janitor's exemptNamespaces", warning=True)
-    elif ctx.now < expiry:
-        ctx.requeue(expiry)
+        return
+
+    # A new leader has no memo, which only repeats the notice.
+    if noticed.get("expiry") != format_time(expiry):
+        noticed = {"expiry": format_time(expiry), "deadline": format_time(max(expiry, ctx.now + NOTICE))}
+        if expiry < ctx.now + NOTICE:
+            ctx.event("Expiring", f"deleting in {NOTICE.seconds} s: its expiry is {format_time(expiry)}", warning=True)
+    ctx.memo = {obj.uid: noticed}
+
+    if ctx.now < (deadline := parse_time(noticed["deadline"])):
+        ctx.requeue(deadline)
     else:
         # The host deletes the object only if it is still the one that this run has read.
         ctx.delete(obj)
@@ -100,5 +113,5 @@ def find_expiry(obj: Object) -> datetime | None:
         except OverflowError:
             raise Error(f"{TTL} is too long: write `forever`") from None
     if expires:
-        times.append(max(parse_time(expires), obj.created + MIN_AGE))
+        times.append(parse_time(expires))
     return min(times, default=None)

@@ -5,6 +5,9 @@
 An app is the pods of one namespace that agree in `labels`, so pods without them count as one app.
 Tenants choose their pods' labels. For a limit that they cannot evade, set `labels` to `[]`, which counts the whole
 namespace, and install no-scheduler-bypass.
+
+A rolling update stalls if every node is at the limit. Set its `maxUnavailable` to at least 1, or add
+`pod-template-hash` to `labels`, which gives each revision its own limit.
 """
 
 from dataclasses import dataclass, field

@@ -19,6 +19,8 @@ Settings:
 
     autoSourceNamespaces: [kube-system]        only sources here get automatic mirrors. Whoever can write
                                                to these namespaces can create objects in all others
+
+If a source's namespace leaves that list, its mirrors stay, without updates, for as long as the source permits them.
 """
 
 import re
@@ -63,7 +65,8 @@ def pull(obj: Object, ctx: Context) -> None:
     if problem := find_problem(obj):
         return ctx.event("InvalidAnnotation", f"not reflecting: {problem}", warning=True)
     if obj.annotations.get(AUTO) == "true" and obj.namespace not in plugin.config.auto_source_namespaces:
-        ctx.event("NotPermitted", f"no automatic mirrors: {obj.namespace} is not in autoSourceNamespaces", warning=True)
+        message = f"not creating or updating automatic mirrors: {obj.namespace} is not in autoSourceNamespaces"
+        ctx.event("NotPermitted", message, warning=True)
     if not (reference := obj.annotations.get(REFLECTS)):
         return
 
@@ -83,17 +86,20 @@ def push(namespace: Object, ctx: Context) -> list[Object] | None:
     if namespace.deleting:
         return None
 
+    configured = plugin.config.auto_source_namespaces
+    former = {child.annotations.get(COPIED_FROM, "") for child in ctx.children} - {"", *configured}
+
     mirrors: dict[tuple[Resource, str], Object] = {}
-    for origin in plugin.config.auto_source_namespaces:
+    for origin in [*configured, *sorted(former)]:
         for kind in KINDS.values():
-            # A mistake in a source's annotations must not delete its mirrors.
+            # Only a source withdraws its mirrors: a mistake in its annotations or a change of settings does not.
             for child in ctx.children:
                 if kind.matches(child) and child.annotations.get(COPIED_FROM) == origin:
                     source = ctx.get(kind, child.name, namespace=origin)
-                    if source and find_problem(source):
+                    if source and (find_problem(source) or (origin in former and is_wanted(source, namespace.name))):
                         mirrors.setdefault((kind, child.name), mirror(child, origin, child.namespace))
 
-            for source in ctx.list(kind, namespace=origin, index=(AUTO_INDEX, "true")):
+            for source in ctx.list(kind, namespace=origin, index=(AUTO_INDEX, "true")) if origin in configured else []:
                 if is_wanted(source, namespace.name) and is_free(kind, source, namespace.name, ctx):
                     mirrors.setdefault((kind, source.name), mirror(source, origin, namespace.name))
     return [*mirrors.values()]

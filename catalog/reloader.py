@@ -15,6 +15,8 @@ For Secrets, write `secret` instead of `configmap`. On a ConfigMap or a Secret:
 
 Any other annotation of Reloader, or an invalid value, causes a Warning Event on the workload, and no restart.
 Installing this plugin, adding an annotation, and creating or deleting a ConfigMap or a Secret restart nothing.
+Any other change of the pod template, such as `kubectl rollout undo`, counts as the restart for pending changes.
+A Secret that is written while this plugin is not running counts as changed, even if its data is the same.
 """
 
 import hashlib
@@ -27,7 +29,10 @@ from orlop import Context, Object, Plugin, Resource, containers, kinds, pod_spec
 WORKLOADS = [kinds.Deployment, kinds.StatefulSet, kinds.DaemonSet]
 SOURCES = [kinds.ConfigMap, kinds.Secret]
 DOMAIN = "reloader.stakater.com"
-DIGESTS = "orlop.dev/config-digests"
+VERSIONS = "reloader.orlop.dev/versions"
+RESTART = "reloader.orlop.dev/restart"
+# Ties VERSIONS to a pod template. It is a label, because `kubectl rollout undo` restores old annotations.
+CHECKSUM = "reloader.orlop.dev/checksum"
 
 # The valid keys and values, as regular expressions.
 NAMES = r"[a-z0-9.,\s-]*"
@@ -48,30 +53,45 @@ def reload(workload: Object, ctx: Context) -> None:
     if workload.deleting or not check(workload, annotations, WORKLOAD_SYNTAX, ctx):
         return
 
-    recorded = workload.annotations.get(DIGESTS, "")
-    before = dict(entry.partition("=")[::2] for entry in recorded.split(","))
+    recorded = workload.annotations.get(VERSIONS, "")
+    is_current = workload.labels.get(CHECKSUM) == checksum(workload, recorded)
+    before = dict(entry.partition("=")[::2] for entry in recorded.split(",")) if is_current else {}
+
+    # A digest would let the workload's readers test guesses of a Secret's values, so only the memo has that one.
     after = {}
+    digests = {version: ctx.memo.get(version, version) for version in before.values()}
     for kind in SOURCES:
         for name, needs_match in sorted(watched(workload, annotations, kind).items()):
             key = f"{kind.kind}/{name}"
             source = ctx.get(kind, name)
             if source is None or not check(source, source.annotations, SOURCE_SYNTAX, ctx):
-                # New pods might not start. The old digest shows later whether the contents have changed.
-                after[key] = before.get(key, "")
+                # New pods might not start. The old version shows later whether the contents have changed.
+                if key in before:
+                    after[key] = before[key]
             elif not is_set(source.annotations, "ignore") and (is_set(source.annotations, "match") or not needs_match):
-                after[key] = digest(source)
+                contents = digest(source.get("data") or {}, source.get("binaryData") or {})
+                write = digest(source.uid, source.at("metadata", "resourceVersion"))
+                after[key] = write if kind is kinds.Secret else contents
+                digests[after[key]] = contents
 
-    digests = ",".join(f"{key}={value}" for key, value in after.items() if value)
-    if digests == recorded:
+    versions = ",".join(f"{key}={version}" for key, version in after.items())
+    if versions != recorded or (versions and not is_current):
+        changed = [key for key, version in after.items() if digests[before.get(key, version)] != digests[version]]
+        record(workload, versions, changed, ctx)
+    ctx.memo = {version: digests[version] for version in after.values() if version != digests[version]}
+
+
+def record(workload: Object, versions: str, changed: list[str], ctx: Context) -> None:
+    """One patch records a change and starts the rollout, so a failover cannot lose or repeat it."""
+    labels = {CHECKSUM: checksum(workload, versions) if versions else None}
+    metadata = {"labels": labels, "annotations": {VERSIONS: versions or None}}
+    if not changed:
+        ctx.patch(workload, {"metadata": metadata})
         return
 
-    metadata = {"annotations": {DIGESTS: digests or None}}
-    if changed := [key for key, value in after.items() if before.get(key, value) != value]:
-        # One patch records the change and starts the rollout, so a failover cannot lose or repeat it.
-        ctx.patch(workload, {"metadata": metadata, "spec": {"template": {"metadata": metadata}}})
-        ctx.event("Reloaded", f"{', '.join(changed)} changed")
-    else:
-        ctx.patch(workload, {"metadata": metadata})
+    restart = digest(workload["spec"]["template"], versions)
+    ctx.patch(workload, {"metadata": metadata, "spec": {"template": {"metadata": {"annotations": {RESTART: restart}}}}})
+    ctx.event("Reloaded", f"{', '.join(changed)} changed")
 
 
 @plugin.reconcile(kinds.CronJob, kinds.Job)
@@ -125,10 +145,11 @@ def references(workload: Object, kind: Resource) -> Iterator[str]:
             yield reference.get("secretName") or reference.get("name", "")
 
 
-def digest(source: Object) -> str:
-    """The UID is a salt, so the workload alone does not let its readers test guesses of a Secret's values.
+def checksum(workload: Object, versions: str) -> str:
+    metadata = workload.at("spec", "template", "metadata", default={})
+    annotations = {key: value for key, value in metadata.get("annotations", {}).items() if key != RESTART}
+    return digest(versions, metadata.get("labels"), annotations, pod_spec(workload))
 
-    An object that is deleted and created again therefore counts as changed.
-    """
-    contents = [source.uid, source.get("data") or {}, source.get("binaryData") or {}]
-    return hashlib.sha256(json.dumps(contents, sort_keys=True).encode()).hexdigest()[:16]
+
+def digest(*values: object) -> str:
+    return hashlib.sha256(json.dumps(values, sort_keys=True).encode()).hexdigest()[:16]

@@ -37,7 +37,8 @@ requests:
         name: web
         namespace: shop
         creationTimestamp: "2025-01-01T00:00:00Z"
-        annotations: {downscaler/uptime: Mon-Fri 09:00-18:00 Asia/Tokyo, downscaler/original-replicas: "3"}
+        annotations: {downscaler/uptime: Mon-Fri 09:00-18:00 Asia/Tokyo}
+        labels: {downscaler.orlop.dev/scaled: 3-to-0}
       spec: {<<: *spec, replicas: 0}
   - title: days wrap around the weekend
     object:
@@ -59,7 +60,7 @@ requests:
         creationTimestamp: "2025-01-01T00:00:00Z"
         annotations: {downscaler/downtime: "2025-12-24T00:00:00+01:00-2026-01-02T00:00:00+01:00"}
       spec: {<<: *spec, replicas: 3}
-  - title: scaling up during downtime keeps the original count
+  - title: a count that is set during downtime replaces the saved one
     object:
       apiVersion: apps/v1
       kind: Deployment
@@ -67,7 +68,8 @@ requests:
         name: web
         namespace: shop
         creationTimestamp: "2025-01-01T00:00:00Z"
-        annotations: {downscaler/downtime: always, downscaler/original-replicas: "3"}
+        annotations: {downscaler/downtime: always}
+        labels: {downscaler.orlop.dev/scaled: 3-to-0}
       spec: {<<: *spec, replicas: 1}
   - title: removing the schedule restores the count
     object:
@@ -77,7 +79,8 @@ requests:
         name: web
         namespace: shop
         creationTimestamp: "2025-01-01T00:00:00Z"
-        annotations: {downscaler/original-replicas: "3"}
+        annotations: {}
+        labels: {downscaler.orlop.dev/scaled: 3-to-0}
       spec: {<<: *spec, replicas: 0}
   - title: the namespace's schedule applies
     object:
@@ -107,7 +110,8 @@ requests:
         name: web
         namespace: trial
         creationTimestamp: "2025-01-01T00:00:00Z"
-        annotations: {downscaler/exclude: "true", downscaler/original-replicas: "3"}
+        annotations: {downscaler/exclude: "true"}
+        labels: {downscaler.orlop.dev/scaled: 3-to-0}
       spec: {<<: *spec, replicas: 0}
   - title: it waits for the end of an exclusion
     object:
@@ -197,7 +201,8 @@ requests:
         name: web
         namespace: shop
         creationTimestamp: "2025-01-01T00:00:00Z"
-        annotations: {downscaler/uptime: Mon-Fri 08:00-18:00 Europe, downscaler/original-replicas: "3"}
+        annotations: {downscaler/uptime: Mon-Fri 08:00-18:00 Europe}
+        labels: {downscaler.orlop.dev/scaled: 3-to-0}
       spec: {<<: *spec, replicas: 0}
   - title: a range across midnight is invalid
     object:
@@ -221,3 +226,36 @@ requests:
       spec: {<<: *spec, replicas: 3}
   - title: a CronJob is not supported
     object: {apiVersion: batch/v1, kind: CronJob, metadata: {name: report, namespace: shop, annotations: {downscaler/downtime: always}}}
+  - title: a lower limit keeps the saved count
+    object:
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata:
+        name: web
+        namespace: shop
+        creationTimestamp: "2025-01-01T00:00:00Z"
+        annotations: {downscaler/downtime: always}
+        labels: {downscaler.orlop.dev/scaled: 5-to-2}
+      spec: {<<: *spec, replicas: 2}
+  - title: a count that is set below the limit stays
+    object:
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata:
+        name: web
+        namespace: shop
+        creationTimestamp: "2025-01-01T00:00:00Z"
+        annotations: {downscaler/downtime: always, downscaler/downtime-replicas: "2"}
+        labels: {downscaler.orlop.dev/scaled: 5-to-2}
+      spec: {<<: *spec, replicas: 1}
+  - title: it restores a count that kube-downscaler has saved
+    object:
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata:
+        name: web
+        namespace: shop
+        creationTimestamp: "2025-01-01T00:00:00Z"
+        annotations: {downscaler/original-replicas: "3"}
+        labels: {}
+      spec: {<<: *spec, replicas: 0}

@@ -1,11 +1,12 @@
+# A checksum is the one that the plugin writes for those versions and that pod template, except in the last two requests.
 objects:
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: settings, namespace: shop, uid: "1"}, data: {level: debug}}
-  - {apiVersion: v1, kind: Secret, metadata: {name: login, namespace: shop, uid: "2"}, data: {password: a2VwdA==}}
+  - {apiVersion: v1, kind: Secret, metadata: {name: login, namespace: shop, uid: "2", resourceVersion: "7"}, data: {password: a2VwdA==}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: matched, namespace: shop, uid: "3", annotations: {reloader.stakater.com/match: "true"}}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: ignored, namespace: shop, uid: "4", annotations: {reloader.stakater.com/ignore: "true"}}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: mistyped, namespace: shop, uid: "5", annotations: {reloader.stakater.com/ignore: "yes"}}}
 requests:
-  - title: the first run records digests without a restart
+  - title: the first run records versions without a restart
     object:
       apiVersion: apps/v1
       kind: Deployment
@@ -33,7 +34,8 @@ requests:
         namespace: shop
         annotations:
           secret.reloader.stakater.com/auto: "true"
-          orlop.dev/config-digests: Secret/login=c51eb5b511be559c
+          reloader.orlop.dev/versions: Secret/login=76d202269c24e7cd
+        labels: {reloader.orlop.dev/checksum: "6817666361a2810d"}
       spec: *spec
   - title: everything but the ignored ConfigMap restarts it
     object:
@@ -44,7 +46,8 @@ requests:
         namespace: shop
         annotations:
           reloader.stakater.com/auto: "true"
-          orlop.dev/config-digests: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+          reloader.orlop.dev/versions: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+        labels: {reloader.orlop.dev/checksum: "f6c57f2e86c83eee"}
       spec: *spec
   - title: only Secrets restart it
     object:
@@ -55,7 +58,8 @@ requests:
         namespace: shop
         annotations:
           secret.reloader.stakater.com/auto: "true"
-          orlop.dev/config-digests: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+          reloader.orlop.dev/versions: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+        labels: {reloader.orlop.dev/checksum: "f6c57f2e86c83eee"}
       spec: *spec
   - title: only a match restarts it
     object:
@@ -66,7 +70,8 @@ requests:
         namespace: shop
         annotations:
           reloader.stakater.com/search: "true"
-          orlop.dev/config-digests: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+          reloader.orlop.dev/versions: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+        labels: {reloader.orlop.dev/checksum: "f6c57f2e86c83eee"}
       spec: *spec
   - title: excluded names do not restart it
     object:
@@ -78,7 +83,8 @@ requests:
         annotations:
           reloader.stakater.com/auto: "true"
           configmaps.exclude.reloader.stakater.com/reload: matched, settings
-          orlop.dev/config-digests: ConfigMap/settings=old
+          reloader.orlop.dev/versions: ConfigMap/settings=old
+        labels: {reloader.orlop.dev/checksum: "f9dd2c9fed6d86c6"}
       spec: *spec
   - title: auto=false overrides a name
     object:
@@ -90,9 +96,10 @@ requests:
         annotations:
           reloader.stakater.com/auto: "false"
           secret.reloader.stakater.com/reload: login
-          orlop.dev/config-digests: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+          reloader.orlop.dev/versions: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+        labels: {reloader.orlop.dev/checksum: "f6c57f2e86c83eee"}
       spec: *spec
-  - title: a deleted ConfigMap keeps its digest
+  - title: a deleted ConfigMap keeps its version
     object:
       apiVersion: apps/v1
       kind: Deployment
@@ -101,7 +108,8 @@ requests:
         namespace: shop
         annotations:
           configmap.reloader.stakater.com/reload: deleted
-          orlop.dev/config-digests: ConfigMap/deleted=old
+          reloader.orlop.dev/versions: ConfigMap/deleted=old
+        labels: {reloader.orlop.dev/checksum: "2b6018a122e43a5a"}
       spec: *spec
   - title: a mistake on a ConfigMap prevents its restarts
     object:
@@ -112,7 +120,8 @@ requests:
         namespace: shop
         annotations:
           configmap.reloader.stakater.com/reload: mistyped
-          orlop.dev/config-digests: ConfigMap/mistyped=old
+          reloader.orlop.dev/versions: ConfigMap/mistyped=old
+        labels: {reloader.orlop.dev/checksum: "7cb0859e3fef1c83"}
       spec: *spec
   - title: an unsupported annotation prevents a restart
     object:
@@ -124,7 +133,8 @@ requests:
         annotations:
           reloader.stakater.com/auto: "true"
           deployment.reloader.stakater.com/pause-period: 5m
-          orlop.dev/config-digests: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+          reloader.orlop.dev/versions: ConfigMap/ignored=old,ConfigMap/matched=old,ConfigMap/settings=old,Secret/login=old
+        labels: {reloader.orlop.dev/checksum: "f6c57f2e86c83eee"}
       spec: *spec
   - title: a name in another namespace is invalid
     object:
@@ -140,9 +150,46 @@ requests:
     object:
       apiVersion: apps/v1
       kind: Deployment
-      metadata: {name: web, namespace: shop, annotations: {orlop.dev/config-digests: Secret/login=old}}
+      metadata:
+        name: web
+        namespace: shop
+        annotations: {reloader.orlop.dev/versions: Secret/login=old}
+        labels: {reloader.orlop.dev/checksum: "01ce52f0f70787ee"}
       spec:
         selector: *selector
         template: {metadata: {labels: {app: web}, annotations: {secret.reloader.stakater.com/reload: login}}, spec: *pod}
   - title: a Job is not supported
     object: {apiVersion: batch/v1, kind: Job, metadata: {name: once, namespace: shop, annotations: {reloader.stakater.com/auto: "true"}}}
+  - title: a Secret that is recreated with the same data restarts nothing
+    memo: {old: "cf9b02cfb116ab26"}
+    object:
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata:
+        name: web
+        namespace: shop
+        annotations: {secret.reloader.stakater.com/auto: "true", reloader.orlop.dev/versions: Secret/login=old}
+        labels: {reloader.orlop.dev/checksum: "5a79389d93079473"}
+      spec: *spec
+  - title: versions that an undo has restored restart nothing
+    object:
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata:
+        name: web
+        namespace: shop
+        annotations: {secret.reloader.stakater.com/auto: "true", reloader.orlop.dev/versions: Secret/login=old}
+        labels: {reloader.orlop.dev/checksum: "0a2bb7f6e7b1c1e9"}
+      spec: *spec
+  - title: a workload that the user has restarted is not restarted again
+    object:
+      apiVersion: apps/v1
+      kind: Deployment
+      metadata:
+        name: web
+        namespace: shop
+        annotations: {secret.reloader.stakater.com/auto: "true", reloader.orlop.dev/versions: Secret/login=old}
+        labels: {reloader.orlop.dev/checksum: "5a79389d93079473"}
+      spec:
+        selector: *selector
+        template: {metadata: {labels: {app: web}, annotations: {kubectl.kubernetes.io/restartedAt: "2025-12-31T00:00:00Z"}}, spec: *pod}
