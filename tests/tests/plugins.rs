@@ -63,6 +63,7 @@ fn cases_with_an_admission_plugin() -> Result<()> {
         applied::an_applied_plugin_is_described_copied_and_replaced,
         applied::unknown_names_produce_a_warning,
         programs::a_program_is_applied_edited_and_rolled_back_with_kubectl,
+        programs::a_printed_program_overrides_what_commands_have_set,
         admission::identical_pods_follow_the_current_admission_state,
         admission::misbehaving_admission_plugins_are_rolled_back,
         admission::a_plugin_that_denies_everything_can_be_removed,

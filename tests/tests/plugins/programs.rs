@@ -92,3 +92,55 @@ pub(super) fn a_program_is_applied_edited_and_rolled_back_with_kubectl(c: &Clust
     }
     Ok(())
 }
+
+pub(super) fn a_printed_program_overrides_what_commands_have_set(c: &Cluster) -> Result<()> {
+    let orlop = |arguments: &str| {
+        let out = capture(c.command(binary()?).args(arguments.split(' ')).current_dir(c.dir()))?;
+        ensure!(out.success, "{out:?}");
+        Ok(out)
+    };
+    let write =
+        |message: &str| fs::write(c.dir().join("door.rego"), POLICY.replace("the first version", message));
+    let file = c.dir().join("door.yaml");
+    let path = file.to_string_lossy();
+
+    for mode in [&["--server-side=false"][..], &["--server-side", "--force-conflicts"]] {
+        let sync = || {
+            fs::write(&file, orlop("plugin apply door.rego --dry-run -o yaml")?.stdout)?;
+            c.kubectl(&[&["apply", "-f", &path], mode].concat())?;
+            c.kubectl(&[&["diff", "-f", &path], mode].concat())
+        };
+
+        write("broken")?;
+        sync()?;
+        c.wait_for(&["plugin", "door"], "{.status.state}", "Active")?;
+        orlop("plugin rollback door")?;
+        sync()?;
+        ensure!(c.jsonpath(&["plugin", "door"], "{.spec.enabled}")? == "false");
+        let report = capture(c.command(binary()?).arg("doctor"))?;
+        ensure!(report.stdout.contains("plugin door [plugin-rolled-back]"), "{report:?}");
+
+        write("corrected")?;
+        fs::write(&file, orlop("plugin apply door.rego --dry-run -o yaml")?.stdout)?;
+        c.kubectl(&[&["apply", "-f", &path], mode].concat())?;
+        await_denial(c, "corrected")?;
+
+        write("shadowed")?;
+        orlop("plugin apply --shadow door.rego")?;
+        let again = orlop("plugin apply door.rego")?;
+        ensure!(again.stdout.contains("stage Shadow") && !again.stderr.contains("replaces"), "{again:?}");
+        let grants =
+            json!({ "spec": { "grants": [{ "apiGroups": [""], "resources": ["pods"], "verbs": ["get"] }] } });
+        c.kubectl(&["patch", "plugin", "door", "--type=merge", "-p", &grants.to_string()])?;
+        sync()?;
+        await_denial(c, "shadowed")?;
+        let stated = c.jsonpath(&["plugin", "door"], "{.spec.grants}{.spec.shadowDigest}")?;
+        ensure!(stated == "[]", "{stated}");
+
+        fs::write(c.dir().join("other.rego"), POLICY)?;
+        let out = orlop("plugin apply other.rego --name door")?;
+        ensure!(out.stderr.contains("other.rego (admission) replaces door.rego (admission)"), "{out:?}");
+        delete_door(c)?;
+    }
+    Ok(())
+}

@@ -105,6 +105,11 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
             "Waiting" => {
                 (Warning, "plugin-waiting", format!("install the API that it watches; {status} shows more"))
             }
+            "Disabled" if plugin["metadata"]["annotations"]["orlop.dev/rollback"].is_string() => (
+                Warning,
+                "plugin-rolled-back",
+                format!("apply a fixed version, or run `orlop plugin rollback {name} --undo`"),
+            ),
             "RolledBack" => (
                 Warning,
                 "plugin-rolled-back",

@@ -162,6 +162,9 @@ async fn install(args: &ApplyArgs, module: Module, mut settings: ApplySettings) 
 
     let Written { generation, is_change, kept_config } =
         write(&plugins, &name, &found, &located, &settings).await?;
+    if let Some(current) = &current {
+        note_replacement(&name, &current.data["spec"], &located, found.manifest.kind);
+    }
     let has_new_roles = rbac::write_or_note(&plugins, &name, Revisions::Applied(&found.manifest)).await;
     // Until now nothing referred to the chunks, so a very slow upload may have lost its first ones.
     upload::upload(client.clone(), &located.chunks).await?;
@@ -212,6 +215,23 @@ async fn install(args: &ApplyArgs, module: Module, mut settings: ApplySettings) 
         }
     }
     Ok(verdict)
+}
+
+/// Files with the same stem get the same object, so an apply can replace an unrelated plugin.
+fn note_replacement(name: &str, previous: &Value, located: &ResolvedSource, kind: Kind) {
+    let code = |source: &Value| {
+        source["program"]["main"].as_str().map_or_else(|| "a compiled module".to_owned(), show::printable)
+    };
+    let old_code = code(&previous["source"]);
+    let new_code = code(&located.source);
+    let old_kind = previous["kind"].as_str().map_or_else(|| kind.to_string(), show::printable);
+
+    if old_code != new_code || old_kind != kind.as_str() {
+        eprintln!(
+            "note: in plugin.orlop.dev/{name}, {new_code} ({kind}) replaces {old_code} ({old_kind}); to keep both, run \
+             `orlop plugin rollback {name}`, and apply with another --name"
+        );
+    }
 }
 
 /// Waits for the cluster to recheck a plugin that was refused for a cause that can end without a change to the object.

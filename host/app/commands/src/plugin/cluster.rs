@@ -359,7 +359,7 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
                     listed()
                 ),
                 Previous::Nothing if !is_built_in(&plugin) => {
-                    return disable_plugin(&plugins, &args.name, args.wait.timeout).await;
+                    return disable_plugin(&plugins, &plugin, args.wait.timeout).await;
                 }
                 Previous::Nothing => bail!(
                     "plugin.orlop.dev/{} is built in and has no usable revision before {active}; its \
@@ -400,8 +400,18 @@ async fn restore_roles(plugins: &Api<DynamicObject>, args: &RollbackArgs, genera
 }
 
 /// Rolls back a plugin that has no earlier revision by disabling it.
-async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<Verdict> {
-    disable(plugins, name, timeout).await?;
+async fn disable_plugin(
+    plugins: &Api<DynamicObject>,
+    plugin: &DynamicObject,
+    timeout: Duration,
+) -> Result<Verdict> {
+    let name = plugin.metadata.name.as_deref().unwrap_or_default();
+
+    // A plugin that its owner has disabled must not be enabled by the next change.
+    if plugin.data["spec"]["enabled"] != false {
+        let rollback = controls::rollback(0, plugin.metadata.generation.unwrap_or(0));
+        disable(plugins, name, Some(rollback), timeout).await?;
+    }
     println!(
         "plugin.orlop.dev/{name} is disabled, because it has no earlier revision that works; enable it again with \
          `orlop plugin rollback {name} --undo`"
@@ -410,9 +420,16 @@ async fn disable_plugin(plugins: &Api<DynamicObject>, name: &str, timeout: Durat
     Ok(Verdict::Success)
 }
 
-/// Disables a plugin, and waits until the cluster confirms that.
-pub(super) async fn disable(plugins: &Api<DynamicObject>, name: &str, timeout: Duration) -> Result<()> {
-    let generation = patch(plugins, name, json!({ "enabled": false })).await?;
+/// Disables a plugin, and waits until the cluster confirms that. With a value for [`ROLLBACK`], a correction enables it.
+pub(super) async fn disable(
+    plugins: &Api<DynamicObject>,
+    name: &str,
+    rollback: Option<String>,
+    timeout: Duration,
+) -> Result<()> {
+    let patch =
+        json!({ "metadata": { "annotations": { ROLLBACK: rollback } }, "spec": { "enabled": false } });
+    let generation = merge(plugins, name, patch).await?;
     // The next replica to start will not load it.
     if attached::outage(&plugins.clone().into_client()).await.is_some() {
         return Ok(());

@@ -55,7 +55,7 @@ async fn release(plugins: &Api<DynamicObject>, plugin: &DynamicObject) -> Result
     if items(plugin, "/status/finalizers").is_empty() {
         return Ok(());
     }
-    cluster::disable(plugins, &plugin.name_any(), cluster::TIMEOUT).await?;
+    cluster::disable(plugins, &plugin.name_any(), None, cluster::TIMEOUT).await?;
 
     let client = plugins.clone().into_client();
     for holder in holders(plugins, plugin).await.context("the plugin is disabled, but not deleted")? {

@@ -10,7 +10,7 @@ use anyhow::Result;
 use orlop_plugin::Inspection;
 use orlop_plugin_set::chunks::Chunk;
 use orlop_plugin_set::object::Program;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 /// Client-side `kubectl apply` copies an object into an annotation, which has this limit.
 const MAX_ANNOTATION_BYTES: usize = 256 << 10;
@@ -25,9 +25,10 @@ pub(super) fn print(
     let mut plugin = new_object(name);
     revise(&mut plugin, found, located, settings);
     orlop_yaml::remove_nulls(&mut plugin["metadata"]);
+    state_empty_fields(&mut plugin["spec"]);
 
     // The chunks come first, so that the plugin finds them.
-    let chunks: Vec<Value> = located.chunks.iter().map(Chunk::to_object).collect();
+    let chunks: Vec<Value> = located.chunks.iter().map(chunk_object).collect();
     if let Some(interpreter) = &located.interpreter {
         eprintln!(
             "note: if a cluster lacks the interpreter, run `orlop plugin interpreters upload {}`",
@@ -51,6 +52,34 @@ pub(super) fn print(
         }
     }
     Ok(Verdict::Success)
+}
+
+/// `kubectl apply` keeps a field that another client has set, unless the file has a value for it.
+///
+/// `enabled` and `revision` are left out, because a sync of the unchanged file would end a rollback.
+fn state_empty_fields(spec: &mut Value) {
+    let mut empty = vec![("grants", json!([])), ("endpoints", json!([])), ("signature", json!(""))];
+    // The pause of a module ends with its digest, and release 0.3.0, which can run a module, refuses this field.
+    if spec["source"]["program"].is_object() {
+        empty.push(("shadowDigest", json!("")));
+    }
+
+    for (field, value) in empty {
+        if spec[field].is_null() {
+            spec[field] = value;
+        }
+    }
+}
+
+/// Earlier revisions and other plugins may need a chunk that git has dropped, so only the collector may delete it.
+fn chunk_object(chunk: &Chunk) -> Value {
+    let mut object = chunk.to_object();
+    object["metadata"]["annotations"] = json!({
+        "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
+        "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+        "kustomize.toolkit.fluxcd.io/prune": "disabled",
+    });
+    object
 }
 
 /// Puts a program at the end of the object, where each line of its text is a line of the document.
@@ -114,7 +143,19 @@ fn block(text: &str, indentation: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+
+    #[test]
+    fn argo_cd_and_flux_leave_chunks_to_the_collector() {
+        let chunk = Chunk::from_data(vec![1]);
+
+        let object = chunk_object(&chunk);
+
+        let annotations = &object["metadata"]["annotations"];
+        assert_eq!(annotations["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
+        assert_eq!(annotations["argocd.argoproj.io/compare-options"], "IgnoreExtraneous");
+        assert_eq!(annotations["kustomize.toolkit.fluxcd.io/prune"], "disabled");
+        assert_eq!(object["metadata"]["name"], chunk.name);
+    }
 
     #[test]
     fn any_text_survives_and_is_a_block_if_yaml_can_hold_it() {

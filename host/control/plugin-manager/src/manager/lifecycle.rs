@@ -170,7 +170,7 @@ pub(super) enum Action {
         changes: Changes,
         promotion: Option<rollout::Promotion>,
     },
-    /// Remove the annotation `rollback` from this generation of the object, and with `unpins` also `spec.revision`.
+    /// Remove the annotation `rollback` from this generation of the object, and with `unpins` also the field that it has set.
     EndRollback {
         generation: i64,
         rollback: String,

@@ -1,7 +1,7 @@
 //! The pin: whether the spec has changed since `spec.revision` was set, and what follows from that.
 //!
 //! A rollback ends when something that it has reverted changes. Any other pin lasts, and the status says that the
-//! changes are not in effect.
+//! changes are not in effect. The rollback of a first revision disables the plugin, and counts as a pin of revision 0.
 
 use super::identity::Identity;
 use super::request::fingerprint;
@@ -34,7 +34,7 @@ impl Pin {
         object: &Identity,
         cx: &Context<'_>,
     ) {
-        let Some(revision) = spec.pinned() else {
+        let Some(revision) = held_revision(observed) else {
             *self = Self::Unpinned;
             return;
         };
@@ -85,8 +85,8 @@ impl Pin {
     /// Returns the action that removes what is left of a rollback that has ended.
     pub(super) fn cleanup(&self, observed: &Observed) -> Option<Action> {
         let rollback = observed.rollback.clone()?;
-        let unpins =
-            controls::rollback_target(&rollback).is_some_and(|target| observed.pinned == Some(target));
+        let unpins = controls::rollback_target(&rollback)
+            .is_some_and(|target| held_revision(observed) == Some(target));
         let has_ended = matches!(self, Self::Ended(first) if first.rollback.as_ref() == Some(&rollback));
         (has_ended || !unpins).then_some(Action::EndRollback {
             generation: observed.generation,
@@ -94,6 +94,12 @@ impl Pin {
             unpins,
         })
     }
+}
+
+/// Returns the revision at which the plugin is held, which is 0 if a rollback has disabled it.
+fn held_revision(observed: &Observed) -> Option<u64> {
+    let target = observed.rollback.as_deref().and_then(controls::rollback_target);
+    if observed.is_disabled && target == Some(0) { Some(0) } else { observed.pinned }
 }
 
 /// Returns the fields in which `spec` differs from a revision, each with its hash.

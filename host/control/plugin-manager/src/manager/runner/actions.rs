@@ -8,7 +8,7 @@ use crate::manager::stage::{Refusal, Stage};
 use orlop_apimachinery::Object;
 use orlop_client::{PatchType, ResourceRef, WriteOptions};
 use orlop_plugin_set::crds::{Changes, CrdError, Installation};
-use orlop_plugin_set::object::controls::ROLLBACK;
+use orlop_plugin_set::object::controls::{self, ROLLBACK};
 use orlop_plugin_set::object::{PLUGINS, PluginSpec, StageError};
 use orlop_plugin_set::scope::Scope;
 use orlop_plugin_set::{ActivePlugin, PluginProvider};
@@ -146,7 +146,8 @@ impl Runner<'_> {
         let mut patch =
             json!({ "metadata": { "resourceVersion": version, "annotations": { ROLLBACK: null } } });
         if unpins {
-            patch["spec"] = json!({ "revision": null });
+            let field = if controls::rollback_target(rollback) == Some(0) { "enabled" } else { "revision" };
+            patch["spec"] = json!({ field: null });
         }
 
         let at = ResourceRef::new(&PLUGINS, "", name);

@@ -151,3 +151,35 @@ async fn a_pin_that_a_user_has_written_lasts_and_a_later_change_is_not_ready() {
     cluster.until_ready("True", "Activated").await;
     cluster.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_rollback_of_a_first_revision_ends_with_a_correction() {
+    let cluster = Cluster::start(used_api()).await;
+    cluster.apply("mine", version(1));
+    cluster.active_revision("mine", 1).await;
+
+    let annotations = json!({ ROLLBACK: controls::rollback(0, cluster.generation()) });
+    cluster.merge(&json!({ "metadata": { "annotations": annotations }, "spec": { "enabled": false } }));
+    cluster.until_ready("False", "Disabled").await;
+    cluster.merge(&json!({ "spec": { "failurePolicy": "Ignore" } }));
+    cluster.until_ready("False", "Disabled").await;
+
+    // The correction is made while no master runs.
+    let api = cluster.api.clone();
+    cluster.stop().await;
+    api.modify(&PLUGINS, "", "mine", |plugin| {
+        assert_eq!(plugin["spec"]["enabled"], false);
+        plugin["spec"]["config"]["version"] = json!(2);
+        plugin["metadata"]["generation"] = json!(9);
+    });
+    let cluster = Cluster::start(api).await;
+    cluster.active_revision("mine", 2).await;
+
+    // A plugin that a user has disabled stays disabled.
+    for spec in [json!({ "enabled": false }), version(3)] {
+        cluster.merge(&json!({ "spec": spec }));
+        cluster.until_ready("False", "Disabled").await;
+    }
+    assert!(cluster.status("mine", "pin").is_null());
+    cluster.stop().await;
+}
