@@ -33,6 +33,8 @@ const RULE_OPTIONS = ["when", "podFields", "placedPodFields", "resources", "read
 
 /** A controller, an admission plugin or a scheduler plugin, depending on its handlers. Make it the default export. */
 export class Plugin<Config = unknown> {
+  private static exists = false;
+
   private readonly access = new Access();
   private readonly metrics: Json[] = [];
   private readonly schema?: Schema<Config>;
@@ -40,6 +42,9 @@ export class Plugin<Config = unknown> {
   private loaded?: Config;
 
   constructor(private readonly options: PluginOptions<Config> = {}) {
+    if (Plugin.exists) throw new Error("a program creates only one Plugin; move this one to a file of its own");
+    Plugin.exists = true;
+
     checkOptions(options, "config", "name", "version", "description", "memoryMiB", "deadline");
     this.schema = options.config && schema.object(options.config);
   }

@@ -50,6 +50,18 @@ fn only_npm_packages_need_node() -> Result<()> {
 }
 
 #[test]
+fn a_second_plugin_is_refused_at_its_line() -> Result<()> {
+    let project = Project::new("owner", "admission", "typescript")?;
+    let text = "import { Plugin } from 'orlop';\nnew Plugin();\nexport default new Plugin();\n";
+    fs::write(project.path("plugin.ts"), text)?;
+
+    let built = capture(project.command("orlop")?.args(["plugin", "build"]))?;
+    ensure!(!built.success && built.stderr.contains("only one Plugin"), "{built:?}");
+    ensure!(built.stderr.contains("plugin.ts:3"), "{built:?}");
+    Ok(())
+}
+
+#[test]
 fn the_bundle_has_only_the_packages_and_survives_an_edit() -> Result<()> {
     let project = Project::new("owner", "admission", "typescript")?;
     let source = project.path("plugin.ts");

@@ -2,17 +2,20 @@
 //!
 //! This module recognizes them, and collects their files. It does not judge their syntax: the interpreter does.
 
+mod gitignore;
 mod javascript;
 mod main_file;
 mod python;
+mod report;
 
 use crate::interpreters::Language;
 use crate::project::Format;
 use orlop_plugin_set::program::Files;
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-pub(crate) use main_file::find as find_plugins;
+pub(crate) use main_file::{creates_plugin, find as find_plugins, is_policy};
 
 /// Why the files of a plugin cannot be collected. Its author must fix them.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +60,7 @@ pub fn language_of(path: &Path) -> Option<Language> {
 
 impl Source {
     /// Collects the plugin's files and dependencies. `cache` is a directory for downloaded dependencies.
+    /// What is packed and what is left out goes to standard error.
     ///
     /// # Errors
     /// [`SourceError`]
@@ -65,11 +69,20 @@ impl Source {
             return Err(SourceError::Empty { path: self.directory.join(&self.main) });
         }
 
+        let mut packed = BTreeSet::new();
         let mut program = match self.language {
-            Language::Python => python::files(self, cache).map_err(in_language)?,
+            Language::Python => {
+                packed = python::select(self).map_err(in_language)?;
+                python::files(self, &packed, cache).map_err(in_language)?
+            }
             Language::JavaScript => javascript::files(self, cache).map_err(in_language)?,
             Language::Rego => crate::rego::files(self).map_err(in_language)?,
         };
+
+        packed.extend(program.files.keys().filter(|name| self.directory.join(name).is_file()).cloned());
+        for line in report::lines(self, &packed) {
+            eprintln!("{line}");
+        }
 
         // A checkout on Windows then has the same digest, and YAML can show the text as a block.
         for (name, text) in &mut program.files {
@@ -78,6 +91,12 @@ impl Source {
             }
         }
         Ok(program)
+    }
+
+    /// Whether a file or directory is in [`Source::ignore`], or below an entry.
+    fn ignores(&self, name: &str) -> bool {
+        let mut ignored = self.ignore.iter().map(|path| path.strip_prefix(".").unwrap_or(path));
+        ignored.any(|path| Path::new(name).starts_with(path))
     }
 
     /// Returns the text of a file, unchanged.

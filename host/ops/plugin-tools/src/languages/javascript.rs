@@ -102,19 +102,20 @@ fn resolve(source: &Source, importer: &str, specifier: &str) -> Option<String> {
 
 fn is_source(source: &Source, name: &str) -> bool {
     let is_sdk = name.split_once('/').is_some_and(|(directory, _)| directory == SDK);
-    let is_ignored = source.ignore.iter().any(|ignored| Path::new(name).starts_with(ignored));
     let is_loadable = has_extension(name, &SCRIPTS) || has_extension(name, &DATA);
-    is_loadable && !is_sdk && !is_ignored && source.directory.join(name).is_file()
+    is_loadable && !is_sdk && !source.ignores(name) && source.directory.join(name).is_file()
 }
 
 fn has_extension(name: &str, extensions: &[&str]) -> bool {
     name.rsplit_once('.').is_some_and(|(_, extension)| extensions.contains(&extension))
 }
 
-/// Whether `node_modules` has the package, or for `@scope/name` any package of that scope.
+/// Whether `node_modules`, here or in a parent, has the package, or for `@scope/name` any package of that scope.
 fn is_installed(source: &Source, specifier: &str) -> bool {
     let package = specifier.split('/').next().filter(|package| !package.is_empty());
-    package.is_some_and(|package| source.directory.join("node_modules").join(package).is_dir())
+    let directory = source.directory.canonicalize().unwrap_or_else(|_| source.directory.clone());
+    package
+        .is_some_and(|package| directory.ancestors().any(|it| it.join("node_modules").join(package).is_dir()))
 }
 
 /// The result depends only on the installed packages and on which are imported, so an edit leaves its chunks alone.
@@ -168,6 +169,25 @@ mod tests {
             ("other.ts", ""),
         ]);
         assert_eq!(names, ["a.ts", "b.js", "c.mts", "data.json", "lib/index.ts", "notes.txt", "rule.ts"]);
+    }
+
+    #[test]
+    fn packages_are_found_in_a_parent_directory() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = root.path().join("a/b");
+        fs::create_dir_all(&directory).unwrap();
+        fs::create_dir_all(root.path().join("node_modules/semver")).unwrap();
+
+        let main = "rule.ts".to_owned();
+        let source = Source {
+            language: Language::JavaScript,
+            directory,
+            main,
+            is_directory: false,
+            ignore: Vec::new(),
+        };
+        assert!(is_installed(&source, "semver/functions/gt"));
+        assert!(!is_installed(&source, "orlop-absent"));
     }
 
     #[test]

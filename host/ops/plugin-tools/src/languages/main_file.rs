@@ -32,6 +32,22 @@ pub(crate) fn find(directory: &Path) -> Vec<String> {
     plugins
 }
 
+/// Whether a script calls the SDK's `Plugin`.
+pub(crate) fn creates_plugin(path: &Path) -> bool {
+    let bytes = fs::read(path).unwrap_or_default();
+    let text = String::from_utf8_lossy(&bytes);
+    text.contains(SDK) && ["Plugin(", "new Plugin<"].iter().any(|call| text.contains(call))
+}
+
+/// Whether a file has Rego or a ConstraintTemplate.
+pub(crate) fn is_policy(path: &Path) -> bool {
+    let has_template = |text: Vec<u8>| String::from_utf8_lossy(&text).contains("templates.gatekeeper.sh/");
+    language_of(path) == Some(Language::Rego)
+        && path.is_file()
+        && (path.extension().is_some_and(|it| it.eq_ignore_ascii_case("rego"))
+            || fs::read(path).is_ok_and(has_template))
+}
+
 impl Candidate {
     fn read(directory: &Path, name: String) -> Option<Self> {
         let path = directory.join(&name);
@@ -56,7 +72,7 @@ impl Candidate {
 }
 
 /// Recognizes the names that pytest and JavaScript's test runners look for, and type declarations.
-fn is_test(name: &str) -> bool {
+pub(super) fn is_test(name: &str) -> bool {
     name.starts_with("test_")
         || name == "conftest.py"
         || ["_test.", ".test.", ".spec.", ".d."].iter().any(|part| name.contains(part))

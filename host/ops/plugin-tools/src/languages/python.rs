@@ -11,9 +11,11 @@ mod version;
 
 use super::{Source, SourceError};
 use orlop_plugin_set::program::Files;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+
+pub(super) use modules::select;
 
 /// A larger data file travels with the dependencies, so that the Plugin object stays small.
 const MAX_TEXT_DATA: usize = 64 * 1024;
@@ -41,13 +43,18 @@ pub(super) enum PythonError {
     TooLarge,
 }
 
-pub(super) fn files(source: &Source, cache: Option<&Path>) -> Result<Files, PythonError> {
+/// Reads the result of [`select`], and installs the dependencies.
+pub(super) fn files(
+    source: &Source,
+    names: &BTreeSet<String>,
+    cache: Option<&Path>,
+) -> Result<Files, PythonError> {
     let path = source.directory.join(&source.main);
     let metadata = metadata::parse(&path, &source.read(&source.main)?)?;
     let mut archive = pip::install(source, &metadata, cache)?;
 
     let mut files = BTreeMap::new();
-    for name in modules::collect(source)? {
+    for name in names.iter().cloned() {
         if name == source.main || name.ends_with(".py") {
             files.insert(name.clone(), source.read(&name)?);
             continue;

@@ -1,8 +1,8 @@
 //! Decides what a path means if no `orlop-plugin.json` describes it: a single file, or a directory of source files.
 
-use super::{BuildPlan, ManifestOrigin, PLAN_FILE, Project, ProjectError};
+use super::{BuildPlan, Format, ManifestOrigin, PLAN_FILE, Project, ProjectError};
 use crate::interpreters::Language;
-use crate::languages::{Source, find_plugins, language_of};
+use crate::languages::{Source, creates_plugin, find_plugins, is_policy, language_of};
 use crate::sources::is_ignored;
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -32,12 +32,20 @@ pub(super) fn file(path: &Path) -> Result<Project, ProjectError> {
 pub(super) fn directory(path: &Path) -> Result<Project, ProjectError> {
     let mut names = Vec::from_iter(MAIN_FILES.map(str::to_owned));
     names.retain(|name| path.join(name).is_file());
-    if names.is_empty() {
-        names = find_plugins(path);
+    let has_main_file = !names.is_empty();
+
+    // Beside a main file, a script that only uses the SDK may be one of its modules.
+    let mut others = find_plugins(path);
+    others.retain(|name| !names.contains(name) && (!has_main_file || creates_plugin(&path.join(name))));
+    names.extend(others);
+
+    let policies = policies(path);
+    if names.is_empty() && !policies.is_empty() {
+        return project(path, "", Language::Rego, true);
     }
+    names.extend(policies);
 
     match &names[..] {
-        [] if has_policies(path) => project(path, "", Language::Rego, true),
         [] => Err(ProjectError::NoPlugin(path.to_owned())),
         [main] => {
             let language = language_of(Path::new(main));
@@ -90,20 +98,18 @@ fn plugin_name(file_name: Option<&str>) -> Option<String> {
     (1..=MAX_NAME_LENGTH).contains(&name.len()).then_some(name)
 }
 
-/// Whether a directory has Rego, or a ConstraintTemplate in itself or in a subdirectory other than its tests.
-fn has_policies(directory: &Path) -> bool {
+/// Returns the Rego files of a directory, and the ConstraintTemplates in it or in a subdirectory other than its tests.
+fn policies(directory: &Path) -> Vec<String> {
     let top = entries(directory);
-    let subdirectories = top.iter().filter(|path| !path.ends_with("tests"));
+    let subdirectories = top.iter().filter(|path| !path.ends_with("tests") && !path.ends_with("target"));
     let below: Vec<PathBuf> = subdirectories.flat_map(|path| entries(path)).collect();
+    let templates = below.iter().filter(|path| Format::of(path).is_some());
 
-    let is_template = |path: &PathBuf| {
-        language_of(path) == Some(Language::Rego)
-            && path.is_file()
-            && fs::read(path)
-                .is_ok_and(|text| String::from_utf8_lossy(&text).contains("templates.gatekeeper.sh/"))
-    };
-    top.iter().any(|path| path.extension().is_some_and(|extension| extension == "rego"))
-        || top.iter().chain(&below).any(is_template)
+    let found = top.iter().chain(templates).filter(|path| is_policy(path));
+    let mut names =
+        Vec::from_iter(found.map(|path| path.strip_prefix(directory).unwrap_or(path).display().to_string()));
+    names.sort();
+    names
 }
 
 fn entries(directory: &Path) -> Vec<PathBuf> {

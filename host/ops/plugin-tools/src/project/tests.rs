@@ -68,6 +68,26 @@ fn the_main_file_of_a_directory_uses_the_sdk_and_is_not_imported() {
 }
 
 #[test]
+fn a_directory_with_a_second_plugin_is_refused() {
+    let python = "from orlop import Plugin\nplugin = Plugin()\n";
+    for pair in [
+        [("plugin.ts", ""), ("teams.py", python)],
+        [("plugin.py", python), ("second.py", python)],
+        [("teams.py", python), ("policy.rego", "package p")],
+        [("plugin.py", python), ("all/t.yaml", "apiVersion: templates.gatekeeper.sh/v1")],
+    ] {
+        let error = Project::load(&directory(&pair).1).unwrap_err();
+        let expected = pair.map(|(name, _)| name);
+        assert!(
+            matches!(&error, ProjectError::SeveralPlugins { names, .. } if *names == expected),
+            "{error}"
+        );
+    }
+
+    Project::load(&directory(&[("plugin.py", "import app"), ("app.py", python)]).1).unwrap();
+}
+
+#[test]
 fn the_main_file_of_a_project_stands_for_it() {
     let earlier = r#"{"name": "p", "language": "Python", "artifact": "a", "manifest": "generated"}"#;
     for (plan, file) in [(r#"{"name": "p", "main": "rule.py"}"#, "rule.py"), (earlier, "plugin.py")] {

@@ -9,6 +9,8 @@ use toml::Spanned;
 const START: &str = "# /// script";
 const END: &str = "# ///";
 const KEYS: [&str; 3] = ["dependencies", "requires-python", "tool"];
+/// Their settings select the source or the version of a package. pip would install another one of the same name.
+const INSTALLERS: [&str; 4] = ["pdm", "pixi", "poetry", "uv"];
 
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Metadata {
@@ -23,6 +25,8 @@ struct Script {
     #[serde(default)]
     dependencies: Vec<Spanned<String>>,
     requires_python: Option<Spanned<String>>,
+    #[serde(default)]
+    tool: BTreeMap<Spanned<String>, toml::Value>,
 }
 
 /// Also checks `requires-python`.
@@ -56,6 +60,14 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Metadata, PythonError> {
     }
 
     let script: Script = toml::from_str(&toml).map_err(malformed)?;
+    if let Some(tool) = script.tool.keys().find(|tool| INSTALLERS.contains(&tool.get_ref().as_str())) {
+        let message = format!(
+            "`tool.{}` is not supported, because pip installs the dependencies; remove it, and write \
+             `NAME @ URL` for a wheel, or `--index-url` in a directory's requirements.txt",
+            tool.get_ref()
+        );
+        return Err(invalid(line_of(tool), message));
+    }
     if let Some(required) = &script.requires_python {
         check_python(required.get_ref()).map_err(|message| invalid(line_of(required), message))?;
     }

@@ -1,10 +1,11 @@
 //! Selects the files that belong to a plugin.
 //!
-//! A plugin with its own directory has all modules in it, as it may import them by a computed name. A single file has
-//! only the neighbors that it imports. A package always comes whole, with its data.
+//! A plugin has the modules that it imports. An imported package also brings its other modules and its data, and a
+//! plugin that can import by a computed name has all modules of its own directory. Neither adds what git ignores.
 
 use super::{PythonError, imports, inaccessible};
 use crate::languages::Source;
+use crate::languages::gitignore::GitIgnore;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -12,55 +13,93 @@ use std::path::Path;
 /// Never part of a plugin, if beside its main file. `orlop` has the types for editors.
 const EXCLUDED: [&str; 4] = ["node_modules", "orlop", "target", "tests"];
 
+/// A file that mentions one of these may load a module or its data without an import statement.
+const LOADERS: [&str; 4] = ["importlib", "pkgutil", "runpy", "__import__"];
+
 /// Returns the names of the files, relative to the source's directory.
-pub(super) fn collect(source: &Source) -> Result<BTreeSet<String>, PythonError> {
-    let mut pending = vec![source.main.clone()];
-    if source.is_directory {
-        let all = walk(&source.directory, "", false, &|name| is_excluded(source, name))?;
-        pending.extend(all.into_iter().filter(|name| !is_test(name)));
+pub(in crate::languages) fn select(source: &Source) -> Result<BTreeSet<String>, PythonError> {
+    let mut names = BTreeSet::new();
+    add_with_imports(source, vec![source.main.clone()], &mut names)?;
+    let imported = names.clone();
+
+    let mut git = GitIgnore::new(&source.directory);
+    let mut omitted = BTreeSet::new();
+    loop {
+        let mut additions = implied(source, &names)?;
+        additions.retain(|name| !names.contains(name));
+        omitted.extend(additions.extract_if(.., |name| git.contains(name)));
+        if additions.is_empty() {
+            break;
+        }
+        add_with_imports(source, additions, &mut names)?;
     }
 
-    let mut names = BTreeSet::new();
-    let mut resolved = BTreeSet::new();
-    while let Some(name) = pending.pop() {
-        if !names.insert(name.clone()) || !(name == source.main || name.ends_with(".py")) {
-            continue;
-        }
-
-        for module in imports::find(&name, &source.read(&name)?) {
-            let found = resolve(source, &module).filter(|found| resolved.insert(found.clone()));
-            match found {
-                Some(file) if file.ends_with(".py") => pending.push(file),
-                Some(package) => {
-                    pending
-                        .extend(walk(&source.directory, &package, true, &|name| is_excluded(source, name))?);
-                }
-                None => {}
-            }
-        }
+    for name in omitted.difference(&names) {
+        eprintln!("warning: omitting {name}, because git ignores it; if the plugin needs it, edit .gitignore");
+    }
+    let idle = names.difference(&imported).filter(|name| name.ends_with(".py"));
+    let idle = Vec::from_iter(idle.map(String::as_str));
+    if !idle.is_empty() {
+        eprintln!("note: these run only if the plugin imports them by a computed name: {}", idle.join(", "));
     }
     Ok(names)
 }
 
-/// Returns the outermost package, with a final slash, or the file that provides a module.
-fn resolve(source: &Source, module: &str) -> Option<String> {
+fn add_with_imports(
+    source: &Source,
+    mut pending: Vec<String>,
+    names: &mut BTreeSet<String>,
+) -> Result<(), PythonError> {
+    while let Some(name) = pending.pop() {
+        if names.insert(name.clone()) && is_module(source, &name) {
+            let modules = imports::find(&name, &source.read(&name)?);
+            pending.extend(modules.iter().flat_map(|module| resolve(source, module)));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the files that these may use without importing them.
+fn implied(source: &Source, names: &BTreeSet<String>) -> Result<Vec<String>, PythonError> {
+    let excluded = |name: &str| is_excluded(source, name);
+    let mut found = Vec::new();
+    for package in names.iter().filter_map(|name| name.strip_suffix("/__init__.py")) {
+        found.extend(walk(&source.directory, &format!("{package}/"), true, &excluded)?);
+    }
+
+    for name in names.iter().filter(|name| source.is_directory && is_module(source, name)) {
+        let text = source.read(name)?;
+        if LOADERS.iter().any(|loader| text.contains(loader)) {
+            found
+                .extend(walk(&source.directory, "", false, &excluded)?.into_iter().filter(|it| !is_test(it)));
+            break;
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the files that run when a module is imported: its own, and those of its packages.
+fn resolve(source: &Source, module: &str) -> Vec<String> {
+    let mut files = Vec::new();
     let mut path = String::new();
     for part in module.split('/') {
         path.push_str(part);
         if part.is_empty() || is_excluded(source, &path) {
-            return None;
+            break;
         }
 
-        if is_package(&source.directory.join(&path)) {
-            return Some(format!("{path}/"));
-        }
         let file = format!("{path}.py");
-        if source.directory.join(&file).is_file() {
-            return Some(file).filter(|file| !is_excluded(source, file));
+        if is_package(&source.directory.join(&path)) {
+            files.push(format!("{path}/__init__.py"));
+        } else if source.directory.join(&file).is_file() {
+            files.push(file);
+            break;
         }
         path.push('/');
     }
-    None
+
+    files.retain(|file| !is_excluded(source, file));
+    files
 }
 
 /// Lists the Python files below `prefix`, which is empty or ends with a slash, and all files inside packages.
@@ -93,9 +132,11 @@ pub(super) fn walk(
 }
 
 fn is_excluded(source: &Source, name: &str) -> bool {
-    let is_ignored =
-        |ignored: &Path| Path::new(name).starts_with(ignored.strip_prefix(".").unwrap_or(ignored));
-    EXCLUDED.contains(&name) || source.ignore.iter().any(|ignored| is_ignored(ignored))
+    EXCLUDED.contains(&name) || source.ignores(name)
+}
+
+fn is_module(source: &Source, name: &str) -> bool {
+    name == source.main || name.ends_with(".py")
 }
 
 /// Recognizes pytest's files beside the main file.

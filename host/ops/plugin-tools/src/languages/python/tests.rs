@@ -23,6 +23,10 @@ fn source(directory: &TempDir, is_directory: bool) -> Source {
     }
 }
 
+fn files(source: &Source, cache: Option<&Path>) -> Result<Files, PythonError> {
+    super::files(source, &select(source)?, cache)
+}
+
 fn names(files: &Files) -> String {
     Vec::from_iter(files.files.keys().map(String::as_str)).join(" ")
 }
@@ -53,7 +57,7 @@ fn contains(files: &Files, text: &str) -> bool {
 }
 
 #[test]
-fn a_file_has_what_it_imports_and_a_directory_has_all_modules() {
+fn a_plugin_has_what_it_imports_and_with_importlib_all_modules_of_its_directory() {
     let main = "'''\nimport private\n'''\nimport secrets, orlop, first as one # import private\n\
         from space import (\n  inner,\n)\nif True: x = \"\\\"\"; import \\\n package.deep\n";
     let directory = directory(&[
@@ -85,9 +89,39 @@ fn a_file_has_what_it_imports_and_a_directory_has_all_modules() {
     );
     assert!(contains(&single, "package/image.png"));
 
+    assert_eq!(files(&source(&directory, true), None).unwrap(), single);
+
+    fs::write(directory.path().join("second.py"), "import importlib").unwrap();
     let whole = files(&source(&directory, true), None).unwrap();
     let added = Vec::from_iter(whole.files.keys().filter(|name| !single.files.contains_key(*name)));
     assert_eq!(added, ["private.py", "secrets.py", "space/other.py"]);
+}
+
+#[test]
+fn what_git_ignores_is_packed_only_if_it_is_imported_and_the_author_is_told() {
+    let directory = directory(&[
+        ("random.py", "import importlib, lib.generated"),
+        (".gitignore", "local_*.py\n*.pem\ngenerated.py\n"),
+        ("local_settings.py", ""),
+        ("lib/__init__.py", ""),
+        ("lib/generated.py", ""),
+        ("lib/key.pem", ""),
+        ("lib/table.csv", ""),
+        ("more/policy.rego", ""),
+        ("other.ts", ""),
+        ("scripts/release.py", ""),
+        ("tests/a.py", ""),
+    ]);
+
+    let report = |is_directory| {
+        let source = source(&directory, is_directory);
+        crate::languages::report::lines(&source, &select(&source).unwrap())
+    };
+    let lines = report(true);
+    assert_eq!(lines[0], "packed: lib/__init__.py, lib/generated.py, lib/table.csv, random.py");
+    assert!(lines[1].contains("git ignores lib/generated.py"), "{lines:?}");
+    assert!(lines[2].ends_with(": local_settings.py, more/policy.rego, other.ts"), "{lines:?}");
+    assert_eq!(report(false), lines[..2]);
 }
 
 #[test]
@@ -114,6 +148,9 @@ fn an_error_in_the_metadata_has_its_line() {
         ("# dependencies = [\n#   'a',\n#   '--index-url=x',\n# ]", 6),
         ("# dependencies = ['Orlop>=1']", 4),
         ("# dependencies = []\n# dependency = []", 5),
+        ("# dependencies = ['a']\n# [tool.uv.sources]\n# a = { path = 'a' }", 5),
+        ("# [tool.ruff]\n# [[tool.uv.index]]\n# url = 'a'", 5),
+        ("# tool.uv.index-url = 'a'", 4),
         ("# requires-python = '<3.13'", 4),
         ("# requires-python = '3.14'", 4),
         ("# ///\n\n# /// script", 6),
