@@ -35,7 +35,9 @@ pub(in crate::languages) fn select(source: &Source) -> Result<BTreeSet<String>, 
     }
 
     for name in omitted.difference(&names) {
-        eprintln!("warning: omitting {name}, because git ignores it; if the plugin needs it, edit .gitignore");
+        eprintln!(
+            "warning: omitting {name}, because git ignores it; if the plugin needs it, edit .gitignore"
+        );
     }
     let idle = names.difference(&imported).filter(|name| name.ends_with(".py"));
     let idle = Vec::from_iter(idle.map(String::as_str));
