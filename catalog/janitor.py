@@ -6,7 +6,6 @@
 With both, the earlier one applies. Any other annotation of kube-janitor, an invalid value, or `forever` together with
 `expires` causes a Warning Event, and the object is kept.
 
-An object is kept for 30 s after the janitor first sees its expiry, with a Warning Event if that delays the deletion.
 `kubectl rollout undo` restores a Deployment's old annotations, and so can bring back a TTL that has expired.
 
 **Whoever can annotate an object can delete it**, and a Namespace is deleted with its contents.
@@ -15,13 +14,24 @@ Only the kinds in `KINDS` are watched. To add others, such as a CRD, copy this p
 Settings:
 
     exemptNamespaces: [kube-system]         these namespaces and their objects are never deleted
+    noticeSeconds: 30                       the least time from first seeing an expiry to the deletion, with a Warning
+                                            Event. It also slows a controller that recreates expired objects
 """
 
 import re
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from orlop import Context, Error, Object, Plugin, format_time, kinds, parse_duration, parse_time
+from orlop import (
+    Context,
+    Error,
+    Object,
+    Plugin,
+    format_time,
+    kinds,
+    parse_duration,
+    parse_time,
+)
 
 # ReplicaSets are left out: they inherit their Deployment's annotations, and keep those that it has dropped.
 KINDS = [
@@ -53,13 +63,15 @@ SYNTAX = {
     EXPIRES: r"[0-9]{4}-[0-9]{2}-[0-9]{2}(T[0-9]{2}:[0-9]{2}(:[0-9]{2}Z)?)?",
 }
 
-# Time to remove an unintended annotation. It also slows the loop with a controller that recreates expired objects.
-NOTICE = timedelta(seconds=30)
-
 
 @dataclass
 class Settings:
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
+    notice_seconds: int = 30
+
+    def __post_init__(self) -> None:
+        if not 0 <= self.notice_seconds <= 86400:
+            raise Error("noticeSeconds must be between 0 and 86400")
 
 
 plugin = Plugin(config=Settings)
@@ -77,14 +89,26 @@ def clean_up(obj: Object, ctx: Context) -> None:
     if expiry is None or obj.deleting:
         return
     if (namespace := obj.namespace or obj.name) in plugin.config.exempt_namespaces:
-        ctx.event("NamespaceExempt", f"not deleting: {namespace} is in the janitor's exemptNamespaces", warning=True)
+        ctx.event(
+            "NamespaceExempt",
+            f"not deleting: {namespace} is in the janitor's exemptNamespaces",
+            warning=True,
+        )
         return
 
     # A new leader has no memo, which only repeats the notice.
     if noticed.get("expiry") != format_time(expiry):
-        noticed = {"expiry": format_time(expiry), "deadline": format_time(max(expiry, ctx.now + NOTICE))}
-        if expiry < ctx.now + NOTICE:
-            ctx.event("Expiring", f"deleting in {NOTICE.seconds} s: its expiry is {format_time(expiry)}", warning=True)
+        earliest = ctx.now + timedelta(seconds=plugin.config.notice_seconds)
+        noticed = {
+            "expiry": format_time(expiry),
+            "deadline": format_time(max(expiry, earliest)),
+        }
+        if expiry < earliest:
+            ctx.event(
+                "Expiring",
+                f"deleting in {plugin.config.notice_seconds} s",
+                warning=True,
+            )
     ctx.memo = {obj.uid: noticed}
 
     if ctx.now < (deadline := parse_time(noticed["deadline"])):
@@ -98,7 +122,9 @@ def clean_up(obj: Object, ctx: Context) -> None:
 def find_expiry(obj: Object) -> datetime | None:
     """Returns when an object expires, or raises if its annotations leave any doubt."""
     for key, value in obj.annotations.items():
-        if key.startswith("janitor/") and not (key in SYNTAX and re.fullmatch(SYNTAX[key], value)):
+        if key.startswith("janitor/") and not (
+            key in SYNTAX and re.fullmatch(SYNTAX[key], value)
+        ):
             raise Error(f"unsupported annotation {key}: {value[:100]!r}")
 
     ttl = obj.annotations.get(TTL)

@@ -1,7 +1,7 @@
 # A checksum is the one that the plugin writes for those versions and that pod template, except in the last two requests.
 objects:
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: settings, namespace: shop, uid: "1"}, data: {level: debug}}
-  - {apiVersion: v1, kind: Secret, metadata: {name: login, namespace: shop, uid: "2", resourceVersion: "7"}, data: {password: a2VwdA==}}
+  - {apiVersion: v1, kind: Secret, metadata: {name: login, namespace: shop, uid: "2"}, data: {password: a2VwdA==}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: matched, namespace: shop, uid: "3", annotations: {reloader.stakater.com/match: "true"}}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: ignored, namespace: shop, uid: "4", annotations: {reloader.stakater.com/ignore: "true"}}}
   - {apiVersion: v1, kind: ConfigMap, metadata: {name: mistyped, namespace: shop, uid: "5", annotations: {reloader.stakater.com/ignore: "yes"}}}
@@ -34,8 +34,8 @@ requests:
         namespace: shop
         annotations:
           secret.reloader.stakater.com/auto: "true"
-          reloader.orlop.dev/versions: Secret/login=76d202269c24e7cd
-        labels: {reloader.orlop.dev/checksum: "6817666361a2810d"}
+          reloader.orlop.dev/versions: Secret/login=e1fe741d6821af07
+        labels: {reloader.orlop.dev/checksum: "52e91234fe3adb73"}
       spec: *spec
   - title: everything but the ignored ConfigMap restarts it
     object:
