@@ -12,13 +12,7 @@ from dataclasses import dataclass, field
 from orlop import AdmissionContext, Error, Object, Plugin, containers, kinds, pod_spec
 
 PODS = [kinds.Pod, kinds.Pod.sub("ephemeralcontainers")]
-WORKLOADS = [
-    kinds.Deployment,
-    kinds.StatefulSet,
-    kinds.DaemonSet,
-    kinds.Job,
-    kinds.CronJob,
-]
+WORKLOADS = [kinds.Deployment, kinds.StatefulSet, kinds.DaemonSet, kinds.Job, kinds.CronJob]
 # This excludes `..`, with which a path could leave an allowed one.
 PATH_COMPONENT = re.compile(r"[a-z0-9][a-z0-9._-]*")
 
@@ -33,9 +27,7 @@ class Settings:
         for entry in self.registries:
             host, *path = entry.split("/")
             if not is_host(host) or "*" in host or not is_path(path):
-                raise Error(
-                    f"registries: `{entry}` must be a host and an optional path, such as docker.io/library"
-                )
+                raise Error(f"registries: `{entry}` must be a host and an optional path, such as docker.io/library")
 
 
 plugin = Plugin(config=Settings)
@@ -49,9 +41,7 @@ def from_allowed_registries(obj: Object, ctx: AdmissionContext) -> None:
     existing = images(ctx.old) if ctx.old else set()
     for used_by, image in sorted(images(obj) - existing):
         if not is_allowed(image):
-            ctx.deny(
-                f"the image {image} of {used_by} must be from one of: {', '.join(plugin.config.registries)}"
-            )
+            ctx.deny(f"the image {image} of {used_by} must be from one of: {', '.join(plugin.config.registries)}")
 
 
 def is_allowed(image: str) -> bool:
@@ -59,9 +49,7 @@ def is_allowed(image: str) -> bool:
 
     # The slashes keep `example.org` from matching `example.org.evil.com` or `example.org:5000`.
     name = "/".join([host, *path, ""])
-    return is_path(path) and any(
-        name.startswith(f"{entry}/") for entry in plugin.config.registries
-    )
+    return is_path(path) and any(name.startswith(f"{entry}/") for entry in plugin.config.registries)
 
 
 def repository(image: str) -> tuple[str, list[str]]:
@@ -85,11 +73,7 @@ def is_path(components: list[str]) -> bool:
 
 def images(obj: Object) -> set[tuple[str, str]]:
     """Returns each container and image volume with its image."""
-    found = {
-        (f"container {item['name']}", item.get("image", "")) for item in containers(obj)
-    }
+    found = {(f"container {item['name']}", item.get("image", "")) for item in containers(obj)}
     for volume in pod_spec(obj).get("volumes", []):
-        found.add(
-            (f"volume {volume['name']}", volume.get("image", {}).get("reference", ""))
-        )
+        found.add((f"volume {volume['name']}", volume.get("image", {}).get("reference", "")))
     return {(used_by, image) for used_by, image in found if image}

@@ -36,24 +36,14 @@ PREFIX = "downscaler/"
 ORIGINAL = PREFIX + "original-replicas"  # Left behind by kube-downscaler.
 # A value such as `5-to-0`. It is a label, because `kubectl rollout undo` restores old annotations.
 SCALED = "downscaler.orlop.dev/scaled"
-SUPPORTED = {
-    "uptime",
-    "downtime",
-    "downtime-replicas",
-    "force-uptime",
-    "exclude",
-    "exclude-until",
-    "original-replicas",
-}
+SUPPORTED = {"uptime", "downtime", "downtime-replicas", "force-uptime", "exclude", "exclude-until", "original-replicas"}
 GRACE_PERIOD = timedelta(minutes=15)
 
 COUNT = "[0-9]{1,9}"
 DAYS = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"]
 DAY = f"({'|'.join(DAYS)})"
 CLOCK = r"((?:[01]\d|2[0-3]):[0-5]\d|24:00)"
-WEEKLY = re.compile(
-    rf"{DAY}-{DAY} {CLOCK}-{CLOCK} ([\w/+-]+)", re.ASCII | re.IGNORECASE
-)
+WEEKLY = re.compile(rf"{DAY}-{DAY} {CLOCK}-{CLOCK} ([\w/+-]+)", re.ASCII | re.IGNORECASE)
 INSTANT = r"(\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(?:Z|[+-]\d\d:\d\d))"
 
 FORCING = f"metadata.annotations.{PREFIX}force-uptime"
@@ -97,10 +87,7 @@ def scale(obj: Object, ctx: Context) -> None:
     metadata = {"labels": {SCALED: record}, "annotations": {ORIGINAL: None}}
     ctx.patch(obj, {"metadata": metadata, "spec": {count: target}})
     if target != current:
-        ctx.event(
-            "ScaledDown" if target < current else "ScaledUp",
-            f"{count} changed from {current} to {target}",
-        )
+        ctx.event("ScaledDown" if target < current else "ScaledUp", f"{count} changed from {current} to {target}")
 
 
 def find_wanted(obj: Object, current: int) -> int:
@@ -115,24 +102,14 @@ def find_wanted(obj: Object, current: int) -> int:
 @plugin.reconcile(kinds.CronJob, kinds.DaemonSet, kinds.Job)
 def report_unsupported(obj: Object, ctx: Context) -> None:
     if options(obj):
-        ctx.event(
-            "InvalidAnnotation",
-            f"not scaling down: a {obj.kind} is not supported",
-            warning=True,
-        )
+        ctx.event("InvalidAnnotation", f"not scaling down: a {obj.kind} is not supported", warning=True)
 
 
 def options(obj: Object) -> dict[str, str]:
-    return {
-        key.removeprefix(PREFIX): value
-        for key, value in obj.annotations.items()
-        if key.startswith(PREFIX)
-    }
+    return {key.removeprefix(PREFIX): value for key, value in obj.annotations.items() if key.startswith(PREFIX)}
 
 
-def find_limit(
-    obj: Object, inherited: dict[str, str], own: dict[str, str], ctx: Context
-) -> int | None:
+def find_limit(obj: Object, inherited: dict[str, str], own: dict[str, str], ctx: Context) -> int | None:
     """Returns the number of replicas during downtime, and None during uptime. Raises `ValueError` for a mistake."""
     merged = inherited | own
     if unsupported := merged.keys() - SUPPORTED:
@@ -141,20 +118,9 @@ def find_limit(
     # These are lists, so that each value is checked at any time of day.
     parse_count(own.get("original-replicas", "0"))
     limit = parse_count(merged.get("downtime-replicas", "0"))
-    working = [
-        is_now(merged.get("uptime", "always"), ctx),
-        not is_now(merged.get("downtime", "never"), ctx),
-    ]
-    held = [
-        is_now(it.get(name, "never"), ctx)
-        for it in (inherited, own)
-        for name in ("exclude", "force-uptime")
-    ]
-    held += [
-        is_before(parse_instant(it["exclude-until"]), ctx)
-        for it in (inherited, own)
-        if "exclude-until" in it
-    ]
+    working = [is_now(merged.get("uptime", "always"), ctx), not is_now(merged.get("downtime", "never"), ctx)]
+    held = [is_now(it.get(name, "never"), ctx) for it in (inherited, own) for name in ("exclude", "force-uptime")]
+    held += [is_before(parse_instant(it["exclude-until"]), ctx) for it in (inherited, own) if "exclude-until" in it]
     if all(working) or any(held) or is_before(obj.created + GRACE_PERIOD, ctx):
         return None
 
@@ -167,18 +133,12 @@ def find_limit(
         return None
 
     pods = ctx.list(kinds.Pod, index=(FORCING, "true"))
-    return (
-        None
-        if any(pod.at("status", "phase") not in ("Succeeded", "Failed") for pod in pods)
-        else limit
-    )
+    return None if any(pod.at("status", "phase") not in ("Succeeded", "Failed") for pod in pods) else limit
 
 
 def find_hpa_conflict(obj: Object, limit: int, ctx: Context) -> str | None:
     if HPA.matches(obj):
-        return (
-            None if limit else f"an HPA needs {PREFIX}downtime-replicas of at least 1"
-        )
+        return None if limit else f"an HPA needs {PREFIX}downtime-replicas of at least 1"
 
     autoscalers = ctx.list(HPA, index=(TARGET, obj.name)) if limit else []
     if any(obj.kind == hpa.at("spec", "scaleTargetRef", "kind") for hpa in autoscalers):

@@ -14,9 +14,7 @@ from orlop import Error, Node, Plugin, Pod, SchedulerContext
 @dataclass
 class Settings:
     cpus_per_gpu: float = 4
-    resources: list[str] = field(
-        default_factory=lambda: ["nvidia.com/gpu", "amd.com/gpu"]
-    )
+    resources: list[str] = field(default_factory=lambda: ["nvidia.com/gpu", "amd.com/gpu"])
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
 
     def __post_init__(self) -> None:
@@ -38,9 +36,7 @@ def exceeds_its_share(pod: Pod) -> bool:
 @plugin.filter(when=exceeds_its_share, resources=True)
 def leaves_headroom(pod: Pod, node: Node, ctx: SchedulerContext) -> str | None:
     # Reading no more than this on a node without GPUs lets the host reuse the result while pods come and go.
-    offered = [
-        resource for resource in plugin.config.resources if node.allocatable[resource]
-    ]
+    offered = [resource for resource in plugin.config.resources if node.allocatable[resource]]
     idle_gpus = sum(remaining(resource, pod, node) for resource in offered)
 
     if idle_gpus > 0 and remaining("cpu", pod, node) < milli_cpus_for(idle_gpus):
@@ -50,10 +46,7 @@ def leaves_headroom(pod: Pod, node: Node, ctx: SchedulerContext) -> str | None:
 
 def remaining(resource: str, pod: Pod, node: Node) -> int:
     """Returns what is left on the node once the pod runs there."""
-    return max(
-        0,
-        node.allocatable[resource] - node.requested[resource] - pod.requests[resource],
-    )
+    return max(0, node.allocatable[resource] - node.requested[resource] - pod.requests[resource])
 
 
 def milli_cpus_for(gpus: int) -> int:

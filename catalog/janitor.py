@@ -22,16 +22,7 @@ import re
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 
-from orlop import (
-    Context,
-    Error,
-    Object,
-    Plugin,
-    format_time,
-    kinds,
-    parse_duration,
-    parse_time,
-)
+from orlop import Context, Error, Object, Plugin, format_time, kinds, parse_duration, parse_time
 
 # ReplicaSets are left out: they inherit their Deployment's annotations, and keep those that it has dropped.
 KINDS = [
@@ -89,26 +80,15 @@ def clean_up(obj: Object, ctx: Context) -> None:
     if expiry is None or obj.deleting:
         return
     if (namespace := obj.namespace or obj.name) in plugin.config.exempt_namespaces:
-        ctx.event(
-            "NamespaceExempt",
-            f"not deleting: {namespace} is in the janitor's exemptNamespaces",
-            warning=True,
-        )
+        ctx.event("NamespaceExempt", f"not deleting: {namespace} is in the janitor's exemptNamespaces", warning=True)
         return
 
     # A new leader has no memo, which only repeats the notice.
     if noticed.get("expiry") != format_time(expiry):
         earliest = ctx.now + timedelta(seconds=plugin.config.notice_seconds)
-        noticed = {
-            "expiry": format_time(expiry),
-            "deadline": format_time(max(expiry, earliest)),
-        }
+        noticed = {"expiry": format_time(expiry), "deadline": format_time(max(expiry, earliest))}
         if expiry < earliest:
-            ctx.event(
-                "Expiring",
-                f"deleting in {plugin.config.notice_seconds} s",
-                warning=True,
-            )
+            ctx.event("Expiring", f"deleting in {plugin.config.notice_seconds} s", warning=True)
     ctx.memo = {obj.uid: noticed}
 
     if ctx.now < (deadline := parse_time(noticed["deadline"])):
@@ -122,9 +102,7 @@ def clean_up(obj: Object, ctx: Context) -> None:
 def find_expiry(obj: Object) -> datetime | None:
     """Returns when an object expires, or raises if its annotations leave any doubt."""
     for key, value in obj.annotations.items():
-        if key.startswith("janitor/") and not (
-            key in SYNTAX and re.fullmatch(SYNTAX[key], value)
-        ):
+        if key.startswith("janitor/") and not (key in SYNTAX and re.fullmatch(SYNTAX[key], value)):
             raise Error(f"unsupported annotation {key}: {value[:100]!r}")
 
     ttl = obj.annotations.get(TTL)

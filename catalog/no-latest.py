@@ -10,13 +10,7 @@ from dataclasses import dataclass, field
 from orlop import AdmissionContext, Object, Plugin, containers, kinds, pod_spec
 
 PODS = [kinds.Pod, kinds.Pod.sub("ephemeralcontainers")]
-WORKLOADS = [
-    kinds.Deployment,
-    kinds.StatefulSet,
-    kinds.DaemonSet,
-    kinds.Job,
-    kinds.CronJob,
-]
+WORKLOADS = [kinds.Deployment, kinds.StatefulSet, kinds.DaemonSet, kinds.Job, kinds.CronJob]
 
 
 @dataclass
@@ -35,9 +29,7 @@ def has_versions(obj: Object, ctx: AdmissionContext) -> None:
     existing = images(ctx.old) if ctx.old else set()
     for used_by, image in sorted(images(obj) - existing):
         if not has_version(image):
-            ctx.deny(
-                f"the image {image} of {used_by} needs a digest, or a tag other than latest"
-            )
+            ctx.deny(f"the image {image} of {used_by} needs a digest, or a tag other than latest")
 
 
 def has_version(image: str) -> bool:
@@ -48,11 +40,7 @@ def has_version(image: str) -> bool:
 
 def images(obj: Object) -> set[tuple[str, str]]:
     """Returns each container and image volume with its image."""
-    found = {
-        (f"container {item['name']}", item.get("image", "")) for item in containers(obj)
-    }
+    found = {(f"container {item['name']}", item.get("image", "")) for item in containers(obj)}
     for volume in pod_spec(obj).get("volumes", []):
-        found.add(
-            (f"volume {volume['name']}", volume.get("image", {}).get("reference", ""))
-        )
+        found.add((f"volume {volume['name']}", volume.get("image", {}).get("reference", "")))
     return {(used_by, image) for used_by, image in found if image}

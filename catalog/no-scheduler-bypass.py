@@ -22,15 +22,10 @@ plugin = Plugin(config=Settings)
 @plugin.validate(kinds.Pod, operations=["CREATE"])
 def is_scheduled(pod: Object, ctx: AdmissionContext) -> None:
     # A node creates only the mirror pods of its static pods.
-    if (
-        ctx.namespace in plugin.config.exempt_namespaces
-        or "system:nodes" in ctx.user.groups
-    ):
+    if ctx.namespace in plugin.config.exempt_namespaces or "system:nodes" in ctx.user.groups:
         return
 
     if pod.at("spec", "nodeName"):
         ctx.deny("spec.nodeName must not be set; use a nodeSelector")
     if pod.at("spec", "schedulerName") not in plugin.config.schedulers:
-        ctx.deny(
-            f"spec.schedulerName must be one of: {', '.join(plugin.config.schedulers)}"
-        )
+        ctx.deny(f"spec.schedulerName must be one of: {', '.join(plugin.config.schedulers)}")

@@ -44,6 +44,4 @@ def below_limit(pod: Pod, node: Node, ctx: SchedulerContext) -> str | None:
 def is_same_app(pod: Pod, other: Pod) -> bool:
     if pod.namespace != other.namespace:
         return False
-    return all(
-        pod.labels.get(key) == other.labels.get(key) for key in plugin.config.labels
-    )
+    return all(pod.labels.get(key) == other.labels.get(key) for key in plugin.config.labels)

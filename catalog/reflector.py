@@ -47,10 +47,7 @@ SYNTAX = {
     ALLOWED_IN: "(?s).*",
     AUTO_IN: "(?s).*",
     REFLECTS: rf"{NAME}/[a-z0-9.-]+",
-    **{
-        PREFIX + name: ".*"
-        for name in ("auto-reflects", "reflected-at", "reflected-version")
-    },
+    **{PREFIX + name: ".*" for name in ("auto-reflects", "reflected-at", "reflected-version")},
 }
 
 
@@ -66,13 +63,8 @@ plugin = Plugin(config=Settings)
 def pull(obj: Object, ctx: Context) -> None:
     """Reports mistakes in annotations, and fills the mirrors that users create."""
     if problem := find_problem(obj):
-        return ctx.event(
-            "InvalidAnnotation", f"not reflecting: {problem}", warning=True
-        )
-    if (
-        obj.annotations.get(AUTO) == "true"
-        and obj.namespace not in plugin.config.auto_source_namespaces
-    ):
+        return ctx.event("InvalidAnnotation", f"not reflecting: {problem}", warning=True)
+    if obj.annotations.get(AUTO) == "true" and obj.namespace not in plugin.config.auto_source_namespaces:
         message = f"not creating or updating automatic mirrors: {obj.namespace} is not in autoSourceNamespaces"
         ctx.event("NotPermitted", message, warning=True)
     if not (reference := obj.annotations.get(REFLECTS)):
@@ -80,44 +72,22 @@ def pull(obj: Object, ctx: Context) -> None:
 
     namespace, name = reference.split("/")
     source = ctx.get(KINDS[obj.kind], name, namespace=namespace)
-    if (
-        source is None
-        or find_problem(source)
-        or not permits(source, ALLOWED, ALLOWED_IN, obj.namespace)
-    ):
+    if source is None or find_problem(source) or not permits(source, ALLOWED, ALLOWED_IN, obj.namespace):
         # One message for all causes, so that it reveals nothing about the other namespace.
-        return ctx.event(
-            "NotPermitted",
-            f"{reference} does not exist or does not permit this mirror",
-            warning=True,
-        )
+        return ctx.event("NotPermitted", f"{reference} does not exist or does not permit this mirror", warning=True)
 
     old = contents(obj)
-    ctx.patch(
-        obj,
-        {
-            key: dict.fromkeys(old[key]) | new
-            for key, new in contents(source).items()
-            if new != old[key]
-        },
-    )
+    ctx.patch(obj, {key: dict.fromkeys(old[key]) | new for key, new in contents(source).items() if new != old[key]})
 
 
-@plugin.reconcile(
-    kinds.Namespace,
-    reads=[kind.indexed(AUTO_INDEX) for kind in KINDS.values()],
-    owns=[*KINDS.values()],
-)
+@plugin.reconcile(kinds.Namespace, reads=[kind.indexed(AUTO_INDEX) for kind in KINDS.values()], owns=[*KINDS.values()])
 def push(namespace: Object, ctx: Context) -> list[Object] | None:
     """Returns the automatic mirrors of one namespace. The host deletes those that are not returned."""
     if namespace.deleting:
         return None
 
     configured = plugin.config.auto_source_namespaces
-    former = {child.annotations.get(COPIED_FROM, "") for child in ctx.children} - {
-        "",
-        *configured,
-    }
+    former = {child.annotations.get(COPIED_FROM, "") for child in ctx.children} - {"", *configured}
 
     mirrors: dict[tuple[Resource, str], Object] = {}
     for origin in [*configured, *sorted(former)]:
@@ -126,34 +96,19 @@ def push(namespace: Object, ctx: Context) -> list[Object] | None:
             for child in ctx.children:
                 if kind.matches(child) and child.annotations.get(COPIED_FROM) == origin:
                     source = ctx.get(kind, child.name, namespace=origin)
-                    if source and (
-                        find_problem(source)
-                        or (origin in former and is_wanted(source, namespace.name))
-                    ):
-                        mirrors.setdefault(
-                            (kind, child.name), mirror(child, origin, child.namespace)
-                        )
+                    if source and (find_problem(source) or (origin in former and is_wanted(source, namespace.name))):
+                        mirrors.setdefault((kind, child.name), mirror(child, origin, child.namespace))
 
-            for source in (
-                ctx.list(kind, namespace=origin, index=(AUTO_INDEX, "true"))
-                if origin in configured
-                else []
-            ):
-                if is_wanted(source, namespace.name) and is_free(
-                    kind, source, namespace.name, ctx
-                ):
-                    mirrors.setdefault(
-                        (kind, source.name), mirror(source, origin, namespace.name)
-                    )
+            for source in ctx.list(kind, namespace=origin, index=(AUTO_INDEX, "true")) if origin in configured else []:
+                if is_wanted(source, namespace.name) and is_free(kind, source, namespace.name, ctx):
+                    mirrors.setdefault((kind, source.name), mirror(source, origin, namespace.name))
     return [*mirrors.values()]
 
 
 def is_wanted(source: Object, namespace: str) -> bool:
     if source.namespace == namespace or find_problem(source):
         return False
-    return permits(source, ALLOWED, ALLOWED_IN, namespace) and permits(
-        source, AUTO, AUTO_IN, namespace
-    )
+    return permits(source, ALLOWED, ALLOWED_IN, namespace) and permits(source, AUTO, AUTO_IN, namespace)
 
 
 def is_free(kind: Resource, source: Object, namespace: str, ctx: Context) -> bool:
@@ -163,26 +118,14 @@ def is_free(kind: Resource, source: Object, namespace: str, ctx: Context) -> boo
 
     existing = ctx.get(kind, source.name, namespace=namespace)
     if existing and REFLECTS not in existing.annotations:
-        ctx.event(
-            "NameTaken",
-            f"not reflecting: {kind.kind} {namespace}/{source.name} already exists",
-            warning=True,
-        )
+        ctx.event("NameTaken", f"not reflecting: {kind.kind} {namespace}/{source.name} already exists", warning=True)
     return existing is None
 
 
 def mirror(obj: Object, origin: str, namespace: str) -> Object:
-    annotations = {
-        COPIED_FROM: origin,
-        "orlop.dev/prune": "true",
-        "orlop.dev/replace": "true",
-    }
-    fields: dict[str, Any] = {
-        key: obj[key] for key in ("type", "data", "binaryData") if obj.get(key)
-    }
-    return KINDS[obj.kind](
-        obj.name, namespace=namespace, annotations=annotations, **fields
-    )
+    annotations = {COPIED_FROM: origin, "orlop.dev/prune": "true", "orlop.dev/replace": "true"}
+    fields: dict[str, Any] = {key: obj[key] for key in ("type", "data", "binaryData") if obj.get(key)}
+    return KINDS[obj.kind](obj.name, namespace=namespace, annotations=annotations, **fields)
 
 
 def contents(obj: Object) -> dict[str, dict[str, str]]:
@@ -191,9 +134,7 @@ def contents(obj: Object) -> dict[str, dict[str, str]]:
 
 def permits(source: Object, switch: str, namespaces: str, namespace: str) -> bool:
     listed = split(source.annotations.get(namespaces, ""))
-    is_listed = namespace in listed or any(
-        re.fullmatch(it, namespace) for it in listed if not re.fullmatch(NAME, it)
-    )
+    is_listed = namespace in listed or any(re.fullmatch(it, namespace) for it in listed if not re.fullmatch(NAME, it))
     return source.annotations.get(switch) == "true" and (is_listed or listed == [""])
 
 
@@ -202,9 +143,7 @@ def split(text: str) -> list[str]:
 
 
 def find_problem(obj: Object) -> str | None:
-    annotations = {
-        key: value for key, value in obj.annotations.items() if key.startswith(PREFIX)
-    }
+    annotations = {key: value for key, value in obj.annotations.items() if key.startswith(PREFIX)}
     if annotations and obj.get("type") == "kubernetes.io/service-account-token":
         return "this is a service account token"
     if REFLECTS in annotations and annotations.get(ALLOWED) == "true":

@@ -50,20 +50,13 @@ plugin = Plugin()
 
 @plugin.reconcile(*WORKLOADS, reads=SOURCES, patches=WORKLOADS)
 def reload(workload: Object, ctx: Context) -> None:
-    annotations = (
-        workload.at("spec", "template", "metadata", "annotations", default={})
-        | workload.annotations
-    )
+    annotations = workload.at("spec", "template", "metadata", "annotations", default={}) | workload.annotations
     if workload.deleting or not check(workload, annotations, WORKLOAD_SYNTAX, ctx):
         return
 
     recorded = workload.annotations.get(VERSIONS, "")
     is_current = workload.labels.get(CHECKSUM) == checksum(workload, recorded)
-    before = (
-        dict(entry.partition("=")[::2] for entry in recorded.split(","))
-        if is_current
-        else {}
-    )
+    before = dict(entry.partition("=")[::2] for entry in recorded.split(",")) if is_current else {}
 
     # A Secret's version is salted with its UID. Only the memo has the plain digest, to recognize a recreated one.
     after = {}
@@ -72,36 +65,20 @@ def reload(workload: Object, ctx: Context) -> None:
         for name, needs_match in sorted(watched(workload, annotations, kind).items()):
             key = f"{kind.kind}/{name}"
             source = ctx.get(kind, name)
-            if source is None or not check(
-                source, source.annotations, SOURCE_SYNTAX, ctx
-            ):
+            if source is None or not check(source, source.annotations, SOURCE_SYNTAX, ctx):
                 # New pods might not start. The old version shows later whether the contents have changed.
                 if key in before:
                     after[key] = before[key]
-            elif not is_set(source.annotations, "ignore") and (
-                is_set(source.annotations, "match") or not needs_match
-            ):
-                contents = digest(
-                    source.get("data") or {}, source.get("binaryData") or {}
-                )
-                after[key] = (
-                    digest(source.uid, contents) if kind is kinds.Secret else contents
-                )
+            elif not is_set(source.annotations, "ignore") and (is_set(source.annotations, "match") or not needs_match):
+                contents = digest(source.get("data") or {}, source.get("binaryData") or {})
+                after[key] = digest(source.uid, contents) if kind is kinds.Secret else contents
                 digests[after[key]] = contents
 
     versions = ",".join(f"{key}={version}" for key, version in after.items())
     if versions != recorded or (versions and not is_current):
-        changed = [
-            key
-            for key, version in after.items()
-            if digests[before.get(key, version)] != digests[version]
-        ]
+        changed = [key for key, version in after.items() if digests[before.get(key, version)] != digests[version]]
         record(workload, versions, changed, ctx)
-    ctx.memo = {
-        version: digests[version]
-        for version in after.values()
-        if version != digests[version]
-    }
+    ctx.memo = {version: digests[version] for version in after.values() if version != digests[version]}
 
 
 def record(workload: Object, versions: str, changed: list[str], ctx: Context) -> None:
@@ -113,13 +90,7 @@ def record(workload: Object, versions: str, changed: list[str], ctx: Context) ->
         return
 
     restart = digest(workload["spec"]["template"], versions)
-    ctx.patch(
-        workload,
-        {
-            "metadata": metadata,
-            "spec": {"template": {"metadata": {"annotations": {RESTART: restart}}}},
-        },
-    )
+    ctx.patch(workload, {"metadata": metadata, "spec": {"template": {"metadata": {"annotations": {RESTART: restart}}}}})
     ctx.event("Reloaded", f"{', '.join(changed)} changed")
 
 
@@ -128,15 +99,11 @@ def report_unsupported(job: Object, ctx: Context) -> None:
     check(job, job.annotations, {}, ctx)
 
 
-def check(
-    obj: Object, annotations: dict[str, str], syntax: dict[str, str], ctx: Context
-) -> bool:
+def check(obj: Object, annotations: dict[str, str], syntax: dict[str, str], ctx: Context) -> bool:
     """Reports Reloader's first unsupported or invalid annotation, and returns whether there is none."""
     for key, value in annotations.items():
         is_reloaders = f".{key.partition('/')[0]}".endswith(f".{DOMAIN}")
-        if is_reloaders and not any(
-            re.fullmatch(k, key) and re.fullmatch(v, value) for k, v in syntax.items()
-        ):
+        if is_reloaders and not any(re.fullmatch(k, key) and re.fullmatch(v, value) for k, v in syntax.items()):
             message = f"not reloading: {obj.kind} {obj.name} has the unsupported annotation {key}: {value[:100]!r}"
             ctx.event("InvalidAnnotation", message, warning=True)
             return False
@@ -147,30 +114,20 @@ def is_set(annotations: dict[str, str], name: str, prefix: str = "") -> bool:
     return annotations.get(f"{prefix}{DOMAIN}/{name}") == "true"
 
 
-def watched(
-    workload: Object, annotations: dict[str, str], kind: Resource
-) -> dict[str, bool]:
+def watched(workload: Object, annotations: dict[str, str], kind: Resource) -> dict[str, bool]:
     """Returns the names that can restart a workload, and whether each needs the annotation `match`."""
     if annotations.get(f"{DOMAIN}/auto") == "false":
         return {}
 
     prefix = kind.kind.lower()
     named = annotations.get(f"{prefix}.{DOMAIN}/reload", "").replace(",", " ").split()
-    excluded = set(
-        annotations.get(f"{prefix}s.exclude.{DOMAIN}/reload", "")
-        .replace(",", " ")
-        .split()
-    )
+    excluded = set(annotations.get(f"{prefix}s.exclude.{DOMAIN}/reload", "").replace(",", " ").split())
 
     names = dict.fromkeys(named, False)
     is_auto = is_set(annotations, "auto") or is_set(annotations, "auto", f"{prefix}.")
     if is_auto or is_set(annotations, "search"):
         names = dict.fromkeys(references(workload, kind), not is_auto) | names
-    return {
-        name: needs_match
-        for name, needs_match in names.items()
-        if name and name not in excluded
-    }
+    return {name: needs_match for name, needs_match in names.items() if name and name not in excluded}
 
 
 def references(workload: Object, kind: Resource) -> Iterator[str]:
@@ -180,27 +137,17 @@ def references(workload: Object, kind: Resource) -> Iterator[str]:
         places += [volume, *volume.get("projected", {}).get("sources", [])]
     for container in containers(workload):
         places += container.get("envFrom", [])
-        places += [
-            variable.get("valueFrom", {}) for variable in container.get("env", [])
-        ]
+        places += [variable.get("valueFrom", {}) for variable in container.get("env", [])]
 
     field = "secret" if kind is kinds.Secret else "configMap"
     for place in places:
-        if (
-            reference := place.get(field)
-            or place.get(f"{field}Ref")
-            or place.get(f"{field}KeyRef")
-        ):
+        if reference := place.get(field) or place.get(f"{field}Ref") or place.get(f"{field}KeyRef"):
             yield reference.get("secretName") or reference.get("name", "")
 
 
 def checksum(workload: Object, versions: str) -> str:
     metadata = workload.at("spec", "template", "metadata", default={})
-    annotations = {
-        key: value
-        for key, value in metadata.get("annotations", {}).items()
-        if key != RESTART
-    }
+    annotations = {key: value for key, value in metadata.get("annotations", {}).items() if key != RESTART}
     return digest(versions, metadata.get("labels"), annotations, pod_spec(workload))
 
 

@@ -9,13 +9,7 @@ from dataclasses import dataclass, field
 
 from orlop import AdmissionContext, Object, Plugin, kinds
 
-WORKLOADS = [
-    kinds.Deployment,
-    kinds.StatefulSet,
-    kinds.DaemonSet,
-    kinds.Job,
-    kinds.CronJob,
-]
+WORKLOADS = [kinds.Deployment, kinds.StatefulSet, kinds.DaemonSet, kinds.Job, kinds.CronJob]
 
 
 @dataclass

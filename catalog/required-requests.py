@@ -34,23 +34,13 @@ def has_requests(pod: Object, ctx: AdmissionContext) -> None:
 
 def missing_requests(pod: Object) -> set[tuple[str, str]]:
     spec = pod["spec"]
-    uncovered = [
-        resource for resource in plugin.config.resources if not requests(spec, resource)
-    ]
+    uncovered = [resource for resource in plugin.config.resources if not requests(spec, resource)]
 
     # Ephemeral containers cannot have requests.
     checked = spec.get("initContainers", []) + spec["containers"]
-    return {
-        (item["name"], resource)
-        for item in checked
-        for resource in uncovered
-        if not requests(item, resource)
-    }
+    return {(item["name"], resource) for item in checked for resource in uncovered if not requests(item, resource)}
 
 
 def requests(spec: dict[str, Any], resource: str) -> bool:
     """Whether a container or the spec of a pod requests a resource."""
-    return (
-        parse_quantity(spec.get("resources", {}).get("requests", {}).get(resource, "0"))
-        > 0
-    )
+    return parse_quantity(spec.get("resources", {}).get("requests", {}).get(resource, "0")) > 0
