@@ -236,7 +236,7 @@ fn mistakes_are_reported_before_anything_is_simulated() -> Result<()> {
         ("--plugin GpuPaking", "did you mean `GpuPacking`?"),
         (r#"--plugin GpuPacking --config {"strategy":"Tight"}"#, "strategy"),
         ("--plugin missing.wasm", "cannot read missing.wasm"),
-        ("--plugin ./scenario.yaml", "cannot load the plugin ./scenario.yaml"),
+        ("--plugin ./scenario.yaml", "expected a ConstraintTemplate"),
         (&format!("--plugin {}", controller.display()), "is not a scheduler plugin"),
         ("--weight 3", "write NAME=3"),
         ("--weight NodeAffinity=0", "must be from 1 to 1000000"),
