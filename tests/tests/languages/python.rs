@@ -33,8 +33,10 @@ fn a_file_is_loaded_and_its_errors_have_its_lines() -> Result<()> {
     fs::write(project.path("data/binary"), b"\xff")?;
     fs::write(project.path("broken.py"), "\n1 / 0")?;
     fs::write(project.path("cycle.py"), "from circular import rule")?;
+    let reads_data = "import data; assert (data.ROOT / 'binary').read_bytes() == b'\\xff'";
+    let includes_data = format!("{reads_data}\n# /// script\n# tool.orlop.include = ['data/*']\n# ///");
     for (name, code) in [
-        ("my-rule.py", "import data; assert (data.ROOT / 'binary').read_bytes() == b'\\xff'"),
+        ("my-rule.py", includes_data.as_str()),
         ("secrets.py", "import secrets; secrets.token_hex()"),
         ("calendar.py", "import calendar; calendar.isleap(1)"),
         ("version.py", VERSION),
@@ -45,6 +47,8 @@ fn a_file_is_loaded_and_its_errors_have_its_lines() -> Result<()> {
     }
 
     for (text, message) in [
+        (format!("{RULE}{reads_data}"), "at wrong.py:4"),
+        (format!("{RULE}__import__('cycle')"), "No module named 'cycle' at wrong.py:4"),
         (format!("{RULE}def"), "at wrong.py:4"),
         (format!("{RULE}import broken"), "ZeroDivisionError: division by zero at broken.py:2"),
         (format!("{RULE}import orlop; raise orlop.Error('no')"), "no at wrong.py:4"),
@@ -60,6 +64,21 @@ fn a_file_is_loaded_and_its_errors_have_its_lines() -> Result<()> {
         let built = build(&project, "wrong.py", &text)?;
         ensure!(!built.success && built.stderr.contains(message), "{text}: {built:?}");
         ensure!(!built.stderr.contains("orlop_") && !built.stderr.contains("orlop/_"), "{built:?}");
+    }
+    Ok(())
+}
+
+#[test]
+fn a_project_is_not_printed_with_files_that_it_does_not_import() -> Result<()> {
+    let project = Project::new("owner", "admission", "python")?;
+    fs::write(project.path("deploy.py"), "PASSWORD = 'hunter2'")?;
+    project.plugin(&["build"])?;
+
+    for path in [".", "target/orlop/owner.wasm"] {
+        let mut orlop = project.command(&binary()?.canonicalize()?.to_string_lossy())?;
+        let printed = capture(orlop.args(["plugin", "apply", path, "--dry-run", "-o", "yaml"]))?;
+        ensure!(!printed.success && printed.stdout.is_empty(), "{printed:?}");
+        ensure!(printed.stderr.contains("does not import: deploy.py;"), "{printed:?}");
     }
     Ok(())
 }

@@ -2,14 +2,13 @@
 //!
 //! This module recognizes them, and collects their files. It does not judge their syntax: the interpreter does.
 
-mod gitignore;
 mod javascript;
 mod main_file;
 mod python;
 mod report;
 
 use crate::interpreters::Language;
-use crate::project::Format;
+use crate::project::{Format, PLAN_FILE};
 use orlop_plugin_set::program::Files;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -58,6 +57,17 @@ pub fn language_of(path: &Path) -> Option<Language> {
     }
 }
 
+/// Checks that a built program has only the files that it imports or lists, so that it can be printed for git.
+///
+/// # Errors
+/// Names the other files.
+pub fn check_disclosure(program: &Files) -> Result<(), SourceError> {
+    match language_of(Path::new(&program.main)) {
+        Some(Language::Python) => python::check_disclosure(program).map_err(in_language),
+        _ => Ok(()),
+    }
+}
+
 impl Source {
     /// Collects the plugin's files and dependencies. `cache` is a directory for downloaded dependencies.
     /// What is packed and what is left out goes to standard error.
@@ -91,6 +101,11 @@ impl Source {
             }
         }
         Ok(program)
+    }
+
+    /// Whether `orlop-plugin.json` describes this plugin.
+    fn has_plan_file(&self) -> bool {
+        self.is_directory && self.directory.join(PLAN_FILE).exists()
     }
 
     /// Whether a file or directory is in [`Source::ignore`], or below an entry.

@@ -12,7 +12,9 @@ use anyhow::{Result, bail, ensure};
 use kube::api::{Api, DynamicObject};
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_set::object::{CHUNK_MISSING, FORBIDDEN, ROLLOUT_IMPOSSIBLE, STRANDED_FINALIZERS};
+use orlop_plugin_set::program;
 use orlop_plugin_tools::host::HOST;
+use orlop_plugin_tools::languages::check_disclosure;
 use orlop_plugin_tools::project::CONFIG_FILE;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -36,6 +38,12 @@ pub(super) async fn apply_module(args: ApplyArgs, wasm: Vec<u8>, found: Inspecti
         (None, Some(reference)) => ModuleLocation::Image(reference.to_owned()),
         (None, None) => ModuleLocation::Program,
     };
+    if args.dry_run.is_some()
+        && matches!(place, ModuleLocation::Program)
+        && let Some(parts) = program::split(&wasm)?
+    {
+        check_disclosure(&parts.files)?;
+    }
     let located = place.locate(&wasm)?;
 
     let module = Module { wasm, found, located };

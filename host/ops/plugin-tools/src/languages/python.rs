@@ -2,6 +2,7 @@
 
 mod archive;
 mod imports;
+mod include;
 mod metadata;
 mod modules;
 mod pip;
@@ -10,12 +11,13 @@ mod tests;
 mod version;
 
 use super::{Source, SourceError};
+use archive::Archive;
 use orlop_plugin_set::program::Files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-pub(super) use modules::select;
+pub(super) use modules::{omitted, select};
 
 /// A larger data file travels with the dependencies, so that the Plugin object stays small.
 const MAX_TEXT_DATA: usize = 64 * 1024;
@@ -41,6 +43,14 @@ pub(super) enum PythonError {
     Install { place: String },
     #[error("the dependencies exceed 65,535 files or 4 GiB")]
     TooLarge,
+    #[error("the module's archive of dependencies is malformed; build the plugin again")]
+    MalformedArchive,
+    #[error(
+        "the output would disclose files that the plugin does not import: {}; list those that it needs under \
+         `include` in `[tool.orlop]` of the PEP 723 block in {main}, and the others under `ignore` in orlop-plugin.json",
+        .names.join(", ")
+    )]
+    Unlisted { main: String, names: Vec<String> },
 }
 
 /// Reads the result of [`select`], and installs the dependencies.
@@ -51,24 +61,43 @@ pub(super) fn files(
 ) -> Result<Files, PythonError> {
     let path = source.directory.join(&source.main);
     let metadata = metadata::parse(&path, &source.read(&source.main)?)?;
+    let pyproject = fs::read_to_string(source.directory.join("pyproject.toml")).unwrap_or_default();
+    let undeclared = metadata::undeclared(&pyproject, &metadata);
+    if !undeclared.is_empty() {
+        eprintln!(
+            "warning: dependencies are not installed from pyproject.toml; declare those that the plugin needs in a \
+             PEP 723 block (`# /// script`) in {}: {}",
+            source.main,
+            undeclared.join(", ")
+        );
+    }
     let mut archive = pip::install(source, &metadata, cache)?;
 
     let mut files = BTreeMap::new();
     for name in names.iter().cloned() {
-        if name == source.main || name.ends_with(".py") {
-            files.insert(name.clone(), source.read(&name)?);
-            continue;
-        }
-
+        let is_module = name == source.main || name.ends_with(".py");
         let data = read(&source.directory.join(&name))?;
         match std::str::from_utf8(&data) {
-            Ok(text) if text.len() <= MAX_TEXT_DATA && !text.contains('\0') => {
+            Ok(text) if is_module || (text.len() <= MAX_TEXT_DATA && !text.contains('\0')) => {
                 files.insert(name, text.to_owned());
             }
             _ => archive.add(&name, &data)?,
         }
     }
     Ok(Files { main: source.main.clone(), files, dependencies: archive.encode()? })
+}
+
+/// See [`super::check_disclosure`].
+pub(super) fn check_disclosure(program: &Files) -> Result<(), PythonError> {
+    let mut names = BTreeSet::from_iter(program.files.keys().cloned());
+    if !program.dependencies.is_empty() {
+        let archived = Archive::decode(&program.dependencies).and_then(|archive| archive.names());
+        let archived = archived.ok_or(PythonError::MalformedArchive)?;
+        names.extend(archived.into_iter().filter(|name| !name.starts_with(pip::PACKAGES)));
+    }
+
+    let names = modules::unlisted(program, &names)?;
+    if names.is_empty() { Ok(()) } else { Err(PythonError::Unlisted { main: program.main.clone(), names }) }
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, PythonError> {

@@ -1,8 +1,7 @@
 //! Tells the author which files a plugin has, and which source files of its directory it lacks.
 
-use super::gitignore::GitIgnore;
 use super::main_file::{creates_plugin, is_policy, is_test};
-use super::{Source, language_of};
+use super::{Source, language_of, python};
 use crate::interpreters::Language;
 use crate::sources::is_ignored;
 use std::collections::BTreeSet;
@@ -19,21 +18,19 @@ pub(super) fn lines(source: &Source, packed: &BTreeSet<String>) -> Vec<String> {
         lines.push(format!("packed: {}", Vec::from_iter(packed.iter().map(String::as_str)).join(", ")));
     }
 
-    let mut git = GitIgnore::new(&source.directory);
-    for name in packed.iter().filter(|name| **name != source.main && git.contains(name)) {
-        lines.push(format!(
-            "warning: git ignores {name}, but the plugin uses it, so it is in the Plugin object"
-        ));
+    let mut others = BTreeSet::new();
+    let mut advice = "";
+    if source.is_directory {
+        others.extend(source_files(source, "").into_iter().filter(|name| !packed.contains(name)));
+    }
+    if source.language == Language::Python {
+        others.extend(python::omitted(source, packed));
+        advice = "; list those that it needs under `include` in `[tool.orlop]` of its PEP 723 block";
     }
 
-    let mut others = if source.is_directory { source_files(source, "") } else { Vec::new() };
-    others.retain(|name| !packed.contains(name));
-    others.sort();
     if !others.is_empty() {
-        lines.push(format!(
-            "warning: not part of the plugin, which does not import them: {}",
-            others.join(", ")
-        ));
+        let names = Vec::from_iter(others).join(", ");
+        lines.push(format!("warning: not part of the plugin, which does not import them: {names}{advice}"));
     }
     lines
 }

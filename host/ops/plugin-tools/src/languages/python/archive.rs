@@ -7,6 +7,8 @@ const LOCAL_HEADER: &[u8] = b"PK\x03\x04";
 const CENTRAL_HEADER: &[u8] = b"PK\x01\x02";
 const END: &[u8] = b"PK\x05\x06";
 const END_SIZE: usize = 22;
+const CENTRAL_HEADER_SIZE: usize = 46;
+const NAME_SIZE_OFFSET: usize = 28;
 
 const VERSION: u16 = 20;
 const UTF8_NAMES: u16 = 1 << 11;
@@ -31,6 +33,20 @@ impl Archive {
         let (entries, directory) = body.split_at_checked(offset).filter(|_| end.starts_with(END))?;
         let count = u16::from_le_bytes([c0, c1]);
         Some(Self { entries: entries.to_vec(), directory: directory.to_vec(), count })
+    }
+
+    /// Returns the names of the entries, or `None` if the directory is truncated.
+    pub(super) fn names(&self) -> Option<Vec<String>> {
+        let mut names = Vec::new();
+        let mut rest = self.directory.as_slice();
+        while !rest.is_empty() {
+            let (header, after) = rest.split_first_chunk::<CENTRAL_HEADER_SIZE>()?;
+            let size = u16::from_le_bytes([header[NAME_SIZE_OFFSET], header[NAME_SIZE_OFFSET + 1]]);
+            let (name, next) = after.split_at_checked(size.into())?;
+            names.push(String::from_utf8_lossy(name).into_owned());
+            rest = next;
+        }
+        Some(names)
     }
 
     pub(super) fn add(&mut self, name: &str, data: &[u8]) -> Result<(), PythonError> {

@@ -1,5 +1,6 @@
 //! Reads the inline script metadata of PEP 723.
 
+use super::include::Pattern;
 use super::{PythonError, version};
 use serde::Deserialize;
 use std::collections::BTreeMap;
@@ -17,6 +18,7 @@ pub(super) struct Metadata {
     pub(super) dependencies: Vec<String>,
     /// The line of the first dependency.
     pub(super) line: usize,
+    pub(super) include: Vec<Pattern>,
 }
 
 #[derive(Deserialize)]
@@ -27,6 +29,25 @@ struct Script {
     requires_python: Option<Spanned<String>>,
     #[serde(default)]
     tool: BTreeMap<Spanned<String>, toml::Value>,
+}
+
+/// A second view of [`Script`], with the one tool whose settings are ours.
+#[derive(Deserialize)]
+struct OwnScript {
+    #[serde(default)]
+    tool: Tools,
+}
+
+#[derive(Default, Deserialize)]
+struct Tools {
+    #[serde(default)]
+    orlop: Settings,
+}
+
+#[derive(Default, Deserialize)]
+struct Settings {
+    #[serde(default)]
+    include: Vec<Spanned<String>>,
 }
 
 /// Also checks `requires-python`.
@@ -68,6 +89,14 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Metadata, PythonError> {
         );
         return Err(invalid(line_of(tool), message));
     }
+    for (tool, settings) in script.tool.iter().filter(|(tool, _)| tool.get_ref() == "orlop") {
+        if let Some(key) = settings.as_table().and_then(|table| table.keys().find(|key| *key != "include")) {
+            return Err(invalid(
+                line_of(tool),
+                format!("unknown key `{key}` in `tool.orlop`; expected include"),
+            ));
+        }
+    }
     if let Some(required) = &script.requires_python {
         check_python(required.get_ref()).map_err(|message| invalid(line_of(required), message))?;
     }
@@ -75,11 +104,37 @@ pub(super) fn parse(path: &Path, text: &str) -> Result<Metadata, PythonError> {
         check_dependency(dependency.get_ref()).map_err(|message| invalid(line_of(dependency), message))?;
     }
 
+    let own: OwnScript = toml::from_str(&toml).map_err(malformed)?;
+    let mut include = Vec::new();
+    for pattern in &own.tool.orlop.include {
+        let line = line_of(pattern);
+        include.push(Pattern::new(pattern.get_ref(), line).map_err(|message| invalid(line, message))?);
+    }
+
     let line = script.dependencies.first().map_or(0, line_of);
     Ok(Metadata {
         dependencies: script.dependencies.iter().map(|it| it.get_ref().trim().to_owned()).collect(),
         line,
+        include,
     })
+}
+
+/// Returns the packages that the text of a `pyproject.toml` depends on, and the script does not.
+pub(super) fn undeclared(pyproject: &str, metadata: &Metadata) -> Vec<String> {
+    let Ok(file) = pyproject.parse::<toml::Value>() else { return Vec::new() };
+    let at = |path: &[&str]| path.iter().try_fold(&file, |table, key| table.get(*key));
+
+    let standard = at(&["project", "dependencies"]).and_then(toml::Value::as_array).into_iter().flatten();
+    let poetry =
+        at(&["tool", "poetry", "dependencies"]).and_then(toml::Value::as_table).into_iter().flatten();
+    let names =
+        standard.filter_map(|it| package_name(it.as_str()?)).chain(poetry.map(|(name, _)| name.as_str()));
+
+    let declared = metadata.dependencies.iter().filter_map(|it| package_name(it)).chain(["orlop", "python"]);
+    names
+        .filter(|name| !declared.clone().any(|it| it.eq_ignore_ascii_case(name)))
+        .map(str::to_owned)
+        .collect()
 }
 
 /// Returns the indexes of the first and last line of each `script` block.

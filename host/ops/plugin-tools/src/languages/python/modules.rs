@@ -1,11 +1,12 @@
 //! Selects the files that belong to a plugin.
 //!
-//! A plugin has the modules that it imports. An imported package also brings its other modules and its data, and a
-//! plugin that can import by a computed name has all modules of its own directory. Neither adds what git ignores.
+//! A plugin has the modules that it imports, and the files that its author lists under `include`. A project with
+//! `orlop-plugin.json` also has its other modules and the data of its packages, which must not be printed for git.
 
-use super::{PythonError, imports, inaccessible};
+use super::include::Pattern;
+use super::{PythonError, imports, inaccessible, metadata};
 use crate::languages::Source;
-use crate::languages::gitignore::GitIgnore;
+use orlop_plugin_set::program::Files;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
@@ -13,94 +14,123 @@ use std::path::Path;
 /// Never part of a plugin, if beside its main file. `orlop` has the types for editors.
 const EXCLUDED: [&str; 4] = ["node_modules", "orlop", "target", "tests"];
 
-/// A file that mentions one of these may load a module or its data without an import statement.
-const LOADERS: [&str; 4] = ["importlib", "pkgutil", "runpy", "__import__"];
-
 /// Returns the names of the files, relative to the source's directory.
 pub(in crate::languages) fn select(source: &Source) -> Result<BTreeSet<String>, PythonError> {
-    let mut names = BTreeSet::new();
-    add_with_imports(source, vec![source.main.clone()], &mut names)?;
-    let imported = names.clone();
-
-    let mut git = GitIgnore::new(&source.directory);
-    let mut omitted = BTreeSet::new();
-    loop {
-        let mut additions = implied(source, &names)?;
-        additions.retain(|name| !names.contains(name));
-        omitted.extend(additions.extract_if(.., |name| git.contains(name)));
-        if additions.is_empty() {
-            break;
-        }
-        add_with_imports(source, additions, &mut names)?;
+    let path = source.directory.join(&source.main);
+    let mut roots = Vec::new();
+    for pattern in metadata::parse(&path, &source.read(&source.main)?)?.include {
+        roots.extend(expand(source, &pattern)?);
     }
 
-    for name in omitted.difference(&names) {
-        eprintln!(
-            "warning: omitting {name}, because git ignores it; if the plugin needs it, edit .gitignore"
-        );
-    }
-    let idle = names.difference(&imported).filter(|name| name.ends_with(".py"));
-    let idle = Vec::from_iter(idle.map(String::as_str));
-    if !idle.is_empty() {
-        eprintln!("note: these run only if the plugin imports them by a computed name: {}", idle.join(", "));
+    let exists = |name: &str| !is_excluded(source, name) && source.directory.join(name).is_file();
+    let mut names = with_imports(&source.main, roots, &exists, &|name| Ok(source.read(name)?))?;
+    if source.has_plan_file() {
+        names.extend(walk(&source.directory, "", false, &|name| is_excluded(source, name))?);
     }
     Ok(names)
 }
 
-fn add_with_imports(
-    source: &Source,
-    mut pending: Vec<String>,
-    names: &mut BTreeSet<String>,
-) -> Result<(), PythonError> {
-    while let Some(name) = pending.pop() {
-        if names.insert(name.clone()) && is_module(source, &name) {
-            let modules = imports::find(&name, &source.read(&name)?);
-            pending.extend(modules.iter().flat_map(|module| resolve(source, module)));
-        }
-    }
-    Ok(())
+/// Returns the files that the plugin lacks, although it has their package.
+pub(in crate::languages) fn omitted(source: &Source, packed: &BTreeSet<String>) -> Vec<String> {
+    let packages = packed.iter().filter_map(|name| name.strip_suffix("__init__.py"));
+    let files = packages
+        .filter(|prefix| prefix.ends_with('/'))
+        .flat_map(|prefix| walk(&source.directory, prefix, true, &|name| is_excluded(source, name)));
+    files.flatten().filter(|name| !packed.contains(name)).collect()
 }
 
-/// Returns the files that these may use without importing them.
-fn implied(source: &Source, names: &BTreeSet<String>) -> Result<Vec<String>, PythonError> {
-    let excluded = |name: &str| is_excluded(source, name);
-    let mut found = Vec::new();
-    for package in names.iter().filter_map(|name| name.strip_suffix("/__init__.py")) {
-        found.extend(walk(&source.directory, &format!("{package}/"), true, &excluded)?);
+/// Returns those of a built program's `names` that it neither imports nor lists.
+pub(super) fn unlisted(program: &Files, names: &BTreeSet<String>) -> Result<Vec<String>, PythonError> {
+    let read = |name: &str| Ok(program.files.get(name).cloned().unwrap_or_default());
+    let patterns = metadata::parse(Path::new(&program.main), &read(&program.main)?)?.include;
+    let listed = names.iter().filter(|name| patterns.iter().any(|pattern| pattern.matches(name)));
+
+    let wanted = with_imports(&program.main, listed.cloned().collect(), &|name| names.contains(name), &read)?;
+    Ok(names.difference(&wanted).cloned().collect())
+}
+
+/// Returns the files that match a pattern. There must be one.
+fn expand(source: &Source, pattern: &Pattern) -> Result<Vec<String>, PythonError> {
+    let root = source.directory.join(".");
+    let invalid = |message| PythonError::Metadata {
+        path: source.directory.join(&source.main),
+        line: pattern.line,
+        message,
+    };
+
+    let is_skipped = |name: &str| {
+        let is_wanted =
+            if root.join(name).is_dir() { pattern.matches_below(name) } else { pattern.matches(name) };
+        !is_wanted || is_excluded(source, name)
+    };
+    let names = walk(&root, "", true, &is_skipped)?;
+    if names.is_empty() {
+        return Err(invalid(format!(
+            "`{}` in `include` matches no source file; correct or remove it (for a directory, write `NAME/**`)",
+            pattern.text
+        )));
     }
 
-    for name in names.iter().filter(|name| source.is_directory && is_module(source, name)) {
-        let text = source.read(name)?;
-        if LOADERS.iter().any(|loader| text.contains(loader)) {
-            found
-                .extend(walk(&source.directory, "", false, &excluded)?.into_iter().filter(|it| !is_test(it)));
-            break;
+    let inside = root.canonicalize().map_err(inaccessible(&root))?;
+    for name in names.iter().filter(|name| **name != pattern.text) {
+        let path = root.join(name);
+        let target = path.canonicalize().map_err(inaccessible(&path))?;
+        if !target.starts_with(&inside) {
+            return Err(invalid(format!(
+                "`{}` in `include` matches {name}, a link to {} outside the plugin's directory; remove the link, or \
+                 list files by their full names",
+                pattern.text,
+                target.display()
+            )));
         }
     }
-    Ok(found)
+    Ok(names)
+}
+
+/// Returns the main file, the `pending` files, and all that they import.
+fn with_imports(
+    main: &str,
+    mut pending: Vec<String>,
+    exists: &dyn Fn(&str) -> bool,
+    read: &dyn Fn(&str) -> Result<String, PythonError>,
+) -> Result<BTreeSet<String>, PythonError> {
+    let mut names = BTreeSet::new();
+    pending.push(main.to_owned());
+    while let Some(name) = pending.pop() {
+        if !names.insert(name.clone()) {
+            continue;
+        }
+
+        if name == main || name.ends_with(".py") {
+            let modules = imports::find(&name, &read(&name)?);
+            pending.extend(modules.iter().flat_map(|module| resolve(module, exists)));
+        }
+        // Python runs a package before it loads any of its modules or data.
+        if name != main {
+            let packages = name.match_indices('/').map(|(end, _)| format!("{}/__init__.py", &name[..end]));
+            pending.extend(packages.filter(|file| exists(file)));
+        }
+    }
+    Ok(names)
 }
 
 /// Returns the files that run when a module is imported: its own, and those of its packages.
-fn resolve(source: &Source, module: &str) -> Vec<String> {
+fn resolve(module: &str, exists: &dyn Fn(&str) -> bool) -> Vec<String> {
     let mut files = Vec::new();
     let mut path = String::new();
-    for part in module.split('/') {
+    for part in module.split('/').take_while(|part| !part.is_empty()) {
         path.push_str(part);
-        if part.is_empty() || is_excluded(source, &path) {
-            break;
-        }
 
+        let package = format!("{path}/__init__.py");
         let file = format!("{path}.py");
-        if is_package(&source.directory.join(&path)) {
-            files.push(format!("{path}/__init__.py"));
-        } else if source.directory.join(&file).is_file() {
+        if exists(&package) {
+            files.push(package);
+        } else if exists(&file) {
             files.push(file);
             break;
         }
         path.push('/');
     }
-
-    files.retain(|file| !is_excluded(source, file));
     files
 }
 
@@ -134,16 +164,7 @@ pub(super) fn walk(
 }
 
 fn is_excluded(source: &Source, name: &str) -> bool {
-    EXCLUDED.contains(&name) || source.ignores(name)
-}
-
-fn is_module(source: &Source, name: &str) -> bool {
-    name == source.main || name.ends_with(".py")
-}
-
-/// Recognizes pytest's files beside the main file.
-fn is_test(name: &str) -> bool {
-    !name.contains('/') && (name.starts_with("test_") || name.ends_with("_test.py") || name == "conftest.py")
+    name.split('/').next().is_some_and(|first| EXCLUDED.contains(&first)) || source.ignores(name)
 }
 
 fn is_package(directory: &Path) -> bool {

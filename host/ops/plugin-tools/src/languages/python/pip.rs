@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 use std::{fs, io};
 
 const REQUIREMENTS: &str = "requirements.txt";
-const PACKAGES: &str = "site-packages/";
+pub(super) const PACKAGES: &str = "site-packages/";
 
 /// Every host selects the same wheels. Native ones are accepted because some, such as PyYAML, have a pure fallback.
 const OPTIONS: &str = "--quiet --disable-pip-version-check --no-compile --only-binary :all: --implementation cp \

@@ -57,13 +57,13 @@ fn contains(files: &Files, text: &str) -> bool {
 }
 
 #[test]
-fn a_plugin_has_what_it_imports_and_with_importlib_all_modules_of_its_directory() {
+fn a_plugin_has_only_what_it_imports() {
     let main = "'''\nimport private\n'''\nimport secrets, orlop, first as one # import private\n\
         from space import (\n  inner,\n)\nif True: x = \"\\\"\"; import \\\n package.deep\n";
     let directory = directory(&[
         ("random.py", main),
         ("first.py", "def f():\n    from second import *\n"),
-        ("second.py", "import first"),
+        ("second.py", "import first, importlib"),
         ("space/inner.py", "from . import relative"),
         ("space/relative.py", ""),
         ("space/other.py", ""),
@@ -85,43 +85,94 @@ fn a_plugin_has_what_it_imports_and_with_importlib_all_modules_of_its_directory(
     let single = files(&source(&directory, false), None).unwrap();
     assert_eq!(
         names(&single),
-        "first.py package/__init__.py package/data.txt random.py second.py space/inner.py space/relative.py"
+        "first.py package/__init__.py random.py second.py space/inner.py space/relative.py"
     );
-    assert!(contains(&single, "package/image.png"));
+    assert!(single.dependencies.is_empty());
 
     assert_eq!(files(&source(&directory, true), None).unwrap(), single);
+}
 
-    fs::write(directory.path().join("second.py"), "import importlib").unwrap();
-    let whole = files(&source(&directory, true), None).unwrap();
-    let added = Vec::from_iter(whole.files.keys().filter(|name| !single.files.contains_key(*name)));
-    assert_eq!(added, ["private.py", "secrets.py", "space/other.py"]);
+fn including(patterns: &str) -> String {
+    format!("import lib\n# /// script\n# [tool.orlop]\n# include = [{patterns}]\n# ///\n")
 }
 
 #[test]
-fn what_git_ignores_is_packed_only_if_it_is_imported_and_the_author_is_told() {
+fn include_adds_files_with_their_imports_and_the_rest_is_reported() {
     let directory = directory(&[
-        ("random.py", "import importlib, lib.generated"),
-        (".gitignore", "local_*.py\n*.pem\ngenerated.py\n"),
-        ("local_settings.py", ""),
+        ("random.py", &including("'lib/**/*.csv', 'rules/r*.py'")),
         ("lib/__init__.py", ""),
-        ("lib/generated.py", ""),
-        ("lib/key.pem", ""),
-        ("lib/table.csv", ""),
-        ("more/policy.rego", ""),
+        ("lib/id_rsa", ""),
+        ("lib/a.csv", ""),
+        ("lib/.b.csv", ""),
+        ("lib/deep/c.csv", ""),
+        ("rules/__init__.py", ""),
+        ("rules/red.py", "import shared"),
+        ("rules/blue.py", ""),
+        ("shared.py", ""),
         ("other.ts", ""),
-        ("scripts/release.py", ""),
-        ("tests/a.py", ""),
     ]);
 
-    let report = |is_directory| {
-        let source = source(&directory, is_directory);
-        crate::languages::report::lines(&source, &select(&source).unwrap())
+    let source = source(&directory, true);
+    let lines = crate::languages::report::lines(&source, &select(&source).unwrap());
+    assert_eq!(
+        lines[0],
+        "packed: lib/__init__.py, lib/a.csv, lib/deep/c.csv, random.py, rules/__init__.py, rules/red.py, shared.py"
+    );
+    assert!(
+        lines[1].contains(": lib/id_rsa, other.ts, rules/blue.py;") && lines[1].contains("`include`"),
+        "{lines:?}"
+    );
+    check_disclosure(&files(&source, None).unwrap()).unwrap();
+}
+
+#[test]
+fn a_pattern_must_match_and_only_a_full_name_follows_a_link_out_of_the_directory() {
+    let outside = directory(&[("key", "")]);
+    let directory = directory(&[("lib/__init__.py", ""), ("scripts/release.py", "")]);
+    std::os::unix::fs::symlink(outside.path().join("key"), directory.path().join("lib/link")).unwrap();
+    let collect = |patterns| {
+        fs::write(directory.path().join("random.py"), including(patterns)).unwrap();
+        files(&source(&directory, true), None)
     };
-    let lines = report(true);
-    assert_eq!(lines[0], "packed: lib/__init__.py, lib/generated.py, lib/table.csv, random.py");
-    assert!(lines[1].contains("git ignores lib/generated.py"), "{lines:?}");
-    assert!(lines[2].ends_with(": local_settings.py, more/policy.rego, other.ts"), "{lines:?}");
-    assert_eq!(report(false), lines[..2]);
+
+    for patterns in ["'lib/*'", "'lib'", "'absent'", "'scripts/*'", "'../key'", "'/etc/hostname'"] {
+        assert!(matches!(collect(patterns), Err(PythonError::Metadata { line: 4, .. })), "{patterns}");
+    }
+    assert_eq!(names(&collect("'lib/link'").unwrap()), "lib/__init__.py lib/link random.py");
+}
+
+#[test]
+fn a_project_has_all_modules_and_package_data_but_discloses_only_what_is_listed() {
+    let directory = directory(&[
+        ("orlop-plugin.json", "{}"),
+        ("random.py", "import lib"),
+        ("dynamic.py", ""),
+        ("notes.txt", ""),
+        ("lib/__init__.py", ""),
+        ("lib/.env", ""),
+        ("lib/binary", "\0"),
+        ("lib/table.csv", ""),
+        ("scripts/release.py", ""),
+        ("env/pyvenv.cfg", ""),
+        ("env/site.py", ""),
+    ]);
+
+    let program = files(&source(&directory, true), None).unwrap();
+    assert_eq!(names(&program), "dynamic.py lib/__init__.py lib/table.csv random.py");
+    assert!(matches!(
+        check_disclosure(&program),
+        Err(PythonError::Unlisted { names, .. }) if names == ["dynamic.py", "lib/binary", "lib/table.csv"]
+    ));
+
+    fs::write(directory.path().join("random.py"), including("'dynamic.py', 'lib/**'")).unwrap();
+    check_disclosure(&files(&source(&directory, true), None).unwrap()).unwrap();
+}
+
+#[test]
+fn dependencies_that_only_pyproject_has_are_found() {
+    let metadata = parse("# /// script\n# dependencies = ['pyyaml']\n# ///").unwrap();
+    let pyproject = "[project]\ndependencies = ['idna>=3', 'PyYAML']\n[tool.poetry.dependencies]\npython = '3'\nsix = '1'";
+    assert_eq!(metadata::undeclared(pyproject, &metadata), ["idna", "six"]);
 }
 
 #[test]
@@ -131,7 +182,7 @@ fn metadata_is_read_as_specified() {
     for text in [block.to_owned(), format!("\u{feff}{}", block.replace('\n', "\r\n"))] {
         assert_eq!(
             parse(&text).unwrap(),
-            metadata::Metadata { dependencies: vec!["a[b]>=1".into()], line: 5 }
+            metadata::Metadata { dependencies: vec!["a[b]>=1".into()], line: 5, include: Vec::new() }
         );
     }
 
@@ -150,6 +201,8 @@ fn an_error_in_the_metadata_has_its_line() {
         ("# dependencies = []\n# dependency = []", 5),
         ("# dependencies = ['a']\n# [tool.uv.sources]\n# a = { path = 'a' }", 5),
         ("# [tool.ruff]\n# [[tool.uv.index]]\n# url = 'a'", 5),
+        ("# [tool.orlop]\n# includes = []", 4),
+        ("# [tool.orlop]\n# include = 'a'", 5),
         ("# tool.uv.index-url = 'a'", 4),
         ("# requires-python = '<3.13'", 4),
         ("# requires-python = '3.14'", 4),
