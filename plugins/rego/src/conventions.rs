@@ -1,15 +1,15 @@
 //! Checks that a Rego file follows Gatekeeper's conventions.
 //!
 //! An undefined reference is no error in Rego, so a policy with a wrong name, or one for Conftest or OPA's own webhook,
-//! would compile and allow every request. Therefore `violation` must reach each rule of the policy, and each constant path
-//! that it reaches must exist. A ConstraintTemplate is known to be written for Gatekeeper, and is not checked.
+//! would compile and allow every request. Therefore each rule of the policy must be used, and each constant path that
+//! `violation` reaches must exist. A ConstraintTemplate is known to be written for Gatekeeper, and is not checked.
 
-use crate::definitions::{self, Definition, Use, reachable};
+use crate::definitions::{self, Definition, Use, reachable, reachable_from};
 use crate::program::Constraint;
 use crate::review;
 use crate::syntax::{Step, rule_name};
 use anyhow::{Result, bail};
-use regorus::unstable::{Module, Rule, RuleHead};
+use regorus::unstable::Module;
 use std::collections::BTreeMap;
 
 /// The first module is the policy, and the others are libraries.
@@ -35,9 +35,9 @@ fn sees_request(used: &Use<'_>) -> bool {
 }
 
 fn check_reachability(definitions: &[Definition<'_>]) -> Result<()> {
-    let reached = reachable(definitions, |_| true);
+    let reached = reachable_from(definitions, is_root, |_| true);
     for (index, definition) in definitions.iter().enumerate() {
-        if !definition.is_library && !reached.contains(&index) && !is_constant(definition) {
+        if !definition.is_library && !reached.contains(&index) {
             bail!(rule_name(definition.rule).span().error(&format!(
                 "`{}` would never be evaluated, because `violation` does not use it; remove it, or write \
                  `violation contains {{\"msg\": msg}} if {{ … }}` for each reason to reject `input.review.object`, and \
@@ -49,10 +49,9 @@ fn check_reachability(definitions: &[Definition<'_>]) -> Result<()> {
     Ok(())
 }
 
-/// A constant decides nothing, and can be meant for another tool, as Konstraint's `policyID` is.
-fn is_constant(definition: &Definition<'_>) -> bool {
-    definition.uses.is_empty()
-        && matches!(definition.rule, Rule::Spec { head: RuleHead::Compr { .. }, bodies, .. } if bodies.is_empty())
+/// Whether `violation`, `opa test` or Konstraint evaluates a rule with this name.
+fn is_root(name: &str) -> bool {
+    ["violation", "policyID"].contains(&name) || name.starts_with("test_") || name.starts_with("todo_test_")
 }
 
 fn check_library(used: &Use<'_>) -> Result<()> {

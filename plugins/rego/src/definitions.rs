@@ -66,8 +66,16 @@ pub(crate) fn reachable(
     definitions: &[Definition<'_>],
     follows: impl Fn(&Use<'_>) -> bool,
 ) -> BTreeSet<usize> {
-    let is_entry =
-        |index: &usize| !definitions[*index].is_library && definitions[*index].name() == "violation";
+    reachable_from(definitions, |name| name == "violation", follows)
+}
+
+/// Like [`reachable`], from each rule of the policy whose name `is_root` accepts.
+pub(crate) fn reachable_from(
+    definitions: &[Definition<'_>],
+    is_root: impl Fn(&str) -> bool,
+    follows: impl Fn(&Use<'_>) -> bool,
+) -> BTreeSet<usize> {
+    let is_entry = |index: &usize| !definitions[*index].is_library && is_root(definitions[*index].name());
     let mut pending: Vec<_> = (0..definitions.len()).filter(is_entry).collect();
     let mut reached = BTreeSet::new();
 

@@ -121,6 +121,36 @@ fn commands_without_a_cluster_take_a_file() -> Result<()> {
 }
 
 #[test]
+fn tests_that_never_violate_a_rego_policy_pass_with_a_warning() -> Result<()> {
+    let directory = Directory::new()?;
+    fs::create_dir(directory.path("tests/names"))?;
+    let requests = RULE_TEST.replace("{metadata", "{apiVersion: v1, kind: Pod, metadata");
+    fs::write(directory.path("tests/names/pods.yaml"), requests)?;
+
+    for (action, path, warns) in [
+        ("deny", "object.metadata.name", false),
+        ("warn", "object.metadata.name", false),
+        ("deny", "metadata.name", true),
+    ] {
+        let policy = format!(
+            r#"# METADATA
+# custom: {{enforcement: {action}, matchers: {{kinds: [{{apiGroups: [""], kinds: [Pod]}}]}}}}
+package names
+violation contains {{"msg": "no"}} if {{ review := input.review; review.{path} == "web" }}
+"#
+        );
+        fs::write(directory.path("names.rego"), policy)?;
+
+        let output = capture(&mut directory.orlop("plugin test names.rego --update")?)?;
+        ensure!(
+            output.success && output.stderr.contains("no test made") == warns,
+            "{action} {path}: {output:?}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn a_file_is_reloaded_applied_and_shadowed() -> Result<()> {
     let directory = Directory::new()?;
     let dev = DevLoop::start_with(&mut directory.orlop("dev --plugin My_Rule.py")?)?;

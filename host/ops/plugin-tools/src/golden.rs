@@ -53,6 +53,7 @@ mod scheduler;
 mod steps;
 mod writes;
 
+pub use admission::denies_or_warns;
 pub(crate) use admission::{matches_rules, request as admission_request};
 pub(crate) use controller::request as reconcile_request;
 pub use diff::difference;

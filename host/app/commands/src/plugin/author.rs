@@ -1,6 +1,6 @@
 //! The plugin commands that need no cluster: new, build, test, bench, replay and diff.
 
-use super::results::{Status, indented};
+use super::results::{Results, Status, indented};
 use super::{
     BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, inspect, module,
     replacement, show,
@@ -181,11 +181,13 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
         return super::faults::test(args, &workbench, &plugin, &tests);
     }
 
-    let mut results = super::suites::run(args, &workbench, &suites)?;
+    let mut results = Results::new(args.output);
+    let mut is_violated = super::suites::run(args, &workbench, &suites, &mut results)?;
     let mut has_failures = false;
     let mut has_differences = false;
     for test in &tests {
         let mut found = test.run(&workbench, &plugin)?;
+        is_violated |= golden::denies_or_warns(&found);
         if args.log {
             workbench
                 .take_log()
@@ -233,6 +235,9 @@ pub(super) fn test(args: &TestArgs) -> Result<Verdict> {
         results.add(&test.name(), note, status, details)?;
     }
 
+    if project.is_rego() && !is_violated {
+        super::suites::warn_of_no_violation();
+    }
     results.finish(if has_failures {
         "\na failure is not saved as the expected output; if it is what you want to test, run with --update \
          --accept-failures"

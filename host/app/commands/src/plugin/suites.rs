@@ -19,14 +19,22 @@ pub(super) fn load(project: &Project) -> Result<Vec<Suite>> {
     Ok(suites)
 }
 
-pub(super) fn run(args: &TestArgs, workbench: &Workbench, suites: &[Suite]) -> Result<Results> {
-    let mut results = Results::new(args.output);
+/// Returns whether any case had a violation.
+pub(super) fn run(
+    args: &TestArgs,
+    workbench: &Workbench,
+    suites: &[Suite],
+    results: &mut Results,
+) -> Result<bool> {
     if suites.is_empty() {
-        return Ok(results);
+        return Ok(false);
     }
 
     let runner = Runner::new(workbench)?;
-    for CaseResult { name, outcome, log } in suites.iter().flat_map(|suite| runner.run(suite)) {
+    let mut is_violated = false;
+    for CaseResult { name, outcome, has_violations, log } in suites.iter().flat_map(|suite| runner.run(suite))
+    {
+        is_violated |= has_violations;
         for line in log.iter().filter(|_| args.log) {
             eprintln!("{}", show::printable(&format!("{name}: {line}")));
         }
@@ -38,7 +46,15 @@ pub(super) fn run(args: &TestArgs, workbench: &Workbench, suites: &[Suite]) -> R
         };
         results.add(&name, "", status, details)?;
     }
-    Ok(results)
+    Ok(is_violated)
+}
+
+/// A wrong path is undefined in Rego, so only a violation shows that a policy works.
+pub(super) fn warn_of_no_violation() {
+    eprintln!(
+        "warning: no test made the policy deny or warn, so it may allow every request; add a test that violates \
+         it, or check its paths in `input`, its kinds and its enforcement action"
+    );
 }
 
 /// Runs suites without a plugin.
@@ -48,7 +64,12 @@ pub(super) fn test(args: &TestArgs, suites: &[Suite]) -> Result<Verdict> {
         "{} has only gator suites; --update, --faults and --module are for golden tests",
         args.directory.display()
     );
-    run(args, &super::author::workbench()?, suites)?.finish("")
+
+    let mut results = Results::new(args.output);
+    if !run(args, &super::author::workbench()?, suites, &mut results)? {
+        warn_of_no_violation();
+    }
+    results.finish("")
 }
 
 /// Runs the suites in a path that is not a plugin. `error` is the result if it has none.

@@ -6,7 +6,7 @@ use super::{InputError, defaults, failure, list, normal_form, objects};
 use crate::resources::{self, InvalidObject, Resources};
 use crate::workbench::Workbench;
 use orlop_admission::change::Part;
-use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::json::pointer::{items, text};
 use orlop_apimachinery::patch::json_patch;
 use orlop_plugin::manifest::AdmissionManifest;
 use orlop_plugin::manifest::admission::{Phase, Rule};
@@ -56,6 +56,12 @@ pub(super) fn run(
         out.push(result);
     }
     Ok(json!({ "requests": out }))
+}
+
+/// Whether the output of a test has a denial or a warning.
+#[must_use]
+pub fn denies_or_warns(output: &Value) -> bool {
+    items(output, "/requests").any(|result| result["allowed"] == false || result.get("warnings").is_some())
 }
 
 /// Checks that the API server would accept the object that the plugin has patched and allowed.

@@ -97,7 +97,13 @@ impl Document {
 
 impl fmt::Display for Document {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}: {} \"{}\"", self.file, self.line, self.kind(), self.name())
+        write!(f, "{}:{}", self.file, self.line)?;
+        match (self.kind(), self.name()) {
+            ("", "") => Ok(()),
+            (kind, "") => write!(f, ": {kind}"),
+            ("", name) => write!(f, ": \"{name}\""),
+            (kind, name) => write!(f, ": {kind} \"{name}\""),
+        }
     }
 }
 

@@ -74,6 +74,8 @@ pub struct CaseResult {
     pub name: String,
     /// What happened.
     pub outcome: Outcome,
+    /// Whether the policy reported a violation.
+    pub has_violations: bool,
     /// The output of `print`.
     pub log: Vec<String>,
 }
@@ -174,27 +176,40 @@ impl<'a> Runner<'a> {
     #[must_use]
     pub fn run(&self, suite: &Suite) -> Vec<CaseResult> {
         let mut results = Vec::new();
-        let mut report = |name: &str, outcome: Result<Outcome, RegoError>| {
+        let mut report = |name: &str, outcome: Result<Outcome, RegoError>, has_violations: bool| {
             results.push(CaseResult {
                 name: format!("{}: {name}", suite.document.file),
                 outcome: outcome.unwrap_or_else(|error| Outcome::Failed(ErrorChain(&error).to_string())),
+                has_violations,
                 log: self.workbench.take_log(),
             });
         };
 
         for test in &suite.spec.tests {
             if suite.spec.skip || test.skip {
-                report(&test.name, Ok(Outcome::Skipped));
+                report(&test.name, Ok(Outcome::Skipped), false);
             } else if test.invalid {
-                report(&test.name, expect_invalid(suite, test));
+                report(&test.name, expect_invalid(suite, test), false);
             } else {
                 match self.start(suite, test) {
                     Ok(mut slot) => {
                         for case in &test.cases {
-                            report(&format!("{}/{}", test.name, case.name), run_case(&mut slot, suite, case));
+                            let name = format!("{}/{}", test.name, case.name);
+                            if case.skip {
+                                report(&name, Ok(Outcome::Skipped), false);
+                                continue;
+                            }
+
+                            let messages = violations(&mut slot, suite, case);
+                            let has_violations = messages.as_ref().is_ok_and(|messages| !messages.is_empty());
+                            report(
+                                &name,
+                                messages.map(|messages| check_assertions(case, &messages)),
+                                has_violations,
+                            );
                         }
                     }
-                    Err(error) => report(&test.name, Err(error)),
+                    Err(error) => report(&test.name, Err(error), false),
                 }
             }
         }
@@ -236,15 +251,15 @@ fn expect_invalid(suite: &Suite, test: &Test) -> Result<Outcome, RegoError> {
     }
 }
 
-fn run_case(slot: &mut Slot<AdmissionWorld>, suite: &Suite, case: &Case) -> Result<Outcome, RegoError> {
-    if case.skip {
-        return Ok(Outcome::Skipped);
-    }
+fn violations(slot: &mut Slot<AdmissionWorld>, suite: &Suite, case: &Case) -> Result<Vec<String>, RegoError> {
     if case.assertions.is_empty() {
         return Err(suite.document.invalid("a case needs `assertions`"));
     }
 
-    let messages = review::violations(slot, &suite.read_one(&case.object)?, &suite.inventory(case)?)?;
-    let failure = case.assertions.iter().find_map(|assertion| assertion.failure(&messages));
-    Ok(failure.map_or(Outcome::Passed, Outcome::Failed))
+    review::violations(slot, &suite.read_one(&case.object)?, &suite.inventory(case)?)
+}
+
+fn check_assertions(case: &Case, messages: &[String]) -> Outcome {
+    let failure = case.assertions.iter().find_map(|assertion| assertion.failure(messages));
+    failure.map_or(Outcome::Passed, Outcome::Failed)
 }

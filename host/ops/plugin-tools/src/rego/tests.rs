@@ -89,6 +89,18 @@ fn what_would_not_be_enforced_is_refused_with_its_file() {
 }
 
 #[test]
+fn an_error_omits_a_missing_kind_or_name() {
+    for (object, start) in [
+        ("{requests: []}", "0.yaml:1: expected"),
+        ("{kind: Pod}", "0.yaml:1: Pod: expected"),
+        ("{metadata: {name: a}}", "0.yaml:1: \"a\": expected"),
+    ] {
+        let error = read(&[yaml(object)]).err().unwrap().to_string();
+        assert!(error.starts_with(start), "{error}");
+    }
+}
+
+#[test]
 fn parameters_get_defaults_and_legacy_schemas_keep_unknown_ones() {
     let mut legacy = template(ALWAYS);
     legacy["apiVersion"] = json!("templates.gatekeeper.sh/v1beta1");

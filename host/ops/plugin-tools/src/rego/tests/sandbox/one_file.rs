@@ -176,6 +176,7 @@ fn a_policy_that_would_not_work_as_written_is_refused() {
         ("package names", "", 8, "must begin with `package NAME`"),
         (rule, "\ndeny contains", 8, "`deny` would never be evaluated"),
         (rule, "warn_name contains 1 if true\nviolation contains", 7, "`warn_name` would never"),
+        (rule, "deny := true\nviolation contains", 7, "`deny` would never"),
         (rule, "default allow := false\nviolation contains", 7, "`allow` would never"),
         (rule, "violations contains 1 if true\nviolation contains", 7, "`violations` would never"),
         (rule, "a if b\nb if input.review.dryRun\nviolation contains", 7, "`a` would never"),
@@ -193,6 +194,19 @@ fn a_policy_that_would_not_work_as_written_is_refused() {
     let (without_rules, _) = POLICY.split_once(rule).unwrap();
     let error = module_of_file("policy.rego", without_rules).err().unwrap();
     assert!(error.contains("policy.rego: no rule `violation`"), "{error}");
+}
+
+#[test]
+fn inline_unit_tests_are_accepted_and_decide_nothing() {
+    let tests = r#"named(name) := {"review": {"object": {"metadata": {"name": name}}}}
+test_web if { count(violation) == 1 with input as named("web") }
+test_input if not input.request
+todo_test_db if false
+"#;
+    let wasm = module_of_file("policy.rego", &format!("{POLICY}{tests}")).unwrap();
+
+    assert_eq!(decide_with(&wasm, pod())["message"], "[policy] no");
+    assert_eq!(decide_with(&wasm, create("Pod", "{name: db, namespace: a}")), yaml("warnings: []"));
 }
 
 /// Builds a policy that reads the object from a library, whose rules start on line 2.
@@ -302,4 +316,5 @@ fn a_suite_finds_its_template_and_constraint_in_one_file() {
 
     let results = Runner::new(&WORKBENCH).unwrap().run(&suite::load(directory.path()).unwrap()[0]);
     assert_eq!(results[0].outcome, Outcome::Passed);
+    assert!(results[0].has_violations);
 }
