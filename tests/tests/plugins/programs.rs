@@ -137,6 +137,30 @@ pub(super) fn a_printed_program_overrides_what_commands_have_set(c: &Cluster) ->
         let stated = c.jsonpath(&["plugin", "door"], "{.spec.grants}{.spec.shadowDigest}")?;
         ensure!(stated == "[]", "{stated}");
 
+        for flags in ["--audit-only --grant", "--namespaces kube-public", "--config {}"] {
+            orlop(&format!("plugin apply door.rego {flags}"))?;
+            let difference = c.try_kubectl(&["diff", "-f", &path])?;
+            ensure!(difference.stdout.contains("\n-  audit:") == flags.contains("audit"), "{difference:?}");
+
+            sync()?;
+            let left = c.jsonpath(&["plugin", "door"], "{.spec.audit}{.spec.namespaces}{.spec.config}")?;
+            ensure!(left.is_empty(), "{mode:?} after {flags}: {left}");
+            await_denial(c, "shadowed")?;
+        }
+
+        write("rolled back")?;
+        orlop("plugin apply door.rego")?;
+        orlop("plugin rollback door")?;
+        sync()?;
+        ensure!(!c.jsonpath(&["plugin", "door"], "{.spec.revision}")?.is_empty(), "{mode:?}");
+        await_denial(c, "shadowed")?;
+
+        fs::write(c.dir().join("door.wasm"), admission::plugin("door", admission::ALLOW))?;
+        orlop("plugin apply door.wasm")?;
+        sync()?;
+        await_denial(c, "rolled back")?;
+        ensure!(c.jsonpath(&["plugin", "door"], r"{.metadata.annotations.orlop\.dev/module}")?.is_empty());
+
         fs::write(c.dir().join("other.rego"), POLICY)?;
         let out = orlop("plugin apply other.rego --name door")?;
         ensure!(out.stderr.contains("other.rego (admission) replaces door.rego (admission)"), "{out:?}");

@@ -19,6 +19,7 @@ mod faults;
 pub(super) mod finalizers;
 mod inspect;
 mod interpreters;
+mod last_applied;
 mod list;
 pub(crate) mod module;
 mod permissions;

@@ -15,6 +15,9 @@ pub(super) const POLL: Duration = Duration::from_millis(150);
 /// How often a write is attempted when it conflicts with concurrent changes.
 pub(super) const MAX_ATTEMPTS: usize = 20;
 pub(super) const FIELD_MANAGER: &str = "orlop-plugin";
+/// The manager of rollbacks and promotions, which must survive a sync. `kubectl apply --server-side` takes over all
+/// fields of [`FIELD_MANAGER`], because that writes the last-applied configuration.
+pub(super) const REVISION_MANAGER: &str = "orlop-plugin-revisions";
 
 pub(super) async fn client(connection: &ClusterFlags) -> Result<kube::Client> {
     connection.kubeconfigs().kube_client().await

@@ -1,9 +1,11 @@
 //! Plugin objects of a running cluster: writing, waiting, history, rollback.
 
 use super::api::{
-    FIELD_MANAGER, MAX_ATTEMPTS, POLL, api, condition, field, get, is_built_in, items, number, plugins,
+    FIELD_MANAGER, MAX_ATTEMPTS, POLL, REVISION_MANAGER, api, condition, field, get, is_built_in, items,
+    number, plugins,
 };
 use super::attached::{self, Liveness};
+use super::last_applied;
 use super::rbac::{self, Revisions};
 use super::spec::{ApplySettings, ResolvedSource, new_object, revise};
 use super::{Output, RollbackArgs, ShowArgs, Verdict, list, replacement, show, stranded};
@@ -158,11 +160,11 @@ fn warn_of_unserved(plugin: &DynamicObject) {
 }
 
 pub(super) async fn patch(plugins: &Api<DynamicObject>, name: &str, spec: Value) -> Result<i64> {
-    merge(plugins, name, json!({ "spec": spec })).await
+    merge(plugins, name, FIELD_MANAGER, json!({ "spec": spec })).await
 }
 
-async fn merge(plugins: &Api<DynamicObject>, name: &str, patch: Value) -> Result<i64> {
-    let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
+async fn merge(plugins: &Api<DynamicObject>, name: &str, manager: &str, patch: Value) -> Result<i64> {
+    let parameters = PatchParams { field_manager: Some(manager.into()), ..PatchParams::default() };
     let patched = plugins.patch(name, &parameters, &Patch::Merge(patch)).await;
     let patched = patched.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?;
     Ok(patched.metadata.generation.unwrap_or(0))
@@ -188,11 +190,20 @@ pub(super) async fn write(
     settings: &ApplySettings,
 ) -> Result<Written> {
     let generation = |object: &DynamicObject| object.metadata.generation.unwrap_or(0);
+
+    let mut stated = new_object(name);
+    revise(&mut stated, found, located, settings);
+    let revised = |before: Value| {
+        let mut object = before.clone();
+        revise(&mut object, found, located, settings);
+        last_applied::record(&mut object, &before, &stated);
+        object
+    };
+
     for _ in 0..MAX_ATTEMPTS {
         let written = match plugins.get_opt(name).await? {
             Some(there) => {
-                let mut object = serde_json::to_value(&there)?;
-                revise(&mut object, found, located, settings);
+                let object = revised(serde_json::to_value(&there)?);
                 let kept = settings.config.is_none()
                     && object.pointer("/spec/config").is_some_and(|c| !c.is_null() && *c != json!({}));
                 replace(plugins, name, &object).await.map(|written| Written {
@@ -203,8 +214,7 @@ pub(super) async fn write(
                 })
             }
             None => {
-                let mut object = new_object(name);
-                revise(&mut object, found, located, settings);
+                let object = revised(new_object(name));
                 let params =
                     PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
                 let object = serde_json::from_value(object)?;
@@ -330,7 +340,9 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
     if args.undo {
         let metadata = json!({ "annotations": { ROLLBACK: null } });
         let spec = json!({ "revision": null, "enabled": null });
-        let generation = merge(&plugins, &args.name, json!({ "metadata": metadata, "spec": spec })).await?;
+        let generation =
+            merge(&plugins, &args.name, REVISION_MANAGER, json!({ "metadata": metadata, "spec": spec }))
+                .await?;
         restore_roles(&plugins, &args, generation).await?;
         return wait(&plugins, &args.name, generation, args.wait.timeout, |_| true).await;
     }
@@ -374,7 +386,7 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
 
     let rollback = controls::rollback(to.unsigned_abs(), plugin.metadata.generation.unwrap_or(0));
     let pin = json!({ "metadata": { "annotations": { ROLLBACK: rollback } }, "spec": { "revision": to } });
-    let generation = merge(&plugins, &args.name, pin).await?;
+    let generation = merge(&plugins, &args.name, REVISION_MANAGER, pin).await?;
     if ![active, number(&plugin, "/status/standbyRevision")].contains(&to) {
         restore_roles(&plugins, &args, generation).await?;
     }
@@ -429,7 +441,7 @@ pub(super) async fn disable(
 ) -> Result<()> {
     let patch =
         json!({ "metadata": { "annotations": { ROLLBACK: rollback } }, "spec": { "enabled": false } });
-    let generation = merge(plugins, name, patch).await?;
+    let generation = merge(plugins, name, REVISION_MANAGER, patch).await?;
     // The next replica to start will not load it.
     if attached::outage(&plugins.clone().into_client()).await.is_some() {
         return Ok(());

@@ -54,7 +54,8 @@ pub(super) fn print(
     Ok(Verdict::Success)
 }
 
-/// `kubectl apply` keeps a field that another client has set, unless the file has a value for it.
+/// Resets permissions and the shadow also for appliers that ignore the last-applied configuration, such as the manifests
+/// directory, and if they were set with a patch.
 ///
 /// `enabled` and `revision` are left out, because a sync of the unchanged file would end a rollback.
 fn state_empty_fields(spec: &mut Value) {

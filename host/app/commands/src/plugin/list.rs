@@ -1,6 +1,7 @@
 //! `orlop plugin list`.
 
 use super::api::{field, is_built_in, plugins};
+use super::last_applied::LAST_APPLIED;
 use super::{ClusterFlags, Verdict, replacement, show, stranded};
 use anyhow::{Context, Result};
 use kube::api::ListParams;
@@ -76,8 +77,7 @@ pub(super) fn without_module(mut object: DynamicObject, kind: &str) -> DynamicOb
     object.types = Some(kube::core::TypeMeta { api_version: PLUGINS.api_version(), kind: kind.to_owned() });
     object.metadata.managed_fields = None;
     if let Some(annotations) = &mut object.metadata.annotations {
-        annotations
-            .retain(|key, _| key != MODULE && key != "kubectl.kubernetes.io/last-applied-configuration");
+        annotations.retain(|key, _| key != MODULE && key != LAST_APPLIED);
     }
     if let Some(inline) = object.data.pointer_mut("/spec/source/inline") {
         *inline = "".into();

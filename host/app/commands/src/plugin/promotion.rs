@@ -1,6 +1,6 @@
 //! `orlop plugin promote`, and the pause of `apply --shadow` that it ends. Neither changes a user's `spec.rollout`.
 
-use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, field, get, items, number, plugins, until};
+use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, REVISION_MANAGER, field, get, items, number, plugins, until};
 use super::cluster::{is_in_rollout, is_update_pending, settle, wait};
 use super::{PromoteArgs, Verdict};
 use anyhow::{Context, Result, bail, ensure};
@@ -122,7 +122,7 @@ pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
 /// Promotes the generation that `seen` has, and returns the resulting one.
 async fn write(plugins: &Api<DynamicObject>, seen: &DynamicObject) -> Result<i64> {
     let name = seen.name_any();
-    let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
+    let parameters = PatchParams { field_manager: Some(REVISION_MANAGER.into()), ..PatchParams::default() };
 
     for _ in 0..MAX_ATTEMPTS {
         let plugin = get(plugins, &name).await?;
