@@ -2,32 +2,13 @@
 
 use anyhow::{Result, ensure};
 use orlop_apimachinery::names;
-use orlop_submit::{BatchOptions, Context, Files, JOB_IDS, Plan, Script};
-use std::path::{Path, PathBuf};
-
-/// Has every directory, and the input as `in.sh`.
-struct Client<'a>(&'a [u8]);
-
-impl Files for Client<'_> {
-    fn read(&self, path: &Path) -> Option<String> {
-        (path == Path::new("/home/ann/in.sh")).then(|| String::from_utf8_lossy(self.0).into_owned())
-    }
-
-    fn directory(&self, path: &Path) -> Option<PathBuf> {
-        Some(path.to_owned())
-    }
-
-    fn is_writable(&self, _: &Path) -> bool {
-        true
-    }
-}
+use orlop_submit::{BatchOptions, Context, JOB_IDS, Plan, Script};
 
 pub(crate) fn seeds() -> Result<Vec<Vec<u8>>> {
     let scripts = [
         "#!/usr/bin/env bash\r\n#SBATCH --image=i -J 'a b' -t 1-2:3:4 -a 1-9:2,20%3 -o %x/%3a # c\r\nsrun a\r\n",
         "#SBATCH --image i -N 2-4 -n 5 --gres=gpu:a:2 --mem-per-cpu 2G\n#SBATCH --signal B:USR1@9\nmpirun a",
         "#SBATCH --image i -G 4 --cpus-per-gpu 2 -d afterok:a:b -C a=b --export ALL,A=$(B) -D ~/a\n",
-        "#SBATCH --image i\nD=/a$1; cd ${D:-b}/$C && mkdir /tmp/a; (pushd ..; source ~/in.sh)\n",
     ];
     Ok(scripts.map(Vec::from).into())
 }
@@ -42,7 +23,7 @@ pub(crate) fn run(input: &[u8]) -> Result<()> {
         ..Context::default()
     };
     let Ok(script) = Script::new("a.sh", input) else { return Ok(()) };
-    let Ok(plan) = Plan::batch(context, BatchOptions::default(), script, Vec::new(), &Client(input)) else {
+    let Ok(plan) = Plan::batch(context, BatchOptions::default(), script, Vec::new()) else {
         return Ok(());
     };
 

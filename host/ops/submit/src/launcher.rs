@@ -72,9 +72,8 @@ fn path_tests(plan: &Plan) -> String {
         Some(_) => plan.context.shared_directories().map(pattern).collect(),
         None => vec!["*".to_owned()],
     };
-    let absent = plan.absent.iter().map(pattern).collect();
 
-    function("is_shared", shared) + &function("is_absent", absent)
+    function("is_shared", shared) + &function("is_absent", Vec::new())
 }
 
 fn settings(plan: &Plan) -> String {
@@ -123,9 +122,6 @@ fn batch(plan: &Plan, script: &Script) -> String {
         text += &compact(include_str!("launcher/workers.sh"));
     }
 
-    for directory in &plan.unshared {
-        text += &format!("require_directory {}\n", quote(&directory.to_string_lossy()));
-    }
     text += &provide_commands(plan, script);
     text += &start_script(plan, script);
 

@@ -17,7 +17,6 @@ mod options;
 mod pattern;
 mod plan;
 mod script;
-mod survey;
 mod values;
 
 pub use array::Array;
@@ -28,7 +27,6 @@ pub use objects::{ARRAY_ANNOTATION, CONTAINER, ID_LABEL, SHELL_COMMAND, SHELL_LE
 pub use options::{BatchOptions, JobOptions};
 pub use plan::Plan;
 pub use script::{MAX_SCRIPT_BYTES, Script};
-pub use survey::Files;
 
 #[cfg(test)]
 mod tests;

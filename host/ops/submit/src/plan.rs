@@ -4,7 +4,6 @@ use crate::allocation::Allocation;
 use crate::array::Array;
 use crate::context::Queue;
 use crate::options::{Launch, OpenMode};
-use crate::survey::{Files, Survey};
 use crate::{BatchOptions, Context, Error, JobOptions, Script, directives, environment};
 use orlop_batch::{Dependency, Span};
 use std::collections::BTreeMap;
@@ -33,10 +32,6 @@ pub struct Plan {
     pub(crate) time_limit: Option<Span>,
     pub(crate) allocation: Allocation,
     pub(crate) directory: PathBuf,
-    /// The directories that the script uses, and that only the image could provide.
-    pub(crate) unshared: Vec<PathBuf>,
-    /// The directories that the script names, which the client lacks too.
-    pub(crate) absent: Vec<PathBuf>,
     pub(crate) exports: BTreeMap<String, String>,
     /// The client's variables that the script reads. Those of the job take precedence.
     pub(crate) inherited: BTreeMap<String, String>,
@@ -55,7 +50,6 @@ impl Plan {
         flags: BatchOptions,
         script: Script,
         arguments: Vec<String>,
-        files: &dyn Files,
     ) -> Result<Self, Error> {
         let mut warnings = flags.warnings(&context).into_iter().map(str::to_owned).collect();
         let options = flags.or(directives::read(&script.text, &context, &mut warnings)?);
@@ -64,29 +58,15 @@ impl Plan {
         let mut plan = Self { warnings, arguments, ..Self::new(context, options, &script.name)? };
         plan.choose_launch(&script)?;
         plan.check_size(&script)?;
-        plan.check_files(&script)?;
+        plan.check_files()?;
 
         if plan.options.signal.is_some() && plan.time_limit.is_none() {
             plan.warnings.push("--signal has no effect without a time limit; add --time".to_owned());
         }
 
-        let survey = Survey::new(&script.text, &plan.arguments, &plan.directory, &plan.context, files);
-        plan.inherited = environment::inherited(
-            &survey.variables,
-            &plan.options.job.export,
-            &plan.context,
-            &mut plan.warnings,
-        );
-
-        plan.absent = survey.absent.into_iter().collect();
-
-        // Without a home, no path of the script is meant for the client.
-        plan.unshared = survey.unshared.into_iter().filter(|_| plan.context.home.is_some()).collect();
-        for directory in plan.unshared.iter().filter(|it| it.as_os_str() != "/tmp") {
-            let name = directory.display();
-            plan.warnings
-                .push(format!("{name} is not shared, so the job fails unless its image has that directory"));
-        }
+        let names = plan.context.variables.keys().cloned().collect();
+        plan.inherited =
+            environment::inherited(&names, &plan.options.job.export, &plan.context, &mut plan.warnings);
         Ok(Self { script: Some(script), ..plan })
     }
 
@@ -160,15 +140,9 @@ impl Plan {
         Ok(())
     }
 
-    fn check_files(&self, script: &Script) -> Result<(), Error> {
-        let context = &self.context;
-        if script.text.contains("SLURM_SUBMIT_DIR") && context.working_directory(None).is_err() {
-            let advice = "the script reads SLURM_SUBMIT_DIR, so submit it from one of them";
-            return Err(context.not_shared(context.directory.clone(), advice));
-        }
-
+    fn check_files(&self) -> Result<(), Error> {
         let mut files = self.options.output.iter().chain(&self.options.error);
-        files.try_for_each(|file| file.check_shared(context, &self.directory))
+        files.try_for_each(|file| file.check_shared(&self.context, &self.directory))
     }
 
     fn new(context: Context, mut options: BatchOptions, default_name: &str) -> Result<Self, Error> {
@@ -186,8 +160,6 @@ impl Plan {
             directory: context.working_directory(options.job.chdir.as_deref())?,
             exports: environment::exports(&options.job.export, &context)?,
             inherited: BTreeMap::new(),
-            unshared: Vec::new(),
-            absent: Vec::new(),
             script: None,
             arguments: Vec::new(),
             context,

@@ -1,6 +1,5 @@
 //! From a script and flags to the Job. The launcher runs in the scenario of `docs/batch/slurm.md`.
 
-use crate::survey::tests::Client;
 use crate::{BatchOptions, Context, Error, JobOptions, Plan, Script, environment, launcher};
 use clap::{Args, FromArgMatches};
 use serde_json::{Value, json};
@@ -29,13 +28,7 @@ fn plan_in(context: Context, script: &str, flags: &str) -> Result<Plan, Error> {
     let parser = BatchOptions::augment_args(clap::Command::new("submit").no_binary_name(true));
     let matches = parser.try_get_matches_from(flags.split_whitespace()).unwrap();
     let script = Script::new("Train_1.sh", script.as_bytes())?;
-    Plan::batch(
-        context,
-        BatchOptions::from_arg_matches(&matches).unwrap(),
-        script,
-        vec!["$(A)$$".to_owned()],
-        &Client,
-    )
+    Plan::batch(context, BatchOptions::from_arg_matches(&matches).unwrap(), script, vec!["$(A)$$".to_owned()])
 }
 
 fn plan(directives: &str) -> Result<Plan, Error> {
@@ -135,7 +128,6 @@ fn a_job_uses_only_shared_directories() {
 
     let elsewhere = || Context { directory: "/tmp".into(), ..context() };
     assert!(plan_in(elsewhere(), "true", "").is_err());
-    assert!(plan_in(elsewhere(), "cd $SLURM_SUBMIT_DIR", "-D ~").is_err());
     assert_eq!(plan_in(elsewhere(), "true", "-D ~/b").unwrap().directory, Path::new("/home/ann/b"));
     assert!(Plan::shell(elsewhere(), JobOptions::default(), true).is_err());
     assert!(Plan::shell(elsewhere(), JobOptions::default(), false).is_ok());
@@ -156,18 +148,6 @@ fn line_endings_are_converted_or_refused() {
     }
     assert!(Script::new("a", b"tr -d '\r'").unwrap().text.contains('\r'));
     assert!(matches!(Script::new("a", b"#!/bin/sh\n#a\rb\n"), Err(Error::CarriageReturn { line: 2 })));
-}
-
-#[test]
-fn a_script_inherits_the_variables_that_it_reads() {
-    let variables = ["A", "B", "UNUSED", "PATH", "HF_TOKEN"].map(|name| (name.to_owned(), "1".to_owned()));
-    let inherited = |flags| {
-        let context = Context { variables: variables.clone().into(), ..context() };
-        let plan = plan_in(context, "echo $A ${B:-0} $PATH $HF_TOKEN $C", flags).unwrap();
-        plan.inherited.into_keys().collect::<Vec<_>>()
-    };
-    assert_eq!(inherited(""), ["A", "B"]);
-    assert!(inherited("--export NONE").is_empty());
 }
 
 #[test]

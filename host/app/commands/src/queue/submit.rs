@@ -6,15 +6,13 @@ use super::Scope;
 use super::submitter::{JOBS, PODS, Submitter, condition, is_transient, pods_of, report, warn};
 use crate::terminal;
 use anyhow::{Context, Result, ensure};
-use nix::unistd::{AccessFlags, access};
 use orlop_apimachinery::json::pointer::{number, text};
 use orlop_apimachinery::{Gvr, Reason};
 use orlop_client::{ApiClient, WriteOptions};
-use orlop_submit::{BatchOptions, Files, ID_LABEL, MAX_SCRIPT_BYTES, Plan, Script};
+use orlop_submit::{BatchOptions, ID_LABEL, MAX_SCRIPT_BYTES, Plan, Script};
 use serde_json::Value;
 use std::fs::File;
 use std::io::{IsTerminal, Read, stdin};
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 use trailing::TrailingOptions;
@@ -60,13 +58,8 @@ pub(super) async fn run(args: &SubmitArgs) -> Result<()> {
         "here -o names the job's output file; --dry-run always prints YAML"
     );
     let submitter = Submitter::connect(&args.scope).await?;
-    let mut plan = Plan::batch(
-        submitter.context().await?,
-        args.options.clone(),
-        script,
-        args.arguments.clone(),
-        &LocalFiles,
-    )?;
+    let mut plan =
+        Plan::batch(submitter.context().await?, args.options.clone(), script, args.arguments.clone())?;
     protect_files(&args.trailing, &mut plan)?;
     if let Some(note) = args.trailing.note() {
         report(&format!("note: {note}"));
@@ -132,26 +125,6 @@ fn read_script(args: &SubmitArgs) -> Result<Script> {
     let failed = || format!("cannot read the script {}", path.display());
     let mut file = File::open(path).with_context(failed)?;
     read(&path.file_name().unwrap_or_default().to_string_lossy(), &mut file).with_context(failed)
-}
-
-struct LocalFiles;
-
-impl Files for LocalFiles {
-    fn read(&self, path: &Path) -> Option<String> {
-        // Files in /proc have no size, and reading one can block.
-        let file = path.metadata().ok().filter(|file| file.is_file())?;
-        (1..=MAX_SCRIPT_BYTES as u64).contains(&file.len()).then(|| std::fs::read_to_string(path).ok())?
-    }
-
-    fn directory(&self, path: &Path) -> Option<PathBuf> {
-        path.canonicalize().ok().filter(|path| path.is_dir())
-    }
-
-    fn is_writable(&self, directory: &Path) -> bool {
-        // Root can also write to the system's directories.
-        let is_for_users = directory.metadata().is_ok_and(|it| it.uid() != 0 || it.mode() & 0o022 != 0);
-        is_for_users && access(directory, AccessFlags::W_OK).is_ok()
-    }
 }
 
 /// Returns the name of a Job, given that name, the job's ID or the name of its QueuedJob.

@@ -91,11 +91,6 @@ copy_output() {
     ) 9</orlop/run &
 }
 
-# The script would continue without its data, or in another directory.
-require_directory() {
-    [ -d "$1" ] || fail "the script uses $1, which the job cannot see; ask an administrator to share it as a project"
-}
-
 # start_script MODE INTERPRETER ARGUMENT...
 start_script() {
     _mode=$1
