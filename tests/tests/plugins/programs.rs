@@ -108,7 +108,11 @@ pub(super) fn a_printed_program_overrides_what_commands_have_set(c: &Cluster) ->
         let sync = || {
             fs::write(&file, orlop("plugin apply door.rego --dry-run -o yaml")?.stdout)?;
             c.kubectl(&[&["apply", "-f", &path], mode].concat())?;
-            c.kubectl(&[&["diff", "-f", &path], mode].concat())
+
+            // kubectl reads the object twice, so a status update in between is a difference too.
+            eventually("an empty diff", || {
+                Ok(c.try_kubectl(&[&["diff", "-f", &path], mode].concat())?.success.then_some(()))
+            })
         };
 
         write("broken")?;
