@@ -5,6 +5,7 @@
 
 mod counts;
 mod dependency;
+pub mod file_systems;
 mod job;
 mod queue;
 mod reservation;

@@ -66,6 +66,10 @@ pub struct QueueSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub homes: Option<Homes>,
+    /// The directories of the nodes that the jobs of its users have, at the same paths. The default is the parent's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub file_systems: Option<Vec<String>>,
 }
 
 /// A directory that all nodes share, with one subdirectory for each user.

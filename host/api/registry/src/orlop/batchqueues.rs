@@ -8,11 +8,12 @@ use crate::{
 use orlop_apimachinery::field::{Path, duplicate, invalid, not_supported, required, too_many};
 use orlop_apimachinery::status::Cause;
 use orlop_apimachinery::{Quantity, names, resources};
-use orlop_batch::Span;
+use orlop_batch::{Span, file_systems};
 use serde_json::{Value, json};
 
 const PERIODS: [&str; 5] = ["Day", "Week", "Month", "Quarter", "Year"];
 const MAX_BUDGETS: usize = 64;
+const MAX_FILE_SYSTEMS: usize = 32;
 const MAX_PRIORITY_CLASSES: usize = 64;
 
 /// Validates the name of a queue, which is also the value of a label.
@@ -123,6 +124,26 @@ fn check_priority_classes(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
+/// The schema does not type this field either: an empty list overrides the parent's.
+fn check_file_systems(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
+    let path = path.child("fileSystems");
+    let list = match &spec["fileSystems"] {
+        Value::Null => return,
+        Value::Array(list) => list,
+        other => return errors.push(invalid(&path, other.clone(), "must be a list of directories")),
+    };
+    if list.len() > MAX_FILE_SYSTEMS {
+        return errors.push(too_many(&path, list.len(), MAX_FILE_SYSTEMS));
+    }
+
+    let directories: Vec<_> = list.iter().map(|it| text(it, &[])).collect();
+    for (i, directory) in directories.iter().enumerate() {
+        if let Err(error) = file_systems::check(directory, &directories[..i]) {
+            errors.push(invalid(&path.index(i), list[i].clone(), &error.to_string()));
+        }
+    }
+}
+
 fn check_user_defaults(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     if let Some(image) = spec["defaultImage"].as_str()
         && (image.is_empty() || image.contains(char::is_whitespace))
@@ -187,6 +208,7 @@ impl Strategy for BatchQueues {
         check_duration(spec, "startTimeout", &mut errors);
         check_duration(spec, "retention", &mut errors);
         check_priority_classes(spec, &path, &mut errors);
+        check_file_systems(spec, &path, &mut errors);
         check_user_defaults(spec, &path, &mut errors);
         errors
     }

@@ -734,7 +734,11 @@ defaultImage?: string,
 /**
  * Where `orlop queue add-user` finds home directories. The default is the parent's.
  */
-homes?: Homes, };
+homes?: Homes,
+/**
+ * The directories of the nodes that the jobs of its users have, at the same paths. The default is the parent's.
+ */
+fileSystems?: Array<string>, };
 
 /**
  * The counts include the queue's descendants.
