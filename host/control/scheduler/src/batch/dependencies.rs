@@ -1,6 +1,7 @@
 //! Jobs that wait for other Jobs.
 //!
 //! A satisfied dependency is recorded in a condition of the waiting Job, so the other Job may be deleted afterwards.
+//! A Job that is already gone is named by its QueuedJob, whose name is never used again.
 
 use super::queues::Block;
 use super::state::Jobs;
@@ -98,7 +99,15 @@ impl Jobs {
             // They may not have been written yet.
             new.satisfied.extend(old.iter().map(entry).filter(|it| old.satisfied.contains(it)));
         }
-        new.satisfy(|name| self.known_jobs.get(&key(name))?.outcome);
+        new.satisfy(|name| self.outcome_of(&key(name)));
+    }
+
+    /// Returns how the Job with this name has finished, or else the Job of the QueuedJob with this name.
+    pub(super) fn outcome_of(&self, name: &Key) -> Option<Outcome> {
+        match self.known_jobs.get(name) {
+            Some(known) => known.outcome,
+            None => self.records.progress(name)?.outcome(),
+        }
     }
 
     /// Must be called after a Job was created, has finished or was deleted.
@@ -126,8 +135,14 @@ impl Jobs {
 
     /// Tells the dependents of a deleted Job about its end, once its last pod has ended.
     pub(super) fn notify_if_stopped(&mut self, key: &Key) {
-        let job = self.jobs.get_mut(key).filter(|job| !job.has_pods());
-        let Some(owner) = job.and_then(|job| job.deleted_owner.take()) else { return };
+        let Some(job) = self.jobs.get_mut(key) else { return };
+        if job.has_pods() {
+            // A Job finishes only after its pods, so this one was cancelled, even if no leader saw that.
+            self.stopping_jobs.extend(job.deleted_owner.clone().map(|it| (it, Some(Outcome::Cancelled))));
+            return;
+        }
+
+        let Some(owner) = job.deleted_owner.take() else { return };
         let outcome = self.stopping_jobs.remove(&owner).flatten();
 
         let after_any = entry(&Dependency { after: After::Any, job: owner.1.to_string() });
@@ -206,13 +221,16 @@ impl Jobs {
 
         for dependency in dependencies.unsatisfied() {
             let name: Key = (key.0.clone(), dependency.job.as_str().into());
-            let state = match self.known_jobs.get(&name) {
-                None if self.stopping_jobs.contains_key(&name) => continue,
+            let exists = self.known_jobs.contains_key(&name)
+                || self.stopping_jobs.contains_key(&name)
+                || self.records.progress(&name).is_some();
+            let state = match self.outcome_of(&name) {
+                _ if self.queued_job_of(&name) == Some(key) => "is a part of this job",
+                None if exists => continue,
                 None => "does not exist",
-                Some(other) if other.job.as_ref() == Some(key) => "is a part of this job",
-                Some(other) if other.outcome == Some(Outcome::Succeeded) => "has succeeded",
-                Some(other) if other.outcome.is_some() => "has failed",
-                Some(_) => continue,
+                Some(Outcome::Succeeded) => "has succeeded",
+                Some(Outcome::Cancelled) => "was cancelled",
+                Some(Outcome::Failed | Outcome::TimedOut) => "has failed",
             };
             return never(format!("The job depends on {}, but that Job {state}", entry(dependency)));
         }

@@ -74,7 +74,11 @@ impl Jobs {
     pub(super) fn stored_job(&mut self, key: Key, object: Option<&Object>, now: Time) {
         self.refresh_queues();
         let stored = object.map(read_job);
+        let progress = self.records.progress(&key);
         self.records.set(&key, stored.as_ref(), &self.queues);
+        if self.records.progress(&key) != progress {
+            self.notify_dependents(&key, self.outcome_of(&key));
+        }
 
         let Some(QueuedJob { spec, status }) = stored else {
             if !self.forget_if_finished(&key)

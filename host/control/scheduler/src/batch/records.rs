@@ -3,7 +3,7 @@
 use super::millis;
 use super::queues::Queues;
 use crate::action::Key;
-use orlop_batch::{DEFAULT_RETENTION, JobSpec, QueuedJob};
+use orlop_batch::{DEFAULT_RETENTION, JobSpec, JobStatus, Outcome, QueuedJob};
 use orlop_sdk::planner::Time;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
@@ -28,6 +28,31 @@ pub(super) struct Records {
     by_namespace: HashMap<Arc<str>, BTreeSet<(Time, Key)>>,
     /// The namespaces, by their number of records.
     by_size: BTreeSet<(usize, Arc<str>)>,
+    /// The QueuedJobs of Jobs, finished or not. A dependency can name one in place of a Job that was deleted.
+    of_jobs: HashMap<Key, Progress>,
+}
+
+/// What a QueuedJob reports about its Job.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Progress {
+    Unfinished,
+    /// Its last pod has stopped too.
+    Finished(Outcome),
+}
+
+impl Progress {
+    fn of(key: &Key, status: &JobStatus) -> Option<Self> {
+        // The name of a Job can be used again, so it never stands for an earlier Job.
+        let is_distinct = status.owner.kind == "Job" && status.owner.name != *key.1;
+        is_distinct.then(|| status.outcome.map_or(Self::Unfinished, Self::Finished))
+    }
+
+    pub(super) fn outcome(self) -> Option<Outcome> {
+        match self {
+            Self::Unfinished => None,
+            Self::Finished(outcome) => Some(outcome),
+        }
+    }
 }
 
 impl Records {
@@ -35,10 +60,15 @@ impl Records {
         self.all.get(key).map(|record| &record.spec)
     }
 
+    pub(super) fn progress(&self, key: &Key) -> Option<Progress> {
+        self.of_jobs.get(key).copied()
+    }
+
     /// Adds a QueuedJob if it is finished, and removes it otherwise.
     pub(super) fn set(&mut self, key: &Key, job: Option<&QueuedJob>, queues: &Queues) {
         self.remove(key);
         let Some(QueuedJob { spec, status }) = job else { return };
+        self.of_jobs.extend(Progress::of(key, status).map(|progress| (key.clone(), progress)));
         let Some(ended) = status.end_time.map(|time| time.as_millisecond()) else { return };
 
         let expires = ended + queues.retention(&status.queue).unwrap_or(millis(DEFAULT_RETENTION));
@@ -51,6 +81,7 @@ impl Records {
     }
 
     fn remove(&mut self, key: &Key) {
+        self.of_jobs.remove(key);
         let Some(record) = self.all.remove(key) else { return };
         self.by_expiry.remove(&(record.expires, key.clone()));
         self.update_namespace(&key.0, |records| records.remove(&(record.ended, key.clone())));

@@ -245,7 +245,7 @@ fn a_dependent_job_waits_for_the_pods_of_a_deleted_job() {
     for changes_leader in [false, true] {
         let mut c = JobCluster::new(json!({}));
         c.submit("a", 1);
-        annotate(c.submit("next", 1), DEPENDENCIES_ANNOTATION, "afterany:a");
+        annotate(c.submit("next", 1), DEPENDENCIES_ANNOTATION, "afterany:a,afternotok:a");
         c.pass(2);
 
         let pods = c.pods.clone();
@@ -261,6 +261,47 @@ fn a_dependent_job_waits_for_the_pods_of_a_deleted_job() {
         c.exit("a", 1, 143);
         c.pass(4);
         assert_eq!(c.state("next"), "Running//1");
+    }
+}
+
+#[test]
+fn a_later_job_follows_a_cancelled_one_by_its_record() {
+    for changes_leader in [false, true] {
+        let mut c = JobCluster::new(json!({}));
+        let owner = json!({"kind": "Job", "name": "a", "uid": "a"});
+        let stamp = json!({"queue": "main", "mandatory": true, "owner": owner, "gangSize": 1});
+        let job = c.submit_part("a", 1, "record", 1);
+        annotate(job, orlop_batch::SUBMISSION_ANNOTATION, &stamp.to_string());
+        annotate(&mut job["spec"]["template"], orlop_batch::SUBMISSION_ANNOTATION, &stamp.to_string());
+        c.pass(2);
+
+        let pods = c.pods.clone();
+        c.delete_job("a");
+        c.pods = pods;
+        c.pass(2);
+        annotate(c.submit("early", 1), DEPENDENCIES_ANNOTATION, "afternotok:record");
+        if changes_leader {
+            c.change_leader();
+        }
+        c.pass(5);
+        assert_eq!(c.state("early"), "Waiting/Dependency/0", "the cancelled job still runs");
+
+        c.exit("record", 1, 143);
+        c.pass(6);
+        assert_eq!([c.state("record"), c.state("early")], ["Cancelled//0", "Running//1"]);
+
+        c.pass(70);
+        for after in ["afterany", "afternotok", "afterok"] {
+            annotate(c.submit(after, 1), DEPENDENCIES_ANNOTATION, &format!("{after}:record"));
+        }
+        annotate(c.submit("reused", 1), DEPENDENCIES_ANNOTATION, "afterany:a");
+        if changes_leader {
+            c.change_leader();
+        }
+        c.pass(4);
+        assert_eq!(["afterany", "afternotok"].map(|it| c.state(it)), ["Running//1"; 2]);
+        assert_eq!(["afterok", "reused"].map(|it| c.state(it)), ["Blocked/DependencyNeverSatisfied/0"; 2]);
+        assert!(c.status("afterok").unwrap().message.contains("was cancelled"));
     }
 }
 
