@@ -15,7 +15,7 @@ VARIABLES=WORK=$PWD/work job a.sh
 END
 
 same 'a directory that is missing everywhere' <<'END'
-script a.sh 'cd missing; echo $?' 'found=$(cd /missing 2>/dev/null && pwd); echo "$found."' 'pushd .. >/dev/null; popd >/dev/null' \
+script a.sh 'cd missing || echo $?' 'found=$(cd /missing 2>/dev/null && pwd); echo "$found."' 'pushd .. >/dev/null; popd >/dev/null' \
     'cd; pwd'
 job -e /dev/null a.sh
 END
@@ -74,7 +74,7 @@ END
 
 same 'the name of the first node' <<'END'
 script a.sh '#SBATCH -N2' 'echo hello >page; busybox httpd -f -p 8000 & sleep 1' \
-    'for name in $(hostname) $(scontrol show hostnames | head -n1); do srun busybox wget -qO- "http://$name:8000/page"; done; kill $!'
+    'for name in $(hostname) $SLURMD_NODENAME $(scontrol show hostnames | head -n1); do srun busybox wget -qO- "http://$name:8000/page"; done; kill $!'
 job a.sh
 END
 
@@ -92,6 +92,91 @@ END
 same 'module, and a new PATH' <<'END'
 script a.sh '#SBATCH -N2' 'module purge; module load tool; PATH=/usr/bin:/bin; srun env | grep ^TOOL_VERSION'
 job a.sh
+END
+
+same 'variables that the script does not name' <<'END'
+script a.sh '#SBATCH -N2' 'show() { env | grep -E "^(SE.D|OTH.R|API_TOK.N|EMPT.)=" | sort | xargs; }' \
+    'show; srun --export=ALL /bin/bash -c "$(declare -f show); show"'
+export VARIABLES='SEED=7 OTHER=$x;y API_TOKEN=secret EMPTY='
+job -o default.out a.sh
+for list in ALL NONE SEED SEED,OTHER=2 ALL,SEED=8; do job -o "$list.out" --export=$list a.sh; done
+END
+
+same 'the environment at submission, in every task of an array' <<'END'
+script a.sh '#SBATCH --array=1-2 -o task-%a.out' 'printf "[%s]\n" "$TEXT"; greet'
+PROFILE='export TEXT=$(printf "a  '"'"'b\n\"c\\"); greet() { echo hello; }; export -f greet' job a.sh
+END
+
+same 'conda' <<'END'
+report='import os, sys; print(sys.prefix, sys.version_info[:2], os.environ["CONDA_SHLVL"], os.environ["CONDA_DEFAULT_ENV"])'
+script a.sh '#SBATCH -N2' 'set -e; source /srv/software/conda/etc/profile.d/conda.sh; conda activate fit' \
+    "python -c '$report'; srun python -c '$report'"
+script b.sh 'set -e; eval "$(conda shell.bash hook)"; conda activate fit' "python -c '$report'"
+script c.sh "python -c '$report'"
+job -o none.out a.sh
+export PROFILE='source /srv/software/conda/bin/activate base'
+job -o base.out a.sh
+job -o hook.out b.sh
+PROFILE+='; conda activate fit' job -o active.out c.sh
+grep -l 'envs/fit (3, 11)' *.out | wc -l | grep -x 4
+END
+
+same 'a virtual environment' <<'END'
+login /srv/software/conda/bin/python -m venv --without-pip venv
+echo 'import os; value = os.environ.get("SEED", "default")' >"$(echo venv/lib/*/site-packages)/seed.py"
+script a.sh '#SBATCH -N2' 'srun python -c "import seed, sys; print(seed.value, sys.prefix)"'
+VARIABLES=SEED=7 PROFILE='source venv/bin/activate' job -o a.out a.sh
+grep -c '^7 .*/venv$' a.out
+END
+
+same 'a read-only data set of another user' <<'END'
+script a.sh '#SBATCH -N2' 'srun sh -c "cat /srv/data/reads/*.txt | wc -l"; stat -c "%u %a" /srv/data/reads' \
+    'touch /srv/data/reads/c.txt || echo read-only; cat /srv/data/private || echo private'
+job -o a.out -e /dev/null a.sh
+grep -cx 8 a.out
+END
+
+same 'working in a file system of the site' <<'END'
+work=/srv/scratch/ann/$SYSTEM/work
+install -d -o 2001 "$work"
+echo "$work" >path
+script in.sh 'pushd "$(<path)" >/dev/null; rm -f *.tmp; pwd'
+touch keep.tmp "$work/old.tmp"
+job -N2 --wrap "srun bash in.sh; cd $work; touch result"
+ls *.tmp "$work"
+cd "$work" && job -o "$OLDPWD/there.out" --wrap pwd
+END
+
+same 'a directory that only the submitter has' <<'END'
+echo "alias cds='cd /srv/login/ann'" >aliases
+script a.sh 'source ./aliases; echo "archive it in /srv/login/ann" # cd /srv/login/ann' \
+    '[ -d /srv/login/ann ] || echo absent; touch /srv/login/ann/result; echo $?' \
+    'cd /srv/login/ann || echo handled; if ! cd "$(echo /srv/login/ann)"; then echo tested; fi' \
+    'if [ ! -e aliases ]; then' 'sbatch a.sh' 'fi'
+job -e /dev/null a.sh
+END
+
+same 'the name of a node' <<'END'
+script a.sh '#SBATCH -N2' 'diff <(scontrol show hostnames | sort) <(srun sh -c "echo \$SLURMD_NODENAME" | sort) && echo listed' \
+    '[ $SLURMD_NODENAME = $(scontrol show hostnames | head -n1) ] && echo first'
+job a.sh
+END
+
+same 'a job asks about itself' <<'END'
+script a.sh '#SBATCH -N2 -n3 -J name -t 2-3:30 -o a.out' \
+    'scontrol show job $SLURM_JOB_ID | tr " " "\n" | grep -E "^(JobName|JobState|Partition|TimeLimit|NumNodes|NumTasks|WorkDir)=" | sort' \
+    'squeue -h -j $SLURM_JOB_ID -o %l; squeue -h -j $SLURM_JOB_ID -o %L | sed -E "s/:(2[5-9]|30):..$//"' \
+    'squeue -h -j $SLURM_JOB_ID -o %e | tr 0-9 N' \
+    'scontrol show job 99999 2>/dev/null || echo unknown; sstat -j $SLURM_JOB_ID &>/dev/null || true; echo done'
+job a.sh
+END
+
+same 'srun asks for more than the job has' <<'END'
+job --wrap 'srun -n9 true; echo $?; srun -N2 true; echo $?'
+END
+
+same 'several nodes, but no srun' <<'END'
+job -N2 --wrap 'echo "once on $SLURM_NNODES nodes"'
 END
 
 same 'a failure, and its dependent jobs' <<'END'
@@ -126,7 +211,7 @@ END
 for option in requeue no-requeue; do
     OPTION=$option same "a lost node with $option" <<'END'
 script a.sh "#SBATCH -N2 --$OPTION -o /dev/null" 'echo "attempt ${SLURM_RESTART_COUNT:-0}" >>attempts.out' \
-    '[ ! -e node ] || exit 0' 'srun -N1 -n1 -r1 sh -c "echo \$SLURMD_NODENAME >node; sleep 200"'
+    '[ ! -e node ] || exit 0' 'srun -N1 -n1 -r1 sh -c "echo \${ORLOP_NODE_NAME:-\$SLURMD_NODENAME} >node; sleep 200"'
 id=$(submit a.sh)
 until [ -s node ]; do sleep 0.2; done
 lose "$(<node)"
@@ -140,30 +225,15 @@ job -o /dev/null a.sh -t 4 >/dev/null
 [ -n "$(<arguments)" ] && echo 'go to the script' || echo 'apply to the job'
 END
 
-differs 'A variable that the script does not name' <<'END'
-script a.sh 'env | grep ^SE.D='
-[ "$(VARIABLES=SEED=7 job -o /dev/null a.sh)" = succeeded ] && echo 'is inherited' || echo 'is not inherited'
-END
-
-differs 'Submitting outside the shared directories' <<'END'
-cd /var/tmp
+differs 'Submitting from a directory that the job lacks' <<'END'
+cd /srv/login/ann
 job -o /dev/null --wrap true
 END
 
-differs '`cd` to a directory that is not shared' <<'END'
-script in.sh 'pushd /srv/work >/dev/null 2>&1; true'
-job -o /dev/null --wrap 'srun bash in.sh; true'
-END
-
-differs 'Writing to a directory that is not shared' <<'END'
-install -d -o 2001 /srv/scratch
-job -o /dev/null --wrap 'touch /srv/scratch/result; true'
-END
-
-differs '`cd` to such a directory, with a computed path' <<'END'
-echo /srv/work >path
-script a.sh 'main() { cd "$(<path)" || echo missing; }' 'main || exit'
-script b.sh 'trap "touch trap.out" EXIT' 'cd $(ls -d $(<path)); trap - EXIT # not a bare cd'
+differs 'A `cd` fails, and the script does not check it' <<'END'
+echo /srv/login/ann >path
+script a.sh 'pushd /srv/login/ann >/dev/null 2>&1; true'
+script b.sh 'trap "touch trap.out" EXIT' 'cd $(<path); trap - EXIT'
 printf '#!/bin/sh -u\ncd $(cat path); true\n' >c.sh
 {
     for file in a.sh b.sh c.sh; do job -o /dev/null $file; done
@@ -171,22 +241,14 @@ printf '#!/bin/sh -u\ncd $(cat path); true\n' >c.sh
 } | uniq
 END
 
-differs 'Several nodes, but no `srun` or `mpirun`' <<'END'
-job -o /dev/null -N2 --wrap true
+differs 'The job calls `sbatch` or `scancel`' <<'END'
+script a.sh 'sbatch -o /dev/null --wrap true'
+job -o /dev/null a.sh
 END
 
 differs 'An option such as `--begin` or `--nodelist`' <<'END'
 script a.sh '#SBATCH --begin=now' true
 job -o /dev/null a.sh
-END
-
-differs 'The job calls `sbatch`, `squeue` or `scontrol show job`' <<'END'
-script a.sh 'true; scontrol show job $SLURM_JOB_ID; true'
-job -o /dev/null a.sh
-END
-
-differs '`srun` asks for more than the job has, and the script continues' <<'END'
-job -o /dev/null --wrap 'srun -n9 true; true'
 END
 
 differs 'The output file cannot take all output' <<'END'
@@ -205,7 +267,7 @@ job -o /dev/null a.sh
 END
 
 differs 'The output of an earlier attempt' <<'END'
-script a.sh '[ ! -e node ] || exit 0; echo first; echo $SLURMD_NODENAME >node; sleep 200'
+script a.sh '[ ! -e node ] || exit 0; echo first; echo ${ORLOP_NODE_NAME:-$SLURMD_NODENAME} >node; sleep 200'
 id=$(submit -o log a.sh)
 until [ -s node ]; do sleep 0.2; done
 lose "$(<node)"

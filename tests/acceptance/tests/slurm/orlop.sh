@@ -12,11 +12,17 @@ kubectl apply -f - <<END
 apiVersion: orlop.dev/v1
 kind: BatchQueue
 metadata: {name: lab}
-spec: {defaultImage: "example.test/modules:1", defaultTimeLimit: 10m, homes: {path: /srv/home}}
+spec:
+  defaultImage: example.test/modules:1
+  defaultTimeLimit: 10m
+  homes: {path: /srv/home}
+  fileSystems: [/srv/data, /srv/scratch, /srv/software]
 END
 orlop queue add-user ann --uid 2001 --gid 2001 --projects /srv/project
+install -d -o 2001 -g 2001 /srv/home/ann/.kube
+install -m 600 -o 2001 -g 2001 ann.kubeconfig /srv/home/ann/.kube/config
 
-queue() { env KUBECONFIG=/srv/work/ann.kubeconfig ${VARIABLES:-} orlop queue "$@"; }
+queue() { login /srv/bin/orlop queue "$@"; }
 
 submit() {
     local name
@@ -25,7 +31,7 @@ submit() {
 
 finish() {
     local outcome
-    until outcome=$(queue explain "$1" -o json 2>/dev/null | grep -Po '"outcome": "\K\w+'); do sleep 0.5; done
+    until outcome=$(orlop queue explain -n ann "$1" -o json 2>/dev/null | grep -Po '"outcome": "\K\w+'); do sleep 0.5; done
     case $outcome in
         Succeeded) echo succeeded ;;
         TimedOut) echo 'timed out' ;;

@@ -1,8 +1,8 @@
 # Starts a Slurm with two nodes on this host, and defines what the cases do on it.
 
 state=/var/lib/slurm
-SLURM_CONF=$state/slurm.conf
-mkdir -p $state/{state,n0,n1}
+SLURM_CONF=/etc/slurm/slurm.conf
+mkdir -p /etc/slurm $state/{state,n0,n1}
 echo 'ann:x:2001:2001::/srv/home/ann:/bin/bash' >>/etc/passwd
 echo 'ann:x:2001:' >>/etc/group
 echo '127.0.0.1 n0 n1' >>/etc/hosts
@@ -35,16 +35,11 @@ NodeName=n1 NodeAddr=127.0.0.1 Port=17001 CPUs=2 RealMemory=4000
 PartitionName=lab Nodes=n0,n1 Default=YES State=UP
 END
 slurmctld -c
-slurmd -N n0
-slurmd -N n1
+# The nodes lack /srv/login, as jobs on Orlop do.
+unshare --mount sh -ec 'mount -t tmpfs -o ro empty /srv/login; slurmd -N n0; slurmd -N n1'
 eventually prints '^idle.idle.$' sinfo -hNo %t >/dev/null
 
-# A login shell would define `module`, and sbatch passes the function on.
-submit() {
-    setpriv --reuid 2001 --regid 2001 --clear-groups \
-        env -i HOME=/srv/home/ann USER=ann PATH=/usr/bin:/bin SLURM_CONF=$SLURM_CONF MODULEPATH=/srv/project/modules \
-        ${VARIABLES:-} bash -c '. /usr/share/modules/init/bash; exec sbatch --parsable "$@"' - "$@" 2>/dev/null
-}
+submit() { login sbatch --parsable "$@"; }
 
 finish() {
     while [ -n "$(squeue --noheader --jobs "$1")" ]; do sleep 0.2; done
