@@ -1,8 +1,10 @@
 //! Stops all pods before the host shuts down, or for `orlop stop`, the critical ones last.
 //!
-//! By default only their containers are stopped, and they restart after the reboot. If a grace period is configured,
-//! the pods fail, as with the kubelet, so that their controllers replace them.
+//! By default only their containers are stopped, and they restart after the reboot, or their pod ends with the condition
+//! `DisruptionTarget`. If a grace period is configured, the pods fail, as with the kubelet, so that their controllers
+//! replace them.
 
+pub(crate) mod interruption;
 pub(crate) mod offline;
 
 use crate::config::shutdown::{MARGIN, Progress, Shutdown};
@@ -12,7 +14,7 @@ use crate::pod::model::{Role, is_critical, spec_of};
 use crate::registry::Registry;
 use std::sync::Arc;
 
-const MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
+pub(crate) const MESSAGE: &str = "Pod was terminated in response to imminent node shutdown.";
 
 /// Stops the node's pods when a shutdown begins.
 pub(crate) struct ShutdownManager {

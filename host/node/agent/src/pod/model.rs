@@ -6,6 +6,7 @@
 use super::backoff::BackOff;
 use super::ephemeral::as_container;
 use super::resize::{PendingResize, Resizing};
+use crate::shutdown::interruption::Interruption;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, Pod, PodSpec};
 use orlop_container::cri::ContainerUser;
@@ -394,6 +395,8 @@ pub(crate) struct PodModel {
     pub(crate) rejected: bool,
     /// The message of the `DisruptionTarget` condition, if the pod was terminated through no fault of its own.
     pub(crate) disruption: Option<Box<str>>,
+    /// The shutdown that stopped containers of the pod before this agent started.
+    pub(crate) interruption: Option<Interruption>,
     /// `status.startTime`
     pub(crate) start_time: Option<Timestamp>,
     /// A resize that the node has not granted.
@@ -435,6 +438,7 @@ impl PodModel {
             failure: None,
             rejected: false,
             disruption: None,
+            interruption: None,
             start_time: None,
             wanted: None,
             resizing: None,
@@ -442,6 +446,14 @@ impl PodModel {
         };
         model.take_ephemeral();
         model
+    }
+
+    /// Returns when a shutdown stopped a container that decides the pod's phase, unless that has run again.
+    pub(crate) fn interrupted_at(&self) -> Option<Timestamp> {
+        let interruption = self.interruption.as_ref()?;
+        let deciding = self.containers.iter().filter(|c| matches!(c.role, Role::Init | Role::Main));
+        let mut instances = deciding.filter_map(|c| c.current.as_ref());
+        instances.any(|instance| interruption.has_stopped(&instance.id)).then_some(interruption.time)
     }
 
     pub(crate) fn spec(&self) -> &PodSpec {

@@ -412,7 +412,27 @@ fn conditions(
         let error = resizing.error.as_deref();
         set_true("PodResizeInProgress", error.map(|_| "Error"), error);
     }
+    if matches!(phase, Phase::Succeeded | Phase::Failed) && m.disruption.is_none() {
+        all.out.extend(shutdown_condition(m, old));
+    }
     all.out
+}
+
+/// Reports that a pod has ended because of a shutdown. An earlier disruption remains the cause.
+fn shutdown_condition(m: &PodModel, old: &[core::PodCondition]) -> Option<core::PodCondition> {
+    let since = m.interrupted_at()?;
+    let earlier = old.iter().find(|c| c.type_ == "DisruptionTarget" && c.status == "True");
+
+    Some(earlier.cloned().unwrap_or_else(|| core::PodCondition {
+        type_: "DisruptionTarget".to_owned(),
+        status: "True".to_owned(),
+        reason: Some("TerminationByKubelet".to_owned()),
+        message: Some(crate::shutdown::MESSAGE.to_owned()),
+        last_probe_time: None,
+        // The Job controller compares this with the exits of the job's other pods.
+        last_transition_time: Some(time(since)),
+        observed_generation: m.pod.metadata.generation,
+    }))
 }
 
 fn readiness_gates(m: &PodModel, old: &[core::PodCondition]) -> Result<(), (&'static str, Option<String>)> {

@@ -1,5 +1,6 @@
 //! Stops the pods of a node whose agent is not running, in the same order and with the same hooks as the agent.
 
+use super::interruption::Interruption;
 use super::{Progress, in_order};
 use crate::checkpoint;
 use crate::container::config::POD_GRACE;
@@ -43,7 +44,8 @@ pub async fn stop_containers(
 
     let mut results = Vec::new();
     for group in [regular, critical] {
-        results.extend(futures::future::join_all(group.iter().map(|pod| pod.stop(runtime, report))).await);
+        let stops = group.iter().map(|pod| pod.stop(root_dir, runtime, report));
+        results.extend(futures::future::join_all(stops).await);
     }
     results.into_iter().collect()
 }
@@ -92,12 +94,16 @@ impl RunningPod {
 
     async fn stop(
         &self,
+        root_dir: &Path,
         runtime: &dyn Runtime,
         report: &(dyn Fn(Progress) + Sync),
     ) -> Result<(), RuntimeError> {
         report(Progress::Stopping { pod: self.name.clone(), grace: self.grace });
         let now = Timestamp::now();
         let deadline = now.saturating_add(SignedDuration::from_secs(self.grace)).unwrap_or(now);
+
+        let ids = self.containers.iter().map(|container| container.id.as_str());
+        Interruption::record(runtime, &root_dir.join("pods").join(&*self.model.uid), ids.collect()).await;
 
         let ip = self.ip(runtime).await;
         let containers = self.containers.iter().map(|container| self.kill_inputs(container, deadline, ip));

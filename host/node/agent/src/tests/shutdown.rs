@@ -108,3 +108,69 @@ async fn containers_get_their_grace_period_and_start_again_after_the_boot() {
     .await;
     c.stop().await;
 }
+
+/// Waits until a pod has failed, and returns its condition `DisruptionTarget`.
+async fn disruption_of(c: &Cluster, name: &str) -> Option<Value> {
+    let pod = c.until(name, "it has failed", |pod| pod["status"]["phase"] == "Failed").await;
+    pod["status"]["conditions"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .find(|it| it["type"] == "DisruptionTarget")
+        .cloned()
+}
+
+async fn start_job(c: &Cluster, name: &str) -> String {
+    c.create(name, json!({"containers": [{"name": name, "image": "busybox:1"}], "restartPolicy": "Never"}));
+    c.until_ready(name).await;
+    c.runtime.running(name).remove(0)
+}
+
+#[tokio::test]
+async fn only_a_pod_that_the_shutdown_stopped_is_disrupted_after_the_boot() {
+    for has_agent in [true, false] {
+        let mut c = Cluster::new();
+        c.start();
+        start_job(&c, "stopped").await;
+        let failing = start_job(&c, "failed").await;
+
+        if has_agent {
+            c.runtime.exit(&failing, 143);
+            c.config.shutdown.end_pods().await;
+            c.stop().await;
+        } else {
+            c.stop().await;
+            c.runtime.exit(&failing, 143);
+            crate::stop_containers(&c.config.root_dir, &c.runtime, &drop).await.unwrap();
+        }
+        let boot = jiff::Timestamp::now();
+        c.config.shutdown = Shutdown::default();
+        c.start();
+
+        let condition = disruption_of(&c, "stopped").await.unwrap();
+        let since: jiff::Timestamp = condition["lastTransitionTime"].as_str().unwrap().parse().unwrap();
+        assert_eq!(condition["reason"], "TerminationByKubelet");
+        assert!(since <= boot, "{condition}");
+        assert_eq!(disruption_of(&c, "failed").await, None);
+        c.stop().await;
+    }
+}
+
+#[tokio::test]
+async fn a_container_that_outlives_a_shutdown_fails_by_itself() {
+    let mut c = Cluster::new();
+    c.start();
+    let id = start_job(&c, "job").await;
+    c.stop().await;
+
+    let pod_dir = c.config.pod_dir(c.pod("job").unwrap()["metadata"]["uid"].as_str().unwrap());
+    crate::shutdown::interruption::Interruption::record(&c.runtime, &pod_dir, vec![&id]).await;
+    let file = pod_dir.join("shutdown.json");
+    assert!(file.exists());
+
+    c.start();
+    eventually("the record is removed", || !file.exists()).await.unwrap();
+    c.runtime.exit(&id, 1);
+    assert_eq!(disruption_of(&c, "job").await, None);
+    c.stop().await;
+}

@@ -2,6 +2,7 @@
 
 use super::{BackOff, Instance, Sandbox, State, Stop, StopKind, Timestamp, Worker};
 use crate::pod::model::{Health, Image, spec_hash};
+use crate::shutdown::interruption::Interruption;
 use k8s_openapi::api::core::v1::ContainerStatus;
 
 /// Sandboxes and containers of one pod, as found when the agent started.
@@ -54,10 +55,22 @@ impl Worker {
             }
             self.restore_health(at, &spec, Some(status));
         }
+        self.restore_interruption();
         if matches!(known.phase.as_deref(), Some("Succeeded" | "Failed")) {
             self.frozen = true;
             self.model.stop = Some(Stop { kind: StopKind::Finished, deadline: now });
         }
+    }
+
+    fn restore_interruption(&mut self) {
+        let instances: Vec<_> = self.model.containers.iter().filter_map(|c| c.current.as_ref()).collect();
+        if instances.is_empty() {
+            return;
+        }
+
+        let pod_dir = self.deps.containers.config.pod_dir(&self.model.uid);
+        let is_running = |id: &str| instances.iter().any(|it| *it.id == *id && it.is_live());
+        self.model.interruption = Interruption::recover(&pod_dir, is_running);
     }
 
     /// Restores the probe results and the back-off of an instance that predates this agent.

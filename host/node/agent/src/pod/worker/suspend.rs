@@ -4,6 +4,7 @@ use super::{Worker, after};
 use crate::pod::actions::containers::KillInputs;
 use crate::pod::model::Op;
 use crate::shutdown::in_order;
+use crate::shutdown::interruption::Interruption;
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
@@ -25,7 +26,7 @@ impl Worker {
                 hook: !matches!(c.op, Some(Op::Killing { .. })),
             })
         });
-        let live = live.collect();
+        let live: Vec<KillInputs> = live.collect();
 
         let containers = &self.deps.containers;
         let pod = &self.model.pod;
@@ -34,6 +35,9 @@ impl Worker {
 
         let suspended = self.handle.suspended.clone();
         let stop = async move {
+            let ids = live.iter().map(|container| &*container.id).collect();
+            Interruption::record(&*containers.runtime, &containers.config.pod_dir(uid), ids).await;
+
             // After a failure, the host goes down anyway, or `orlop stop` tries again.
             let _ = in_order(live, kill).await;
             suspended.cancel();
