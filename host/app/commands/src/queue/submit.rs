@@ -1,5 +1,6 @@
 //! `orlop queue submit`
 
+mod dependency;
 mod trailing;
 
 use super::Scope;
@@ -9,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use orlop_apimachinery::json::pointer::{number, text};
 use orlop_apimachinery::{Gvr, Reason};
 use orlop_client::{ApiClient, WriteOptions};
-use orlop_submit::{BatchOptions, ID_LABEL, MAX_SCRIPT_BYTES, Plan, Script};
+use orlop_submit::{BatchOptions, MAX_SCRIPT_BYTES, Plan, Script};
 use serde_json::Value;
 use std::fs::File;
 use std::io::{IsTerminal, Read, stdin};
@@ -66,7 +67,9 @@ pub(super) async fn run(args: &SubmitArgs) -> Result<()> {
     }
     warn(&plan.warnings);
     for dependency in &mut plan.dependencies {
-        dependency.job = find_job(&submitter, &dependency.job).await?;
+        let found = dependency::find(&submitter, &dependency.job).await.context("--dependency")?;
+        dependency.job = found.name;
+        plan.predecessors.push(found.job);
     }
 
     if args.dry_run {
@@ -78,12 +81,14 @@ pub(super) async fn run(args: &SubmitArgs) -> Result<()> {
     if let Some(service) = plan.service() {
         ensure_service(&submitter, &service).await.context("cannot give the job's nodes DNS names")?;
     }
-    warn(&submitter.create_job(&plan).await?.warnings);
+    warn(&submitter.create_job(&mut plan).await?.warnings);
     let prefix = if args.parsable { "" } else { "Submitted batch job " };
     terminal::print(&format!("{prefix}{}\n", plan.name))?;
 
     if args.wait {
-        std::process::exit(wait(&submitter, &plan.name).await?);
+        let code = wait(&submitter, &plan.name).await;
+        submitter.remove_files(&plan.name).await;
+        std::process::exit(code?);
     }
     Ok(())
 }
@@ -125,28 +130,6 @@ fn read_script(args: &SubmitArgs) -> Result<Script> {
     let failed = || format!("cannot read the script {}", path.display());
     let mut file = File::open(path).with_context(failed)?;
     read(&path.file_name().unwrap_or_default().to_string_lossy(), &mut file).with_context(failed)
-}
-
-/// Returns the name of a Job, given that name, the job's ID or the name of its QueuedJob.
-async fn find_job(submitter: &Submitter, reference: &str) -> Result<String> {
-    if submitter.get(&JOBS, reference).await?.is_some() {
-        return Ok(reference.to_owned());
-    }
-
-    let name = if reference.parse::<u32>().is_ok() {
-        let jobs = submitter.list(&JOBS, &format!("{ID_LABEL}={reference}"), "").await?;
-        jobs.first().map(|job| text(job, "/metadata/name").to_owned())
-    } else {
-        let record = submitter.get(&orlop_batch::QUEUED_JOBS, reference).await?;
-        let record = record.filter(|record| text(record, "/status/owner/kind") == "Job");
-        record.map(|record| text(&record, "/status/owner/name").to_owned())
-    };
-    name.with_context(|| {
-        format!(
-            "--dependency: the namespace {} has no Job {reference}; see `kubectl get jobs`",
-            submitter.namespace
-        )
-    })
 }
 
 async fn ensure_service(submitter: &Submitter, service: &Value) -> Result<()> {
