@@ -2,6 +2,7 @@
 
 mod admission;
 mod api_unavailable;
+mod changes;
 mod debug;
 mod dra;
 mod pods;

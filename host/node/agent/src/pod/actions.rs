@@ -33,7 +33,7 @@ pub(crate) enum Outcome {
     SandboxStopped(Result<(), RuntimeError>),
     SandboxRemoved { id: Box<str>, result: Result<(), RuntimeError> },
     SandboxSeen { id: Box<str>, result: Result<PodSandboxStatus, RuntimeError> },
-    Image { at: usize, result: Result<Box<str>, ImageFailure> },
+    Image { at: usize, name: Option<String>, result: Result<Box<str>, ImageFailure> },
     Started { at: usize, result: Result<Instance, StartError> },
     Hook { at: usize, id: Box<str>, result: Result<(), HookError> },
     Killed { at: usize, id: Box<str>, result: Result<Option<Instance>, RuntimeError> },

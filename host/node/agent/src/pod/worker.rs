@@ -11,7 +11,8 @@ use super::backoff::{self, BackOff};
 use super::decide::{FORCED_GRACE_SECONDS, KillReason, decide};
 use super::handle::{ApiObject, ContainerSnapshot, Failure, Handle, PodSnapshot, Update};
 use super::model::{
-    Image, Instance, Op, PodModel, Removal, Sandbox, StartFailure, State, Stop, StopKind, Volumes,
+    Image, Instance, Op, PodModel, Removal, Sandbox, StartFailure, State, Stop, StopKind, Volumes, spec_at,
+    spec_of,
 };
 use super::probe::{self, ProbeKind, ProbeResult, ProbeState, Prober};
 use super::publish::status_patch;
@@ -38,6 +39,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 
 mod apply;
+mod changes;
 mod claims;
 mod metrics;
 mod outcome;
@@ -46,6 +48,7 @@ mod resize;
 mod status_throttle;
 mod suspend;
 
+use changes::PendingChanges;
 use metrics::{Starting, Syncs};
 pub(crate) use recovery::RecoveredPod;
 use status_throttle::StatusThrottle;
@@ -95,6 +98,7 @@ pub(crate) struct Worker {
     throttle: StatusThrottle,
     refresh_at: Timestamp,
     refreshing: bool,
+    changes: PendingChanges,
     deletion_grace: Option<i64>,
     volume_tries: u32,
     claim_failures: u32,
@@ -127,6 +131,7 @@ impl Worker {
             throttle: StatusThrottle::default(),
             refresh_at: Timestamp::MAX,
             refreshing: false,
+            changes: PendingChanges::default(),
             deletion_grace: None,
             volume_tries: 0,
             claim_failures: 0,
@@ -185,6 +190,9 @@ impl Worker {
         let mut rounds = 0;
         self.model.advance_epoch();
         self.require_new_volumes();
+        if self.changes.deliver(&mut self.model, self.refreshing, now) && follows_api(&self.model.pod) {
+            self.refresh_at = now;
+        }
         loop {
             self.run_probes(now);
             let plan = decide(&self.model, now);
@@ -270,7 +278,7 @@ impl Worker {
             self.retry_claims(now);
         }
         if inbox.sources {
-            self.sources_changed(now);
+            self.changes.record(&self.model);
         }
     }
 
@@ -282,19 +290,6 @@ impl Worker {
         let is_outside = |ip: &std::net::IpAddr| matches!(ip, std::net::IpAddr::V4(ip) if !cidr.contains(ip));
         if has_own_network && sandbox.ips.iter().any(is_outside) {
             sandbox.ready = false;
-        }
-    }
-
-    fn sources_changed(&mut self, now: Timestamp) {
-        if self.model.volumes == Volumes::Ready {
-            self.refresh_at = now;
-        } else if let Volumes::Failed { retry_at } = &mut self.model.volumes {
-            *retry_at = now;
-        }
-        for c in &mut self.model.containers {
-            if let Some(failure) = &mut c.start_failure {
-                failure.retry_at = failure.retry_at.min(now);
-            }
         }
     }
 
@@ -311,42 +306,36 @@ impl Worker {
         } else {
             self.api = None;
         }
-        let image_changed = |m: &PodModel, at: usize, old: &Pod| {
-            let new = m.container_spec(at).and_then(|c| c.image.clone());
-            let c = m.containers.get(at);
-            let old = c.and_then(|c| super::model::spec_at(super::model::spec_of(old), c.role, c.index));
-            old.and_then(|c| c.image.clone()) != new
-        };
         let pod = self.admit_resize(update.pod.clone(), now);
-        let old = std::mem::replace(&mut self.model.pod, pod);
-        self.model.take_ephemeral();
-        self.track_claims();
-        for at in 0..self.model.containers.len() {
-            if image_changed(&self.model, at, &old)
-                && let Some(c) = self.model.containers.get_mut(at)
-                && !matches!(c.image, Image::Busy(_))
-            {
-                c.image = Image::Unknown;
-                c.pull_failure = None;
-            }
-        }
-        let labels_changed =
-            old.metadata.labels != meta.labels || old.metadata.annotations != meta.annotations;
-        if labels_changed {
-            // A label or annotation in the downward API may have caused the failed start.
-            for failure in self.model.containers.iter_mut().filter_map(|c| c.start_failure.as_mut()) {
-                failure.retry_at = failure.retry_at.min(now);
-            }
-            if self.model.volumes == Volumes::Ready && follows_api(&self.model.pod) {
-                self.refresh_at = now;
-            }
-        }
+        self.replace_pod(pod);
         if meta.deletion_timestamp.is_some() && !self.handle.is_static {
             let grace = meta.deletion_grace_period_seconds.unwrap_or_else(|| self.model.grace());
             if self.deletion_grace.is_none_or(|g| grace < g) {
                 self.deletion_grace = Some(grace);
                 self.stop(StopKind::Deleted, after(now, grace));
             }
+        }
+    }
+
+    /// Replaces the model's pod, and invalidates what was derived from the old one.
+    fn replace_pod(&mut self, pod: Arc<Pod>) {
+        let old = std::mem::replace(&mut self.model.pod, pod.clone());
+        self.model.take_ephemeral();
+        self.track_claims();
+
+        for c in &mut self.model.containers {
+            let image_in = |pod| spec_at(spec_of(pod), c.role, c.index).and_then(|spec| spec.image.clone());
+            if image_in(&old) != image_in(&pod) {
+                c.image = Image::Unknown;
+                c.pull_failure = None;
+            }
+        }
+
+        if old.spec != pod.spec
+            || old.metadata.labels != pod.metadata.labels
+            || old.metadata.annotations != pod.metadata.annotations
+        {
+            self.changes.record(&self.model);
         }
     }
 
@@ -410,7 +399,6 @@ impl Worker {
     fn require_new_volumes(&mut self) {
         if self.model.volumes == Volumes::Ready
             && self.model.spec().ephemeral_containers.is_some()
-            && !self.refreshing
             && !self.mounted.is_complete(&self.model.pod)
         {
             self.model.volumes = Volumes::Unset;

@@ -44,6 +44,8 @@ struct State {
 pub(crate) struct FakeRuntime {
     /// While this is true, stopping a container blocks.
     held: tokio::sync::watch::Sender<bool>,
+    /// The calls that block, as they are recorded.
+    held_calls: tokio::sync::watch::Sender<BTreeSet<String>>,
     state: Arc<Mutex<State>>,
     events: broadcast::Sender<ContainerEvent>,
 }
@@ -52,7 +54,8 @@ impl Default for FakeRuntime {
     fn default() -> Self {
         let state = State { images: BTreeSet::from(["busybox:1".to_owned()]), ..State::default() };
         let held = tokio::sync::watch::Sender::new(false);
-        Self { held, state: Arc::new(Mutex::new(state)), events: broadcast::channel(1024).0 }
+        let held_calls = tokio::sync::watch::Sender::default();
+        Self { held, held_calls, state: Arc::new(Mutex::new(state)), events: broadcast::channel(1024).0 }
     }
 }
 
@@ -75,6 +78,17 @@ impl FakeRuntime {
 
     pub(crate) fn hold_stops(&self, held: bool) {
         self.held.send_replace(held);
+    }
+
+    /// Blocks or resumes a pull or the creation of a sandbox.
+    pub(crate) fn hold_call(&self, call: &str, held: bool) {
+        self.held_calls
+            .send_if_modified(|calls| if held { calls.insert(call.to_owned()) } else { calls.remove(call) });
+    }
+
+    async fn record_and_wait(&self, call: String) {
+        self.state.lock().calls.push(call.clone());
+        self.held_calls.subscribe().wait_for(|held| !held.contains(&call)).await.unwrap();
     }
 
     pub(crate) fn add_images<const N: usize>(&self, names: [&str; N]) {
@@ -200,7 +214,7 @@ impl ImageService for FakeRuntime {
     }
 
     async fn pull_image(&self, image: &ImageSpec, _: Option<AuthConfig>) -> Result<String> {
-        self.state.lock().calls.push(format!("pull {}", image.image));
+        self.record_and_wait(format!("pull {}", image.image)).await;
         if image.image.contains("missing") {
             return Err(RuntimeError::ImagePull { image: image.image.clone(), message: "not there".into() });
         }
@@ -248,10 +262,11 @@ impl Runtime for FakeRuntime {
     }
 
     async fn run_pod_sandbox(&self, config: PodSandboxConfig) -> Result<String> {
+        self.record_and_wait(format!("run_pod_sandbox {} {}", config.metadata.name, config.metadata.attempt))
+            .await;
         let mut state = self.state.lock();
         state.next += 1;
         let id = format!("sandbox-{}", state.next);
-        state.calls.push(format!("run_pod_sandbox {} {}", config.metadata.name, config.metadata.attempt));
         std::fs::create_dir_all(&config.log_directory).map_err(|e| RuntimeError::io("logs", e))?;
         state.sandboxes.insert(id.clone(), FakeSandbox { config, ready: true });
         Ok(id)
@@ -311,7 +326,8 @@ impl Runtime for FakeRuntime {
         Ok(())
     }
 
-    async fn update_pod_sandbox_resources(&self, _: &str, _: LinuxContainerResources) -> Result<()> {
+    async fn update_pod_sandbox_resources(&self, _: &str, resources: LinuxContainerResources) -> Result<()> {
+        self.state.lock().calls.push(format!("update_pod_sandbox_resources {}", resources.cpu_shares));
         Ok(())
     }
 

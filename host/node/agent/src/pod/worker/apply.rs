@@ -16,6 +16,8 @@ impl Worker {
     pub(super) fn apply(&mut self, action: &Action, now: Timestamp) -> bool {
         let (deps, pod, uid) = (self.deps.clone(), self.model.pod.clone(), self.model.uid.clone());
         match action {
+            // A refresh in progress would write the same files, or recreate the removed volumes.
+            Action::MountVolumes | Action::UnmountVolumes if self.refreshing => return false,
             Action::MountVolumes => {
                 self.model.volumes = Volumes::Busy;
                 let facts = deps.facts.for_pod(Vec::new());
@@ -43,6 +45,7 @@ impl Worker {
                 });
             }
             Action::EnsureImage { at } => return self.ensure_image(*at, now),
+            Action::Start { .. } if self.resize_precedes_starts() => return false,
             Action::Start { at, attempt } => return self.start(*at, *attempt, now),
             Action::Kill { at, deadline, why } => {
                 if matches!(why, KillReason::SpecChanged) {
@@ -83,8 +86,6 @@ impl Worker {
                     Outcome::Removed { at, id, result }
                 });
             }
-            // A refresh in progress would recreate the removed volumes.
-            Action::UnmountVolumes if self.refreshing => return false,
             Action::UnmountVolumes => {
                 self.model.volumes = Volumes::Leaving;
                 self.ops.push(Box::pin(
@@ -133,7 +134,8 @@ impl Worker {
         c.image = Image::Busy(last);
         let role = c.role;
         self.measure("Get image", Some(at), async move {
-            Outcome::Image { at, result: deps.images.ensure(&pod, &uid, role, &spec).await }
+            let result = deps.images.ensure(&pod, &uid, role, &spec).await;
+            Outcome::Image { at, name: spec.image.clone(), result }
         });
         true
     }

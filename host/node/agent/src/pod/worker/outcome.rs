@@ -80,7 +80,12 @@ impl Worker {
                     sandbox.ready = false;
                 }
             }
-            Outcome::Image { at, result } => self.image_done(at, result, now),
+            Outcome::Image { at, name, result } => {
+                // The container's image may have been replaced during the pull.
+                if self.model.container_spec(at).is_some_and(|spec| spec.image == name) {
+                    self.image_done(at, result, now);
+                }
+            }
             Outcome::Started { at, result } => self.started(at, result, now),
             Outcome::Hook { at, id, result } => self.hook_done(at, &id, result, now),
             Outcome::Killed { at, id, result } => {

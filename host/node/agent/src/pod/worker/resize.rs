@@ -63,13 +63,20 @@ impl Worker {
         }
         let due = self.model.wanted.as_ref().filter(|w| w.retry_at <= now).map(|w| w.pod.clone());
         if let Some(pod) = due {
-            self.model.pod = self.admit_resize(pod, now);
+            let pod = self.admit_resize(pod, now);
+            self.replace_pod(pod);
         }
         if self.model.resizing.as_ref().is_some_and(|r| !r.busy && r.retry_at <= now) {
             self.apply_resize(now);
         }
         let resizing = self.model.resizing.as_ref().filter(|r| !r.busy).map(|r| r.retry_at);
         self.model.wanted.as_ref().map(|w| w.retry_at).into_iter().chain(resizing).min()
+    }
+
+    /// Whether the sandbox may still have the old limits, and nothing delays the resize. A failed resize delays no start.
+    pub(super) fn resize_precedes_starts(&self) -> bool {
+        self.model.resizing.as_ref().is_some_and(|resizing| resizing.error.is_none())
+            && self.model.containers.iter().all(|c| !c.is_live() && c.op.is_none())
     }
 
     /// Returns the running containers that must restart for the resize.
@@ -87,8 +94,9 @@ impl Worker {
         let Some(before) = self.model.resizing.as_ref().map(|r| r.before.clone()) else { return };
         let restarting = self.restarting(&before);
         let Some(resizing) = &mut self.model.resizing else { return };
-        // Wait for other operations: a starting container may have the old resources, and a stopping one frees some.
-        if self.model.containers.iter().any(|c| c.op.is_some()) {
+        // Wait for other operations: a new sandbox or container may have the old resources, and a stopping container
+        // frees some.
+        if self.model.sandbox_op.is_some() || self.model.containers.iter().any(|c| c.op.is_some()) {
             resizing.retry_at = after(now, 1);
             return;
         }
