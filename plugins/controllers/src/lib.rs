@@ -28,6 +28,7 @@ pub mod persistentvolume_expander;
 pub mod persistentvolume_protection;
 pub mod persistentvolumeclaim_protection;
 pub mod pod_garbage_collector;
+pub mod queue_file_systems;
 pub mod replicaset;
 pub mod replicationcontroller;
 pub mod resourceclaim;
@@ -72,6 +73,7 @@ orlop_bundle::export! {
     persistentvolume_protection: persistentvolume_protection::PersistentVolumeProtection,
     persistentvolumeclaim_protection: persistentvolumeclaim_protection::PersistentVolumeClaimProtection,
     pod_garbage_collector: pod_garbage_collector::PodGarbageCollector,
+    queue_file_systems: queue_file_systems::QueueFileSystems,
     replicaset: replicaset::ReplicaSet,
     replicationcontroller: replicationcontroller::ReplicationController,
     resourceclaim: resourceclaim::ResourceClaim,

@@ -9,6 +9,7 @@ mod container;
 mod csi;
 mod empty_dir;
 pub(crate) mod error;
+mod file_system;
 mod files;
 mod host;
 pub(crate) mod in_use;

@@ -6,7 +6,7 @@ use crate::user_identity::identity::Identity;
 use crate::user_identity::pod::{CONTAINER_LISTS, HOME_VOLUME, items};
 use orlop_sdk::admission::{Request, Response};
 use serde_json::Value;
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 /// The volume sources with which a pod cannot name a path on a node or a server.
 const VOLUME_SOURCES: [&str; 8] = [
@@ -19,13 +19,19 @@ const VOLUME_SOURCES: [&str; 8] = [
     "projected",
     "secret",
 ];
+/// Starts the name of the PVC of a queue's file system. Its path follows in hexadecimal.
+const FILE_SYSTEM_PREFIX: &str = "orlop-fs-";
 /// The most violations in one message.
 const MAX_VIOLATIONS: usize = 8;
 
 pub(crate) fn validate(request: &Request, identity: &Identity<'_>) -> Response {
     let spec = &request.object["spec"];
     let claims = items(&spec["volumes"]).iter().filter(|volume| volume["persistentVolumeClaim"].is_object());
-    let claims = claims.filter_map(|volume| volume["name"].as_str()).collect();
+    let claims = claims.filter_map(|volume| {
+        let claim = volume["persistentVolumeClaim"]["claimName"].as_str().unwrap_or_default();
+        Some((volume["name"].as_str()?, claim))
+    });
+    let claims = claims.collect();
 
     let mut checks = Checks { identity, claims, violations: Vec::new() };
     checks.check_pod(spec);
@@ -51,12 +57,12 @@ pub(crate) fn validate(request: &Request, identity: &Identity<'_>) -> Response {
 
 struct Checks<'a> {
     identity: &'a Identity<'a>,
-    /// The names of the pod's PVC volumes.
-    claims: BTreeSet<&'a str>,
+    /// The names of the pod's PVCs, by the name of their volume.
+    claims: BTreeMap<&'a str, &'a str>,
     violations: Vec<String>,
 }
 
-impl Checks<'_> {
+impl<'a> Checks<'a> {
     fn require(&mut self, is_met: bool, path: &str, rule: &str) {
         if !is_met && self.violations.len() < MAX_VIOLATIONS {
             self.violations.push(format!("{path}.{rule}"));
@@ -138,14 +144,20 @@ impl Checks<'_> {
             &format!("volumeMounts must have {HOME_VOLUME} at {home}"),
         );
 
+        let file_systems: Vec<_> = mounts.iter().filter(|mount| self.file_system(mount).is_some()).collect();
         for (index, mount) in mounts.iter().enumerate() {
             let path = format!("{path}.volumeMounts[{index}]");
             if !is_home(mount) {
                 self.check_mount_point(&path, mount, "mountPath");
+                self.check_outside(&path, mount, "mountPath", &file_systems);
+            }
+            if let Some(digits) = self.file_system(mount) {
+                let is_own_path = hex(mount["mountPath"].as_str().unwrap_or_default()) == digits;
+                self.require(is_own_path, &path, "mountPath must be the path of the queue's file system");
             }
 
             // The node resolves a subPath as root: it ignores permissions, and creates missing directories.
-            if mount["name"].as_str().is_some_and(|name| self.claims.contains(name)) {
+            if mount["name"].as_str().is_some_and(|name| self.claims.contains_key(name)) {
                 for field in ["subPath", "subPathExpr"] {
                     let is_unset = mount[field].as_str().is_none_or(str::is_empty);
                     self.require(is_unset, &path, &format!("{field} must not be set for a PVC"));
@@ -153,6 +165,23 @@ impl Checks<'_> {
             }
         }
         self.check_mount_point(path, container, "terminationMessagePath");
+        self.check_outside(path, container, "terminationMessagePath", &file_systems);
+    }
+
+    /// Returns the path in hexadecimal if this is the mount of a queue's file system.
+    fn file_system(&self, mount: &Value) -> Option<&'a str> {
+        self.claims.get(mount["name"].as_str()?)?.strip_prefix(FILE_SYSTEM_PREFIX)
+    }
+
+    /// The runtime would create a mount point in a file system as root.
+    fn check_outside(&mut self, path: &str, parent: &Value, field: &str, file_systems: &[&Value]) {
+        let target = components(parent[field].as_str().unwrap_or_default());
+
+        for mount in file_systems.iter().filter(|mount| !std::ptr::eq(**mount, parent)) {
+            let directory = mount["mountPath"].as_str().unwrap_or_default();
+            let is_outside = !target.starts_with(&components(directory));
+            self.require(is_outside, path, &format!("{field} must not be at or below {directory}"));
+        }
     }
 
     /// The runtime would create a mount point in the home as root, and runc before 1.3 takes GIDs from `/etc/group`.
@@ -160,11 +189,23 @@ impl Checks<'_> {
         let Some(target) = parent[field].as_str().filter(|target| !target.is_empty()) else { return };
         let target = components(target);
 
-        for protected in [self.identity.home, "/etc/group"] {
+        // A file system that contains the home already has the home's mount point.
+        let home = components(self.identity.home);
+        let contains_home = field == "mountPath"
+            && self.file_system(parent).is_some()
+            && home.starts_with(&target)
+            && home != target;
+
+        let home = (!contains_home).then_some(self.identity.home);
+        for protected in home.into_iter().chain(["/etc/group"]) {
             let is_apart = target.iter().zip(components(protected)).any(|(ours, theirs)| *ours != theirs);
             self.require(is_apart, path, &format!("{field} must not be at, above or below {protected}"));
         }
     }
+}
+
+fn hex(text: &str) -> String {
+    text.bytes().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
 /// Splits a path in a container, and resolves `.` and `..`.

@@ -192,3 +192,31 @@ fn the_claim_of_a_home_stays_with_its_namespace() {
     home.context[0]["metadata"]["deletionTimestamp"] = json!("2030-01-01T00:00:00Z");
     assert_eq!(denial(&home), None);
 }
+
+#[test]
+fn a_file_system_is_mounted_whole_at_its_own_path() {
+    let claim = |name: &str| json!({"claimName": format!("orlop-fs-{name}")});
+    let volumes = json!([
+        {"name": "home", "persistentVolumeClaim": claim("2f686f6d65")},
+        {"name": "data", "persistentVolumeClaim": claim("2f64617461")},
+        {"name": "empty", "emptyDir": {}},
+    ]);
+    let with = |container: Value| mutated(pod(json!({"volumes": volumes, "containers": [container]})));
+    let mounting = |mounts: Value| with(json!({"name": "main", "volumeMounts": mounts}));
+    let data = json!({"name": "data", "mountPath": "/data"});
+
+    assert_eq!(denial(&mounting(json!([data, {"name": "home", "mountPath": "/home"}]))), None);
+    assert_denied(
+        &mounting(json!([{"name": "data", "mountPath": "/home"}])),
+        "path of the queue's file system",
+    );
+    assert_denied(
+        &mounting(json!([{"name": "data", "mountPath": "/data", "subPath": "a"}])),
+        "subPath must not",
+    );
+    assert_denied(&mounting(json!([data, {"name": "empty", "mountPath": "/x/../data/a"}])), "below /data");
+    assert_denied(&mounting(json!([{"name": "empty", "mountPath": "/home"}])), "below /home/alice");
+
+    let container = json!({"name": "main", "volumeMounts": [data], "terminationMessagePath": "/data/a"});
+    assert_denied(&with(container), "terminationMessagePath must not be at or below /data");
+}

@@ -138,6 +138,7 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
             ensure_may_create(&config, &path)?;
         }
         step()?;
+        super::file_system::check(&config, &bound.name, &path)?;
 
         if bound.spec.local.is_some() {
             state_file::write(&record_path.with_extension(LOCAL), &bound.name)?;

@@ -133,6 +133,10 @@ impl VolumeSet {
             }
             // First, because a missing subPath must not be created in the wrong copy.
             for mount in &local_mounts {
+                if let Some(source) = claim::VolumeSource::read(&mount.record_path) {
+                    super::file_system::check(&config, &source.name, &mount.volume)
+                        .map_err(MountError::Disk)?;
+                }
                 config.volumes_in_use.check_sub_path(&mount.volume, &mount.sub)?;
             }
             for dir in shared {
