@@ -3,23 +3,29 @@
 //! A queued pod never enters the scheduling queue. It gets a node only through a planner's plan. What the batch queue
 //! cannot do alone, it returns as a value for the engine to route.
 
+mod admission;
+mod attempt;
 mod bound;
 mod check;
 mod commit;
 mod deleted_claims;
 mod dependencies;
-mod eligibility;
+mod effects;
 mod ended;
 mod feed;
+mod grouping;
 mod groups;
+mod job_events;
 mod job_status;
 mod jobs;
 mod ledger;
 mod lifecycle;
+mod member;
 mod members;
-mod owners;
+
 mod pass;
 mod planning;
+mod pod_events;
 mod queues;
 mod quotas;
 mod records;
@@ -35,7 +41,7 @@ mod stopping;
 mod summary;
 #[cfg(test)]
 mod tests;
-mod time_limits;
+
 mod what_if;
 mod workload;
 
@@ -49,16 +55,16 @@ use crate::action::Action;
 use crate::framework::EventSet;
 use crate::framework::planner::{PassRecord, Planner, Role};
 use crate::placement::{Placer, State};
-use groups::{Group, Member};
+
 use jiff::Timestamp;
-use ledger::AccountKey;
+
 use orlop_apimachinery::{Gvr, Object};
 use orlop_batch::{
     ADVANCE_RESERVATIONS, BATCH_QUEUES, JobPhase, JobStatus, QUEUE_USAGES, QUEUED_JOBS, reason,
 };
 use orlop_sdk::planner::Time;
 use planning::Planning;
-use state::{Jobs, Timer};
+use state::Jobs;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -174,7 +180,7 @@ impl Batch {
     /// Returns the status that a QueuedJob should have.
     #[must_use]
     pub(crate) fn job_status(&self, placer: &Placer, namespace: &str, name: &str) -> Option<JobStatus> {
-        self.jobs.job_status(&(namespace.into(), name.into()), placer.table(), |uid| {
+        self.jobs.status_sources().job_status(&(namespace.into(), name.into()), placer.table(), |uid| {
             placer.pods().get(uid)?.slot()
         })
     }
@@ -182,7 +188,7 @@ impl Batch {
     /// Makes the engine request [`Action::Publish`], and leave queued pods alone until
     /// [`Engine::batch_loaded`](crate::Engine::batch_loaded).
     pub fn enable_publishing(&mut self) {
-        self.jobs.outbox.enable();
+        self.jobs.effects.outbox.enable();
         self.is_loading = true;
     }
 
@@ -231,7 +237,7 @@ impl Batch {
     /// Returns when the batch queue next has work.
     pub(crate) fn next_wakeup(&self, placer: &Placer) -> Option<Instant> {
         let (instant, time) = self.clock.filter(|_| !self.is_loading)?;
-        let round = self.jobs.next_round().filter(|_| !self.is_publishing);
+        let round = self.jobs.effects.outbox.next_round(&self.jobs.ledger).filter(|_| !self.is_publishing);
         let stale = self.jobs.is_stale().then_some(time);
         let pass = self.planning.next_pass(&self.jobs, placer);
 
@@ -257,7 +263,7 @@ impl Batch {
 
     /// Announces released reservations to other pods, and requests the writes that are due.
     pub(crate) fn announce(&mut self, placer: &mut Placer, now: Instant) {
-        if std::mem::take(&mut self.jobs.has_released) {
+        if std::mem::take(&mut self.jobs.groups.holds.has_released) {
             // This is no news for the planner.
             let is_current = self.planning.mark == placer.events().mark();
             placer.events_mut().note(EventSet::POD_DELETE);
@@ -265,7 +271,7 @@ impl Batch {
         }
 
         if !self.is_publishing
-            && let Some(at) = self.jobs.next_round()
+            && let Some(at) = self.jobs.effects.outbox.next_round(&self.jobs.ledger)
         {
             let time = self.time(now);
             if at <= time {
@@ -291,7 +297,7 @@ impl Batch {
             };
 
             // Autoscalers add nodes for unschedulable pods.
-            for (uid, needs_nodes) in self.jobs.waiting_members(key) {
+            for (uid, needs_nodes) in self.jobs.status_sources().waiting_members(key) {
                 if placer.pods().get(&uid).is_some_and(|pod| pod.state == State::Waiting && !pod.has_gates) {
                     placer.status().condition(
                         &uid,
@@ -324,7 +330,7 @@ impl Batch {
     /// Must be called when the profiles or the devices have changed. It causes a pass.
     pub(crate) const fn replan(&mut self) {
         self.capacity_changed();
-        self.jobs.is_changed = true;
+        self.jobs.effects.is_changed = true;
     }
 }
 

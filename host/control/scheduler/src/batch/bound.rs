@@ -3,11 +3,15 @@
 //! A pod whose end is overdue is *lost*: it stops being a member, so it is neither counted nor charged. It stays in the
 //! node table, because its node may only be cut off.
 
+use super::effects::{Effects, Timer};
+use super::groups::Groups;
+use super::jobs::JobTable;
+use super::member::Member;
+use super::queues::Queues;
 use super::startup::NotStarted;
-use super::state::{Jobs, Timer};
 use super::status::timestamp;
 use super::workload::{transition_time, true_condition};
-use super::{NEVER, SECOND, Stop, parse_time};
+use super::{NEVER, SECOND, parse_time};
 use crate::action::Publication;
 use crate::placement::{Placer, State};
 use crate::pod::Uid;
@@ -16,12 +20,13 @@ use orlop_batch::condition::{TERMINATION_OVERDUE, TIME_LIMIT_EXCEEDED};
 use orlop_batch::{END_TIME_ANNOTATION, reason};
 use orlop_sdk::planner::Time;
 use serde_json::json;
+use std::collections::{HashMap, HashSet};
 
 /// The default of `spec.terminationGracePeriodSeconds`.
 const DEFAULT_GRACE_SECONDS: Time = 30;
 /// How long a node may take to report that it has killed a pod.
 const REPORT_TIMEOUT: Time = 15 * SECOND;
-const LOST_MESSAGE: &str = "A node did not report the end of a pod after its grace period.";
+pub(super) const LOST_MESSAGE: &str = "A node did not report the end of a pod after its grace period.";
 
 pub(super) fn grace_seconds(pod: &Object) -> Time {
     pod.value_at("spec.terminationGracePeriodSeconds").as_i64().unwrap_or(DEFAULT_GRACE_SECONDS)
@@ -38,19 +43,69 @@ pub(super) fn kill_time(pod: &Object) -> Option<Time> {
     Some(stopped.saturating_add(grace_seconds(pod).saturating_mul(SECOND)))
 }
 
-impl Jobs {
+/// All queued pods.
+#[derive(Default)]
+pub(super) struct Members {
+    all: HashMap<Uid, Member>,
+    /// The pods that are no members any more, because their end is overdue.
+    pub(super) lost: HashSet<Uid>,
+}
+
+impl Members {
+    pub(super) fn get(&self, uid: &Uid) -> Option<&Member> {
+        self.all.get(uid)
+    }
+
+    pub(super) fn get_mut(&mut self, uid: &Uid) -> Option<&mut Member> {
+        self.all.get_mut(uid)
+    }
+
+    pub(super) fn contains(&self, uid: &Uid) -> bool {
+        self.all.contains_key(uid)
+    }
+
+    pub(super) fn insert(&mut self, uid: Uid, member: Member) {
+        self.all.insert(uid, member);
+    }
+
+    pub(super) fn remove(&mut self, uid: &Uid, effects: &mut Effects) -> Option<Member> {
+        let member = self.all.remove(uid)?;
+        if let Some(at) = member.timer {
+            effects.timers.remove(&(at, Timer::Pod(uid.clone())));
+        }
+        Some(member)
+    }
+
+    /// Applies the current start timeouts.
+    pub(super) fn queues_changed(&mut self, queues: &Queues, jobs: &JobTable, effects: &mut Effects) {
+        for (uid, member) in self.all.iter_mut().filter(|(_, member)| member.not_started.is_some()) {
+            if let Some(job) = jobs.get(&member.job) {
+                member.set_timer(uid, &job.attempt, queues, effects);
+            }
+        }
+    }
+
     /// Whether this or an earlier leader has given a pod up.
     pub(super) fn is_lost(&self, uid: &Uid, pod: &Object) -> bool {
         let is_marked = || true_condition(&pod.value_at("status.conditions"), TERMINATION_OVERDUE).is_some();
-        self.lost.contains(uid) || !self.members.contains_key(uid) && kill_time(pod).is_some() && is_marked()
+        self.lost.contains(uid) || !self.contains(uid) && kill_time(pod).is_some() && is_marked()
     }
 
-    /// Must be called after a member's pod has changed. In a simulation, pods start and end at once.
-    pub(super) fn observe_pod(&mut self, placer: &Placer, uid: &Uid, bound: impl FnOnce() -> Time) {
-        let Some(pod) = placer.pods().get(uid).filter(|_| self.outbox.is_enabled()) else { return };
-        let State::Bound(slot) = pod.state else { return };
-        let Some(member) = self.members.get_mut(uid) else { return };
-        let Some(job) = self.jobs.get_mut(&member.job) else { return };
+    /// Must be called after a member's pod has changed. Returns when it was bound.
+    /// In a simulation, pods start and end at once.
+    pub(super) fn observe(
+        &mut self,
+        placer: &Placer,
+        uid: &Uid,
+        jobs: &mut JobTable,
+        queues: &Queues,
+        effects: &mut Effects,
+        bound: impl FnOnce() -> Time,
+    ) -> Option<Time> {
+        let pod = placer.pods().get(uid).filter(|_| effects.outbox.is_enabled())?;
+        let State::Bound(slot) = pod.state else { return None };
+        let member = self.all.get_mut(uid)?;
+        let job = jobs.get_mut(&member.job)?;
 
         let bound = *member.bound.get_or_insert_with(|| {
             let bound = bound();
@@ -65,41 +120,21 @@ impl Jobs {
         let not_started = NotStarted::of(&pod.object, bound).map(Box::new);
         if member.not_started != not_started {
             member.not_started = not_started;
-            self.outbox.publish_job(&member.job, false);
+            effects.outbox.publish_job(&member.job, false);
         }
 
-        self.set_pod_timer(uid);
-        if self.pod_publication(placer, uid, bound).is_some() {
-            self.outbox.publish_pod(uid);
-        }
-    }
-
-    pub(super) fn set_pod_timer(&mut self, uid: &Uid) {
-        let at =
-            self.members.get(uid).and_then(|member| member.lost_at.or_else(|| self.start_deadline(member)));
-        let Some(member) = self.members.get_mut(uid) else { return };
-        if let Some(before) = std::mem::replace(&mut member.timer, at) {
-            self.timers.remove(&(before, Timer::Pod(uid.clone())));
-        }
-        self.timers.extend(at.map(|at| (at, Timer::Pod(uid.clone()))));
-    }
-
-    /// Handles a pod that has not started or not ended in time.
-    pub(super) fn pod_timer(&mut self, uid: &Uid, now: Time) -> Option<Stop> {
-        let member = self.members.get(uid)?;
-        if member.lost_at.is_none() {
-            return self.start_timed_out(uid, now);
-        }
-
-        self.jobs.get_mut(&member.job)?.stop.get_or_insert((reason::NODE_LOST, LOST_MESSAGE.into()));
-        self.remove_member(uid, now);
-        self.lost.insert(uid.clone());
-        self.outbox.publish_pod(uid);
-        None
+        member.set_timer(uid, &job.attempt, queues, effects);
+        Some(bound)
     }
 
     /// Returns the write that marks a pod as lost, or that corrects its end time.
-    pub(super) fn pod_publication(&self, placer: &Placer, uid: &Uid, now: Time) -> Option<Publication> {
+    pub(super) fn publication(
+        &self,
+        groups: &Groups,
+        placer: &Placer,
+        uid: &Uid,
+        now: Time,
+    ) -> Option<Publication> {
         let pod = placer.pods().get(uid).filter(|pod| matches!(pod.state, State::Bound(_)))?;
         let mut patch = if self.lost.contains(uid) {
             let condition = json!({
@@ -108,7 +143,7 @@ impl Jobs {
             });
             json!({"status": {"conditions": [condition]}})
         } else {
-            let group = self.groups.get(&self.members.get(uid)?.group?).filter(|group| group.is_running())?;
+            let group = groups.get(self.all.get(uid)?.group?).filter(|group| group.is_running())?;
             let end =
                 if group.deadline == NEVER { String::new() } else { (group.deadline / SECOND).to_string() };
             pod.object.annotation(END_TIME_ANNOTATION).filter(|written| *written != end)?;

@@ -40,7 +40,7 @@ impl Trial<'_> {
     fn remove_unqueued(&mut self, what_if: &mut WhatIf) {
         let pods = self.placer.pods();
         for slot in self.placer.table().live_slots() {
-            for uid in pods.on_node(slot).iter().filter(|uid| !self.jobs.members.contains_key(*uid)) {
+            for uid in pods.on_node(slot).iter().filter(|uid| !self.jobs.members.contains(uid)) {
                 let owner = pods.get(uid).and_then(|pod| pod.object.controller_ref());
                 if owner.is_none_or(|owner| !matches!(&*owner.kind, "DaemonSet" | "Node")) {
                     what_if.absent_unqueued.push((uid.clone(), slot));
@@ -60,7 +60,7 @@ impl Trial<'_> {
     fn usable_nodes(&mut self, id: GroupId, now: Instant) -> String {
         let mut nodes: Vec<u64> = Vec::new();
         let mut classes = HashSet::new();
-        for uid in self.jobs.groups.get(&id).into_iter().flat_map(|group| group.members.values()) {
+        for uid in self.jobs.groups.get(id).into_iter().flat_map(|group| group.members.values()) {
             let Ok(class) = evaluate_pod(self.placer, uid, now) else { return String::new() };
             if classes.insert(class.class().key()) {
                 let evaluator = self.placer.evaluator(&class, now);

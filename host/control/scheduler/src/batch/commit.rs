@@ -50,7 +50,7 @@ impl Batch {
     pub(crate) fn pass(&mut self, placer: &mut Placer, now: Instant) -> Option<Commit> {
         let time = self.time(now);
         let what_if = self.planning.pass(&mut self.jobs, placer, time, now)?;
-        self.jobs.set_holds(what_if.holds);
+        self.jobs.groups.set_holds(what_if.holds, &mut self.jobs.effects.outbox);
 
         let needs_pass = what_if.is_cut_short && !what_if.steps.is_empty();
         let tasks = what_if.steps.into_iter().filter_map(|(step, placed)| match step {
@@ -88,7 +88,9 @@ impl Batch {
                     };
 
                     for (uid, _) in &starting.pods {
-                        self.jobs.set_placed(uid, true, time);
+                        if let Some(member) = self.jobs.members.get_mut(uid) {
+                            member.set_placed(true, &mut self.jobs.ledger, &mut self.jobs.effects, time);
+                        }
                     }
                     commit.starting = Some(Starting { group, ..starting });
                 }
@@ -96,7 +98,7 @@ impl Batch {
                     return Some(Command::Stop(Stop::eviction(&self.jobs, group, message)));
                 }
                 Task::Preempt { group, victims } => {
-                    let queue = self.jobs.groups.get(&group).map_or("", |group| &group.submission.queue);
+                    let queue = self.jobs.groups.get(group).map_or("", |group| &group.submission.queue);
                     let message: Arc<str> =
                         format!("The job was evicted to make room for a job in the queue {queue:?}.").into();
                     for group in victims.into_iter().rev() {
@@ -147,18 +149,18 @@ impl Batch {
     /// Ends a pass. The planner knows what its plan has changed, but not which of its pods could not be placed.
     pub(crate) fn finish_pass(&mut self, placer: &Placer, commit: Commit) {
         self.planning.mark = placer.events().mark();
-        self.jobs.is_changed = commit.needs_pass;
+        self.jobs.effects.is_changed = commit.needs_pass;
     }
 
     /// Whether a pod that is about to be placed must wait for others before it is bound.
     pub(crate) fn is_in_gang(&self, uid: &Uid) -> bool {
-        let group = self.jobs.members.get(uid).and_then(|member| self.jobs.groups.get(&member.group?));
+        let group = self.jobs.members.get(uid).and_then(|member| self.jobs.groups.get(member.group?));
         group.is_some_and(|group| group.unready() > 0)
     }
 
     /// Records that a pod is ready to be bound. Returns the pods that can be bound now.
     pub(crate) fn gather(&mut self, uid: &Uid) -> Vec<Uid> {
-        let group = self.jobs.members.get(uid).and_then(|member| self.jobs.groups.get_mut(&member.group?));
+        let group = self.jobs.members.get(uid).and_then(|member| self.jobs.groups.get_mut(member.group?));
         match group {
             Some(group) if group.unready() > 0 => group.gather(),
             _ => vec![uid.clone()],

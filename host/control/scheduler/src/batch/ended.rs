@@ -1,7 +1,8 @@
 //! Queued pods that have succeeded or failed: their exit codes, and the places that they leave empty in a gang.
 
+use super::effects::Effects;
+use super::jobs::JobTable;
 use super::members::{bound_at, ended_at};
-use super::state::Jobs;
 use super::summary::Exit;
 use super::workload::transition_time;
 use crate::action::Key;
@@ -71,46 +72,50 @@ impl EndedPods {
     pub(super) fn completed(&self, job: &Key) -> usize {
         self.completed.get(job).copied().unwrap_or(0)
     }
-}
 
-impl Jobs {
     /// Handles a change of a queued pod that has ended.
-    pub(super) fn ended_pod_changed(&mut self, name: Key, object: Option<&Object>) {
-        if self.ended.by_name.get(&name).map(|pod| &*pod.uid) == object.map(Object::uid) {
+    pub(super) fn changed(
+        &mut self,
+        name: Key,
+        object: Option<&Object>,
+        jobs: &mut JobTable,
+        effects: &mut Effects,
+    ) {
+        if self.by_name.get(&name).map(|pod| &*pod.uid) == object.map(Object::uid) {
             return;
         }
-        if let Some(before) = self.ended.by_name.remove(&name).filter(|pod| pod.is_completed) {
-            self.count_completed(&before.job, -1);
+        if let Some(before) = self.by_name.remove(&name).filter(|pod| pod.is_completed) {
+            self.count_completed(&before.job, -1, jobs, effects);
         }
 
         let Some(object) = object else { return };
         let status = object.value_at("status");
         let Some(pod) = EndedPod::read(object, &status) else { return };
         if pod.is_completed {
-            self.count_completed(&pod.job, 1);
+            self.count_completed(&pod.job, 1, jobs, effects);
         }
 
-        if let Some(job) = self.jobs.get_mut(&pod.job) {
+        if let Some(job) = jobs.get_mut(&pod.job) {
             job.summary.pod_ended(&pod);
             // It may have started and ended before this scheduler saw it on its node.
             if let Some(bound) = bound_at(&status).filter(|_| pod.outcome != Outcome::Cancelled) {
                 job.summary.ran_on(text(&object.value_at("spec.nodeName")), bound);
             }
-            self.outbox.publish_job(&pod.job, false);
+            effects.outbox.publish_job(&pod.job, false);
         }
-        self.ended.by_name.insert(name, pod);
+        self.by_name.insert(name, pod);
     }
 
-    fn count_completed(&mut self, key: &Key, change: isize) {
-        let count = self.ended.completed(key).saturating_add_signed(change);
+    fn count_completed(&mut self, key: &Key, change: isize, jobs: &mut JobTable, effects: &mut Effects) {
+        let count = self.completed(key).saturating_add_signed(change);
         match count {
-            0 => self.ended.completed.remove(key),
-            _ => self.ended.completed.insert(key.clone(), count),
+            0 => self.completed.remove(key),
+            _ => self.completed.insert(key.clone(), count),
         };
 
-        if let Some(job) = self.jobs.get_mut(key) {
+        if let Some(job) = jobs.get_mut(key) {
             job.completed_members = count;
-            self.job_changed(key);
+            job.grouping.changed(effects);
         }
     }
 }

@@ -1,6 +1,9 @@
 //! The changes that a planner has yet to be told about.
 
-use super::{AccountKey, Jobs};
+use super::groups::Groups;
+use super::ledger::{AccountKey, Ledger};
+use super::queues::Queues;
+use super::resources::Resources;
 use orlop_sdk::planner::{Changes, DAY, GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,61 +43,65 @@ impl Feed {
             *first = first_day.min(*first);
         }
     }
-}
 
-impl Jobs {
+    /// Whether the last pass was on another day, so that the active accounts must be brought up to date.
+    pub(super) const fn is_new_day(&self, now: Time) -> bool {
+        self.day != now.div_euclid(DAY)
+    }
+
     /// Passes a planner's pending changes to `send`, in parts. It receives `true` with the last part, which is `last` with
     /// the remaining changes added.
-    pub(super) fn send_changes<R, E>(
+    pub(super) fn send<R, E>(
         &mut self,
-        role: usize,
+        all_groups: &Groups,
+        queues: &Queues,
+        ledger: &Ledger,
+        resources: &Resources,
         mut last: Changes,
         mut send: impl FnMut(Changes, bool) -> Result<R, E>,
     ) -> Result<R, E> {
         let now: Time = last.now;
         let day = now.div_euclid(DAY);
-        if self.feeds[role].day != day {
-            self.ledger.active.clone().iter().for_each(|account| self.account_changed(account, now));
-        }
-        let resources = self.resources.names().len();
-        let synced = Feed { is_synced: true, resources, day, ..Feed::default() };
-        let mut feed = std::mem::replace(&mut self.feeds[role], synced);
+
+        let count = resources.names().len();
+        let synced = Self { is_synced: true, resources: count, day, ..Self::default() };
+        let mut feed = std::mem::replace(self, synced);
 
         // All amounts that the planner has lack a new resource for fractions.
-        if self.resources.fractions().any(|resource| resource >= feed.resources) {
+        if resources.fractions().any(|resource| resource >= feed.resources) {
             feed.reset();
         }
         // The running fractions are subtracted from the free whole devices.
-        for resource in self.resources.fractions() {
-            let running = self.deadlines.iter().filter_map(|(_, id)| self.groups.get(id));
+        for resource in resources.fractions() {
+            let running = all_groups.deadlines().iter().filter_map(|(_, id)| all_groups.get(*id));
             *last.capacity.free.entry(resource) = -running.map(|it| it.requests.get(resource)).sum::<i64>();
         }
-        let mut send = |changes, is_last| send(self.resources.for_planner(changes), is_last);
+        let mut send = |changes, is_last| send(resources.for_planner(changes), is_last);
 
         let full = !feed.is_synced;
         if full {
-            feed.groups = self.groups.keys().copied().collect();
-            feed.accounts = self.ledger.keys().map(|key| (key.clone(), i64::MIN)).collect();
+            feed.groups = all_groups.all().keys().copied().collect();
+            feed.accounts = ledger.keys().map(|key| (key.clone(), i64::MIN)).collect();
         }
         let mut part = Changes {
             now,
             full,
-            resources: (feed.resources != resources).then(|| self.resources.names().to_vec()),
-            queues: (full || feed.queues).then(|| self.queues.for_planner()),
+            resources: (feed.resources != count).then(|| resources.names().to_vec()),
+            queues: (full || feed.queues).then(|| queues.for_planner()),
             ..Changes::default()
         };
         let (mut groups, mut accounts) =
             (feed.groups.into_iter().peekable(), feed.accounts.into_iter().peekable());
         loop {
             for id in groups.by_ref().take(GROUPS_PER_REQUEST) {
-                match self.groups.get(&id).and_then(|group| group.for_planner(full)) {
+                match all_groups.get(id).and_then(|group| group.for_planner(full)) {
                     Some(group) => part.groups.push(group),
                     None if full => {}
                     None => part.removed.push(id),
                 }
             }
             let some = accounts.by_ref().take(ACCOUNTS_PER_REQUEST);
-            part.accounts = some.filter_map(|(key, first)| self.ledger.for_planner(&key, first)).collect();
+            part.accounts = some.filter_map(|(key, first)| ledger.for_planner(&key, first)).collect();
             if groups.peek().is_none() && accounts.peek().is_none() {
                 let reservations = last.reservations.take();
                 return send(

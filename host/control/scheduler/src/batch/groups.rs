@@ -1,78 +1,24 @@
-//! Groups, and the pods that are their members.
+//! Groups, which are the pods that start together.
 
+use super::admission::Admission;
+use super::bound::Members;
+use super::effects::{Effects, Timer};
+use super::jobs::JobTable;
+use super::member::Member;
 use super::queues::Block;
-use super::startup::NotStarted;
-use super::{AccountKey, Jobs, NEVER, SECOND, Timer, UNKNOWN};
+use super::reservations::{Hold, Holds};
+use super::status::Outbox;
+use super::{NEVER, SECOND, UNKNOWN};
 use crate::action::{Key, MAX_GRACE_SECONDS, Termination};
 use crate::pod::Uid;
-use orlop_batch::{Outcome, Submission};
-use orlop_sdk::planner::{self, Amounts, GroupId, State, Status, Time};
-use std::collections::BTreeMap;
+use orlop_batch::Submission;
+use orlop_sdk::planner;
+use orlop_sdk::planner::{Amounts, GroupId, State, Status, Time};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// How often the pods of a terminating group are told to stop, in case a request failed.
 const RESEND: Time = 30 * SECOND;
-
-/// A queued pod.
-pub(super) struct Member {
-    pub(super) job: Key,
-    pub(super) group: Option<GroupId>,
-    /// Its place in the order of arrival.
-    pub(super) serial: u64,
-    pub(super) submission: Arc<Submission>,
-    pub(super) requests: Amounts,
-    pub(super) created: Time,
-    pub(super) priority: i32,
-    pub(super) never_preempts: bool,
-    /// Whether it has a node, and is therefore charged.
-    pub(super) is_placed: bool,
-    /// Whether it could be placed, or, once it is, whether it is not being stopped.
-    pub(super) is_usable: bool,
-    /// When it was bound, once the API server has confirmed that.
-    pub(super) bound: Option<Time>,
-    /// When its requests last changed while it was bound. Its job's summary has the hours up to then.
-    pub(super) settled: Option<Time>,
-    pub(super) not_started: Option<Box<NotStarted>>,
-    /// When it is given up, if it was told to stop.
-    pub(super) lost_at: Option<Time>,
-    /// When its [`Timer::Pod`] expires.
-    pub(super) timer: Option<Time>,
-}
-
-impl Member {
-    /// Returns a member that is not part of the batch queue yet.
-    pub(super) fn new(
-        job: Key,
-        submission: Submission,
-        created: Time,
-        priority: i32,
-        never_preempts: bool,
-    ) -> Self {
-        let (submission, requests) = (Arc::new(submission), Amounts::default());
-        let (group, serial, is_placed, is_usable) = (None, 0, false, false);
-        Self {
-            job,
-            group,
-            serial,
-            submission,
-            requests,
-            created,
-            priority,
-            never_preempts,
-            is_placed,
-            is_usable,
-            bound: None,
-            settled: None,
-            not_started: None,
-            lost_at: None,
-            timer: None,
-        }
-    }
-
-    pub(super) fn account(&self) -> AccountKey {
-        (self.submission.queue.clone(), self.submission.user.clone())
-    }
-}
 
 /// The life of a group. It ends in any state when its last member leaves.
 ///
@@ -240,11 +186,56 @@ impl Group {
     }
 }
 
-impl Jobs {
+/// All groups, and what is derived from them.
+#[derive(Default)]
+pub(super) struct Groups {
+    all: BTreeMap<GroupId, Group>,
+    /// The running and terminating groups, by when they will have ended.
+    deadlines: BTreeSet<(Time, GroupId)>,
+    /// The number of waiting groups that the planner sees.
+    startable: usize,
+    /// Numbers groups and members.
+    serial: u64,
+    pub(super) holds: Holds,
+}
+
+impl Groups {
+    pub(super) const fn all(&self) -> &BTreeMap<GroupId, Group> {
+        &self.all
+    }
+
+    pub(super) fn get(&self, id: GroupId) -> Option<&Group> {
+        self.all.get(&id)
+    }
+
+    /// Only for changes from which nothing is derived. The others go through [`Self::update`].
+    pub(super) fn get_mut(&mut self, id: GroupId) -> Option<&mut Group> {
+        self.all.get_mut(&id)
+    }
+
+    pub(super) const fn deadlines(&self) -> &BTreeSet<(Time, GroupId)> {
+        &self.deadlines
+    }
+
+    pub(super) const fn has_startable(&self) -> bool {
+        self.startable > 0
+    }
+
+    pub(super) const fn next_serial(&mut self) -> u64 {
+        self.serial += 1;
+        self.serial
+    }
+
     /// Creates a waiting group, which the planner does not see before [`Self::review`].
-    pub(super) fn new_group(&mut self, members: &[Uid], submitted: Time) -> Option<GroupId> {
+    pub(super) fn create(
+        &mut self,
+        uids: &[Uid],
+        submitted: Time,
+        members: &mut Members,
+        effects: &mut Effects,
+    ) -> Option<GroupId> {
         let id = self.next_serial();
-        let first = self.members.get(members.first()?)?;
+        let first = members.get(uids.first()?)?;
         let group = Group {
             id,
             job: first.job.clone(),
@@ -269,15 +260,15 @@ impl Jobs {
             reserved: None,
             status: None,
         };
-        self.jobs.get_mut(&group.job)?.groups.insert(id);
-        self.index(&group, true);
-        self.groups.insert(id, group);
-        self.join(id, members);
+
+        self.index(&group, true, effects);
+        self.all.insert(id, group);
+        self.join(id, uids, members, effects);
         Some(id)
     }
 
-    pub(super) fn join(&mut self, id: GroupId, uids: &[Uid]) {
-        self.update_group(id, |group, members| {
+    pub(super) fn join(&mut self, id: GroupId, uids: &[Uid], members: &mut Members, effects: &mut Effects) {
+        self.update(id, effects, |group| {
             for uid in uids {
                 members.get_mut(uid).into_iter().for_each(|member| group.add(uid, member));
             }
@@ -285,36 +276,30 @@ impl Jobs {
     }
 
     /// Changes a group, and everything that is derived from it. A group without members is removed.
-    pub(super) fn update_group(
-        &mut self,
-        id: GroupId,
-        change: impl FnOnce(&mut Group, &mut std::collections::HashMap<Uid, Member>),
-    ) {
-        let Some(mut group) = self.groups.remove(&id) else { return };
-        self.index(&group, false);
-        change(&mut group, &mut self.members);
+    pub(super) fn update(&mut self, id: GroupId, effects: &mut Effects, change: impl FnOnce(&mut Group)) {
+        let Some(mut group) = self.all.remove(&id) else { return };
+        self.index(&group, false, effects);
+        change(&mut group);
+
         if group.members.is_empty() || !group.is_startable() {
             group.reserved = None;
-            self.release_hold(id);
+            self.holds.release(id);
         }
-        self.outbox.publish_job(&group.job, false);
+        effects.outbox.publish_job(&group.job, false);
+
         if !group.members.is_empty() {
-            self.index(&group, true);
-            self.groups.insert(id, group);
-        } else if let Some(job) = self.jobs.get_mut(&group.job) {
-            job.groups.remove(&id);
-            job.gang.take_if(|gang| *gang == id);
-            job.completion.take_if(|completion| *completion == id);
+            self.index(&group, true, effects);
+            self.all.insert(id, group);
         }
     }
 
     /// Adds a group to the indexes, or removes it from them.
-    fn index(&mut self, group: &Group, is_added: bool) {
-        fn put<T: Ord>(set: &mut std::collections::BTreeSet<T>, item: T, is_added: bool) {
+    fn index(&mut self, group: &Group, is_added: bool, effects: &mut Effects) {
+        fn put<T: Ord>(set: &mut BTreeSet<T>, item: T, is_added: bool) {
             _ = if is_added { set.insert(item) } else { set.remove(&item) };
         }
         if let Some(at) = group.timer {
-            put(&mut self.timers, (at, Timer::Group(group.id)), is_added);
+            put(&mut effects.timers, (at, Timer::Group(group.id)), is_added);
         }
         if !group.is_waiting() {
             put(&mut self.deadlines, (group.deadline, group.id), is_added);
@@ -322,15 +307,39 @@ impl Jobs {
             self.startable = if is_added { self.startable + 1 } else { self.startable - 1 };
         }
         if !group.is_waiting() || group.is_startable() {
-            self.feeds.iter_mut().for_each(|feed| feed.group_changed(group.id));
-            self.is_changed = true;
+            effects.feeds.iter_mut().for_each(|feed| feed.group_changed(group.id));
+            effects.is_changed = true;
         }
-        self.outbox.tally(group, is_added);
+        effects.outbox.tally(group, is_added);
+    }
+
+    /// Determines again whether a waiting group may start, and its time limit.
+    pub(super) fn review(
+        &mut self,
+        id: GroupId,
+        admission: &Admission,
+        jobs: &JobTable,
+        effects: &mut Effects,
+    ) {
+        let Some(group) = self.all.get(&id).filter(|group| group.is_waiting()) else { return };
+        let (time_limit, block) = match admission.admit(jobs, &group.job, &group.submission) {
+            Ok(_) if group.completes.is_some() => (group.time_limit, None),
+            Ok(time_limit) => (time_limit, None),
+            Err(block) => (group.time_limit, Some(block)),
+        };
+        if time_limit != group.time_limit || block.as_ref() != group.block() {
+            let (key, is_urgent) = (group.job.clone(), block.is_some());
+            self.update(id, effects, |group| {
+                group.time_limit = time_limit;
+                group.set_block(block);
+            });
+            effects.outbox.publish_job(&key, is_urgent);
+        }
     }
 
     /// Marks a group as running since `started`. Its members must be placed in the same cycle.
-    pub(super) fn set_running(&mut self, id: GroupId, started: Time) {
-        self.update_group(id, |group, _| {
+    pub(super) fn set_running(&mut self, id: GroupId, started: Time, effects: &mut Effects) {
+        self.update(id, effects, |group| {
             if group.is_waiting() {
                 group.state = GroupState::Running;
             }
@@ -342,22 +351,26 @@ impl Jobs {
     }
 
     /// Starts a waiting group. Returns the group that its pods are members of from now on.
-    pub(super) fn start(&mut self, id: GroupId, now: Time) -> Option<GroupId> {
-        let group = self.groups.get(&id)?;
-        let members: Vec<Uid> = group.members.values().cloned().collect();
+    pub(super) fn start(
+        &mut self,
+        id: GroupId,
+        members: &mut Members,
+        effects: &mut Effects,
+        now: Time,
+    ) -> Option<GroupId> {
+        let group = self.all.get(&id)?;
+        let uids: Vec<Uid> = group.members.values().cloned().collect();
         let running = group.completes.unwrap_or(id);
         if running == id {
-            self.set_running(id, now);
+            self.set_running(id, now, effects);
         } else {
-            self.update_group(id, |group, _| group.members.clear());
-            self.join(running, &members);
+            self.update(id, effects, |group| group.members.clear());
+            self.join(running, &uids, members, effects);
         }
-        let group = self.groups.get_mut(&running)?;
-        group.set_unready(group.unready() + members.len());
+        let group = self.all.get_mut(&running)?;
+        group.set_unready(group.unready() + uids.len());
         group.whole.get_or_insert_with(|| group.requests.clone());
-        self.jobs.get_mut(&group.job)?.stop = None;
-        let job = group.job.clone();
-        self.job_changed(&job);
+
         Some(running)
     }
 
@@ -368,44 +381,46 @@ impl Jobs {
         cause: Termination,
         message: Arc<str>,
         grace: Time,
+        effects: &mut Effects,
         now: Time,
     ) {
-        let Some(group) = self.groups.get(&id) else { return };
-        let key = group.job.clone();
-        if let Some(job) = self.jobs.get_mut(&key).filter(|_| group.is_running()) {
-            // A start timeout has recorded its own reason.
-            if job.paused_until.is_none() {
-                job.stop = Some((cause.reason(), message.clone()));
-            }
-            job.gang.take_if(|gang| *gang == id);
-            if cause == Termination::Requeued {
-                job.requeued.push(group.submitted);
-            } else {
-                job.summary.add_outcome(Outcome::TimedOut);
-            }
-        }
-        self.update_group(id, |group, _| {
+        self.update(id, effects, |group| {
             if group.is_running() {
                 group.deadline = now + grace.min(MAX_GRACE_SECONDS * SECOND);
             }
             group.state = GroupState::Terminating { cause, message, unready: group.unready() };
             group.timer = Some(now + RESEND);
         });
-        self.job_changed(&key);
-        self.outbox.publish_job(&key, true);
     }
 
     /// Keeps what the planner reported about a waiting group.
-    pub(super) fn set_status(&mut self, status: Status) {
-        let Some(group) = self.groups.get_mut(&status.group).filter(|group| group.is_startable()) else {
+    pub(super) fn set_status(&mut self, status: Status, outbox: &mut Outbox) {
+        let Some(group) = self.all.get_mut(&status.group).filter(|group| group.is_startable()) else {
             return;
         };
         if group.status.as_deref() != Some(&status) {
             let cannot_fit = |status: &Status| status.reason == planner::CANNOT_FIT;
             let is_urgent = cannot_fit(&status) != group.status.as_deref().is_some_and(cannot_fit);
             group.status = Some(Box::new(status));
-            let job = group.job.clone();
-            self.outbox.publish_job(&job, is_urgent);
+            outbox.publish_job(&group.job, is_urgent);
         }
+    }
+
+    /// Replaces the reservations of the last plan.
+    pub(super) fn set_holds(&mut self, holds: Vec<Hold>, outbox: &mut Outbox) {
+        for (id, reserved) in self.holds.replace(holds) {
+            if let Some(group) = self.all.get_mut(&id) {
+                group.reserved = reserved;
+                outbox.publish_job(&group.job, true);
+            }
+        }
+    }
+
+    /// Gives a new group the reservation that its job had under the previous leader, until the next plan.
+    pub(super) fn restore_hold(&mut self, id: GroupId, at: Time) {
+        if let Some(group) = self.all.get_mut(&id).filter(|group| group.is_startable()) {
+            group.reserved = Some(at);
+        }
+        self.holds.restored.push(id);
     }
 }

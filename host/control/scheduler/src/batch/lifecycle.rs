@@ -1,13 +1,10 @@
-//! When a job is created, restored, finished and forgotten.
+//! The record of a job: what its QueuedJob says, and when the job is finished and forgotten.
 
 use super::SECOND;
-use super::jobs::Job;
-use super::state::{Jobs, Timer};
-use super::summary::Summary;
-use super::workload::transition_time;
-use crate::action::Key;
+use super::effects::{Effects, Timer};
+use crate::action::{Key, Publication};
 use orlop_apimachinery::Object;
-use orlop_batch::{JobPhase, JobStatus, QueuedJob, reason};
+use orlop_batch::{JobStatus, QueuedJob};
 use orlop_sdk::planner::Time;
 
 /// How long the results of a job's last pods may take to arrive, and its owner to replace them.
@@ -21,7 +18,7 @@ const LINGER_TIME: Time = 60 * SECOND;
 /// Active → Ending → Finished → only its QueuedJob is left
 /// ```
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum JobState {
+enum JobState {
     /// It has a pod or an unfinished Job.
     #[default]
     Active,
@@ -32,7 +29,7 @@ pub(super) enum JobState {
 }
 
 /// Keeps the hold of a job that cannot be decoded. Its status is rebuilt from the pods.
-fn read_job(object: &Object) -> QueuedJob {
+pub(super) fn read_job(object: &Object) -> QueuedJob {
     object.parse().unwrap_or_else(|error| {
         tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot read a QueuedJob");
         let mut job = QueuedJob::default();
@@ -42,144 +39,90 @@ fn read_job(object: &Object) -> QueuedJob {
     })
 }
 
-impl Job {
-    pub(super) fn has_pods(&self) -> bool {
-        !self.groups.is_empty() || !self.ungrouped.is_empty()
-    }
-
-    fn is_active(&self) -> bool {
-        self.has_pods() || self.workloads.values().any(|workload| workload.outcome.is_none())
-    }
-
-    /// Returns when it ended, if it is finished.
-    pub(super) fn end_time(&self) -> Option<Time> {
-        let JobState::Finished(noticed) = self.state else { return None };
-        let reported = self.owner().and_then(|owner| transition_time(owner.final_condition()?));
-        (!self.is_active()).then_some(reported.unwrap_or(noticed))
-    }
+/// See the module.
+#[derive(Default)]
+pub(super) struct JobRecord {
+    state: JobState,
+    /// The status of its QueuedJob, if that exists.
+    stored: Option<Box<JobStatus>>,
+    /// Whether the QueuedJob was written by an earlier leader, and is still as it was then.
+    is_restored: bool,
 }
 
-impl Jobs {
-    /// Returns a job, which is created if necessary.
-    pub(super) fn job_entry(&mut self, key: &Key) -> &mut Job {
-        self.jobs.entry(key.clone()).or_insert_with(|| {
-            let mut job = Job::default();
-            job.spec = self.records.spec(key).cloned().unwrap_or_default();
-            job.completed_members = self.ended.completed(key);
-            job
-        })
+impl JobRecord {
+    /// Returns the record that an earlier leader has written.
+    pub(super) fn restore(status: JobStatus) -> Self {
+        Self { state: JobState::Active, stored: Some(Box::new(status)), is_restored: true }
     }
 
-    /// Handles a change of a QueuedJob.
-    pub(super) fn stored_job(&mut self, key: Key, object: Option<&Object>, now: Time) {
-        self.refresh_queues();
-        let stored = object.map(read_job);
-        let progress = self.records.progress(&key);
-        self.records.set(&key, stored.as_ref(), &self.queues);
-        if self.records.progress(&key) != progress {
-            self.notify_dependents(&key, self.outcome_of(&key));
-        }
-
-        let Some(QueuedJob { spec, status }) = stored else {
-            if !self.forget_if_finished(&key)
-                && let Some(job) = self.jobs.get_mut(&key)
-            {
-                job.stored = None;
-                self.outbox.publish_job(&key, true);
-            }
-            return;
-        };
-
-        if !self.jobs.contains_key(&key) {
-            match status.phase {
-                JobPhase::Finished if status.end_time.is_some() => return,
-                // An earlier version wrote it, so its outcome is unknown.
-                JobPhase::Finished if !spec.hold => return self.outbox.publish_deletion(&key, true),
-                _ => self.restore(&key, status, now),
-            }
-        }
-
-        let job = self.job_entry(&key);
-        let before = std::mem::replace(&mut job.spec, spec.clone());
-        if before.hold && !spec.hold {
-            job.paused_until = None;
-        }
-        if before.time_limit != spec.time_limit {
-            self.time_limit_changed(&key, spec.time_limit.is_none());
-        }
-        if before != spec {
-            self.review_job(&key);
-        }
+    pub(super) fn stored(&self) -> Option<&JobStatus> {
+        self.stored.as_deref()
     }
 
-    fn restore(&mut self, key: &Key, status: JobStatus, now: Time) {
-        let job = self.job_entry(key);
-        if status.phase != JobPhase::Running {
-            job.requeued.extend(status.submit_time.map(|time| time.as_millisecond()));
-        }
-        job.summary = Summary::restore(&status);
-        job.start_timeouts = status.start_timeouts.unwrap_or(0);
-        job.is_restored = true;
-
-        if status.reason == reason::START_TIMEOUT {
-            job.stop = Some((reason::START_TIMEOUT, status.message.as_str().into()));
-        }
-        if status.reason == reason::START_TIMEOUT && status.phase != JobPhase::Held {
-            self.pause(key, &status.queue, &status.message, now);
-        }
-        self.job_entry(key).stored = Some(Box::new(status));
-        self.update_state(key, now);
+    pub(super) fn restored(&self) -> Option<&JobStatus> {
+        self.stored().filter(|_| self.is_restored)
     }
 
-    /// Must be called after the pods or the Jobs of a job have changed.
-    pub(super) fn update_state(&mut self, key: &Key, now: Time) {
-        let Some(job) = self.jobs.get_mut(key) else { return };
-        if job.is_active() {
-            job.state = JobState::Active;
-        } else if job.state == JobState::Active {
-            let is_certain = job.owner().is_some() || !self.outbox.is_enabled();
-            job.state = if is_certain { JobState::Finished(now) } else { JobState::Ending(now) };
+    /// Returns since when the job has not been active, once its outcome is known.
+    pub(super) const fn finished(&self) -> Option<Time> {
+        if let JobState::Finished(since) = self.state { Some(since) } else { None }
+    }
+
+    /// Returns the write that stores a changed status. The first status with a problem's reason causes a warning.
+    pub(super) fn write(&mut self, key: Key, status: JobStatus, is_problem: bool) -> Publication {
+        let warns = is_problem && self.stored().is_none_or(|stored| stored.reason != status.reason);
+        let exists = self.stored.replace(Box::new(status)).is_some();
+        self.is_restored = false;
+        Publication::Job { status: self.stored.clone(), key, exists, warns }
+    }
+
+    /// Makes the status count as changed, after a write has failed.
+    pub(super) fn write_failed(&mut self) {
+        self.stored = Some(Box::default());
+    }
+
+    /// Must be called after the QueuedJob was deleted.
+    pub(super) fn deleted(&mut self) {
+        self.stored = None;
+    }
+
+    /// Must be called after the pods or the Jobs of the job have changed.
+    pub(super) fn update(
+        &mut self,
+        key: &Key,
+        is_active: bool,
+        has_owner: bool,
+        effects: &mut Effects,
+        now: Time,
+    ) {
+        if is_active {
+            self.state = JobState::Active;
+        } else if self.state == JobState::Active {
+            let is_certain = has_owner || !effects.outbox.is_enabled();
+            self.state = if is_certain { JobState::Finished(now) } else { JobState::Ending(now) };
             let delay = if is_certain { LINGER_TIME } else { SETTLE_TIME };
-            self.timers.insert((now + delay, Timer::Job(key.clone())));
+            effects.timers.insert((now + delay, Timer::Job(key.clone())));
         }
     }
 
-    /// Takes the next step of a job that is not active, if that is due.
-    pub(super) fn advance_state(&mut self, key: &Key, now: Time) {
-        let Some(job) = self.jobs.get_mut(key) else { return };
-        match job.state {
+    /// Takes the next step of a job that is not active, if that is due. Returns whether the job can be forgotten.
+    pub(super) fn advance(&mut self, key: &Key, effects: &mut Effects, now: Time) -> bool {
+        match self.state {
             JobState::Ending(since) if since + SETTLE_TIME <= now => {
-                job.state = JobState::Finished(since);
-                self.outbox.publish_job(key, false);
+                self.state = JobState::Finished(since);
+                effects.outbox.publish_job(key, false);
             }
             JobState::Finished(since) if since + LINGER_TIME <= now => {
-                let is_written = job.stored.as_ref().is_some_and(|stored| stored.end_time.is_some());
-                if is_written || !self.outbox.is_enabled() || self.outbox.is_overloaded() {
-                    self.outbox.publish_deletion(key, job.stored.is_some() && !is_written);
-                    self.forget_if_finished(key);
-                    return;
+                let is_written = self.stored.as_ref().is_some_and(|stored| stored.end_time.is_some());
+                if is_written || !effects.outbox.is_enabled() || effects.outbox.is_overloaded() {
+                    effects.outbox.publish_deletion(key, self.stored.is_some() && !is_written);
+                    return true;
                 }
             }
-            _ => return,
+            _ => return false,
         }
-        self.timers.insert((now + LINGER_TIME, Timer::Job(key.clone())));
-    }
-
-    /// Deletes the QueuedJobs that have expired or are too many.
-    pub(super) fn expire_records(&mut self, now: Time) {
-        while let Some(key) = self.records.pop_expired(now) {
-            self.forget_if_finished(&key);
-            self.outbox.publish_deletion(&key, true);
-        }
-    }
-
-    fn forget_if_finished(&mut self, key: &Key) -> bool {
-        let is_finished = self.jobs.get(key).is_some_and(|job| job.end_time().is_some());
-        if is_finished {
-            self.jobs.remove(key);
-            self.quotas.remove_job(key);
-        }
-        is_finished
+        effects.timers.insert((now + LINGER_TIME, Timer::Job(key.clone())));
+        false
     }
 }
 

@@ -1,7 +1,8 @@
 //! Keeps the batch queue's members in step with the pods.
 
 use super::bound::kill_time;
-use super::groups::Member;
+use super::deleted_claims::{requests_of_ended, restore_devices};
+use super::member::Member;
 use super::summary::add_hours;
 use super::workload::{transition_time, true_condition};
 use super::{Aborted, Batch, parse_time};
@@ -43,7 +44,7 @@ pub(super) fn ended_at(status: &Value) -> Option<Time> {
 
 impl Batch {
     pub(crate) fn is_member(&self, uid: &Uid) -> bool {
-        self.jobs.members.contains_key(uid)
+        self.jobs.members.contains(uid)
     }
 
     /// Returns why a member waits, for its user.
@@ -57,7 +58,7 @@ impl Batch {
     pub(crate) fn is_queued(&self, uid: &Uid, pod: &Object) -> bool {
         !self.is_disabled
             && pod.label(JOB_LABEL).is_some()
-            && (self.jobs.members.contains_key(uid) || !matches!(Submission::of(pod), Ok(None)))
+            && (self.jobs.members.contains(uid) || !matches!(Submission::of(pod), Ok(None)))
     }
 
     /// Ends the loading, and charges the pods that have ended. Returns the queued pods, in the order in which they must be
@@ -66,7 +67,7 @@ impl Batch {
         let time = self.time(now);
         self.is_loading = false;
         self.jobs.refresh(time);
-        self.jobs.notify_missed_deletions();
+        self.jobs.admission.dependencies.notify_missed_deletions(&mut self.jobs.jobs, &mut self.jobs.effects);
 
         let mut hours: HashMap<Key, Hours> = HashMap::new();
         for pod in ended {
@@ -78,8 +79,13 @@ impl Batch {
             if let (Ok(Some((job, submission))), Some(from), Some(to)) =
                 (Submission::of(pod), bound_at(&status), ended_at(&status))
             {
-                let requests = self.jobs.requests_of_ended(placer, pod);
-                self.jobs.charge_ended(&submission, &requests, from, to.min(time));
+                let requests = requests_of_ended(&self.jobs.jobs, &mut self.jobs.resources, placer, pod);
+                let account = (submission.queue, submission.user);
+                if self.jobs.ledger.charge_past(&account, &requests, from, to.min(time)) {
+                    self.jobs.effects.account_changed(&account, i64::MIN);
+                    self.jobs.effects.outbox.publish_account(&account);
+                }
+
                 let hours = hours.entry((pod.namespace().into(), job.into())).or_default();
                 add_hours(hours, &requests, to - from, &self.jobs.resources);
             }
@@ -113,7 +119,7 @@ impl Batch {
         }
 
         let time = self.time(now);
-        let pod = placer.pods().get(uid).filter(|pod| !self.jobs.is_lost(uid, &pod.object))?;
+        let pod = placer.pods().get(uid).filter(|pod| !self.jobs.members.is_lost(uid, &pod.object))?;
         let is_placed = pod.slot().is_some();
         let is_usable = match pod.state {
             State::Foreign => false,
@@ -122,7 +128,8 @@ impl Batch {
         };
 
         let mut requests = self.jobs.resources.of_pod(&pod.footprint, placer.table());
-        self.jobs.count_devices(placer, uid, &mut requests);
+        restore_devices(&self.jobs.jobs, &self.jobs.members, placer, uid);
+        self.jobs.shared_claims.count_devices(placer, uid, &mut requests, &mut self.jobs.resources);
 
         let pod = placer.pods().get(uid)?;
         let since = || bound_at(&pod.object.value_at("status")).unwrap_or(time).min(time);
@@ -175,7 +182,7 @@ impl Batch {
         uid: &Uid,
         now: Instant,
     ) -> Option<Aborted> {
-        self.jobs.lost.remove(uid);
+        self.jobs.members.lost.remove(uid);
         let group = self.jobs.members.get(uid)?.group;
         let time = self.time(now);
         self.jobs.remove_member(uid, time);

@@ -77,16 +77,16 @@ impl Planning {
             ..Changes::default()
         };
 
-        let has_waiting = jobs.startable > 0;
+        let has_waiting = jobs.groups.has_startable();
         let active = self.consult(jobs, placer, Role::Active, changes.clone(), now);
         let shadow = active.as_ref().and_then(|_| self.consult(jobs, placer, Role::Shadow, changes, now));
         self.mark = placer.events().mark();
         self.needs_report = !report;
         self.needs_pass = active.is_none();
-        jobs.is_changed = false;
+        jobs.effects.is_changed = false;
 
         let Some((what_if, plan)) = active else {
-            jobs.set_holds(Vec::new());
+            jobs.groups.set_holds(Vec::new(), &mut jobs.effects.outbox);
             return None;
         };
 
@@ -102,12 +102,12 @@ impl Planning {
             self.last_pass = Some(record(jobs, placer, &what_if, &plan));
         }
 
-        if report && jobs.outbox.is_enabled() {
+        if report && jobs.effects.outbox.is_enabled() {
             let expected = plan.statuses.iter().filter_map(|status| status.expected_start);
             let earlier = self.stale_at.filter(|at| *at > time);
             self.stale_at = expected.map(|at| at.max(time + MIN_REFRESH)).chain(earlier).min();
         }
-        plan.statuses.into_iter().for_each(|status| jobs.set_status(status));
+        plan.statuses.into_iter().for_each(|status| jobs.groups.set_status(status, &mut jobs.effects.outbox));
         Some(what_if)
     }
 
@@ -123,7 +123,7 @@ impl Planning {
         let time = changes.now;
         let mut installed = self.planners[role as usize].take_if(|it| it.retry_at <= time)?;
         if installed.planner.wants_full() {
-            jobs.feeds[role as usize].reset();
+            jobs.effects.feeds[role as usize].reset();
         }
 
         let mut what_if = WhatIf::new(time, changes.report);
@@ -133,7 +133,18 @@ impl Planning {
             let planner = installed.planner.as_mut();
             let send =
                 |changes, plan| call(planner, &Request { changes: Some(changes), plan, answers: Vec::new() });
-            let response = jobs.send_changes(role as usize, changes, send)?;
+            if jobs.effects.feeds[role as usize].is_new_day(time) {
+                jobs.effects.settle_accounts(&jobs.ledger.active.clone(), &mut jobs.ledger, time);
+            }
+            let feed = &mut jobs.effects.feeds[role as usize];
+            let response = feed.send(
+                &jobs.groups,
+                &jobs.admission.queues,
+                &jobs.ledger,
+                &jobs.resources,
+                changes,
+                send,
+            )?;
 
             let mut trial = Trial { jobs, placer, domains: &mut self.domains };
             let plan = converse(&mut trial, planner, response, Budget::new(self.limit), &mut what_if, now)
@@ -158,7 +169,7 @@ impl Planning {
                 let spent: Time = spent.unwrap_or_default().as_millis().try_into().unwrap_or(0);
                 installed.retry_at = time + spent + (SECOND << installed.failures.min(6)).min(MAX_BACKOFF);
                 installed.failures += 1;
-                jobs.feeds[role as usize].reset();
+                jobs.effects.feeds[role as usize].reset();
             }
         }
 
@@ -268,7 +279,7 @@ fn capacity(jobs: &Jobs, placer: &mut Placer) -> Capacity {
     let mut capacity = jobs.resources.capacity(placer.table(), placer.table().live_slots());
     for (name, devices) in placer.devices_mut().capacity() {
         let Some(resource) = jobs.resources.position(&name) else { continue };
-        let running = jobs.deadlines.iter().filter_map(|(_, id)| jobs.groups.get(id));
+        let running = jobs.groups.deadlines().iter().filter_map(|(_, id)| jobs.groups.get(*id));
         let used = running.map(|group| group.requests.get(resource)).fold(0, i64::saturating_add);
         let all = capacity.allocatable.get(resource).saturating_add(devices);
         *capacity.allocatable.entry(resource) = all;
@@ -291,10 +302,12 @@ fn windows(jobs: &Jobs, placer: &Placer, time: Time) -> Vec<Window> {
         let capacity = || jobs.resources.capacity(placer.table(), slots.clone()).allocatable;
         let allocatable = allocatable.entry(name.clone()).or_insert_with(capacity).clone();
         let pods = slots.filter(|_| start <= time).flat_map(|slot| placer.pods().on_node(slot));
-        let groups = pods.filter_map(|uid| jobs.groups.get(&jobs.members.get(uid)?.group?));
+        let groups = pods.filter_map(|uid| jobs.groups.get(jobs.members.get(uid)?.group?));
         let conflicts: BTreeSet<_> = groups
             .filter(|group| group.is_running())
-            .filter(|group| !reservation.admits(&group.job.0, jobs.queues.path(&group.submission.queue)))
+            .filter(|group| {
+                !reservation.admits(&group.job.0, jobs.admission.queues.path(&group.submission.queue))
+            })
             .map(|group| group.id)
             .collect();
         let name = name.clone();
@@ -317,7 +330,7 @@ fn record(jobs: &Jobs, placer: &Placer, what_if: &WhatIf, plan: &Plan) -> PassRe
     }
 
     let name = |id| {
-        let group = jobs.groups.get(&id)?;
+        let group = jobs.groups.get(id)?;
         let name = match group.submission.gang_size > 1 {
             true => group.submission.owner.name.clone(),
             false => placer.pods().get(group.members.values().next()?)?.key.1.to_string(),

@@ -53,22 +53,23 @@ impl Planning {
         if role == Role::Active {
             jobs.set_planner_failure(planner.is_none().then(|| NO_PLANNER.into()));
             if planner.is_none() {
-                jobs.set_holds(Vec::new());
+                jobs.groups.set_holds(Vec::new(), &mut jobs.effects.outbox);
             }
         }
 
         let installed = planner.map(|planner| Installed { planner, failures: 0, retry_at: 0, wake_at: None });
         self.planners[role as usize] = installed;
         self.needs_pass = true;
-        jobs.feeds[role as usize].reset();
+        jobs.effects.feeds[role as usize].reset();
     }
 
     /// Returns when the next pass is due.
     pub(super) fn next_pass(&self, jobs: &Jobs, placer: &Placer) -> Option<Time> {
-        let active = self.planners[Role::Active as usize].as_ref().filter(|_| !jobs.groups.is_empty())?;
-        let has_waiting = jobs.startable > 0;
+        let active =
+            self.planners[Role::Active as usize].as_ref().filter(|_| !jobs.groups.all().is_empty())?;
+        let has_waiting = jobs.groups.has_startable();
         let is_changed =
-            self.needs_pass || jobs.is_changed || has_waiting && placer.events().mark() != self.mark;
+            self.needs_pass || jobs.effects.is_changed || has_waiting && placer.events().mark() != self.mark;
         let report = if self.needs_report { Some(Time::MIN) } else { self.stale_at };
         let report = report.filter(|_| has_waiting).map(|at| at.max(self.next_report));
         let at = [is_changed.then_some(Time::MIN), active.wake_at, report].into_iter().flatten().min()?;

@@ -1,6 +1,6 @@
 //! Reserved capacity: the nodes of advance reservations, and the places that a plan keeps for waiting groups.
 
-use super::{Jobs, NEVER};
+use super::NEVER;
 use crate::class::put_bit;
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
@@ -145,10 +145,21 @@ impl Reservations {
     }
 }
 
-impl Jobs {
-    /// Replaces the reservations of the last plan.
-    pub(super) fn set_holds(&mut self, holds: Vec<Hold>) {
-        let before = std::mem::replace(&mut self.holds, holds);
+/// The reservations of waiting groups.
+#[derive(Default)]
+pub(super) struct Holds {
+    /// Those of the last plan.
+    pub(super) all: Vec<Hold>,
+    /// The groups that had a reservation under the previous leader, until the next plan.
+    pub(super) restored: Vec<GroupId>,
+    /// Whether a reservation was released and other pods have not been told yet.
+    pub(super) has_released: bool,
+}
+
+impl Holds {
+    /// Replaces all. Returns the groups whose reservation has changed, and when each begins.
+    pub(super) fn replace(&mut self, holds: Vec<Hold>) -> Vec<(GroupId, Option<Time>)> {
+        let before = std::mem::replace(&mut self.all, holds);
         let lacking = |these: &[Hold], those: &[Hold]| -> Vec<(GroupId, Time)> {
             let known: BTreeMap<GroupId, &Hold> = those.iter().map(|hold| (hold.group, hold)).collect();
             let is_known = |hold: &Hold| {
@@ -156,23 +167,19 @@ impl Jobs {
             };
             these.iter().filter(|hold| !is_known(hold)).map(|hold| (hold.group, hold.at)).collect()
         };
-        let (released, added) = (lacking(&before, &self.holds), lacking(&self.holds, &before));
+
+        let released = lacking(&before, &self.all);
+        let added = lacking(&self.all, &before);
         self.has_released |= !released.is_empty();
-        let restored = std::mem::take(&mut self.restored_holds);
+        let restored = std::mem::take(&mut self.restored);
         let released = released.into_iter().map(|(id, _)| id).chain(restored).map(|id| (id, None));
-        for (id, reserved) in released.chain(added.into_iter().map(|(id, at)| (id, Some(at)))) {
-            if let Some(group) = self.groups.get_mut(&id) {
-                group.reserved = reserved;
-                let job = group.job.clone();
-                self.outbox.publish_job(&job, true);
-            }
-        }
+        released.chain(added.into_iter().map(|(id, at)| (id, Some(at)))).collect()
     }
 
     /// Releases the reservation of a group that no longer waits, or may not start.
-    pub(super) fn release_hold(&mut self, id: GroupId) {
-        let before = self.holds.len();
-        self.holds.retain(|hold| hold.group != id);
-        self.has_released |= self.holds.len() < before;
+    pub(super) fn release(&mut self, id: GroupId) {
+        let before = self.all.len();
+        self.all.retain(|hold| hold.group != id);
+        self.has_released |= self.all.len() < before;
     }
 }

@@ -41,7 +41,7 @@ impl Claims<'_> {
         slot: Option<Slot>,
     ) -> Result<Vec<Slot>, Failed> {
         let pods = evaluator.pods();
-        let all = self.what_if.map_or(&jobs.holds, |what_if| &what_if.holds);
+        let all = self.what_if.map_or(&jobs.groups.holds.all, |what_if| &what_if.holds);
         let counts = |hold: &&Hold| {
             hold.at < self.until
                 && self.from < hold.until
@@ -76,8 +76,7 @@ impl Claims<'_> {
                 let active: Vec<&Hold> =
                     here.iter().copied().filter(|hold| hold.at <= time && time < hold.until).collect();
                 let is_gone = |uid: &&Uid| {
-                    let Some(group) = jobs.members.get(*uid).and_then(|it| jobs.groups.get(&it.group?))
-                    else {
+                    let Some(group) = jobs.members.get(uid).and_then(|it| jobs.groups.get(it.group?)) else {
                         return false;
                     };
                     let end = self
@@ -113,7 +112,7 @@ impl Batch {
     /// Returns the nodes that a pod without a queue must not use now because of advance reservations, or `None` if it
     /// ignores all reservations.
     fn closed_to(&mut self, evaluator: &Evaluator<'_>, uid: &Uid, now: Instant) -> Option<Vec<u64>> {
-        if self.jobs.holds.is_empty() && self.jobs.reservations.all.is_empty() {
+        if self.jobs.groups.holds.all.is_empty() && self.jobs.reservations.all.is_empty() {
             return None;
         }
         let time = self.time(now);
@@ -170,7 +169,7 @@ impl Batch {
         }
 
         let priority = evaluator.pods().priority(uid);
-        let holds = self.jobs.holds.iter().filter(|hold| hold.priority >= priority);
+        let holds = self.jobs.groups.holds.all.iter().filter(|hold| hold.priority >= priority);
         holds.flat_map(|hold| hold.pods.keys()).for_each(|slot| put_bit(&mut barred, *slot as usize, true));
         unfit.resolvable.iter_mut().zip(&barred).for_each(|(word, barred)| *word &= !barred);
         unfit.events = unfit.events.or(EventSet::POD_DELETE);

@@ -141,7 +141,7 @@ impl Trial<'_> {
         match self.search_group(what_if, id, None, now) {
             Ok(placed) => self.unplace(&placed),
             Err(Unplaced { message, is_certain }) => {
-                let group = self.jobs.groups.get(&id);
+                let group = self.jobs.groups.get(id);
                 let pods: Vec<Uid> = group.iter().flat_map(|group| group.members.values()).cloned().collect();
                 if is_certain && !shapes::needs_other_pods(self.placer, &pods) {
                     return Err(message);
@@ -158,7 +158,7 @@ impl Trial<'_> {
         timing: Option<Timing>,
         now: Instant,
     ) -> Result<Placed, Unplaced> {
-        let Some(group) = self.jobs.groups.get(&id) else { return Ok(Vec::new()) };
+        let Some(group) = self.jobs.groups.get(id) else { return Ok(Vec::new()) };
         let mut pods: Vec<Uid> = group.members.values().cloned().collect();
         // Devices are the scarcest resources, and the last in the amounts.
         pods.sort_by_cached_key(|uid| {
@@ -169,11 +169,12 @@ impl Trial<'_> {
             ))
         });
 
-        let path = self.jobs.queues.path(&group.submission.queue);
+        let path = self.jobs.admission.queues.path(&group.submission.queue);
         let closed =
             timing.map(|it| self.jobs.reservations.closed(&group.job.0, path, it.closed.0, it.closed.1));
 
-        let hold = self.jobs.holds.iter().filter(|hold| hold.group == id).flat_map(|hold| &hold.pods);
+        let hold =
+            self.jobs.groups.holds.all.iter().filter(|hold| hold.group == id).flat_map(|hold| &hold.pods);
         let mut effort = std::mem::take(&mut what_if.effort);
         let mut search = Search {
             group: id,
@@ -283,8 +284,8 @@ impl Trial<'_> {
         domains: &'a [Vec<Slot>],
         search: &Search<'_>,
     ) -> Vec<&'a [Slot]> {
-        let Some(group) = self.jobs.groups.get(&id) else { return Vec::new() };
-        let gang = group.completes.and_then(|gang| self.jobs.groups.get(&gang));
+        let Some(group) = self.jobs.groups.get(id) else { return Vec::new() };
+        let gang = group.completes.and_then(|gang| self.jobs.groups.get(gang));
         let mut members = gang.into_iter().flat_map(|gang| gang.members.values());
         let home = members.find_map(|uid| {
             self.placer.pods().get(uid)?.slot().filter(|slot| self.placer.table().is_live(*slot))

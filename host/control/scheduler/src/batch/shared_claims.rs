@@ -3,13 +3,16 @@
 //! A member that *pays* for a claim has its devices in its requests. Among the members that have a node, exactly one pays.
 //! If there are none, one member of each waiting group pays, because any of those groups may start first.
 
-use super::Jobs;
+use super::bound::Members;
+use super::groups::Groups;
+use super::queues::Queues;
+use super::resources::Resources;
 use crate::action::Key;
 use crate::devices::ClaimId;
 use crate::placement::Placer;
 use crate::pod::Uid;
 use orlop_batch::Submission;
-use orlop_sdk::planner::{Amounts, Time};
+use orlop_sdk::planner::Amounts;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// A claim in a queue.
@@ -60,28 +63,30 @@ impl SharedClaims {
         }
         paid
     }
-}
 
-impl Jobs {
     /// Adds the devices that a pod pays for to its `requests`, which must then become those of its member.
-    pub(super) fn count_devices(&mut self, placer: &mut Placer, uid: &Uid, requests: &mut Amounts) {
-        self.restore_devices(placer, uid);
-        let devices = placer.count_devices(uid, |name| self.resources.position(name).is_some());
+    pub(super) fn count_devices(
+        &mut self,
+        placer: &mut Placer,
+        uid: &Uid,
+        requests: &mut Amounts,
+        resources: &mut Resources,
+    ) {
+        let devices = placer.count_devices(uid, |name| resources.position(name).is_some());
         // They include the extended resources that a class backs.
         for name in devices.own.keys() {
-            *requests.entry(self.resources.number(name)) = 0;
+            *requests.entry(resources.number(name)) = 0;
         }
-        *requests += &self.resources.of_devices(&devices.own);
+        *requests += &resources.of_devices(&devices.own);
 
-        let claims = &mut self.shared_claims;
-        let paid = claims.remove(uid);
+        let paid = self.remove(uid);
         let Some(pod) = placer.pods().get(uid).filter(|_| !devices.shared.is_empty()) else { return };
         let Ok(Some((_, submission))) = Submission::of(&pod.object) else { return };
 
         for (claim, devices) in devices.shared {
             let share = Share { claim, queue: submission.queue.clone() };
-            let amounts = self.resources.of_devices(&devices);
-            let users = claims.users.entry(share.clone()).or_default();
+            let amounts = resources.of_devices(&devices);
+            let users = self.users.entry(share.clone()).or_default();
             let pays = paid.get(&share).copied().unwrap_or(users.holder.is_none());
             if pays {
                 *requests += &amounts;
@@ -91,78 +96,85 @@ impl Jobs {
             }
 
             users.all.insert(uid.clone(), User { amounts, pays });
-            claims.of_pod.entry(uid.clone()).or_default().push(share.clone());
-            claims.changed.insert(share);
+            self.of_pod.entry(uid.clone()).or_default().push(share.clone());
+            self.changed.insert(share);
         }
     }
 
     /// Chooses again who pays for the claims whose users have changed.
-    pub(super) fn assign_shared_claims(&mut self, now: Time) {
-        for share in std::mem::take(&mut self.shared_claims.changed) {
-            let Some(mut users) = self.shared_claims.users.remove(&share) else { continue };
-            for (uid, _) in users.all.extract_if(.., |uid, _| !self.members.contains_key(uid)) {
-                self.shared_claims.of_pod.remove(&uid);
+    pub(super) fn reassign(
+        &mut self,
+        members: &Members,
+        groups: &Groups,
+        queues: &Queues,
+        resources: &Resources,
+    ) -> Vec<Charge> {
+        let mut charges = Vec::new();
+        for share in std::mem::take(&mut self.changed) {
+            let Some(mut users) = self.users.remove(&share) else { continue };
+            for (uid, _) in users.all.extract_if(.., |uid, _| !members.contains(uid)) {
+                self.of_pod.remove(&uid);
             }
 
             if !users.all.is_empty() {
-                self.assign(&share, &mut users, now);
-                self.shared_claims.users.insert(share, users);
+                charges.extend(self.assign(&share, &mut users, members, groups, queues, resources));
+                self.users.insert(share, users);
             }
         }
+        charges
     }
 
-    fn assign(&mut self, share: &Share, users: &mut Users, now: Time) {
-        let is_placed = |uid: &&Uid| self.members.get(*uid).is_some_and(|member| member.is_placed);
+    fn assign(
+        &mut self,
+        share: &Share,
+        users: &mut Users,
+        members: &Members,
+        groups: &Groups,
+        queues: &Queues,
+        resources: &Resources,
+    ) -> Vec<Charge> {
+        let is_placed = |uid: &&Uid| members.get(uid).is_some_and(|member| member.is_placed);
         let previous = users.holder.iter().filter(|uid| users.all.contains_key(*uid));
         let paying = users.all.iter().filter(|(_, user)| user.pays).map(|(uid, _)| uid);
         users.holder = previous.chain(paying).chain(users.all.keys()).find(is_placed).cloned();
 
+        let mut charges = Vec::new();
         let mut paying_groups = BTreeSet::new();
         for (uid, user) in &mut users.all {
-            let Some(member) = self.members.get(uid) else { continue };
-            self.shared_claims.of_job.entry(member.job.clone()).or_default().insert(share.clone());
+            let Some(member) = members.get(uid) else { continue };
+            self.of_job.entry(member.job.clone()).or_default().insert(share.clone());
 
-            let pays = match member.group.and_then(|id| self.groups.get(&id)) {
+            let pays = match member.group.and_then(|id| groups.get(id)) {
                 _ if member.is_placed => users.holder.as_ref() == Some(uid),
                 None => users.holder.is_none(),
                 Some(group) => {
                     // The group may outlast the holder. A chain of such groups must not evade a budget.
-                    let mut resources = user.amounts.iter().map(|(it, _)| self.resources.whole(it));
-                    let needs_budget = group.completes.is_none()
-                        && resources.any(|it| self.queues.has_budget(&share.queue, it));
+                    let mut wholes = user.amounts.iter().map(|(it, _)| resources.whole(it));
+                    let needs_budget =
+                        group.completes.is_none() && wholes.any(|it| queues.has_budget(&share.queue, it));
                     (users.holder.is_none() || needs_budget) && paying_groups.insert(group.id)
                 }
             };
             if std::mem::replace(&mut user.pays, pays) != pays {
-                self.move_charge(uid, user, now);
+                charges.push(Charge { uid: uid.clone(), amounts: user.amounts.clone(), pays });
             }
         }
+        charges
     }
+}
 
-    /// Adds a claim to a member's requests, or removes it. A waiting group stays as it is, and keeps its reservation.
-    fn move_charge(&mut self, uid: &Uid, user: &User, now: Time) {
-        let apply = |requests: &mut Amounts| match user.pays {
-            true => *requests += &user.amounts,
-            false => *requests -= &user.amounts,
-        };
+/// A claim that a member begins or ceases to pay for.
+pub(super) struct Charge {
+    pub(super) uid: Uid,
+    amounts: Amounts,
+    pays: bool,
+}
 
-        let is_placed = self.members.get(uid).is_some_and(|member| member.is_placed);
-        self.set_placed(uid, false, now);
-        let Some(member) = self.members.get_mut(uid) else { return };
-        let before = member.requests.clone();
-        apply(&mut member.requests);
-
-        let requests = member.requests.clone();
-        if let Some(id) = member.group {
-            self.update_group(id, |group, _| {
-                apply(&mut group.requests);
-                group.largest.raise_to(&requests);
-                if let Some(whole) = &mut group.whole {
-                    whole.raise_to(&group.requests);
-                }
-            });
+impl Charge {
+    pub(super) fn apply(&self, requests: &mut Amounts) {
+        match self.pays {
+            true => *requests += &self.amounts,
+            false => *requests -= &self.amounts,
         }
-        self.set_placed(uid, is_placed, now);
-        self.settle_summary(uid, &before, now);
     }
 }

@@ -3,22 +3,18 @@
 //! After the queue's `startTimeout`, their group is evicted and the job pauses. A slow image pull looks like one that
 //! hangs, so it gets twice the time in each attempt. After several attempts, the job is held.
 
-use super::groups::Member;
+use super::bound::Members;
+use super::groups::Groups;
 use super::jobs::Job;
 use super::queues::Block;
-use super::state::{Jobs, Timer};
-use super::{SECOND, Stop, parse_time, span};
-use crate::action::Key;
-use crate::pod::Uid;
+use super::{parse_time, span};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, text};
 use orlop_batch::{JobPhase, reason};
 use orlop_sdk::planner::Time;
 use serde_json::Value;
+use std::sync::Arc;
 
-/// The number of timeouts after which a job is held.
-pub(super) const MAX_ATTEMPTS: u32 = 3;
-const MAX_PAUSE: Time = 300 * SECOND;
 const MAX_DOUBLINGS: u32 = 6;
 
 /// Why a bound pod does not run.
@@ -76,6 +72,17 @@ impl NotStarted {
         let excused = containers().filter_map(interrupted_run_time).fold(0, Time::max);
         Some(Self { since: since + excused, has_error: failing.is_some(), message })
     }
+
+    /// Returns when the pod must have started, after its job has had some timeouts.
+    pub(super) fn deadline(&self, timeout: Time, earlier_timeouts: u32) -> Time {
+        let doublings = if self.has_error { 0 } else { earlier_timeouts };
+        self.since + (timeout << doublings.min(MAX_DOUBLINGS))
+    }
+
+    /// Returns the message of the eviction.
+    pub(super) fn timeout_message(&self, now: Time) -> Arc<str> {
+        format!("The job gave up its nodes after {}. {}", span(now - self.since), self.message).into()
+    }
 }
 
 /// Whether an init container runs. A sidecar does not count, because it also runs while the pod is stuck.
@@ -101,61 +108,15 @@ fn interrupted_run_time(container: &Value) -> Option<Time> {
     Some(parse_time(text(&run["finishedAt"]))? - started)
 }
 
-impl Jobs {
-    /// Returns when a pod must have started.
-    pub(super) fn start_deadline(&self, member: &Member) -> Option<Time> {
-        let not_started = member.not_started.as_ref()?;
-        let doublings = if not_started.has_error { 0 } else { self.jobs.get(&member.job)?.start_timeouts };
-        Some(
-            not_started.since
-                + (self.queues.start_timeout(&member.submission.queue) << doublings.min(MAX_DOUBLINGS)),
-        )
-    }
-
-    /// Returns which container of a job has not started, preferring one with an error.
-    pub(super) fn not_started(&self, job: &Job) -> Option<Block> {
-        let running =
-            job.groups.iter().filter_map(|id| self.groups.get(id)).filter(|group| group.is_running());
-        let members =
-            running.flat_map(|group| group.members.values()).filter_map(|uid| self.members.get(uid));
-        let first =
-            members.filter_map(|member| member.not_started.as_ref()).min_by_key(|it| !it.has_error)?;
-        Some(Block {
-            phase: JobPhase::Running,
-            reason: reason::CONTAINERS_NOT_STARTED,
-            message: first.message.clone(),
-        })
-    }
-
-    /// Returns the eviction of the group of a pod that has not started in time.
-    pub(super) fn start_timed_out(&mut self, uid: &Uid, now: Time) -> Option<Stop> {
-        let member = self.members.get(uid)?;
-        let group = self.groups.get(&member.group?).filter(|group| group.is_running())?.id;
-        let not_started = member.not_started.as_ref()?;
-        let waited = span(now - not_started.since);
-        let message = format!("The job gave up its nodes after {waited}. {}", not_started.message);
-
-        // The tasks of an array that time out together are one attempt.
-        let key = member.job.clone();
-        let queue = member.submission.queue.clone();
-        if let Some(job) = self.jobs.get_mut(&key).filter(|job| job.paused_until.is_none()) {
-            job.start_timeouts += 1;
-            if job.start_timeouts.is_multiple_of(MAX_ATTEMPTS) {
-                self.outbox.publish_hold(&key);
-            }
-            self.pause(&key, &queue, &message, now);
-        }
-        Some(Stop::eviction(self, group, message.into()))
-    }
-
-    /// Keeps a job from starting for a while after a start timeout.
-    pub(super) fn pause(&mut self, key: &Key, queue: &str, message: &str, now: Time) {
-        let Some(job) = self.jobs.get_mut(key) else { return };
-        let until = now + self.queues.start_timeout(queue).min(MAX_PAUSE);
-        job.paused_until = Some(until);
-        job.stop = Some((reason::START_TIMEOUT, message.into()));
-
-        self.timers.insert((until, Timer::Job(key.clone())));
-        self.review_job(key);
-    }
+/// Returns which container of a job has not started, preferring one with an error.
+pub(super) fn not_started(job: &Job, groups: &Groups, members: &Members) -> Option<Block> {
+    let running =
+        job.grouping.groups().iter().filter_map(|id| groups.get(*id)).filter(|group| group.is_running());
+    let pods = running.flat_map(|group| group.members.values()).filter_map(|uid| members.get(uid));
+    let first = pods.filter_map(|member| member.not_started.as_ref()).min_by_key(|it| !it.has_error)?;
+    Some(Block {
+        phase: JobPhase::Running,
+        reason: reason::CONTAINERS_NOT_STARTED,
+        message: first.message.clone(),
+    })
 }

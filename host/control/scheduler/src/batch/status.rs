@@ -2,14 +2,19 @@
 //!
 //! Changes are coalesced, and written in rounds of bounded size, so a long queue cannot flood the store.
 
-use super::ledger::record_name;
-use super::{AccountKey, Group, Jobs, SECOND};
+use super::SECOND;
+use super::groups::Group;
+use super::jobs::JobTable;
+use super::ledger::{AccountKey, Ledger, record_name};
+use super::queues::Queues;
+use super::resources::Resources;
+use super::state::Jobs;
 use crate::action::{Key, Publication};
 use crate::placement::Placer;
 use crate::pod::Uid;
 use jiff::Timestamp;
 use orlop_batch::{JobPhase, QueueStatus, reason};
-use orlop_sdk::planner::{Amounts, CANNOT_FIT, Time, UNQUEUED_PODS};
+use orlop_sdk::planner::{Amounts, Time};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
@@ -144,58 +149,98 @@ impl Outbox {
         }
         outbox.has_queue_changes = true;
     }
+
+    /// Publishes all queues at once, and the jobs, after something changed that any of them can depend on.
+    pub(super) fn publish_all(&mut self, jobs: &JobTable) {
+        let Some(outbox) = &mut self.pending else { return };
+        (outbox.has_queue_changes, outbox.next_accounts) = (true, 0);
+        let mut keys: Vec<Key> = jobs.all.keys().cloned().collect();
+        keys.sort_unstable();
+        keys.iter().for_each(|key| self.publish_job(key, false));
+    }
+
+    /// Returns when the next round has something to write.
+    pub(super) fn next_round(&self, ledger: &Ledger) -> Option<Time> {
+        let outbox = self.pending.as_ref()?;
+        let jobs = (outbox.jobs.iter().any(|lane| !lane.is_empty()) || !outbox.pods.is_empty()).then_some(0);
+        let accounts =
+            (outbox.has_queue_changes || !outbox.accounts.is_empty()).then_some(outbox.next_accounts);
+        let checkpoint = (!ledger.active.is_empty()).then_some(outbox.next_checkpoint);
+        [jobs, accounts, checkpoint].into_iter().flatten().min().map(|at| at.max(outbox.next_round))
+    }
+
+    fn queue_publications(
+        &self,
+        queues: &Queues,
+        resources: &Resources,
+        planner_failure: Option<&str>,
+        now: Time,
+    ) -> Vec<Publication> {
+        let mut sums: BTreeMap<&String, Tally> = BTreeMap::new();
+        for (name, tally) in self.pending.iter().flat_map(|outbox| &outbox.tallies) {
+            for name in std::iter::once(name).chain(queues.path(name).iter().skip(1)) {
+                let sum = sums.entry(name).or_default();
+                (sum.waiting, sum.running) = (sum.waiting + tally.waiting, sum.running + tally.running);
+                sum.allocated += &tally.allocated;
+            }
+        }
+        let mut publications = Vec::new();
+        for (name, queue) in &queues.all {
+            let (is_ready, reason, message) = match (&queue.path, planner_failure) {
+                (Err((reason, message)), _) => ("False", *reason, message.as_str()),
+                (Ok(_), Some(failure)) => ("False", reason::PLANNER_FAILED, failure),
+                (Ok(_), None) => ("True", "Ready", "The queue accepts jobs."),
+            };
+            let before = queue.stored.conditions.first().filter(|condition| condition["status"] == is_ready);
+            let since = before.map_or_else(|| json!(timestamp(now)), |it| it["lastTransitionTime"].clone());
+            let condition = json!({
+                "type": "Ready", "status": is_ready, "reason": reason, "message": message,
+                "observedGeneration": queue.generation, "lastTransitionTime": since,
+            });
+            let Tally { waiting, running, allocated } = sums.remove(name).unwrap_or_default();
+            let allocated = resources.quantities(&allocated);
+            let status = QueueStatus { waiting, running, allocated, conditions: vec![condition] };
+            if status != queue.stored {
+                publications.push(Publication::Queue { name: name.clone(), status });
+            }
+        }
+        publications
+    }
 }
 
 impl Jobs {
-    /// Publishes all queues at once, and the jobs, after something changed that any of them can depend on.
-    pub(super) fn publish_all(&mut self) {
-        let Some(outbox) = &mut self.outbox.pending else { return };
-        (outbox.has_queue_changes, outbox.next_accounts) = (true, 0);
-        let mut keys: Vec<Key> = self.jobs.keys().cloned().collect();
-        keys.sort_unstable();
-        keys.iter().for_each(|key| self.outbox.publish_job(key, false));
-    }
-
     /// Makes a later round repeat a write that failed.
     pub(super) fn publication_failed(&mut self, publication: Publication) {
         match publication {
             Publication::Job { key, status, .. } => {
-                self.jobs.get_mut(&key).into_iter().for_each(|job| job.stored = Some(Box::default()));
-                self.outbox.publish_deletion(&key, status.is_none());
-                self.outbox.publish_job(&key, false);
+                self.jobs.get_mut(&key).into_iter().for_each(|job| job.record.write_failed());
+                self.effects.outbox.publish_deletion(&key, status.is_none());
+                self.effects.outbox.publish_job(&key, false);
             }
-            Publication::Hold { key } => self.outbox.publish_hold(&key),
+            Publication::Hold { key } => self.effects.outbox.publish_hold(&key),
             Publication::Workload { job, name, .. } => {
                 if let Some(workload) = self.jobs.get_mut(&job).and_then(|job| job.workloads.get_mut(&name)) {
                     workload.is_patched = false;
                 }
-                self.outbox.publish_job(&job, false);
+                self.effects.outbox.publish_job(&job, false);
             }
-            Publication::Pod { pod, .. } => self.outbox.publish_pod(&pod.uid),
-            Publication::Queue { .. } => self.outbox.publish_queues(),
-            Publication::Usage { record, .. } => self.outbox.publish_account(&(record.queue, record.user)),
+            Publication::Pod { pod, .. } => self.effects.outbox.publish_pod(&pod.uid),
+            Publication::Queue { .. } => self.effects.outbox.publish_queues(),
+            Publication::Usage { record, .. } => {
+                self.effects.outbox.publish_account(&(record.queue, record.user))
+            }
         }
-    }
-
-    /// Returns when the next round has something to write.
-    pub(super) fn next_round(&self) -> Option<Time> {
-        let outbox = self.outbox.pending.as_ref()?;
-        let jobs = (outbox.jobs.iter().any(|lane| !lane.is_empty()) || !outbox.pods.is_empty()).then_some(0);
-        let accounts =
-            (outbox.has_queue_changes || !outbox.accounts.is_empty()).then_some(outbox.next_accounts);
-        let checkpoint = (!self.ledger.active.is_empty()).then_some(outbox.next_checkpoint);
-        [jobs, accounts, checkpoint].into_iter().flatten().min().map(|at| at.max(outbox.next_round))
     }
 
     /// Returns the records of all accounts whose usage is not stored yet.
     pub(super) fn usage_publications(&mut self, has_checkpoint: bool, now: Time) -> Vec<Publication> {
-        let Some(outbox) = &mut self.outbox.pending else { return Vec::new() };
+        let Some(outbox) = &mut self.effects.outbox.pending else { return Vec::new() };
         let mut accounts = std::mem::take(&mut outbox.accounts);
         if has_checkpoint {
             outbox.next_checkpoint = now + CHECKPOINT_INTERVAL;
             accounts.extend(self.ledger.active.iter().cloned());
         }
-        accounts.iter().for_each(|account| self.account_changed(account, now));
+        self.effects.settle_accounts(&accounts, &mut self.ledger, now);
         let publication = |key| {
             Some(Publication::Usage {
                 name: record_name(key),
@@ -207,7 +252,7 @@ impl Jobs {
 
     /// Returns the writes of a round.
     pub(super) fn round(&mut self, placer: &Placer, now: Time) -> Vec<Publication> {
-        let Some(outbox) = &mut self.outbox.pending else { return Vec::new() };
+        let Some(outbox) = &mut self.effects.outbox.pending else { return Vec::new() };
         outbox.next_round = now + ROUND;
         let mut publications = Vec::new();
         let has_checkpoint = outbox.next_checkpoint <= now;
@@ -215,19 +260,27 @@ impl Jobs {
             outbox.next_accounts = now + ACCOUNT_INTERVAL;
             let has_queue_changes = std::mem::take(&mut outbox.has_queue_changes);
             publications = self.usage_publications(has_checkpoint, now);
-            publications
-                .extend(has_queue_changes.then(|| self.queue_publications(now)).into_iter().flatten());
+            if has_queue_changes {
+                let failure = self.planner_failure.as_deref();
+                publications.extend(self.effects.outbox.queue_publications(
+                    &self.admission.queues,
+                    &self.resources,
+                    failure,
+                    now,
+                ));
+            }
         }
 
         for _ in 0..PODS_PER_ROUND {
-            let Some(uid) = self.outbox.next_pod() else { break };
-            publications.extend(self.pod_publication(placer, &uid, now));
+            let Some(uid) = self.effects.outbox.next_pod() else { break };
+            publications.extend(self.members.publication(&self.groups, placer, &uid, now));
         }
 
         let limit = publications.len() + JOBS_PER_ROUND;
         let mut expects_pods = false;
         for _ in 0..EXAMINED_PER_ROUND {
-            let Some(outbox) = self.outbox.pending.as_mut().filter(|_| publications.len() < limit) else {
+            let Some(outbox) = self.effects.outbox.pending.as_mut().filter(|_| publications.len() < limit)
+            else {
                 break;
             };
             let Some((lane, key)) = (0..2).find_map(|lane| Some((lane, outbox.jobs[lane].pop_front()?)))
@@ -241,7 +294,8 @@ impl Jobs {
             }
             self.publish_workloads(&key, &mut publications, now);
 
-            let status = self.job_status(&key, placer.table(), |uid| placer.pods().get(uid)?.slot());
+            let status =
+                self.status_sources().job_status(&key, placer.table(), |uid| placer.pods().get(uid)?.slot());
             let (Some(job), Some(status)) = (self.jobs.get_mut(&key), status) else {
                 publications.extend(is_deleted.then_some(Publication::Job {
                     key,
@@ -251,23 +305,20 @@ impl Jobs {
                 }));
                 continue;
             };
-            let stored = job.stored.as_deref();
-            if stored == Some(&status) {
+            if job.record.stored() == Some(&status) {
                 continue;
             }
+
             let is_problem = status.phase == JobPhase::Blocked
-                || job.stop.as_ref().is_some_and(|(it, _)| *it == status.reason);
-            let warns = is_problem && stored.is_none_or(|stored| stored.reason != status.reason);
+                || job.attempt.stop().is_some_and(|(it, _)| *it == status.reason);
+            expects_pods |= job.record.stored().is_none() && !job.has_pods();
             job.summary.requests.clone_from(&status.requests);
-            let exists = job.stored.replace(Box::new(status)).is_some();
-            job.is_restored = false;
-            publications.push(Publication::Job { status: job.stored.clone(), key, exists, warns });
-            expects_pods |= !exists && !job.has_pods();
+            publications.push(job.record.write(key, status, is_problem));
         }
 
         // Otherwise a job that starts at once would be reported as waiting while it runs.
         let is_short = expects_pods && publications.len() <= WRITES_PER_SHORT_ROUND;
-        if let Some(outbox) = self.outbox.pending.as_mut().filter(|_| is_short) {
+        if let Some(outbox) = self.effects.outbox.pending.as_mut().filter(|_| is_short) {
             outbox.next_round = now + SHORT_ROUND;
         }
         publications
@@ -276,8 +327,8 @@ impl Jobs {
     /// Adds the writes that tell a job's Jobs whether they may have pods.
     fn publish_workloads(&mut self, key: &Key, publications: &mut Vec<Publication>, now: Time) {
         // Whatever has changed about the job may change its right to a share of the quota.
-        if self.quotas.exist_in(&key.0) {
-            self.schedule_quota_review(&key.0, now);
+        if self.admission.quotas.exist_in(&key.0) {
+            self.admission.quotas.schedule_review(&key.0, &mut self.effects, now);
         }
 
         let Some(job) = self.jobs.get_mut(key).filter(|job| !job.quota.is_unknown) else { return };
@@ -286,57 +337,5 @@ impl Jobs {
                 publications.push(Publication::Workload { job: key.clone(), name: name.clone(), patch });
             }
         }
-    }
-
-    fn queue_publications(&self, now: Time) -> Vec<Publication> {
-        let mut sums: BTreeMap<&String, Tally> = BTreeMap::new();
-        for (name, tally) in self.outbox.pending.iter().flat_map(|outbox| &outbox.tallies) {
-            for name in std::iter::once(name).chain(self.queues.path(name).iter().skip(1)) {
-                let sum = sums.entry(name).or_default();
-                (sum.waiting, sum.running) = (sum.waiting + tally.waiting, sum.running + tally.running);
-                sum.allocated += &tally.allocated;
-            }
-        }
-        let mut publications = Vec::new();
-        for (name, queue) in &self.queues.all {
-            let (is_ready, reason, message) = match (&queue.path, &self.planner_failure) {
-                (Err((reason, message)), _) => ("False", *reason, message.as_str()),
-                (Ok(_), Some(failure)) => ("False", reason::PLANNER_FAILED, &**failure),
-                (Ok(_), None) => ("True", "Ready", "The queue accepts jobs."),
-            };
-            let before = queue.stored.conditions.first().filter(|condition| condition["status"] == is_ready);
-            let since = before.map_or_else(|| json!(timestamp(now)), |it| it["lastTransitionTime"].clone());
-            let condition = json!({
-                "type": "Ready", "status": is_ready, "reason": reason, "message": message,
-                "observedGeneration": queue.generation, "lastTransitionTime": since,
-            });
-            let Tally { waiting, running, allocated } = sums.remove(name).unwrap_or_default();
-            let allocated = self.resources.quantities(&allocated);
-            let status = QueueStatus { waiting, running, allocated, conditions: vec![condition] };
-            if status != queue.stored {
-                publications.push(Publication::Queue { name: name.clone(), status });
-            }
-        }
-        publications
-    }
-
-    /// Returns the members of a job that have no node, and for each whether more nodes would let it start.
-    pub(super) fn waiting_members(&self, key: &Key) -> Vec<(Uid, bool)> {
-        let Some(job) = self.jobs.get(key) else { return Vec::new() };
-        let groups =
-            job.groups.iter().filter_map(|id| self.groups.get(id)).filter(|group| group.is_waiting());
-        let grouped = groups.flat_map(|group| {
-            let cannot_fit = group
-                .status
-                .as_ref()
-                .is_some_and(|status| matches!(&*status.reason, CANNOT_FIT | UNQUEUED_PODS));
-            let needs_nodes = group.reserved.is_some()
-                || cannot_fit
-                    && self
-                        .queues
-                        .allows(&group.submission.queue, &self.resources.rounded_up(&group.requests));
-            group.members.values().map(move |uid| (uid.clone(), needs_nodes))
-        });
-        grouped.chain(job.ungrouped.values().map(|uid| (uid.clone(), false))).collect()
     }
 }

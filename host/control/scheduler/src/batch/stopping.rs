@@ -1,8 +1,10 @@
 //! Aborts the start of a gang, and stops groups as a whole.
 
 use super::bound::{grace_seconds, kill_time};
+use super::effects::Timer;
+use super::grouping::COMPLETION_TIMEOUT;
 use super::groups::GroupState;
-use super::state::{Jobs, Timer};
+use super::state::Jobs;
 use super::{Batch, SECOND};
 use crate::action::{Action, MAX_GRACE_SECONDS, Termination};
 use crate::placement::{Binder, Placer};
@@ -29,7 +31,7 @@ pub(crate) struct Stop {
 impl Stop {
     /// Evicts a group if it is running.
     pub(super) fn eviction(jobs: &Jobs, id: GroupId, message: Arc<str>) -> Self {
-        let is_running = jobs.groups.get(&id).is_some_and(|group| group.is_running());
+        let is_running = jobs.groups.get(id).is_some_and(|group| group.is_running());
         Self { group: is_running.then_some(id), cause: Termination::Requeued, message }
     }
 }
@@ -37,13 +39,13 @@ impl Stop {
 impl Batch {
     /// Handles the expired timers until one requires a group to stop.
     pub(crate) fn next_expired(&mut self, now: Instant) -> Option<Stop> {
-        if self.jobs.timers.is_empty() {
+        if self.jobs.effects.timers.is_empty() {
             return None;
         }
 
         let time = self.time(now);
         loop {
-            let id = match self.jobs.next_expired(time)? {
+            let id = match self.jobs.effects.next_expired(time)? {
                 Timer::Group(id) => id,
                 Timer::Pod(uid) => match self.jobs.pod_timer(&uid, time) {
                     None => continue,
@@ -58,14 +60,18 @@ impl Batch {
                     continue;
                 }
             };
-            let Some(group) = self.jobs.groups.get(&id) else { continue };
+            let Some(group) = self.jobs.groups.get(id) else { continue };
 
             let stop = |id, cause, message| Some(Stop { group: Some(id), cause, message });
             match (group.state(), group.completes) {
                 (GroupState::Terminating { cause, message, .. }, _) => {
                     return stop(id, cause.clone(), message.clone());
                 }
-                (_, Some(_)) if self.jobs.planner_failure.is_some() => self.jobs.extend_completion(id, time),
+                (_, Some(_)) if self.jobs.planner_failure.is_some() => {
+                    self.jobs.groups.update(id, &mut self.jobs.effects, |group| {
+                        group.timer = Some(time + COMPLETION_TIMEOUT)
+                    });
+                }
                 (_, Some(gang)) => {
                     let message =
                         "The gang lost pods, and their replacements could not start within a minute.";
@@ -132,7 +138,7 @@ impl Batch {
         message: Arc<str>,
         now: Instant,
     ) -> Option<Aborted> {
-        let members = self.jobs.groups.get_mut(&id)?.cancel_start()?;
+        let members = self.jobs.groups.get_mut(id)?.cancel_start()?;
         let time = self.time(now);
         self.jobs.start_failed(id, message.clone(), time);
 
@@ -164,7 +170,7 @@ impl Batch {
     pub(crate) fn finish_stop(&mut self, placer: &mut Placer, stop: Stop, now: Instant) {
         let Stop { group: Some(id), cause, message } = stop else { return };
         let time = self.time(now);
-        let Some(group) = self.jobs.groups.get(&id) else { return };
+        let Some(group) = self.jobs.groups.get(id) else { return };
 
         let mut grace = 0;
         for uid in group.members.values() {

@@ -74,7 +74,7 @@ fn start_gang(now: Instant) -> Gang {
 }
 
 fn state(batch: &Batch) -> &GroupState {
-    batch.jobs.groups.values().next().unwrap().state()
+    batch.jobs.groups.all().values().next().unwrap().state()
 }
 
 #[test]

@@ -81,7 +81,7 @@ impl Trial<'_> {
     ) -> Result<String, Impossible> {
         let id = step.group();
         let time = what_if.now;
-        let group = self.jobs.groups.get(&id).ok_or_else(|| format!("there is no group {id}"))?;
+        let group = self.jobs.groups.get(id).ok_or_else(|| format!("there is no group {id}"))?;
         let is_eviction = matches!(step, Step::Evict { .. });
         if is_eviction && !group.is_running() || !is_eviction && !group.is_startable() {
             return Err(
@@ -161,12 +161,12 @@ impl Trial<'_> {
     }
 
     fn is_running(&self, id: GroupId) -> bool {
-        self.jobs.groups.get(&id).is_some_and(|group| !group.is_waiting())
+        self.jobs.groups.get(id).is_some_and(|group| !group.is_waiting())
     }
 
     /// Returns the running and started groups that have ended by a time.
     fn ended_by<'a>(&'a self, what_if: &'a WhatIf, time: Time) -> impl Iterator<Item = GroupId> + 'a {
-        let running = self.jobs.deadlines.range(..=(time, GroupId::MAX)).map(|(_, id)| *id);
+        let running = self.jobs.groups.deadlines().range(..=(time, GroupId::MAX)).map(|(_, id)| *id);
         running.chain(what_if.started.iter().filter(move |(_, (end, _))| *end <= time).map(|(id, _)| *id))
     }
 
@@ -201,7 +201,7 @@ impl Trial<'_> {
                 Some((_, placed)) => placed.clone(),
                 None => {
                     let members =
-                        self.jobs.groups.get(id).into_iter().flat_map(|group| group.members.values());
+                        self.jobs.groups.get(*id).into_iter().flat_map(|group| group.members.values());
                     members
                         .filter_map(|uid| Some((uid.clone(), self.placer.pods().get(uid)?.slot()?)))
                         .collect()
