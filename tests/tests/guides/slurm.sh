@@ -59,10 +59,24 @@ test "${jobs/shell-/}" = "$jobs"
 # srun, and the commands that a job does not have
 orlop queue submit --wait --ntasks 2 -o tasks.out --wrap 'srun -l sh -c "echo \$SLURM_PROCID" | sort; srun -n1 echo done'
 prints '^0: 0.1: 1.done.$' cat tasks.out
+orlop queue submit --wait --array 1 --time 10 -o own.out <<'END'
+alias work='cd /srv/work'
+cd /srv/work 2>/dev/null || echo handled
+sbatch next.sh 2>/dev/null; echo "sbatch $?"
+module load gcc; echo "module $?"
+srun -n9 true; echo "srun $?"
+scontrol show job $SLURM_JOB_ID
+echo "left $(squeue -h -j $SLURM_JOB_ID -o '%L of %l')"
+[ $SLURMD_NODENAME = $(scontrol show hostnames) ] && grep -qw $SLURMD_NODENAME /etc/hosts && srun echo "on $ORLOP_NODE_NAME"
+END
+prints 'handled.sbatch 127.*module 127.*srun 1.JobId=.*TimeLimit=00:10:00.*StdOut=/srv/home/ann/project/own.out.*left [0-9:]+ of 10:00.on m1.*lacks: sbatch' cat own.out
+prints 'TimeLimit=01:00:00' orlop queue shell srun scontrol show job </dev/null
+
+# A script does not continue in the wrong directory
 ln -s /srv/work link
-for command in 'sbatch next.sh 2>/dev/null' 'module load gcc' 'cd link/'; do
-    orlop queue submit --wait --wrap "true; $command; touch continued" 2>said && exit 1
-    prints 'code 1 .*(sbatch|module|cannot see)' cat said
+for command in 'cd link/' 'cd $(mktemp -d -p link/)'; do
+    orlop queue submit --wait --wrap "trap 'touch continued' EXIT; $command; touch continued" 2>said && exit 1
+    prints 'code 1 .*(cannot enter|empty path)' cat said
 done
 test ! -e continued
 orlop queue submit --wait --mem 32M --wrap 'tail /dev/zero; true' 2>said && exit 1
@@ -99,7 +113,7 @@ admin ready w1
 admin kubectl cordon m1
 
 cd /srv/home/ann
-echo 'while [ $SLURMD_NODENAME = w1 ]; do echo old >>$1; sleep 0.1; done; echo new >>$1; sleep 1' >tick.sh
+echo 'while [ $ORLOP_NODE_NAME = w1 ]; do echo old >>$1; sleep 0.1; done; echo new >>$1; sleep 1' >tick.sh
 requeued=$(orlop queue submit --parsable tick.sh requeued.log)
 first=$(orlop queue submit --parsable --no-requeue tick.sh dependent.log)
 dependent=$(orlop queue submit --parsable --dependency "afterany:$first" tick.sh dependent.log)

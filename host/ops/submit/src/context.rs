@@ -77,12 +77,16 @@ impl Context {
         }
     }
 
+    /// Returns a queue and its ancestors, which can form a cycle.
+    pub(crate) fn ancestry(&self, name: &str) -> impl Iterator<Item = &QueueSpec> + use<'_> {
+        std::iter::successors(self.queues.get(name), |spec| self.queues.get(&spec.parent))
+            .take(self.queues.len())
+    }
+
     pub(crate) fn queue(&self, wanted: Option<&str>) -> Result<Queue, Error> {
         let name = self.choose(wanted)?;
 
-        // Parents can form a cycle.
-        let ancestry = std::iter::successors(self.queues.get(&name), |spec| self.queues.get(&spec.parent));
-        let ancestry: Vec<_> = ancestry.take(self.queues.len()).collect();
+        let ancestry: Vec<_> = self.ancestry(&name).collect();
         Ok(Queue {
             name,
             default_image: ancestry.iter().find_map(|spec| spec.default_image.clone()),

@@ -15,9 +15,23 @@ pub fn project_claim(directory: &Path) -> String {
 }
 
 impl Context {
-    /// The home, and then the projects.
-    pub fn shared_directories(&self) -> impl Iterator<Item = &PathBuf> {
-        self.home.iter().chain(&self.projects)
+    /// The home, and then the queue's file systems and the projects.
+    pub fn shared_directories(&self) -> impl Iterator<Item = &Path> {
+        self.home.as_deref().into_iter().chain(self.file_systems()).chain(self.own_projects())
+    }
+
+    /// Only a user's namespace has them. One within the home needs no mount.
+    pub(crate) fn file_systems(&self) -> impl Iterator<Item = &Path> {
+        let queue = self.mandatory_queue.as_deref();
+        let named = queue.and_then(|queue| self.ancestry(queue).find_map(|spec| spec.file_systems.as_ref()));
+        let paths = named.into_iter().flatten().map(Path::new);
+        paths.filter(|path| self.home.as_ref().is_some_and(|home| !path.starts_with(home)))
+    }
+
+    /// The projects that are not within a file system.
+    pub(crate) fn own_projects(&self) -> impl Iterator<Item = &Path> {
+        let projects = self.projects.iter().map(PathBuf::as_path);
+        projects.filter(|project| !self.file_systems().any(|path| project.starts_with(path)))
     }
 
     /// Returns a path as a process in `base` would find it, if it has no symbolic links.

@@ -1,8 +1,8 @@
 //! The environment variables that are equal in all pods of a job. `launcher/environment.sh` sets the others.
 
 use crate::options::Launch;
-use crate::{Context, Error, Plan};
-use std::collections::{BTreeMap, BTreeSet};
+use crate::{Context, Plan};
+use std::collections::BTreeMap;
 
 const MASTER_PORT: &str = "29500";
 const MPI_AGENT: &str = "/orlop/job/agent";
@@ -26,56 +26,17 @@ const OPEN_MPI: [(&str, &str); 12] = [
     ("PRTE_MCA_hwloc_default_binding_policy", "none"),
 ];
 
-/// These describe the client's host, shell or job, and would be wrong in a container. A `*` matches any ending.
-const NOT_INHERITED: &str = "PATH HOME USER LOGNAME SHELL SHLVL PWD OLDPWD HOSTNAME TMPDIR DISPLAY KUBECONFIG _* BASH* \
-    CUDA_VISIBLE_DEVICES LD_* LMOD* LOADEDMODULES MODULE* ORLOP_* SLURM* SSH_* XDG_*";
-/// Everyone who can read a Job sees its variables, so those with these words in their names need `--export`.
-const SECRET_ENDINGS: [&str; 8] =
-    ["TOKEN", "SECRET", "PASS", "PASSWD", "PASSWORD", "KEY", "CREDENTIALS", "PAT"];
-
-/// Returns the client's variables that the script names, unless `--export` lacks `ALL`. Slurm passes all of them.
-pub(crate) fn inherited(
-    names: &BTreeSet<String>,
-    entries: &[String],
-    context: &Context,
-    warnings: &mut Vec<String>,
-) -> BTreeMap<String, String> {
-    if !entries.is_empty() && !entries.iter().any(|entry| entry.eq_ignore_ascii_case("ALL")) {
-        return BTreeMap::new();
-    }
-
-    let mut inherited = BTreeMap::new();
-    for name in names.iter().map(String::as_str) {
-        let matches =
-            |pattern: &str| pattern.strip_suffix('*').map_or(pattern == name, |it| name.starts_with(it));
-        let is_named = entries.iter().any(|entry| entry.split('=').next() == Some(name));
-        let Some(value) = context.variables.get(name) else { continue };
-        let is_shared = name == "TMPDIR" && context.is_shared(value.as_ref());
-        if is_named || NOT_INHERITED.split_whitespace().any(matches) && !is_shared {
-            continue;
-        }
-
-        let is_secret = |word: &str| SECRET_ENDINGS.iter().any(|ending| word.ends_with(ending));
-        let has_password = value.contains("://") && value.contains('@');
-        if has_password || name.to_ascii_uppercase().split('_').any(is_secret) {
-            warnings
-                .push(format!("{name} may be a secret, so the job gets it only with --export=ALL,{name}"));
-        } else {
-            inherited.insert(name.to_owned(), value.clone());
-        }
-    }
-    inherited
+/// Resolves the entries of `--export`. As in `sbatch`, a name that is not set has no effect.
+pub(crate) fn exports(entries: &[String], context: &Context) -> BTreeMap<String, String> {
+    let resolve = |entry: &String| match entry.split_once('=') {
+        Some((name, value)) => Some((name.to_owned(), value.to_owned())),
+        None => Some((entry.clone(), context.variables.get(entry)?.clone())),
+    };
+    entries.iter().filter(|entry| !is_keyword(entry)).filter_map(resolve).collect()
 }
 
-/// Resolves the entries of `--export`.
-pub(crate) fn exports(entries: &[String], context: &Context) -> Result<BTreeMap<String, String>, Error> {
-    let is_keyword = |entry: &str| matches!(&*entry.to_ascii_uppercase(), "" | "ALL" | "NONE" | "NIL");
-    let resolve = |entry: &String| match (entry.split_once('='), context.variables.get(entry)) {
-        (Some((name, value)), _) => Ok((name.to_owned(), value.to_owned())),
-        (None, Some(value)) => Ok((entry.clone(), value.clone())),
-        (None, None) => Err(Error::UnsetVariable { name: entry.clone() }),
-    };
-    entries.iter().filter(|entry| !is_keyword(entry)).map(resolve).collect()
+pub(crate) fn is_keyword(entry: &str) -> bool {
+    matches!(&*entry.to_ascii_uppercase(), "" | "ALL" | "NONE" | "NIL")
 }
 
 #[derive(Default)]
@@ -119,7 +80,11 @@ pub(crate) fn variables(plan: &Plan) -> BTreeMap<String, String> {
         variables.set(name, value);
     }
 
-    plan.inherited.clone().into_iter().chain(variables.0).chain(plan.exports.clone()).collect()
+    // Everyone who can read the Job sees these.
+    if plan.environment_file.is_none() {
+        variables.0.extend(plan.exports.clone());
+    }
+    variables.0
 }
 
 fn slurm_variables(plan: &Plan, cpus_per_task: u64) -> Variables {

@@ -16,13 +16,8 @@ pub enum Error {
     #[error("line {line} has a carriage return within it; save the script with Unix line endings")]
     CarriageReturn { line: usize },
     #[error(
-        "line {line}: a job cannot call {command} like this, because it has only `srun` and `scontrol show hostnames`; \
-         remove the line. Instead of sbatch, submit jobs beforehand with --dependency"
-    )]
-    SlurmCommand { line: usize, command: String },
-    #[error(
-        "the job cannot see {}, but only {}; {advice}, or ask an administrator to share it with \
-         `orlop queue add-user --projects`",
+        "the job cannot see {}, but only {}; {advice}, or ask an administrator to add it to the queue's \
+         fileSystems",
         path.display(), shared.join(", ")
     )]
     NotShared { path: PathBuf, shared: Vec<String>, advice: &'static str },
@@ -50,8 +45,6 @@ pub enum Error {
         "--gpus is the job's total, and {gpus} cannot be divided among {nodes} nodes; use --gpus-per-node"
     )]
     UnevenGpus { gpus: u32, nodes: u32 },
-    #[error("--export names {name}, which is not set; write {name}=VALUE")]
-    UnsetVariable { name: String },
     #[error("{0}")]
     Conflict(&'static str),
 }

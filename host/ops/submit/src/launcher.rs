@@ -5,75 +5,54 @@
 
 use crate::options::{Launch, OpenMode};
 use crate::pattern::Pattern;
-use crate::script::SLURM_COMMANDS;
 use crate::{Plan, Script};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 /// The main process of an interactive job.
 pub(crate) const IDLE: &str = "trap 'exit 0' TERM; while :; do sleep 3600 & wait; done";
+
+/// The commands of Slurm that every job has.
+pub(crate) const COMMANDS: [&str; 3] = ["srun", "scontrol", "squeue"];
+/// These only say that they are missing.
+const MISSING_COMMANDS: &str = "sbatch salloc sacct sbcast scancel sinfo sstat sgather";
+
+/// The program that stands for all of them.
+const PROGRAM: [&str; 8] = [
+    include_str!("commands/abort.sh"),
+    include_str!("commands/directory.sh"),
+    include_str!("commands/queries.sh"),
+    include_str!("commands/options.sh"),
+    include_str!("commands/placement.sh"),
+    include_str!("commands/tasks.sh"),
+    include_str!("commands/srun.sh"),
+    include_str!("commands/main.sh"),
+];
 
 /// Returns the files of `/orlop/job`, by name.
 pub(crate) fn files(plan: &Plan) -> BTreeMap<&'static str, String> {
     let mut files = BTreeMap::new();
     let mut launcher = settings(plan) + &compact(include_str!("launcher/environment.sh"));
+    files.insert("inherit", compact(include_str!("launcher/inherit.sh")));
+    if let Some(file) = &plan.environment_file {
+        launcher += &format!("read_environment {}\n", quote(&file.to_string_lossy()));
+    }
 
     if let Some(script) = &plan.script {
         launcher += &batch(plan, script);
         files.insert("script", script.text.clone());
-        files.insert("commands", commands(plan, script));
-        files.insert("bashrc", compact(include_str!("launcher/bashrc.sh")));
-        files.insert("shrc", compact(include_str!("launcher/shrc.sh")));
     } else {
+        launcher += &provide_commands(plan);
         launcher += &compact(include_str!("launcher/shell.sh"));
     }
     files.insert("launcher", launcher);
+    files.insert("commands", format!("#!/bin/sh\n{}", compact(&PROGRAM.concat())));
+    files.insert("bashrc", compact(include_str!("launcher/bashrc.sh")));
+    files.insert("shrc", compact(include_str!("launcher/shrc.sh")));
 
     // Open MPI needs an agent even on one node, where it does not call it.
     let agent = if plan.has_workers() { include_str!("launcher/agent.sh") } else { "exit 255" };
     files.insert("agent", format!("#!/bin/sh\n{}", compact(agent)));
     files
-}
-
-/// Returns the program that stands for Slurm's commands.
-fn commands(plan: &Plan, script: &Script) -> String {
-    const SRUN: [&str; 4] = [
-        include_str!("commands/options.sh"),
-        include_str!("commands/placement.sh"),
-        include_str!("commands/tasks.sh"),
-        include_str!("commands/srun.sh"),
-    ];
-
-    // Thousands of pods would each store it.
-    let srun = match plan.options.array.is_none() || script.text.contains("srun") {
-        true => SRUN.concat(),
-        false => "srun() { abort 'an array has srun only if its script contains that word'; }\n".to_owned(),
-    };
-    let parts = [
-        include_str!("commands/abort.sh"),
-        include_str!("commands/directory.sh"),
-        &path_tests(plan),
-        &srun,
-        include_str!("commands/main.sh"),
-    ];
-    format!("#!/bin/sh\n{}", compact(&parts.concat()))
-}
-
-/// Returns the functions `is_shared PATH` and `is_absent PATH`.
-fn path_tests(plan: &Plan) -> String {
-    let pattern = |path: &PathBuf| format!("{}/*", quote(&path.to_string_lossy()));
-    let function = |name: &str, patterns: Vec<String>| {
-        let cases: String = patterns.iter().flat_map(|pattern| [pattern, ") return 0 ;; "]).collect();
-        format!("{name}() {{ case $1/ in {cases}esac; return 1; }}\n")
-    };
-
-    // Without a home, no path of the script is meant for the client.
-    let shared = match plan.context.home {
-        Some(_) => plan.context.shared_directories().map(pattern).collect(),
-        None => vec!["*".to_owned()],
-    };
-
-    function("is_shared", shared) + &function("is_absent", Vec::new())
 }
 
 fn settings(plan: &Plan) -> String {
@@ -122,7 +101,7 @@ fn batch(plan: &Plan, script: &Script) -> String {
         text += &compact(include_str!("launcher/workers.sh"));
     }
 
-    text += &provide_commands(plan, script);
+    text += &provide_commands(plan);
     text += &start_script(plan, script);
 
     if let Some(signal) = options.signal {
@@ -144,25 +123,26 @@ fn batch(plan: &Plan, script: &Script) -> String {
 }
 
 fn fence(plan: &Plan) -> String {
-    let jobs: Vec<_> = plan.dependencies.iter().map(|dependency| quote(&dependency.job)).collect();
+    let jobs: Vec<_> = plan.predecessors.iter().map(|job| quote(job)).collect();
 
     format!("{}fence {}\n", compact(include_str!("launcher/fence.sh")), jobs.join(" "))
 }
 
-fn provide_commands(plan: &Plan, script: &Script) -> String {
+fn provide_commands(plan: &Plan) -> String {
     let copies = match plan.options.launch {
         Some(Launch::Once) => 1,
         Some(Launch::PerTask) => plan.allocation.tasks,
         Some(Launch::PerNode) | None => plan.allocation.nodes,
     };
 
-    // A script that tests for `module` can do without it.
-    let modules = if script.probes("module") { "" } else { " module ml" };
-    let uses_modules = if script.calls("module") || script.calls("ml") { "1" } else { "" };
+    let limit = plan.time_limit.map(|limit| limit.0.div_ceil(1000).to_string()).unwrap_or_default();
+    let path = plan.script.as_ref().and_then(|script| script.path.as_ref());
+    let is_shell = if plan.script.is_none() { "1" } else { "" };
     format!(
-        "{}provide_commands {copies} {}{modules}\n_modules={uses_modules}\n",
+        "{}provide_commands '_job_copies={copies} _job_limit={limit} _job_is_shell={is_shell}' {} {} {MISSING_COMMANDS}\n",
         compact(include_str!("launcher/commands.sh")),
-        SLURM_COMMANDS.join(" ")
+        quote(&path.map_or("(null)".into(), |path| path.to_string_lossy())),
+        COMMANDS.join(" ")
     )
 }
 
@@ -206,3 +186,6 @@ fn compact(source: &str) -> String {
 pub(crate) fn quote(text: &str) -> String {
     format!("'{}'", text.replace('\'', r"'\''"))
 }
+
+#[cfg(test)]
+mod tests;

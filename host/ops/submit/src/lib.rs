@@ -11,6 +11,7 @@ mod directives;
 mod directories;
 mod environment;
 mod error;
+mod inheritance;
 mod launcher;
 mod objects;
 mod options;

@@ -1,6 +1,5 @@
 //! Renders a plan as Kubernetes objects.
 
-use crate::script::SLURM_COMMANDS;
 use crate::{Plan, environment, launcher, project_claim, values};
 use orlop_batch::{
     After, DEPENDENCIES_ANNOTATION, Dependency, END_TIME_ANNOTATION, GANG_SIZE_ANNOTATION, QUEUE_LABEL,
@@ -118,8 +117,12 @@ impl Plan {
             json!({"name": "run", "emptyDir": {}}),
             json!({"name": "shm", "emptyDir": {"medium": "Memory"}}),
         ];
-        for claim in self.context.projects.iter().map(|project| project_claim(project)) {
+        for claim in self.context.own_projects().map(project_claim) {
             volumes.push(json!({"name": claim, "persistentVolumeClaim": {"claimName": claim}}));
+        }
+        for (index, claim) in self.context.file_systems().map(orlop_batch::file_systems::claim).enumerate() {
+            volumes
+                .push(json!({"name": format!("fs-{index}"), "persistentVolumeClaim": {"claimName": claim}}));
         }
 
         let mut spec = json!({
@@ -156,7 +159,7 @@ impl Plan {
         }
 
         let restart_count = format!("metadata.annotations['{RESTART_COUNT_ANNOTATION}']");
-        let fields = [("SLURMD_NODENAME", "spec.nodeName"), ("SLURM_RESTART_COUNT", &restart_count)];
+        let fields = [("ORLOP_NODE_NAME", "spec.nodeName"), ("SLURM_RESTART_COUNT", &restart_count)];
         let mut env = fields
             .map(|(name, path)| json!({"name": name, "valueFrom": {"fieldRef": {"fieldPath": path}}}))
             .to_vec();
@@ -181,14 +184,17 @@ impl Plan {
         let own =
             [("job", "/orlop/job"), ("time", "/orlop/time"), ("run", "/orlop/run"), ("shm", "/dev/shm")];
         let mut mounts = own.map(|(name, path)| json!({"name": name, "mountPath": path})).to_vec();
-        for project in &self.context.projects {
+        for project in self.context.own_projects() {
             mounts.push(json!({"name": project_claim(project), "mountPath": project}));
         }
 
+        // An automounter mounts on the node while the job runs.
+        for (index, path) in self.context.file_systems().enumerate() {
+            mounts.push(json!({"name": format!("fs-{index}"), "mountPath": path, "mountPropagation": "HostToContainer"}));
+        }
+
         // The script may replace its PATH, as a login shell does.
-        for command in
-            SLURM_COMMANDS.iter().filter(|it| self.script.as_ref().is_some_and(|script| script.calls(it)))
-        {
+        for command in launcher::COMMANDS {
             mounts.push(
                 json!({"name": "job", "subPath": "commands", "mountPath": format!("/usr/bin/{command}")}),
             );

@@ -2,6 +2,7 @@
 
 use crate::Context;
 use crate::array::Array;
+use crate::environment::is_keyword;
 use crate::pattern::Pattern;
 use crate::values::{self, Gpus, Gres, Signal, TimeLimit};
 use orlop_batch::Dependency;
@@ -57,8 +58,8 @@ pub struct JobOptions {
     /// Working directory in your home or a project directory [default: the current directory]
     #[arg(long, short = 'D', alias = "workdir", value_name = "DIR")]
     pub(crate) chdir: Option<String>,
-    /// Environment variables to set, separated by commas; a name without a value is copied from your environment
-    /// [default: those of your variables that the script names]
+    /// Environment variables for the job, separated by commas: ALL, NONE, NAME to copy yours, or NAME=VALUE
+    /// [default: ALL]
     #[arg(long, value_name = "NAME[=VALUE]", value_delimiter = ',')]
     pub(crate) export: Vec<String>,
 }
@@ -152,7 +153,7 @@ impl JobOptions {
             gpu_resource: self.gpu_resource.or(earlier.gpu_resource),
             constraint: self.constraint.or(earlier.constraint),
             chdir: self.chdir.or(earlier.chdir),
-            export: earlier.export.into_iter().chain(self.export).collect(),
+            export: if self.export.is_empty() { earlier.export } else { self.export },
         }
     }
 }
@@ -201,10 +202,9 @@ impl BatchOptions {
             warnings.push("the constraint is ignored; write node labels as LABEL=VALUE");
         }
 
-        if job.export.iter().any(|entry| entry.eq_ignore_ascii_case("ALL")) {
-            warnings.push(
-                "of your environment, the job gets only the variables that the script or --export names",
-            );
+        let is_set = |name: &String| context.variables.contains_key(name);
+        if !job.export.iter().all(|entry| entry.contains('=') || is_keyword(entry) || is_set(entry)) {
+            warnings.push("--export names a variable that is not set");
         }
         if context.home.is_none() && (self.output.is_some() || self.error.is_some()) {
             warnings.push(

@@ -25,6 +25,10 @@ pub struct Plan {
     pub warnings: Vec<String>,
     /// The Jobs that must finish first. The caller replaces job IDs with names.
     pub dependencies: Vec<Dependency>,
+    /// The names of those Jobs, which the caller adds. A dependency on a deleted one names its QueuedJob.
+    pub predecessors: Vec<String>,
+    /// Where the caller has stored [`Plan::environment`].
+    pub environment_file: Option<PathBuf>,
     pub(crate) context: Context,
     pub(crate) options: BatchOptions,
     pub(crate) queue: Queue,
@@ -33,8 +37,6 @@ pub struct Plan {
     pub(crate) allocation: Allocation,
     pub(crate) directory: PathBuf,
     pub(crate) exports: BTreeMap<String, String>,
-    /// The client's variables that the script reads. Those of the job take precedence.
-    pub(crate) inherited: BTreeMap<String, String>,
     /// `None` for a shell.
     pub(crate) script: Option<Script>,
     pub(crate) arguments: Vec<String>,
@@ -53,20 +55,19 @@ impl Plan {
     ) -> Result<Self, Error> {
         let mut warnings = flags.warnings(&context).into_iter().map(str::to_owned).collect();
         let options = flags.or(directives::read(&script.text, &context, &mut warnings)?);
-        script.check_commands(&mut warnings)?;
 
         let mut plan = Self { warnings, arguments, ..Self::new(context, options, &script.name)? };
         plan.choose_launch(&script)?;
         plan.check_size(&script)?;
         plan.check_files()?;
 
+        if plan.context.working_directory(None).is_err() {
+            plan.warnings.push("the job cannot see the current directory, its SLURM_SUBMIT_DIR".to_owned());
+        }
         if plan.options.signal.is_some() && plan.time_limit.is_none() {
             plan.warnings.push("--signal has no effect without a time limit; add --time".to_owned());
         }
 
-        let names = plan.context.variables.keys().cloned().collect();
-        plan.inherited =
-            environment::inherited(&names, &plan.options.job.export, &plan.context, &mut plan.warnings);
         Ok(Self { script: Some(script), ..plan })
     }
 
@@ -113,15 +114,14 @@ impl Plan {
         }
 
         if self.options.launch.is_none() {
-            self.options.launch = Some(script.launch().ok_or(Error::Conflict(
-                "the job has several nodes, but the script calls neither srun nor mpirun; pass --launch=once to run \
-                 it on the first node, as Slurm does, or --launch=per-node to run a copy on each",
-            ))?);
-            if !self.has_workers() {
-                self.warnings.push(
-                    "a copy of the script runs on each node, unlike under Slurm; see --launch".to_owned(),
-                );
-            }
+            let launch = script.launch();
+            let warning = match launch {
+                Some(Launch::Once) => None,
+                Some(_) => Some("a copy of the script runs on each node, unlike under Slurm; see --launch"),
+                None => Some("the script runs only on the first node, as under Slurm; see --launch"),
+            };
+            self.warnings.extend(warning.map(str::to_owned));
+            self.options.launch = launch.or(Some(Launch::Once));
         }
         if self.has_workers() && self.context.home.is_none() {
             return Err(Error::Conflict(
@@ -154,12 +154,13 @@ impl Plan {
             name: format!("{}-{}", name_prefix(job_name), context.id),
             warnings: Vec::new(),
             dependencies: options.dependency.take().unwrap_or_default().into(),
+            predecessors: Vec::new(),
             image: image.ok_or_else(|| Error::NoImage { queue: queue.name.clone() })?,
             time_limit: queue.time_limit(options.job.time)?,
             allocation: Allocation::new(&options)?,
             directory: context.working_directory(options.job.chdir.as_deref())?,
-            exports: environment::exports(&options.job.export, &context)?,
-            inherited: BTreeMap::new(),
+            exports: environment::exports(&options.job.export, &context),
+            environment_file: None,
             script: None,
             arguments: Vec::new(),
             context,

@@ -1,22 +1,18 @@
-//! Reads a batch script: its interpreter, and the commands and variables that affect how it runs.
+//! Reads a batch script: its interpreter, and the default of `--launch`.
 
 use crate::Error;
 use crate::options::Launch;
+use std::path::PathBuf;
 
 /// The size of the largest script. The annotations of a pod can have twice as much.
 pub const MAX_SCRIPT_BYTES: usize = 128 << 10;
-
-/// The commands of Slurm that a job has, if only to fail when they are called.
-pub(crate) const SLURM_COMMANDS: [&str; 11] = [
-    "srun", "scontrol", "sbatch", "salloc", "sacct", "sbcast", "scancel", "sinfo", "squeue", "sstat",
-    "sgather",
-];
 
 /// A script with Unix line endings.
 #[derive(Clone, Debug)]
 pub struct Script {
     pub(crate) name: String,
     pub(crate) text: String,
+    pub(crate) path: Option<PathBuf>,
 }
 
 impl Script {
@@ -37,7 +33,13 @@ impl Script {
         if text.trim().is_empty() {
             return Err(Error::EmptyScript);
         }
-        Ok(Self { name: name.to_owned(), text })
+        Ok(Self { name: name.to_owned(), text, path: None })
+    }
+
+    /// Sets the absolute path of the script's file, which `scontrol show job` prints.
+    #[must_use]
+    pub fn with_path(self, path: PathBuf) -> Self {
+        Self { path: Some(path), ..self }
     }
 
     /// Returns the words of the `#!` line. The launcher searches the PATH, so a plain `env` is dropped.
@@ -51,15 +53,8 @@ impl Script {
         }
     }
 
-    pub(crate) fn calls(&self, command: &str) -> bool {
+    fn calls(&self, command: &str) -> bool {
         self.text.lines().any(|line| calls(line, command))
-    }
-
-    /// Whether the script tests for a command before it relies on it.
-    pub(crate) fn probes(&self, command: &str) -> bool {
-        ["command -v", "type", "type -t", "which", "hash"]
-            .iter()
-            .any(|it| self.text.contains(&format!("{it} {command}")))
     }
 
     /// Returns how a script on several nodes is meant to run, if it shows that.
@@ -72,32 +67,6 @@ impl Script {
         let ranks = ["$NODE_RANK", "${NODE_RANK", "$SLURM_NODEID", "${SLURM_NODEID"];
         let reads_rank = ranks.iter().any(|reference| self.text.contains(reference));
         (joins_others || reads_rank).then_some(Launch::PerNode)
-    }
-
-    /// Refuses a script that is certain to call a missing command of Slurm, and warns about one that may.
-    pub(crate) fn check_commands(&self, warnings: &mut Vec<String>) -> Result<(), Error> {
-        let is_shell = self.interpreter().first().is_none_or(|program| program.ends_with("sh"));
-        let mut is_certain = is_shell;
-
-        for (text, line) in self.text.lines().zip(1..) {
-            // What follows could be a here-document.
-            is_certain &= !text.contains("<<");
-            let program = text.split([' ', '\t']).next().unwrap_or_default();
-            let (directory, name) = program.rsplit_once('/').unwrap_or(("/usr/bin", program));
-
-            for command in SLURM_COMMANDS.into_iter().filter(|command| calls(text, command)) {
-                let is_provided =
-                    command == "srun" || command == "scontrol" && text.contains("show hostname");
-                let is_elsewhere = name == command && directory != "/usr/bin" && directory.starts_with('/');
-                if is_certain && name == command && (!is_provided || is_elsewhere) {
-                    return Err(Error::SlurmCommand { line, command: program.to_owned() });
-                }
-                if !is_provided {
-                    warnings.push(format!("line {line}: the job fails if it calls {command} like this"));
-                }
-            }
-        }
-        Ok(())
     }
 }
 

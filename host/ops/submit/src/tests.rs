@@ -89,8 +89,7 @@ fn each_line_without_effect_is_named() {
                   #SBATCH --gres gpu:v100:1\r\necho srun\r\n#SBATCH -c 4\r\n  sbatch a\r\n";
     let plan = plan_in(context(), script, "").unwrap();
 
-    let expected =
-        ["2: -A me:", "4: -p old:", "5: --gres gpu:v100:1:", "7: #SBATCH -c 4:", "8: the job fails"];
+    let expected = ["2: -A me:", "4: -p old:", "5: --gres gpu:v100:1:", "7: #SBATCH -c 4:"];
     assert_eq!(plan.warnings.len(), expected.len(), "{:?}", plan.warnings);
     for (warning, start) in plan.warnings.iter().zip(expected) {
         assert!(warning.starts_with(&format!("line {start}")), "{warning}");
@@ -131,6 +130,18 @@ fn a_job_uses_only_shared_directories() {
     assert_eq!(plan_in(elsewhere(), "true", "-D ~/b").unwrap().directory, Path::new("/home/ann/b"));
     assert!(Plan::shell(elsewhere(), JobOptions::default(), true).is_err());
     assert!(Plan::shell(elsewhere(), JobOptions::default(), false).is_ok());
+}
+
+#[test]
+fn a_users_job_has_the_file_systems_that_its_queue_inherits() {
+    let mut context =
+        Context { mandatory_queue: Some("lab".to_owned()), directory: "/data/b".into(), ..context() };
+    context.queues.get_mut("all").unwrap().file_systems = Some(vec!["/data".into(), "/home".into()]);
+    assert!(context.shared_directories().eq(["/home/ann", "/data", "/home"].map(Path::new)));
+
+    let job = plan_in(context.clone(), "true", "").unwrap().job().to_string();
+    assert!(job.contains("orlop-fs-2f64617461") && !job.contains("orlop-project-"));
+    assert_eq!(Context { home: None, ..context }.file_systems().count(), 0);
 }
 
 #[test]
@@ -178,15 +189,9 @@ fn errors_say_what_is_wrong() {
         ("-a 1-5:0", "task IDs"),
         ("-a 1-5 -N 2", "one node"),
         ("-N 2 -G 3", "--gpus-per-node"),
-        ("-N 2\npython a.py", "--launch=once"),
-        ("-N 2\ntorchrun --standalone a.py", "--launch=once"),
-        ("\nsbatch next.sh", "line 2: a job cannot call sbatch"),
-        ("\nscontrol requeue 1", "cannot call scontrol"),
-        ("\n/opt/slurm/bin/srun a", "cannot call /opt/slurm/bin/srun"),
         ("-d singleton", "afterok"),
         ("-o %é", "file name"),
         ("-J 'a", "not closed"),
-        ("--export A", "not set"),
         ("\n\0", "line 2 is not"),
     ] {
         let error = plan(directives).unwrap_err().to_string();
@@ -232,6 +237,32 @@ fn a_script_with_srun_or_mpirun_runs_once() {
     assert!(plan("-N2\ncd a && /opt/bin/mpiexec b").unwrap().has_workers());
     assert!(!plan("-N2\n# mpirun b\ntorchrun b # not mpirun").unwrap().has_workers());
     assert!(plan_in(Context { home: None, ..context() }, "mpirun a", "-N2").is_err());
+}
+
+#[test]
+fn several_nodes_without_srun_run_the_script_once() {
+    for command in ["python a.py", "torchrun --standalone a.py"] {
+        let plan = plan(&format!("-N2\n{command}")).unwrap();
+        assert!(plan.has_workers());
+        assert!(plan.warnings[0].contains("only on the first node"));
+    }
+}
+
+#[test]
+fn the_words_of_a_script_do_not_change_its_pod() {
+    let pod = |script| {
+        let plan = plan_in(context(), script, "--array 1-5000 --launch once").unwrap();
+        assert!(plan.warnings.is_empty(), "{:?}", plan.warnings);
+
+        let mut pod = plan.job()["spec"]["template"].take();
+        pod["metadata"]["annotations"]["submit.orlop.dev/script"].take();
+        pod.to_string()
+    };
+    let plain = pod("true");
+    assert_eq!(plain, pod("sbatch a\nsrun b; type module; module load c; cd /scratch $SLURM_SUBMIT_DIR"));
+
+    // The cluster stores this for each task.
+    assert!(plain.len() < 40 << 10, "{} bytes", plain.len());
 }
 
 #[test]

@@ -129,7 +129,9 @@ fn read_script(args: &SubmitArgs) -> Result<Script> {
 
     let failed = || format!("cannot read the script {}", path.display());
     let mut file = File::open(path).with_context(failed)?;
-    read(&path.file_name().unwrap_or_default().to_string_lossy(), &mut file).with_context(failed)
+    let script =
+        read(&path.file_name().unwrap_or_default().to_string_lossy(), &mut file).with_context(failed)?;
+    Ok(script.with_path(std::path::absolute(path).with_context(failed)?))
 }
 
 async fn ensure_service(submitter: &Submitter, service: &Value) -> Result<()> {

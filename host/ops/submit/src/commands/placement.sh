@@ -23,7 +23,6 @@ size_step() {
 list_candidates() {
     _candidates=
     for _name in $(echo "$_required" | tr , ' '); do
-        [ "$_name" != "$SLURMD_NODENAME" ] || _name=${_job_hosts%%,*}
         _name=${_name%%.*}
         case ,$_job_hosts, in
             *,"$_name"[.,]*) _candidates="$_candidates $((_job_nodes > 1 ? ${_name##*-} : 0))" ;;
@@ -78,7 +77,10 @@ allocate() {
     size_step
     list_candidates
     _shares=1
-    place || abort "srun asks for more nodes, CPUs or GPUs than the job has; request them in #SBATCH lines"
+    if ! place; then
+        echo 'srun: error: the step asks for more nodes, CPUs or GPUs than the job has' >&2
+        exit 1
+    fi
 
     _shares=$_overlap
     while :; do

@@ -57,7 +57,8 @@ exec_mpirun() {
 
 # write_request NODE: writes the script that runs the tasks of one node. That node sets the variables that describe it.
 write_request() {
-    unset HOSTNAME JOB_COMPLETION_INDEX SLURMD_NODENAME NVIDIA_VISIBLE_DEVICES CUDA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES
+    unset HOSTNAME JOB_COMPLETION_INDEX SLURMD_NODENAME ORLOP_NODE_NAME
+    unset NVIDIA_VISIBLE_DEVICES CUDA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES
     [ "$NODE_RANK" != 0 ] || export NODE_RANK=$1 PET_NODE_RANK=$1
     export $_passed
 

@@ -48,7 +48,11 @@ exec_program() {
         _index=$((_index + 1))
     done
     unset $_passed
-    exec "$@"
+
+    # dash has dropped exported functions, and other names that it cannot assign.
+    grep -qs ^unassignable /orlop/run/environment || exec "$@"
+    . /orlop/job/inherit
+    exec_inheriting unassignable '' "$@"
 }
 
 # enter_task LOCALID: sets the variables of one task.
@@ -107,7 +111,7 @@ supervise_tasks() {
 }
 
 run_tasks() {
-    cd "$_workdir" || abort "srun cannot enter $_workdir on $SLURMD_NODENAME; use a directory that the nodes share"
+    cd "$_workdir" || abort "srun cannot enter $_workdir on $ORLOP_NODE_NAME; use a directory that the nodes share"
 
     # The labels hold this pipe open until they have passed on the last line. Only the tasks react to a stop.
     trap : TERM

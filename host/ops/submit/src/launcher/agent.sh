@@ -9,7 +9,7 @@ esac
 _request=$(mktemp "$ORLOP_MAILBOX/${_host##*-}.XXXXXX") || exit 255
 
 # As under Slurm, all ranks get the script's environment, apart from what describes this node.
-unset HOSTNAME JOB_COMPLETION_INDEX NODE_RANK PET_NODE_RANK SLURM_NODEID SLURM_PROCID SLURMD_NODENAME
+unset HOSTNAME JOB_COMPLETION_INDEX NODE_RANK PET_NODE_RANK SLURM_NODEID SLURM_PROCID SLURMD_NODENAME ORLOP_NODE_NAME
 unset CUDA_VISIBLE_DEVICES NVIDIA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES
 { export -p; printf '%s\n' "$*"; } >"$_request" && mv "$_request" "$_request.request" || exit 255
 

@@ -41,7 +41,9 @@ remove_mailbox() {
 # They have the pod's grace period if the pod is stopped, and 5 s if the script has left them running.
 finish() {
     _code=$?
-    trap '' TERM USR2
+    trap '' TERM USR2 PIPE
+    [ ! -s /orlop/run/missing ] ||
+        log "warning: the script called what this job lacks: $(sort -u /orlop/run/missing | head | paste -sd,)"
     exec >/dev/null 2>&1
     [ -z "$_stopping" ] || true >/orlop/run/stopping
 
@@ -66,7 +68,7 @@ finish() {
 # A stopped script has not completed its work, whatever its own exit code is.
 stop() {
     _stopping=1
-    log "$ORLOP_JOB was stopped on $SLURMD_NODENAME at $(date); see \`orlop queue explain $ORLOP_JOB\`"
+    log "$ORLOP_JOB was stopped on $ORLOP_NODE_NAME at $(date); see \`orlop queue explain $ORLOP_JOB\`"
     exit 143
 }
 
@@ -77,6 +79,7 @@ trap 'fail "$(cat /orlop/run/error)"' USR2
 # copy_output PIPE FILE TRUNCATE: copies a new pipe to the container's log and to a file.
 copy_output() {
     mkdir -p -- "$(dirname -- "$2")" && true >>"$2" || fail "cannot write to $2; check --output and --error"
+    case $2 in /*) eval "_$1=\$2" ;; *) eval "_$1=\$PWD/\$2" ;; esac
     # The output of an earlier attempt is kept.
     [ $3 = 0 ] || [ $_restarts != 0 ] || true >"$2"
 
@@ -94,7 +97,7 @@ copy_output() {
 # start_script MODE INTERPRETER ARGUMENT...
 start_script() {
     _mode=$1
-    if ! _program=$(command -v "$2" || command -v "${2##*/}"); then
+    if ! _program=$(PATH=$_path; command -v "$2" || command -v "${2##*/}"); then
         [ "${2##*/}" = bash ] || fail "the image has no $2; change the script's first line, or --image"
         log 'the image has no bash, so the script runs in /bin/sh'
         _program=/bin/sh
@@ -103,8 +106,8 @@ start_script() {
 
     if [ "${_program##*/}" != sh ]; then
         set -- "$_program" "$@"
-    elif [ -n "$_modules" ] && [ -n "$ORLOP_BASH_ENV" ]; then
-        # As on systems whose /bin/sh is bash, such a script can use `module`.
+    elif [ -n "$_modules" ] && command -v bash >/dev/null; then
+        # As on systems whose /bin/sh is bash, the script can use `module`.
         set -- bash "$@"
     else
         _options=
@@ -116,20 +119,22 @@ start_script() {
     fi
 
     # A shell starts background processes with these signals ignored. Only GNU env can undo that.
-    if env --default-signal=INT true 2>/dev/null; then set -- env --default-signal=INT,QUIT "$@"; fi
+    _prefix=
+    if env --default-signal=INT true 2>/dev/null; then _prefix='env --default-signal=INT,QUIT'; fi
     # In a session of its own, the script's `kill 0` does not reach the launcher.
-    if command -v setsid >/dev/null; then set -- setsid "$@"; fi
+    if command -v setsid >/dev/null; then _prefix="setsid $_prefix"; fi
 
     if [ $_mode = per-task ]; then
         tasks_before $((_node + 1))
         while [ $SLURM_PROCID -lt $_count ]; do
-            RANK=$SLURM_PROCID LOCAL_RANK=$SLURM_LOCALID "$@" &
+            export RANK=$SLURM_PROCID LOCAL_RANK=$SLURM_LOCALID
+            exec_inheriting '*' "$_prefix" "$@" &
             _scripts="$_scripts $!" SLURM_PROCID=$((SLURM_PROCID + 1)) SLURM_LOCALID=$((SLURM_LOCALID + 1))
         done
     else
         # Many programs take RANK as a sign that they are one of several processes.
         [ $_mode = once ] || [ $SLURM_NNODES = 1 ] || export RANK=$_node
-        "$@" &
+        exec_inheriting '*' "$_prefix" "$@" &
         _scripts=$!
     fi
 }

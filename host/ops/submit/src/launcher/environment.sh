@@ -1,6 +1,11 @@
 # Sets the variables that differ between pods, and enters the working directory.
 # The launcher's own variables start with an underscore, so that they do not overwrite the user's.
 
+# The first process of a container ignores a signal that it does not handle, and would be killed 30 s later.
+trap 'exit 143' TERM
+. /orlop/job/inherit
+_path=$PATH
+
 log() { printf 'orlop: %s\n' "$*" >&2; }
 fail() { log "$@"; printf '%s\n' "$*" >/dev/termination-log; exit 1; }
 
@@ -45,8 +50,9 @@ done >/orlop/run/hostfile
 tasks_before $_node
 export SLURM_JOB_ID=$_id SLURM_JOBID=$_id SLURM_JOB_USER="${USER:-$(id -u)}" SLURM_SUBMIT_DIR="${SLURM_SUBMIT_DIR:-$PWD}"
 export SLURM_JOB_NODELIST=$_hosts SLURM_NODELIST=$_hosts SLURM_NODEID=$_node SLURM_PROCID=$_count SLURM_LOCALID=0
+export SLURMD_NODENAME=$ORLOP_JOB-$JOB_COMPLETION_INDEX
 export MASTER_ADDR=${_hosts%%,*} PET_MASTER_ADDR=${_hosts%%,*} NODE_RANK=$_node PET_NODE_RANK=$_node
 
 export TMPDIR="${TMPDIR:-/tmp}"
 umask $_umask
-cd "$_directory" || fail "cannot enter $_directory on $SLURMD_NODENAME; check --chdir"
+cd "$_directory" || fail "cannot enter $_directory on $ORLOP_NODE_NAME; check --chdir"

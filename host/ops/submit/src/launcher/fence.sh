@@ -23,6 +23,8 @@ watch_attempt() {
     # Opening the directory invalidates NFS's cache of it.
     until true <"$_attempts" && [ -e "$_attempt.stop" ]; do sleep 2; done
     kill -KILL -1
+    # The launcher is already exiting, and the next signal can end it before it has removed the file.
+    rm -f "$_attempt.stop"
     abort 'a later attempt or a dependent job has started'
 } 2>/dev/null
 

@@ -1,0 +1,135 @@
+# scontrol and squeue. They answer only about this job, in Slurm's formats.
+
+is_own_job() {
+    [ "$1" = "$SLURM_JOB_ID" ] || [ "$1" = "${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID" ]
+}
+
+# Sets _used, _left and _limit in seconds, and _end. The last three are empty without a time limit.
+read_times() {
+    _now=$(date +%s) _limit=$_job_limit _left=
+    _used=$((_now - _job_start))
+    read -r _end </orlop/time/end
+    [ -n "$_end$_limit" ] || return 0
+
+    : "${_end:=$((_job_start + _limit))}"
+    _left=$((_end > _now ? _end - _now : 0))
+    # The limit was extended.
+    [ $((_end - _job_start)) -le $((_limit + 5)) ] || _limit=$(((_end - _job_start + 59) / 60 * 60))
+}
+
+# duration SECONDS [padded]
+duration() {
+    [ -n "$1" ] || { echo UNLIMITED; return; }
+    _clock=$(printf %02d:%02d:%02d $(($1 / 3600 % 24)) $(($1 / 60 % 60)) $(($1 % 60)))
+    [ $1 -lt 86400 ] || { echo $(($1 / 86400))-$_clock; return; }
+    [ -n "$2" ] || { _clock=${_clock#00:}; _clock=${_clock#0}; }
+    echo $_clock
+}
+
+# timestamp SECONDS DEFAULT
+timestamp() {
+    case $SLURM_TIME_FORMAT in *%*) _style=$SLURM_TIME_FORMAT ;; *) _style=%Y-%m-%dT%H:%M:%S ;; esac
+    if [ -n "$1" ]; then date -d @$1 "+$_style"; else echo $2; fi
+}
+
+show_job() {
+    read_times
+    _task=${SLURM_ARRAY_TASK_ID:+"ArrayJobId=$SLURM_ARRAY_JOB_ID ArrayTaskId=$SLURM_ARRAY_TASK_ID "}
+    printf '%s\n' "JobId=$SLURM_JOB_ID ${_task}JobName=$SLURM_JOB_NAME"
+    printf '   %s\n' "UserId=$SLURM_JOB_USER($(id -u)) GroupId=$(id -gn 2>/dev/null)($(id -g))" "JobState=RUNNING Reason=None" \
+        "Restarts=${SLURM_RESTART_COUNT:-0}" \
+        "RunTime=$(duration $_used padded) TimeLimit=$(duration "$_limit" padded) TimeMin=N/A" \
+        "StartTime=$(timestamp $_job_start) EndTime=$(timestamp "$_end" Unknown) Deadline=N/A" \
+        "Partition=$SLURM_JOB_PARTITION" "NodeList=$_job_hosts" "BatchHost=${_job_hosts%%[.,]*}" \
+        "NumNodes=$_job_nodes NumCPUs=$((_job_nodes * _job_cpus)) NumTasks=$_job_tasks CPUs/Task=$_job_cpus_per_task"
+    cat /orlop/run/paths
+    echo
+}
+
+scontrol() {
+    _words= _is_one_line=
+    for _value; do
+        case $_value in
+            -d | -dd | --details) ;;
+            -o | --oneliner) _is_one_line=1 ;;
+            *) _words=${_words:+$_words }$_value ;;
+        esac
+    done
+
+    case $_words in
+        *\[*) ;;
+        'show hostname' | 'show hostnames' | 'show hostname '* | 'show hostnames '*)
+            echo "${3:-$SLURM_JOB_NODELIST}" | tr , '\n' | cut -d. -f1
+            return
+            ;;
+        'show job' | 'show job'[\ =]* | 'show jobid'[\ =]*)
+            if [ "$_words" = 'show job' ] || is_own_job "${_words##*[ =]}"; then
+                if [ -n "$_is_one_line" ]; then show_job | tr -s '\n ' ' '; echo; else show_job; fi
+                return
+            fi
+            ;;
+    esac
+    missing 1 "scontrol $_words" 'it has only `show job $SLURM_JOB_ID` and `show hostnames $SLURM_JOB_NODELIST`'
+}
+
+refuse_query() {
+    missing 1 'this form of squeue' 'it needs `-j $SLURM_JOB_ID`, and -o with %L, %l, %e, %S, %M, %i, %j or %T'
+}
+
+# add_column FIELD [.]WIDTH SUFFIX
+add_column() {
+    case $1 in
+        L | timeleft) _title=TIME_LEFT _value=$(duration "$_left") ;;
+        l | timelimit) _title=TIME_LIMIT _value=$(duration "$_limit") ;;
+        M | timeused) _title=TIME _value=$(duration $_used) ;;
+        e | endtime) _title=END_TIME _value=$(timestamp "$_end" NONE) ;;
+        S | starttime) _title=START_TIME _value=$(timestamp $_job_start) ;;
+        i) _title=JOBID _value=${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}${SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID} ;;
+        jobid) _title=JOBID _value=$SLURM_JOB_ID ;;
+        j | name) _title=NAME _value=$SLURM_JOB_NAME ;;
+        T | state) _title=STATE _value=RUNNING ;;
+        *) refuse_query ;;
+    esac
+    case ${2#.} in *[!0-9]*) refuse_query ;; esac
+    case $2 in '' | . | 0 | .0) _style=%s ;; .*) _style=%${2#.}$2s ;; *) _style=%-$2.$2s ;; esac
+
+    _header=$_header$(printf $_style "$_title")$3 _row=$_row$(printf $_style "$_value")$3
+}
+
+squeue() {
+    _job= _short= _long= _has_header=1
+    while [ $# -gt 0 ]; do
+        _option=$1 _value=$2
+        shift
+        case $_option in
+            -h | --noheader) _has_header=; continue ;;
+            --me) continue ;;
+            -h?*) _has_header=; set -- "-${_option#-h}" "$@"; continue ;;
+            --*=*) _value=${_option#*=} _option=${_option%%=*} ;;
+            -[!-]?*) _value=${_option#??}; _option=${_option%"$_value"} ;;
+            *) [ $# = 0 ] || shift ;;
+        esac
+        case $_option in
+            -j | --job | --jobs) _job=$_value ;;
+            -o | --format) _short=$_value ;;
+            -O | --Format) _long=$_value ;;
+            *) refuse_query ;;
+        esac
+    done
+    is_own_job "$_job" && [ -n "$_short$_long" ] || refuse_query
+
+    read_times
+    _header=${_short%%\%*} _row=${_short%%\%*}
+    _rest=${_short#"$_row"}
+    while [ -n "$_rest" ]; do
+        _rest=${_rest#%}
+        _field=${_rest%%\%*} _width=${_rest%%[!.0-9]*}
+        _rest=${_rest#"$_field"} _field=${_field#"$_width"}
+        add_column "${_field%"${_field#?}"}" "$_width" "${_field#?}"
+    done
+    for _field in $(echo "$_long" | tr A-Z, 'a-z '); do
+        case $_field in *:*) add_column "${_field%%:*}" "${_field#*:}" ;; *) add_column "$_field" 20 ;; esac
+    done
+
+    printf '%s\n' ${_has_header:+"$_header"} "$_row"
+}

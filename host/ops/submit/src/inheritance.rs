@@ -1,0 +1,106 @@
+//! The file that carries the submitter's environment to `launcher/inherit.sh`, so that the Job does not show it.
+//!
+//! Between `version 1` and `end`, each line is `KIND NAME=VALUE`, escaped for `printf %b`. A kind `if-…` is a condition
+//! for the next line. The others say how the launcher sets the variable.
+
+use crate::options::Launch;
+use crate::{Plan, environment};
+use std::collections::BTreeMap;
+use std::ffi::{OsStr, OsString};
+
+// In these lists, a `*` matches any ending.
+const LOGIN: &str = "HOME USER LOGNAME SHELL SHLVL PWD OLDPWD _ HOSTNAME DISPLAY XAUTHORITY KUBECONFIG KRB5CCNAME \
+    SSH_* DBUS_* XDG_RUNTIME_DIR XDG_SESSION_*";
+/// The node or the launcher sets these, and the submitter's would describe an enclosing job.
+const JOB: &str = "SLURM* ORLOP_* KUBERNETES_* JOB_COMPLETION_INDEX LOCALDOMAIN MASTER_ADDR PET_MASTER_ADDR \
+    NODE_RANK PET_NODE_RANK CUDA_VISIBLE_DEVICES NVIDIA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES \
+    BASH_FUNC_cd%% BASH_FUNC_pushd%% BASH_FUNC__orlop_* BASH_FUNC_command_not_found_handle%%";
+/// Slurm sets neither, so the job's values are only defaults.
+const DEFAULTS: &str = "OMP_NUM_THREADS MASTER_PORT";
+const LISTS: &str = "PATH LD_LIBRARY_PATH LIBRARY_PATH PYTHONPATH MODULEPATH";
+const FILES: &str = "BASH_ENV CUDA_HOME JAVA_HOME PYTHONHOME SSL_CERT_FILE SSL_CERT_DIR CURL_CA_BUNDLE \
+    REQUESTS_CA_BUNDLE";
+/// Without its program, the host's `module` would do nothing and succeed.
+const MODULES: &str = "BASH_FUNC_module%% BASH_FUNC_ml%% BASH_FUNC__module_raw%% LOADEDMODULES _LMFILES_ LMOD_* \
+    __LMOD_* _ModuleTable* MODULESHOME MODULES_* __MODULES_*";
+/// Assigning one of these would affect the launcher's shell, or its programs.
+const SPECIAL: &str = "BASH* DIRSTACK EPOCH* EUID FUNC* GROUPS HIST* IFS LANG LC_* LD_* LINENO MAILCHECK OPT* \
+    PIPESTATUS POSIXLY_CORRECT PPID RANDOM SECONDS SHELLOPTS SRANDOM TMOUT UID";
+
+impl Plan {
+    /// Whether the job is to have all of the submitter's variables.
+    #[must_use]
+    pub fn exports_all(&self) -> bool {
+        let entries = &self.options.job.export;
+        entries.is_empty() || entries.iter().any(|entry| entry.eq_ignore_ascii_case("ALL"))
+    }
+
+    /// Returns the contents for [`Plan::environment_file`], given the submitter's variables.
+    #[must_use]
+    pub fn environment(&self, submitter: &BTreeMap<OsString, OsString>) -> String {
+        let get = |name: &str| submitter.get(OsStr::new(name));
+        let own = environment::variables(self);
+        let is_nested = get("ORLOP_JOB").is_some();
+        let has_copies =
+            self.options.launch == Some(Launch::PerTask) || self.allocation.nodes > 1 && !self.has_workers();
+        let module_program = get("LMOD_CMD").or(get("MODULES_CMD")).or(get("MODULESHOME"));
+
+        let mut text = "version 1\n".to_owned();
+        for (raw_name, value) in submitter {
+            let name = &*raw_name.to_string_lossy();
+            let is_stale = match name {
+                "RANK" | "LOCAL_RANK" => is_nested || has_copies,
+                "OMP_NUM_THREADS" => is_nested && Some(value) == get("SLURM_CPUS_PER_TASK"),
+                "BASH_ENV" => value.as_encoded_bytes().starts_with(b"/orlop/"),
+                _ => {
+                    is_in(LOGIN, name) || is_in(JOB, name) || own.contains_key(name) && !is_in(DEFAULTS, name)
+                }
+            };
+            if is_stale || self.exports.contains_key(name) {
+                continue;
+            }
+
+            let condition = match name {
+                "TMPDIR" => Some(("if-writable", value)),
+                _ if is_in("LANG LC_*", name) => Some(("if-locale", value)),
+                _ if is_in(FILES, name) => Some(("if-file", value)),
+                _ if is_in(MODULES, name) => module_program.map(|program| ("if-file", program)),
+                _ => None,
+            };
+            text.extend(condition.map(|(kind, subject)| line(kind, raw_name, subject)));
+            text += &assignment(raw_name, value);
+        }
+
+        text.extend(self.exports.iter().map(|(name, value)| assignment(name.as_ref(), value.as_ref())));
+        text + "end\n"
+    }
+}
+
+fn is_in(list: &str, name: &str) -> bool {
+    list.split_whitespace().any(|it| it.strip_suffix('*').map_or(it == name, |start| name.starts_with(start)))
+}
+
+fn assignment(raw_name: &OsStr, value: &OsStr) -> String {
+    let name = &*raw_name.to_string_lossy();
+    let is_identifier = name.starts_with(|c: char| !c.is_ascii_digit())
+        && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
+    let is_launchers = name.strip_prefix('_').is_some_and(|rest| rest.starts_with(char::is_lowercase));
+
+    match name {
+        // The job's own BASH_ENV reads this one.
+        "BASH_ENV" => line("export", "ORLOP_USER_BASH_ENV".as_ref(), value),
+        _ if !is_identifier => line("unassignable", raw_name, value),
+        _ if is_in(LISTS, name) => line("list", raw_name, value),
+        _ if is_launchers || is_in(SPECIAL, name) => line("special", raw_name, value),
+        _ => line("export", raw_name, value),
+    }
+}
+
+fn line(kind: &str, name: &OsStr, value: &OsStr) -> String {
+    let escape = |byte: &u8| match byte {
+        b' '..=b'~' if *byte != b'\\' => char::from(*byte).to_string(),
+        _ => format!("\\0{byte:03o}"),
+    };
+    let entry = [name.as_encoded_bytes(), value.as_encoded_bytes()].join(&b'=');
+    format!("{kind} {}\n", entry.iter().map(escape).collect::<String>())
+}
