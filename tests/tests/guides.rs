@@ -38,6 +38,16 @@ fn scripts_and_shells() -> Result<()> {
 }
 
 #[test]
+fn requeues_and_cancelled_dependencies() -> Result<()> {
+    guides::run(include_str!("guides/requeue.sh"), &[])
+}
+
+#[test]
+fn jobs_inherit_the_environment() -> Result<()> {
+    guides::run(include_str!("guides/environment.sh"), &[])
+}
+
+#[test]
 fn every_block_is_in_a_scenario_or_exempt() -> Result<()> {
     let mut scenarios = String::new();
     for directory in ["tests/tests/guides", "tests/acceptance/tests/guides"] {

@@ -3,9 +3,12 @@
 mod add_user;
 mod api;
 mod control;
+mod directories;
 mod explain;
 mod extend;
+mod job_files;
 mod list;
+mod own_jobs;
 mod reference;
 mod shell;
 mod submit;
@@ -64,7 +67,10 @@ impl Scope {
             None => kubeconfigs.config().await?.default_namespace,
         };
         check_name("namespace", &namespace)?;
-        Ok((Api::connect(&kubeconfigs).await?, namespace))
+
+        let api = Api::connect(&kubeconfigs).await?;
+        job_files::remove_ended(&api, &namespace, None).await;
+        Ok((api, namespace))
     }
 }
 
@@ -79,9 +85,7 @@ pub(crate) fn run(command: &QueueCommand) -> Result<()> {
             QueueCommand::Hold(args) => control::run(args, Change::Hold).await,
             QueueCommand::Release(args) => control::run(args, Change::Release).await,
             QueueCommand::Extend(args) => extend::run(args).await,
-            QueueCommand::Cancel(args) => {
-                control::run(&args.jobs, Change::Cancel { is_confirmed: args.yes }).await
-            }
+            QueueCommand::Cancel(args) => control::run_cancel(args).await,
             QueueCommand::Usage(args) => usage::run(args).await,
             QueueCommand::AddUser(args) => add_user::run(args).await,
         }

@@ -3,7 +3,7 @@
 use super::Scope;
 use super::api::Api;
 use super::reference::{Reference, resolve_tasks};
-use super::tasks;
+use super::{job_files, own_jobs, tasks};
 use crate::Effect;
 use crate::terminal::{self, printable};
 use crate::{prompt, why::check_name};
@@ -28,12 +28,16 @@ pub(crate) struct JobsArgs {
 }
 
 #[derive(clap::Args, Debug)]
+#[command(mut_arg("jobs", |jobs| jobs.required(false).required_unless_present("me")))]
 pub(crate) struct CancelArgs {
     #[command(flatten)]
-    pub(super) jobs: JobsArgs,
+    jobs: JobsArgs,
+    /// Cancel all unfinished jobs that you have submitted in the namespace
+    #[arg(long, conflicts_with = "jobs")]
+    me: bool,
     /// Do not ask before deleting an owner that is not a Job, a JobSet or a PodGroup
     #[arg(long, short)]
-    pub(super) yes: bool,
+    yes: bool,
 }
 
 #[derive(Clone, Copy)]
@@ -43,13 +47,18 @@ pub(super) enum Change {
     Cancel { is_confirmed: bool },
 }
 
+/// A job has ended or was cancelled, and its QueuedJob does not show that yet.
+#[derive(Debug, thiserror::Error)]
+#[error("it has no owner and no pods left")]
+struct NothingLeft;
+
 /// Changes nothing unless every argument names a job. After that, a failure for one job does not stop the others.
 pub(super) async fn run(args: &JobsArgs, change: Change) -> Result<()> {
     let (api, namespace) = args.scope.connect(Effect::Change).await?;
-    let mut errors = Vec::new();
     let is_whole = matches!(change, Change::Cancel { .. }) || args.jobs.iter().all(|job| job.task.is_none());
     ensure!(is_whole, "this command applies to a whole array; omit _TASK");
 
+    let mut report = Report::default();
     for (job, task) in resolve_tasks(&api, &namespace, &args.jobs).await? {
         let (verb, result) = match change {
             Change::Hold => ("hold", set_hold(&api, &job, true).await),
@@ -62,15 +71,54 @@ pub(super) async fn run(args: &JobsArgs, change: Change) -> Result<()> {
                 None => ("cancel", cancel(&api, &job, is_confirmed).await),
             },
         };
+        report.add(&job, verb, result)?;
+    }
+    report.finish()
+}
+
+pub(super) async fn run_cancel(args: &CancelArgs) -> Result<()> {
+    if !args.me {
+        return run(&args.jobs, Change::Cancel { is_confirmed: args.yes }).await;
+    }
+
+    let (api, namespace) = args.jobs.scope.connect(Effect::Change).await?;
+    let user = api.user_name().await?;
+    let jobs = own_jobs::list(&api, &namespace, &user).await?;
+    if jobs.is_empty() {
+        eprintln!("No unfinished jobs of {} found in namespace {namespace}.", printable(&user));
+    }
+
+    let mut report = Report::default();
+    for job in &jobs {
+        match cancel(&api, job, args.yes).await {
+            Err(error) if error.is::<NothingLeft>() => {}
+            result => report.add(job, "cancel", result)?,
+        }
+    }
+    report.finish()
+}
+
+/// Prints each success at once, and the failures at the end.
+#[derive(Default)]
+struct Report {
+    errors: Vec<String>,
+}
+
+impl Report {
+    fn add(&mut self, job: &Job, verb: &str, result: Result<String>) -> Result<()> {
         match result {
             Ok(outcome) => {
                 terminal::print(&(printable(&format!("queuedjob/{} {outcome}", job.name)) + "\n"))?
             }
-            Err(error) => errors.push(printable(&format!("cannot {verb} {}: {error:#}", job.name))),
+            Err(error) => self.errors.push(printable(&format!("cannot {verb} {}: {error:#}", job.name))),
         }
+        Ok(())
     }
-    ensure!(errors.is_empty(), "{}", errors.join("\n"));
-    Ok(())
+
+    fn finish(self) -> Result<()> {
+        ensure!(self.errors.is_empty(), "{}", self.errors.join("\n"));
+        Ok(())
+    }
 }
 
 async fn set_hold(api: &Api, job: &Job, hold: bool) -> Result<String> {
@@ -100,6 +148,7 @@ async fn cancel(api: &Api, job: &Job, is_confirmed: bool) -> Result<String> {
         }
         if delete_owner(api, job, &gvr).await? {
             deleted.push(job.owner());
+            job_files::remove_ended(api, &job.namespace, Some(&job.status.owner.name)).await;
         }
     }
     let mut warning = "";
@@ -107,7 +156,7 @@ async fn cancel(api: &Api, job: &Job, is_confirmed: bool) -> Result<String> {
     if deleted.is_empty() || job.status.owner.kind == "PodGroup" {
         let pods = delete_pods(api, job).await?;
         deleted.push(match list(&pods, "/items") {
-            [] if deleted.is_empty() => bail!("it has no owner and no pods left"),
+            [] if deleted.is_empty() => bail!(NothingLeft),
             [only] => format!("Pod/{}", text(only, "/metadata/name")),
             all => format!("{} pods", all.len()),
         });

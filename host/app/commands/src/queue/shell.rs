@@ -33,7 +33,7 @@ pub(crate) struct ShellArgs {
 
 pub(super) async fn run(args: &ShellArgs) -> Result<()> {
     let submitter = Submitter::connect(&args.scope).await?;
-    let plan = Plan::shell(submitter.context().await?, args.options.clone(), !args.command.is_empty())?;
+    let mut plan = Plan::shell(submitter.context().await?, args.options.clone(), !args.command.is_empty())?;
     warn(&plan.warnings);
 
     // The handlers are installed before the Job is created, so that it is always deleted.
@@ -42,7 +42,7 @@ pub(super) async fn run(args: &ShellArgs) -> Result<()> {
     let mut terminate = signal(SignalKind::terminate())?;
 
     // The API server warns that the lease counts the time in the queue, which is its purpose.
-    let mut warnings = submitter.create_job(&plan).await?.warnings;
+    let mut warnings = submitter.create_job(&mut plan).await?.warnings;
     warnings.retain(|warning| !warning.contains("activeDeadlineSeconds"));
     warn(&warnings);
     report(&format!("Submitted {}. Press Ctrl-C to stop waiting.", plan.name));
@@ -56,6 +56,7 @@ pub(super) async fn run(args: &ShellArgs) -> Result<()> {
     };
 
     delete(&submitter, &plan.name).await;
+    submitter.remove_files(&plan.name).await;
 
     // `main` cannot print an error to a terminal that has been closed.
     std::process::exit(result.inspect_err(|error| report(&format!("error: {error:#}"))).unwrap_or(1))

@@ -1,7 +1,8 @@
 //! The API requests that `orlop queue submit` and `orlop queue shell` share.
 
-use super::Scope;
 use super::api::Api;
+use super::directories::{self, HostMounts};
+use super::{Scope, job_files};
 use crate::Effect;
 use crate::terminal::printable;
 use anyhow::{Context as _, Result, bail};
@@ -14,15 +15,15 @@ use orlop_client::{ApiClient, ApiError, ResourceRef};
 use orlop_submit::{Context, JOB_IDS, PROJECTS_ANNOTATION, Plan};
 use serde_json::Value;
 use std::io::Write;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 pub(super) static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
 pub(super) static PODS: Gvr = Gvr::new("", "v1", "pods");
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+pub(super) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 const USER_ANNOTATION: &str = "orlop.dev/user";
-const HOME_ANNOTATION: &str = "orlop.dev/home";
+pub(super) const HOME_ANNOTATION: &str = "orlop.dev/home";
 const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
 
 pub(super) struct Submitter {
@@ -74,6 +75,7 @@ impl Submitter {
             variables: variables.collect(),
             umask: current_umask(),
         };
+        warn(directories::warning(&context).as_slice());
         Ok(Context { directory: current_directory(&context)?, ..context })
     }
 
@@ -96,7 +98,24 @@ impl Submitter {
         Ok(serde_json::from_value(list["items"].take())?)
     }
 
-    pub(super) async fn create_job(&self, plan: &Plan) -> Result<Created> {
+    /// Stores the environment, and creates the Job.
+    pub(super) async fn create_job(&self, plan: &mut Plan) -> Result<Created> {
+        let lock = job_files::inherit(&self.api, &self.namespace, plan).await;
+        let created = self.post_job(plan).await;
+        drop(lock);
+
+        if created.is_err() {
+            self.remove_files(&plan.name).await;
+        }
+        created
+    }
+
+    /// Removes a job's files in the home, unless its Job can still run.
+    pub(super) async fn remove_files(&self, job: &str) {
+        job_files::remove_ended(&self.api, &self.namespace, Some(job)).await;
+    }
+
+    async fn post_job(&self, plan: &Plan) -> Result<Created> {
         let request = http::Request::post(format!("/apis/batch/v1/namespaces/{}/jobs", self.namespace))
             .header(CONTENT_TYPE, "application/json")
             .body(serde_json::to_vec(&plan.job())?.into())?;
@@ -121,11 +140,16 @@ impl Submitter {
 /// On this host, a shared directory can be a link to another place, which the job does not have.
 fn current_directory(context: &Context) -> Result<PathBuf> {
     let directory = std::env::current_dir().context("cannot read the current directory")?;
-    let within = |shared: &PathBuf| {
-        let relative = directory.strip_prefix(shared.canonicalize().ok()?).ok()?;
-        Some(shared.iter().chain(relative).collect())
+    let within = |shared: &Path, resolved: PathBuf| {
+        Some(shared.iter().chain(directory.strip_prefix(resolved).ok()?).collect())
     };
-    Ok(context.shared_directories().find_map(within).unwrap_or(directory))
+
+    // Resolving a path completely would block on a dead file server, so the user's own come last.
+    let mounts = HostMounts::read();
+    let found = context.shared_directories().find_map(|shared| within(shared, mounts.resolve(shared)));
+    let mut own = context.home.iter().chain(&context.projects);
+    let found = found.or_else(|| own.find_map(|shared| within(shared, shared.canonicalize().ok()?)));
+    Ok(found.unwrap_or(directory))
 }
 
 /// The mask can be read only by replacing it.
