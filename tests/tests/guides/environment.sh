@@ -60,7 +60,8 @@ prints '^/1//tmp/////.$' cat out
 
 # A submission that creates no Job leaves no file.
 ann orlop queue submit --dry-run --wrap true >/dev/null
-ann orlop queue submit --image ' a b ' --constraint 'a b=c d' --wrap true && exit 1
+ann orlop queue submit --gpus 1 --gpu-resource 'not a name' --wrap true 2>said && exit 1
+prints 'cannot create the Job' cat said
 is_clean
 
 # Only the user can read a token, until the job is cancelled.
@@ -89,7 +90,7 @@ first=$(ann orlop queue submit --parsable --gpus 1 --wrap true)
 job=$(ann orlop queue submit --parsable --dependency "afterany:$first" --wrap 'touch ran')
 rm $state/"$job"@*
 ann orlop queue cancel "$first"
-eventually prints 'environment .* is missing' ann orlop queue explain "$job"
+eventually prints 'environment is missing' ann orlop queue explain "$job"
 test ! -e ran
 
 # Without a place for the file, the job runs with the named variables, and the user is told.

@@ -13,8 +13,7 @@ read_environment() {
     # Opening the directory invalidates NFS's cache of it.
     true 2>/dev/null <"${1%/*}"
     [ "$(sed -n '1p;$p' "$1" 2>/dev/null | tr '\n' ' ')" = 'version 1 end ' ] ||
-        fail "the job's environment $1 is missing or damaged; submit it again from a host that shares your home," \
-            'or with --export=NONE'
+        fail "its environment is missing or damaged; submit from a host with your home, or with --export=NONE: $1"
 
     _is_usable=1 _unusable= _path=
     (umask 077 && true >/orlop/run/environment)
