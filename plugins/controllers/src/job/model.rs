@@ -209,9 +209,11 @@ impl Pod {
     /// Whether its node no longer finds its container, as after a reboot.
     pub(crate) fn has_vanished(&self) -> bool {
         let mut exits = self.status.container_statuses.iter().filter_map(|it| it.state.terminated.as_ref());
-        !self.metadata.is_being_deleted()
-            && self.disruption().is_none()
-            && exits.any(|exit| matches!(&*exit.reason, "ContainerStatusUnknown" | "Unknown"))
+        // A deleted pod gets the same reason for a container that never started.
+        let has_run = |exit: &Terminated| !self.metadata.is_being_deleted() || exit.started_at.is_some();
+        self.disruption().is_none()
+            && exits
+                .any(|exit| matches!(&*exit.reason, "ContainerStatusUnknown" | "Unknown") && has_run(exit))
     }
 
     /// Whether no container runs, or ever will.

@@ -137,6 +137,34 @@ fn a_reboot_is_the_loss_of_a_node() {
 }
 
 #[test]
+fn a_node_that_returns_after_the_others_have_failed_tells_what_came_first() {
+    let lost = json!({"reason": "ContainerStatusUnknown", "exitCode": 137, "startedAt": START});
+    let never_started = json!({"reason": "ContainerStatusUnknown", "exitCode": 137});
+    let stopped = json!({"reason": "Error", "exitCode": 143, "finishedAt": "2036-01-01T00:00:00Z"});
+
+    for (exit, shutdown, is_requeued) in [
+        (&lost, None, true),
+        (&never_started, None, false),
+        (&stopped, Some(START), true),
+        (&stopped, Some("2036-01-01T00:00:00Z"), false),
+    ] {
+        let mut c = gang("1");
+        c.exit(0, "Failed", 3);
+        c.settle();
+
+        c.pass(45);
+        c.exit(1, "Failed", 1);
+        if let Some(time) = shutdown {
+            disrupt(&mut c, 1, "TerminationByKubelet");
+            c.pods[1]["status"]["conditions"][0]["lastTransitionTime"] = json!(time);
+        }
+        c.pods[1]["status"]["containerStatuses"][0]["state"]["terminated"] = exit.clone();
+        c.settle();
+        assert_eq!(restart_counts(&c), vec!["1"; 2 * usize::from(is_requeued)], "{exit} {shutdown:?}");
+    }
+}
+
+#[test]
 fn an_attempt_succeeds_with_all_pods_or_by_its_policy() {
     let policy = json!({"backoffLimit": 0, "successPolicy": {"rules": [{"succeededIndexes": "0"}]}});
     for mut c in [gang("1"), job("1", policy)] {
