@@ -94,11 +94,11 @@ fn batch(plan: &Plan, script: &Script) -> String {
         };
     }
 
-    if plan.allocation.nodes > 1 {
-        text += &compact(include_str!("launcher/peers.sh"));
-    }
     if plan.has_workers() {
         text += &compact(include_str!("launcher/workers.sh"));
+    }
+    if plan.allocation.nodes > 1 {
+        text += &compact(include_str!("launcher/peers.sh"));
     }
 
     text += &provide_commands(plan);

@@ -6,8 +6,6 @@ export SHELL="${SHELL:-/bin/bash}"
 [ -x "$SHELL" ] || SHELL=/bin/sh
 
 serve_requests() {
-    # The Job stops this pod when the script has ended.
-    trap '_stopping=1; exit 0' TERM
     while :; do
         # A change of the directory invalidates NFS's cache of it.
         mkdir "$ORLOP_MAILBOX/$_node" 2>/dev/null && rmdir "$ORLOP_MAILBOX/$_node" 2>/dev/null
@@ -32,4 +30,7 @@ if [ $_node = 0 ]; then
     _mailbox=$ORLOP_MAILBOX
     rm -rf "$HOME/.orlop-$ORLOP_JOB"-*
     mkdir -m 700 "$_mailbox" || fail 'a job with several nodes needs a writable home directory'
+else
+    # The Job stops this pod when the script has ended.
+    trap '_stopping=1; exit 0' TERM
 fi
