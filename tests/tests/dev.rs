@@ -1,5 +1,6 @@
 //! `orlop dev`: its directory, its command and its signals.
 
+mod cancel;
 mod envtest;
 mod nodes;
 mod plugin;

@@ -1,5 +1,6 @@
 //! Reads the batch queue's objects.
 
+use super::submitter::JOBS;
 use crate::server_kind::require_orlop;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use orlop_kubeconfig::Kubeconfigs;
 use orlop_responses::queues::{ClusterCapacity, OwnUsage};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
 /// The number of objects in one response.
 const PAGE: &str = "5000";
@@ -84,6 +86,22 @@ impl Api {
                 false => error,
             }
         })
+    }
+
+    /// Returns all Jobs of a namespace, whether they are queued or not.
+    pub(super) async fn batch_jobs(&self, namespace: &str) -> Result<Vec<Value>> {
+        self.list(&JOBS, namespace, "", |_| true).await
+    }
+
+    /// Returns the name under which the API server has authenticated the caller.
+    pub(super) async fn user_name(&self) -> Result<String> {
+        let failed = "cannot determine your user name";
+        let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
+        let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
+        let body = self.0.raw(Method::POST, path, review.to_string().into()).await.context(failed)?;
+
+        let review: Value = serde_json::from_slice(&body).context(failed)?;
+        review["status"]["userInfo"]["username"].as_str().map(str::to_owned).context(failed)
     }
 
     pub(super) async fn tree(&self) -> Result<QueueTree> {
