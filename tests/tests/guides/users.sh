@@ -31,6 +31,59 @@ bob run first "${pod[@]}" -- true
 eventually prints '/mnt/home/bob is not a directory' bob get events
 test ! -e /mnt/home/bob
 
+# Without the queue's file systems, a job lacks the host's data, and its user is warned.
+mkdir /mnt/data /mnt/software /mnt/unmounted
+for disk in data software; do mount -t tmpfs -o mode=755 $disk /mnt/$disk; done
+mount --make-shared /mnt/data
+install -d -o 2002 /mnt/data/{reads,auto}
+install -d -o 2001 /mnt/data/work
+seq 5 >/mnt/data/reads/a.txt
+chmod 777 /mnt/software
+mount -o remount,bind,ro /mnt/software
+
+queue() { KUBECONFIG=$PWD/renewed.kubeconfig env -C "${from:-/mnt/home/alice}" orlop queue "$@"; }
+submit() { queue submit --wait --parsable --wrap "$1"; }
+name() { kubectl patch batchqueue "$1" --type=merge -p "{\"spec\": {\"fileSystems\": $2}}"; }
+clean='cd /mnt/data/work && echo entered; rm -f ./*.tmp'
+submit "$clean" 2>said
+prints 'sees only /mnt/home/alice and its image, not .*/mnt' cat said
+
+# She inherits them from a parent queue. They can contain her home and her projects.
+kubectl apply -f - <<<'{"apiVersion": "orlop.dev/v1", "kind": "BatchQueue", "metadata": {"name": "site"}}'
+kubectl patch batchqueue lab --type=merge -p '{"spec": {"parent": "site"}}'
+name site '["/mnt/data", "/mnt/home", "/mnt/software"]'
+orlop queue add-user alice --projects /mnt/data/work
+touch /mnt/{data/work,home/alice}/a.tmp
+job=$(submit "wc -l </mnt/data/reads/a.txt >count; $clean")
+prints '^5' cat /mnt/home/alice/count
+test -e /mnt/home/alice/a.tmp -a ! -e /mnt/data/work/a.tmp
+prints 'Sees: +/mnt/home/alice, /mnt/data, /mnt/home, /mnt/software and' queue explain "$job"
+from=/mnt/data/work submit '! touch ../reads/b && ! touch /mnt/software/b && touch mine'
+prints '^2001' stat -c %u /mnt/data/work/mine
+prints '^5' queue shell grep -c . /mnt/data/reads/a.txt </dev/null
+
+# A running job sees what the node mounts later, as an automounter does.
+submit 'touch started; until [ -e /mnt/data/auto/file ]; do sleep 0.1; done' &
+eventually test -e /mnt/home/alice/started
+mount -t tmpfs auto /mnt/data/auto
+touch /mnt/data/auto/file
+wait $!
+
+# A PVC that she deletes comes back, and a namespace without a fixed UID gets none.
+kubectl create namespace plain
+kubectl label namespace plain orlop.dev/queue=lab
+alice delete pvc orlop-fs-2f6d6e742f64617461
+submit 'test -e /mnt/data/reads/a.txt'
+test -z "$(kubectl -n plain get pvc -o name)"
+
+# A node that has not mounted one does not run the job. The queue's own list replaces its parent's.
+name lab '["/mnt/unmounted"]'
+job=$(queue submit --parsable --wrap true)
+eventually prints '/mnt/unmounted is not mounted' alice get events
+queue cancel "$job"
+name lab '[]'
+eventually prints '^0' sh -c 'kubectl get pv,pvc -A -o name | grep -c orlop-fs- || true'
+
 # The plugin is loaded again after a restart.
 stop
 daemon 'orlop server'

@@ -3,7 +3,7 @@
 use super::Scope;
 use super::api::is_forbidden;
 use super::reference::{Reference, resolve_tasks};
-use super::tasks;
+use super::{directories, tasks};
 use crate::terminal::{self, Block, printable};
 use crate::{Effect, Output};
 use anyhow::{Context, Result};
@@ -36,6 +36,10 @@ pub(super) async fn run(args: &ExplainArgs) -> Result<()> {
         Err(error) if is_forbidden(&error) => QueueTree::default(),
         tree => tree?,
     };
+    let directories = match directories::of_job(&api, &job).await {
+        Err(error) if is_forbidden(&error) => None,
+        directories => directories?,
+    };
     let now = Timestamp::now();
     let advice = advise(&job, &tree, now);
 
@@ -43,17 +47,26 @@ pub(super) async fn run(args: &ExplainArgs) -> Result<()> {
     let queues: Vec<_> = tree.ancestry(&job.status.queue).collect();
     let report = json!({
         "job": job, "summary": summary, "details": details, "hints": hints, "queues": queues, "tasks": tasks,
+        "directories": directories,
+    });
+
+    let sees = directories.map(|directories| match &directories[..] {
+        [] => "only its image".to_owned(),
+        shared => format!("{} and its image", shared.join(", ")),
     });
 
     // Only its job explains why a task waits.
     let text = match tasks.first().filter(|_| task.is_some()) {
-        Some(task) if task.state != tasks::State::Waiting => terminal::join(&[task.describe(&namespace)]),
-        _ => render(&job, &advice, tasks::summary(&tasks), now),
+        Some(task) if task.state != tasks::State::Waiting => {
+            let sees = sees.map(|sees| printable(&format!("{:<12}{sees}", "Sees:")));
+            terminal::join(&[task.describe(&namespace).into_iter().chain(sees).collect()])
+        }
+        _ => render(&job, &advice, sees, tasks::summary(&tasks), now),
     };
     args.output.print(&report, || terminal::print(&text))
 }
 
-fn render(job: &Job, advice: &Advice, tasks: Block, now: Timestamp) -> String {
+fn render(job: &Job, advice: &Advice, sees: Option<String>, tasks: Block, now: Timestamp) -> String {
     let status = &job.status;
     let lines = |texts: &[String]| texts.iter().map(|text| printable(text)).collect::<Block>();
     let title = format!("QueuedJob {}/{}: {:?}", job.namespace, job.name, status.phase);
@@ -63,6 +76,7 @@ fn render(job: &Job, advice: &Advice, tasks: Block, now: Timestamp) -> String {
         ("User:", status.user.clone()),
         ("Submitted:", status.submit_time.map(|time| moment(time, now)).unwrap_or_default()),
         ("Nodes:", if was_placed { status.nodes.join(", ") } else { String::new() }),
+        ("Sees:", sees.unwrap_or_default()),
     ];
     let facts = facts.iter().filter(|(_, value)| !value.is_empty());
     terminal::join(&[
