@@ -72,7 +72,11 @@ wait $!
 # A PVC that she deletes comes back, and a namespace without a fixed UID gets none.
 kubectl create namespace plain
 kubectl label namespace plain orlop.dev/queue=lab
-alice delete pvc orlop-fs-2f6d6e742f64617461
+claim=pvc/orlop-fs-2f6d6e742f64617461
+deleted=$(alice get $claim -o 'jsonpath={.metadata.uid}')
+alice delete $claim --wait=false
+is_replaced() { alice get $claim -o 'jsonpath={.metadata.uid}' | grep -v "$deleted"; }
+eventually is_replaced
 submit 'test -e /mnt/data/reads/a.txt'
 test -z "$(kubectl -n plain get pvc -o name)"
 
