@@ -13,6 +13,8 @@ use std::collections::BTreeMap;
 
 /// The maximum number of creations or deletions in one plan.
 const BURST: usize = 500;
+/// The size of the indexed pods in one plan. The host rejects a plan that is twice as large.
+const MAX_CREATED_BYTES: usize = 8 << 20;
 /// The longest `generateName` that is not truncated.
 const NAME_MAX: usize = 58;
 const INDEX_VARIABLE: &str = "JOB_COMPLETION_INDEX";
@@ -153,7 +155,9 @@ fn create(view: &View<'_>, missing: usize) -> Change {
         let write = Write { count: Some(missing), ..created(job, pod(job)) };
         return Change { writes: vec![write], created: missing, ..Change::default() };
     }
-    let indexes = view.pending_indexes(missing);
+
+    let fitting = MAX_CREATED_BYTES / pod(job).to_string().len();
+    let indexes = view.pending_indexes(missing.min(fitting.max(1)));
     let waits: Vec<(i64, i64)> = indexes
         .into_iter()
         .map(|index| (index, remaining_for(view.delayed.get(&index).copied(), &spec.template, view.now)))

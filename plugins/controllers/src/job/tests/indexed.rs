@@ -124,3 +124,14 @@ fn an_elastic_job_shrinks_and_grows() {
     resize(&mut c, 2);
     assert_eq!((indexes(&c), c.status().get("failed")), (vec!["pi-1-"], None));
 }
+
+#[test]
+fn large_pods_are_created_in_several_plans() {
+    let mut c = indexed(json!({"completions": 100, "parallelism": 100}));
+    c.job["spec"]["template"]["metadata"]["annotations"] = json!({"script": "a".repeat(200 << 10)});
+
+    c.step();
+    assert_eq!(c.pods.len(), 40);
+    c.settle();
+    assert_eq!(c.pods.len(), 100);
+}
