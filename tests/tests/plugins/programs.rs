@@ -9,6 +9,8 @@ use orlop_tests::{Cluster, binary, capture, eventually};
 use serde_json::json;
 use std::fs;
 
+const LAST_APPLIED: &str = r"{.metadata.annotations.kubectl\.kubernetes\.io/last-applied-configuration}";
+
 pub(crate) const POLICY: &str = r#"# METADATA
 # custom:
 #   matchers:
@@ -32,6 +34,13 @@ fn await_status(c: &Cluster, words: &str) -> Result<()> {
     let message = || c.jsonpath(&["plugin", "door"], "{.status.message}");
     eventually(words, || Ok(message()?.contains(words).then_some(())))
         .with_context(|| format!("{:?}", message()))
+}
+
+/// kubectl reads the object twice, so a status update in between is a difference too.
+fn await_empty_diff(c: &Cluster, path: &str, mode: &[&str]) -> Result<()> {
+    eventually("an empty diff", || {
+        Ok(c.try_kubectl(&[&["diff", "-f", path], mode].concat())?.success.then_some(()))
+    })
 }
 
 pub(super) fn a_program_is_applied_edited_and_rolled_back_with_kubectl(c: &Cluster) -> Result<()> {
@@ -74,9 +83,7 @@ pub(super) fn a_program_is_applied_edited_and_rolled_back_with_kubectl(c: &Clust
         let edited = generated.replace("the first version", "the second version");
         apply(&edited)?;
         await_denial(c, "the second version")?;
-
-        // It fails if anything differs.
-        c.kubectl(&["diff", mode, "-f", &path])?;
+        await_empty_diff(c, &path, &[mode])?;
 
         apply(&edited.replace("== \"denied\"", "== == \"denied\""))?;
         await_status(c, "door.rego:9")?;
@@ -108,11 +115,7 @@ pub(super) fn a_printed_program_overrides_what_commands_have_set(c: &Cluster) ->
         let sync = || {
             fs::write(&file, orlop("plugin apply door.rego --dry-run -o yaml")?.stdout)?;
             c.kubectl(&[&["apply", "-f", &path], mode].concat())?;
-
-            // kubectl reads the object twice, so a status update in between is a difference too.
-            eventually("an empty diff", || {
-                Ok(c.try_kubectl(&[&["diff", "-f", &path], mode].concat())?.success.then_some(()))
-            })
+            await_empty_diff(c, &path, mode)
         };
 
         write("broken")?;
@@ -159,11 +162,13 @@ pub(super) fn a_printed_program_overrides_what_commands_have_set(c: &Cluster) ->
         ensure!(!c.jsonpath(&["plugin", "door"], "{.spec.revision}")?.is_empty(), "{mode:?}");
         await_denial(c, "shadowed")?;
 
+        let record = || c.jsonpath(&["plugin", "door"], LAST_APPLIED);
+        let before = record()?;
+        ensure!(before.contains("program"), "{before}");
         fs::write(c.dir().join("door.wasm"), admission::plugin("door", admission::ALLOW))?;
-        orlop("plugin apply door.wasm")?;
-        sync()?;
-        await_denial(c, "rolled back")?;
-        ensure!(c.jsonpath(&["plugin", "door"], r"{.metadata.annotations.orlop\.dev/module}")?.is_empty());
+        orlop("plugin apply door.wasm --namespaces kube-public")?;
+        ensure!(record()? == before, "a module has changed the last-applied configuration");
+        orlop("plugin apply door.rego --all-namespaces")?;
 
         fs::write(c.dir().join("other.rego"), POLICY)?;
         let out = orlop("plugin apply other.rego --name door")?;

@@ -74,6 +74,7 @@ fn settings(args: &ApplyArgs, found: &Inspection) -> Result<ApplySettings> {
         finalizers: args.finalizers,
         audit: args.audit,
         endpoints: args.endpoints.to_change()?,
+        records_last_applied: super::module::is_project(&args.file),
         ..ApplySettings::default()
     };
 

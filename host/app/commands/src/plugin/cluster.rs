@@ -196,7 +196,9 @@ pub(super) async fn write(
     let revised = |before: Value| {
         let mut object = before.clone();
         revise(&mut object, found, located, settings);
-        last_applied::record(&mut object, &before, &stated);
+        if settings.records_last_applied {
+            last_applied::record(&mut object, &before, &stated);
+        }
         object
     };
 

@@ -10,8 +10,14 @@ pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-config
 
 /// Adds to the record of `object` the fields that are `stated`, or that differ from `before`.
 pub(super) fn record(object: &mut Value, before: &Value, stated: &Value) {
-    let previous = before["metadata"]["annotations"][LAST_APPLIED].as_str().unwrap_or_default();
-    let previous: Value = serde_json::from_str(previous).unwrap_or_default();
+    let previous = match before["metadata"]["annotations"][LAST_APPLIED].as_str().map(serde_json::from_str) {
+        Some(Ok(previous)) => previous,
+        Some(Err(error)) => {
+            eprintln!("warning: replacing the annotation {LAST_APPLIED}, which is not valid JSON: {error}");
+            Value::Null
+        }
+        None => Value::Null,
+    };
 
     let fields = |section: &str| {
         let mut fields = Map::new();

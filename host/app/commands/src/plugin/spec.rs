@@ -163,6 +163,9 @@ pub(super) struct ApplySettings {
     pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
     /// The value of [`DEV_PROJECT`], which is never kept.
     pub(super) dev_project: Option<String>,
+    /// Whether a later `kubectl apply` removes these settings. It must not for a module, because scripts for earlier
+    /// releases follow that with a partial object.
+    pub(super) records_last_applied: bool,
 }
 
 /// Returns a Plugin object without a spec.
