@@ -219,7 +219,8 @@ pub(super) fn revise(
     if let Some(config) = &settings.config {
         spec["config"] = config.clone();
     }
-    if !settings.grants.is_empty() {
+    // A printed program states even empty grants, and syncing it must not create another revision.
+    if !settings.grants.is_empty() || spec["source"]["program"].is_object() {
         spec["grants"] = super::permissions::joined(&spec["grants"], &settings.grants);
     }
     settings.endpoints.apply(spec);
