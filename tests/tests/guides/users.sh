@@ -51,7 +51,7 @@ prints 'sees only /mnt/home/alice and its image, not .*/mnt' cat said
 # She inherits them from a parent queue. They can contain her home and her projects.
 kubectl apply -f - <<<'{"apiVersion": "orlop.dev/v1", "kind": "BatchQueue", "metadata": {"name": "site"}}'
 kubectl patch batchqueue lab --type=merge -p '{"spec": {"parent": "site"}}'
-name site '["/mnt/data", "/mnt/home", "/mnt/software"]'
+run users#file-systems-and-software lab=site data=mnt/data scratch=mnt/home opt/software=mnt/software
 orlop queue add-user alice --projects /mnt/data/work
 touch /mnt/{data/work,home/alice}/a.tmp
 job=$(submit "wc -l </mnt/data/reads/a.txt >count; $clean")
