@@ -210,11 +210,15 @@ impl DependencyGraph {
 
     /// Tells the dependents of a deleted Job about its end, once its last pod has ended.
     pub(super) fn notify_if_stopped(&mut self, jobs: &mut JobTable, key: &Key) -> Vec<Key> {
-        let Some(job) = jobs.get(key) else { return Vec::new() };
+        let Some(job) = jobs.get_mut(key) else { return Vec::new() };
         if job.has_pods() {
             // A Job finishes only after its pods, so this one was cancelled, even if no leader saw that.
-            self.stopping_jobs
-                .extend(self.deleted_owners.get(key).map(|it| (it.clone(), Some(Outcome::Cancelled))));
+            if let Some(owner) = self.deleted_owners.get(key) {
+                self.stopping_jobs.insert(owner.clone(), Some(Outcome::Cancelled));
+                if job.workloads.is_empty() {
+                    job.summary.workload_removed(Outcome::Cancelled);
+                }
+            }
             return Vec::new();
         }
 
