@@ -241,7 +241,7 @@ printf '#!/bin/sh -u\ncd $(cat path); true\n' >c.sh
 } | uniq
 END
 
-differs 'The job calls `sbatch` or `scancel`' <<'END'
+differs 'The job calls `sbatch`' <<'END'
 script a.sh 'sbatch -o /dev/null --wrap true'
 job -o /dev/null a.sh
 END
