@@ -23,9 +23,12 @@ const FILES: &str = "BASH_ENV CUDA_HOME JAVA_HOME PYTHONHOME SSL_CERT_FILE SSL_C
 /// Without its program, the host's `module` would do nothing and succeed.
 const MODULES: &str = "BASH_FUNC_module%% BASH_FUNC_ml%% BASH_FUNC__module_raw%% LOADEDMODULES _LMFILES_ LMOD_* \
     __LMOD_* _ModuleTable* MODULESHOME MODULES_* __MODULES_*";
-/// Assigning one of these would affect the launcher's shell, or its programs.
-const SPECIAL: &str = "BASH* DIRSTACK EPOCH* EUID FUNC* GROUPS HIST* IFS LANG LC_* LD_* LINENO MAILCHECK OPT* \
-    PIPESTATUS POSIXLY_CORRECT PPID RANDOM SECONDS SHELLOPTS SRANDOM TMOUT UID";
+/// Assigning one of these would affect the launcher's shell, or its programs. They become arguments of `env`, which
+/// other users can see, so a pattern must not match a name such as `OPTUNA_STORAGE`.
+const SPECIAL: &str = "BASH BASH_* BASHOPTS BASHPID DIRSTACK EPOCHREALTIME EPOCHSECONDS EUID FUNCNAME FUNCNEST \
+    GROUPS HISTCMD HISTFILESIZE HISTSIZE IFS LANG LC_* LD_AUDIT LD_DEBUG* LD_PRELOAD LD_SHOW_AUXV LD_TRACE_* LINENO \
+    MAILCHECK OPTARG OPTERR OPTIND PIPESTATUS POSIXLY_CORRECT PPID RANDOM SECONDS SHELLOPTS SRANDOM TMOUT UID \
+    _entry _kind _kinds _line _list _name _prefix _rest _value";
 
 impl Plan {
     /// Whether the job is to have all of the submitter's variables.
@@ -84,14 +87,13 @@ fn assignment(raw_name: &OsStr, value: &OsStr) -> String {
     let name = &*raw_name.to_string_lossy();
     let is_identifier = name.starts_with(|c: char| !c.is_ascii_digit())
         && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_');
-    let is_launchers = name.strip_prefix('_').is_some_and(|rest| rest.starts_with(char::is_lowercase));
 
     match name {
         // The job's own BASH_ENV reads this one.
         "BASH_ENV" => line("export", "ORLOP_USER_BASH_ENV".as_ref(), value),
         _ if !is_identifier => line("unassignable", raw_name, value),
         _ if is_in(LISTS, name) => line("list", raw_name, value),
-        _ if is_launchers || is_in(SPECIAL, name) => line("special", raw_name, value),
+        _ if is_in(SPECIAL, name) => line("special", raw_name, value),
         _ => line("export", raw_name, value),
     }
 }
@@ -103,4 +105,21 @@ fn line(kind: &str, name: &OsStr, value: &OsStr) -> String {
     };
     let entry = [name.as_encoded_bytes(), value.as_encoded_bytes()].join(&b'=');
     format!("{kind} {}\n", entry.iter().map(escape).collect::<String>())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::assignment;
+
+    #[test]
+    fn only_the_shells_own_variables_become_arguments() {
+        let kind = |name: &str| assignment(name.as_ref(), "1".as_ref()).split(' ').next().unwrap().to_owned();
+
+        for name in ["OPTUNA_STORAGE", "FUNCTION_KEY", "LD_SDK_KEY", "HISTORY_TOKEN", "EPOCHS", "_token"] {
+            assert_eq!(kind(name), "export", "{name}");
+        }
+        for name in ["OPTIND", "FUNCNEST", "LD_PRELOAD", "_value"] {
+            assert_eq!(kind(name), "special", "{name}");
+        }
+    }
 }

@@ -18,7 +18,8 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write};
 use std::os::unix::fs::PermissionsExt;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 const UID_ANNOTATION: &str = "orlop.dev/uid";
 const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
@@ -26,6 +27,8 @@ const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
 const DIRECTORY: &str = ".local/state/orlop";
 /// How many jobs a command checks, so that a user's thousandth submission is as fast as the first.
 const MAX_CHECKS: usize = 32;
+/// On a file system without locks, how long a file is kept for a Job that does not exist yet.
+const MAX_SUBMISSION_TIME: Duration = Duration::from_secs(3600);
 
 pub(super) struct JobFiles<'a> {
     api: &'a Api,
@@ -124,8 +127,7 @@ impl<'a> JobFiles<'a> {
     async fn remove_if_ended(&self, job: &str) -> Result<()> {
         // This comes before the request, or the Job could be created in between.
         let environment = self.environment(job);
-        let is_submitted = File::open(&environment)
-            .is_ok_and(|file| !matches!(file.try_lock_shared(), Err(fs::TryLockError::WouldBlock)));
+        let is_submitted = is_submitted(&environment);
 
         let object = match self.api.0.query(ResourceRef::new(&JOBS, self.namespace, job), &[]).await {
             Err(error) if error.is_not_found() => None,
@@ -136,7 +138,7 @@ impl<'a> JobFiles<'a> {
                 || ["Complete", "Failed"].iter().any(|kind| condition(object, kind).is_some())
         });
 
-        if has_ended && is_submitted {
+        if has_ended && (is_submitted || object.is_some() && environment.exists()) {
             fs::remove_file(environment)?;
         }
         if has_ended && object.is_some() {
@@ -162,6 +164,19 @@ impl<'a> JobFiles<'a> {
             fs::remove_file(self.directory.join(marker))?;
         }
         Ok(())
+    }
+}
+
+/// Whether the command that wrote an environment file has finished its request.
+fn is_submitted(environment: &Path) -> bool {
+    let Ok(file) = File::open(environment) else { return false };
+    match file.try_lock_shared() {
+        Ok(()) => true,
+        Err(fs::TryLockError::WouldBlock) => false,
+        Err(fs::TryLockError::Error(_)) => {
+            let modified = file.metadata().and_then(|metadata| metadata.modified());
+            modified.is_ok_and(|time| time.elapsed().is_ok_and(|age| age > MAX_SUBMISSION_TIME))
+        }
     }
 }
 
