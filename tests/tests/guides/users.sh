@@ -85,7 +85,25 @@ name lab '["/mnt/unmounted"]'
 job=$(queue submit --parsable --wrap true)
 eventually prints '/mnt/unmounted is not mounted' alice get events
 queue cancel "$job"
+
+# Only root's links are followed, and not to a system directory.
+refuses() {
+    job=$(queue submit --parsable --wrap true)
+    eventually prints "FailedMount.*$1" alice get events
+    queue cancel "$job"
+}
+ln -s data/reads /mnt/reads
+ln -s /etc /mnt/system
+name lab '["/mnt/reads"]'
+submit 'test -e /mnt/reads/a.txt'
+name lab '["/mnt/system"]'
+refuses 'overlaps the system directory /etc'
+
 name lab '[]'
+mv /mnt/data/{work,old}
+ln -s reads /mnt/data/work
+chown -h 2001 /mnt/data/work
+refuses '/mnt/data/work is a symbolic link'
 eventually prints '^0' sh -c 'kubectl get pv,pvc -A -o name | grep -c orlop-fs- || true'
 
 # The plugin is loaded again after a restart.

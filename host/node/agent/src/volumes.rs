@@ -28,6 +28,7 @@ mod payload;
 pub(crate) mod space;
 pub(crate) mod subpath;
 pub(crate) mod teardown;
+mod trusted_path;
 
 use crate::budget::Budget;
 use crate::config::NodeConfig;

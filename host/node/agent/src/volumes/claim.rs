@@ -137,8 +137,11 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
         if bound.spec.host_path.is_some() {
             ensure_may_create(&config, &path)?;
         }
-        step()?;
-        super::file_system::check(&config, &bound.name, &path)?;
+        match super::file_system::open(&config, &bound.name, &path) {
+            // The step follows links, so its error would tell what is behind a refused one.
+            Err(refusal) if refusal.kind() == io::ErrorKind::Other => return Err(refusal),
+            opened => step().and(opened.map(drop))?,
+        }
 
         if bound.spec.local.is_some() {
             state_file::write(&record_path.with_extension(LOCAL), &bound.name)?;

@@ -3,14 +3,19 @@
 use super::error::MountError;
 use super::in_use::PodName;
 use super::mounted::{Access, Mounted, Place};
-use super::{ImageVolumes, VolumeSet, claim, layout, local_path, mount_options, nested, subpath, teardown};
+use super::trusted_path::Directory;
+use super::{
+    ImageVolumes, VolumeSet, claim, file_system, layout, local_path, mount_options, nested, subpath, teardown,
+};
 use crate::container::config::message_path;
 use crate::container::env::EnvError;
+use crate::pod::model::spec_of;
 use k8s_openapi::api::core::v1::{Container, Pod, VolumeMount};
 use nix::mount::MsFlags;
 use orlop_container::cri::{Mount, MountPropagation};
+use std::collections::BTreeMap;
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 impl VolumeSet {
     /// Returns the mounts of one container, with each `subPath` pinned by a bind mount. `expand` resolves `$(VAR)` in
@@ -89,13 +94,16 @@ impl VolumeSet {
             let readonly = vm.read_only == Some(true)
                 || *access != Access::Writable
                 || flags.contains(MsFlags::MS_RDONLY);
+            let source = claim::VolumeSource::read(&self.path(uid, "claim", &vm.name));
+            let name = source.as_ref().map_or_else(|| name_prefix(pod, &vm.name), |it| it.name.clone());
+            // The runtime would resolve the path again, and follow any link.
+            let is_for_user = file_system::is_for_user(&name);
             if let Some(volume) = local_paths.get(&vm.name) {
                 let sub = sub.as_deref().unwrap_or_default().into();
-                let record_path = self.path(uid, "claim", &vm.name);
-                local_mounts.push(LocalMount { volume: volume.clone(), record_path, sub, readonly });
+                local_mounts.push(LocalMount { volume: volume.clone(), name, source, sub, readonly });
             }
 
-            let host_path = if sub.is_none() && flags.is_empty() {
+            let host_path = if sub.is_none() && flags.is_empty() && !is_for_user {
                 host.clone()
             } else {
                 let dir = self.config.pod_dir(uid).join("volume-subpaths");
@@ -132,25 +140,23 @@ impl VolumeSet {
                 local_path::disk::ensure_mounted(&config, &path).map_err(MountError::Disk)?;
             }
             // First, because a missing subPath must not be created in the wrong copy.
+            let mut opened = BTreeMap::new();
             for mount in &local_mounts {
-                if let Some(source) = claim::VolumeSource::read(&mount.record_path) {
-                    super::file_system::check(&config, &source.name, &mount.volume)
-                        .map_err(MountError::Disk)?;
-                }
+                let directory = file_system::open(&config, &mount.name, &mount.volume);
+                opened.extend(directory.map_err(MountError::Disk)?.map(|it| (&mount.volume, it)));
                 config.volumes_in_use.check_sub_path(&mount.volume, &mount.sub)?;
             }
             for dir in shared {
                 layout::share(&dir).map_err(|source| MountError::Propagation { path: dir, source })?;
             }
             for (volume_name, pin) in pins {
-                pin.mount().map_err(|e| {
+                pin.mount(opened.get(&pin.volume)).map_err(|e| {
                     tracing::debug!(error = %e, volume = volume_name, "subPath could not be prepared");
                     MountError::SubPath { volume: volume_name, container: name.clone() }
                 })?;
             }
             for mount in local_mounts.iter().filter(|mount| !mount.readonly) {
-                let source = claim::VolumeSource::read(&mount.record_path);
-                config.volumes_in_use.acquire(&mount.volume, &mount.sub, &user, source.as_ref())?;
+                config.volumes_in_use.acquire(&mount.volume, &mount.sub, &user, mount.source.as_ref())?;
             }
             // The runtime cannot create mount points in read-only volumes.
             for (outer, _) in mounts.iter().zip(&ours).filter(|(_, ours)| **ours) {
@@ -176,10 +182,19 @@ impl VolumeSet {
     }
 }
 
+/// Returns how the name of a user's PersistentVolume would start, for a pod of release 0.3, which did not record it.
+fn name_prefix(pod: &Pod, volume: &str) -> String {
+    let volume = spec_of(pod).volumes.iter().flatten().find(|it| it.name == volume);
+    let claim = volume.and_then(|volume| volume.persistent_volume_claim.as_ref());
+    claim.map(|claim| format!("{}-", claim.claim_name)).unwrap_or_default()
+}
+
 /// A container's mount of a `local` or `hostPath` PersistentVolume.
 struct LocalMount {
     volume: PathBuf,
-    record_path: PathBuf,
+    /// The name of the PersistentVolume, or its [`name_prefix`].
+    name: String,
+    source: Option<claim::VolumeSource>,
     sub: PathBuf,
     readonly: bool,
 }
@@ -194,10 +209,16 @@ struct Pin {
 }
 
 impl Pin {
-    fn mount(&self) -> io::Result<()> {
+    /// `opened` takes the place of the volume's path.
+    fn mount(&self, opened: Option<&Directory>) -> io::Result<()> {
         // The bind mount of an earlier start may refer to a directory that has since been replaced.
         teardown::remove_tree(&self.target)?;
-        subpath::bind(&self.volume, &self.sub, &self.target)?;
+        match opened {
+            // Even a lookup of "." needs a permission that a file server may deny to root.
+            Some(volume) if self.sub == Path::new(".") => subpath::bind_opened(&volume.fd, &self.target)?,
+            Some(volume) => subpath::bind(&subpath::path_of(&volume.fd), &self.sub, &self.target)?,
+            None => subpath::bind(&self.volume, &self.sub, &self.target)?,
+        }
 
         // Unmounting the copy, as an earlier release does after a rollback, must not affect the original.
         if self.propagation != MountPropagation::Bidirectional {

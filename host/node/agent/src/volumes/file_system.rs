@@ -1,12 +1,14 @@
-//! Checks the PersistentVolume of a directory in a BatchQueue's `fileSystems` against this node.
+//! Checks the PersistentVolume of a user's home, a project or one of a BatchQueue's `fileSystems` against this node.
 
+use super::trusted_path::Directory;
 use crate::config::NodeConfig;
+use orlop_batch::file_systems::{CLAIM_PREFIX, overlap, reserved};
 use orlop_container::mount_table;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-/// Starts the names of the volumes that the `queue-file-systems-controller` creates.
-const VOLUME_PREFIX: &str = "orlop-fs-";
+/// These start the names of the volumes that `orlop queue add-user` creates.
+const USER_PREFIXES: [&str; 2] = ["orlop-home-", "orlop-project-"];
 
 /// Why pods cannot have a file system on this node. The administrator must act.
 #[derive(Debug, thiserror::Error)]
@@ -20,24 +22,50 @@ enum FileSystemError {
         "the queue's file system {path} overlaps {directory}, which has this node's secrets; name another"
     )]
     Secrets { path: PathBuf, directory: PathBuf },
+    #[error(
+        "the queue's file system {path} leads to {resolved}, which overlaps the system directory {directory}; name \
+         another"
+    )]
+    Reserved { path: PathBuf, resolved: PathBuf, directory: &'static str },
 }
 
-/// Fails if the volume is a queue's file system that this node lacks or must not expose. Blocks.
-pub(super) fn check(config: &NodeConfig, volume: &str, path: &Path) -> io::Result<()> {
-    if !volume.starts_with(VOLUME_PREFIX) {
-        return Ok(());
+/// Whether the PersistentVolume of this name is a home, a project or a queue's file system.
+pub(super) fn is_for_user(volume: &str) -> bool {
+    volume.starts_with(CLAIM_PREFIX) || USER_PREFIXES.iter().any(|prefix| volume.starts_with(prefix))
+}
+
+/// Opens the directory of such a volume. Pods must get that directory, not its path. Blocks.
+///
+/// # Errors
+/// A refusal has the kind `Other`.
+pub(super) fn open(config: &NodeConfig, volume: &str, path: &Path) -> io::Result<Option<Directory>> {
+    if !is_for_user(volume) {
+        return Ok(None);
     }
-    let resolved = path.canonicalize()?;
+
+    let directory = Directory::open(path)?;
+    if volume.starts_with(CLAIM_PREFIX) {
+        check(config, path, &directory.path)?;
+    }
+    Ok(Some(directory))
+}
+
+/// Fails if this node lacks a queue's file system, or must not expose it.
+fn check(config: &NodeConfig, path: &Path, resolved: &Path) -> io::Result<()> {
+    if let Some(directory) = reserved(resolved) {
+        let (path, resolved) = (path.to_owned(), resolved.to_owned());
+        return Err(io::Error::other(FileSystemError::Reserved { path, resolved, directory }));
+    }
 
     // The API server knows only the default locations.
     let data_dir = config.root_dir.parent().unwrap_or(&config.root_dir);
     for directory in [data_dir, &config.kubelet_dir].into_iter().filter_map(|it| it.canonicalize().ok()) {
-        if directory.starts_with(&resolved) || resolved.starts_with(&directory) {
+        if overlap(&directory, resolved) {
             return Err(io::Error::other(FileSystemError::Secrets { path: path.to_owned(), directory }));
         }
     }
 
-    if mount_table::below(&resolved)?.is_empty() && is_empty(&resolved)? {
+    if mount_table::below(resolved)?.is_empty() && is_empty(resolved)? {
         return Err(io::Error::other(FileSystemError::NotMounted { path: path.to_owned() }));
     }
     Ok(())
@@ -64,9 +92,10 @@ mod tests {
             fs::create_dir_all(at(directory)).unwrap();
         }
         std::os::unix::fs::symlink(at("disk"), at("link")).unwrap();
+        std::os::unix::fs::symlink("/etc", at("system")).unwrap();
 
         let refusal = |name: &str| {
-            let error = check(&config, "orlop-fs-2f", &at(name)).err()?;
+            let error = open(&config, "orlop-fs-2f", &at(name)).err()?;
             Some(error.downcast::<FileSystemError>().unwrap())
         };
         assert!(refusal("data").is_none());
@@ -74,6 +103,14 @@ mod tests {
         for name in ["disk", "disk/orlop/pki", "link"] {
             assert!(matches!(refusal(name), Some(FileSystemError::Secrets { .. })), "{name}");
         }
-        check(&config, "orlop-home-1", &at("empty")).unwrap();
+        assert!(matches!(refusal("system"), Some(FileSystemError::Reserved { directory: "/etc", .. })));
+        assert!(open(&config, "orlop-home-1", &at("empty")).unwrap().is_some());
+
+        std::os::unix::fs::symlink(at("data"), at("hers")).unwrap();
+        std::os::unix::fs::lchown(at("hers"), Some(2001), None).unwrap();
+        for volume in ["orlop-fs-2f", "orlop-home-1", "orlop-project-1"] {
+            assert!(open(&config, volume, &at("hers")).is_err(), "{volume}");
+        }
+        assert!(open(&config, "other", &at("hers")).unwrap().is_none());
     }
 }

@@ -93,8 +93,17 @@ pub(crate) fn bind(volume: &Path, sub: &Path, target: &Path) -> io::Result<()> {
     if super::teardown::is_mount(target)? {
         return Ok(());
     }
-    let source = open_within(volume, &without_absolute_links(volume, sub)?)?;
-    let kind = SFlag::from_bits_truncate(fstat(&source)?.st_mode) & SFlag::S_IFMT;
+    bind_opened(&open_within(volume, &without_absolute_links(volume, sub)?)?, target)
+}
+
+/// Returns a path that leads to an open file, wherever that is now.
+pub(super) fn path_of(file: &OwnedFd) -> PathBuf {
+    format!("/proc/self/fd/{}", file.as_raw_fd()).into()
+}
+
+/// Mounts `source` and its submounts at `target`.
+pub(super) fn bind_opened(source: &OwnedFd, target: &Path) -> io::Result<()> {
+    let kind = SFlag::from_bits_truncate(fstat(source)?.st_mode) & SFlag::S_IFMT;
     if let Some(parent) = target.parent() {
         fs::create_dir_all(parent)?;
     }
@@ -103,8 +112,7 @@ pub(crate) fn bind(volume: &Path, sub: &Path, target: &Path) -> io::Result<()> {
     } else if !target.exists() {
         fs::File::create(target)?;
     }
-    let path = format!("/proc/self/fd/{}", source.as_raw_fd());
-    mount(Some(path.as_str()), target, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?;
+    mount(Some(&path_of(source)), target, None::<&str>, MsFlags::MS_BIND | MsFlags::MS_REC, None::<&str>)?;
     Ok(())
 }
 
