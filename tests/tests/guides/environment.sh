@@ -50,9 +50,9 @@ echo 'echo "$SEED/$OMP_NUM_THREADS/$TMPDIR/$DISPLAY/$SLURM_NTASKS/$JAVA_HOME/$LO
 login=(SEED=7 TMPDIR=/run/user/2001 DISPLAY=:0 JAVA_HOME=/missing LMOD_CMD=/missing LOADEDMODULES=gcc)
 login+=(PATH=/missing SLURM_NTASKS=9 SLURM_CPUS_PER_TASK=4 OMP_NUM_THREADS=4 RANK=8)
 ann "${login[@]}" "${submit[@]}" show.sh
-prints '^7/4//tmp/////8.$' cat out
+prints '^orlop: not inherited.*JAVA_HOME.*TMPDIR.7/4//tmp/////8.$' cat out
 ann "${login[@]}" ORLOP_JOB=outer "${submit[@]}" --export ALL,SEED=8,DISPLAY show.sh
-prints '^8/1//tmp/:0////.$' cat out
+prints 'TMPDIR.8/1//tmp/:0////.$' cat out
 ann "${login[@]}" "${submit[@]}" --export RANK,UNSET show.sh
 prints '^/1//tmp/////8.$' cat out
 ann "${login[@]}" "${submit[@]}" --export NONE show.sh
@@ -101,4 +101,9 @@ prints '/1//tmp/////8.$' cat out
 chmod 700 $state
 SEED=7 "${submit[@]}" show.sh 2>said
 prints 'because the job runs as UID 2001' cat said
+is_clean
+mv .local /srv/local
+ln -s /srv/local .local
+ann SEED=7 "${submit[@]}" show.sh 2>said
+prints 'a link to /srv/local/state/orlop, which the job lacks' cat said
 is_clean

@@ -101,7 +101,7 @@ fn slurm_variables(plan: &Plan, cpus_per_task: u64) -> Variables {
     variables.set("SLURM_CPUS_PER_TASK", cpus_per_task);
     variables.set("SLURM_CPUS_ON_NODE", allocation.cpus_per_node);
     variables.set("SLURM_JOB_CPUS_PER_NODE", allocation.cpus_per_node);
-    variables.set_some("SLURM_MEM_PER_NODE", allocation.mebibytes_per_node);
+    variables.set_some("SLURM_MEM_PER_NODE", options.job.mem.and(allocation.mebibytes_per_node));
     variables.set_some("SLURM_MEM_PER_CPU", options.job.mem_per_cpu);
 
     if allocation.gpus_per_node > 0 {

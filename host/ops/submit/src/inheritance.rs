@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::ffi::{OsStr, OsString};
 
 // In these lists, a `*` matches any ending.
-const LOGIN: &str = "HOME USER LOGNAME SHELL SHLVL PWD OLDPWD _ HOSTNAME DISPLAY XAUTHORITY KUBECONFIG KRB5CCNAME \
+const LOGIN: &str = "HOME USER LOGNAME SHLVL PWD OLDPWD _ HOSTNAME DISPLAY XAUTHORITY KUBECONFIG KRB5CCNAME \
     SSH_* DBUS_* XDG_RUNTIME_DIR XDG_SESSION_*";
 /// The node or the launcher sets these, and the submitter's would describe an enclosing job.
 const JOB: &str = "SLURM* ORLOP_* KUBERNETES_* JOB_COMPLETION_INDEX LOCALDOMAIN MASTER_ADDR PET_MASTER_ADDR \
@@ -18,7 +18,7 @@ const JOB: &str = "SLURM* ORLOP_* KUBERNETES_* JOB_COMPLETION_INDEX LOCALDOMAIN 
 /// Slurm sets neither, so the job's values are only defaults.
 const DEFAULTS: &str = "OMP_NUM_THREADS MASTER_PORT";
 const LISTS: &str = "PATH LD_LIBRARY_PATH LIBRARY_PATH PYTHONPATH MODULEPATH";
-const FILES: &str = "BASH_ENV CUDA_HOME JAVA_HOME PYTHONHOME SSL_CERT_FILE SSL_CERT_DIR CURL_CA_BUNDLE \
+const FILES: &str = "BASH_ENV CUDA_HOME JAVA_HOME PYTHONHOME SHELL SSL_CERT_FILE SSL_CERT_DIR CURL_CA_BUNDLE \
     REQUESTS_CA_BUNDLE";
 /// Without its program, the host's `module` would do nothing and succeed.
 const MODULES: &str = "BASH_FUNC_module%% BASH_FUNC_ml%% BASH_FUNC__module_raw%% LOADEDMODULES _LMFILES_ LMOD_* \

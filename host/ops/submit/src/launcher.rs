@@ -17,12 +17,13 @@ pub(crate) const COMMANDS: [&str; 3] = ["srun", "scontrol", "squeue"];
 const MISSING_COMMANDS: &str = "sbatch salloc sacct sbcast scancel sinfo sstat sgather";
 
 /// The program that stands for all of them.
-const PROGRAM: [&str; 8] = [
+const PROGRAM: [&str; 9] = [
     include_str!("commands/abort.sh"),
     include_str!("commands/directory.sh"),
     include_str!("commands/queries.sh"),
     include_str!("commands/options.sh"),
     include_str!("commands/placement.sh"),
+    include_str!("commands/lines.sh"),
     include_str!("commands/tasks.sh"),
     include_str!("commands/srun.sh"),
     include_str!("commands/main.sh"),
@@ -33,14 +34,12 @@ pub(crate) fn files(plan: &Plan) -> BTreeMap<&'static str, String> {
     let mut files = BTreeMap::new();
     let mut launcher = settings(plan) + &compact(include_str!("launcher/environment.sh"));
     files.insert("inherit", compact(include_str!("launcher/inherit.sh")));
-    if let Some(file) = &plan.environment_file {
-        launcher += &format!("read_environment {}\n", quote(&file.to_string_lossy()));
-    }
 
     if let Some(script) = &plan.script {
         launcher += &batch(plan, script);
         files.insert("script", script.text.clone());
     } else {
+        launcher += &read_environment(plan);
         launcher += &provide_commands(plan);
         launcher += &compact(include_str!("launcher/shell.sh"));
     }
@@ -94,6 +93,9 @@ fn batch(plan: &Plan, script: &Script) -> String {
         };
     }
 
+    // Its note on variables that do not apply belongs in the output file.
+    text += &read_environment(plan);
+
     if plan.has_workers() {
         text += &compact(include_str!("launcher/workers.sh"));
     }
@@ -120,6 +122,11 @@ fn batch(plan: &Plan, script: &Script) -> String {
         text += "keep_name\n";
     }
     text
+}
+
+fn read_environment(plan: &Plan) -> String {
+    let files = plan.environment_file.iter();
+    files.map(|file| format!("read_environment {}\n", quote(&file.to_string_lossy()))).collect()
 }
 
 fn fence(plan: &Plan) -> String {

@@ -7,7 +7,7 @@ use crate::options::{Launch, OpenMode};
 use crate::{BatchOptions, Context, Error, JobOptions, Script, directives, environment};
 use orlop_batch::{Dependency, Span};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Leaves room in a pod's name for the ID, the index and a random suffix.
 const MAX_NAME_PREFIX: usize = 32;
@@ -64,6 +64,7 @@ impl Plan {
         if plan.context.working_directory(None).is_err() {
             plan.warnings.push("the job cannot see the current directory, its SLURM_SUBMIT_DIR".to_owned());
         }
+        plan.warn_about_input_variables();
         if plan.options.signal.is_some() && plan.time_limit.is_none() {
             plan.warnings.push("--signal has no effect without a time limit; add --time".to_owned());
         }
@@ -100,6 +101,20 @@ impl Plan {
         let patterns =
             [self.options.output.as_ref().filter(|_| output), self.options.error.as_ref().filter(|_| error)];
         patterns.into_iter().flatten().filter_map(|it| it.literal(&self.context, &self.directory)).collect()
+    }
+
+    /// Returns the directories that the job has besides its image.
+    pub fn shared_directories(&self) -> impl Iterator<Item = &Path> {
+        self.context.shared_directories()
+    }
+
+    /// `sbatch` takes options from these.
+    fn warn_about_input_variables(&mut self) {
+        let names = self.context.variables.keys().map(String::as_str);
+        let names: Vec<_> = names.filter(|name| name.starts_with("SBATCH_")).collect();
+        if !names.is_empty() {
+            self.warnings.push(format!("{}: ignored; use flags or #SBATCH lines", names.join(", ")));
+        }
     }
 
     fn choose_launch(&mut self, script: &Script) -> Result<(), Error> {

@@ -65,7 +65,8 @@ impl Script {
 
         let joins_others = self.calls("torchrun") && !self.text.contains("--standalone");
         let ranks = ["$NODE_RANK", "${NODE_RANK", "$SLURM_NODEID", "${SLURM_NODEID"];
-        let reads_rank = ranks.iter().any(|reference| self.text.contains(reference));
+        let mut code = self.text.lines().filter(|line| !line.trim_start().starts_with('#'));
+        let reads_rank = code.any(|line| ranks.iter().any(|reference| line.contains(reference)));
         (joins_others || reads_rank).then_some(Launch::PerNode)
     }
 }

@@ -280,3 +280,16 @@ fn the_lease_of_a_shell_is_not_its_time_limit() {
     assert_eq!(job["metadata"]["annotations"]["orlop.dev/time-limit"], "8h");
     assert_eq!(job["spec"]["activeDeadlineSeconds"], 60);
 }
+
+#[test]
+fn sbatchs_input_variables_cause_a_warning() {
+    let variables = [("SBATCH_ARRAY_INX".to_owned(), "1-2".to_owned())].into();
+    let plan = plan_in(Context { variables, ..context() }, "true", "").unwrap();
+    assert_eq!(plan.warnings, ["SBATCH_ARRAY_INX: ignored; use flags or #SBATCH lines"]);
+}
+
+#[test]
+fn a_comment_does_not_start_a_copy_on_each_node() {
+    let plan = plan_in(context(), "# echo $SLURM_NODEID\ntrue", "-N2").unwrap();
+    assert!(plan.has_workers());
+}

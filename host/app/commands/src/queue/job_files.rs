@@ -66,13 +66,15 @@ pub(super) async fn inherit(api: &Api, namespace: &str, plan: &mut Plan) -> Opti
     let written = JobFiles::open(api, namespace).await.and_then(|files| {
         let contents = plan.environment(&std::env::vars_os().collect());
         let failed = || format!("it cannot be stored in {}", files.directory.display());
+        files.create_directory(plan).with_context(failed)?;
         let lock = files.write(&plan.name, &contents).with_context(failed)?;
         plan.environment_file = Some(files.environment(&plan.name));
         Ok(Some(lock))
     });
     written.unwrap_or_else(|error| {
         report(&format!(
-            "warning: of your environment, the job gets only the variables that --export names, because {error:#}"
+            "warning: of your environment, the job gets only the variables that --export names, because {error:#}; \
+             everyone who can read the Job sees their values"
         ));
         None
     })
@@ -106,13 +108,24 @@ impl<'a> JobFiles<'a> {
         entries.filter_map(|entry| entry.file_name().into_string().ok()).collect()
     }
 
-    fn write(&self, job: &str, contents: &str) -> io::Result<File> {
+    fn create_directory(&self, plan: &Plan) -> Result<()> {
         // The umask could deny even the owner.
         let umask = nix::sys::stat::umask(nix::sys::stat::Mode::empty());
         let created = orlop_durable::create_dir_all(&self.directory, 0o700);
         nix::sys::stat::umask(umask);
         created?;
 
+        let target = self.directory.canonicalize()?;
+        let mut shared = plan.shared_directories().filter_map(|directory| directory.canonicalize().ok());
+        ensure!(
+            shared.any(|directory| target.starts_with(directory)),
+            "that is a link to {}, which the job lacks",
+            target.display()
+        );
+        Ok(())
+    }
+
+    fn write(&self, job: &str, contents: &str) -> io::Result<File> {
         let mut staged = StagedFile::create(self.environment(job), PRIVATE)?;
         staged.file().set_permissions(Permissions::from_mode(PRIVATE))?;
         let lock = staged.file().try_clone()?;

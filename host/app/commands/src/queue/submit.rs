@@ -73,6 +73,9 @@ pub(super) async fn run(args: &SubmitArgs) -> Result<()> {
     }
 
     if args.dry_run {
+        if plan.exports_all() {
+            report("note: the printed Job has only the variables that --export names");
+        }
         let documents: Vec<_> =
             plan.service().iter().chain([&plan.job()]).map(orlop_yaml::to_string).collect();
         return terminal::print(&documents.join("---\n"));

@@ -8,7 +8,7 @@ need_number() {
 read_options() {
     _ntasks=$SLURM_NTASKS _nnodes= _per_node= _cpus_per_task=$SRUN_CPUS_PER_TASK _relative=0 _required=
     _gpus_per_task=$SLURM_GPUS_PER_TASK _gpus_per_node=0 _step_gpus= _mpi=
-    _exact= _overlap= _label=$SLURM_LABELIO _kill=${SLURM_KILL_BAD_EXIT#0} _output= _error=
+    _exact= _overlap= _label=$SLURM_LABELIO _kill=${SLURM_KILL_BAD_EXIT#0} _output= _error= _is_buffered=1
 
     while [ $# -gt 0 ]; do
         _option=$1 _value= _has_value=1
@@ -27,6 +27,7 @@ read_options() {
         read_value
     done
 
+    [ "$_error" != "$_output" ] || _error=
     [ $# -gt 0 ] || abort 'srun needs a program'
     if ! command -v "$1" >/dev/null && [ -f "./$1" ]; then _value=./$1; shift; set -- "$_value" "$@"; fi
 
@@ -43,7 +44,8 @@ read_flag() {
         -K | --kill-on-bad-exit) [ "$_value" = 0 ] || _kill=1 ;;
         --exact | --exclusive) _exact=1 ;;
         --overlap) _overlap=1 ;;
-        -u | --unbuffered | -v | --verbose | -Q | --quiet) ;;
+        -u | --unbuffered) _is_buffered= ;;
+        -v | --verbose | -Q | --quiet) ;;
         *) return 1 ;;
     esac
 }

@@ -1,7 +1,7 @@
 # srun: starts a step. Other nodes get their part through the mailbox that workers.sh serves.
 
 # The variables that tasks.sh needs.
-_passed='_arguments _directory _workdir _first _count _devices _gpus_per_task _label _kill _output _error'
+_passed='_arguments _directory _workdir _first _count _devices _gpus_per_task _label _is_buffered _kill _output _error'
 
 export_step() {
     _names= _counts= _previous= _repeats=0
@@ -77,6 +77,7 @@ relay() {
     true >"$_directory/$1.out" && true >"$_directory/$1.err" && mv "$_directory/$1" "$_request.request" ||
         abort "srun cannot write to $ORLOP_MAILBOX"
     exec 6<"$_directory/$1.out" 7<"$_directory/$1.err"
+    [ -z "$_is_buffered" ] || buffer_lines /orlop/run/lines-$_step-node-$1
 
     _is_done=
     until [ -n "$_is_done" ]; do
@@ -90,6 +91,8 @@ relay() {
 
     read -r _code <"$_request.code"
     rm -f "$_request".*
+    exec >&- 2>&-
+    wait
     exit "$_code"
 }
 
@@ -139,6 +142,7 @@ srun() {
     read_options "$@"
     allocate
     export_step
+    [ $_ntasks -gt 1 ] && has_line_buffering || _is_buffered=
     redirect shared
     if uses_mpi "$@"; then exec_mpirun; fi
 

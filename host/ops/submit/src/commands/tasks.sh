@@ -64,31 +64,19 @@ enter_task() {
     [ -z "$_devices" ] || export CUDA_VISIBLE_DEVICES=$_devices
 }
 
-label() {
-    trap '' TERM
-    _padded=$(printf "%${#_last}d" $SLURM_PROCID)
-    while IFS= read -r _line || [ -n "$_line" ]; do printf '%s: %s\n' "$_padded" "$_line"; done
-}
-
 start_task() {
     enter_task $1
     redirect
-    if [ -n "$_label" ]; then
-        _pipe=/orlop/run/label-$SLURM_STEP_ID-$1 _last=$((SLURM_NTASKS - 1))
-        mkfifo $_pipe.out $_pipe.err
-        label <$_pipe.out &
-        label <$_pipe.err >&2 &
-        exec >$_pipe.out 2>$_pipe.err
-        rm $_pipe.out $_pipe.err
-    fi
+    _last=$((SLURM_NTASKS - 1))
+    [ -z "$_label" ] || _label=$(printf "%${#_last}d: " $SLURM_PROCID)
+    [ -z "$_label$_is_buffered" ] || buffer_lines /orlop/run/lines-$SLURM_STEP_ID-task.$1 "$_label"
 
     # In a session of its own, signals reach its children too.
-    exec_program $(command -v setsid) 8>&-
+    exec_program $(command -v setsid)
 }
 
-# Exits with the highest code of the tasks.
+# Sets _code to the highest exit code of the tasks.
 supervise_tasks() {
-    trap : TERM
     exec 6<"$_signals"
     _code=0
     while [ $# -gt 0 ]; do
@@ -107,26 +95,19 @@ supervise_tasks() {
             [ $_exit = 0 ] || [ -z "$_kill" ] || { echo TERM >>"$_signals"; _kill=; }
         done
     done
-    exit $_code
 }
 
 run_tasks() {
     cd "$_workdir" || abort "srun cannot enter $_workdir on $ORLOP_NODE_NAME; use a directory that the nodes share"
 
-    # The labels hold this pipe open until they have passed on the last line. Only the tasks react to a stop.
+    # Only the tasks react to a stop.
     trap : TERM
-    _code=$(
-        trap : TERM
-        exec 8>&1 >&9 9>&-
-        (
-            _tasks=
-            for _local in $(seq 0 $((_count - 1))); do
-                start_task $_local <"$_directory/input" &
-                _tasks="$_tasks $!"
-            done
-            supervise_tasks $_tasks
-        )
-        echo $? >&8
-    )
+    _tasks=
+    for _local in $(seq 0 $((_count - 1))); do
+        start_task $_local <"$_directory/input" &
+        _tasks="$_tasks $!"
+    done
+    supervise_tasks $_tasks
+    await_lines /orlop/run/lines-$SLURM_STEP_ID-task
     exit $_code
-} 9>&1
+}

@@ -1,5 +1,7 @@
 # bash reads this before every script. After a failed `cd`, the script would continue in another directory.
 
+# `bash -x` traces only the script.
+{ _orlop_options=$-; set +x; } 2>/dev/null
 [ -z "${ORLOP_BASH_ENV-}" ] || . "$ORLOP_BASH_ENV"
 [ ! -r "${ORLOP_USER_BASH_ENV-}" ] || . "$ORLOP_USER_BASH_ENV"
 
@@ -33,3 +35,4 @@ command_not_found_handle() {
 
 # Lmod replaces BASH_ENV.
 export -f cd pushd _orlop_enter command_not_found_handle
+[[ $_orlop_options != *x* ]] || set -x

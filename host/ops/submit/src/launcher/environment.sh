@@ -50,7 +50,7 @@ done >/orlop/run/hostfile
 tasks_before $_node
 export SLURM_JOB_ID=$_id SLURM_JOBID=$_id SLURM_JOB_USER="${USER:-$(id -u)}" SLURM_SUBMIT_DIR="${SLURM_SUBMIT_DIR:-$PWD}"
 export SLURM_JOB_NODELIST=$_hosts SLURM_NODELIST=$_hosts SLURM_NODEID=$_node SLURM_PROCID=$_count SLURM_LOCALID=0
-export SLURMD_NODENAME=$ORLOP_JOB-$JOB_COMPLETION_INDEX
+export SLURMD_NODENAME=$ORLOP_JOB-$JOB_COMPLETION_INDEX SLURM_JOB_UID="$(id -u)" SLURM_JOB_GID="$(id -g)"
 export MASTER_ADDR=${_hosts%%,*} PET_MASTER_ADDR=${_hosts%%,*} NODE_RANK=$_node PET_NODE_RANK=$_node
 
 export TMPDIR="${TMPDIR:-/tmp}"

@@ -29,6 +29,38 @@ fn only_a_failed_cd_that_the_script_ignores_stops_the_job() {
 }
 
 #[test]
+fn lines_of_concurrent_writers_stay_whole() {
+    let writers = r#"cd "$(mktemp -d)"
+        for task in 0 1; do
+            (buffer_lines task.$task "$task: "; seq -f 'row %g end' 20000; printf 'last\0\n') &
+        done
+        wait; await_lines task; rmdir "$PWD""#;
+    let output = run("sh", &format!("{}\n{writers}", include_str!("../commands/lines.sh")));
+
+    for label in ["0: ", "1: "] {
+        let lines = output.lines().filter_map(|line| line.strip_prefix(label));
+        let rows = (1..=20000).map(|row| format!("row {row} end"));
+        assert!(lines.eq(rows.chain(["last\0".to_owned()])), "{label}");
+    }
+}
+
+#[test]
+fn a_script_can_test_the_status_of_cd_in_its_next_statement() {
+    for (script, line, is_tested) in [
+        ("cd a; if [ $? -ne 0 ]; then exit; fi", "1", true),
+        ("true\ncd a\n\n# comment\nstatus=$?", "2", true),
+        ("cd a\ntest $? = 0 || exit", "", true),
+        ("cd a; rm b; status=$?", "1", false),
+        ("cd a\nrm b\ncd c\nstatus=$?", "1", false),
+    ] {
+        let setup = format!("_script=$(mktemp) _line={line}; echo {} >$_script", super::quote(script));
+        let check = "tests_status && echo tested; rm $_script";
+        let output = run("sh", &format!("{}\n{setup}\n{check}", include_str!("../commands/directory.sh")));
+        assert_eq!(output == "tested\n", is_tested, "{script}");
+    }
+}
+
+#[test]
 fn an_interactive_shell_has_the_functions_of_a_script() {
     let image = "export BASH_ENV=/dev/fd/5; exec 5<<<'module() { echo loaded $2; }; export -f module'";
     let command =
