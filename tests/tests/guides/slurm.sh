@@ -60,13 +60,11 @@ test "${jobs/shell-/}" = "$jobs"
 orlop queue submit --wait --ntasks 2 -o tasks.out --wrap 'srun -l sh -c "echo \$SLURM_PROCID" | sort; srun -n1 echo done'
 prints '^0: 0.1: 1.done.$' cat tasks.out
 orlop queue submit --wait --ntasks 2 -o lines.out <<'END'
-srun -l sh -c 'sleep 600 &'
+srun -l sh -c 'sleep 600 & printf last' | sort
 srun -n1 -o both -e both sh -c 'echo output; echo error >&2'
 cat both
-cd /srv/work 2>/dev/null
-if [ $? != 0 ]; then echo handled; fi
 END
-prints '^output.error.handled.$' cat lines.out
+prints '^0: last.1: last.output.error.$' cat lines.out
 orlop queue submit --wait --array 1 --time 10 -o own.out <<'END'
 alias work='cd /srv/work'
 cd /srv/work 2>/dev/null || echo handled

@@ -15,7 +15,7 @@ VARIABLES=WORK=$PWD/work job a.sh
 END
 
 same 'a directory that is missing everywhere' <<'END'
-script a.sh 'cd missing || echo $?' 'found=$(cd /missing 2>/dev/null && pwd); echo "$found."' 'pushd .. >/dev/null; popd >/dev/null' \
+script a.sh 'cd missing || echo $?' 'cd missing; [ $? = 0 ] || echo tested' 'found=$(cd /missing 2>/dev/null && pwd); echo "$found."' 'pushd .. >/dev/null; popd >/dev/null' \
     'cd; pwd'
 job -e /dev/null a.sh
 END

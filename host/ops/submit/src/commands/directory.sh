@@ -1,9 +1,3 @@
-# Whether the statement after the `cd` tests or saves `$?`. sh knows no line numbers, so any `cd` counts there.
-tests_status() {
-    sed -n "${_line:-1},\$p" "$_script" | grep -Ev '^[[:space:]]*(#|$)' | sed -n "${_line:+1,2}p" | tr '\n' ';' |
-        grep -Eq '(^|[[:space:];({])(cd|pushd) [^;]*;+[^;]*([=[(]|test|case) *"?\$\?'
-}
-
 # check_directory PATH [SCRIPT LINE]: fails the job at a `cd` whose failure the script ignores, or that has no path.
 check_directory() {
     _script=${2:-/orlop/job/script} _line=${2:+$3}
@@ -12,8 +6,6 @@ check_directory() {
     if [ "$_script" != /orlop/job/script ] && [ -f "$_script" ] && [ ! -O "$_script" ]; then
         [ "$(stat -Lc %d -- "$(dirname -- "$_script")")" != "$(stat -c %d /)" ] || exit 0
     fi
-
-    [ -z "$1" ] || ! tests_status || exit 0
 
     _reason="cannot enter $1, and would continue in $PWD; ask an administrator to share it, or write \`cd DIR || …\`"
     if [ -z "$1" ]; then

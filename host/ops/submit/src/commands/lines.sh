@@ -1,18 +1,17 @@
 # Passes on the output of a step's tasks in whole lines, so that their writes do not split each other's lines.
 
-# With BusyBox, only the shell can copy single lines. It drops NUL bytes, so it is used only for labels.
+# BusyBox has no program that writes single lines unchanged.
 has_line_buffering() {
     stdbuf -oL sed -u '' </dev/null 2>/dev/null
 }
 
-# copy_lines PIPE LABEL: removes the pipe after its last line.
+# copy_lines PIPE LABEL: removes the pipe after its last line. Only the tasks react to signals.
 copy_lines() {
-    trap '' TERM
-    if has_line_buffering; then
-        LC_ALL=C stdbuf -oL sed "s/^/$2/"
+    trap '' HUP INT QUIT TERM USR1 USR2 ALRM XCPU
+    if [ -z "$2" ]; then
+        LC_ALL=C stdbuf -oL sed ''
     else
-        while IFS= read -r _line; do printf '%s\n' "$2$_line"; done
-        printf %s "${_line:+$2$_line}"
+        while IFS= read -r _line || [ -n "$_line" ]; do printf '%s\n' "$2$_line"; done
     fi <$1
     rm $1
 }
@@ -25,10 +24,13 @@ buffer_lines() {
     exec >$1.out 2>$1.err
 }
 
-# await_lines NAME: a process that a task has left running can keep a pipe open, so this waits for at most 5 s.
+# await_lines NAME: fails if a pipe is still open after 3 s.
 await_lines() {
     _ticks=0
     for _pipe in $1.*; do
-        while [ -e $_pipe ] && [ $((_ticks += 1)) -le 100 ]; do sleep 0.05; done
+        while [ -e $_pipe ]; do
+            [ $((_ticks += 1)) -le 60 ] || return
+            sleep 0.05
+        done
     done
 }

@@ -72,7 +72,7 @@ write_request() {
 
 # relay NODE: passes the request to another node, copies its output, and exits with its code.
 relay() {
-    trap '' TERM
+    trap '' HUP INT TERM USR1 USR2
     _request=$ORLOP_MAILBOX/$1.step-$_step
     true >"$_directory/$1.out" && true >"$_directory/$1.err" && mv "$_directory/$1" "$_request.request" ||
         abort "srun cannot write to $ORLOP_MAILBOX"

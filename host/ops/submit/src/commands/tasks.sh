@@ -100,14 +100,18 @@ supervise_tasks() {
 run_tasks() {
     cd "$_workdir" || abort "srun cannot enter $_workdir on $ORLOP_NODE_NAME; use a directory that the nodes share"
 
-    # Only the tasks react to a stop.
-    trap : TERM
+    # Only the tasks react to a signal.
+    trap : HUP INT TERM USR1 USR2
     _tasks=
     for _local in $(seq 0 $((_count - 1))); do
         start_task $_local <"$_directory/input" &
         _tasks="$_tasks $!"
     done
     supervise_tasks $_tasks
-    await_lines /orlop/run/lines-$SLURM_STEP_ID-task
+
+    # As under Slurm, what a task has left running ends with the step. It would otherwise hold back the last line.
+    _pipes=/orlop/run/lines-$SLURM_STEP_ID-task
+    await_lines $_pipes || for _task in $_tasks; do kill -KILL -$_task 2>/dev/null; done
+    await_lines $_pipes || echo "srun: $SLURMD_NODENAME: the tasks have ended, but their output has not" >&2
     exit $_code
 }

@@ -22,8 +22,26 @@ _orlop_enter() {
 
     # A shell ignores `set -e` exactly where the script tests the status. Under the script's own, it exits here.
     (trap - ERR; set -e; false; true)
-    [ $? = 0 ] || /orlop/job/commands check_directory "$directory" "$file" "$line" 2>&8
+    [ $? != 0 ] || return 1
+
+    # With -T, the trap also runs in a subshell.
+    _orlop_options=$- _orlop_failure=("$directory" "$file" "$line")
+    set -T
+    trap '{ _orlop_check_next; } 8>&2 2>/dev/null' DEBUG
     return 1
+}
+
+# Runs before the command that follows a failed `cd`. Only a test or an assignment of its status may run.
+_orlop_check_next() {
+    [[ ${FUNCNAME[1]-} != _orlop_enter ]] || return 0
+    trap - DEBUG
+    [[ $_orlop_options = *T* ]] || set +T
+
+    case $BASH_COMMAND in
+        '['*'$?'* | 'test '*'$?'* | '(('*'$?'* | 'case '*'$?'*) ;;
+        *) [[ ${BASH_COMMAND#local } =~ ^[[:alnum:]_]+=\"?\$\?\"?$ ]] ||
+            /orlop/job/commands check_directory "${_orlop_failure[@]}" 2>&8 ;;
+    esac
 }
 
 # A program with the name `module` would mislead a script that tests for it.
@@ -34,5 +52,5 @@ command_not_found_handle() {
 } 8>&2 2>/dev/null
 
 # Lmod replaces BASH_ENV.
-export -f cd pushd _orlop_enter command_not_found_handle
+export -f cd pushd _orlop_enter _orlop_check_next command_not_found_handle
 [[ $_orlop_options != *x* ]] || set -x

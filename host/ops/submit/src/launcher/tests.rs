@@ -32,7 +32,7 @@ fn only_a_failed_cd_that_the_script_ignores_stops_the_job() {
 fn lines_of_concurrent_writers_stay_whole() {
     let writers = r#"cd "$(mktemp -d)"
         for task in 0 1; do
-            (buffer_lines task.$task "$task: "; seq -f 'row %g end' 20000; printf 'last\0\n') &
+            (buffer_lines task.$task; seq -f "$task: row %g end" 20000; printf "$task: last\0\n") &
         done
         wait; await_lines task; rmdir "$PWD""#;
     let output = run("sh", &format!("{}\n{writers}", include_str!("../commands/lines.sh")));
@@ -45,18 +45,21 @@ fn lines_of_concurrent_writers_stay_whole() {
 }
 
 #[test]
-fn a_script_can_test_the_status_of_cd_in_its_next_statement() {
-    for (script, line, is_tested) in [
-        ("cd a; if [ $? -ne 0 ]; then exit; fi", "1", true),
-        ("true\ncd a\n\n# comment\nstatus=$?", "2", true),
-        ("cd a\ntest $? = 0 || exit", "", true),
-        ("cd a; rm b; status=$?", "1", false),
-        ("cd a\nrm b\ncd c\nstatus=$?", "1", false),
+fn in_bash_the_next_command_can_test_the_status_of_cd() {
+    let setup = include_str!("bashrc.sh").replace("/orlop/job/commands", "echo");
+    for (script, expected) in [
+        ("cd /missing; if [ 0 -ne $? ]; then echo ran; fi; [[ $- != *T* ]] || echo traced", "ran"),
+        ("f() { cd /missing; local status=$?; echo $status; }; f", "1"),
+        ("(cd /missing); echo ran", "ran"),
+        ("cd /missing; echo ran || echo code=$?", "check_directory"),
+        ("cd /missing; (echo ran); cd /; [ $? = 0 ]", "check_directory"),
+        ("cd /missing; echo ran | cat", "check_directory"),
+        ("f() { cd /missing; }; f; echo ran", "check_directory"),
+        ("trap 'echo ran' EXIT; cd /missing", "check_directory"),
     ] {
-        let setup = format!("_script=$(mktemp) _line={line}; echo {} >$_script", super::quote(script));
-        let check = "tests_status && echo tested; rm $_script";
-        let output = run("sh", &format!("{}\n{setup}\n{check}", include_str!("../commands/directory.sh")));
-        assert_eq!(output == "tested\n", is_tested, "{script}");
+        let output = run("bash", &format!("{setup}\n{script}"));
+        assert_eq!(output.split_whitespace().next(), Some(expected), "{script}");
+        assert!(!output.contains("traced"), "{script}");
     }
 }
 
