@@ -6,7 +6,7 @@ use wit_parser::Resolve;
 /// The message of every failure.
 pub const FAILURE: &str = "plugin.py:7: boom";
 
-/// The behavior of a rule. It also fails on every node for a pod whose fields contain `!`.
+/// The behavior of a rule.
 #[derive(Clone, Copy)]
 pub struct Rule {
     /// `["filter", "score"]`, or one of them.
@@ -17,18 +17,20 @@ pub struct Rule {
     pub scores: [f64; 3],
     /// Whether the filter passes only one slot: 0 if the pod's name begins with `a`, and so on.
     pub reads_name: bool,
+    /// It fails on every node for a pod whose fields contain this byte.
+    pub fails_for: u8,
 }
 
 impl Default for Rule {
     fn default() -> Self {
-        Self { hooks: &["filter"], normalize: "none", scores: [0.0; 3], reads_name: false }
+        Self { hooks: &["filter"], normalize: "none", scores: [0.0; 3], reads_name: false, fails_for: b'!' }
     }
 }
 
 impl Rule {
     /// Builds the module.
     pub fn build(self) -> Vec<u8> {
-        let Self { hooks, normalize, scores, reads_name } = self;
+        let Self { hooks, normalize, scores, reads_name, fails_for } = self;
         let section = format!(
             r#"{{"hooks": {hooks:?}, "normalize": "{normalize}", "columns": ["node.name"],
                 "podFields": ["metadata.labels"]}}"#
@@ -39,6 +41,7 @@ impl Rule {
             .replace("SCORES", &scores)
             .replace("FAILURE_BYTES", &FAILURE.len().to_string())
             .replace("FAILURE", FAILURE)
+            .replace("FAILS_FOR", &fails_for.to_string())
             .replace("READS_NAME", &u8::from(reads_name).to_string());
 
         let mut resolve = Resolve::default();

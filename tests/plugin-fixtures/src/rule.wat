@@ -68,7 +68,7 @@
     (memory.fill (i32.const 128) (i32.const 0) (i32.const 32))
     (i32.store16 (call $state (local.get $class)) (i32.const 0))
     (loop $bytes
-      (if (i32.eq (i32.load8_u (local.get $at)) (i32.const 33))
+      (if (i32.eq (i32.load8_u (local.get $at)) (i32.const FAILS_FOR))
         (then (i32.store8 (call $state (local.get $class)) (i32.const 1))))
       ;; The text `"name":"`.
       (if (i32.and (i32.gt_u (local.get $left) (i32.const 8))

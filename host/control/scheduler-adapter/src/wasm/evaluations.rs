@@ -105,7 +105,7 @@ impl WasmPlugin {
         rule.classes.insert(class, Class { pod: pod.into(), filters });
 
         let failures = self.latest(class, 1)?.failures;
-        self.judge(Hook::Prepare, failures.is_empty(), &failures)?;
+        self.judge(Hook::Prepare, class, failures.is_empty(), &failures)?;
         Ok(failures.first().map(|failure| Prepared {
             skip_filter: true,
             skip_score: true,
@@ -125,7 +125,7 @@ impl WasmPlugin {
         mut mask: Vec<u64>,
     ) -> Result<Vec<u64>, PluginError> {
         let failures = self.latest(class, self.positions(rows))?.failures;
-        self.judge(Hook::Filter, self.has_worked(rows, &failures), &failures)?;
+        self.judge(Hook::Filter, class, self.has_worked(rows, &failures), &failures)?;
 
         for Failure { position, .. } in failures {
             let Some(word) = mask.get_mut(position as usize / 64) else { continue };
@@ -146,7 +146,7 @@ impl WasmPlugin {
         let Evaluation { mut scores, mut failures, .. } = self.latest(class, integers.len())?;
         // A plugin that normalizes its own scores gets its integers back, whatever their range.
         if self.rule.is_none() || self.descriptor.normalize.is_own() {
-            self.judge(hook, self.has_worked(rows, &failures), &failures)?;
+            self.judge(hook, class, self.has_worked(rows, &failures), &failures)?;
             return Ok(integers);
         }
         if scores.is_empty() {
@@ -156,7 +156,7 @@ impl WasmPlugin {
         let exact = self.check_range(rows, &scores, &mut failures);
         let has_worked = self.has_worked(rows, &failures);
         self.drop_rejected(class, rows, &mut failures)?;
-        self.judge(hook, has_worked, &failures)?;
+        self.judge(hook, class, has_worked, &failures)?;
         self.check_scale(rows, &exact);
 
         let integers = exact.iter().map(|score| T::try_from(score.truncated()).unwrap_or_default()).collect();
@@ -221,7 +221,13 @@ impl WasmPlugin {
     }
 
     /// Counts and logs the failures of a call. Fails if the rule is broken for ordinary pods too.
-    fn judge(&mut self, hook: Hook, has_worked: bool, failures: &[Failure]) -> Result<(), PluginError> {
+    fn judge(
+        &mut self,
+        hook: Hook,
+        class: u32,
+        has_worked: bool,
+        failures: &[Failure],
+    ) -> Result<(), PluginError> {
         let Some(rule) = &mut self.rule else { return Ok(()) };
         let now = Instant::now();
         if let Some(line) = rule.log.end_window(now) {
@@ -247,7 +253,8 @@ impl WasmPlugin {
 
         let mut is_broken = false;
         if let Some(instance) = self.instance.as_mut().filter(|_| !has_worked && self.supervisor.probes()) {
-            match rule.probe.run(instance, &self.descriptor, hook, now) {
+            let pod = rule.classes.get(&class).map_or(&b"{}"[..], |class| &class.pod);
+            match rule.probe.run(instance, &self.descriptor, hook, pod, now) {
                 Ok(None) => {}
                 // The filter must go on deciding.
                 Ok(Some(_)) if matches!(hook, Hook::Score | Hook::RawScore) => is_broken = true,

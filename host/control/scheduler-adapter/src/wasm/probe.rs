@@ -1,6 +1,7 @@
 //! Distinguishes a rule that is broken from one that fails for some pods, nodes or watched objects.
 //!
-//! A hook that has ever worked is not broken. Otherwise it is if it fails on every node for an ordinary pod.
+//! A hook that has ever worked is not broken. Otherwise it is if it fails on every node, both for the pod at hand and
+//! for an ordinary one.
 //! A rule that reports a failure is still usable, so the probe runs in the same instance. It bypasses the cache.
 
 use super::evaluations::Hook;
@@ -65,12 +66,13 @@ impl Probe {
         Some(!self.failing.is_empty()).filter(|is_failing| *is_failing != was_failing)
     }
 
-    /// Returns the failure if a hook is broken.
+    /// Returns the failure if a hook is broken. The failed call for `pod` may have concerned only some nodes.
     pub(super) fn run(
         &mut self,
         instance: &mut Instance<SchedulerWorld>,
         descriptor: &Descriptor,
         hook: Hook,
+        pod: &[u8],
         now: Instant,
     ) -> Result<Option<String>, RuntimeError> {
         if self.proven.contains(&hook) || self.probed.get(&hook).is_some_and(|at| now < *at + VALIDITY) {
@@ -79,8 +81,14 @@ impl Probe {
         self.probed.insert(hook, now);
 
         let rows: Vec<u32> = self.live.iter().copied().collect();
-        let failure = fails_everywhere(instance, hook, &probe_fields(descriptor), &rows)?;
-        instance.release(CLASS)?;
+        let mut failure = None;
+        for pod in [&probe_fields(descriptor), pod] {
+            failure = fails_everywhere(instance, hook, pod, &rows)?;
+            instance.release(CLASS)?;
+            if failure.is_none() {
+                break;
+            }
+        }
         Ok(failure)
     }
 }

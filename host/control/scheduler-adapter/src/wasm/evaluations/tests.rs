@@ -190,6 +190,24 @@ fn a_filter_that_fails_everywhere_for_the_probe_opens_the_breaker() {
 }
 
 #[test]
+fn one_odd_node_does_not_suspend_a_rule_that_rejects_the_probe() {
+    // The probe's label has a hyphen.
+    let revision = Revision::new(Rule { scores: [FAILS, 0.0, 0.0], fails_for: b'-', ..Rule::default() });
+    let mut profile = Profile::new(String::new(), vec![Enabled::new(revision.open())]);
+    let mut table = NodeTable::new();
+    for name in ["a", "b", "c"] {
+        table.set_node(name, &NodeFacts::from_value(&json!({"metadata": {"name": name}})));
+    }
+
+    let masks = profile.ask(0, &table, true, Instant::now(), |plugin| {
+        plugin.prepare(1, b"{}")?;
+        Ok([plugin.filter(1, Rows::Some(&[0]))?, plugin.filter(1, Rows::All)?])
+    });
+    assert_eq!(masks.unwrap(), [[0], [0b110]]);
+    assert!(!revision.health.report().degraded);
+}
+
+#[test]
 fn a_broken_score_asks_for_a_rollback_and_stays_in_use() {
     let revision = Revision::score("default", [FAILS; 3]);
     assert_eq!(Cluster::new(revision.open()).nodes(), "abc");
