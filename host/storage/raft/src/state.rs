@@ -33,6 +33,8 @@ const GARBAGE_PACE: usize = 3;
 /// Idle time before each compaction step. At full speed, compacting five minutes of history would occupy a CPU for
 /// seconds.
 const GARBAGE_PAUSE: Duration = Duration::from_millis(4);
+/// Idle time before flushed memtables are released. Under continuous writes, the engine releases them by itself.
+const RELEASE_PAUSE: Duration = Duration::from_millis(250);
 
 /// Wakes the worker's thread.
 struct Unpark(Thread);
@@ -57,7 +59,11 @@ pub(crate) trait Engine: Send {
     fn is_backlogged(&self) -> bool {
         false
     }
-    /// Releases files that no view refers to any more.
+    /// Whether a large memtable has been flushed since the last release, and may still be in memory.
+    fn has_flushed(&self) -> bool {
+        false
+    }
+    /// Releases files and flushed memtables that no view refers to any more.
     fn release(&mut self) -> Result<(), TableError> {
         Ok(())
     }
@@ -155,6 +161,7 @@ impl Worker {
                         self.tidy();
                     }
                 }
+                Poll::Pending if self.is_release_due() => self.release_if_idle(),
                 Poll::Pending => thread::park(),
             }
         }
@@ -162,6 +169,25 @@ impl Worker {
         self.published.close();
         if let Err(error) = self.engine.sync() {
             tracing::warn!(%error, "the state could not be synced at shutdown");
+        }
+    }
+
+    /// A release writes a small table, so it needs a sound disk with free space.
+    fn is_release_due(&self) -> bool {
+        self.engine.has_flushed()
+            && self.published.poison().is_none()
+            && !self.published.has_hit_full_disk()
+            && !self.published.space.is_short()
+    }
+
+    /// Waits for [`RELEASE_PAUSE`], and releases unless a job arrives first.
+    fn release_if_idle(&mut self) {
+        let since = std::time::Instant::now();
+        thread::park_timeout(RELEASE_PAUSE);
+
+        let is_idle = since.elapsed() >= RELEASE_PAUSE && self.work.is_empty();
+        if is_idle && let Err(error) = self.release() {
+            self.published.write_failed(&chain(&error));
         }
     }
 

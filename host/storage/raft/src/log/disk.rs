@@ -19,7 +19,7 @@ use crate::record::{decode_entry, decode_log_id, decode_vote, encode_entry, enco
 use crate::space::Space;
 use crate::types::{LogId, MemberId, TypeConfig};
 use crate::{journal, versions};
-use fjall::{Database, Keyspace, OwnedWriteBatch, PersistMode};
+use fjall::{AbstractTree, Database, Keyspace, OwnedWriteBatch, PersistMode};
 use openraft::{Entry, Vote};
 use std::fs::File;
 use std::io::{self, ErrorKind};
@@ -65,6 +65,16 @@ impl Files {
         [&self.log, &self.meta]
             .into_iter()
             .try_for_each(|keyspace| seal_if_full(&self.db, keyspace, MEMTABLE_BYTES))
+    }
+
+    /// Frees flushed memtables, which the engine would keep for older snapshots until it seals the next one.
+    ///
+    /// No read may be in progress. That holds between jobs, because only the worker reads the log.
+    fn release(&self) -> fjall::Result<()> {
+        if self.log.tree.version_free_list_len() > 0 {
+            self.log.tree.get_version_history_lock().maintenance(self.log.path(), self.db.visible_seqno())?;
+        }
+        Ok(())
     }
 }
 
@@ -172,7 +182,11 @@ impl Disk {
 
     /// Runs jobs until told to stop.
     pub(crate) fn run(mut self, mut work: mpsc::UnboundedReceiver<Job>) {
-        while work.blocking_recv().is_some_and(|job| job.run(&mut self).is_continue()) {}
+        while work.blocking_recv().is_some_and(|job| job.run(&mut self).is_continue()) {
+            if let Some(Err(error)) = self.files.as_ref().map(Files::release) {
+                tracing::debug!(%error, "could not remove a replaced file of the log");
+            }
+        }
         if let Err(error) = self.files().and_then(|files| files.db.persist(PersistMode::SyncAll)) {
             tracing::warn!(%error, "the log could not be synced at shutdown");
         }

@@ -53,6 +53,11 @@ impl Keyspaces {
             Table::Meta => &self.meta,
         }
     }
+
+    /// Identifies the large memtables that take writes.
+    fn large_memtables(&self) -> [u64; 2] {
+        [&self.current, &self.old].map(|large| large.tree.active_memtable().id())
+    }
 }
 
 /// A point-in-time view of the tables.
@@ -102,6 +107,8 @@ pub(crate) struct Disk {
     space: Arc<Space>,
     /// Bytes written since the tables were last measured.
     unmeasured: usize,
+    /// [`Keyspaces::large_memtables`] at the last release.
+    released_at: [u64; 2],
     _lock: std::fs::File,
 }
 
@@ -147,7 +154,8 @@ impl Disk {
             raft: open("raft", SMALL_MEMTABLE_BYTES, BLOCK_BYTES)?,
         };
         let (keyspaces, space) = (Arc::new(keyspaces), space.clone());
-        let mut disk = Self { db, keyspaces, space, unmeasured: 0, _lock: directory.hold()? };
+        let released_at = keyspaces.large_memtables();
+        let mut disk = Self { db, keyspaces, space, unmeasured: 0, released_at, _lock: directory.hold()? };
         // The journal is synced before a table is written. If it is behind the tables, each table reflects a different
         // point in time. The first journal must not be empty, though later ones may be.
         let newest =
@@ -261,9 +269,16 @@ impl Engine for Disk {
             .any(|history| history.sealed_memtable_count() > 1)
     }
 
-    /// The engine keeps a replaced table until no view refers to it, and only looks for such tables when it flushes a
-    /// memtable.
+    fn has_flushed(&self) -> bool {
+        let Keyspaces { current, old, .. } = &*self.keyspaces;
+        self.keyspaces.large_memtables() != self.released_at
+            && [current, old].iter().all(|large| large.sealed_memtable_count() == 0)
+    }
+
+    /// The engine keeps a replaced table or a flushed memtable until no view refers to it, and only looks for those when
+    /// it seals a memtable.
     fn release(&mut self) -> Result<(), TableError> {
+        self.released_at = self.keyspaces.large_memtables();
         self.keyspaces.raft.rotate_memtable().map(drop).map_err(storage)
     }
 }
@@ -320,6 +335,23 @@ mod tests {
         });
         assert!(was_backlogged);
         assert_eq!(changes.len().unwrap(), 6000);
+    }
+
+    #[test]
+    fn a_release_frees_a_flushed_memtable() {
+        let path = tempfile::tempdir().unwrap();
+        let (mut disk, progress) = open(&Directory::claim(path.path()).unwrap());
+        disk.commit(vec![(Table::Current, vec![1], Some(vec![2]))], &progress).unwrap();
+        assert!(!disk.has_flushed());
+
+        disk.keyspaces.current.rotate_memtable_and_wait().unwrap();
+        assert!(disk.has_flushed() && disk.keyspaces.current.tree.version_free_list_len() > 0);
+
+        disk.commit(Vec::new(), &progress).unwrap();
+        let view = disk.tables();
+        disk.release().unwrap();
+        assert!(!disk.has_flushed() && disk.keyspaces.current.tree.version_free_list_len() == 0);
+        assert_eq!(view.get(Table::Current, &[1]).unwrap().unwrap(), vec![2]);
     }
 
     #[test]
