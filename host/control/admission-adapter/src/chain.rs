@@ -128,15 +128,6 @@ impl Chain {
     pub(super) fn links(&self) -> &[Arc<Link>] {
         &self.links
     }
-
-    /// Returns the plugins that match `request`, with their positions in the chain.
-    pub(super) fn matching(
-        &self,
-        phase: Phase,
-        request: &AdmissionRequest,
-    ) -> impl Iterator<Item = (usize, &Arc<Link>)> {
-        self.links.iter().enumerate().filter(move |(_, l)| l.concerns(phase, request))
-    }
 }
 
 impl Link {

@@ -146,25 +146,8 @@ impl PluginAdmission {
         requests: &mut [AdmissionRequest],
         rejections: Rejections,
     ) -> Vec<Verdict> {
-        let mut contexts = Vec::with_capacity(requests.len());
-        let mut known = Vec::with_capacity(requests.len());
-        let mut lists = Lists::default();
-        for request in &*requests {
-            let prefetched = self.context.prefetch(&chain, Phase::Validate, request, &mut lists).await;
-            known.push(memo::validated(&chain, request, &prefetched));
-            contexts.push(prefetched);
-        }
-
-        let verdicts = if known.iter().all(Option::is_some) {
-            known.into_iter().flatten().collect()
-        } else {
-            let cases = requests.iter_mut().map(lend).zip(contexts);
-            let cases = cases.map(|(request, context)| Case::new(request, context, Verdict::allow()));
-            let done = self.ask(Phase::Validate, chain.clone(), cases.collect()).await;
-            restore(requests, done)
-        };
-
-        let mut verdicts = rejections.apply(verdicts);
+        let done = self.run(Phase::Validate, chain.clone(), requests.iter_mut().map(lend).collect()).await;
+        let mut verdicts = rejections.apply(restore(requests, done));
         for (request, verdict) in requests.iter().zip(&mut verdicts) {
             if verdict.denied.is_none() {
                 verdict.denied = self.context.charge(&chain, request).err();

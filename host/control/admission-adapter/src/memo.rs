@@ -6,15 +6,16 @@
 //!
 //! Each cache belongs to one linked revision with one configuration, and is dropped with it.
 
-use super::chain::{Chain, Link};
+use super::chain::Link;
 use super::context::{self, Place, Prefetched};
-use super::{namespaces, wire};
+use super::namespaces;
+use super::wire::{self, Projection};
 use bytes::Bytes;
 use json_patch::{Patch, PatchOperation};
-use orlop_client::admission::{AdmissionRequest, Verdict};
+use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::admission::Message;
 use orlop_plugin::admission::Request;
-use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
+use orlop_plugin::manifest::admission::Phase;
 use parking_lot::Mutex;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
@@ -105,14 +106,14 @@ impl Memo {
 /// the attributes.
 pub(super) fn key(
     phase: Phase,
-    manifest: &AdmissionManifest,
     request: &AdmissionRequest,
+    projection: &Projection,
     context: &[Bytes],
 ) -> Key {
-    hash(phase, request, &wire::object(manifest, request), &wire::old_object(manifest, request), context)
+    hash(phase, request, &projection.object, &projection.old_object, context)
 }
 
-/// Like [`key`], for a request whose objects are already projected.
+/// Like [`key`], for a request in the form that the plugin gets.
 pub(super) fn projected_key(phase: Phase, request: &AdmissionRequest, projected: &Request) -> Key {
     hash(phase, request, &projected.object, &projected.old_object, &projected.context)
 }
@@ -150,14 +151,15 @@ fn hash(
     hash.finalize().into()
 }
 
-/// Returns the key of a request whose context was prefetched, or `None` if the plugin must be called.
+/// Returns the key of a request whose context was prefetched, with the projection that was made for it. Returns `None`
+/// if the plugin must be called.
 pub(super) fn prefetched_key(
     link: &Link,
     at: usize,
     phase: Phase,
     request: &AdmissionRequest,
     prefetched: &Prefetched,
-) -> Option<Key> {
+) -> Option<(Key, Projection)> {
     // A candidate needs a fresh verdict to compare with. Workers handle a Namespace that could not be looked up.
     if link.trial.is_some() || link.selection.has_namespaces() {
         return None;
@@ -166,7 +168,10 @@ pub(super) fn prefetched_key(
     let context = manifest.context.iter().enumerate();
     let context =
         context.map(|(i, declared)| context::prefetched(prefetched, Place::Active(at), i, declared, request));
-    Some(key(phase, manifest, request, &context.collect::<Option<Vec<_>>>()?))
+    let context = context.collect::<Option<Vec<_>>>()?;
+
+    let projection = Projection::of(manifest, request);
+    Some((key(phase, request, &projection, &context), projection))
 }
 
 /// Whether the plugin is skipped, because a required context object does not exist or the namespace is not selected.
@@ -180,26 +185,6 @@ pub(super) fn is_idle(link: &Link, at: usize, request: &AdmissionRequest, prefet
             context::prefetched(prefetched, Place::Active(at), i, declared, request)
                 .is_some_and(|json| declared.is_missing(&json))
         })
-}
-
-/// Returns the cached verdict of the validating plugins, or `None` if any of them must be called.
-pub(super) fn validated(
-    chain: &Chain,
-    request: &AdmissionRequest,
-    prefetched: &Prefetched,
-) -> Option<Verdict> {
-    let mut verdict = Verdict::allow();
-    for (at, link) in chain.matching(Phase::Validate, request) {
-        if is_idle(link, at, request, prefetched) {
-            continue;
-        }
-        let known = link.memo.get(&prefetched_key(link, at, Phase::Validate, request, prefetched)?)?;
-        if known.patch.is_some() {
-            return None;
-        }
-        wire::add_warnings(&link.active, &known.messages, &mut verdict);
-    }
-    Some(verdict)
 }
 
 #[cfg(test)]
@@ -231,7 +216,7 @@ mod tests {
         let manifest = json!({"phases": ["mutate"], "rules": [], "projection": ["spec"], "oldObject": true});
         let manifest = serde_json::from_value(manifest).unwrap();
         let context: Vec<Bytes> = context.iter().map(|c| Bytes::from_static(c.as_bytes())).collect();
-        let key = super::key(phase, &manifest, request, &context);
+        let key = super::key(phase, request, &Projection::of(&manifest, request), &context);
         assert_eq!(key, projected_key(phase, request, &wire::request(&manifest, request, context)));
         key
     }

@@ -14,9 +14,30 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 /// The maximum size of the message of a plugin that could not decide.
 const MAX_MESSAGE: usize = 2048;
 
+/// What a plugin sees of a request's objects.
+pub(super) struct Projection {
+    pub(super) object: Vec<u8>,
+    pub(super) old_object: Vec<u8>,
+}
+
+impl Projection {
+    pub(super) fn of(manifest: &AdmissionManifest, request: &AdmissionRequest) -> Self {
+        Self { object: object(manifest, request), old_object: old_object(manifest, request) }
+    }
+}
+
 /// The request as a plugin with this manifest sees it.
 pub(super) fn request(
     manifest: &AdmissionManifest,
+    request: &AdmissionRequest,
+    context: Vec<Bytes>,
+) -> Request {
+    projected_request(Projection::of(manifest, request), request, context)
+}
+
+/// Like [`request`], for objects that are already projected.
+pub(super) fn projected_request(
+    Projection { object, old_object }: Projection,
     request: &AdmissionRequest,
     context: Vec<Bytes>,
 ) -> Request {
@@ -35,8 +56,8 @@ pub(super) fn request(
         namespace: request.namespace.clone(),
         name: request.name.clone(),
         dry_run: request.dry_run,
-        object: object(manifest, request),
-        old_object: old_object(manifest, request),
+        object,
+        old_object,
         context: context.iter().map(|c| c.to_vec()).collect(),
         attributes: attributes(request),
         seed: seed(&request.uid),

@@ -13,7 +13,8 @@ use super::queue::Job;
 use super::shares::is_shared;
 use super::trial::{self, Decided, Shadow, Trial};
 use super::waiting::Pending;
-use super::{memo, namespaces, probe, wire};
+use super::wire::{self, Projection};
+use super::{memo, namespaces, probe};
 use bytes::Bytes;
 use orlop_apimachinery::Status;
 use orlop_client::admission::{AdmissionRequest, Operation, Verdict};
@@ -37,6 +38,8 @@ pub(super) struct Case {
     next: usize,
     /// The request's key in the current plugin's verdict cache.
     key: Option<memo::Key>,
+    /// The position of the plugin at which [`Self::recall`] has stopped, and the projection that it made for the key.
+    missed: Option<(usize, Projection)>,
     /// The decision in progress of the plugin at `next`.
     pub(super) pending: Option<Box<Pending>>,
     /// That of the latest decision, until it is passed to the plugin's shadow.
@@ -45,7 +48,16 @@ pub(super) struct Case {
 
 impl Case {
     pub(super) const fn new(request: AdmissionRequest, prefetched: Prefetched, verdict: Verdict) -> Self {
-        Self { request, prefetched, verdict, next: 0, key: None, pending: None, transcript: None }
+        Self {
+            request,
+            prefetched,
+            verdict,
+            next: 0,
+            key: None,
+            missed: None,
+            pending: None,
+            transcript: None,
+        }
     }
 
     /// Whether it must leave the worker before it can continue.
@@ -71,13 +83,24 @@ impl Case {
             {
                 continue;
             }
-            self.key = memo::prefetched_key(link, at, phase, &self.request, &self.prefetched);
+            let (key, projection) =
+                memo::prefetched_key(link, at, phase, &self.request, &self.prefetched).unzip();
+            self.key = key;
             if !recall(link, self) {
+                self.missed = projection.map(|projection| (at, projection));
                 return false;
             }
         }
         self.next = usize::MAX;
         true
+    }
+
+    /// What the plugin at `at` sees. No plugin runs between a miss and the call for it, so that projection is current.
+    fn projection(&mut self, at: usize, manifest: &AdmissionManifest) -> Projection {
+        match self.missed.take() {
+            Some((missed, projection)) if missed == at => projection,
+            _ => Projection::of(manifest, &self.request),
+        }
     }
 }
 
@@ -302,7 +325,8 @@ impl Worker {
                         .zip(&context)
                         .any(|(declared, json)| declared.is_missing(json)) => {}
                 Ok(context) => {
-                    let request = wire::request(manifest, &case.request, context);
+                    let request =
+                        wire::projected_request(case.projection(at, manifest), &case.request, context);
                     case.key = manifest.memoize.then(|| memo::projected_key(phase, &case.request, &request));
                     if recall(link, case) {
                         continue;
@@ -659,4 +683,26 @@ fn recall(link: &Link, case: &mut Case) -> bool {
     }
     wire::add_warnings(&link.active, &known.messages, &mut case.verdict);
     true
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::{anybody, create};
+    use serde_json::json;
+
+    #[test]
+    fn the_projection_of_a_miss_is_used_once_and_only_for_its_plugin() {
+        let manifest = serde_json::from_value(json!({"phases": ["mutate"], "rules": []})).unwrap();
+        let mut case = Case::new(create("shop", anybody()), Prefetched::new(), Verdict::allow());
+        let current = Projection::of(&manifest, &case.request).object;
+        let missed = || Some((1, Projection { object: b"kept".to_vec(), old_object: Vec::new() }));
+
+        case.missed = missed();
+        assert_eq!(case.projection(1, &manifest).object, b"kept");
+        assert_eq!(case.projection(1, &manifest).object, current);
+
+        case.missed = missed();
+        assert_eq!(case.projection(2, &manifest).object, current);
+    }
 }
