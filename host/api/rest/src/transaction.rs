@@ -14,7 +14,7 @@ use orlop_cacher::{status, storage};
 use orlop_client::admission::PolicyVersion;
 use orlop_registry::Row;
 use orlop_registry::quota::Consumption;
-use orlop_store::{Compare, Op, OpResult, Operand, Relation, Span, Store, Txn, TxnResult};
+use orlop_store::{Compare, Op, OpResult, Operand, Range, Relation, Span, Store, Txn, TxnResult};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -77,6 +77,16 @@ impl Transactions {
             Draft::new(object, declared)
         };
         draft.map_err(|e| status::from_storage(&e))
+    }
+
+    /// Reads the current revision of an object from the store, without decoding the object.
+    pub(crate) async fn revision(&self, target: &Target<'_>) -> Result<Option<u64>, Status> {
+        let row = target.row;
+        let Some(prefix) = row.storage() else { return Ok(None) };
+        let start = storage::key(prefix, if row.namespaced { target.namespace } else { "" }, target.name);
+
+        let found = self.store.range(Range { start, ..Range::default() }).await;
+        Ok(found.map_err(|e| status::from_store(&e))?.kvs.first().map(|kv| kv.mod_revision))
     }
 
     /// Writes an object if its key is still at `revision`. Revision 0 means that the key must not exist.

@@ -350,11 +350,11 @@ impl Writer {
         let changes_nothing = same(&new, &old) && self.has_storage_version(row, entry.object())?;
         // The cached object may be stale, and only a commit would detect that. This write may be reverting a change
         // that was acknowledged a moment ago.
-        if (query.dry_run || changes_nothing) && !fresh {
-            let stored = self.cache.read_from_store(row, target.namespace, target.name).await?;
-            if stored.as_ref().is_none_or(|stored| stored.object().meta().resource_version != revision) {
-                return Ok(Attempt::Again(stored));
-            }
+        if (query.dry_run || changes_nothing)
+            && !fresh
+            && self.transactions.revision(target).await? != Some(revision)
+        {
+            return Ok(Attempt::Refresh);
         }
         let consumption =
             self.quotas.consumption(target, hooks.is_limited_by_quota(target, part), Some(&old), Some(&new));
@@ -481,18 +481,26 @@ fn same(new: &Value, old: &Value) -> bool {
     };
     let is_version = |k: &str| k == "resourceVersion";
     new.iter().all(|(k, v)| {
-        is_version(k)
-            || old.get(k).is_some_and(|old| old == v || k == "managedFields" && untimed(old) == untimed(v))
+        is_version(k) || old.get(k).is_some_and(|old| old == v || k == "managedFields" && same_owners(old, v))
     }) && old.keys().all(|k| is_version(k) || new.contains_key(k))
+}
+
+/// The fields of an entry of `managedFields`, apart from its timestamp.
+const OWNERSHIP: [&str; 5] = ["manager", "operation", "apiVersion", "subresource", "fieldsV1"];
+
+/// Whether two `managedFields` differ only in the timestamps and the order of their entries.
+fn same_owners(old: &Value, new: &Value) -> bool {
+    let is_same = |(old, new): (&Value, &Value)| OWNERSHIP.iter().all(|key| old[key] == new[key]);
+    let lists = old.as_array().zip(new.as_array());
+
+    // Only entries that have moved need to be serialized and sorted.
+    lists.is_some_and(|(old, new)| old.len() == new.len() && old.iter().zip(new).all(is_same))
+        || untimed(old) == untimed(new)
 }
 
 fn untimed(managers: &Value) -> BTreeSet<String> {
     let entries = managers.as_array().into_iter().flatten();
-    let untimed = entries.map(|entry| {
-        ["manager", "operation", "apiVersion", "subresource", "fieldsV1"]
-            .map(|key| entry[key].to_string())
-            .concat()
-    });
+    let untimed = entries.map(|entry| OWNERSHIP.map(|key| entry[key].to_string()).concat());
     // The entries are ordered by their timestamps.
     untimed.collect()
 }
@@ -530,5 +538,26 @@ fn claims_of(reservation: Option<&dyn Reserved>, object: &Value) -> Result<Claim
 fn keep(reservation: Option<Box<dyn Reserved>>) {
     if let Some(reservation) = reservation {
         reservation.keep();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn only_the_timestamps_and_the_order_of_managers_are_ignored() {
+        let entry = |manager: &str, field: &str, time: &str| json!({"manager": manager, "time": time, "fieldsV1": {field: {}}});
+        let (a, b) = (entry("a", "f:x", "1"), entry("b", "f:y", "2"));
+        let old = json!([a, b]);
+
+        assert!(same_owners(&old, &json!([entry("a", "f:x", "2"), b])));
+        assert!(same_owners(&old, &json!([b, entry("a", "f:x", "3")])));
+        for new in
+            [json!([a]), json!([a, entry("b", "f:z", "2")]), json!([a, entry("c", "f:y", "2")]), Value::Null]
+        {
+            assert!(!same_owners(&old, &new) && !same_owners(&new, &old), "{new}");
+        }
     }
 }
