@@ -55,7 +55,7 @@ pub struct JobOptions {
     /// Labels that the nodes must have, separated by commas
     #[arg(long, short = 'C', value_name = "LABEL=VALUE")]
     pub(crate) constraint: Option<String>,
-    /// Working directory in your home or a project directory [default: the current directory]
+    /// Working directory, which the job must share with this host [default: the current directory]
     #[arg(long, short = 'D', alias = "workdir", value_name = "DIR")]
     pub(crate) chdir: Option<String>,
     /// Environment variables for the job, separated by commas: ALL, NONE, NAME to copy yours, or NAME=VALUE
