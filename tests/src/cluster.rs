@@ -2,6 +2,7 @@
 
 mod cases;
 mod dev;
+mod released;
 
 pub use cases::Case;
 
@@ -119,8 +120,7 @@ impl Cluster {
         copy_policies(dir.path())?;
         fs::create_dir(dir.path().join("manifests"))?;
         if let Some(archive) = options.data {
-            let archive = repository().join("tests/fixtures/data").join(archive);
-            succeed(Command::new("tar").arg("-C").arg(dir.path()).arg("-xzf").arg(archive))?;
+            released::unpack(archive, dir.path())?;
         }
         let netns = NetNs::new()?;
         let mut cluster = Self {

@@ -1,5 +1,7 @@
 //! Data directories from earlier releases open without loss. `tests/fixtures/data/README.md` describes their contents.
 
+mod extensions;
+
 use anyhow::{Result, ensure};
 use orlop_tests::{Cluster, Options, binary, plugin_cache, succeed};
 use std::fs;
@@ -109,6 +111,54 @@ fn the_data_directory_of_c972697d_opens_without_loss() -> Result<()> {
     pods_can_be_deleted(&c)
 }
 
+#[test]
+fn the_data_directory_of_784e278a_opens_without_loss() -> Result<()> {
+    let c = open("784e278a.tar.gz", &[])?;
+    objects_and_pods_are_intact(&c)?;
+    volume_has_its_data(&c)?;
+    array_job_finishes(&c)?;
+
+    extensions::rule_decides(&c)?;
+    extensions::rollout_continues(&c)?;
+    extensions::pin_holds(&c)?;
+    extensions::children_stay_and_finalizer_runs(&c)?;
+    pods_can_be_deleted(&c)
+}
+
+fn volume_has_its_data(c: &Cluster) -> Result<()> {
+    let seen = c.kubectl(&["-n", "kept", "exec", "keeper", "--", "cat", "/data/table"])?;
+    ensure!(seen == "rows\n", "{seen}");
+
+    // The PersistentVolume has the original path, so a new pod finds it only through `identity.json`.
+    let log = read_volume(c)?;
+    ensure!(log == "rows\n7:8\n", "{log}");
+    Ok(())
+}
+
+/// Task 1 had succeeded, 2 had failed, 3 was running and 4 was waiting.
+fn array_job_finishes(c: &Cluster) -> Result<()> {
+    let job = "job/sweep-946716578";
+    c.wait_for(&["-n", "kept", job], "{.status.completedIndexes} {.status.failedIndexes}", "0,2,3 1")?;
+
+    let queued = ["-n", "kept", "queuedjob/job-sweep-946716578-ab03b"];
+    c.wait_for(&queued, "{.status.phase} {.status.outcome}", "Finished Failed")?;
+
+    let explanation = orlop(c, &format!("queue explain -n kept {job}"))?;
+    ensure!(explanation.contains("Succeeded tasks: 1,3,4\nFailed tasks: 2\n"), "{explanation}");
+
+    let failed = ["-n", "kept", "pods", "--selector=batch.kubernetes.io/job-completion-index=1"];
+    ensure!(c.jsonpath(&failed, "{.items[*].status.containerStatuses[0].state.terminated.exitCode}")? == "3");
+
+    for (index, result) in [(2, "square 9\n"), (3, "square 16\n")] {
+        let task = format!("--selector=batch.kubernetes.io/job-completion-index={index}");
+        let succeeded = ["-n", "kept", "pods", &task, "--field-selector=status.phase=Succeeded"];
+        let log =
+            c.kubectl(&["-n", "kept", "logs", &c.jsonpath(&succeeded, "{.items[0].metadata.name}")?])?;
+        ensure!(log.ends_with(result), "{log}");
+    }
+    Ok(())
+}
+
 fn controller_keeps_its_children(c: &Cluster) -> Result<()> {
     let patch = r#"--patch={"spec": {"length": 21}}"#;
     c.kubectl(&["-n", "kept", "patch", "password/database", "--type=merge", patch])?;
@@ -153,19 +203,19 @@ fn history_is_intact(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn volume_backup_is_restored(c: &Cluster) -> Result<()> {
-    let read = || {
-        c.apply(READER)?;
-        c.wait_for(&["-n", "kept", "pod/reader"], "{.status.phase}", "Succeeded")?;
-        let log = c.kubectl(&["-n", "kept", "logs", "reader"])?;
-        c.kubectl(&["-n", "kept", "delete", "pod/reader"]).map(|_| log)
-    };
+fn read_volume(c: &Cluster) -> Result<String> {
+    c.apply(READER)?;
+    c.wait_for(&["-n", "kept", "pod/reader"], "{.status.phase}", "Succeeded")?;
+    let log = c.kubectl(&["-n", "kept", "logs", "reader"])?;
+    c.kubectl(&["-n", "kept", "delete", "pod/reader"]).map(|_| log)
+}
 
+fn volume_backup_is_restored(c: &Cluster) -> Result<()> {
     // The first pod binds the new PVC.
-    read()?;
+    read_volume(c)?;
     c.orlop(&["backup", "restore-volumes", &c.dir().join("backups").to_string_lossy()])?;
 
-    let log = read()?;
+    let log = read_volume(c)?;
     ensure!(log == "rows\n7:8\n", "{log}");
     Ok(())
 }
