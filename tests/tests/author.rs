@@ -96,10 +96,10 @@ fn every_rust_template_builds_and_passes_its_tests_unchanged() -> Result<()> {
                 .current_dir(directory.path().join(&name)),
         )?;
     }
-    author.works(&["new", "my-cloud", "--kind", "cloud"])?;
+    author.works(&["new", "far-cloud", "--kind", "cloud"])?;
     // The missing module is built first.
-    says(&author.works(&["test", "my-cloud"])?, "1 passed, 0 failed")?;
-    says(&author.fails(&["bench", "my-cloud"])?, "cloud plugins cannot be benchmarked")?;
+    says(&author.works(&["test", "far-cloud"])?, "1 passed, 0 failed")?;
+    says(&author.fails(&["bench", "far-cloud"])?, "cloud plugins cannot be benchmarked")?;
     Ok(())
 }
 
