@@ -141,7 +141,7 @@ fn array_job_finishes(c: &Cluster) -> Result<()> {
     c.wait_for(&["-n", "kept", job], "{.status.completedIndexes} {.status.failedIndexes}", "0,2,3 1")?;
 
     let queued = ["-n", "kept", "queuedjob/job-sweep-946716578-ab03b"];
-    c.wait_for(&queued, "{.status.phase} {.status.outcome}", "Finished Failed")?;
+    c.wait_for(&queued, "{.status.phase} {.status.outcome} {.status.exitCode}", "Finished Failed 3")?;
 
     let explanation = orlop(c, &format!("queue explain -n kept {job}"))?;
     ensure!(explanation.contains("Succeeded tasks: 1,3,4\nFailed tasks: 2\n"), "{explanation}");

@@ -44,8 +44,10 @@ impl EndedPod {
         let code =
             containers.map(|it| number(&it["state"]["terminated"]["exitCode"])).find(|code| *code != 0);
         let code = code.filter(|_| outcome != Outcome::Succeeded && !was_stopped(REQUEUED_REASON));
-        let exit =
-            |code: i64| Some(Exit { is_kept: !pod.is_being_deleted(), time, code: code.try_into().ok()? });
+        let is_disrupted =
+            items(&status["conditions"]).any(|it| it["type"] == "DisruptionTarget" && it["status"] == "True");
+        let is_own = !pod.is_being_deleted() && !is_disrupted;
+        let exit = |code: i64| Some(Exit { is_own, time, code: code.try_into().ok()? });
 
         Some(Self {
             uid: pod.uid().into(),

@@ -24,8 +24,8 @@ fn worst(outcomes: impl IntoIterator<Item = Option<Outcome>>) -> Option<Outcome>
 /// The exit of a container that failed. The greatest is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Exit {
-    /// The pods that a Job deletes after a failure must not hide its cause.
-    pub(super) is_kept: bool,
+    /// Whether the pod failed by itself. One that was deleted or disrupted must not hide the cause of a failure.
+    pub(super) is_own: bool,
     pub(super) time: Time,
     pub(super) code: i32,
 }
@@ -69,7 +69,7 @@ impl Summary {
             nodes: status.nodes.iter().filter(|_| status.start_time.is_some()).cloned().collect(),
             requests: status.requests.clone(),
             hours: status.hours.iter().filter_map(|(name, it)| Some((name.clone(), it.as_f64()?))).collect(),
-            exit: status.exit_code.map(|code| Exit { is_kept: true, time: 0, code }),
+            exit: status.exit_code.map(|code| Exit { is_own: true, time: 0, code }),
             reported: PodCounts {
                 succeeded: status.succeeded_pods.unwrap_or(0),
                 failed: status.failed_pods.unwrap_or(0),
