@@ -119,8 +119,25 @@ fn rollout_metrics(numbers: &Numbers) -> Value {
     let times =
         |t: &orlop_plugin_set::comparison::Times| json!({ "mean": whole(t.mean), "p99": whole(t.p99) });
     json!({
-        "seconds": numbers.elapsed.as_secs(),
+        // In whole minutes, because each change rewrites the Plugin, which can contain its module.
+        "seconds": numbers.elapsed.as_secs() / 60 * 60,
         "activeMicroseconds": times(&numbers.active),
         "candidateMicroseconds": times(&numbers.candidate),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    #[test]
+    fn an_idle_stage_changes_the_status_once_a_minute() {
+        let after = |seconds| {
+            rollout_metrics(&Numbers { elapsed: Duration::from_secs(seconds), ..Numbers::default() })
+        };
+
+        assert_eq!(after(60), after(119));
+        assert_eq!(after(120)["seconds"], 120);
+    }
 }
