@@ -10,6 +10,7 @@ use crate::pod::Uid;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, number, text};
 use orlop_batch::{JOB_LABEL, Outcome, REQUEUED_REASON, reason};
+use orlop_sdk::planner::Time;
 use serde_json::Value;
 use std::collections::HashMap;
 
@@ -40,26 +41,33 @@ impl EndedPod {
             Outcome::Failed
         };
 
-        let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
-        let code =
-            containers.map(|it| number(&it["state"]["terminated"]["exitCode"])).find(|code| *code != 0);
-        let code = code.filter(|_| outcome != Outcome::Succeeded && !was_stopped(REQUEUED_REASON));
-        let is_disrupted =
-            items(&status["conditions"]).any(|it| it["type"] == "DisruptionTarget" && it["status"] == "True");
-        let is_own = !pod.is_being_deleted() && !is_disrupted;
-        let exit = |code: i64| Some(Exit { is_own, time, code: code.try_into().ok()? });
+        let has_failed = outcome != Outcome::Succeeded && !was_stopped(REQUEUED_REASON);
 
         Some(Self {
             uid: pod.uid().into(),
             job: (pod.namespace().into(), pod.label(JOB_LABEL)?.into()),
             outcome,
-            exit: code.and_then(exit),
+            exit: failed_exit(pod, status, time).filter(|_| has_failed),
             is_completed: match pod.controller_ref() {
                 Some(owner) => &*owner.kind != "Job" && outcome == Outcome::Succeeded,
                 None => outcome != Outcome::Cancelled,
             },
         })
     }
+}
+
+/// Returns the exit of the pod's first container that failed.
+fn failed_exit(pod: &Object, status: &Value, time: Time) -> Option<Exit> {
+    let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
+    let exit = containers.map(|it| &it["state"]["terminated"]).find(|exit| number(&exit["exitCode"]) != 0)?;
+
+    // After a reboot, a node reports 137 for the containers that it no longer finds.
+    let has_vanished = matches!(text(&exit["reason"]), "ContainerStatusUnknown" | "Unknown");
+    let is_disrupted =
+        items(&status["conditions"]).any(|it| it["type"] == "DisruptionTarget" && it["status"] == "True");
+    let is_own = !pod.is_being_deleted() && !is_disrupted && !has_vanished;
+
+    Some(Exit { is_own, time, code: number(&exit["exitCode"]).try_into().ok()? })
 }
 
 /// The ended pods that still exist.

@@ -24,7 +24,7 @@ fn worst(outcomes: impl IntoIterator<Item = Option<Outcome>>) -> Option<Outcome>
 /// The exit of a container that failed. The greatest is reported.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Exit {
-    /// Whether the pod failed by itself. One that was deleted or disrupted must not hide the cause of a failure.
+    /// Whether the pod failed by itself. One that was stopped from outside must not hide the cause of a failure.
     pub(super) is_own: bool,
     pub(super) time: Time,
     pub(super) code: i32,
