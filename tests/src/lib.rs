@@ -112,6 +112,15 @@ pub fn within<T>(limit: Duration, what: &str, mut probe: impl FnMut() -> Result<
     }
 }
 
+/// Waits until all CRDs are established. As on Kubernetes, `kubectl wait` fails on one that has no conditions yet.
+///
+/// # Errors
+/// Fails on a timeout, with kubectl's error.
+pub fn wait_for_crds(kubectl: impl Fn(&[&str]) -> Result<String>) -> Result<()> {
+    let wait = || kubectl(&["wait", "crd", "--all", "--for=condition=Established"]).map(drop);
+    eventually("the CRDs to be established", || Ok(wait().ok())).or_else(|_| wait())
+}
+
 /// A probe that starts processes must leave CPU time for whatever it is waiting for, and more of it in a long wait.
 fn poll_interval(probe_time: Duration, waited: Duration) -> Duration {
     let interval = probe_time.clamp(Duration::from_millis(10), Duration::from_millis(300));

@@ -1,7 +1,7 @@
 //! CustomResourceDefinitions with kubectl and the controllers.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Cluster, cases, eventually};
+use orlop_tests::{Cluster, cases, eventually, wait_for_crds};
 
 const DEFINITION: &str = include_str!("crd/widgets.yaml");
 
@@ -24,8 +24,7 @@ fn install(c: &Cluster) -> Result<()> {
         out.contains("customresourcedefinition.apiextensions.k8s.io/widgets.example.com created"),
         "{out}"
     );
-    c.kubectl(&["wait", "--for=condition=Established", "crd/widgets.example.com", "--timeout=30s"])?;
-    Ok(())
+    wait_for_crds(|args| c.kubectl(args))
 }
 
 fn refused(c: &Cluster, manifest: &str, why: &str) -> Result<()> {
@@ -163,7 +162,7 @@ fn crds_survive_a_restart_and_changes_apply_immediately() -> Result<()> {
     ensure!(!out.success && unknown.iter().any(|u| out.stderr.contains(u)), "{out:?}");
 
     c.apply(DEFINITION)?;
-    c.kubectl(&["wait", "--for=condition=Established", "crd/widgets.example.com", "--timeout=30s"])?;
+    wait_for_crds(|args| c.kubectl(args))?;
     ensure!(c.kubectl(&["get", "widgets", "-o", "name"])?.is_empty(), "a new type begins empty");
     Ok(())
 }

@@ -263,7 +263,8 @@ async function findsAndSortsCustomResources(page) {
     metadata: { name: "databases.example.com" },
     spec,
   });
-  await kubectl("wait --for=condition=Established crd/databases.example.com");
+  const status = () => kubectl("get crd/databases.example.com --output=jsonpath={.status.conditions}");
+  await eventually("the CRD to be established", async () => (await status()).includes("InitialNamesAccepted"));
   const database = (name, spec, labels) => ({
     apiVersion: "example.com/v1",
     kind: "Database",

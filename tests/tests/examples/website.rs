@@ -1,6 +1,7 @@
 //! The controller and its custom resource.
 
 use super::*;
+use orlop_tests::wait_for_crds;
 
 fn website(page: &str, replicas: u32) -> String {
     format!(
@@ -28,7 +29,7 @@ fn shows(c: &Cluster, page: &str) -> Result<()> {
 fn a_website_becomes_a_page_that_is_served() -> Result<()> {
     let c = Cluster::start()?;
     c.apply(&fs::read_to_string(repository().join("examples/plugins/website-controller/crd.yaml"))?)?;
-    c.kubectl(&["wait", "--for=condition=Established", "crd/websites.example.org", "--timeout=30s"])?;
+    wait_for_crds(|args| c.kubectl(args))?;
     apply(&c, "website-controller", None)?;
     let refused = c.try_apply(&website("hello", 11))?;
     ensure!(!refused.success && refused.stderr.contains("spec.replicas"), "{refused:?}");

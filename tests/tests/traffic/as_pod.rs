@@ -3,7 +3,7 @@
 use super::machines::on;
 use super::says;
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{Machines, Running, eventually, succeed};
+use orlop_tests::{Machines, Running, eventually, succeed, wait_for_crds};
 use std::process::Stdio;
 
 const MASTER: u8 = 0;
@@ -279,7 +279,7 @@ fn policies_see_the_ingress_without_a_tunnel() -> Result<()> {
 
 fn the_reported_entry_opens_a_closed_http_route(site: &Site) -> Result<()> {
     site.m.apply(MASTER, &super::gateway::definitions().to_string())?;
-    site.m.kubectl(MASTER, &["wait", "crd", "--all", "--for=condition=Established"])?;
+    wait_for_crds(|args| site.m.kubectl(MASTER, args))?;
     for (kind, spec) in [
         ("GatewayClass", "{controllerName: orlop.dev/ingress}"),
         (

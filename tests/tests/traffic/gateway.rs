@@ -2,7 +2,7 @@
 
 use crate::traffic::{Site, certificate};
 use anyhow::{Result, ensure};
-use orlop_tests::Cluster;
+use orlop_tests::{Cluster, wait_for_crds};
 use serde_json::{Value, json};
 
 const GROUP: &str = "gateway.networking.k8s.io";
@@ -30,7 +30,7 @@ pub(super) fn definitions() -> Value {
 
 fn install(s: &Site<'_>) -> Result<()> {
     s.c.apply(&definitions().to_string())?;
-    s.c.kubectl(&["wait", "crd", "--all", "--for=condition=Established"]).map(drop)
+    wait_for_crds(|args| s.c.kubectl(args))
 }
 
 pub(super) fn routes_match_filter_and_report_errors(c: &Cluster) -> Result<()> {

@@ -2,10 +2,11 @@
 
 use crate::software::namespace::{Namespace, expect};
 use anyhow::{Result, ensure};
+use orlop_tests::wait_for_crds;
 
 /// An operator handles the creation, update and deletion of a custom resource, with status, Events, children and a finalizer.
 pub(crate) fn kopf(ns: &Namespace<'_>) -> Result<()> {
-    ns.kubectl(&["wait", "--for=condition=Established", "crd/greetings.example.com"])?;
+    wait_for_crds(|args| ns.kubectl(args))?;
     let greet = |name: &str| {
         ns.apply(&format!(
             "{{apiVersion: example.com/v1, kind: Greeting, metadata: {{name: g}}, spec: {{name: {name}}}}}"
