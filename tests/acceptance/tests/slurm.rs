@@ -14,7 +14,7 @@ const CONDA_PREFIX: &str = "/srv/software/conda";
 fn scripts_and_events_have_the_same_results() -> Result<()> {
     let sources = repository().join("tests/acceptance/tests/slurm");
     apt(&["slurm-wlm", "munge", "environment-modules", "busybox-static", "openssl"])?;
-    let image = cached("modules-image-1", |directory| {
+    let image = cached("modules-image-2", |directory| {
         succeed(Command::new(sources.join("image.sh")).arg(directory)).map(drop)
     })?;
     let software = cached("slurm-conda-1", |directory| {
