@@ -52,8 +52,9 @@ same 'input, output and exit codes of tasks' <<'END'
 script a.sh '#SBATCH -N2 -n3 -o a.out -e errors' 'printf "x\ny" | srun -l cat | sort' \
     'srun printf "[%s]\n" "a  b" "" "it'"'"'s \$x" | sort' \
     'srun -o task-%t.out sh -c "echo \$SLURM_PROCID; echo error >&2"' \
+    'srun -o own-%t.out -e shared.out sh -c "echo \$SLURM_PROCID; [ \$SLURM_PROCID != 0 ] || echo error >&2"' \
     'srun sh -c "echo error >&2" 2>&1 >/dev/null | grep -c error' \
-    'srun seq -f "row %g end" 50000 | sort | md5sum' \
+    'srun /usr/bin/seq -f "row %g end" 50000 | sort | md5sum' \
     'srun -n1 -N1 -o both.out -e both.out sh -c "echo output; sleep 1; echo error >&2"' \
     'srun sh -c "exit \$((SLURM_PROCID * 3))"; echo $?' \
     'srun -K sh -c "[ \$SLURM_PROCID = 2 ] && exit 3; exec sleep 30"; echo $?' \

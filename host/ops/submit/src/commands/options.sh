@@ -27,7 +27,7 @@ read_options() {
         read_value
     done
 
-    [ "$_error" != "$_output" ] || _error=
+    case $_error in '' | "$_output") _error= _is_merged=1 ;; *) _is_merged= ;; esac
     [ $# -gt 0 ] || abort 'srun needs a program'
     if ! command -v "$1" >/dev/null && [ -f "./$1" ]; then _value=./$1; shift; set -- "$_value" "$@"; fi
 

@@ -1,7 +1,8 @@
 # srun: starts a step. Other nodes get their part through the mailbox that workers.sh serves.
 
 # The variables that tasks.sh needs.
-_passed='_arguments _directory _workdir _first _count _devices _gpus_per_task _label _is_buffered _kill _output _error'
+_passed='_arguments _directory _workdir _first _count _devices _gpus_per_task _label _kill'
+_passed="$_passed _output _error _is_merged _is_buffered"
 
 export_step() {
     _names= _counts= _previous= _repeats=0

@@ -28,7 +28,7 @@ redirect() {
     case $1$_output in '' | shared | shared*%t*) ;; *)
         expand "$_output"
         command exec >"$_file" || abort "srun cannot write to $_file"
-        [ -n "$_error" ] || exec 2>&1
+        [ -z "$_is_merged" ] || exec 2>&1
         _output=
         ;;
     esac
@@ -66,7 +66,10 @@ enter_task() {
 
 start_task() {
     enter_task $1
+    # No other task writes to this file, and two pipes would reorder its output and errors.
+    case $_is_merged:$_output in 1:?*) _is_buffered= ;; esac
     redirect
+
     _last=$((SLURM_NTASKS - 1))
     [ -z "$_label" ] || _label=$(printf "%${#_last}d: " $SLURM_PROCID)
     [ -z "$_label$_is_buffered" ] || buffer_lines /orlop/run/lines-$SLURM_STEP_ID-task.$1 "$_label"
