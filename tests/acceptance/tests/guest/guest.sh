@@ -34,7 +34,7 @@ exec unshare --pid --fork --mount-proc sh -ec '
     umount /sys/fs/cgroup
     mount --bind /dev/null /usr/sbin/runc
     mount --make-rshared /
-    exec unshare --cgroup sh -ec "mount -t cgroup2 none /sys/fs/cgroup; orlop server $ORLOP_FLAGS; exit"'
+    exec unshare --cgroup sh -ec "mount -t cgroup2 none /sys/fs/cgroup; orlop server \$ORLOP_FLAGS; exit"'
 SCRIPT
     systemd-run --unit orlop-container --property Delegate=yes --property EnvironmentFile=/etc/orlop/orlop.env \
         --property KillSignal=SIGKILL --collect sh -e /run/container.sh
