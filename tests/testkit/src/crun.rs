@@ -19,7 +19,7 @@ const SCRIPT: &str = r#"
         mount -t tmpfs none /sys/fs/cgroup
         for name in *; do
             if [ -L "$name" ]; then cp -P "$name" /sys/fs/cgroup
-            elif [ "$name" != unified ]; then
+            elif mountpoint --quiet "./$name"; then
                 mkdir "/sys/fs/cgroup/$name"
                 mount --no-canonicalize --move "./$name" "/sys/fs/cgroup/$name"
             fi
