@@ -44,6 +44,15 @@ fi
 for units in /usr/lib/systemd/system /usr/lib/systemd/system-generators /etc/systemd/system; do mount -t tmpfs units $units; done
 mount --bind /proc/sys/net /proc/sys/net && mount --rbind /proc/sys /proc/sys && mount -o remount,bind,ro /proc/sys
 mount -o remount,bind,ro /sys
+# With cgroup v1, systemd adds directories to the tmpfs that holds the hierarchies, and remounts it read-only.
+if [ ! -f /sys/fs/cgroup/cgroup.procs ]; then
+    mkdir cgroup
+    mount -t tmpfs -o mode=755 cgroup cgroup
+    for hierarchy in $(awk '$3 ~ /^cgroup2?$/ {print $2}' /proc/mounts | sort -u); do
+        mount --bind -o X-mount.mkdir "$hierarchy" "cgroup/${hierarchy##*/}"
+    done
+    mount --move cgroup /sys/fs/cgroup
+fi
 for device in /dev/console /dev/kmsg; do [ ! -e $device ] || mount --bind /dev/null $device; done
 cd /etc/systemd/system
 for target in sysinit basic network-online; do printf '[Unit]\nDefaultDependencies=no\n' >$target.target; done
