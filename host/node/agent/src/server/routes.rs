@@ -220,9 +220,13 @@ async fn logs(State(server): State<Server>, at: Target, query: Query) -> Handler
     let (tx, rx) = mpsc::channel::<Bytes>(8);
     let cancel = server.cancel.clone();
     server.tasks.spawn(async move {
-        if let Err(error) = follow::stream(path, options, ended, tx, cancel).await {
-            tracing::debug!(%error, "a log stream ended early");
-        }
+        let Err(error) = follow::stream(path.clone(), options, ended, tx.clone(), cancel).await else {
+            return;
+        };
+
+        // The status code has been sent, so the error ends the body, as with the kubelet.
+        let message = format!("failed to read the log {}: {error}\n", path.display());
+        let _ = tx.send(message.into()).await;
     });
     let lines = Body::from_stream(ReceiverStream::new(rx).map(Ok::<_, Infallible>));
     Ok(([(header::CONTENT_TYPE, "text/plain")], lines).into_response())

@@ -60,6 +60,29 @@ async fn ask(
 }
 
 #[tokio::test]
+async fn an_unreadable_log_is_not_served_as_empty() {
+    let mut c = Cluster::new();
+    c.start();
+    let uid = c.create("web", one());
+    c.until_ready("web").await;
+
+    let registry: Arc<Registry> = Arc::default();
+    let server = test_server(&c, registry.clone(), &CancellationToken::new());
+    let pod = serde_json::from_value(c.pod("web").unwrap()).unwrap();
+    registry.put_for_tests(&uid, Arc::new(pod), "c", &c.runtime.running("c").remove(0));
+
+    let log = c.config.pod_log_dir("default", "web", &uid).join("c/0.log");
+    std::fs::remove_file(&log).unwrap();
+    std::fs::create_dir(&log).unwrap();
+    std::fs::write(log.join("file"), "").unwrap();
+
+    for query in ["", "?tailLines=1", "?follow=true"] {
+        let (_, body) = get(&server, &format!("/containerLogs/default/web/c{query}")).await;
+        assert!(body.starts_with(&format!("failed to read the log {}: ", log.display())), "{query}: {body}");
+    }
+}
+
+#[tokio::test]
 async fn logs_pods_and_exec() {
     let mut c = Cluster::new();
     let cancel = CancellationToken::new();
