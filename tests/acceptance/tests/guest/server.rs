@@ -86,6 +86,17 @@ impl Server {
         retry(script, || equal(&succeed(self.command(&format!("exec {pod} -- sh -ec")).arg(script))?, wanted))
     }
 
+    /// Returns a pod's status and events, its log files, and the last messages of containerd and the kernel.
+    fn describe(&self, pod: &str) -> String {
+        let script = format!(
+            "tail -v /var/log/pods/default_{pod}_*/*/* || true
+             journalctl --no-pager --output cat --lines 80 --unit containerd
+             dmesg | tail -n 40"
+        );
+        let parts = [self.kubectl(&format!("describe pod {pod}")), self.guest.run(&script)];
+        parts.map(|part| part.unwrap_or_else(|error| format!("{error:#}"))).join("\n")
+    }
+
     /// Checks Services, DNS, egress, a node port and a NetworkPolicy.
     fn check_network(&self) -> Result<()> {
         let script = "timeout 60 wget -qO- web.default.svc.cluster.local. | cut -d' ' -f1
@@ -189,10 +200,8 @@ fn confinement(s: &mut Server) -> Result<()> {
         ("localhost", "test (enforce)"),
     ] {
         // Not systemd-resolved's stub, which a pod cannot reach.
-        equal(
-            &s.kubectl(&format!("logs confined -c {container}"))?,
-            &format!("{wanted} nameserver 10.214.0.1"),
-        )?;
+        let log = s.kubectl(&format!("logs confined -c {container}"))?;
+        equal(&log, &format!("{wanted} nameserver 10.214.0.1")).with_context(|| s.describe("confined"))?;
     }
     let oom = "{.status.containerStatuses[?(@.name==\"oom\")].state.terminated['reason','exitCode']}";
     let terminated = s.kubectl(&format!("get pod confined -o jsonpath={oom}"))?;
