@@ -4,6 +4,7 @@ mod cancel;
 mod envtest;
 mod nodes;
 mod plugin;
+mod rules;
 pub(crate) mod selection;
 
 use anyhow::{Context, Result, ensure};

@@ -29,6 +29,25 @@ pub const PROBE_BYTES: usize = 16 << 10;
 const FIRST_BACKOFF: Duration = Duration::from_secs(1);
 const MAX_BACKOFF: Duration = Duration::from_secs(120);
 
+/// A kind of call. Once a revision has handled one, it is *proven* for that kind.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Call {
+    Mutate,
+    Validate,
+    Prepare,
+    Filter,
+    Score,
+}
+
+impl From<Phase> for Call {
+    fn from(phase: Phase) -> Self {
+        match phase {
+            Phase::Mutate => Self::Mutate,
+            Phase::Validate => Self::Validate,
+        }
+    }
+}
+
 /// A health snapshot for the manager and for users.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
@@ -54,8 +73,8 @@ pub struct Health {
     /// As `report.open`; changed while `state` is locked, read without it.
     open: AtomicBool,
     baseline_requested: AtomicBool,
-    /// Indexed by [`Phase`].
-    proven: [AtomicBool; 2],
+    /// Indexed by [`Call`].
+    proven: [AtomicBool; 5],
     calls: AtomicU64,
     reasons: Mutex<BTreeMap<&'static str, u64>>,
     memory: AtomicI64,
@@ -72,6 +91,8 @@ struct State {
     probing: bool,
     /// Whether the breaker opened since the last check. A successful probe does not reset this.
     tripped: bool,
+    /// The call for which a scheduling rule has failed its probe.
+    broken: Option<Call>,
     report: Report,
 }
 
@@ -91,6 +112,7 @@ impl Health {
             backoff: FIRST_BACKOFF,
             probing: false,
             tripped: false,
+            broken: None,
             report: Report::default(),
         };
         Self {
@@ -205,10 +227,15 @@ impl Health {
         self.open.load(Ordering::Acquire)
     }
 
-    /// Has the revision rolled back if that is possible. The breaker does not move.
-    pub fn request_rollback(&self) {
-        self.state.lock().tripped = true;
+    /// Records the call for which a scheduling rule has failed its probe. The breaker does not move.
+    pub fn set_broken(&self, call: Option<Call>) {
+        self.state.lock().broken = call;
         self.changed.notify_one();
+    }
+
+    /// Whether a scheduling rule has failed its probe for a call that it has never handled.
+    pub fn is_broken(&self) -> bool {
+        self.state.lock().broken.is_some_and(|call| !self.is_proven(call))
     }
 
     /// Sets [`Report::degraded`].
@@ -230,14 +257,15 @@ impl Health {
         }
     }
 
-    /// Whether an admission revision has ever handled a request in this phase, on any master.
-    pub fn is_proven(&self, phase: Phase) -> bool {
-        self.proven[phase as usize].load(Ordering::Relaxed)
+    /// Whether the revision has ever handled such a call, on any master.
+    pub fn is_proven(&self, call: impl Into<Call>) -> bool {
+        self.proven[call.into() as usize].load(Ordering::Relaxed)
     }
 
-    pub fn set_proven(&self, phase: Phase) {
-        if !self.is_proven(phase) {
-            self.proven[phase as usize].store(true, Ordering::Relaxed);
+    pub fn set_proven(&self, call: impl Into<Call>) {
+        let call = call.into();
+        if !self.is_proven(call) {
+            self.proven[call as usize].store(true, Ordering::Relaxed);
             self.changed.notify_one();
         }
     }

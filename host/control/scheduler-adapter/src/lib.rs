@@ -15,7 +15,7 @@ use orlop_plugin::scheduler::SchedulerWorld;
 use orlop_plugin::{Kind, Plugin, PluginOptions, Runtime};
 use orlop_plugin_set::access;
 use orlop_plugin_set::comparison::{Candidate, Mode};
-use orlop_plugin_set::health::{Health, MemoryUse};
+use orlop_plugin_set::health::{Call, Health, MemoryUse};
 use orlop_plugin_set::monitor::Monitor;
 use orlop_plugin_set::sections;
 use orlop_plugin_set::{ActivePlugin, FailurePolicy, PluginSets};
@@ -103,16 +103,20 @@ impl Supervisor for Record {
         self.health.blame(Instant::now());
     }
 
-    fn request_rollback(&self) {
-        self.health.request_rollback();
+    fn is_proven(&self, call: Call) -> bool {
+        self.health.is_proven(call)
+    }
+
+    fn set_proven(&self, call: Call) {
+        self.health.set_proven(call);
+    }
+
+    fn set_broken(&self, call: Call) {
+        self.health.set_broken(Some(call));
     }
 
     fn set_failing(&self, is_failing: bool) {
         self.health.set_degraded(is_failing);
-    }
-
-    fn probes(&self) -> bool {
-        true
     }
 
     fn admits(&self) -> bool {

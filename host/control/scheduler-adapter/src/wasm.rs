@@ -19,7 +19,7 @@ use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta, w
 use evaluations::{Hook, Rule};
 use orlop_plugin::scheduler::{SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError, WorldRef};
-use orlop_plugin_set::ignored;
+use orlop_plugin_set::{health, ignored};
 use orlop_scheduler::framework::{
     Binder, Call, Cost, Delta, Descriptor, Details, Explanation, ObjectChange, PluginError, Prepared, Reason,
     Reply, Rows, SchedulerPlugin, Stale, Supervised, Synced,
@@ -40,17 +40,25 @@ pub trait Supervisor: Send {
     /// The last failure was the plugin's own, not that of one pod.
     fn blame(&self) {}
 
-    /// Asks for the previous revision. If there is none, the plugin is still called.
-    fn request_rollback(&self) {}
+    /// Whether a rule has ever handled such a call. Otherwise it is probed when it fails on every node.
+    fn is_proven(&self, call: health::Call) -> bool {
+        let _ = call;
+        true
+    }
+
+    /// Records that a rule has handled such a call.
+    fn set_proven(&self, call: health::Call) {
+        let _ = call;
+    }
+
+    /// Records that a rule has failed its probe, which asks for the previous revision. The rule is still called.
+    fn set_broken(&self, call: health::Call) {
+        let _ = call;
+    }
 
     /// Records whether one of a rule's hooks has only ever failed.
     fn set_failing(&self, is_failing: bool) {
         let _ = is_failing;
-    }
-
-    /// Whether a rule that fails on every node is probed, and fails as a whole if it does so for an ordinary pod too.
-    fn probes(&self) -> bool {
-        false
     }
 
     /// Whether the plugin may be called now. After `true`, the outcome is reported to [`Self::ended`].

@@ -59,7 +59,7 @@ pub(crate) struct MasterReport {
     /// The scope of its active revision, while `status.admission` lacks that because release 0.2.0 leads.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) admission: Option<Scope>,
-    /// The modules and settings that have handled a request.
+    /// The modules and settings that have handled a request or a pod.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) proven: Vec<String>,
     /// The endpoints whose latest request from this master failed.

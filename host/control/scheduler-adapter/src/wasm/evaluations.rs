@@ -1,7 +1,7 @@
 //! Completes the results of a rule with what it reports through `orlop:extensions/evaluations`.
 //!
-//! A failure concerns one node, and the instance is kept. The failure policy is applied here, below the cache. Only a
-//! rule that fails on every node for the [probe](super::probe) fails the call.
+//! A failure concerns one node, and the instance is kept. The failure policy is applied here, below the cache. It never
+//! fails the call or suspends the rule, so it cannot delay other pods. Only the [probe](super::probe) rolls a rule back.
 
 #[cfg(test)]
 mod tests;
@@ -12,6 +12,7 @@ use super::probe::Probe;
 use crate::trial::bit;
 use orlop_plugin::PluginError as RuntimeError;
 use orlop_plugin::scheduler::{self as wit, Evaluation, Failure};
+use orlop_plugin_set::health::Call;
 use orlop_scheduler::framework::{
     Details, ExactScore, Explanation, Hooks, Normalize, PluginError, Prepared, Reason, Rows,
 };
@@ -21,12 +22,22 @@ use std::collections::HashMap;
 use std::time::Instant;
 
 /// The calls that a rule evaluates.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hook {
     Prepare,
     Filter,
     Score,
     RawScore,
+}
+
+impl From<Hook> for Call {
+    fn from(hook: Hook) -> Self {
+        match hook {
+            Hook::Prepare => Self::Prepare,
+            Hook::Filter => Self::Filter,
+            Hook::Score | Hook::RawScore => Self::Score,
+        }
+    }
 }
 
 struct Class {
@@ -220,7 +231,7 @@ impl WasmPlugin {
         Err(PluginError::NeedsName)
     }
 
-    /// Counts and logs the failures of a call. Fails if the rule is broken for ordinary pods too.
+    /// Counts and logs the failures of a call. Probes a filter that has never worked.
     fn judge(
         &mut self,
         hook: Hook,
@@ -233,8 +244,14 @@ impl WasmPlugin {
         if let Some(line) = rule.log.end_window(now) {
             self.plugin.log_error(&line);
         }
+
+        let call = Call::from(hook);
+        if has_worked {
+            self.supervisor.set_proven(call);
+        }
+        let is_proven = self.supervisor.is_proven(call);
         if (has_worked || !failures.is_empty())
-            && let Some(is_failing) = rule.probe.note(hook, has_worked)
+            && let Some(is_failing) = rule.probe.note(call, is_proven)
         {
             self.supervisor.set_failing(is_failing);
         }
@@ -250,21 +267,19 @@ impl WasmPlugin {
         }
         rule.details.failed = failures.iter().map(|failure| failure.position).collect();
         rule.details.failure = Some(message.clone());
-
-        let mut is_broken = false;
-        if let Some(instance) = self.instance.as_mut().filter(|_| !has_worked && self.supervisor.probes()) {
-            let pod = rule.classes.get(&class).map_or(&b"{}"[..], |class| &class.pod);
-            match rule.probe.run(instance, &self.descriptor, hook, pod, now) {
-                Ok(None) => {}
-                // The filter must go on deciding.
-                Ok(Some(_)) if matches!(hook, Hook::Score | Hook::RawScore) => is_broken = true,
-                Ok(Some(message)) => return Err(self.fail(&RuntimeError::RuleFailed { message })),
-                Err(error) => return Err(self.fail(&error)),
-            }
-        }
         self.supervisor.ended(Err(&RuntimeError::RuleFailed { message: message.clone() }));
-        if is_broken {
-            self.supervisor.request_rollback();
+
+        // A failed score keeps no pod waiting, and a rollback for its sake would replace the filter too.
+        if is_proven || call == Call::Score || !self.descriptor.hooks.has(Hooks::FILTER) {
+            return Ok(());
+        }
+        let (Some(instance), Some(class)) = (&mut self.instance, rule.classes.get(&class)) else {
+            return Ok(());
+        };
+        match rule.probe.is_broken(instance, &self.descriptor, call, &class.pod, now) {
+            Ok(true) => self.supervisor.set_broken(call),
+            Ok(false) => {}
+            Err(error) => return Err(self.fail(&error)),
         }
         Ok(())
     }

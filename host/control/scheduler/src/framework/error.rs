@@ -21,7 +21,7 @@ pub enum PluginError {
         /// What was wrong with it.
         message: String,
     },
-    /// A rule has failed on every node, also for an ordinary pod. The instance is discarded.
+    /// A rule has failed for a node. Only recordings have this error, because the call itself succeeds.
     #[error("rule failed: {message}")]
     RuleFailed {
         /// The error, with the author's file and line if they are known.

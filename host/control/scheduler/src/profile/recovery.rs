@@ -30,11 +30,6 @@ impl Loaded {
         }
 
         self.needs_reset = true;
-        if matches!(error, PluginError::RuleFailed { .. }) {
-            // The adapter has already probed the rule.
-            self.recover(Symptom::AnyPod, error, table, now);
-            return;
-        }
         if self.probed.is_none_or(|at| now >= at + PROBE_VALIDITY) {
             if self.probe(table).is_err() {
                 self.recover(Symptom::AnyPod, error, table, now);

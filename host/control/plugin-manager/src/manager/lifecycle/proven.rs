@@ -1,22 +1,22 @@
-//! Records in `status.masters` that a custom admission plugin has handled a request.
+//! Records in `status.masters` that a custom admission plugin has handled a request, or a scheduling rule a pod.
 //!
 //! A record names a module with its settings, not a revision number. It therefore applies before the first call after
 //! any activation: a restart, a rollback or a promotion, on any master.
 
 use super::Lifecycle;
 use crate::manager::observed::Observed;
-use orlop_plugin::Digest;
-use orlop_plugin::manifest::admission::Phase;
+use orlop_plugin::{Digest, Kind};
 use orlop_plugin_set::ActivePlugin;
+use orlop_plugin_set::health::Call;
 
-/// More than both phases of the revisions that are kept by default.
+/// More than all calls of the revisions that are kept by default.
 const MAX_RECORDS: usize = 32;
 
-/// Tells the active revision in which phases any master has seen it work.
+/// Tells the active revision for which calls any master has seen it work.
 pub(super) fn apply(active: &ActivePlugin, observed: &Observed) {
-    for (phase, record) in names(active) {
+    for (call, record) in names(active) {
         if observed.reports.iter().any(|report| report.proven.contains(&record)) {
-            active.health.set_proven(phase);
+            active.health.set_proven(call);
         }
     }
 }
@@ -34,8 +34,8 @@ pub(super) fn records(life: &Lifecycle, identity: &str, departed: &[String]) -> 
     }
 
     for plugin in life.loaded() {
-        for (phase, record) in names(plugin) {
-            if plugin.health.is_proven(phase) && !all.contains(&record) {
+        for (call, record) in names(plugin) {
+            if plugin.health.is_proven(call) && !all.contains(&record) {
                 all.push(record);
             }
         }
@@ -44,10 +44,13 @@ pub(super) fn records(life: &Lifecycle, identity: &str, departed: &[String]) -> 
     all.split_off(all.len().saturating_sub(MAX_RECORDS))
 }
 
-fn names(plugin: &ActivePlugin) -> Vec<(Phase, String)> {
-    if plugin.builtin || plugin.manifest().admission.is_none() {
-        return Vec::new();
-    }
+fn names(plugin: &ActivePlugin) -> Vec<(Call, String)> {
+    let calls: &[(Call, &str)] = match plugin.manifest().kind {
+        _ if plugin.builtin => return Vec::new(),
+        Kind::Admission => &[(Call::Mutate, "mutate"), (Call::Validate, "validate")],
+        Kind::Scheduler => &[(Call::Prepare, "prepare"), (Call::Filter, "filter"), (Call::Score, "score")],
+        _ => return Vec::new(),
+    };
 
     let options = &plugin.options;
     let limits = format!("{} {}", options.limits.memory_bytes, options.deadline.as_millis());
@@ -55,5 +58,5 @@ fn names(plugin: &ActivePlugin) -> Vec<(Phase, String)> {
 
     // The second hash is short, so that it does not confirm the guess of a secret in the configuration.
     let name = format!("{:.12}-{settings:.4}", plugin.digest().hex());
-    vec![(Phase::Mutate, format!("{name}/mutate")), (Phase::Validate, format!("{name}/validate"))]
+    calls.iter().map(|(call, suffix)| (*call, format!("{name}/{suffix}"))).collect()
 }

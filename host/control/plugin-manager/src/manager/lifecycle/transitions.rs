@@ -477,6 +477,7 @@ impl Lifecycle {
     /// Replaces the active revision, and forgets the problems of the previous one.
     fn set_active(&mut self, plugin: Arc<ActivePlugin>) {
         proven::apply(&plugin, self.observed());
+        plugin.health.set_broken(None);
         self.revisions.set_active(plugin);
 
         self.crd_check = None;

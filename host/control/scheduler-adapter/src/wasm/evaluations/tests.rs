@@ -149,7 +149,7 @@ fn odd_pods_neither_suspend_nor_restart_a_rule() {
     cluster.schedule("odd", "odd!").unwrap_err();
     assert!(!revision.health.report().degraded);
     assert!(revision.health.report().failures >= 10);
-    assert!(!revision.health.take_tripped());
+    assert!(!revision.health.take_tripped() && !revision.health.is_broken());
 }
 
 #[test]
@@ -176,21 +176,35 @@ fn a_cached_failure_is_reported_again() {
 }
 
 #[test]
-fn a_filter_that_fails_everywhere_for_the_probe_opens_the_breaker() {
+fn a_filter_that_fails_everywhere_for_the_probe_is_broken_and_stays_in_use() {
     let revision = Revision::filter([FAILS; 3]);
     let mut cluster = Cluster::new(revision.open());
-    for (name, backoff) in [("first", 1), ("second", 2), ("third", 0)] {
-        assert!(!revision.health.take_tripped());
-        assert!(cluster.schedule(name, "web").unwrap_err().contains(FAILURE));
-        cluster.now += Duration::from_secs(backoff);
+    for n in 0..5 {
+        let message = cluster.schedule(&format!("web-{n}"), &n.to_string()).unwrap_err();
+        assert_eq!(message, format!("0/3 nodes are available: 3 plugin Fixture failed: {FAILURE}."));
     }
 
-    assert!(revision.health.take_tripped() && revision.health.is_open());
+    assert!(revision.health.is_broken() && !revision.health.is_open());
     assert_eq!(revision.health.report().last, Some(("RuleFailed", FAILURE.to_owned())));
 }
 
 #[test]
-fn one_odd_node_does_not_suspend_a_rule_that_rejects_the_probe() {
+fn a_filter_that_works_once_is_not_broken_in_any_instance() {
+    // The probe's label has a hyphen.
+    let revision = Revision::new(Rule { fails_for: b'-', ..Rule::default() });
+    let mut cluster = Cluster::new(revision.open());
+    cluster.schedule("odd", "odd-one").unwrap_err();
+    assert!(revision.health.is_broken());
+
+    cluster.schedule("web", "web").unwrap();
+    assert!(!revision.health.is_broken());
+
+    Cluster::new(revision.open()).schedule("odd", "odd-one").unwrap_err();
+    assert!(!revision.health.is_broken() && !revision.health.report().degraded);
+}
+
+#[test]
+fn one_odd_node_does_not_break_a_rule_that_rejects_the_probe() {
     // The probe's label has a hyphen.
     let revision = Revision::new(Rule { scores: [FAILS, 0.0, 0.0], fails_for: b'-', ..Rule::default() });
     let mut profile = Profile::new(String::new(), vec![Enabled::new(revision.open())]);
@@ -204,15 +218,15 @@ fn one_odd_node_does_not_suspend_a_rule_that_rejects_the_probe() {
         Ok([plugin.filter(1, Rows::Some(&[0]))?, plugin.filter(1, Rows::All)?])
     });
     assert_eq!(masks.unwrap(), [[0], [0b110]]);
-    assert!(!revision.health.report().degraded);
+    assert!(!revision.health.report().degraded && !revision.health.is_broken());
 }
 
 #[test]
-fn a_broken_score_asks_for_a_rollback_and_stays_in_use() {
+fn a_score_that_always_fails_is_degraded_and_stays_in_use() {
     let revision = Revision::score("default", [FAILS; 3]);
     assert_eq!(Cluster::new(revision.open()).nodes(), "abc");
 
-    assert!(revision.health.take_tripped() && !revision.health.is_open());
+    assert!(!revision.health.is_broken() && !revision.health.is_open());
     assert!(revision.health.report().degraded);
 }
 
