@@ -98,6 +98,8 @@ async fn containers_get_their_grace_period_and_start_again_after_the_boot() {
     assert_eq!(stops.iter().map(|(id, _)| *id).collect::<Vec<_>>(), order);
     assert!(stops[0].1.parse::<u32>().unwrap() > 60, "the pod's own grace period: {stops:?}");
     assert!(c.runtime.running("db").is_empty(), "nothing is restarted meanwhile");
+    c.until("db", "it is out of its Services", |pod| !ready(pod) && pod["status"]["phase"] == "Running")
+        .await;
     c.stop().await;
 
     c.config.shutdown = Shutdown::default();

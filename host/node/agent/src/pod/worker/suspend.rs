@@ -5,12 +5,18 @@ use crate::pod::actions::containers::KillInputs;
 use crate::pod::model::Op;
 use crate::shutdown::in_order;
 use crate::shutdown::interruption::Interruption;
+use futures::future::{OptionFuture, join};
 use jiff::Timestamp;
+use orlop_apimachinery::ErrorChain;
+use orlop_client::ApiClient;
+use serde_json::json;
 use tokio_util::sync::CancellationToken;
 
 impl Worker {
-    /// Runs `preStop` hooks, sends stop signals and waits, as for a deleted pod. Then it does nothing until `cancel`, so no
-    /// container is restarted. The sandbox, the volumes and the status stay for the next boot.
+    /// Reports the pod as not ready, runs `preStop` hooks, sends stop signals and waits, as for a deleted pod. Then it does
+    /// nothing until `cancel`, so no container is restarted.
+    ///
+    /// The sandbox, the volumes and the rest of the status stay for the next boot.
     pub(super) async fn suspend(mut self, cancel: CancellationToken) {
         self.ops.clear();
         let limit = self.handle.suspend_within.get().copied().unwrap_or(0);
@@ -43,6 +49,27 @@ impl Worker {
             suspended.cancel();
             std::future::pending::<()>().await;
         };
-        cancel.run_until_cancelled(stop).await;
+
+        let api_uid = self.api.as_ref().filter(|api| !api.has_ended()).map(|api| &*api.uid);
+        let (client, namespace, name) =
+            (self.deps.client.as_ref(), self.model.namespace(), self.model.name());
+        let report = OptionFuture::from(api_uid.map(|uid| report_not_ready(client, namespace, name, uid)));
+        cancel.run_until_cancelled(join(report, stop)).await;
+    }
+}
+
+/// Takes a pod out of its Services. After a failure, the masters do that once the node's Lease has expired.
+async fn report_not_ready(client: &dyn ApiClient, namespace: &str, name: &str, uid: &str) {
+    let ready = json!({
+        "type": "Ready",
+        "status": "False",
+        "reason": "NodeShutdown",
+        "message": "the node is shutting down",
+        "lastTransitionTime": format!("{:.0}", Timestamp::now()),
+    });
+    let patch = json!({"metadata": {"uid": uid}, "status": {"conditions": [ready]}});
+
+    if let Err(error) = crate::api::patch_status(client, namespace, name, patch.to_string().into()).await {
+        tracing::warn!(namespace, name, error = %ErrorChain(&error), "cannot report that a pod is stopping");
     }
 }
