@@ -45,6 +45,7 @@ async fn reconcile(file: &File, options: &Options) -> Result<()> {
         true => Some(work.fleet.view().await),
         false => stores.first().map(|_| Err(Error::NoMasterRunning)),
     };
+    let starts_masters = matches!(view, Some(Err(_)));
     let view = match view {
         Some(Err(error)) if stores.iter().all(|(_, facts)| facts.runs) => {
             return Err(error.during(Stage::ReadingCluster));
@@ -83,7 +84,7 @@ async fn reconcile(file: &File, options: &Options) -> Result<()> {
     if !failed.is_empty() {
         return Err(Error::NotApplied(failed));
     }
-    match (steps.is_empty(), options.dry_run) {
+    match (steps.is_empty() && !starts_masters, options.dry_run) {
         (true, _) => print_line!("The cluster matches the file; nothing was changed."),
         (false, true) => print_line!("Nothing was changed."),
         (false, false) => {

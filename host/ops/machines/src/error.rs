@@ -186,6 +186,12 @@ pub enum UpgradeError {
          all to one version first, and go one release at a time"
     )]
     Skew { oldest: String, from: Version, newest: String, to: Version },
+    #[error(
+        "{to} cannot run these plugins: {}; delete them, or follow \"Before you roll back to {to}\" in the manual's \
+         page \"Upgrading\"",
+        plugins.join(", ")
+    )]
+    NewerPlugins { to: Version, plugins: Vec<String> },
     #[error("no machine has kept an earlier version than it runs; pass one with --to")]
     NoPreviousVersion,
 }

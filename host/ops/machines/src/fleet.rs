@@ -97,11 +97,17 @@ impl<'a> Fleet<'a> {
 
     /// Runs a query on the first master that responds.
     pub(crate) async fn query<T: DeserializeOwned>(&self, query: &Query) -> Result<T> {
-        let script = format!(
-            "printf %s {} | newest cluster ask --data-dir \"$data\"",
-            quote(&serde_json::to_string(query).map_err(Error::Request)?)
-        );
-        self.on_any_master(&script).await
+        self.ask("newest", query).await
+    }
+
+    /// As [`Self::query`], but with the installed binary even if another one is staged.
+    pub(crate) async fn query_installed<T: DeserializeOwned>(&self, query: &Query) -> Result<T> {
+        self.ask("$program", query).await
+    }
+
+    async fn ask<T: DeserializeOwned>(&self, binary: &str, query: &Query) -> Result<T> {
+        let query = quote(&serde_json::to_string(query).map_err(Error::Request)?);
+        self.on_any_master(&format!("printf %s {query} | {binary} cluster ask --data-dir \"$data\"")).await
     }
 
     /// Returns what the staged binary has to say about the running cluster.

@@ -132,6 +132,23 @@ fn check_skew(view: &View, moves: &[(&str, Version)]) -> Result<()> {
     Ok(())
 }
 
+/// Fails if a master is to return to a release that cannot run some of the cluster's plugins. An admission plugin among
+/// them would reject all its requests.
+async fn check_plugins(fleet: &Fleet<'_>, staged: &[Staged<'_>]) -> Result<()> {
+    let loses_programs = |one: &&Staged<'_>| {
+        one.machine.wanted.is_master && one.to < Version::WITH_PROGRAMS && Version::WITH_PROGRAMS <= one.from
+    };
+    let Some(master) = staged.iter().find(loses_programs) else { return Ok(()) };
+
+    let plugins = fleet.query_installed(&Query::NewerPlugins).await;
+    let plugins: Vec<String> = plugins.map_err(|error| error.during(Stage::ReadingCluster))?;
+    if plugins.is_empty() {
+        Ok(())
+    } else {
+        Err(UpgradeError::NewerPlugins { to: master.to, plugins }.into())
+    }
+}
+
 async fn execute(
     fleet: &Fleet<'_>,
     chosen: &[(&Machine<'_>, Facts)],
@@ -151,6 +168,8 @@ async fn execute(
     };
     let view = fleet.view().await.map_err(|error| error.during(Stage::ReadingCluster))?;
     check_skew(&view, &staged.iter().map(|one| (one.machine.name(), one.to)).collect::<Vec<_>>())?;
+    check_plugins(fleet, &staged).await?;
+
     // Masters must never be older than workers, so they go first in an upgrade and last in a rollback. The leader is
     // the last master, so leadership moves only once.
     let leads = |name: &str| view.master(name).is_some_and(|master| master.role == "leader");

@@ -15,6 +15,9 @@ const FILE: &str = "version.json";
 pub struct Version([u32; 3]);
 
 impl Version {
+    /// The first release that runs a Plugin's source files.
+    pub(crate) const WITH_PROGRAMS: Self = Self([0, 4, 0]);
+
     /// Returns this binary's version, parsed from the form that the API reports.
     #[must_use]
     pub fn own() -> Self {

@@ -116,6 +116,11 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
         hosts.on(2, r#"sed -i.kept 's/"dataFormat":[0-9]*/"dataFormat":99/' /var/lib/orlop/version.json"#)?;
         hosts.says("upgrade --rollback", 1, "has written format 99")?;
         hosts.on(2, "cd /var/lib/orlop; mv version.json.kept version.json")?;
+        if old == "0.3.0" {
+            hosts.kubectl(&format!("apply -f {}", newer_plugin(&hosts)?.display()))?;
+            hosts.says("upgrade --rollback --dry-run", 1, "newer (spec.strandedFinalizers)")?;
+            hosts.kubectl("delete plugin newer")?;
+        }
         let said =
             hosts.says("upgrade --rollback --drain", 0, &format!("5 of 5 machines were brought to {old}"))?;
         ensure!(said.find("worker-2 (") < said.find("node-1 ("), "workers go back first");
@@ -157,6 +162,17 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     ensure!(said.contains(&format!("this host has version {far} and the cluster has {old}")), "{said}");
     hosts.says("cluster apply", 0, "worker-2: start")?;
     Ok(())
+}
+
+/// Writes a Plugin with a field that 0.3.0 lacks.
+fn newer_plugin(hosts: &Hosts) -> Result<std::path::PathBuf> {
+    let spec = "{enabled: false, source: {inline: AGFzbQ==}, strandedFinalizers: {example.org/old: Remove}}";
+    let file = hosts.path("newer.yaml");
+    std::fs::write(
+        &file,
+        format!("{{apiVersion: orlop.dev/v1, kind: Plugin, metadata: {{name: newer}}, spec: {spec}}}"),
+    )?;
+    Ok(file)
 }
 
 /// Packages the binary `$1` as version `$2`, with the scripts and the unit from `$0`, the `packaging` directory.
