@@ -2,6 +2,7 @@
 
 use anyhow::{Context, Result};
 use orlop_kubeconfig::dev_cluster::HINT;
+use orlop_machines::print_line;
 use sha2::{Digest, Sha256};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -287,7 +288,7 @@ pub fn set_aside(directory: &Path) -> Result<()> {
             )
         })?;
         let name = directory.file_name().unwrap_or_default().display();
-        println!(
+        print_line!(
             "moved the previous {name} directory to {}; remove it once the cluster works",
             kept.display()
         );

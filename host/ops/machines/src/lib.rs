@@ -5,6 +5,7 @@
 #![forbid(unsafe_code)]
 
 /// Prints a line, and ignores a closed standard output so that the work continues.
+#[macro_export]
 macro_rules! print_line {
     ($($description:tt)*) => {{
         use std::io::Write;

@@ -3,6 +3,7 @@
 use crate::store::snapshot::{REVISION_BUMP, restore};
 use anyhow::{Context, Result, ensure};
 use orlop_backup::{CLUSTER, ENCRYPTION, MODULES, PKI, POLICIES, SNAPSHOT, Unpacked};
+use orlop_machines::print_line;
 use orlop_pki::Keyring;
 use orlop_roles::directories::{Layout, set_aside};
 use std::fs;
@@ -56,7 +57,7 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
         .zip(theirs)
         .is_some_and(|(own, theirs)| own.lineage == theirs.lineage && own.generation >= theirs.generation)
     {
-        println!("this host keeps its keys, which are the same as the backup's or newer");
+        print_line!("this host keeps its keys, which are the same as the backup's or newer");
     } else {
         set_aside(&layout.pki())?;
         put(&backup.path(PKI), &layout.pki())?;
@@ -73,19 +74,19 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
             flags += &format!(" {flag} {}", directory.join(name).display());
         }
     }
-    println!(
+    print_line!(
         "restored. Start this master with the flags that the masters used before, then run `orlop rejoin` on the others"
     );
-    println!(
+    print_line!(
         "workers that joined after the backup register again, without labels and taints that were added to them"
     );
     if !backup.volumes()?.is_empty() {
-        println!(
+        print_line!(
             "volumes are unchanged; to restore them, run `orlop backup restore-volumes` once their nodes are running"
         );
     }
     if !flags.is_empty() {
-        println!("use these restored configuration files:{flags}");
+        print_line!("use these restored configuration files:{flags}");
     }
     Ok(())
 }

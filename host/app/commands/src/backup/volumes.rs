@@ -6,6 +6,7 @@ use anyhow::{Result, bail, ensure};
 use orlop_apimachinery::ErrorChain;
 use orlop_backup::{BackupError, Location, Unpacked, Volume, Volumes, current_claims};
 use orlop_client::HttpsClient;
+use orlop_machines::print_line;
 use orlop_node::fstab;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,9 +29,9 @@ pub(crate) struct RestoreArgs {
 pub(super) fn print(volumes: &[Volume]) {
     for volume in volumes {
         match (&volume.error, &volume.warning) {
-            (Some(error), _) => println!("volume {}: not included: {error}", volume.claim),
-            (None, Some(warning)) => println!("volume {}: unreliable: {warning}", volume.claim),
-            (None, None) => println!("volume {}: {} bytes", volume.claim, volume.bytes()),
+            (Some(error), _) => print_line!("volume {}: not included: {error}", volume.claim),
+            (None, Some(warning)) => print_line!("volume {}: unreliable: {warning}", volume.claim),
+            (None, None) => print_line!("volume {}: {} bytes", volume.claim, volume.bytes()),
         }
     }
 }
@@ -104,11 +105,11 @@ impl Search<'_> {
 
         let VolumeCopy { volume, time, is_from_newest } = copies.remove(best);
         if skips_unreliable {
-            println!(
+            print_line!(
                 "volume {claim}: using its latest reliable copy, from {time:.0}; to use a newer one, name that backup"
             );
         } else if !is_from_newest && volume.error.is_none() {
-            println!(
+            print_line!(
                 "volume {claim}: its latest copy is from {time:.0}, because later backups have no usable one"
             );
         }
@@ -122,8 +123,8 @@ impl Search<'_> {
                 eprintln!("warning: the copy of volume {claim} is unreliable: {warning}");
             }
             match self.data.restore(client, &volume, replace).await {
-                Ok(None) => println!("volume {claim}: restored"),
-                Ok(Some(aside)) => println!("volume {claim}: restored; its previous files are in {aside}"),
+                Ok(None) => print_line!("volume {claim}: restored"),
+                Ok(Some(aside)) => print_line!("volume {claim}: restored; its previous files are in {aside}"),
                 Err(error) => {
                     eprintln!("{}", printable(&error));
                     // A failed restore has changed nothing.
@@ -155,7 +156,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
         unread.push(newest.clone());
         let mut search = Search { data: &data, newest: &newest, unread, copies: BTreeMap::new() };
         let (name, time) = search.start().await?;
-        println!("restoring from {name}, taken {time:.0}");
+        print_line!("restoring from {name}, taken {time:.0}");
 
         let wants_all = args.claims.is_empty();
         let mut wanted: BTreeSet<String> = args.claims.iter().cloned().collect();
@@ -178,7 +179,7 @@ pub(super) fn restore(args: &RestoreArgs) -> Result<()> {
             if search.copies.contains_key(&claim) {
                 claims.push(claim);
             } else if wants_all {
-                println!("volume {claim}: no backup contains it");
+                print_line!("volume {claim}: no backup contains it");
             } else {
                 bail!(
                     "{} has no volume {claim}; `orlop backup verify` lists volumes as NAMESPACE/NAME",

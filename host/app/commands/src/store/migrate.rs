@@ -6,6 +6,7 @@ use super::snapshot::{install, read_directory};
 use crate::Directories;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_etcd::EtcdStore;
+use orlop_machines::print_line;
 use orlop_raft::{Options, RaftStore};
 use orlop_roles::directories::{Layout, set_aside};
 use orlop_roles::flags::etcd::EtcdArgs;
@@ -75,14 +76,14 @@ pub(super) async fn run(args: &MigrateArgs) -> Result<()> {
         Destination::Etcd => {
             layout.mark_external_store()?;
             set_aside(&layout.store())?;
-            println!(
+            print_line!(
                 "run the same command on the other masters, then start all masters with these --etcd-* flags"
             );
         }
         Destination::Orlop => {
             install(&directory, &layout)?;
             orlop_roles::directories::remove_file(&layout.external_store())?;
-            println!(
+            print_line!(
                 "start this master without --etcd-* flags, and run `orlop rejoin` on the others; etcd keeps its copy"
             );
         }
@@ -104,7 +105,7 @@ async fn to_etcd(own: &RaftStore, etcd: &mut EtcdStore, prefix: &str) -> Result<
             revision <= copied,
             "etcd has a copy of revision {copied}, but this master is at revision {revision}; {clear}"
         );
-        println!("etcd already has the objects");
+        print_line!("etcd already has the objects");
         return Ok(());
     }
     if extent(etcd).await?.0 > 0 {
@@ -117,7 +118,7 @@ async fn to_etcd(own: &RaftStore, etcd: &mut EtcdStore, prefix: &str) -> Result<
         .await
         .with_context(|| format!("this master is unchanged, but etcd has a partial copy; {clear}"))?;
     etcd.txn(Txn::of([Op::Put { key: MIGRATED.into(), value: revision.to_string().into() }])).await?;
-    println!("copied {count} keys to etcd");
+    print_line!("copied {count} keys to etcd");
     Ok(())
 }
 
@@ -128,6 +129,6 @@ async fn from_etcd(etcd: &dyn Store, own: &RaftStore) -> Result<()> {
     let count = count?;
     ensure!(extent(etcd).await? == before, "the cluster is still being written to; stop all masters first");
     own.txn(Txn::of([Op::Delete { key: MIGRATED.into() }])).await?;
-    println!("copied {count} keys from etcd");
+    print_line!("copied {count} keys from etcd");
     Ok(())
 }

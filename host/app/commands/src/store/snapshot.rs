@@ -7,6 +7,7 @@ use clap::Subcommand;
 use futures::TryStreamExt;
 use orlop_durable::StagedFile;
 use orlop_etcd::wire::{Empty, SnapshotResponse, method};
+use orlop_machines::print_line;
 use orlop_raft::{Summary, inspect};
 use orlop_roles::directories::{Layout, remove_file, set_aside};
 use std::fs;
@@ -71,9 +72,10 @@ pub(super) fn run(command: SnapshotCommand) -> Result<()> {
             restore(&file, &layout, bump_revision)?;
             // The snapshot may come from another cluster. The next start rebuilds the record from it.
             remove_file(&layout.cluster())?;
-            println!(
+            print_line!(
                 "restored {} keys at revision {}; start this master, and run `orlop rejoin` on the others",
-                summary.keys, summary.revision
+                summary.keys,
+                summary.revision
             );
             Ok(())
         }
@@ -93,7 +95,7 @@ pub(super) fn recover(directories: &Directories) -> Result<()> {
     read_directory(&layout, file.as_file_mut())?;
     let Summary { keys, revision, .. } = status(file.path())?;
     restore(file.path(), &layout, REVISION_BUMP)?;
-    println!(
+    print_line!(
         "recovered {keys} keys at revision {revision}; start this master, and run `orlop rejoin` on the others"
     );
     Ok(())
@@ -109,7 +111,7 @@ fn show(file: &Path, Summary { revision, keys, leases }: Summary, output: Output
 
     output.print(&report, || {
         let file = file.display();
-        println!(
+        print_line!(
             "{file}: revision {revision}, {keys} keys, {leases} leases, {bytes} bytes; the checksum is right"
         );
         Ok(())
