@@ -183,7 +183,7 @@ pub(crate) struct NewArgs {
     #[arg(long, required_unless_present_any = ["example", "lang"])]
     kind: Option<KindArg>,
     /// Start from a copy of an example instead of a template
-    #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = Vec::from_iter(orlop_plugin_tools::template::examples()))]
+    #[arg(long, conflicts_with_all = ["kind", "lang"], value_parser = author::example_names())]
     example: Option<String>,
     /// Programming language: rust, python, typescript, js, go, c, or rego for admission; cloud plugins and planners have a template only in rust
     #[arg(long, value_name = "LANGUAGE", default_value = "rust")]

@@ -65,6 +65,7 @@ fn row(page: &mut String, arg: &Arg) -> fmt::Result {
     let values = if arg.get_action().takes_values() { arg.get_possible_values() } else { Vec::new() };
     let values: Vec<_> = values
         .iter()
+        .filter(|value| !value.is_hide_set())
         .map(|value| {
             format!(
                 "`{}`{}",

@@ -6,6 +6,7 @@ use super::{
     replacement, show,
 };
 use anyhow::{Context, Result, bail};
+use clap::builder::PossibleValue;
 use orlop_plugin::{Compiled, Kind};
 use orlop_plugin_set::record::{self, Outcome};
 use orlop_plugin_tools::bench::{Bench, Report, Tolerance};
@@ -15,13 +16,18 @@ use orlop_plugin_tools::golden::{self, difference};
 use orlop_plugin_tools::host::HOST;
 use orlop_plugin_tools::project::{PLAN_FILE, Project};
 use orlop_plugin_tools::replay;
-use orlop_plugin_tools::template::{New, Origin, find_sdk};
+use orlop_plugin_tools::template::{New, Origin, examples, find_sdk, replaced_examples};
 use orlop_plugin_tools::workbench::{Host, Workbench};
 use orlop_roles::{embedded, user_cache};
 use orlop_simulator::Modules;
 use serde_json::{Value, json};
 use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
+
+pub(super) fn example_names() -> Vec<PossibleValue> {
+    let replaced = replaced_examples().into_iter().map(|name| PossibleValue::new(name).hide(true));
+    examples().into_iter().map(PossibleValue::new).chain(replaced).collect()
+}
 
 pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     let sdk = match args.sdk {
