@@ -109,6 +109,11 @@ fn print(args: &ApplyArgs, module: Module, mut settings: ApplySettings) -> Resul
     } else if !needs.is_empty() {
         eprintln!("note: the plugin needs permissions; --grant adds them to the object");
     }
+    if found.manifest.kind == Kind::Scheduler {
+        eprintln!(
+            "note: unless a profile enables it, run `orlop plugin enable {name}` after you apply this object"
+        );
+    }
     if args.shadow {
         settings.pause = Pause::Digest;
     }

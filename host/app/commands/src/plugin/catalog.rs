@@ -5,7 +5,6 @@ use super::{ApplyArgs, Output, Verdict, apply, block_on, registry, show};
 use anyhow::{Context, Result, bail, ensure};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Arg, Args, Subcommand};
-use orlop_plugin::Kind;
 use serde_json::json;
 use std::fs::{self, File};
 use std::io::Write;
@@ -91,11 +90,6 @@ async fn install(mut args: ApplyArgs) -> Result<Verdict> {
         && !is_installed(entry, &args).await?
     {
         bail!("{} needs --config with the setting `{setting}`\n\n{}", entry.name, entry.docstring());
-    }
-
-    if args.dry_run.is_some() && found.manifest.kind == Kind::Scheduler {
-        let name = args.name.as_deref().unwrap_or(entry.name);
-        eprintln!("note: after you apply this object, run `orlop plugin enable {name}`");
     }
 
     args.grant = true;
