@@ -1,7 +1,8 @@
 //! Which exceptions in a scheduling rule roll it back.
 
 use anyhow::{Result, ensure};
-use orlop_tests::{Cluster, eventually};
+use orlop_tests::author::{configure, plugin_cache};
+use orlop_tests::{Cluster, eventually, succeed};
 use std::fs;
 
 const SCHEDULED: &str = "{.status.conditions[?(@.type=='PodScheduled')].message}";
@@ -19,12 +20,14 @@ def pool(pod, node, ctx):
 "
     );
     fs::write(c.dir().join("pools.py"), source)?;
-    c.plugin(&format!("apply {flag} pools.py"), 0, "pools").map(drop)
+
+    let mut orlop = c.command("orlop");
+    succeed(configure(&mut orlop)?.args(["plugin", "apply", flag, "pools.py"]).current_dir(c.dir())).map(drop)
 }
 
 /// Starts a cluster in which the first revision of the rule accepts every node.
 fn start() -> Result<Cluster> {
-    let c = Cluster::dev(&["--nodes", "2"])?;
+    let c = Cluster::dev(&["--nodes", "2", "--plugin-cache", &plugin_cache()?.to_string_lossy()])?;
     c.kubectl(&["label", "node", "node-0", "team=a"])?;
     apply(&c, "--grant", "False")?;
     c.plugin("enable pools", 0, "")?;
