@@ -117,9 +117,7 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
         hosts.says("upgrade --rollback", 1, "has written format 99")?;
         hosts.on(2, "cd /var/lib/orlop; mv version.json.kept version.json")?;
         if old == "0.3.0" {
-            hosts.kubectl(&format!("apply -f {}", newer_plugin(&hosts)?.display()))?;
-            hosts.says("upgrade --rollback --dry-run", 1, "newer (spec.strandedFinalizers)")?;
-            hosts.kubectl("delete plugin newer")?;
+            check_newer_plugin_blocks_rollback(&hosts)?;
         }
         let said =
             hosts.says("upgrade --rollback --drain", 0, &format!("5 of 5 machines were brought to {old}"))?;
@@ -164,15 +162,18 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     Ok(())
 }
 
-/// Writes a Plugin with a field that 0.3.0 lacks.
-fn newer_plugin(hosts: &Hosts) -> Result<std::path::PathBuf> {
-    let spec = "{enabled: false, source: {inline: AGFzbQ==}, strandedFinalizers: {example.org/old: Remove}}";
-    let file = hosts.path("newer.yaml");
-    std::fs::write(
-        &file,
-        format!("{{apiVersion: orlop.dev/v1, kind: Plugin, metadata: {{name: newer}}, spec: {spec}}}"),
-    )?;
-    Ok(file)
+/// Creates a Plugin with a field that 0.3.0 lacks, and deletes it again.
+fn check_newer_plugin_blocks_rollback(hosts: &Hosts) -> Result<()> {
+    let plugin = "
+apiVersion: orlop.dev/v1
+kind: Plugin
+metadata: {name: newer}
+spec: {enabled: false, source: {inline: AGFzbQ==}, strandedFinalizers: {example.org/old: Remove}}";
+    std::fs::write(hosts.path("newer.yaml"), plugin)?;
+    hosts.kubectl("apply -f newer.yaml")?;
+
+    hosts.says("upgrade --rollback --dry-run", 1, "newer (spec.strandedFinalizers)")?;
+    hosts.kubectl("delete plugin newer").map(drop)
 }
 
 /// Packages the binary `$1` as version `$2`, with the scripts and the unit from `$0`, the `packaging` directory.
