@@ -68,7 +68,7 @@
     (memory.fill (i32.const 128) (i32.const 0) (i32.const 32))
     (i32.store16 (call $state (local.get $class)) (i32.const 0))
     (loop $bytes
-      (if (i32.eq (i32.load8_u (local.get $at)) (i32.const FAILS_FOR))
+      (if (i32.eq (i32.load8_u (local.get $at)) (i32.const 33))
         (then (i32.store8 (call $state (local.get $class)) (i32.const 1))))
       ;; The text `"name":"`.
       (if (i32.and (i32.gt_u (local.get $left) (i32.const 8))
@@ -90,8 +90,9 @@
     (i32.const 64))
 
   (func (export "orlop:extensions/evaluations@1.0.0#latest") (result i32) (i32.const 128))
-  ;; One empty path, which stands for everything.
-  (func (export "orlop:extensions/reads@1.0.0#paths") (param i32) (result i32) (call $list (i32.const 32) (i32.const 1)))
+  ;; No path, or one empty path, which stands for everything.
+  (func (export "orlop:extensions/reads@1.0.0#paths") (param i32) (result i32)
+    (call $list (i32.const 32) (i32.const HAS_READS)))
 
   (func (export "orlop:scheduler/plugin@2.0.0#sync")
     (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32) (result i32) (i32.const 32))

@@ -8,7 +8,7 @@ use std::fs;
 const SCHEDULED: &str = "{.status.conditions[?(@.type=='PodScheduled')].message}";
 
 /// Applies a filter that rejects the nodes for which `condition` holds.
-fn apply(c: &Cluster, flag: &str, condition: &str) -> Result<()> {
+fn apply(c: &Cluster, condition: &str) -> Result<()> {
     let source = format!(
         "from orlop import Plugin
 plugin = Plugin()
@@ -22,36 +22,33 @@ def pool(pod, node, ctx):
     fs::write(c.dir().join("pools.py"), source)?;
 
     let mut orlop = c.command("orlop");
-    succeed(configure(&mut orlop)?.args(["plugin", "apply", flag, "pools.py"]).current_dir(c.dir())).map(drop)
+    succeed(configure(&mut orlop)?.args(["plugin", "apply", "--grant", "pools.py"]).current_dir(c.dir()))
+        .map(drop)
 }
 
 /// Starts a cluster in which the first revision of the rule accepts every node.
 fn start() -> Result<Cluster> {
     let c = Cluster::dev(&["--nodes", "2", "--plugin-cache", &plugin_cache()?.to_string_lossy()])?;
     c.kubectl(&["label", "node", "node-0", "team=a"])?;
-    apply(&c, "--grant", "False")?;
+    apply(&c, "False")?;
     c.plugin("enable pools", 0, "")?;
     Ok(c)
 }
 
-fn create_pod(c: &Cluster, name: &str, label: &str) -> Result<()> {
-    c.kubectl(&["run", name, "--image=app", "--labels", label]).map(drop)
-}
-
 fn is_placed(c: &Cluster, name: &str) -> Result<()> {
-    create_pod(c, name, "team=a")?;
+    c.kubectl(&["run", name, "--image=app", "--labels=team=a", "--annotations=team=a"])?;
     c.wait_for(&["pod", name], "{.spec.nodeName}", "node-0")
 }
 
-fn fails_for(c: &Cluster, name: &str, label: &str) -> Result<()> {
-    create_pod(c, name, label)?;
+fn fails_for(c: &Cluster, name: &str) -> Result<()> {
+    c.kubectl(&["run", name, "--image=app"])?;
     eventually("the rule to fail", || {
         Ok(c.jsonpath(&["pod", name], SCHEDULED)?.contains("KeyError").then_some(()))
     })
 }
 
-fn stays_in_force(c: &Cluster) -> Result<()> {
-    c.wait_for(&["plugin", "pools"], "{.status['state','activeRevision']}", "Active 2")?;
+fn stays_in_force(c: &Cluster, revision: u32) -> Result<()> {
+    c.wait_for(&["plugin", "pools"], "{.status['state','activeRevision']}", &format!("Active {revision}"))?;
     let nodes = c.jsonpath(&["pods", "--selector=team!=a"], "{.items[*].spec.nodeName}")?;
     ensure!(nodes.is_empty(), "a pod has passed the rule: {nodes}");
     Ok(())
@@ -60,44 +57,56 @@ fn stays_in_force(c: &Cluster) -> Result<()> {
 #[test]
 fn a_typo_is_rolled_back() -> Result<()> {
     let c = start()?;
-    apply(&c, "--grant", "pod.labels.get('team') != node.lables.get('team')")?;
+    apply(&c, "node.lables.get('team') != pod.labels.get('team')")?;
 
-    create_pod(&c, "web", "app=web")?;
+    c.kubectl(&["run", "web", "--image=app"])?;
     c.wait_for(&["plugin", "pools"], "{.status.state}", "RolledBack")?;
     c.wait_for(&["pod", "web"], "{.status.phase}", "Running")?;
     c.plugin("status pools", 1, "lables").map(drop)
 }
 
 #[test]
-fn a_first_pod_that_lacks_a_label_does_not_roll_a_rule_back() -> Result<()> {
-    let c = start()?;
-    apply(&c, "--grant", "pod.labels['team'] != node.labels.get('team')")?;
-
-    fails_for(&c, "odd", "app=odd")?;
-    c.wait_for(&["plugin", "pools"], "{.status.state}", "Degraded")?;
-    is_placed(&c, "web")?;
-    stays_in_force(&c)
-}
-
-#[test]
-fn a_rule_that_has_worked_in_shadow_survives_its_promotion_and_a_restart() -> Result<()> {
+fn an_odd_pod_neither_rolls_back_an_update_nor_delays_others() -> Result<()> {
     let mut c = start()?;
-    // The rule fails for the probe too.
-    apply(&c, "--shadow", "node.name != POOLS[pod.labels['team']]")?;
-    let mut pods = 0;
-    eventually("the shadow to work", || {
-        pods += 1;
-        create_pod(&c, &format!("compared-{pods}"), "team=a")?;
-        let proven = c.jsonpath(&["plugin", "pools"], "{.status.masters[0].proven}")?;
-        Ok((proven.matches("/filter").count() == 2).then_some(()))
-    })?;
+    let conditions = [
+        "pod.labels['team'] != node.labels.get('team')",
+        "node.name != POOLS[pod.labels['team']]",
+        "pod.annotations['team'] != node.labels.get('team')",
+    ];
+    for (revision, condition) in (2..).zip(conditions) {
+        apply(&c, condition)?;
+        fails_for(&c, &format!("odd-{revision}"))?;
+        c.wait_for(&["plugin", "pools"], "{.status.state}", "Degraded")?;
 
-    c.plugin("promote pools", 0, "")?;
-    fails_for(&c, "odd", "team=b")?;
+        is_placed(&c, &format!("web-{revision}"))?;
+        stays_in_force(&c, revision)?;
+    }
 
     c.kill()?;
     c.restart()?;
-    fails_for(&c, "odd-again", "team=c")?;
+    fails_for(&c, "odd")?;
     is_placed(&c, "web")?;
-    stays_in_force(&c)
+    stays_in_force(&c, 4)
+}
+
+#[test]
+fn a_rule_that_has_worked_survives_a_restart_at_which_it_fails_everywhere() -> Result<()> {
+    let mut c = start()?;
+    apply(&c, "node.labels['team'] != 'a'")?;
+    is_placed(&c, "web")?;
+    eventually("the record that it has worked", || {
+        let proven = c.jsonpath(&["plugin", "pools"], "{.status.masters[0].proven}")?;
+        let digest = c.jsonpath(&["plugin", "pools"], "{.status.activeDigest}")?;
+        let is_record = |record: &str| record.starts_with(&digest[7..19]) && record.ends_with("/filter");
+        Ok(proven.split('"').any(is_record).then_some(()))
+    })?;
+
+    c.kubectl(&["label", "node", "node-0", "team-"])?;
+    c.kill()?;
+    c.restart()?;
+    fails_for(&c, "waiting")?;
+    eventually("the failure to be reported", || {
+        Ok(c.jsonpath(&["plugin", "pools"], "{.status.message}")?.contains("KeyError").then_some(()))
+    })?;
+    stays_in_force(&c, 2)
 }

@@ -36,7 +36,6 @@ pub(crate) use gates::{Blocked, CallError, Fits};
 use loaded::Loaded;
 pub(crate) use overlay::{FilterResult, Row};
 pub use pod_name::POD_NAME;
-pub use probe::probe_fields;
 pub(crate) use rejections::{Prospect, Rejections};
 use serde_json::Value;
 use std::collections::HashMap;

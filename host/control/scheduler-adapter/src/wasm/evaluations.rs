@@ -276,7 +276,7 @@ impl WasmPlugin {
         let (Some(instance), Some(class)) = (&mut self.instance, rule.classes.get(&class)) else {
             return Ok(());
         };
-        match rule.probe.is_broken(instance, &self.descriptor, call, &class.pod, now) {
+        match rule.probe.is_broken(instance, call, &class.pod, now) {
             Ok(true) => self.supervisor.set_broken(call),
             Ok(false) => {}
             Err(error) => return Err(self.fail(&error)),

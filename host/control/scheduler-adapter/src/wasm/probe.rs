@@ -1,16 +1,14 @@
 //! Distinguishes a rule that is broken from one that fails for some pods, nodes or watched objects.
 //!
-//! A filter that has ever worked, on any master, is not broken. Otherwise it is if it fails on every node, both for the
-//! pod at hand and for an ordinary one that has all the labels and annotations that the rule reads.
+//! A rollback can relax a policy, so nothing that a tenant controls may cause one. A filter is broken only if it has
+//! never worked, and fails on every node without reading a pod or a watched object. It then fails for every pod.
 //! A rule that reports a failure is still usable, so the probe runs in the same instance. It bypasses the cache.
 
-use orlop_plugin::scheduler::{SchedulerWorld, prepared};
+use orlop_plugin::scheduler::{Evaluation, SchedulerWorld};
 use orlop_plugin::{Instance, PluginError as RuntimeError};
 use orlop_plugin_set::health::Call;
-use orlop_scheduler::framework::{Delta, Descriptor};
-use orlop_scheduler::profile::probe_fields;
+use orlop_scheduler::framework::Delta;
 use orlop_scheduler::reuse::Path;
-use serde_json::Value;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::{Duration, Instant};
 
@@ -20,10 +18,8 @@ const CLASS: u32 = u32::MAX - 1;
 const VALIDITY: Duration = Duration::from_secs(10);
 /// A probe ends at the first node for which the rule works, so it asks about few at a time.
 const ROWS_PER_CALL: usize = 16;
-/// How often the ordinary pod gets further keys. A rule that still reads new ones does not count as broken.
-const MAX_ROUNDS: usize = 8;
-/// The value of those keys. It is valid as a name, a number and a quantity.
-const VALUE: &str = "1";
+/// The parts of a node that do not depend on its pods.
+const NODE_FIELDS: [&str; 5] = ["name", "unschedulable", "taints", "allocatable", "labels"];
 
 #[derive(Default)]
 pub(super) struct Probe {
@@ -73,7 +69,6 @@ impl Probe {
     pub(super) fn is_broken(
         &mut self,
         instance: &mut Instance<SchedulerWorld>,
-        descriptor: &Descriptor,
         call: Call,
         pod: &[u8],
         now: Instant,
@@ -84,73 +79,40 @@ impl Probe {
         self.probed.insert(call, now);
 
         let rows: Vec<u32> = self.live.iter().copied().collect();
-        let mut ordinary = serde_json::from_slice(&probe_fields(descriptor)).unwrap_or(Value::Null);
-        for _ in 0..MAX_ROUNDS {
-            let Some(reads) = reads_of_failure(instance, call, ordinary.to_string().as_bytes(), &rows)?
-            else {
-                break;
-            };
-            if !add_missing_keys(&mut ordinary, &reads) {
-                return Ok(reads_of_failure(instance, call, pod, &rows)?.is_some());
-            }
-        }
-        Ok(false)
+        let is_broken = fails_everywhere(instance, call, pod, &rows)?
+            && instance.reads(CLASS)?.iter().all(is_independent_of_pods);
+        instance.release(CLASS)?;
+        Ok(is_broken)
     }
 }
 
-/// Gives a pod the labels and annotations that a rule has read. Returns whether it lacked any.
-fn add_missing_keys(pod: &mut Value, reads: &[Path]) -> bool {
-    let mut has_added = false;
-    for path in reads {
-        let path: Vec<&str> = path.iter().map(String::as_str).collect();
-        if let ["pod", "metadata", map @ ("labels" | "annotations"), key] = path[..]
-            && pod["metadata"][map][key].is_null()
-        {
-            pod["metadata"][map][key] = VALUE.into();
-            has_added = true;
-        }
-    }
-    has_added
+fn is_independent_of_pods(path: &Path) -> bool {
+    matches!(&path[..], [root, field, ..] if root == "node" && NODE_FIELDS.contains(&field.as_str()))
 }
 
-/// Returns what the rule has read, if it fails for the pod on every node.
-fn reads_of_failure(
-    instance: &mut Instance<SchedulerWorld>,
-    call: Call,
-    pod: &[u8],
-    rows: &[u32],
-) -> Result<Option<Vec<Path>>, RuntimeError> {
-    let fails = fails_everywhere(instance, call, pod, rows)?;
-    let reads = fails.then(|| instance.reads(CLASS)).transpose()?;
-    instance.release(CLASS)?;
-    Ok(reads)
-}
-
-/// Returns `false` if the call works on a node, or is not made for the pod.
+/// Whether the call fails on every node without a lookup.
 fn fails_everywhere(
     instance: &mut Instance<SchedulerWorld>,
     call: Call,
     pod: &[u8],
     rows: &[u32],
 ) -> Result<bool, RuntimeError> {
-    let answer = instance.prepare(CLASS, pod)?;
+    let has_failures = |evaluation: Evaluation, count: usize| {
+        evaluation.failures.len() == count && evaluation.lookups.is_empty() && !evaluation.needs_name
+    };
+
+    let is_prepared = instance.prepare(CLASS, pod)?.is_ok();
     let evaluation = instance.latest_evaluation(1)?;
-    let has_failed = !evaluation.failures.is_empty();
-    if evaluation.needs_name {
-        return Ok(false);
-    }
     if call == Call::Prepare {
-        return Ok(has_failed);
+        return Ok(has_failures(evaluation, 1));
+    }
+    if !is_prepared || !has_failures(evaluation, 0) {
+        return Ok(false);
     }
 
-    let filters = answer.is_ok_and(|answer| answer.flags & (prepared::SKIP_FILTER | prepared::REJECTED) == 0);
-    if has_failed || !filters {
-        return Ok(false);
-    }
     for rows in rows.chunks(ROWS_PER_CALL) {
         instance.filter(CLASS, rows)?;
-        let evaluation = instance.latest_evaluation(rows.len())?;
-        if evaluation.needs_name || evaluation.failures.len() < rows.len() {
+        if !has_failures(instance.latest_evaluation(rows.len())?, rows.len()) {
             return Ok(false);
         }
     }

@@ -6,9 +6,8 @@
 use super::evaluate::question;
 use super::loaded::Loaded;
 use crate::class::{Answers, bit};
-use crate::framework::{CandidatePods, Descriptor, Hooks, Placement, PluginError, Proposal, Rows};
+use crate::framework::{CandidatePods, Hooks, Placement, PluginError, Proposal, Rows};
 use crate::pod::PodFacts;
-use crate::projection::Projection;
 use crate::table::NodeTable;
 use serde_json::{Value, json};
 use std::sync::{Arc, LazyLock};
@@ -32,13 +31,6 @@ pub(super) static ORDINARY_POD: LazyLock<Arc<Value>> = LazyLock::new(|| {
     });
     Arc::new(PodFacts::from_value(pod).value)
 });
-
-/// Returns what a plugin receives of the ordinary pod, and its name.
-#[must_use]
-pub fn probe_fields(descriptor: &Descriptor) -> Vec<u8> {
-    Projection::new(descriptor.pod_fields.iter().map(String::as_str).chain([super::POD_NAME]))
-        .text(&ORDINARY_POD)
-}
 
 /// An error that the plugin itself returns is a valid result, not a failure.
 fn answered<T>(result: Result<T, PluginError>) -> Result<Option<T>, PluginError> {

@@ -7,7 +7,7 @@ use orlop_apimachinery::Object;
 use orlop_plugin::{Observer, PluginOptions, Runtime, RuntimeOptions};
 use orlop_plugin_fixtures::rule::{FAILURE, Rule};
 use orlop_plugin_set::comparison::Comparison;
-use orlop_plugin_set::health::Health;
+use orlop_plugin_set::health::{Call, Health};
 use orlop_scheduler::Engine;
 use orlop_scheduler::action::Action;
 use orlop_scheduler::framework::{Rows, SchedulerPlugin};
@@ -176,8 +176,8 @@ fn a_cached_failure_is_reported_again() {
 }
 
 #[test]
-fn a_filter_that_fails_everywhere_for_the_probe_is_broken_and_stays_in_use() {
-    let revision = Revision::filter([FAILS; 3]);
+fn a_filter_that_fails_without_reading_the_pod_is_broken_and_stays_in_use() {
+    let revision = Revision::new(Rule { scores: [FAILS; 3], has_reads: false, ..Rule::default() });
     let mut cluster = Cluster::new(revision.open());
     for n in 0..5 {
         let message = cluster.schedule(&format!("web-{n}"), &n.to_string()).unwrap_err();
@@ -189,24 +189,22 @@ fn a_filter_that_fails_everywhere_for_the_probe_is_broken_and_stays_in_use() {
 }
 
 #[test]
-fn a_filter_that_works_once_is_not_broken_in_any_instance() {
-    // The probe's label has a hyphen.
-    let revision = Revision::new(Rule { fails_for: b'-', ..Rule::default() });
-    let mut cluster = Cluster::new(revision.open());
-    cluster.schedule("odd", "odd-one").unwrap_err();
-    assert!(revision.health.is_broken());
+fn a_filter_that_has_read_the_pod_or_has_worked_is_not_broken() {
+    for (has_reads, is_proven) in [(true, false), (false, true)] {
+        let revision = Revision::new(Rule { scores: [FAILS; 3], has_reads, ..Rule::default() });
+        if is_proven {
+            revision.health.set_proven(Call::Filter);
+        }
 
-    cluster.schedule("web", "web").unwrap();
-    assert!(!revision.health.is_broken());
-
-    Cluster::new(revision.open()).schedule("odd", "odd-one").unwrap_err();
-    assert!(!revision.health.is_broken() && !revision.health.report().degraded);
+        Cluster::new(revision.open()).schedule("web", "web").unwrap_err();
+        assert!(!revision.health.is_broken());
+        assert_eq!(revision.health.report().degraded, !is_proven);
+    }
 }
 
 #[test]
-fn one_odd_node_does_not_break_a_rule_that_rejects_the_probe() {
-    // The probe's label has a hyphen.
-    let revision = Revision::new(Rule { scores: [FAILS, 0.0, 0.0], fails_for: b'-', ..Rule::default() });
+fn one_odd_node_does_not_break_a_rule() {
+    let revision = Revision::filter([FAILS, 0.0, 0.0]);
     let mut profile = Profile::new(String::new(), vec![Enabled::new(revision.open())]);
     let mut table = NodeTable::new();
     for name in ["a", "b", "c"] {
@@ -223,7 +221,8 @@ fn one_odd_node_does_not_break_a_rule_that_rejects_the_probe() {
 
 #[test]
 fn a_score_that_always_fails_is_degraded_and_stays_in_use() {
-    let revision = Revision::score("default", [FAILS; 3]);
+    let rule = Revision::score("default", [FAILS; 3]).rule;
+    let revision = Revision::new(Rule { has_reads: false, ..rule });
     assert_eq!(Cluster::new(revision.open()).nodes(), "abc");
 
     assert!(!revision.health.is_broken() && !revision.health.is_open());
