@@ -7,7 +7,6 @@ use crate::directories::Layout;
 use crate::flags::{AgentArgs, NodeArgs, ServerArgs};
 use anyhow::{Context, Result};
 use orlop_doctor::notes::{Member, Members, Note, Run, Service};
-use orlop_machines::version;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 use std::time::Duration;
@@ -62,7 +61,7 @@ fn noted(node: &NodeArgs, mut run: Run, role: impl FnOnce() -> Result<()>) -> Re
     run.address = Some(node.node_ip.unwrap_or_else(|| super::settings::detect(&layout).ip));
     run.service = Service::of(std::process::id());
     run.write(layout.data());
-    let ended = version::claim_directory(layout.data()).map_err(anyhow::Error::from).and_then(|()| role());
+    let ended = crate::versions::claim(&layout).and_then(|()| role());
     if let Err(error) = &ended {
         (run.error, run.code) = (Some(format!("{error:#}")), Some(crate::codes::of(error)));
         run.write(layout.data());

@@ -1,23 +1,36 @@
 //! Stops a node whose version is too far from the cluster's.
 
 use super::Tasks;
+use super::directories::Layout;
 use super::master::Master;
 use super::settings::NodeSettings;
 use anyhow::{Result, bail};
 use bytes::Bytes;
 use jiff::Timestamp;
-use orlop_apimachinery::{Gvr, UserInfo};
+use orlop_apimachinery::{ErrorChain, Gvr, UserInfo};
 use orlop_client::https::HttpsClient;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_doctor::Code;
 use orlop_machines::api::nodes;
-use orlop_machines::version::{Version, mark_directory};
+use orlop_machines::version::{Version, claim_directory, last_version, mark_directory};
 use std::time::Duration;
 
 static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 
 /// The interval between attempts to reach the masters.
 const RETRY_INTERVAL: Duration = Duration::from_secs(5);
+
+/// Checks that this release may use the data directory, and discards what a rollback has outdated.
+pub(crate) fn claim(layout: &Layout) -> Result<()> {
+    claim_directory(layout.data())?;
+
+    if last_version(layout.data()).is_some_and(|last| last < Version::V0_4)
+        && let Err(error) = layout.volumes_in_use().forget_directories()
+    {
+        tracing::warn!(error = %ErrorChain(&error), "cannot discard the outdated records of volumes in use");
+    }
+    Ok(())
+}
 
 /// Only logs a failure, because a node must start even with a full disk.
 fn mark(data: &std::path::Path) {

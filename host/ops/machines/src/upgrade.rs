@@ -136,7 +136,7 @@ fn check_skew(view: &View, moves: &[(&str, Version)]) -> Result<()> {
 /// them would reject all its requests.
 async fn check_plugins(fleet: &Fleet<'_>, staged: &[Staged<'_>]) -> Result<()> {
     let loses_programs = |one: &&Staged<'_>| {
-        one.machine.wanted.is_master && one.to < Version::WITH_PROGRAMS && Version::WITH_PROGRAMS <= one.from
+        one.machine.wanted.is_master && one.to < Version::V0_4 && Version::V0_4 <= one.from
     };
     let Some(master) = staged.iter().find(loses_programs) else { return Ok(()) };
 

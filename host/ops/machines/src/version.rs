@@ -15,8 +15,8 @@ const FILE: &str = "version.json";
 pub struct Version([u32; 3]);
 
 impl Version {
-    /// The first release that runs a Plugin's source files.
-    pub(crate) const WITH_PROGRAMS: Self = Self([0, 4, 0]);
+    /// The first release that runs a Plugin's source files, and that records the volumes in use.
+    pub const V0_4: Self = Self([0, 4, 0]);
 
     /// Returns this binary's version, parsed from the form that the API reports.
     #[must_use]
@@ -112,6 +112,12 @@ fn stamp(data: &Path) -> Result<Option<Stamp>, DirectoryError> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(None),
         Err(source) => Err(DirectoryError::Read { path, source }),
     }
+}
+
+/// Returns the version that has last used the data directory, if that is known.
+#[must_use]
+pub fn last_version(data: &Path) -> Option<Version> {
+    Some(stamp(data).ok()??.version)
 }
 
 /// Checks that version `own` may be started on the data directory.

@@ -176,6 +176,15 @@ impl VolumesInUse {
         })
     }
 
+    /// Forgets which directories are in use, because a release that keeps no records has run since. The agent records
+    /// those of the running containers when it starts. The histories stay.
+    ///
+    /// # Errors
+    /// If a record cannot be changed.
+    pub fn forget_directories(&self) -> Result<(), InUseError> {
+        self.compare_all(|entry| entry.forget_directories().map(|()| Vec::new())).map(drop)
+    }
+
     /// Returns the first failure only after every volume was tried.
     fn compare_all(
         &self,

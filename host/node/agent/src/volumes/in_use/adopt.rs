@@ -16,7 +16,6 @@ use k8s_openapi::api::core::v1::Pod;
 use orlop_apimachinery::ErrorChain;
 use orlop_container::cri::{ContainerFilter, ContainerState};
 use orlop_container::{Runtime, mount_table};
-use std::collections::HashSet;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -35,17 +34,14 @@ pub(crate) async fn run(config: &Arc<NodeConfig>, runtime: &dyn Runtime, checkpo
     let own = config.clone();
     let mut results = vec![with_timeout(move || follow_data_directory(&own)).await];
 
-    let mounts = running_mounts(config, runtime, checkpoint).await;
-    let running: Arc<HashSet<String>> = Arc::new(mounts.iter().map(|mount| mount.pod.uid.clone()).collect());
-
-    let adoptions = mounts.into_iter().map(|mount| {
-        let (volumes, running) = (config.volumes_in_use.clone(), running.clone());
+    let adoptions = running_mounts(config, runtime, checkpoint).await.into_iter().map(|mount| {
+        let volumes = config.volumes_in_use.clone();
         with_timeout(move || {
             let mut entry = Entry::lock(&volumes, &mount.volume)?;
             if entry.is_used_by(&mount.pod.uid) {
                 return Ok(());
             }
-            adopt(&mut entry, &mount, &processes(&mount.container_id)?, &running)
+            adopt(&mut entry, &mount, &processes(&mount.container_id)?)
         })
     });
     results.extend(futures::future::join_all(Vec::from_iter(adoptions)).await);
@@ -115,23 +111,15 @@ fn processes(container_id: &str) -> io::Result<Vec<String>> {
 }
 
 /// Records what these processes have mounted. If they do not show it, as in a VM, the volume is recorded as it is.
-///
-/// `running` has the UIDs of the pods that write to volumes. After a rollback, the record can name others.
-pub(super) fn adopt(
-    entry: &mut Entry,
-    mount: &RunningMount,
-    pids: &[String],
-    running: &HashSet<String>,
-) -> Result<(), InUseError> {
-    entry.compare(|uid| !running.contains(uid));
+pub(super) fn adopt(entry: &mut Entry, mount: &RunningMount, pids: &[String]) -> Result<(), InUseError> {
+    entry.compare(|_| false);
 
-    if let Some(mounted) = pids.iter().find_map(|pid| mounted_in(pid, &mount.mount_path)) {
-        if !is_in_volume(&mounted.location, &mount.volume)? {
-            return entry.add_replaced(mounted, &mount.pod);
+    match pids.iter().find_map(|pid| mounted_in(pid, &mount.mount_path)) {
+        Some(mounted) if !is_in_volume(&mounted.location, &mount.volume)? => {
+            entry.add_replaced(mounted, &mount.pod)
         }
-        entry.forget_superseded(&mounted.location);
+        _ => entry.add(Path::new(""), &mount.pod),
     }
-    entry.add(Path::new(""), &mount.pod)
 }
 
 fn mounted_in(pid: &str, mount_path: &Path) -> Option<Directory> {

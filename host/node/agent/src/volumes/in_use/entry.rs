@@ -330,20 +330,6 @@ impl Entry {
         self.save()
     }
 
-    /// Forgets the replaced directories that no pod uses, if a container already writes to their replacement at `mounted`.
-    pub(super) fn forget_superseded(&mut self, mounted: &Location) {
-        let is_in_use = |sub: &Path| {
-            let current = self.current_copy(sub).map(|copy| copy.location);
-            current.is_some_and(|current| current.contains(mounted) || mounted.contains(&current))
-        };
-        let in_use: Vec<_> = self.replaced.iter().filter(|sub| is_in_use(sub)).cloned().collect();
-
-        self.record.directories.retain(|sub, directory| {
-            !directory.pods.is_empty() || !in_use.iter().any(|above| sub.starts_with(above))
-        });
-        self.replaced.retain(|sub| self.record.directories.contains_key(sub));
-    }
-
     /// Takes over the record of the volume's earlier path.
     pub(super) fn take_over(&mut self, mut earlier: Self) -> Result<(), InUseError> {
         self.record.directories.append(&mut earlier.record.directories);

@@ -235,7 +235,7 @@ fn a_container_without_a_record_is_compared_by_its_mounts() {
             let volume = host.path.clone();
             let mount = RunningMount { pod: pod("db"), container_id: String::new(), volume, mount_path };
             let mut entry = Entry::lock(&host.volumes, &host.path).unwrap();
-            adopt(&mut entry, &mount, &[std::process::id().to_string()], &["db".to_owned()].into()).unwrap();
+            adopt(&mut entry, &mount, &[std::process::id().to_string()]).unwrap();
             assert!(entry.is_used_by("db"));
 
             drop(entry);
@@ -245,26 +245,18 @@ fn a_container_without_a_record_is_compared_by_its_mounts() {
 }
 
 #[test]
-fn a_copy_that_was_replaced_during_a_rollback_counts_only_while_a_pod_uses_it() {
-    for (sub, running) in [("", &["new"][..]), ("sub", &["new"]), ("", &["new", "old"])] {
-        let host = Host::new("private");
-        host.start("old", "");
-        host.start("old", "sub");
+fn a_volume_may_be_replaced_while_an_earlier_release_runs() {
+    let host = Host::new("private");
+    host.start("db", "");
+    host.start("db", "sub");
 
-        // The earlier release keeps no records.
-        host.sh("mv volumes/v volumes/aside; cp -a volumes/aside volumes/v");
-        let mount_path = host.dir.path().join("container");
-        layout::mirror(&host.path.join(sub), &mount_path).unwrap();
+    host.sh("mv volumes/v volumes/aside; cp -a volumes/aside volumes/v");
+    host.volumes.forget_directories().unwrap();
+    host.start("db", "");
+    host.stop("db");
 
-        let volume = host.path.clone();
-        let mount = RunningMount { pod: pod("new"), container_id: String::new(), volume, mount_path };
-        let uids = running.iter().map(ToString::to_string).collect();
-        let mut entry = Entry::lock(&host.volumes, &host.path).unwrap();
-        adopt(&mut entry, &mount, &[std::process::id().to_string()], &uids).unwrap();
-
-        drop(entry);
-        assert_eq!(host.conflict().is_some(), running.contains(&"old"), "{sub} {running:?}");
-    }
+    host.sh("mv volumes/v volumes/new; mv volumes/aside volumes/v");
+    assert!(host.conflict().unwrap().contains("pods have since used"));
 }
 
 #[test]
