@@ -111,6 +111,26 @@ async fn containers_get_their_grace_period_and_start_again_after_the_boot() {
     c.stop().await;
 }
 
+#[tokio::test]
+async fn repeated_shutdowns_cause_no_back_off() {
+    let mut c = Cluster::new();
+    c.start();
+    c.create("web", one());
+    c.until_ready("web").await;
+
+    for restarts in 1..=2 {
+        c.config.shutdown.end_pods().await;
+        c.stop().await;
+
+        c.config.shutdown = Shutdown::default();
+        c.start();
+        let has_restarted = |pod: &Value| pod["status"]["containerStatuses"][0]["restartCount"] == restarts;
+        c.until("web", "it runs again", |pod| ready(pod) && has_restarted(pod)).await;
+    }
+    assert!(c.events().iter().all(|(reason, _)| reason != "BackOff"), "{:?}", c.events());
+    c.stop().await;
+}
+
 /// Waits until a pod has failed, and returns its condition `DisruptionTarget`.
 async fn disruption_of(c: &Cluster, name: &str) -> Option<Value> {
     let pod = c.until(name, "it has failed", |pod| pod["status"]["phase"] == "Failed").await;

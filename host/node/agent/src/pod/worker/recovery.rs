@@ -71,6 +71,14 @@ impl Worker {
         let pod_dir = self.deps.containers.config.pod_dir(&self.model.uid);
         let is_running = |id: &str| instances.iter().any(|it| *it.id == *id && it.is_live());
         self.model.interruption = Interruption::recover(&pod_dir, is_running);
+
+        // A container that a shutdown has stopped has not crashed.
+        let Some(interruption) = &self.model.interruption else { return };
+        for container in &mut self.model.containers {
+            if container.current.as_ref().is_some_and(|instance| interruption.has_stopped(&instance.id)) {
+                container.backoff = BackOff::default();
+            }
+        }
     }
 
     /// Restores the probe results and the back-off of an instance that predates this agent.
