@@ -273,9 +273,10 @@ impl WasmPlugin {
         if is_proven || call == Call::Score || !self.descriptor.hooks.has(Hooks::FILTER) {
             return Ok(());
         }
-        let (Some(instance), Some(class)) = (&mut self.instance, rule.classes.get(&class)) else {
-            return Ok(());
-        };
+
+        let Some(instance) = &mut self.instance else { return Ok(()) };
+        let Some(class) = rule.classes.get(&class) else { return Ok(()) };
+
         match rule.probe.is_broken(instance, call, &class.pod, now) {
             Ok(true) => self.supervisor.set_broken(call),
             Ok(false) => {}
