@@ -2,7 +2,7 @@
 
 mod cases;
 mod dev;
-mod released;
+pub(crate) mod released;
 
 pub use cases::Case;
 

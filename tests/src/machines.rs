@@ -108,6 +108,14 @@ impl Machines {
         Ok(())
     }
 
+    /// Puts the worker's data directory of an archive in `tests/fixtures/data` on a machine.
+    ///
+    /// # Errors
+    /// If it cannot be unpacked.
+    pub fn unpack_worker(&self, at: u8, archive: &str) -> Result<()> {
+        crate::cluster::released::unpack_worker(archive, &self.data(at))
+    }
+
     /// Starts the first master with its current data directory.
     ///
     /// # Errors

@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// The commit of the latest release, from which this version must upgrade.
-pub(crate) const PREVIOUS: &str = "784e278a";
+pub(crate) const PREVIOUS: &str = "b2a961a0";
 
 /// Returns the development binary of a commit, which is built only once.
 pub(crate) fn build(commit: &str) -> Result<PathBuf> {

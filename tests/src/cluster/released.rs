@@ -18,6 +18,20 @@ pub(super) fn unpack(archive: &str, dir: &Path) -> Result<()> {
     if data.join("identity.json").exists() { record_move(&data) } else { Ok(()) }
 }
 
+/// Unpacks the worker of an archive into a data directory.
+pub(crate) fn unpack_worker(archive: &str, data: &Path) -> Result<()> {
+    let archive = repository().join("tests/fixtures/data").join(archive);
+    succeed(
+        Command::new("tar")
+            .arg("-C")
+            .arg(data)
+            .arg("-xzf")
+            .arg(archive)
+            .args(["--strip-components=1", "worker"]),
+    )?;
+    record_move(data)
+}
+
 /// A node that finds its directory at a new path demands `orlop reset`, which deletes the records of
 /// its pods and containers. Those are under test, so this records the move as if the node had accepted it.
 fn record_move(data: &Path) -> Result<()> {

@@ -1,9 +1,10 @@
 //! Data directories from earlier releases open without loss. `tests/fixtures/data/README.md` describes their contents.
 
 mod extensions;
+mod interpreted;
 
-use anyhow::{Result, ensure};
-use orlop_tests::{Cluster, Options, binary, plugin_cache, succeed};
+use anyhow::{Context, Result, ensure};
+use orlop_tests::{Cluster, Machines, Options, binary, eventually, plugin_cache, succeed};
 use std::fs;
 use std::path::Path;
 use std::process::Command;
@@ -123,6 +124,45 @@ fn the_data_directory_of_784e278a_opens_without_loss() -> Result<()> {
     extensions::pin_holds(&c)?;
     extensions::children_stay_and_finalizer_runs(&c)?;
     pods_can_be_deleted(&c)
+}
+
+#[test]
+fn the_data_directory_of_b2a961a0_opens_without_loss() -> Result<()> {
+    let c = open("b2a961a0.tar.gz", &[])?;
+    unpacked_volume_is_known_as_a_copy(&c)?;
+    objects_and_pods_are_intact(&c)?;
+    volume_has_its_data(&c)?;
+
+    interpreted::policies_deny(&c)?;
+    interpreted::rule_decides(&c)?;
+    interpreted::controller_updates_its_child(&c)?;
+    pods_can_be_deleted(&c)
+}
+
+#[test]
+fn the_worker_of_b2a961a0_starts_without_a_master() -> Result<()> {
+    let mut m = Machines::new(0, 1)?;
+    m.unpack_worker(0, "b2a961a0.tar.gz")?;
+    m.restart(&[0])?;
+
+    // The pod comes from the checkpoint. Its container waits for a token, which a reboot loses.
+    let restored = eventually("the pod and the rules of its Service", || {
+        let rules = succeed(&mut m.lan().command(0, "iptables-save"))?;
+        let has_service = rules.contains("-d 10.96.7.7/32") && rules.contains("10.244.2.2:80");
+        Ok((has_service && m.log_tail(0).contains("the checkpointed pods pods=1")).then_some(()))
+    });
+    restored.with_context(|| m.log_tail(0))
+}
+
+/// The record in `volumes-in-use` has the inode of the directory that was archived.
+fn unpacked_volume_is_known_as_a_copy(c: &Cluster) -> Result<()> {
+    eventually("the volume to be blocked", || {
+        let waiting = c.jsonpath(&["-n", "kept", "pod/keeper"], "{..state.waiting.message}")?;
+        Ok(waiting.contains("their copy is /srv/fixture/data/volumes/").then_some(()))
+    })?;
+
+    let name = c.jsonpath(&["-n", "kept", "pvc/data"], "{.spec.volumeName}")?;
+    c.orlop(&["volume", "accept", &c.dir().join("data/volumes").join(name).to_string_lossy()]).map(drop)
 }
 
 fn volume_has_its_data(c: &Cluster) -> Result<()> {

@@ -211,7 +211,7 @@ mod tests {
     #[test]
     fn this_release_follows_the_previous_one_and_can_be_rolled_back() {
         let data = tempfile::tempdir().unwrap();
-        let previous = v("0.3.0");
+        let previous = v("0.4.0");
         let written_by_previous = r#"{"version":"0.3.0","dataFormat":1}"#;
         std::fs::write(data.path().join(FILE), written_by_previous).unwrap();
         assert!(Version::own() > previous);
