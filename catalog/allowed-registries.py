@@ -8,6 +8,7 @@ An update may keep the images that the object already has.
 
 import re
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 
 from orlop import AdmissionContext, Error, Object, Plugin, containers, kinds, pod_spec
 
@@ -29,13 +30,20 @@ class Settings:
             if not is_host(host) or "*" in host or not is_path(path):
                 raise Error(f"registries: `{entry}` must be a host and an optional path, such as docker.io/library")
 
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
+
 
 plugin = Plugin(config=Settings)
 
 
 @plugin.validate(*PODS, *WORKLOADS)
 def from_allowed_registries(obj: Object, ctx: AdmissionContext) -> None:
-    if ctx.namespace in plugin.config.exempt_namespaces:
+    if plugin.config.exempts(ctx.namespace):
         return
 
     existing = images(ctx.old) if ctx.old else set()

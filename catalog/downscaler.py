@@ -16,16 +16,18 @@ The count is saved in a label, and restored when the downtime ends or its annota
 during downtime replaces the saved one, unless it equals `downtime-replicas`.
 **Deleting this plugin restores nothing.** A new object is left alone for 15 minutes.
 To scale to 0, annotate the workload, which pauses its HPA. For more replicas, annotate the HPA, to lower `minReplicas`.
+A StatefulSet with `whenScaled: Delete` and its HPA are never scaled down, because that would delete its PVCs.
 Any other annotation of kube-downscaler, or an invalid value, causes a Warning Event, and counts as uptime.
 
 Settings:
 
-    exemptNamespaces: [kube-system]                        nothing is scaled down in these
+    exemptNamespaces: [kube-system]                        nothing is scaled down in these. `*` is a wildcard
 """
 
 import re
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from fnmatch import fnmatchcase
 from zoneinfo import ZoneInfo
 
 from orlop import Context, Error, Object, Plugin, kinds, parse_time
@@ -52,12 +54,21 @@ READS = [
     kinds.Namespace.only("metadata.annotations"),
     kinds.Pod.indexed(FORCING).only("status.phase"),
     HPA.indexed(TARGET).only("spec.scaleTargetRef"),
+    kinds.StatefulSet.only("spec.persistentVolumeClaimRetentionPolicy"),
 ]
 
 
 @dataclass
 class Settings:
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
+
+    def __post_init__(self) -> None:
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
 
 
 plugin = Plugin(config=Settings)
@@ -124,16 +135,30 @@ def find_limit(obj: Object, inherited: dict[str, str], own: dict[str, str], ctx:
     if all(working) or any(held) or is_before(obj.created + GRACE_PERIOD, ctx):
         return None
 
-    if obj.namespace in plugin.config.exempt_namespaces:
+    if plugin.config.exempts(obj.namespace):
         raise ValueError(f"{obj.namespace} is in the downscaler's exemptNamespaces")
     if conflict := find_hpa_conflict(obj, limit, ctx):
         # A namespace's annotations reach both a workload and its HPA, and always suit one of them.
         if own.keys() & {"uptime", "downtime"}:
             raise ValueError(conflict)
         return None
+    if deletes_claims(obj, ctx):
+        message = "not scaling down: the StatefulSet's `whenScaled: Delete` would delete its PVCs"
+        ctx.event("WouldDeleteClaims", message, warning=True)
+        return None
 
     pods = ctx.list(kinds.Pod, index=(FORCING, "true"))
     return None if any(pod.at("status", "phase") not in ("Succeeded", "Failed") for pod in pods) else limit
+
+
+def deletes_claims(obj: Object, ctx: Context) -> bool:
+    """Whether a workload, or the target of an HPA, loses the PVCs of the replicas that are removed."""
+    workload: Object | None = obj
+    if HPA.matches(obj) and obj.at("spec", "scaleTargetRef", "kind") == "StatefulSet":
+        workload = ctx.get(kinds.StatefulSet, obj.at("spec", "scaleTargetRef", "name"))
+
+    policy = workload.at("spec", "persistentVolumeClaimRetentionPolicy", "whenScaled") if workload else None
+    return policy == "Delete"
 
 
 def find_hpa_conflict(obj: Object, limit: int, ctx: Context) -> str | None:

@@ -6,7 +6,9 @@ A pod that requests at most `cpusPerGpu` for each of its GPUs is never rejected.
 for each GPU that stays idle. The rule counts requests, so install required-requests too.
 """
 
+import re
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 
 from orlop import Error, Node, Plugin, Pod, SchedulerContext
 
@@ -21,12 +23,19 @@ class Settings:
         if self.cpus_per_gpu <= 0:
             raise Error("cpusPerGpu must be positive")
 
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
+
 
 plugin = Plugin(config=Settings)
 
 
 def exceeds_its_share(pod: Pod) -> bool:
-    if pod.namespace in plugin.config.exempt_namespaces:
+    if plugin.config.exempts(pod.namespace):
         return False
 
     gpus = sum(pod.requests[resource] for resource in plugin.config.resources)

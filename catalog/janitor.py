@@ -3,8 +3,8 @@
     janitor/ttl: 24h                        the time since its creation, in s, m, h, d or w; or `forever`
     janitor/expires: 2026-03-01T18:00:00Z   also 2026-03-01T18:00 or 2026-03-01, in UTC
 
-With both, the earlier one applies. Any other annotation of kube-janitor, an invalid value, or `forever` together with
-`expires` causes a Warning Event, and the object is kept.
+With both, the earlier one applies. Any other annotation of kube-janitor, an invalid value, a TTL of 0, or `forever`
+together with `expires` causes a Warning Event, and the object is kept.
 
 `kubectl rollout undo` restores a Deployment's old annotations, and so can bring back a TTL that has expired.
 
@@ -13,7 +13,7 @@ Only the kinds in `KINDS` are watched. To add others, such as a CRD, copy this p
 
 Settings:
 
-    exemptNamespaces: [kube-system]         these namespaces and their objects are never deleted
+    exemptNamespaces: [kube-system]         these namespaces and their objects are never deleted. `*` is a wildcard
     noticeSeconds: 30                       the least time from first seeing an expiry to the deletion, with a Warning
                                             Event. It also slows a controller that recreates expired objects
 """
@@ -21,6 +21,7 @@ Settings:
 import re
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
+from fnmatch import fnmatchcase
 
 from orlop import Context, Error, Object, Plugin, format_time, kinds, parse_duration, parse_time
 
@@ -64,6 +65,13 @@ class Settings:
         if not 0 <= self.notice_seconds <= 86400:
             raise Error("noticeSeconds must be between 0 and 86400")
 
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
+
 
 plugin = Plugin(config=Settings)
 
@@ -79,7 +87,7 @@ def clean_up(obj: Object, ctx: Context) -> None:
 
     if expiry is None or obj.deleting:
         return
-    if (namespace := obj.namespace or obj.name) in plugin.config.exempt_namespaces:
+    if plugin.config.exempts(namespace := obj.namespace or obj.name):
         ctx.event("NamespaceExempt", f"not deleting: {namespace} is in the janitor's exemptNamespaces", warning=True)
         return
 
@@ -112,6 +120,9 @@ def find_expiry(obj: Object) -> datetime | None:
 
     times = []
     if ttl and ttl != "forever":
+        # Templates write 0 for "no limit", and kube-janitor keeps such objects.
+        if not ttl[:-1].strip("0"):
+            raise Error(f"{TTL} must be positive: write `forever` to keep the object")
         try:
             times.append(obj.created + parse_duration(ttl))
         except OverflowError:

@@ -7,9 +7,11 @@ Namespaces that are not listed share the nodes without the label. Only the confi
 tenants can change their pods, and often their Namespaces. Install no-scheduler-bypass too.
 """
 
+import re
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 
-from orlop import Node, Plugin, Pod, SchedulerContext
+from orlop import Error, Node, Plugin, Pod, SchedulerContext
 
 
 @dataclass
@@ -18,12 +20,24 @@ class Settings:
     node_label: str = "pool"
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
 
+    def __post_init__(self) -> None:
+        for name in self.namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9-]{1,63}(?<!-)", name):
+                raise Error(f"namespaces: `{name}` must be the name of one namespace")
+
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
+
 
 plugin = Plugin(config=Settings)
 
 
 def is_confined(pod: Pod) -> bool:
-    return pod.namespace not in plugin.config.exempt_namespaces
+    return not plugin.config.exempts(pod.namespace)
 
 
 @plugin.filter(when=is_confined)

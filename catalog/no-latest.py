@@ -5,9 +5,11 @@
 An update may keep the images that the object already has.
 """
 
+import re
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 
-from orlop import AdmissionContext, Object, Plugin, containers, kinds, pod_spec
+from orlop import AdmissionContext, Error, Object, Plugin, containers, kinds, pod_spec
 
 PODS = [kinds.Pod, kinds.Pod.sub("ephemeralcontainers")]
 WORKLOADS = [kinds.Deployment, kinds.StatefulSet, kinds.DaemonSet, kinds.Job, kinds.CronJob]
@@ -17,13 +19,21 @@ WORKLOADS = [kinds.Deployment, kinds.StatefulSet, kinds.DaemonSet, kinds.Job, ki
 class Settings:
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
 
+    def __post_init__(self) -> None:
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
+
 
 plugin = Plugin(config=Settings)
 
 
 @plugin.validate(*PODS, *WORKLOADS)
 def has_versions(obj: Object, ctx: AdmissionContext) -> None:
-    if ctx.namespace in plugin.config.exempt_namespaces:
+    if plugin.config.exempts(ctx.namespace):
         return
 
     existing = images(ctx.old) if ctx.old else set()

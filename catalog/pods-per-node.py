@@ -10,7 +10,9 @@ A rolling update stalls if every node is at the limit. Set its `maxUnavailable` 
 `pod-template-hash` to `labels`, which gives each revision its own limit.
 """
 
+import re
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 
 from orlop import Error, Node, Plugin, Pod, SchedulerContext
 
@@ -25,12 +27,19 @@ class Settings:
         if self.limit < 1:
             raise Error("limit must be at least 1")
 
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
+
 
 plugin = Plugin(config=Settings)
 
 
 def is_limited(pod: Pod) -> bool:
-    return pod.namespace not in plugin.config.exempt_namespaces
+    return not plugin.config.exempts(pod.namespace)
 
 
 @plugin.filter(when=is_limited, placed_pod_fields=["metadata.labels"])

@@ -27,7 +27,7 @@ import re
 from dataclasses import dataclass, field
 from typing import Any
 
-from orlop import Context, Object, Plugin, Resource, kinds
+from orlop import Context, Error, Object, Plugin, Resource, kinds
 
 KINDS = {"ConfigMap": kinds.ConfigMap, "Secret": kinds.Secret}
 PREFIX = "reflector.v1.k8s.emberstack.com/"
@@ -54,6 +54,11 @@ SYNTAX = {
 @dataclass
 class Settings:
     auto_source_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
+
+    def __post_init__(self) -> None:
+        for name in self.auto_source_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9-]{1,63}(?<!-)", name):
+                raise Error(f"autoSourceNamespaces: `{name}` must be the name of one namespace")
 
 
 plugin = Plugin(config=Settings)

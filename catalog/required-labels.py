@@ -5,9 +5,11 @@
 An empty value does not count. An object that already lacks a label can be updated, but none can lose one.
 """
 
+import re
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 
-from orlop import AdmissionContext, Object, Plugin, kinds
+from orlop import AdmissionContext, Error, Object, Plugin, kinds
 
 WORKLOADS = [kinds.Deployment, kinds.StatefulSet, kinds.DaemonSet, kinds.Job, kinds.CronJob]
 
@@ -17,13 +19,21 @@ class Settings:
     labels: list[str]
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
 
+    def __post_init__(self) -> None:
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
+
 
 plugin = Plugin(config=Settings)
 
 
 @plugin.validate(kinds.Pod, *WORKLOADS)
 def has_labels(obj: Object, ctx: AdmissionContext) -> None:
-    if ctx.namespace in plugin.config.exempt_namespaces:
+    if plugin.config.exempts(ctx.namespace):
         return
 
     existing = missing_labels(ctx.old) if ctx.old else set()

@@ -6,16 +6,26 @@ A request of the whole pod covers its containers, and a request of zero does not
 because requests from limits or a LimitRange appear only in their pods.
 """
 
+import re
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from typing import Any
 
-from orlop import AdmissionContext, Object, Plugin, kinds, parse_quantity
+from orlop import AdmissionContext, Error, Object, Plugin, kinds, parse_quantity
 
 
 @dataclass
 class Settings:
     resources: list[str] = field(default_factory=lambda: ["cpu", "memory"])
     exempt_namespaces: list[str] = field(default_factory=lambda: ["kube-system"])
+
+    def __post_init__(self) -> None:
+        for entry in self.exempt_namespaces:
+            if not re.fullmatch(r"(?!-)[a-z0-9*-]{1,63}(?<!-)", entry):
+                raise Error(f"exemptNamespaces: `{entry}` must be one name or pattern, such as prod-eu or prod-*")
+
+    def exempts(self, namespace: str) -> bool:
+        return any(fnmatchcase(namespace, entry) for entry in self.exempt_namespaces)
 
 
 plugin = Plugin(config=Settings)
@@ -24,7 +34,7 @@ plugin = Plugin(config=Settings)
 @plugin.validate(kinds.Pod, operations=["CREATE"])
 @plugin.validate(kinds.Pod.sub("resize"), operations=["UPDATE"])
 def has_requests(pod: Object, ctx: AdmissionContext) -> None:
-    if ctx.namespace in plugin.config.exempt_namespaces:
+    if plugin.config.exempts(ctx.namespace):
         return
 
     existing = missing_requests(ctx.old) if ctx.old else set()

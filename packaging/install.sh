@@ -42,7 +42,7 @@ remove_all() {
     printf "Delete /etc/orlop, and the cluster's objects, keys, images and volumes in %s? [y/N] " "$folder"
     read -r answer || answer=
     case $answer in
-    y | Y | yes) delete_data "$folder" && delete_unless_mounted /etc/orlop ;;
+    y | Y | yes) delete_data "$folder" && forget_disks && delete_unless_mounted /etc/orlop ;;
     *) echo "The cluster's data is kept in $folder." ;;
     esac
 }

@@ -27,6 +27,9 @@ delete_data() {
     delete_path delete_entries "$1"
 }
 
+# Deletes what the host remembers of its data disks.
+forget_disks() { rm -rf /var/lib/orlop-disks; }
+
 # Like `delete_data`, but a disk at $1 keeps its files too.
 delete_unless_mounted() { delete_path report_kept "$1"; }
 

@@ -59,6 +59,40 @@ fn every_plugin_is_documented_and_a_copy_passes_its_tests() -> Result<()> {
 }
 
 #[test]
+fn an_exemption_protects_what_it_describes_or_is_refused() -> Result<()> {
+    let directory = tempfile::tempdir()?;
+    let mut invalid = ["kube-.*", "kube-system,billing", "Kube-System", "kube-", ""].into_iter().cycle();
+
+    for name in names()? {
+        succeed(&mut plugin(directory.path(), &["catalog", "copy", &name])?)?;
+        let file = format!("{name}.py");
+        let source = fs::read_to_string(directory.path().join(&file))?;
+        if !source.contains("exempt_namespaces") {
+            continue;
+        }
+
+        // The golden tests of each plugin have a case for its default exemption.
+        let test_with = |entry: &str| {
+            let edited = source.replace(r#"lambda: ["kube-system"]"#, &format!("lambda: [{entry:?}]"));
+            fs::write(directory.path().join(&file), edited)?;
+            capture(&mut plugin(directory.path(), &["test", &file])?)
+        };
+
+        let pattern = test_with("kube-*")?;
+        ensure!(pattern.success, "{name}: {pattern:?}");
+
+        let entry = invalid.next().context("no entry")?;
+        let refused = test_with(entry)?;
+        let output = [refused.stdout, refused.stderr].concat();
+        ensure!(
+            !refused.success && output.contains(&format!("exemptNamespaces: `{entry}`")),
+            "{name}: {output}"
+        );
+    }
+    Ok(())
+}
+
+#[test]
 fn installed_rules_and_policies_are_in_effect() -> Result<()> {
     let c = Cluster::dev(&["--plugin-cache", &plugin_cache()?.to_string_lossy()])?;
     let install = |args: &[&str]| {

@@ -48,6 +48,13 @@ fn jobs_inherit_the_environment() -> Result<()> {
 }
 
 #[test]
+fn postgresql_survives_a_deleted_namespace_and_the_loss_of_all_machines() -> Result<()> {
+    let postgresql = orlop_tests::install::conda("postgresql-1", &["postgresql=17"])?;
+    let path = postgresql.into_os_string().into_encoded_bytes();
+    guides::run(include_str!("guides/backups.sh"), &[("postgresql", path)])
+}
+
+#[test]
 fn every_block_is_in_a_scenario_or_exempt() -> Result<()> {
     let mut scenarios = String::new();
     for directory in ["tests/tests/guides", "tests/acceptance/tests/guides"] {

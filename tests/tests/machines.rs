@@ -1,9 +1,12 @@
 //! Clusters of several machines: network namespaces on one link, with real containers on each.
 
+mod addresses;
 mod configuration;
+mod data_disk;
 mod disk;
 mod eviction;
 mod joining;
+mod kept_data;
 mod losses;
 mod manifests;
 mod nat;

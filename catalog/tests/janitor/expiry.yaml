@@ -78,7 +78,7 @@ requests:
       apiVersion: v1
       kind: ConfigMap
       metadata: {name: trial, namespace: shop, creationTimestamp: "2025-12-31T00:00:00Z", annotations: {janitor/ttl: 1h, janitor/keep: "true"}}
-  - title: a time to live of 0 gets 30 s
+  - title: a time to live of 0 keeps it
     object:
       apiVersion: v1
       kind: ConfigMap

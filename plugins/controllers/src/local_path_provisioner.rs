@@ -3,7 +3,9 @@
 //! A namespaced key is a PVC, and any other key is a PV. Labels on the PV tell the node when to create and remove the
 //! directory. The memo names the Node that the key needs as input.
 
-use orlop_sdk::apimachinery::local_path::{CREATE_ON, FOLDER, LIMIT_ON, PROVISIONER, REMOVE_ON, REMOVED};
+use orlop_sdk::apimachinery::local_path::{
+    CREATE_ON, FOLDER, KEEP_DELETED, LIMIT_ON, NOT_REPORTED, ORPHANS, PROVISIONER, REMOVE_ON, REMOVED,
+};
 use orlop_sdk::controller::{Controller, Event, Item, Meta, Plan, Write};
 use orlop_sdk::serde_json::json;
 use orlop_storage::{
@@ -12,6 +14,8 @@ use orlop_storage::{
 
 /// The key that is reconciled once at startup. No object can have this name.
 const START: &str = "Class";
+/// How often a PVC that waits for the operator or for a node is reconciled.
+const WAIT_MILLISECONDS: u64 = 2000;
 
 /// The plugin; it has no configuration.
 #[derive(Debug)]
@@ -37,7 +41,7 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
     }
     let is_ours = |volume: &Volume| volume.metadata.annotation(PROVISIONED_BY) == Some(PROVISIONER);
     if let Some(volume) = item.first("volume")?.filter(is_ours) {
-        return Ok(reclaim(&volume, item));
+        return Ok(reclaim(&volume, &classes, item));
     }
     let Some(claim) = item.object::<Claim>()? else { return Ok(Plan::default()) };
     let meta = &claim.metadata;
@@ -54,13 +58,63 @@ fn plan(item: &Item<'_>) -> Result<Plan, String> {
                 Write::patch("v1", CLAIMS, meta, json!({"status": size})).subresource("status").then(done),
             ])
         }
+        (Some(volume), Some(class))
+            if claim.spec.volume_name.is_empty()
+                && class.provisioner == PROVISIONER
+                && !suits(&volume, &claim) =>
+        {
+            match node_for(&claim, class) {
+                Ok(_) => Plan::write(adapt(&volume, &claim)),
+                Err(why) => Plan::write(Write::event(Event::warning("ProvisioningFailed", why))),
+            }
+        }
         (None, Some(class)) if waits && !meta.is_being_deleted() => match node_for(&claim, class) {
             Ok(None) => Plan::default(),
-            Ok(Some(name)) => with_node(item, name, |node| Plan::write(provision(&claim, class, name, node))),
+            Ok(Some(name)) => match existing_data(meta, &item.metas("nodesWithOrphans")) {
+                Some(why) => Plan {
+                    after_milliseconds: Some(WAIT_MILLISECONDS),
+                    ..Plan::write(Write::event(Event::warning("ProvisioningFailed", why)))
+                },
+                None => with_node(item, name, |node| Plan::write(provision(&claim, class, name, node))),
+            },
             Err(why) => Plan::write(Write::event(Event::warning("ProvisioningFailed", why))),
         },
         _ => Plan::default(),
     })
+}
+
+/// Returns whether a volume that is reserved for a PVC can be bound to it. A restored one was made for an earlier PVC.
+fn suits(volume: &Volume, claim: &Claim) -> bool {
+    claim.spec.resources.requests.storage <= volume.spec.capacity.storage
+        && claim.spec.access_modes.iter().all(|mode| volume.spec.access_modes.contains(mode))
+}
+
+fn adapt(volume: &Volume, claim: &Claim) -> Write {
+    let mut spec = json!({"accessModes": claim.spec.access_modes});
+    if claim.spec.resources.requests.storage > volume.spec.capacity.storage {
+        spec["capacity"] = json!({"storage": claim.spec.resources.requests.storage});
+    }
+    Write::patch("v1", VOLUMES, &volume.metadata, json!({"spec": spec}))
+}
+
+/// Returns why a PVC must not get an empty directory: a node has, or may have, data of a PVC with this name.
+fn existing_data(claim: &Meta, nodes: &[Meta]) -> Option<String> {
+    let key = format!("{}/{}", claim.namespace, claim.name);
+    let lists_claim =
+        |node: &&Meta| node.annotation(ORPHANS).is_some_and(|all| all.split(',').any(|it| it == key));
+    if let Some(node) = nodes.iter().find(lists_claim) {
+        return Some(format!(
+            "node {} has data of an earlier PVC with this name: run `orlop volume undelete {key}` to use that data, or \
+             `orlop volume discard {key}` to start without it",
+            node.name
+        ));
+    }
+
+    let silent = nodes.iter().find(|node| node.labels.get(ORPHANS).is_some_and(|it| it == NOT_REPORTED))?;
+    Some(format!(
+        "node {} may have data of this PVC, and has not reported since the cluster was restored: run `orlop doctor`",
+        silent.name
+    ))
 }
 
 /// Requests the named Node as input, and calls `decide` once it has been looked up.
@@ -109,6 +163,8 @@ fn node_for<'c>(claim: &'c Claim, class: &Class) -> Result<Option<&'c str>, &'st
         )
     } else if !class.parameters.is_empty() {
         Err("this provisioner takes no parameters: create the StorageClass without them")
+    } else if !matches!(class.metadata.annotation(KEEP_DELETED), None | Some("true" | "false")) {
+        Err("the StorageClass's annotation orlop.dev/keep-deleted must be \"true\" or \"false\"")
     } else if class.volume_binding_mode != "WaitForFirstConsumer" {
         Err("no node will be selected: the StorageClass needs volumeBindingMode WaitForFirstConsumer")
     } else {
@@ -128,7 +184,7 @@ fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Wri
     };
     let name = format!("pvc-{}", claim.metadata.uid);
     let here = json!({"key": "kubernetes.io/hostname", "operator": "In", "values": [at]});
-    let volume = json!({
+    let mut volume = json!({
         "apiVersion": "v1", "kind": "PersistentVolume",
         "metadata": {
             "name": name, "labels": {CREATE_ON: at, LIMIT_ON: at}, "finalizers": [PROVISIONER],
@@ -141,6 +197,12 @@ fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Wri
             "persistentVolumeReclaimPolicy": class.reclaim_policy, "storageClassName": class.metadata.name,
         },
     });
+    // The class may be gone by the time that the volume is deleted. A pod's ephemeral volume is meant to end with it.
+    let is_ephemeral = claim.metadata.controller().is_some_and(|owner| owner.kind == "Pod");
+    if let Some(keeps) = class.metadata.annotation(KEEP_DELETED).or(is_ephemeral.then_some("false")) {
+        volume["metadata"]["annotations"][KEEP_DELETED] = keeps.into();
+    }
+
     Write::create("v1", VOLUMES, "", volume)
         .ignoring("AlreadyExists")
         .then(Event::normal("ProvisioningSucceeded", "Successfully provisioned volume {name}"))
@@ -148,12 +210,17 @@ fn provision(claim: &Claim, class: &Class, at: &str, node: Option<&Meta>) -> Wri
 }
 
 /// Reclaims a PV. The finalizer keeps it until its directory is removed, whether the PVC or the PV was deleted first.
-fn reclaim(volume: &Volume, item: &Item<'_>) -> Plan {
+fn reclaim(volume: &Volume, classes: &[Class], item: &Item<'_>) -> Plan {
     let meta = &volume.metadata;
     let let_go = || Write::finalizer("v1", VOLUMES, meta, PROVISIONER, false);
     let label = |node: Option<&str>| {
-        let write = Write::patch("v1", VOLUMES, meta, json!({"metadata": {"labels": {REMOVE_ON: node}}}));
-        Plan::write(write.at_revision(meta))
+        let mut patch = json!({"metadata": {"labels": {REMOVE_ON: node}}});
+        let class = classes.iter().find(|class| class.metadata.name == volume.class());
+        if let Some(keeps) = class.and_then(|class| class.metadata.annotation(KEEP_DELETED)) {
+            patch["metadata"]["annotations"] = json!({KEEP_DELETED: keeps});
+        }
+
+        Plan::write(Write::patch("v1", VOLUMES, meta, patch).at_revision(meta))
     };
     let is_asked = meta.labels.contains_key(REMOVE_ON);
     if volume.status.phase != "Released" || volume.spec.persistent_volume_reclaim_policy != "Delete" {

@@ -28,4 +28,6 @@ pub use error::RuntimeError;
 pub use image::registries::Registries;
 pub use orlop_shim::sysctl;
 pub use remote::{RemoteConfig, RemoteRuntime};
-pub use runc::{RuncConfig, RuncRuntime, cleanup_all, cleanup_pods, kill_pods, release_pods};
+pub use runc::{
+    RuncConfig, RuncRuntime, cleanup_all, cleanup_except_imported, cleanup_pods, kill_pods, release_pods,
+};

@@ -43,7 +43,7 @@ use crate::image::registries::Registries;
 use crate::image::store::{ImageStore, Lease};
 use records::{ContainerRecord, Directories, SandboxRecord};
 
-pub use cleanup::{cleanup_all, cleanup_pods, kill_pods, release_pods};
+pub use cleanup::{cleanup_all, cleanup_except_imported, cleanup_pods, kill_pods, release_pods};
 
 /// The number of events that a subscriber may lag behind before its stream ends.
 const EVENT_BUFFER: usize = 4096;

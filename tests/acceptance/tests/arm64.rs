@@ -61,7 +61,7 @@ impl Shell<'_> {
         )?;
         self.until(fill, "12+0 records out")?;
         self.until(
-            "orlop backup create backups --volumes && kubectl scale statefulset web --replicas=0",
+            "orlop backup create backups --unencrypted && kubectl scale statefulset web --replicas=0",
             "scaled",
         )?;
         self.until(

@@ -86,12 +86,13 @@ kind: PersistentVolumeClaim
 metadata: {name: scratch}
 spec: {accessModes: [ReadWriteOnce], resources: {requests: {storage: 1Gi}}}
 END
-prints 'tar.zst.enc' run backups#backup-and-restore
+run backups#scheduled-backups
 eventually prints UTC kubectl -n shop logs postgres-0
 kubectl delete pvc data-notes-0 --ignore-not-found
 eventually kubectl -n shop exec postgres-0 -- sh -c 'echo saved >/data/starts'
 run backups#volumes-in-use
-prints 'shop/data-postgres-0: [0-9]+ bytes' run backups#volumes
+run backups#volumes
+prints 'shop/data-postgres-0: [0-9]+ bytes' run backups#take-and-check-a-backup
 eventually kubectl -n shop exec postgres-0 -- rm -f /data/starts
 eventually run backups#restore-volumes
 eventually prints saved kubectl -n shop logs postgres-0

@@ -37,7 +37,9 @@ fn a_cluster_is_restored_from_a_bucket() -> Result<()> {
     }
     let flags = |encryption: &str| vec![format!("--encryption-provider-config={encryption}")];
     machines.serving = flags(&dir.join("encryption").to_string_lossy());
-    machines.serving.extend(["--backup-keep=2", "--backup-schedule=@every 4s"].map(str::to_owned));
+    machines.serving.extend(
+        ["--backup-keep=2", "--backup-unencrypted", "--backup-schedule=@every 4s"].map(str::to_owned),
+    );
     machines.serving.push(format!("--backup-to={}", dir.join("scheduled").display()));
     machines.bootstrap()?;
     machines.join_worker(WORKER, &machines.token(&[])?)?;

@@ -40,7 +40,7 @@ impl Site {
 
     fn supervise(&self, more: &str) -> Result<Running> {
         let line = format!(
-            "supervisor --data-dir own --host {address} --hold-ca --backup-to backups --oidc-issuer-url https://{address}:9443 \
+            "supervisor --data-dir own --host {address} --hold-ca --backup-to backups --backup-unencrypted --oidc-issuer-url https://{address}:9443 \
              --oidc-client-id cluster --oidc-client-secret-file secret --oidc-ca-file issuer.crt --oidc-admin-groups ops{more}",
             address = self.machines.address(BESIDE)
         );
@@ -232,7 +232,9 @@ fn a_stopped_supervisor_is_reported_and_follows_a_restored_master() -> Result<()
     let backups = machines.dir().join("backups").display().to_string();
     let supervise = |machines: &Machines, flags: String| {
         let mut command = machines.lan().command(BESIDE, binary()?);
-        command.args(["supervisor", "--data-dir=own", "--backup-to", &backups]).args(words(&flags));
+        command
+            .args(["supervisor", "--data-dir=own", "--backup-unencrypted", "--backup-to", &backups])
+            .args(words(&flags));
         anyhow::Ok(Running(command.current_dir(machines.dir()).spawn()?))
     };
     let status = words("configmap -n kube-system orlop-backup");

@@ -51,5 +51,13 @@ impl Disk {
 impl Drop for Disk {
     fn drop(&mut self) {
         let _ = nix::mount::umount2(&self.0, nix::mount::MntFlags::MNT_DETACH);
+
+        // A node records its data disk outside the test's directory.
+        for record in std::fs::read_dir("/var/lib/orlop-disks").into_iter().flatten().flatten() {
+            let points = std::fs::read_to_string(record.path().join("mount-points")).unwrap_or_default();
+            if points.lines().any(|point| self.0 == Path::new(point)) {
+                let _ = std::fs::remove_dir_all(record.path());
+            }
+        }
     }
 }

@@ -36,7 +36,8 @@ fn start_tenants(m: &Machines, manifests: &[String]) -> Result<()> {
         eventually("the pod to be admitted", || Ok(m.apply(0, manifest).ok()))?;
     }
     eventually("the volumes to be written", || {
-        Ok((sh(m, 0, "find volumes -name ready")?.lines().count() == manifests.len()).then_some(()))
+        Ok((sh(m, 0, "find volumes -ignore_readdir_race -name ready")?.lines().count() == manifests.len())
+            .then_some(()))
     })
 }
 
@@ -106,7 +107,7 @@ fn each_volume_of_a_backup_succeeds_or_fails_alone() -> Result<()> {
     start_tenants(&m, &tenants)?;
 
     let location = location.to_string_lossy();
-    let out = m.orlop(0, &["backup", "create", &location, "--volumes"])?;
+    let out = m.orlop(0, &["backup", "create", &location, "--unencrypted"])?;
     let line =
         |name: &str| out.stdout.lines().find(|line| line.starts_with(&format!("volume {name}/{name}: ")));
     ensure!(!out.success && line("large").is_some_and(|line| line.contains("No space left")), "{out:?}");

@@ -137,7 +137,7 @@ fn a_worker_that_is_newer_than_a_restored_backup_returns() -> Result<()> {
     let mut machines = Machines::new(1, 1)?;
     machines.bootstrap()?;
     let backups = machines.dir().join("backups").display().to_string();
-    succeed(&machines, 0, &["backup", "create", &backups])?;
+    succeed(&machines, 0, &["backup", "create", &backups, "--unencrypted"])?;
 
     machines.join_worker(1, &machines.token(&[])?)?;
     machines.wait_ready(1)?;
@@ -196,9 +196,7 @@ fn the_only_master_is_renamed_and_keeps_its_data() -> Result<()> {
     machines.restart(&[0])?;
     assert_eq!(exec(&machines, "cat /d/file")?, "precious\n");
 
-    let backups = machines.dir().join("backups").display().to_string();
     machines.kubectl(0, &["drain", "master-1", "--ignore-daemonsets"])?;
-    succeed(&machines, 0, &["backup", "create", &backups, "--volumes"])?;
     machines.kubectl(0, &["delete", "node", "master-1"])?;
     succeed(&machines, 0, &["stop"])?;
     machines.kill(0)?;
@@ -209,15 +207,7 @@ fn the_only_master_is_renamed_and_keeps_its_data() -> Result<()> {
     let doctor = machines.orlop(0, &["doctor"])?.stdout;
     ensure!(doctor.contains("its node, master-1, does not exist"), "{doctor}");
 
-    machines.kubectl(0, &["scale", "statefulset", "db", "--replicas=0"])?;
-    machines.kubectl(0, &["delete", "pvc", "d-db-0"])?;
-    machines.kubectl(0, &["scale", "statefulset", "db", "--replicas=1"])?;
-    exec(&machines, "true")?;
-
-    machines.kubectl(0, &["scale", "statefulset", "db", "--replicas=0"])?;
-    machines.kubectl(0, &["wait", "--for=delete", "pod/db-0", "--timeout=120s"])?;
-    succeed(&machines, 0, &["backup", "restore-volumes", &backups, "--replace"])?;
-    machines.kubectl(0, &["scale", "statefulset", "db", "--replicas=1"])?;
+    succeed(&machines, 0, &["volume", "undelete", "default/d-db-0"])?;
     assert_eq!(exec(&machines, "cat /d/file")?, "precious\n");
 
     let doctor = machines.orlop(0, &["doctor"])?.stdout;

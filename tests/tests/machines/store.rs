@@ -3,9 +3,9 @@
 use anyhow::{Result, ensure};
 use orlop_etcd::{Cluster, EtcdStore};
 use orlop_store_suite::history::Recorder;
-use orlop_tests::{Machines, Running, TIMEOUT, eventually};
+use orlop_tests::{Machines, Running, TIMEOUT, binary, eventually, succeed};
 use std::fs;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
 fn store(machines: &Machines, at: u8, line: &str) -> Result<String> {
@@ -196,6 +196,15 @@ fn a_cluster_moves_to_an_etcd_and_back() -> Result<()> {
     refused(&machines, 1, &format!("server --runtime=runc {flag}"), "already holds a cluster under /orlop/")?;
     machines.join_master(1)?;
     runs_a_pod(&machines, 1, "second")?;
+
+    // A master of an external etcd takes scheduled backups, which are restored like any other.
+    let backups = machines.dir().join("backups").display().to_string();
+    machines.kill(0)?;
+    machines.serving.extend([format!("--backup-to={backups}"), "--backup-unencrypted".to_owned()]);
+    machines.restart(&[0])?;
+    machines.wait_for(0, &["configmap", "-n", "kube-system", "orlop-backup"], "{.data.lacksKey}", "false")?;
+    let verified = succeed(Command::new(binary()?).args(["backup", "verify", &backups]))?;
+    ensure!(verified.contains("is intact"), "{verified}");
 
     machines.kill(0)?;
     machines.kill(1)?;

@@ -44,6 +44,8 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     m.bootstrap()?;
     m.join_worker(1, &m.token(&[])?)?;
     m.wait_for(0, &["serviceaccount", "default"], "{.metadata.name}", "default")?;
+    m.wait_for(0, &["storageclass", "local-path"], "{.metadata.name}", "local-path")?;
+    m.kubectl(0, &["annotate", "storageclass", "local-path", "orlop.dev/keep-deleted=false"])?;
     let run = |script: &str| m.try_kubectl(0, &["exec", "p", "--", "sh", "-ec", script]);
     let start = || {
         m.apply(0, WORKLOAD)?;
@@ -80,7 +82,6 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     // Into a new volume, after the PVC was deleted by mistake.
     m.kubectl(0, &["delete", "pod/p", "pvc/data"])?;
     m.wait_for(0, &["pv"], "{.items}", "[]")?;
-    backup(&m, "restore-volumes @/backups", false, "not found")?;
     backup(&m, "create @/backups --volumes --keep 1", true, "removed 0")?;
     start()?;
     m.kubectl(0, &["exec", "p", "--", "sh", "-ec", "echo new >new"])?;
@@ -91,7 +92,7 @@ fn a_volume_keeps_to_its_size_and_is_restored_from_a_backup() -> Result<()> {
     })?;
     sh(&m, 1, "cd ../..; cp -r backups swapped; cp $(ls swapped/*.enc | head -1) swapped/*-0-00001")?;
     backup(&m, "restore-volumes @/swapped --replace", false, "belongs to another backup")?;
-    ensure!(sh(&m, 1, "find volumes -type f -printf %f")? == "new");
+    ensure!(sh(&m, 1, "find volumes -name .records -prune -o -type f -printf %f")? == "new");
     backup(&m, "restore-volumes @/backups default/data --replace", true, "previous files are in worker-1:")?;
     ensure!(sh(&m, 1, "cat volumes/*.until-*/new")?.trim() == "new");
     start()?;
@@ -149,12 +150,16 @@ fn a_live_sqlite_database_is_restored_with_the_commands_of_the_manual() -> Resul
             "export KUBECONFIG=$PWD/admin.kubeconfig; orlop() {{ {} \"$@\"; }}",
             orlop_tests::binary()?.display()
         );
-        sh(&m, 0, &format!("{environment}; cd ..; {}", script.replace("/mnt/", "")))
+        sh(
+            &m,
+            0,
+            &format!("{environment}; cd ..; {}", script.replace("/mnt/", "").replace("/etc/orlop/", "")),
+        )
     };
     eventually("the databases", || Ok(sh(&m, 0, "ls volumes/*/wal.ready volumes/*/delete.ready").ok()))?;
     let output = run("head -c 32 /dev/urandom | base64 >backup.key
-        orlop backup create /mnt/backups --key backup.key --volumes")?;
-    ensure!(output.contains("shop/host: not included: its volume has the type hostPath"), "{output}");
+        orlop backup create /mnt/backups --key backup.key")?;
+    ensure!(!output.contains("shop/host"), "no pod has used that volume: {output}");
 
     // Without a freeze, the copy is reported, and replaces the reliable one neither on disk nor in the restore.
     let output = run("kubectl -n shop annotate pvc data-postgres-0 orlop.dev/backup-freeze=0s
@@ -162,7 +167,8 @@ fn a_live_sqlite_database_is_restored_with_the_commands_of_the_manual() -> Resul
     ensure!(output.contains("files changed") && !output.contains("verified"), "{output}");
 
     let manual = std::fs::read_to_string(repository().join("docs/operating/backups.md"))?;
-    let section = manual.split_once("### Restore volumes\n\n```sh").context("no such section")?.1;
+    let section = manual.split_once("### Restore volumes").context("no such section")?.1;
+    let section = section.split_once("```sh").context("no commands")?.1;
     let output = run(section.split_once("```").context("no commands")?.0.trim())?;
     ensure!(output.contains("latest reliable copy"), "{output}");
     let check = "PRAGMA integrity_check; SELECT count(*), sum(balance) FROM accounts";
@@ -186,7 +192,7 @@ fn a_tenant_does_not_stop_retention_and_damaged_backups_do_not_stop_a_restore() 
     let backups = m.dir().join("backups").display().to_string();
     let create = |contents: &str, keep: &str| {
         sh(&m, 0, &format!("cd volumes/pvc-*; echo {contents} >file"))?;
-        m.orlop(0, &["backup", "create", &backups, "--volumes", "--keep", keep])
+        m.orlop(0, &["backup", "create", &backups, "--unencrypted", "--keep", keep])
     };
 
     for contents in ["first", "second", "third", "fourth"] {

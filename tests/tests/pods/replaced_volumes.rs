@@ -79,7 +79,7 @@ fn no_write_is_lost_when_a_volume_is_moved(driver: Driver) -> Result<()> {
     a_move_while_orlop_is_stopped_is_remembered_after_a_reset(&mut c)?;
     a_planned_move_needs_no_choice(&mut c)?;
     an_earlier_copy_is_not_used_again(&c)?;
-    a_removed_host_path_is_created_again(&mut c)?;
+    a_removed_host_path_is_created_again_only_on_request(&mut c)?;
     a_conflict_ends_with_its_persistent_volume(&c)?;
     a_replaced_volume_is_not_deleted(&c)
 }
@@ -91,11 +91,11 @@ fn path_of(c: &Cluster, claim: &str) -> Result<String> {
 fn a_live_move_blocks_one_volume_until_a_copy_is_accepted(c: &Cluster) -> Result<()> {
     let path = path_of(c, "db")?;
     let backups = c.dir().join("backups").display().to_string();
-    c.orlop(&["backup", "create", &backups, "--volumes"])?;
+    c.orlop(&["backup", "create", &backups, "--unencrypted"])?;
     host(c, &format!("mv {path} old; cp -a old {path}"))?;
     in_pod(c, "db", "echo 2 >>/data/rows")?;
 
-    let output = fails(c, &["backup", "create", &backups, "--volumes"], REPLACED)?;
+    let output = fails(c, &["backup", "create", &backups, "--unencrypted"], REPLACED)?;
     ensure!(
         output.contains("default/db: not included") && !output.contains("default/other: not"),
         "{output}"
@@ -179,12 +179,18 @@ fn an_earlier_copy_is_not_used_again(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn a_removed_host_path_is_created_again(c: &mut Cluster) -> Result<()> {
+fn a_removed_host_path_is_created_again_only_on_request(c: &mut Cluster) -> Result<()> {
     c.stop()?;
     c.orlop(&["stop", "--kill"])?;
     host(c, "rm -r disk/host")?;
     c.restart()?;
 
+    told(c, "it has had data")?;
+    host(c, "test ! -e disk/host")?;
+
+    c.kubectl(&["delete", "pod/host"])?;
+    c.kubectl(&["annotate", "pv/host", "orlop.dev/expects-data-"])?;
+    create_pod(c, "host")?;
     ensure!(in_pod(c, "host", "ls /data")?.is_empty());
     in_pod(c, "db", "true").map(drop)
 }

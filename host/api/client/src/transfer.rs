@@ -22,6 +22,7 @@ pub const WAIT: u8 = b'W';
 /// How long a request of a running transfer is retried.
 pub const RETRY_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_QUERY_BYTES: usize = 64 << 20;
 
 /// What a node does with a transfer.
 #[derive(Debug, Serialize, Deserialize)]
@@ -29,12 +30,17 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub enum Operation {
     /// The input is an image archive. The output lists the imported references.
     ImportImages,
-    /// The output is a zstd-compressed tar archive of a `local-path` volume.
-    ExportVolume {
+    /// The output is a [`VolumeContents`], as JSON.
+    InspectVolume {
         /// The name of the PersistentVolume.
         name: String,
     },
-    /// Like `ExportVolume`, but an imperfect copy is not an error, and a [`VolumeReport`] follows the archive.
+    /// The output is a zstd-compressed tar archive of a volume that no pod uses. An imperfect copy is an error.
+    MoveVolume {
+        /// The name of the PersistentVolume.
+        name: String,
+    },
+    /// The output is a zstd-compressed tar archive of a volume, followed by a [`VolumeReport`].
     #[serde(rename_all = "camelCase")]
     BackUpVolume {
         /// The name of the PersistentVolume.
@@ -49,6 +55,73 @@ pub enum Operation {
         /// Whether the volume may contain files.
         replace: bool,
     },
+    /// The output is a JSON list of [`KeptVolume`].
+    ListKeptVolumes,
+    /// Makes a kept directory that of a volume. The output is as for `RestoreVolume`.
+    UndeleteVolume {
+        /// The name of the PersistentVolume.
+        name: String,
+        /// The [`KeptVolume::path`].
+        path: String,
+        /// Whether the volume may contain files.
+        replace: bool,
+    },
+    /// Treats the directory of a `local-path` volume as deleted, if no PersistentVolume refers to it. The directory of
+    /// another volume, which has moved away, is only marked as outdated.
+    DiscardVolume {
+        /// The name of the PersistentVolume that it belonged to.
+        name: String,
+    },
+}
+
+/// What a node has at the path of a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum VolumeContents {
+    /// Files, and the node's pods have used them as this volume.
+    OwnFiles,
+    /// Files, which may be anybody's.
+    Files,
+    /// No files, and none are expected.
+    Empty,
+    /// The volume's data should be there, and is missing or outdated.
+    Lost,
+}
+
+impl VolumeContents {
+    /// Returns whether the node has files that may be the volume's latest.
+    #[must_use]
+    pub const fn has_files(self) -> bool {
+        matches!(self, Self::OwnFiles | Self::Files)
+    }
+}
+
+/// The directory of a `local-path` volume that no PersistentVolume refers to.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct KeptVolume {
+    /// Where the directory is on its node.
+    pub path: String,
+    /// Why no PersistentVolume refers to it.
+    pub state: KeptState,
+    /// When it was deleted, in RFC 3339.
+    pub deleted: Option<String>,
+    /// When the node will erase it at the latest, in RFC 3339.
+    pub expires: Option<String>,
+    /// The manifest of its PersistentVolume.
+    pub manifest: serde_json::Value,
+}
+
+/// Why no PersistentVolume refers to a directory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeptState {
+    /// Its PVC was deleted.
+    Deleted,
+    /// It is an earlier copy of a volume that is now on another node, or an orphan that the operator has discarded.
+    Discarded,
+    /// The cluster has lost its PersistentVolume, or has restored that on another node. It is never erased.
+    Orphaned,
+    /// Its PersistentVolume had the reclaim policy `Retain`, and was deleted. It is never erased.
+    Retained,
 }
 
 /// For how many seconds a backup may freeze containers, unless the PVC specifies otherwise.
@@ -95,7 +168,7 @@ impl<'a> Transfer<'a> {
         let mut transfer = Self { client, path, number: 0 };
         match transfer.exchange(serde_json::json!(operation).to_string().into()).await {
             Err(error) if error.is_not_found() => {
-                Err(invalid("the node does not exist, or does not run Orlop 0.2 or later"))
+                Err(invalid("the node does not exist, or does not run Orlop"))
             }
             other => other.map(|_| transfer),
         }
@@ -120,18 +193,38 @@ impl<'a> Transfer<'a> {
         self.exchange(Bytes::new()).await
     }
 
+    /// Runs an operation that has no input, and parses its output as JSON.
+    ///
+    /// # Errors
+    /// As [`Self::start`], or if the output is invalid.
+    pub async fn query<T: serde::de::DeserializeOwned>(
+        client: &'a HttpsClient,
+        node: &str,
+        operation: &Operation,
+    ) -> Result<T, ApiError> {
+        let mut transfer = Self::start(client, node, operation).await?;
+        let output = transfer.collect(MAX_QUERY_BYTES).await?;
+
+        serde_json::from_slice(&output).map_err(|_| invalid("invalid response from the node"))
+    }
+
+    async fn collect(&mut self, limit: usize) -> Result<Vec<u8>, ApiError> {
+        let mut output = Vec::new();
+        while let Some(part) = self.receive().await? {
+            output.extend(part);
+            if output.len() > limit {
+                return Err(invalid("the node's response is too large"));
+            }
+        }
+        Ok(output)
+    }
+
     /// Ends the input, waits for the operation, and returns its output as text without control characters.
     ///
     /// # Errors
     /// As [`Self::send`].
     pub async fn finish(mut self) -> Result<String, ApiError> {
-        let mut output = Vec::new();
-        while let Some(part) = self.receive().await? {
-            output.extend(part);
-            if output.len() > MAX_PART {
-                return Err(invalid("the node's response is too large"));
-            }
-        }
+        let output = self.collect(MAX_PART).await?;
         Ok(String::from_utf8_lossy(&output).replace(char::is_control, " "))
     }
 

@@ -4,11 +4,12 @@ mod restore;
 mod volumes;
 
 use super::{ApiAccess, Directories, Effect, Output, block_on};
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
+use clap::builder::BoolishValueParser;
 use orlop_backup::{Location, Secret, Unpacked, Volumes};
 use orlop_node::fstab;
-use orlop_roles::flags::backup::UNENCRYPTED_WARNING;
+use orlop_roles::flags::backup::key_required;
 use serde_json::json;
 use std::path::{Path, PathBuf};
 
@@ -35,11 +36,18 @@ pub(crate) enum BackupCommand {
         /// Afterwards, delete this cluster's oldest backups until this many remain
         #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u16).range(1..))]
         keep: Option<u16>,
-        /// Include the data of local-path volumes, except those whose PVC has the label orlop.dev/backup=false
-        #[arg(long)]
+        /// Include the data of volumes, except those with the label orlop.dev/backup=false
+        #[arg(
+            long, value_name = "BOOL", action = clap::ArgAction::Set, num_args = 0..=1, require_equals = true,
+            default_value_t = true, default_missing_value = "true", value_parser = BoolishValueParser::new(),
+            hide_possible_values = true
+        )]
         volumes: bool,
         #[command(flatten)]
         key: KeyArgs,
+        /// Store the backup without a key; anyone who can read it gets full control of the cluster
+        #[arg(long, conflicts_with = "key")]
+        unencrypted: bool,
         #[command(flatten)]
         api: ApiAccess,
     },
@@ -70,7 +78,7 @@ pub(crate) enum BackupCommand {
         #[command(flatten)]
         directories: Directories,
     },
-    /// Restore the data of local-path volumes from a backup into the running cluster
+    /// Restore the data of volumes from a backup into the running cluster
     RestoreVolumes(volumes::RestoreArgs),
 }
 
@@ -96,6 +104,7 @@ async fn verified(
     let report = json!({
         "name": name, "complete": is_complete, "objects": contents.objects, "revision": contents.revision,
         "time": manifest.time, "master": manifest.master, "version": manifest.version, "volumes": contents.volumes,
+        "includesVolumes": unpacked.includes_volumes(),
     });
     output.print(&report, || {
         println!(
@@ -107,10 +116,13 @@ async fn verified(
             manifest.version.escape_debug()
         );
         volumes::print(&contents.volumes);
+        if !unpacked.includes_volumes() {
+            println!("it was taken without volumes");
+        }
         Ok(())
     })?;
 
-    anyhow::ensure!(is_complete || !with_volumes, "the objects can be restored, but not every volume");
+    ensure!(is_complete || !with_volumes, "the objects can be restored, but not every volume");
     Ok(unpacked)
 }
 
@@ -118,35 +130,37 @@ async fn verified(
 pub(crate) fn run(command: BackupCommand) -> Result<()> {
     match command {
         // A schedule must not start to save another cluster unnoticed.
-        BackupCommand::Create { place, keep, volumes, key, api } => api.run(Effect::Change, async |client| {
-            let location = Location::open(&place)?.with_mount_check(fstab::ensure_mounted);
-            let secret = key.secret()?;
-            if location.is_remote() && secret.is_none() {
-                eprintln!("warning: {UNENCRYPTED_WARNING} --key");
-            }
-            let data = Volumes { location: &location, secret: secret.as_ref(), work: &std::env::temp_dir() };
-            let (entry, contents) = orlop_backup::take(&client, &data, volumes).await?;
-            let verdict = if contents.ensure_complete().is_err() {
-                "incomplete"
-            } else if contents.volumes.iter().any(|volume| volume.unsupported) {
-                "verified, but some volumes are not included"
-            } else {
-                "verified by restoring it"
-            };
-            println!(
-                "{location}/{}: {} objects, {} bytes; {verdict}",
-                entry.name, contents.objects, entry.bytes
-            );
-            volumes::print(&contents.volumes);
+        BackupCommand::Create { place, keep, volumes, key, unencrypted, api } => {
+            api.run(Effect::Change, async |client| {
+                let location = Location::open(&place)?.with_mount_check(fstab::ensure_mounted);
+                let secret = key.secret()?;
+                ensure!(secret.is_some() || unencrypted, "{}", key_required("--"));
 
-            if let Some(keep) = keep {
+                let data =
+                    Volumes { location: &location, secret: secret.as_ref(), work: &std::env::temp_dir() };
+                let (entry, contents) = orlop_backup::take(&client, &data, volumes).await?;
+                let verdict = if contents.ensure_complete().is_err() {
+                    "incomplete"
+                } else if volumes {
+                    "verified by restoring it"
+                } else {
+                    "verified by restoring it, and has no volumes"
+                };
                 println!(
-                    "removed {} older backups",
-                    data.prune(&entry, &contents.volumes, keep.into()).await?
+                    "{location}/{}: {} objects, {} bytes; {verdict}",
+                    entry.name, contents.objects, entry.bytes
                 );
-            }
-            Ok(contents.ensure_complete()?)
-        }),
+                volumes::print(&contents.volumes);
+
+                if let Some(keep) = keep {
+                    println!(
+                        "removed {} older backups",
+                        data.prune(&entry, &contents.volumes, keep.into()).await?
+                    );
+                }
+                Ok(contents.ensure_complete()?)
+            })
+        }
         BackupCommand::List { place, output } => block_on(async {
             let location = Location::open(&place)?.with_mount_check(fstab::ensure_mounted);
             let all = location.list().await?;

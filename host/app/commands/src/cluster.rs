@@ -149,11 +149,12 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
             })
         }
         ClusterCommand::Warnings(api) => api.run(Effect::Read, async |client| {
+            let of_defaults = super::upgrade::defaults::warnings(&client).await?;
             let closed = super::doctor::closed_routes::find(std::sync::Arc::new(client)).await?;
             let lines = closed.iter().map(|(name, route)| {
                 format!("{name}: {}.\n  To keep it open, {}", route.cause(), route.remedy())
             });
-            println!("{}", lines.collect::<serde_json::Value>());
+            println!("{}", lines.chain(of_defaults).collect::<serde_json::Value>());
             Ok(())
         }),
         ClusterCommand::Fits(directories) => {

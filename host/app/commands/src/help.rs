@@ -28,9 +28,9 @@ const COMMAND_GROUPS: Headings = &[
     ("Change how the cluster decides", &["plugin", "simulate"]),
     (
         "Maintain a cluster",
-        &["doctor", "upgrade", "backup", "token", "master", "certs", "store", "supervisor"],
+        &["doctor", "upgrade", "backup", "volume", "token", "master", "certs", "store", "supervisor"],
     ),
-    ("Maintain this node", &["image", "volume", "stop", "rejoin", "reset"]),
+    ("Maintain this node", &["image", "stop", "rejoin", "reset"]),
     ("Other commands", &["version", "completion"]),
 ];
 

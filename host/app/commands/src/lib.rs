@@ -102,7 +102,7 @@ pub(crate) enum Command {
     /// Manage the container images on this node
     #[command(subcommand)]
     Image(image::ImageCommand),
-    /// Manage the local persistent volumes of this node
+    /// Bring back deleted volumes, and move volumes between nodes
     #[command(subcommand)]
     Volume(volume::VolumeCommand),
     /// Develop, install and operate WebAssembly plugins
@@ -123,8 +123,8 @@ pub(crate) enum Command {
     Stop(stop::StopArgs),
     /// Make a stopped node join its cluster again with a new store and new certificates, keeping its volumes
     Rejoin(rejoin::RejoinArgs),
-    /// Remove the containers, images, mounts, network devices, iptables rules and cgroups of a stopped node, keeping
-    /// the cluster's data
+    /// Remove the containers, pulled images, mounts, network devices, iptables rules and cgroups of a stopped node,
+    /// keeping the cluster's data
     Reset(reset::ResetArgs),
     /// Print the version, the commit, the Kubernetes version and the platform of this binary
     Version(version::VersionArgs),

@@ -36,6 +36,7 @@ pub(crate) struct RejoinArgs {
 /// # Errors
 /// If the node is running, or the cluster does not accept the token; nothing has been changed then.
 pub(crate) fn run(args: &RejoinArgs) -> Result<()> {
+    Layout::ensure_mounted(&args.directories.data_dir)?;
     let layout = Layout::existing(&args.directories.data_dir)?;
     layout.ensure_stopped()?;
     let token: JoinToken = args.token.parse()?;

@@ -1,10 +1,11 @@
-//! `orlop reset`: removes a stopped node's kernel state, containers and images.
+//! `orlop reset`: removes a stopped node's kernel state, containers and pulled images.
 
 use super::Directories;
 use super::stop::{Termination, release_volumes, stop_containers};
 use anyhow::{Context, Result, ensure};
 use orlop_container::RemoteRuntime;
 use orlop_container::cgroups::Cgroups;
+use orlop_machines::print_line;
 use orlop_network::Network;
 use orlop_network_policy::PolicyController;
 use orlop_roles::directories::Layout;
@@ -14,14 +15,14 @@ use orlop_roles::driver::{self, Driver};
 pub(crate) struct ResetArgs {
     #[command(flatten)]
     directories: Directories,
-    /// Keep the container images
+    /// Keep pulled images too; imported images are always kept
     #[arg(long)]
     keep_images: bool,
     #[command(flatten)]
     termination: Termination,
 }
 
-/// Removes containers, images, logs, mounts, network devices, iptables rules and cgroups. Keeps objects and keys.
+/// Removes containers, pulled images, logs, mounts, network devices, iptables rules and cgroups. Keeps objects and keys.
 /// Attempts every step before it reports an error, and is safe to run again.
 ///
 /// # Errors
@@ -58,8 +59,7 @@ pub(super) fn clean(layout: &Layout, keep_images: bool, termination: Termination
     }
     let cni = runtime.block_on(driver::cleanup_cni(layout));
     let released = release_volumes(layout);
-    let cleanup = if keep_images { orlop_container::cleanup_pods } else { orlop_container::cleanup_all };
-    let containers = cleanup(&layout.containers(), &layout.run()).context("cannot remove every container");
+    let containers = remove_containers(layout, keep_images).context("cannot remove every container");
     let rules =
         runtime.block_on(orlop_proxy::Proxy::cleanup()).context("cannot remove the rules of Services");
     let policies =
@@ -74,6 +74,17 @@ pub(super) fn clean(layout: &Layout, keep_images: bool, termination: Termination
             orlop_container::unmount::clear(&layout.node()).context("cannot remove the node's directory")
         });
     containers.and(released).and(cni).and(rules).and(policies).and(network).and(volumes).and(cgroups)
+}
+
+fn remove_containers(layout: &Layout, keep_images: bool) -> Result<()> {
+    if keep_images {
+        return Ok(orlop_container::cleanup_pods(&layout.containers(), &layout.run())?);
+    }
+
+    if orlop_container::cleanup_except_imported(&layout.containers(), &layout.run())? > 0 {
+        print_line!("imported images were kept; `orlop image remove` deletes them");
+    }
+    Ok(())
 }
 
 /// Whether a node has used the directory.

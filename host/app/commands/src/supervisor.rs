@@ -4,7 +4,7 @@ use super::{Output, prompt};
 use anyhow::{Context, Result, ensure};
 use clap::Subcommand;
 use orlop_client::ServerAddress;
-use orlop_roles::flags::backup::ScheduleArgs;
+use orlop_roles::flags::backup::{ScheduleArgs, remember_keyless_schedule};
 use orlop_roles::flags::duration::duration;
 use orlop_supervisor::{ADMINS, Config, Issuer, journal, users};
 use serde_json::json;
@@ -235,6 +235,12 @@ fn serve(args: SupervisorArgs) -> Result<()> {
             .unwrap_or_else(|| orlop_roles::address::Addresses::read(None).best().ip);
         hosts = vec![ip.to_string(), nix::unistd::gethostname()?.to_string_lossy().to_lowercase()];
     }
+
+    let backups = args.backups.plan(&args.data_dir)?;
+    orlop_durable::create_dir_all(&args.data_dir, 0o700)
+        .with_context(|| format!("cannot use the data directory {}", args.data_dir.display()))?;
+    remember_keyless_schedule(&args.data_dir, backups.as_ref());
+
     orlop_roles::supervise(Config {
         server: args.server,
         token: args.token.as_deref().map(str::parse).transpose()?,
@@ -245,7 +251,7 @@ fn serve(args: SupervisorArgs) -> Result<()> {
         holds_ca: args.hold_ca,
         issuer: args.issuer.read()?,
         audit_days: args.audit_log_maxage,
-        backups: args.backups.plan(&args.data_dir)?,
+        backups,
         directory: args.data_dir,
     })
 }

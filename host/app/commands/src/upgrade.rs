@@ -1,5 +1,7 @@
 //! `orlop upgrade`: installs another version on each host in turn.
 
+pub(super) mod defaults;
+
 use super::block_on;
 use super::cluster::MachinesArgs;
 use orlop_machines::{File, Target, Upgrade};

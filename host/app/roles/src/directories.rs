@@ -3,6 +3,7 @@
 use anyhow::{Context, Result};
 use orlop_kubeconfig::dev_cluster::HINT;
 use orlop_machines::print_line;
+use orlop_node::disks::DataDisk;
 use sha2::{Digest, Sha256};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
@@ -48,12 +49,29 @@ impl Layout {
         Self::existing(data)
     }
 
-    /// Fails if `data` has no keys because its disk is not mounted, so that it would pass for that of a new node.
+    /// Fails if `data` is an outdated copy, or if it has no keys because its disk is not mounted, so that it would pass for
+    /// that of a new node.
     pub fn ensure_mounted(data: &Path) -> Result<()> {
-        if data.join("pki").exists() {
-            return Ok(());
+        const CONTEXT: &str = "cannot use the data directory";
+
+        let layout = Self::former(data);
+        let disk = DataDisk::of(data).context(CONTEXT)?;
+        if !layout.pki().exists() {
+            orlop_node::fstab::ensure_mounted(data).and_then(|()| disk.ensure_mounted()).context(CONTEXT)?;
         }
-        orlop_node::fstab::ensure_mounted(data).context("cannot use the data directory")
+
+        // A directory that was emptied, and perhaps restored into, has no counter to compare.
+        if layout.identity().exists() {
+            disk.ensure_latest().context(CONTEXT)?;
+        }
+        Ok(())
+    }
+
+    /// Lets the host remember the disk and this start. Only logs a failure, so that a node with a full disk starts.
+    pub(crate) fn record_start_or_warn(&self) {
+        if let Err(error) = DataDisk::of(&self.data).and_then(|disk| disk.record_start()) {
+            tracing::warn!(%error, "cannot record the data disk, so a missing or outdated one may go unnoticed");
+        }
     }
 
     /// Returns the layout of a data directory that need not exist, and creates nothing.
@@ -153,6 +171,16 @@ impl Layout {
     /// Exists if the cluster's objects are in an external etcd.
     pub fn external_store(&self) -> PathBuf {
         self.data.join("store-is-etcd")
+    }
+
+    /// Exists from a restore of the store until the master has started with it.
+    pub fn restored_store(&self) -> PathBuf {
+        self.data.join("store-was-restored")
+    }
+
+    /// A master's own backups.
+    pub fn backups(&self) -> PathBuf {
+        self.data.join("backups")
     }
 
     pub fn pki(&self) -> PathBuf {

@@ -160,7 +160,7 @@ pub struct ServerArgs {
     /// Keep workloads off this master, with the taint node-role.kubernetes.io/control-plane:NoSchedule
     #[arg(long)]
     pub dedicated: bool,
-    /// URL of an existing master, such as https://192.0.2.1:6443, to join its cluster as an additional master; needed only on the first start
+    /// URL of an existing master, such as https://192.0.2.1:6443, to join its cluster as an additional master; needed only on the first start, and once without a token after all masters got new addresses
     #[arg(long, value_name = "URL")]
     pub(crate) join: Option<ServerAddress>,
     /// Join token from `orlop token create --master`; needed only on the first start

@@ -117,6 +117,7 @@ impl Identity {
                 self.volume_dirs.insert(former);
             }
         }
+        config.earlier_volume_dirs = self.volume_dirs.iter().cloned().collect();
         self.volume_dirs.insert(current);
     }
 

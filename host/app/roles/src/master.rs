@@ -121,6 +121,7 @@ async fn start(
     // Take the exclusive resources first, so that a second process fails before it changes anything.
     let machine = Machine::open(&settings.node, &settings.cluster, settings.pods, tasks).await?;
     let storage = open_storage(settings, membership, tasks, store_tasks).await?;
+    backups::finish_restore(&settings.node.layout, &settings.node.name, &storage).await?;
 
     let api = api_server::start(settings.take_api_server(address), &storage, tasks).await?;
     let clients = api_server::plugin_clients(api.clone());

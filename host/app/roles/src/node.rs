@@ -114,6 +114,8 @@ impl Machine {
         }
         let runtime =
             chosen.start(settings, PodBridge::new(network.clone(), isolation.clone()), tasks).await?;
+        layout.record_start_or_warn();
+
         // Running pods need DNS even before a master is reachable.
         let names = dns.start(settings, cluster, cluster_cidrs.current(), tasks)?;
         image_service::serve(&layout.image_socket(), runtime.clone(), &tasks.tracker, &tasks.cancel)?;

@@ -10,6 +10,7 @@ use crate::flags::dns::NameServers;
 use crate::identity::Identity;
 use anyhow::{Context, Result, anyhow, bail};
 use orlop_client::https::{ServerAddress, former_masters};
+use orlop_doctor::addresses::HostNetworks;
 use orlop_network::Mode;
 use orlop_node::{ManifestUrl, NodeConfig, SysctlAllowlist};
 use orlop_record::Record;
@@ -202,6 +203,10 @@ impl NodeSettings {
         let best = detect(&layout);
         let (ip, detected) = args.node_ip.map_or((best.ip, Some(best)), |ip| (ip, None));
 
+        if !HostNetworks::read().has(ip) {
+            tracing::warn!(%ip, "this host does not have the address of --node-ip; change or remove that flag");
+        }
+
         let mut config = node_config(args, &name, ip, &layout)?;
         args.warnings.iter().for_each(|warning| config.warn(warning));
         if let Err(error) = orlop_node::fstab::ensure_mounted(layout.data()) {
@@ -299,6 +304,7 @@ fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Resu
     // `orlop reset` removes the agent's own directory, but keeps the volumes.
     config.disk_record = layout.data().join("local-path-disk");
     config.volumes_in_use = layout.volumes_in_use();
+    config.backup_dir = Some(layout.backups());
     let mut seen = std::collections::BTreeSet::new();
     if let Some(taint) = config.taints.iter().find(|taint| !seen.insert((&taint.key, &taint.effect))) {
         bail!("--node-taint sets {}:{} twice", taint.key, taint.effect);

@@ -33,6 +33,8 @@ pub(super) struct Ports {
     /// Without a peer port, a single master works but no other can join.
     peers: Port,
     clients: Port,
+    /// The peer port of the master that `--join` names.
+    contact: Option<String>,
 }
 
 impl Ports {
@@ -55,14 +57,19 @@ impl Ports {
                 format!("cannot listen on port {port} for the other masters; if another process uses it, choose a different one with --peer-port")
             })?),
         };
+        // A master without a quorum serves no API, so it cannot be asked for its peer port.
+        let contact = args.join.as_ref().map(|master| match master.host().parse() {
+            Ok(ip) => SocketAddr::new(ip, port).to_string(),
+            Err(_) => format!("{}:{port}", master.host()),
+        });
         if !args.node.runs(Component::EtcdApi) {
-            return Ok(Self { peers, clients: None });
+            return Ok(Self { peers, clients: None, contact });
         }
         let port = args.store.store_port;
         let clients = bind(port).await.inspect_err(|error| {
             tracing::warn!(%error, port, "the etcd API is unavailable; choose a free port with --store-port");
         });
-        Ok(Self { peers, clients: clients.ok() })
+        Ok(Self { peers, clients: clients.ok(), contact })
     }
 
     pub(super) fn peer_address(&self) -> Option<SocketAddr> {
@@ -122,6 +129,7 @@ impl StoreBackend {
         let mut options = Options {
             name: storage.names.node_name.clone(),
             join: candidate.and_then(|candidate| candidate.invitation),
+            contact: ports.contact,
             quota_bytes,
             reserves_space: storage.reserves_space,
             client_url: ports
@@ -159,7 +167,9 @@ impl StoreBackend {
         loop {
             match tokio::time::timeout(WAIT_LOG_INTERVAL, store.ready()).await {
                 Ok(ready) => break ready.context("the store failed to become ready")?,
-                Err(_) => tracing::warn!("waiting for a majority of the masters; containers keep running"),
+                Err(_) => tracing::warn!(
+                    "waiting for a majority of the masters; containers keep running; see `orlop doctor`"
+                ),
             }
         }
         tasks.track(stop_on_failure(store.clone(), tasks.clone()));

@@ -6,7 +6,6 @@ use crate::flags::{NodeArgs, ServerArgs};
 use crate::policy_files::PolicyFiles;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_apiserver::{ApiServer, Config};
-use orlop_backup::Plan;
 use orlop_doctor::{Code, Ranges};
 use orlop_network::Mode;
 use orlop_plugin_manager::PluginSystem;
@@ -154,15 +153,6 @@ pub(super) fn api_server(args: &ServerArgs, policy_file: PolicyFile) -> Result<C
 
     ApiServer::validate(&config)?;
     Ok(config)
-}
-
-pub(super) fn backups(args: &ServerArgs, layout: &Layout) -> Result<Option<Plan>> {
-    let plan = args.backups.plan(layout.data())?;
-    ensure!(
-        plan.is_none() || !args.store.etcd.is_given(),
-        "--backup-to is not supported with an external etcd; back up etcd and DATA_DIR/pki instead"
-    );
-    Ok(plan)
 }
 
 pub(super) fn kubelet_ca(args: &ServerArgs) -> Result<Option<String>> {

@@ -48,6 +48,10 @@ pub struct NodeConfig {
     pub local_path_dir: PathBuf,
     /// Where `local_path_dir` was before the data directory was moved. PersistentVolumes still name these paths.
     pub moved_volume_dirs: Vec<PathBuf>,
+    /// The other directories in which the node has created volumes.
+    pub earlier_volume_dirs: Vec<PathBuf>,
+    /// The directory of a master's own backups, which the node removes if they would put its disk under pressure.
+    pub backup_dir: Option<PathBuf>,
     /// The file that remembers the mount points of their disks, one on each line. It must last as long as the volumes.
     pub disk_record: PathBuf,
     /// The records of the local volumes that containers write to.
@@ -185,6 +189,8 @@ impl NodeConfig {
             is_behind_nat: false,
             local_path_dir: root_dir.join("volumes"),
             moved_volume_dirs: Vec::new(),
+            earlier_volume_dirs: Vec::new(),
+            backup_dir: None,
             disk_record: root_dir.join("local-path-disk"),
             volumes_in_use: VolumesInUse::new(&root_dir, &root_dir),
             log_dir: root_dir.join("logs"),

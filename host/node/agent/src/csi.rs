@@ -78,6 +78,21 @@ pub(crate) fn unmount_all(root_dir: &Path) -> std::io::Result<()> {
     mounts.iter().try_for_each(|path| orlop_container::unmount::detach_all(Path::new(path)))
 }
 
+/// Removes a target or staging path, and the parents that exist only for it, if they are empty. Drivers' pods mount the
+/// directories above those, and would be left with a deleted one.
+fn remove_own_directories(path: &str) {
+    let path = Path::new(path);
+
+    // `pods/UID/volumes/kubernetes.io~csi/VOLUME/mount` belongs to its pod from `UID` on. The other paths end with
+    // `HANDLE/globalmount`, or with `VOLUME/UID` for a block device.
+    let is_in_pod = path.ancestors().nth(2).is_some_and(|kind| kind.ends_with("volumes/kubernetes.io~csi"));
+    let levels = if is_in_pod { 5 } else { 2 };
+
+    for directory in path.ancestors().take(levels) {
+        let _ = fs::remove_dir(directory);
+    }
+}
+
 impl Csi {
     pub(crate) fn load(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>) -> Self {
         let files = fs::read_dir(config.root_dir.join("csi"));
@@ -184,7 +199,7 @@ impl Csi {
         }
         if disks::is_ours(&used.driver) {
             disks::unmount(&used.target).await?;
-            self.remove_empty_directories(&used.target);
+            remove_own_directories(&used.target);
         } else {
             self.unpublish(used).await?;
         }
@@ -198,19 +213,9 @@ impl Csi {
         let unstage = (is_last && !used.staging.is_empty()).then_some(("NodeUnstageVolume", &used.staging));
         for (method, path) in [("NodeUnpublishVolume", &used.target)].into_iter().chain(unstage) {
             driver.undo(method, &wire::Undo { volume_id: used.handle.clone(), path: path.clone() }).await?;
-            self.remove_empty_directories(path);
+            remove_own_directories(path);
         }
         Ok(())
-    }
-
-    /// Removes `path` and its parents if they are empty, but never the top-level directories that drivers' pods mount.
-    fn remove_empty_directories(&self, path: &str) {
-        let top = self.config.kubelet_dir.components().count() + 1;
-        for directory in
-            Path::new(path).ancestors().take_while(|directory| directory.components().count() > top)
-        {
-            let _ = fs::remove_dir(directory);
-        }
     }
 
     /// Keeps retrying to unpublish the volumes of removed pods. Runs until it is dropped.
@@ -231,6 +236,22 @@ impl Csi {
 mod tests {
     use super::*;
     use crate::volumes::{memory, teardown};
+
+    #[test]
+    fn only_the_directories_of_a_volume_are_removed() {
+        for (shared, own) in [
+            ("pods", "uid/volumes/kubernetes.io~csi/disk/mount"),
+            ("plugins/kubernetes.io/csi/example.com", "digest/globalmount"),
+            ("plugins/kubernetes.io/csi/volumeDevices/publish", "disk/uid"),
+        ] {
+            let kubelet = tempfile::tempdir().unwrap();
+            let shared = kubelet.path().join(shared);
+            fs::create_dir_all(shared.join(own)).unwrap();
+
+            remove_own_directories(shared.join(own).to_str().unwrap());
+            assert_eq!(fs::read_dir(&shared).unwrap().count(), 0, "{own}");
+        }
+    }
 
     #[test]
     fn the_volumes_of_a_stopped_node_are_unmounted_and_published_again() {

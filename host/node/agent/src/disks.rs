@@ -3,8 +3,12 @@
 //! `/etc/fstab` does not list the disks that systemd units, ZFS or scripts mount. A record has one mount point on each line,
 //! including those of earlier directories, which may still have data. These functions block.
 
+mod data_disk;
+
+pub use data_disk::{DataDisk, DataDiskError};
+
 use crate::fstab;
-use orlop_container::mount_table;
+use orlop_container::mount_table::{self, MountInfo};
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
 use std::os::unix::ffi::OsStrExt;
@@ -31,32 +35,56 @@ pub(crate) fn ensure_mounted_in(directory: &Path, path: &Path, record: &Path) ->
     fstab::ensure_mounted(path)?;
 
     let _guard = LOCK.lock();
-    let mut known = read(record).map_err(|error| {
+    let mounts = mount_table::of_process("thread-self")?;
+    let mut known = ensure_known_are_mounted(path, record, &mounts)?;
+
+    if path.starts_with(directory)
+        && let Some(disk) = separate_disk(directory, record, &mounts)
+        && known.insert(disk.point.clone())
+        && let Err(error) = write(record, &known)
+    {
+        tracing::warn!(%error, path = %record.display(), "cannot record the mount point of a disk");
+    }
+    Ok(())
+}
+
+/// Fails if `path` is below a mount point in `record` that is not mounted. Otherwise, returns the record's mount points.
+fn ensure_known_are_mounted(
+    path: &Path,
+    record: &Path,
+    mounts: &[MountInfo],
+) -> io::Result<BTreeSet<PathBuf>> {
+    let known = read(record).map_err(|error| {
         io::Error::other(format!(
             "cannot read {}; mount all disks and delete that file: {error}",
             record.display()
         ))
     })?;
-    let mounted = mount_table::below(Path::new("/"))?;
-    if let Some(point) = known.iter().find(|point| path.starts_with(point) && !mounted.contains(point)) {
+
+    let is_mounted = |point: &PathBuf| mounts.iter().any(|mount| mount.point == *point);
+    if let Some(point) = known.iter().find(|point| path.starts_with(point) && !is_mounted(point)) {
         return Err(io::Error::other(format!(
             "the disk at {} is not mounted; mount it, or remove it from {} if it is no longer used",
             point.display(),
             record.display()
         )));
     }
+    Ok(known)
+}
 
-    if path.starts_with(directory) {
-        let point = directory.ancestors().find(|above| mounted.iter().any(|point| point == above));
-        // A record on the disk itself would disappear with it.
-        if let Some(point) = point.filter(|point| !record.starts_with(point))
-            && known.insert(point.to_owned())
-            && let Err(error) = write(record, &known)
-        {
-            tracing::warn!(%error, path = %record.display(), "cannot record the mount point of a disk");
-        }
-    }
-    Ok(())
+/// Returns the mount that holds `directory`, unless `record` is on it too, and so would disappear with it.
+fn separate_disk<'a>(directory: &Path, record: &Path, mounts: &'a [MountInfo]) -> Option<&'a MountInfo> {
+    let mut above: Vec<_> = mounts.iter().filter(|mount| directory.starts_with(&mount.point)).collect();
+    above.sort_by_key(|mount| mount.point.components().count());
+
+    // A directory that is bind-mounted on itself has the same files without that mount.
+    let location = |mount: &'a MountInfo| {
+        Some((&mount.device, mount.root.join(directory.strip_prefix(&mount.point).ok()?)))
+    };
+    let visible = location(above.last()?);
+    let disk = above.into_iter().find(|mount| location(mount) == visible)?;
+
+    (!record.starts_with(&disk.point)).then_some(disk)
 }
 
 fn read(record: &Path) -> io::Result<BTreeSet<PathBuf>> {
@@ -75,5 +103,5 @@ fn read(record: &Path) -> io::Result<BTreeSet<PathBuf>> {
 fn write(record: &Path, points: &BTreeSet<PathBuf>) -> io::Result<()> {
     let lines: Vec<u8> =
         points.iter().flat_map(|point| [point.as_os_str().as_bytes(), b"\n"].concat()).collect();
-    orlop_durable::write(record, lines, orlop_durable::PRIVATE)
+    orlop_durable::write(record, lines, orlop_durable::PUBLIC)
 }

@@ -7,6 +7,7 @@
 
 mod consumers;
 mod disk;
+pub(crate) mod expendable;
 mod fanotify;
 mod filesystem;
 mod finished;
@@ -88,7 +89,7 @@ impl Evictor {
 
         // The first reading comes first, because holds from before a restart end if there is no pressure.
         let (disk_thresholds, due) = watch::channel(Vec::new());
-        tokio::join!(biased; self.monitor_node(disk_thresholds), self.monitor_disks(due), self.monitor_limits());
+        tokio::join!(biased; self.monitor_node(disk_thresholds), self.monitor_disks(due), self.monitor_limits(), expendable::run(&self.config, &self.recorder));
     }
 
     /// Limits the cgroup of all pods to the memory that is not reserved.

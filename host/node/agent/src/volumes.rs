@@ -54,6 +54,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+const RECORD_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A volume whose step is still to run.
 struct Pending {
     name: String,
@@ -281,7 +283,18 @@ impl VolumeSet {
             });
             setup.mounted.extend(current.or(written).unwrap_or_default());
         }
+
+        if setup.mounted.places.values().any(|place| place.access != Access::Managed) {
+            self.record_data(uid).await;
+        }
         setup
+    }
+
+    /// Neither a master that is away nor a file server that hangs may hold up the pod.
+    async fn record_data(&self, uid: &str) {
+        let _ =
+            tokio::time::timeout(RECORD_TIMEOUT, claim::record_data(&self.config, self.client.as_ref(), uid))
+                .await;
     }
 
     async fn set_up(&self, volume: &Volume, cx: &Context<'_>) -> Result<Mounted, VolumeError> {
@@ -302,6 +315,7 @@ impl VolumeSet {
     /// Records that the pod's containers have stopped, so that its local volumes can be moved.
     pub(crate) async fn release(&self, uid: &str) {
         in_use::release(&self.config, uid).await;
+        self.record_data(uid).await;
     }
 
     /// Removes the pod's volumes and managed files, and stops watching its objects.

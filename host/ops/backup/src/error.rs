@@ -25,6 +25,12 @@ pub enum BackupError {
     /// The cluster has too many files or bytes.
     #[error("the cluster exceeds the size limit of a backup")]
     TooLarge,
+    /// A master's own backup would bring its disk close to the eviction threshold.
+    #[error("its disk has too little free space")]
+    NoSpace,
+    /// The cluster's volumes cannot be listed.
+    #[error("cannot list the volumes")]
+    Inventory(#[source] VolumeError),
     /// A working file cannot be written.
     #[error("cannot write in {}", directory.display())]
     Write {
@@ -186,6 +192,9 @@ pub enum VerifyError {
     /// The restored store does not start.
     #[error("cannot open the restored store")]
     Open(#[from] orlop_raft::OpenError),
+    /// A PersistentVolume cannot be read.
+    #[error("cannot read the restored PersistentVolumes")]
+    Objects(#[from] crate::ObjectsError),
     /// An object cannot be read or decrypted.
     #[error("cannot read the restored objects")]
     Store(#[from] orlop_store::StoreError),

@@ -2,6 +2,7 @@
 
 use crate::archive::{FORMAT, Manifest, is_safe_name};
 use crate::error::BackupError;
+use crate::external::{ExternalError, ExternalStore};
 use crate::source::{ExportRequest, ExportStarted, Part, Source};
 use crate::{CLUSTER, ENCRYPTION, MODULES, PKI, POLICIES, SNAPSHOT};
 use async_trait::async_trait;
@@ -59,6 +60,8 @@ enum ExportError {
     Snapshot(#[from] orlop_raft::SnapshotError),
     #[error(transparent)]
     Store(#[from] orlop_store::StoreError),
+    #[error("cannot copy etcd")]
+    External(#[from] ExternalError),
 }
 
 enum Content {
@@ -100,18 +103,25 @@ impl Session {
     }
 }
 
+/// Where a master has its objects.
+pub enum ExportedStore {
+    /// In its member of the built-in store.
+    Member(Arc<RaftStore>),
+    /// In an external etcd.
+    External(ExternalStore),
+}
+
 /// Exports the data of one master for backups.
 pub struct Exporter {
-    /// `None` with an external etcd.
-    store: Option<Arc<RaftStore>>,
+    store: ExportedStore,
     master_files: MasterFiles,
     sessions: Arc<Mutex<HashMap<String, Session>>>,
 }
 
 impl Exporter {
-    /// `store` is `None` if the objects are in an external etcd.
+    /// Creates an exporter without sessions.
     #[must_use]
-    pub fn new(store: Option<Arc<RaftStore>>, master_files: MasterFiles) -> Self {
+    pub fn new(store: ExportedStore, master_files: MasterFiles) -> Self {
         Self { store, master_files, sessions: Arc::default() }
     }
 
@@ -128,15 +138,19 @@ impl Exporter {
             return self.cluster().map(Value::from).map_err(failed);
         }
         let ExportRequest::Part { session: id, number } = request else {
-            let store = self.store.as_ref().ok_or_else(|| {
-                Status::bad_request("the objects of this cluster are in an etcd; back that up, and keep a copy of DATA_DIR/pki")
-            })?;
-            // A master that is partitioned from the others would export stale data.
-            store
-                .read_index()
-                .await
-                .map_err(|e| Status::failure(Reason::ServiceUnavailable, e.to_string()))?;
-            let (manifest, files) = self.begin(store).map_err(failed)?;
+            let snapshot = match &self.store {
+                ExportedStore::Member(store) => {
+                    // A master that is partitioned from the others would export stale data.
+                    let current = store.read_index().await;
+                    current.map_err(|e| Status::failure(Reason::ServiceUnavailable, e.to_string()))?;
+                    Content::Store(Box::new(store.backup().map_err(|error| failed(error.into()))?))
+                }
+                ExportedStore::External(etcd) => {
+                    let file = etcd.snapshot().await.map_err(|error| failed(error.into()))?;
+                    Content::Open(Box::new(tokio::fs::File::from_std(file)))
+                }
+            };
+            let (manifest, files) = self.begin(snapshot).map_err(failed)?;
             return self.keep(files).await.map(|session| json!(ExportStarted { session, manifest }));
         };
         let session = self.sessions.lock().await.remove(&id).filter(|session| session.parts == number);
@@ -156,11 +170,11 @@ impl Exporter {
         Ok(Keyring::load(&self.master_files.pki)?.ok_or(ExportError::NoKeys)?.lineage)
     }
 
-    fn begin(&self, store: &RaftStore) -> Result<(Manifest, VecDeque<(String, Content)>), ExportError> {
+    fn begin(&self, snapshot: Content) -> Result<(Manifest, VecDeque<(String, Content)>), ExportError> {
         let own = &self.master_files;
         let text = |bytes: Vec<u8>| Content::Open(Box::new(Cursor::new(bytes)));
         let mut files = VecDeque::from([
-            (SNAPSHOT.to_owned(), Content::Store(Box::new(store.backup()?))),
+            (SNAPSHOT.to_owned(), snapshot),
             (CLUSTER.to_owned(), text(own.cluster.clone())),
         ]);
         // Read the keys after the store, so that they are not older than it.

@@ -8,7 +8,10 @@ mod archive;
 mod cipher;
 mod error;
 mod exporter;
+mod external;
+mod local;
 mod location;
+mod restored;
 mod schedule;
 mod source;
 mod take;
@@ -18,13 +21,16 @@ mod volumes;
 pub use archive::Manifest;
 pub use cipher::{CipherError, KeyError, Secret};
 pub use error::{ArchiveError, BackupError, VerifyError};
-pub use exporter::{Exporter, MasterFiles};
+pub use exporter::{ExportedStore, Exporter, MasterFiles};
+pub use external::ExternalStore;
+pub use local::LocalBackups;
 pub use location::{Entry, Location, LocationError, S3Error};
+pub use restored::{ObjectsError, mark_restored};
 pub use schedule::{Plan, STATUS};
 pub use source::{PATH, Source};
 pub use take::take;
 pub use verify::{Contents, Unpacked};
-pub use volumes::{Volume, VolumeError, Volumes, current_claims};
+pub use volumes::{Destination, Item, Options, Placed, Placer, Volume, VolumeError, Volumes, inventory};
 
 use std::path::Path;
 
@@ -36,10 +42,18 @@ pub const PKI: &str = "pki";
 pub const CLUSTER: &str = "cluster.json";
 /// The file of `--encryption-provider-config`.
 pub const ENCRYPTION: &str = "encryption.yaml";
+/// An empty file in place of [`ENCRYPTION`], if the objects are encrypted with keys that the backup lacks.
+pub const ENCRYPTION_OMITTED: &str = "encryption-omitted";
 /// The directory of `--policies`.
 pub const POLICIES: &str = "policies";
 /// The plugin modules that were fetched from files and registries.
 pub const MODULES: &str = "plugin-modules";
+
+/// Removes anything that a killed process has left in a working directory.
+fn clear_directory(work: &Path) -> Result<(), BackupError> {
+    let _ = std::fs::remove_dir_all(work);
+    std::fs::create_dir_all(work).map_err(BackupError::write(work))
+}
 
 /// Creates a temporary directory that only its owner can access.
 fn scratch(below: &Path) -> Result<tempfile::TempDir, BackupError> {

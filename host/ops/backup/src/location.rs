@@ -22,6 +22,9 @@ type Cause = Box<dyn std::error::Error + Send + Sync>;
 /// Fails if the disk of a directory is not mounted.
 type MountCheck = Box<dyn Fn(&Path) -> std::io::Result<()> + Send + Sync>;
 
+/// Returns how many more bytes of volumes a directory may receive.
+type SpaceCheck = Box<dyn Fn(&Path) -> u64 + Send + Sync>;
+
 /// A backup location is invalid or failed. Transient S3 errors have already been retried.
 #[derive(Debug, thiserror::Error)]
 pub enum LocationError {
@@ -113,6 +116,7 @@ pub struct Location {
     backend: Backend,
     text: String,
     mount_check: Option<MountCheck>,
+    space_check: Option<SpaceCheck>,
 }
 
 impl std::fmt::Display for Location {
@@ -134,7 +138,19 @@ impl Location {
             Some((scheme, _)) => return Err(LocationError::Scheme(scheme.to_owned())),
             None => Backend::Directory(std::path::absolute(text).map_err(LocationError::Path)?),
         };
-        Ok(Self { backend, text: text.trim_end_matches('/').to_owned(), mount_check: None })
+        Ok(Self {
+            backend,
+            text: text.trim_end_matches('/').to_owned(),
+            mount_check: None,
+            space_check: None,
+        })
+    }
+
+    /// Returns the location of a directory with an absolute path.
+    #[must_use]
+    pub fn directory(path: &Path) -> Self {
+        let text = path.display().to_string();
+        Self { backend: Backend::Directory(path.to_owned()), text, mount_check: None, space_check: None }
     }
 
     /// Makes a directory pass `check` before it is listed or written to. An unmounted disk looks like an empty location.
@@ -145,6 +161,25 @@ impl Location {
     ) -> Self {
         self.mount_check = Some(Box::new(check));
         self
+    }
+
+    /// Makes a directory receive the data of volumes only while `spare_bytes` has room for it.
+    #[must_use]
+    pub fn with_space_check(mut self, spare_bytes: impl Fn(&Path) -> u64 + Send + Sync + 'static) -> Self {
+        self.space_check = Some(Box::new(spare_bytes));
+        self
+    }
+
+    pub(crate) fn ensure_space(&self, bytes: u64) -> Result<(), LocationError> {
+        match (&self.backend, &self.space_check) {
+            (Backend::Directory(directory), Some(spare_bytes)) if spare_bytes(directory) < bytes => {
+                let source =
+                    "that would put this node's disk under pressure; choose a location on another disk"
+                        .into();
+                Err(LocationError::Write { path: self.to_string(), source })
+            }
+            _ => Ok(()),
+        }
     }
 
     fn ensure_mounted(&self) -> Result<(), Cause> {
@@ -174,12 +209,6 @@ impl Location {
             return Err(LocationError::SeveralClusters(location.to_string()));
         }
         Ok((location, newest.name))
-    }
-
-    /// Returns whether the location is a bucket, and so may be on someone else's disks.
-    #[must_use]
-    pub const fn is_remote(&self) -> bool {
-        matches!(self.backend, Backend::Bucket(_))
     }
 
     /// Lists the backups, oldest first.

@@ -3,7 +3,6 @@
 
 use crate::error::BackupError;
 use crate::take::Backup;
-use crate::verify::MAX_LISTED;
 use crate::{Entry, Location, Secret, Source, Volumes};
 use jiff::Timestamp;
 use orlop_apimachinery::{ErrorChain, Gvr, Reason};
@@ -29,10 +28,12 @@ pub struct Plan {
     pub schedule: Schedule,
     /// How many to keep.
     pub keep: usize,
-    /// Whether to include the data of `local-path` volumes.
+    /// Whether to include the data of volumes.
     pub volumes: bool,
     /// The encryption key.
     pub secret: Option<Secret>,
+    /// Whether the operator has neither given a key nor chosen plain text. The doctor reports that.
+    pub lacks_key: bool,
     /// A working directory that nothing else uses.
     pub work: PathBuf,
 }
@@ -87,12 +88,13 @@ impl Plan {
             update_status(api, self.status_after(last)).await;
             return Ok(next(last));
         }
-        // Remove anything that a killed process left behind.
-        let _ = std::fs::remove_dir_all(&self.work);
-        std::fs::create_dir_all(&self.work).map_err(BackupError::write(&self.work))?;
+        crate::clear_directory(&self.work)?;
+        if self.volumes {
+            crate::take::prepare_volumes(source).await;
+        }
 
         let volumes = Volumes { location: &self.location, secret: self.secret.as_ref(), work: &self.work };
-        let backup = Backup::fetch(source, &volumes).await?;
+        let backup = Backup::fetch(source, &volumes, u64::MAX).await?;
         let (entry, contents) = if self.volumes {
             // If this process ends now, the next one must not take the stored objects for a whole backup.
             update_status(api, json!({"unfinished": "true"})).await;
@@ -116,10 +118,7 @@ impl Plan {
             tracing::warn!(error = ErrorChain(&error).to_string(), "could not remove old backups");
         }
 
-        let unsupported = contents.volumes.iter().filter(|volume| volume.unsupported).take(MAX_LISTED);
-        let claims: Vec<&str> = unsupported.map(|volume| volume.claim.as_str()).collect();
         let mut status = self.status_after(&entry);
-        status["unsupportedVolumes"] = claims.join(", ").into();
         status["error"] = problem.unwrap_or_default().into();
         status["unfinished"] = "".into();
         update_status(api, status).await;
@@ -131,7 +130,7 @@ impl Plan {
         while let Some(due) = self.schedule.next(Timestamp::now()) {
             tokio::time::sleep(due.duration_since(Timestamp::now()).unsigned_abs()).await;
 
-            if let Err(error) = async { Backup::fetch(source, target).await?.store().await }.await {
+            if let Err(error) = async { Backup::fetch(source, target, u64::MAX).await?.store().await }.await {
                 tracing::error!(error = %ErrorChain(&error), "the scheduled backup of the objects failed");
             }
         }
@@ -143,6 +142,7 @@ impl Plan {
         json!({
             "place": self.location.to_string(),
             "name": last.name,
+            "lacksKey": self.lacks_key.to_string(),
             "last": last.time.strftime("%Y-%m-%dT%H:%M:%SZ").to_string(),
             "intervalSeconds": (next.as_second() - last.time.as_second()).to_string(),
         })

@@ -76,8 +76,12 @@ pub(crate) async fn cluster(source: &dyn Source) -> Result<String, BackupError> 
         .map_err(BackupError::Response)
 }
 
-/// Writes all files into `directory`.
-pub(crate) async fn fetch(source: &dyn Source, directory: &Path) -> Result<Manifest, BackupError> {
+/// Writes all files into `directory`, unless they exceed `max_bytes`.
+pub(crate) async fn fetch(
+    source: &dyn Source,
+    directory: &Path,
+    max_bytes: u64,
+) -> Result<Manifest, BackupError> {
     let ExportStarted { session, manifest } =
         serde_json::from_value(source.request(&json!(ExportRequest::Begin)).await?)
             .map_err(BackupError::Response)?;
@@ -98,7 +102,7 @@ pub(crate) async fn fetch(source: &dyn Source, directory: &Path) -> Result<Manif
             }
         };
         bytes += data.len() as u64;
-        if files > MAX_FILES || bytes > MAX_BYTES {
+        if files > MAX_FILES || bytes > max_bytes.min(MAX_BYTES) {
             return Err(BackupError::TooLarge);
         }
         let written = tokio::task::spawn_blocking(move || out.write_all(&data).map(|()| out)).await?;

@@ -19,8 +19,22 @@ pub async fn take(
     target: &Volumes<'_>,
     with_volumes: bool,
 ) -> Result<(Entry, Contents), BackupError> {
-    let backup = Backup::fetch(source, target).await?;
+    if with_volumes {
+        prepare_volumes(source).await;
+    }
+
+    let backup = Backup::fetch(source, target, u64::MAX).await?;
     if with_volumes { backup.store_with_volumes(source, async {}).await } else { backup.store().await }
+}
+
+/// Makes the objects in the backup say which volumes have data, so that those never start empty after a restore.
+pub(crate) async fn prepare_volumes(source: &dyn Source) {
+    // Whatever fails here fails again when the volumes are copied, and is reported then.
+    if let Ok(client) = source.client()
+        && let Err(error) = volumes::record_data(&client).await
+    {
+        tracing::warn!(error = %orlop_apimachinery::ErrorChain(&error), "cannot record which volumes have data");
+    }
 }
 
 /// The files that a master has exported.
@@ -32,9 +46,13 @@ pub(crate) struct Backup<'a> {
 }
 
 impl<'a> Backup<'a> {
-    pub(crate) async fn fetch(source: &dyn Source, target: &'a Volumes<'a>) -> Result<Self, BackupError> {
+    pub(crate) async fn fetch(
+        source: &dyn Source,
+        target: &'a Volumes<'a>,
+        max_bytes: u64,
+    ) -> Result<Self, BackupError> {
         let directory = scratch(target.work)?;
-        let manifest = source::fetch(source, &directory.path().join("files")).await?;
+        let manifest = source::fetch(source, &directory.path().join("files"), max_bytes).await?;
         let entry = Entry::of(&manifest, target.secret.is_some());
         Ok(Self { target, directory, manifest, entry })
     }
@@ -47,7 +65,7 @@ impl<'a> Backup<'a> {
     ) -> Result<(Entry, Contents), BackupError> {
         let listed = async {
             let client = source.client()?;
-            Ok((Progress::list(&client).await?, client))
+            Ok((Progress::list(&client).await.map_err(BackupError::Inventory)?, client))
         };
         let (progress, client) = match listed.await {
             Ok(listed) => listed,
@@ -85,22 +103,48 @@ impl<'a> Backup<'a> {
         std::fs::write(&path, format!("{:#}", serde_json::json!(index))).map_err(BackupError::write(&path))
     }
 
+    /// Records that the objects are encrypted with keys that the backup lacks.
+    pub(crate) fn note_omitted_encryption(&self) -> Result<(), BackupError> {
+        let files = self.directory.path().join("files");
+        archive::create(&files, crate::ENCRYPTION_OMITTED).map(drop).map_err(BackupError::Pack)
+    }
+
     /// Uploads the archive, and verifies the uploaded copy.
     pub(crate) async fn store(&self) -> Result<(Entry, Contents), BackupError> {
-        let (Volumes { location, secret, work }, name) = (*self.target, &self.entry.name);
         let bytes = self.upload().await?;
 
-        match async { Unpacked::fetch(location, name, secret, work).await?.verify().await }.await {
+        match async { self.download().await?.verify().await }.await {
             Ok(contents) => Ok((Entry { bytes, ..self.entry.clone() }, contents)),
-            Err(error) => {
-                let removed = location.remove(name).await.is_ok();
-                if removed {
-                    // Whatever remains is removed when later backups are pruned.
-                    let _ = location.remove_volumes(|of| of.name == *name).await;
-                }
-                Err(BackupError::Rejected { name: name.clone(), removed, source: Box::new(error) })
-            }
+            Err(error) => Err(self.reject(error).await),
         }
+    }
+
+    /// Uploads the archive, and verifies only the checksums of the uploaded copy, which takes little memory.
+    pub(crate) async fn store_without_restoring(&self) -> Result<Entry, BackupError> {
+        let bytes = self.upload().await?;
+
+        match async { self.download().await?.verify_snapshot().await }.await {
+            Ok(()) => Ok(Entry { bytes, ..self.entry.clone() }),
+            Err(error) => Err(self.reject(error).await),
+        }
+    }
+
+    async fn download(&self) -> Result<Unpacked, BackupError> {
+        let Volumes { location, secret, work } = *self.target;
+        Unpacked::fetch(location, &self.entry.name, secret, work).await
+    }
+
+    /// Removes a backup that has failed its verification.
+    async fn reject(&self, error: BackupError) -> BackupError {
+        let location = self.target.location;
+        let name = &self.entry.name;
+
+        let removed = location.remove(name).await.is_ok();
+        if removed {
+            // Whatever remains is removed when later backups are pruned.
+            let _ = location.remove_volumes(|of| of.name == *name).await;
+        }
+        BackupError::Rejected { name: name.clone(), removed, source: Box::new(error) }
     }
 
     /// Returns the size of the archive.

@@ -2,17 +2,25 @@
 
 use crate::archive::{self, Manifest};
 use crate::error::{BackupError, VerifyError};
-use crate::{CLUSTER, ENCRYPTION, Location, PKI, SNAPSHOT, Secret, Volume, scratch, volumes};
+use crate::restored::ObjectsError;
+use crate::{
+    CLUSTER, ENCRYPTION, ENCRYPTION_OMITTED, Location, PKI, SNAPSHOT, Secret, Volume, restored, scratch,
+    volumes,
+};
+use orlop_apimachinery::local_path::{PersistentVolume, Phase};
 use orlop_encryption::{Encrypted, Keys};
 use orlop_pki::Keyring;
 use orlop_raft::{Options, RaftStore};
-use orlop_store::{Pages, Span, Store};
+use orlop_store::{Pages, Span, Store, StoreError};
+use serde_json::Value;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use tokio_util::sync::CancellationToken;
+use std::sync::Arc;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
 
 /// How many volumes a message lists.
-pub(crate) const MAX_LISTED: usize = 20;
+const MAX_LISTED: usize = 20;
 
 /// The result of verifying a backup.
 #[derive(Clone, Debug)]
@@ -26,13 +34,13 @@ pub struct Contents {
 }
 
 impl Contents {
-    /// Checks that every supported volume was copied faithfully. Otherwise, an older backup may have its only copy.
+    /// Checks that every volume was copied faithfully. Otherwise, an older backup may have its only copy.
     ///
     /// # Errors
     /// [`BackupError::Incomplete`]
     pub fn ensure_complete(&self) -> Result<(), BackupError> {
         let describe = |volume: &Volume| Some(format!("{}: {}", volume.claim, volume.problem()?));
-        let mut all = self.volumes.iter().filter(|volume| !volume.unsupported).filter_map(describe);
+        let mut all = self.volumes.iter().filter_map(describe);
         let mut missing: Vec<String> = all.by_ref().take(MAX_LISTED).collect();
         missing.extend(all.next().map(|_| "and others".to_owned()));
         if missing.is_empty() { Ok(()) } else { Err(BackupError::Incomplete(missing.join("; "))) }
@@ -84,6 +92,33 @@ impl Unpacked {
         volumes::read_index(&self.path(volumes::INDEX)).map_err(VerifyError::Volumes)
     }
 
+    /// Returns whether the backup was taken with volumes, even if the cluster had none.
+    #[must_use]
+    pub fn includes_volumes(&self) -> bool {
+        self.path(volumes::INDEX).exists()
+    }
+
+    /// Returns the manifests of the backup's PersistentVolumes, by the names in [`Volume::claim`].
+    ///
+    /// # Errors
+    /// [`BackupError::Verify`] if the backup is unusable.
+    pub async fn persistent_volumes(&self) -> Result<BTreeMap<String, Value>, BackupError> {
+        let opened = self.open_store().await?;
+        let manifests = read_manifests(&*opened.store).await;
+        opened.close().await;
+
+        Ok(manifests.map_err(VerifyError::Objects)?)
+    }
+
+    /// Checks the checksum of the store's snapshot.
+    pub(crate) async fn verify_snapshot(&self) -> Result<(), BackupError> {
+        let snapshot = self.path(SNAPSHOT);
+        tokio::task::spawn_blocking(move || orlop_raft::inspect(&snapshot))
+            .await?
+            .map_err(VerifyError::Snapshot)?;
+        Ok(())
+    }
+
     /// Restores the store in a temporary directory, starts it, and reads every object with the backup's own keys.
     ///
     /// # Errors
@@ -98,6 +133,20 @@ impl Unpacked {
         if !self.path(CLUSTER).is_file() {
             return Err(VerifyError::Missing(CLUSTER).into());
         }
+
+        let opened = self.open_store().await?;
+        let revision = opened.store.revision();
+        let objects = count_objects(&*opened.store).await;
+        opened.close().await;
+
+        match objects.map_err(VerifyError::Store)? {
+            0 => Err(VerifyError::Missing("any objects").into()),
+            objects => Ok(Contents { revision, objects, volumes: self.volumes()? }),
+        }
+    }
+
+    /// Restores the store in a temporary directory, and starts it.
+    async fn open_store(&self) -> Result<OpenStore, BackupError> {
         let keys = match std::fs::read(self.path(ENCRYPTION)) {
             Ok(text) => Keys::parse(&text).map_err(VerifyError::Encryption)?,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => Keys::default(),
@@ -109,25 +158,67 @@ impl Unpacked {
         tokio::task::spawn_blocking(move || orlop_raft::restore(Some(&snapshot), &restored, 0))
             .await?
             .map_err(VerifyError::Snapshot)?;
-        let (tracker, cancel) = (TaskTracker::new(), CancellationToken::new());
-        let ends = cancel.clone().drop_guard();
-        let read = async {
-            let store = RaftStore::open(&directory, Options::default(), tracker.clone(), cancel).await?;
-            store.ready().await?;
-            let store = Encrypted::new(store, keys, tracker.clone());
-            let (mut pages, mut objects) = (Pages::of(&store, Span::below("/registry/".into())).await?, 0);
-            while let Some(page) = pages.next().await? {
-                objects += page.len();
-            }
-            if objects == 0 {
-                return Err(VerifyError::Missing("any objects"));
-            }
-            Ok(Contents { revision: store.revision(), objects, volumes: self.volumes()? })
+
+        let tracker = TaskTracker::new();
+        let cancel = CancellationToken::new();
+        let stop = cancel.clone().drop_guard();
+        let raft = RaftStore::open(&directory, Options::default(), tracker.clone(), cancel).await;
+        let raft = raft.map_err(VerifyError::Open)?;
+
+        let store: Arc<dyn Store> = match self.path(ENCRYPTION_OMITTED).exists() {
+            true => raft.clone(),
+            false => Arc::new(Encrypted::new(raft.clone(), keys, tracker.clone())),
         };
-        let contents = read.await;
-        drop(ends);
-        tracker.close();
-        tracker.wait().await;
-        Ok(contents?)
+        let opened = OpenStore { store, tracker, stop, _directory: aside };
+
+        let ready = raft.ready().await;
+        drop(raft);
+        if let Err(error) = ready {
+            opened.close().await;
+            return Err(VerifyError::from(error).into());
+        }
+        Ok(opened)
     }
+}
+
+/// The store of a backup, running in a temporary directory.
+struct OpenStore {
+    store: Arc<dyn Store>,
+    tracker: TaskTracker,
+    stop: DropGuard,
+    _directory: tempfile::TempDir,
+}
+
+impl OpenStore {
+    /// Waits until the store has stopped writing, before its directory is removed.
+    async fn close(self) {
+        drop(self.store);
+        drop(self.stop);
+        self.tracker.close();
+        self.tracker.wait().await;
+    }
+}
+
+async fn count_objects(store: &dyn Store) -> Result<usize, StoreError> {
+    let mut pages = Pages::of(store, Span::below("/registry/".into())).await?;
+
+    let mut objects = 0;
+    while let Some(page) = pages.next().await? {
+        objects += page.len();
+    }
+    Ok(objects)
+}
+
+async fn read_manifests(store: &dyn Store) -> Result<BTreeMap<String, Value>, ObjectsError> {
+    let mut manifests = BTreeMap::new();
+    for (_, manifest) in restored::read(store, restored::VOLUMES).await? {
+        let volume = PersistentVolume::from_value(&manifest)?;
+
+        let is_released = matches!(volume.phase(), Phase::Released | Phase::Failed);
+        if let Some(claim) = volume.claim().filter(|_| !is_released) {
+            manifests.insert(claim.to_string(), manifest.clone());
+        }
+        manifests.insert(volume.name().to_owned(), manifest);
+    }
+    Ok(manifests)
 }

@@ -1,54 +1,143 @@
-//! The data of `local-path` volumes in a backup.
+//! The data of volumes in a backup.
 //!
 //! A node exports a volume as a compressed tar archive, which is stored in [`segments`] beside the backup's own archive.
 //! That archive lists them in [`INDEX`]. Releases that do not know these files ignore them.
 
+mod destination;
 mod export;
+mod inventory;
+mod placement;
+mod pods;
 mod retention;
 mod segments;
+mod successors;
 
+pub use destination::Destination;
 pub(crate) use export::Progress;
+pub(crate) use inventory::record_data;
+pub use inventory::{Item, inventory};
+pub use placement::{Options, Placed, Placer};
 
 use crate::archive;
 use crate::{BackupError, CipherError, Location, LocationError, Secret};
-use orlop_apimachinery::json::text;
-use orlop_apimachinery::local_path::PROVISIONER;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::Gvr;
+use orlop_client::ApiError;
 use orlop_client::transfer::{Operation, Transfer};
-use orlop_client::{ApiClient, ApiError, HttpsClient, ListOptions, ResourceRef};
 use segments::Segment;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 pub(crate) const INDEX: &str = "volumes.json";
 const MAX_INDEX_BYTES: u64 = 64 << 20;
-/// The PVCs whose volumes are backed up.
-const SELECTOR: &str = "orlop.dev/backup!=false";
 /// The size at which a segment ends. A segment is held in memory.
 const SEGMENT_BYTES: usize = 64 << 20;
-/// How long a restore waits for a controller to delete the pods of a workload that was just scaled down.
-const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
-/// How long it waits for terminating pods.
-const TERMINATION_TIMEOUT: Duration = Duration::from_secs(120);
 
-static PODS: Gvr = Gvr::new("", "v1", "pods");
+static NODES: Gvr = Gvr::new("", "v1", "nodes");
 static CLAIMS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
 static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
 
 /// Why the data of a volume cannot be stored, read or restored.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
-    /// The API server or the volume's node failed.
+    /// The API server failed.
     #[error(transparent)]
     Api(#[from] ApiError),
-    /// The PVC has no directory to restore into.
-    #[error("the PVC is not bound to a local-path volume; run a pod that uses it once, and stop that pod")]
+    /// A node failed, refused, or cannot be reached.
+    #[error("node {node}")]
+    Node {
+        /// Its name.
+        node: String,
+        /// The cause.
+        source: Box<ApiError>,
+    },
+    /// An object has a field of the wrong type.
+    #[error("invalid object from the API server")]
+    Decode(#[from] serde_json::Error),
+    /// There is nothing to move.
+    #[error("there is no such PVC, or it has no volume")]
     NotBound,
-    /// The PVC is bound to a volume of this other type.
-    #[error("its volume has the type {0}, and only local-path volumes are supported")]
+    /// The volume is of this other kind.
+    #[error(
+        "it is {0}, which Orlop cannot copy; back it up in another way, and give it the label {label}=false",
+        label = inventory::LABEL
+    )]
     Unsupported(&'static str),
+    /// The volume is usable on several nodes, and these have files at its path.
+    #[error(
+        "both {0} and {1} have files at its path; give the PersistentVolume a nodeAffinity for the one to copy from, or \
+         the label {label}=false",
+        label = inventory::LABEL
+    )]
+    SeveralNodes(String, String),
+    /// The volume's node was deleted.
+    #[error("its node no longer exists; run `orlop backup restore-volumes`")]
+    NodeGone,
+    /// No node has the volume's data.
+    #[error("no node has files at its path")]
+    NoFiles,
+    /// A command has held the volume, and has not finished.
+    #[error("it is being restored or moved")]
+    Held,
+    /// The user named a node that does not exist.
+    #[error("there is no node {0:?}; `kubectl get nodes` lists them")]
+    UnknownNode(String),
+    /// The volume's pods may still be running there.
+    #[error("node {0} is not ready; start it or, if it is lost, run `kubectl delete node {0}`")]
+    NodeNotReady(String),
+    /// The node does not run Orlop.
+    #[error("node {0} has no directory for volumes")]
+    NoDirectory(String),
+    /// The volume's node is gone, and there is no obvious other one.
+    #[error("no node is ready and free of taints; choose one with --node")]
+    NoNode,
+    /// The volume has files on this node, which it would leave behind.
+    #[error("the volume contains files on node {0}; add --replace to use the other data instead")]
+    NotEmpty(String),
+    /// This pod must stop first.
+    #[error("the pod {0} uses the volume; stop it first, for example by scaling its workload to 0")]
+    InUse(String),
+    /// The PVC or the volume is being deleted.
+    #[error("it is still being deleted; try again when it is gone")]
+    Terminating,
+    /// The volume would share its files with another one.
+    #[error(
+        "the PersistentVolume {volume} has the same or an overlapping path on node {node}; choose another node, or give the PVC a volume \
+         with another path and restore into that"
+    )]
+    PathTaken {
+        /// The other volume.
+        volume: String,
+        /// The node.
+        node: String,
+    },
+    /// A move would separate the volume from this other one.
+    #[error("it shares its files with the PersistentVolume {0}, which would stay behind")]
+    Shared(String),
+    /// The PVC is bound to, or has a reservation of, this other PersistentVolume.
+    #[error(
+        "the PVC already has the PersistentVolume {0}; stop its pods, delete the PVC, and name the copy that you want"
+    )]
+    HasVolume(String),
+    /// This PersistentVolume belongs to another PVC.
+    #[error("the PersistentVolume {0} belongs to another PVC")]
+    Taken(String),
+    /// The cluster has no volume of this name, and the backup has no manifest of one.
+    #[error("the backup has no PersistentVolume for it; create the PVC, and let it be bound")]
+    NoTemplate,
+    /// A kept directory cannot become a volume of another kind.
+    #[error("its PVC is now bound to a volume of another provisioner; delete the PVC first")]
+    NotLocalPath,
+    /// The PVC was bound to a new, empty volume while its data arrived.
+    #[error(
+        "the data is in the PersistentVolume {own}, but the PVC has meanwhile got {other}; delete the PVC and its pod"
+    )]
+    BoundMeanwhile {
+        /// The volume with the data.
+        own: String,
+        /// The empty volume.
+        other: String,
+    },
     /// The PVC has the phase `Lost`.
     #[error("the PVC has lost its PersistentVolume; create the PVC again")]
     Lost,
@@ -78,11 +167,17 @@ pub enum VolumeError {
     Io(#[from] io::Error),
 }
 
+impl VolumeError {
+    fn on(node: &str) -> impl FnOnce(ApiError) -> Self {
+        move |source| Self::Node { node: node.to_owned(), source: Box::new(source) }
+    }
+}
+
 /// A volume in a backup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Volume {
-    /// Its PVC, as `NAMESPACE/NAME`.
+    /// Its PVC as `NAMESPACE/NAME`, or the name of a PersistentVolume that had no PVC.
     pub claim: String,
     /// Why the backup lacks its data.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -133,80 +228,6 @@ pub(crate) fn read_index(file: &Path) -> io::Result<Vec<Volume>> {
     if volumes.iter().all(is_valid) { Ok(volumes) } else { Err(io::ErrorKind::InvalidData.into()) }
 }
 
-fn selected() -> ListOptions {
-    ListOptions { label_selector: SELECTOR.to_owned(), ..ListOptions::default() }
-}
-
-fn claim_name(claim: &Object) -> String {
-    format!("{}/{}", claim.namespace(), claim.name())
-}
-
-/// Lists the PVCs that a new backup would contain, as `NAMESPACE/NAME`.
-///
-/// # Errors
-/// If the API server fails.
-pub async fn current_claims(client: &HttpsClient) -> Result<Vec<String>, ApiError> {
-    let mut names = Vec::new();
-    for claim in client.list(&CLAIMS, &selected()).await?.items {
-        match locate(client, &claim).await {
-            Ok(_) => names.push(claim_name(&claim)),
-            Err(VolumeError::Api(error)) if !error.is_not_found() => return Err(error),
-            Err(_) => {}
-        }
-    }
-    Ok(names)
-}
-
-/// Gives the pods of a PVC time to stop. The node refuses a restore if one remains.
-async fn wait_for_pods(client: &HttpsClient, namespace: &str, claim: &str) -> Result<(), ApiError> {
-    let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
-    let timeout_for = |pod: &Object| {
-        let value = pod.to_value();
-        value["spec"]["volumes"]
-            .as_array()?
-            .iter()
-            .find(|it| it["persistentVolumeClaim"]["claimName"] == claim)?;
-        match value["status"]["phase"].as_str()? {
-            "Pending" | "Running" if pod.is_being_deleted() => Some(TERMINATION_TIMEOUT),
-            "Running" => Some(DELETION_TIMEOUT),
-            _ => None,
-        }
-    };
-
-    let began = Instant::now();
-    loop {
-        let pods = client.list(&PODS, &options).await?.items;
-        if pods.iter().filter_map(|pod| timeout_for(pod)).all(|timeout| began.elapsed() > timeout) {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_secs(1)).await;
-    }
-}
-
-/// Returns the names of the `local-path` volume that a PVC is bound to, and of its node.
-async fn locate(client: &HttpsClient, claim: &Object) -> Result<(String, String), VolumeError> {
-    let value = claim.to_value();
-    if value["status"]["phase"] == "Lost" {
-        return Err(VolumeError::Lost);
-    }
-
-    let name = value["spec"]["volumeName"].as_str().filter(|_| value["status"]["phase"] == "Bound");
-    let name = name.ok_or(VolumeError::NotBound)?;
-    let volume = client.get(ResourceRef::new(&VOLUMES, "", name)).await?.to_value();
-    let annotations = &volume["metadata"]["annotations"];
-    // Anyone can name a volume in a PVC.
-    if volume["spec"]["claimRef"]["uid"] != claim.uid() {
-        return Err(VolumeError::NotBound);
-    }
-    if annotations["pv.kubernetes.io/provisioned-by"] != PROVISIONER {
-        let kind =
-            ["hostPath", "local", "nfs", "csi"].into_iter().find(|kind| volume["spec"][kind].is_object());
-        return Err(VolumeError::Unsupported(kind.unwrap_or("of another driver")));
-    }
-
-    Ok((name.to_owned(), text(&annotations["volume.kubernetes.io/selected-node"]).to_owned()))
-}
-
 /// Moves the data of volumes between nodes and a backup location.
 #[derive(Clone, Copy)]
 pub struct Volumes<'a> {
@@ -232,42 +253,63 @@ impl Volumes<'_> {
         Ok(())
     }
 
-    /// Restores a volume into the one that its PVC is bound to now. With `replace`, that volume may contain files.
-    /// Returns where they were moved, as `NODE:PATH`.
+    /// Restores the data of a volume.
     ///
     /// # Errors
     /// [`BackupError::Volume`]
     pub async fn restore(
         &self,
-        client: &HttpsClient,
+        placer: &mut Placer<'_>,
         volume: &Volume,
-        replace: bool,
-    ) -> Result<Option<String>, BackupError> {
+        destination: Destination,
+        options: Options<'_>,
+    ) -> Result<Placed, BackupError> {
         let work = async {
             if let Some(error) = &volume.error {
                 return Err(VolumeError::NotIncluded(error.clone()));
             }
-            let (namespace, claim) = volume.claim.split_once('/').unwrap_or_default();
-            let (name, node) =
-                locate(client, &*client.get(ResourceRef::new(&CLAIMS, namespace, claim)).await?).await?;
-            // A user who may not list pods can still restore.
-            let _ = wait_for_pods(client, namespace, claim).await;
+            // A damaged first segment, or a location that fails, is found before anything is changed.
+            let first = match volume.segments.first() {
+                Some(segment) => self.load(segment).await?,
+                None => Vec::new(),
+            };
 
-            let mut transfer =
-                Transfer::start(client, &node, &Operation::RestoreVolume { name, replace }).await?;
-            for segment in &volume.segments {
-                match transfer.keep_alive_during(self.load(segment)).await {
-                    Ok(data) => transfer.send(&data).await?,
-                    Err(error) => {
-                        // The node rejects the truncated archive, and removes what it has extracted.
-                        let _ = transfer.finish().await;
-                        return Err(error);
-                    }
+            let hold = placer.hold(destination, options, None).await?;
+            let operation =
+                Operation::RestoreVolume { name: hold.volume.name().to_owned(), replace: options.replace };
+            let node = hold.node.name();
+            let filled = match Transfer::start(placer.client, node, &operation).await {
+                Ok(transfer) => {
+                    self.send(transfer, node, first, volume.segments.get(1..).unwrap_or_default()).await
                 }
-            }
-            let aside = transfer.finish().await?;
-            Ok((!aside.is_empty()).then(|| format!("{node}:{aside}")))
+                Err(error) => Err(VolumeError::on(node)(error)),
+            };
+            placer.finish(hold, filled).await
         };
         work.await.map_err(volume.failed())
+    }
+
+    /// Returns where the node has put the volume's previous files.
+    async fn send(
+        &self,
+        mut transfer: Transfer<'_>,
+        node: &str,
+        first: Vec<u8>,
+        rest: &[Segment],
+    ) -> Result<String, VolumeError> {
+        transfer.send(&first).await.map_err(VolumeError::on(node))?;
+        drop(first);
+
+        for segment in rest {
+            match transfer.keep_alive_during(self.load(segment)).await {
+                Ok(data) => transfer.send(&data).await.map_err(VolumeError::on(node))?,
+                Err(error) => {
+                    // The node rejects the truncated archive, and removes what it has extracted.
+                    let _ = transfer.finish().await;
+                    return Err(error);
+                }
+            }
+        }
+        transfer.finish().await.map_err(VolumeError::on(node))
     }
 }

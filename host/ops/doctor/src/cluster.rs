@@ -1,5 +1,6 @@
 //! Checks that use the API, and diagnosis of an API that is unavailable.
 
+use crate::addresses::HostNetworks;
 use crate::nodes::{self, VantagePoint};
 use crate::probe::{ProbeResult, clock};
 use crate::{Report, batch, masters, objects};
@@ -130,8 +131,15 @@ pub(crate) async fn masters_of_worker(urls: &[&str], former: &[&str], report: &m
                 "open that TCP port for all nodes, or start the master's host",
             ),
         };
-        let severity = if is_cut_off { crate::Severity::Error } else { crate::Severity::Warning };
-        report.add(severity, "api-unreachable", &format!("master at {address}"), cause, remedy);
+        let subject = format!("master at {address}");
+        if is_cut_off {
+            let remedy = format!(
+                "{remedy}; if the masters have new addresses, restart this worker once with `--server https://NEW_ADDRESS:6443`"
+            );
+            report.error("api-unreachable", &subject, cause, &remedy);
+        } else {
+            report.warning("api-unreachable", &subject, cause, remedy);
+        }
     }
     report.mark_examined("connectivity from this worker to the masters");
 }
@@ -219,6 +227,10 @@ pub(crate) async fn examine(
     crate::dns::examine(text(&info, "/data/cluster-dns"), is_node, report).await;
     crate::network::tunnels(client, &nodes, report).await;
     crate::network::cluster_cidrs(&values(ours("clustercidrs"), all(), report).await, report);
+    if is_node {
+        let pools = values(ours("addresspools"), all(), report).await;
+        crate::addresses::check_pools(&pools, &nodes, &HostNetworks::read(), report);
+    }
 
     let plugins = values(ours("plugins"), all(), report).await;
     objects::plugins(&plugins, report);
@@ -241,7 +253,10 @@ pub(crate) async fn examine(
     let system = ListOptions { namespace: "kube-system".to_owned(), ..all() };
     let leases = values(Gvr::new("coordination.k8s.io", "v1", "leases"), system, report).await;
     objects::leaders(&leases, Timestamp::now(), report);
-    objects::backups(&map("kube-system", "orlop-backup").await, Timestamp::now(), report);
+    match map("kube-system", "orlop-backup").await {
+        Value::Null => crate::backups::check_local(&nodes, report),
+        status => crate::backups::check_schedule(&status, Timestamp::now(), report),
+    }
     objects::manifests(&map("kube-system", "orlop-manifests").await, report);
 
     let selected = |fields: &str| ListOptions { field_selector: fields.to_owned(), ..all() };
@@ -269,7 +284,7 @@ pub(crate) async fn examine(
     // A list of Nodes that could not be read is empty.
     if !nodes.is_empty() {
         let names = nodes.iter().map(|node| text(node, "/metadata/name")).collect();
-        let check = |volume: &Value| crate::volumes::check_node_exists(volume, &names, report);
+        let check = |volume: &Value| crate::volumes::check_volume(volume, &names, report);
         match each(client, "/api/v1/persistentvolumes", "", check).await {
             Ok(()) => report.mark_examined("persistentvolumes"),
             Err(error) => report.not_examined.push(format!("persistentvolumes: {}", ErrorChain(&error))),

@@ -31,12 +31,23 @@ pub struct Finding {
     pub machines: Vec<String>,
 }
 
+/// Something that the operator should know, and that is not a problem.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Notice {
+    /// Identifies it for scripts. Stable across releases.
+    pub code: String,
+    /// What it is, and what could be done.
+    pub text: String,
+}
+
 /// The result of an examination.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Report {
     /// Errors first, and among them causes before their effects.
     pub findings: Vec<Finding>,
+    /// These do not affect the exit code.
+    pub notes: Vec<Notice>,
     /// What was checked.
     pub examined: Vec<String>,
     /// What could not be checked, and why.
@@ -111,6 +122,11 @@ impl Report {
             }
         }
         self.findings.sort_by_key(|finding| finding.severity);
+        for note in other.notes {
+            if !self.notes.contains(&note) {
+                self.notes.push(note);
+            }
+        }
         other.examined.iter().for_each(|what| self.mark_examined(what));
         self.not_examined.extend(other.not_examined.iter().map(|what| format!("on {machine}: {what}")));
     }
@@ -125,6 +141,9 @@ impl fmt::Display for Report {
                 writeln!(f, "  seen   on {}", machines.join(", "))?;
             }
             writeln!(f)?;
+        }
+        for Notice { code, text } in &self.notes {
+            writeln!(f, "Note: {text} [{code}].")?;
         }
         if !self.examined.is_empty() {
             writeln!(f, "Checked: {}.", self.examined.join(", "))?;

@@ -4,6 +4,8 @@
 //! directory. It then probes the other masters, and finally queries the API if that responds.
 #![forbid(unsafe_code)]
 
+pub mod addresses;
+mod backups;
 mod batch;
 mod cluster;
 mod devices;
@@ -26,7 +28,7 @@ pub mod store;
 pub mod volumes;
 
 pub use exits::{Code, Failure};
-pub use finding::{Finding, Report, Severity};
+pub use finding::{Finding, Notice, Report, Severity};
 pub use policies::POLICY_FILE_PROBLEMS;
 pub use ranges::Ranges;
 
@@ -83,6 +85,7 @@ pub async fn examine(target: &Target) -> Report {
     let run: Run = read_note(target, &mut report).unwrap_or_default();
     if target.is_node {
         machine::examine(target, &run, &mut report);
+        addresses::check_node(&run, &addresses::HostNetworks::read(), &mut report);
     } else {
         report.not_examined.push(
             "disks, quorum and stopped nodes; run this on a node or with --machines to check them".to_owned(),
@@ -111,6 +114,7 @@ pub async fn examine(target: &Target) -> Report {
             members = note;
             // A stopped master's note about disk space is stale.
             members.voters.iter_mut().for_each(|member| member.lacks_room &= target.runs);
+            addresses::check_master(&run, &members.voters, &mut report);
             masters::examine(&members.voters, api.port(), matches!(client, Some(Ok(_))), &mut report).await;
         }
     } else if let Some(known) = read_cluster_record(target, &mut report) {
@@ -127,7 +131,8 @@ pub async fn examine(target: &Target) -> Report {
         }
         Some(Err((code, cause, remedy))) => {
             // Skip this if an earlier finding already gives the cause.
-            let is_explained = report.has("quorum-lost") || run.api.is_some() && !target.runs;
+            let is_explained = report.has("quorum-lost")
+                || run.api.is_some() && (!target.runs || report.has(addresses::CHANGED));
             if target.runs
                 && !is_explained
                 && target.data.join("store-is-etcd").exists()

@@ -42,6 +42,12 @@ pub(crate) async fn examine(voters: &[Member], api_port: u16, is_served: bool, r
     if voters.len() < 2 {
         return;
     }
+    if report.has(crate::addresses::CHANGED) {
+        report
+            .not_examined
+            .push("quorum and ports of the masters, whose addresses may have changed".to_owned());
+        return;
+    }
     let look = async |member: &Member| {
         let host = member.address.rsplit_once(':').map_or("", |(host, _)| host);
         let api = format!("{host}:{api_port}");
@@ -51,14 +57,19 @@ pub(crate) async fn examine(voters: &[Member], api_port: u16, is_served: bool, r
     let there = seen.iter().filter(|(peer, ..)| *peer == ProbeResult::Open).count();
     for (Member { name, address, .. }, (peer, (api, ahead), is_unready)) in voters.iter().zip(seen) {
         let subject = format!("master {name}");
-        let replace =
-            format!("if it is permanently lost, run `orlop master remove {name}` and join another master");
+        // A master cannot be removed without a quorum.
+        let replace = match is_served {
+            true => format!(
+                "; if it is permanently lost, run `orlop master remove {name}` and join another master"
+            ),
+            false => String::new(),
+        };
         match (peer, api) {
             (ProbeResult::Unresponsive, _) => {
                 let cause = format!(
                     "{address} accepts connections and does not respond: its process is paused or hangs"
                 );
-                let remedy = format!("resume it (`kill -CONT`), or restart it; {replace}");
+                let remedy = format!("resume it (`kill -CONT`), or restart it{replace}");
                 report.error("master-unresponsive", &subject, &cause, &remedy);
             }
             (ProbeResult::Open, ProbeResult::Open) if is_unready => {
@@ -94,7 +105,7 @@ pub(crate) async fn examine(voters: &[Member], api_port: u16, is_served: bool, r
                     "master-down",
                     &subject,
                     &cause,
-                    &format!("run `orlop doctor` there, and start it; {replace}"),
+                    &format!("run `orlop doctor` there, and start it{replace}"),
                 );
             }
             (ProbeResult::Silent, ProbeResult::Silent) => {
@@ -104,7 +115,7 @@ pub(crate) async fn examine(voters: &[Member], api_port: u16, is_served: bool, r
                     "master-down",
                     &subject,
                     &cause,
-                    &format!("start the host, or fix the network; {replace}"),
+                    &format!("start the host, or fix the network; if it has a new address, run `orlop doctor` there{replace}"),
                 );
             }
         }

@@ -14,8 +14,8 @@ use std::collections::BTreeMap;
 const STUCK: i64 = 120;
 /// Seconds for which an Event counts as recent.
 const RECENT: i64 = 600;
-const HOUR: i64 = 3600;
-const DAY: i64 = 24 * HOUR;
+pub(crate) const HOUR: i64 = 3600;
+pub(crate) const DAY: i64 = 24 * HOUR;
 /// The reasons of the Events that explain why a pod does not start.
 const SETUP_FAILURES: [&str; 5] = [
     "FailedMount",
@@ -26,7 +26,7 @@ const SETUP_FAILURES: [&str; 5] = [
 ];
 
 /// Seconds since the time at `pointer`.
-fn age(object: &Value, pointer: &str, now: Timestamp) -> Option<i64> {
+pub(crate) fn age(object: &Value, pointer: &str, now: Timestamp) -> Option<i64> {
     Some(now.as_second() - text(object, pointer).parse::<Timestamp>().ok()?.as_second())
 }
 
@@ -282,56 +282,6 @@ pub(crate) fn manifests(map: &Value, report: &mut Report) {
     }
 }
 
-/// Reports a schedule that has stopped without an error.
-fn overdue_backup(map: &Value, now: Timestamp, report: &mut Report) {
-    let Some(elapsed) = age(map, "/data/last", now).or_else(|| age(map, "/metadata/creationTimestamp", now))
-    else {
-        return;
-    };
-
-    // Earlier releases do not publish the interval, so it may be longer than this guess.
-    let (severity, interval) = match text(map, "/data/intervalSeconds").parse::<i64>() {
-        Ok(interval) => (Error, interval),
-        Err(_) => (Warning, 7 * DAY),
-    };
-    // The next backup may be running.
-    if elapsed <= interval.saturating_add(interval.clamp(HOUR, DAY)) {
-        return;
-    }
-
-    let cause = match text(map, "/data/last") {
-        "" => format!("no backup has been taken since it was configured, {} h ago", elapsed / HOUR),
-        last => format!("the last backup is from {last}, {} h ago", elapsed / HOUR),
-    };
-    let remedy = "start the supervisor, or set --backup-to on every master; if you have turned scheduled backups off, \
-                  run `kubectl -n kube-system delete configmap orlop-backup`";
-    report.add(severity, "backup-overdue", "the scheduled backup", &cause, remedy);
-}
-
-pub(crate) fn backups(map: &Value, now: Timestamp, report: &mut Report) {
-    overdue_backup(map, now, report);
-
-    let error = text(map, "/data/error");
-    if !error.is_empty() {
-        report.error(
-            "backup-failing",
-            "the scheduled backup",
-            error,
-            "fix that, and test it with `orlop backup create`",
-        );
-    }
-
-    let claims = text(map, "/data/unsupportedVolumes");
-    if !claims.is_empty() {
-        report.warning(
-            "volumes-not-backed-up",
-            "the scheduled backup",
-            &format!("it omits PVCs that are not bound to local-path volumes: {claims}"),
-            "back them up in another way, and label them orlop.dev/backup=false",
-        );
-    }
-}
-
 /// Checks warning Events for problems that no status reports.
 pub(crate) fn events(all: &[Value], now: Timestamp, report: &mut Report) {
     let is_recent = |event: &&Value| event_age(event, now).is_some_and(|age| age < RECENT);
@@ -413,7 +363,7 @@ fn pod(pod: &Value, warned: Option<&Value>, now: Timestamp) -> Option<(&'static 
             "pod-unschedulable",
             text(scheduled, "/message").to_owned(),
             "add or uncordon a node that suits the pod and its volumes, or reduce its requests; if a volume's node is \
-             gone, replace the PVC and run `orlop backup restore-volumes`; if a plugin is failing, fix that first",
+             gone, run `orlop backup restore-volumes`; if a plugin is failing, fix that first",
         ));
     }
     let containers = ["initContainerStatuses", "containerStatuses"]
@@ -647,25 +597,6 @@ mod tests {
             let mut report = Report::default();
             pods.add_findings(&mut report);
             assert_eq!(report.has("pod-volume"), is_reported, "{state} {failed_at}");
-        }
-    }
-
-    #[test]
-    fn a_backup_is_overdue_after_its_interval_and_a_grace_period() {
-        let now = "2030-02-01T00:00:00Z".parse().unwrap();
-
-        for (data, is_overdue) in [
-            (json!({"last": "2030-01-31T17:00:00Z", "intervalSeconds": "21600"}), false),
-            (json!({"last": "2030-01-31T11:00:00Z", "intervalSeconds": "21600"}), true),
-            (json!({"last": "2030-01-01T00:00:00Z", "intervalSeconds": "2678400"}), false),
-            (json!({"last": "2030-01-30T00:00:00Z"}), false),
-            (json!({"last": "2030-01-01T00:00:00Z"}), true),
-            (json!({"intervalSeconds": "0"}), true),
-        ] {
-            let map = json!({"metadata": {"creationTimestamp": "2029-01-01T00:00:00Z"}, "data": data});
-            let mut report = Report::default();
-            backups(&map, now, &mut report);
-            assert_eq!(report.has("backup-overdue"), is_overdue, "{data}");
         }
     }
 

@@ -1,8 +1,8 @@
-//! Reports local volumes that have two copies, or no node.
+//! Reports local volumes that have two copies, no node or no PersistentVolume, and those that wait for their data.
 
 use crate::{HERE, Report};
 use orlop_apimachinery::json::pointer::text;
-use orlop_apimachinery::local_path::PROVISIONER;
+use orlop_apimachinery::local_path::{NOT_REPORTED, ORPHANS, PersistentVolume, Phase, RESTORING_ON};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -20,6 +20,8 @@ struct Conflict {
 /// Adds what the nodes have reported.
 pub(crate) fn check(nodes: &[Value], report: &mut Report) {
     for node in nodes {
+        check_orphans(node, report);
+
         let Some(listed) = node["metadata"]["annotations"][ANNOTATION].as_str() else { continue };
         let subject = format!("node {}", text(node, "/metadata/name"));
 
@@ -33,23 +35,65 @@ pub(crate) fn check(nodes: &[Value], report: &mut Report) {
     }
 }
 
-/// Reports a `local-path` volume whose node was deleted or renamed while a PVC is bound to it.
-pub(crate) fn check_node_exists(volume: &Value, nodes: &BTreeSet<&str>, report: &mut Report) {
-    let annotations = &volume["metadata"]["annotations"];
-    let Some(node) = annotations["volume.kubernetes.io/selected-node"].as_str() else { return };
-    let is_local = annotations["pv.kubernetes.io/provisioned-by"] == PROVISIONER;
-    if !is_local || text(volume, "/status/phase") != "Bound" || nodes.contains(node) {
+fn check_orphans(node: &Value, report: &mut Report) {
+    let name = text(node, "/metadata/name");
+
+    if node["metadata"]["labels"][ORPHANS] == NOT_REPORTED {
+        report.warning(
+            "volumes-not-reported",
+            &format!("node {name}"),
+            "it has not reported its volumes since the cluster was restored, so no new local-path volume is created",
+            &format!(
+                "start the node with its disks mounted, and upgrade it if it is older than the masters; or delete its \
+                 Node, if it is lost; or, to go on without its report, run `kubectl label node {name} {ORPHANS}-`"
+            ),
+        );
         return;
     }
 
-    let namespace = text(volume, "/spec/claimRef/namespace");
-    let name = text(volume, "/spec/claimRef/name");
-    report.warning(
-        "volume-node-missing",
-        &format!("persistentvolumeclaim {namespace}/{name}"),
-        &format!("its node, {node}, does not exist, so its pods stay Pending"),
-        "let the node join under that name, or replace the PVC and run `orlop backup restore-volumes`",
-    );
+    for claim in node["metadata"]["annotations"][ORPHANS].as_str().into_iter().flat_map(|all| all.split(','))
+    {
+        report.error(
+            "volume-orphaned",
+            &format!("persistentvolumeclaim {claim}"),
+            &format!(
+                "node {name} has data of it that no PersistentVolume refers to, and that is in no new backup"
+            ),
+            &format!(
+                "run `orlop volume undelete {claim}` to use that data, or `orlop volume discard {claim}`"
+            ),
+        );
+    }
+}
+
+/// Reports a volume that waits for its data, and a `local-path` volume whose node was deleted or renamed while a PVC is
+/// bound to it.
+pub(crate) fn check_volume(volume: &Value, nodes: &BTreeSet<&str>, report: &mut Report) {
+    // The API server has validated it.
+    let Ok(volume) = PersistentVolume::from_value(volume) else { return };
+    let subject = match volume.claim() {
+        Some(claim) => format!("persistentvolumeclaim {claim}"),
+        None => format!("persistentvolume {}", volume.name()),
+    };
+
+    if let Some(node) = volume.annotation(RESTORING_ON) {
+        report.warning(
+            "volume-restoring",
+            &subject,
+            &format!("it is being restored or moved to node {node}, so its pods wait"),
+            "wait for that command or, if it was interrupted, run it again",
+        );
+    } else if let Some(node) = volume.provisioned_on()
+        && volume.phase() == Phase::Bound
+        && !nodes.contains(node)
+    {
+        report.warning(
+            "volume-node-missing",
+            &subject,
+            &format!("its node, {node}, does not exist, so its pods stay Pending"),
+            "let the node join under that name, or run `orlop volume undelete` if the host was only renamed, or else `orlop backup restore-volumes`",
+        );
+    }
 }
 
 /// Adds a volume of this host, unless its Node has reported it.
@@ -63,6 +107,7 @@ pub fn add_local(cause: &str, remedy: &str, report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_apimachinery::local_path::PROVISIONER;
     use serde_json::json;
 
     #[test]
@@ -72,7 +117,7 @@ mod tests {
             let volume = json!({"metadata": {"annotations": annotations}, "status": {"phase": phase}});
             let mut report = Report::default();
 
-            check_node_exists(&volume, &BTreeSet::from(["new"]), &mut report);
+            check_volume(&volume, &BTreeSet::from(["new"]), &mut report);
             assert_eq!(report.findings.len(), findings, "{node} {phase}");
         }
     }

@@ -286,6 +286,7 @@ wipe() {
 # Removes everything that `apply` installed.
 clean() {
     wipe
+    is_data "$data" || forget_disks
     if [ -e $own/installed ]; then
         if is_packaged; then dpkg --purge orlop >&2; else rm -f /usr/local/bin/orlop; fi
     fi

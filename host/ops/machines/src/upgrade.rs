@@ -188,10 +188,9 @@ async fn execute(
             Ok(warnings) => warnings.iter().for_each(|warning| print_line!("Warning: {warning}")),
             // The binary changes nothing that this is about.
             Err(Error::TooOld { .. }) => {}
-            Err(error) => print_line!(
-                "Warning: cannot check for routes that NetworkPolicies close: {}",
-                ErrorChain(&error)
-            ),
+            Err(error) => {
+                print_line!("Warning: cannot check what the upgrade changes: {}", ErrorChain(&error))
+            }
         }
     }
     if fleet.options.dry_run {

@@ -44,6 +44,7 @@
 mod backup;
 mod blocking;
 mod directory;
+mod discovery;
 mod elections;
 mod health;
 mod housekeeping;

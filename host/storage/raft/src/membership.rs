@@ -298,7 +298,8 @@ impl Replica {
         Ok(())
     }
 
-    /// Updates a member's name or address in the membership.
+    /// Updates a member's name or address in the membership. Another member may still be listed at that address: two
+    /// members that have swapped their addresses would otherwise wait for each other.
     async fn announce(&self, member: Member) -> Changed {
         let _change = self.change.try_lock().map_err(|_| MembershipError::Busy)?;
         let membership = self.metrics.borrow().membership_config.membership().clone();
@@ -307,9 +308,6 @@ impl Replica {
         let node = Node { name: member.name, address: member.address };
         if *known == node {
             return Ok(());
-        }
-        if membership.nodes().any(|(other, n)| *other != id && n.address == node.address) {
-            return Err(MembershipError::AddressTaken { address: node.address });
         }
         let nodes = ChangeMembers::SetNodes(BTreeMap::from([(id, node)]));
         changed(self.raft.change_membership(nodes, true).await)

@@ -4,7 +4,9 @@ use crate::blocking::Blocking;
 use crate::identity::Identity;
 use crate::published::Published;
 use crate::state::chain;
-use crate::transport::{CallError, Connection, Dialer, PeerState, TransferError, Transport, send_snapshot};
+use crate::transport::{
+    CallError, Connection, DialError, Dialer, PeerState, Stream, TransferError, Transport, send_snapshot,
+};
 use crate::types::{LogId, MemberId, Node, StoredMembership, TypeConfig};
 use crate::wire::{Lease, PeerRequest, PeerResponse, Purpose};
 use bytes::Bytes;
@@ -111,11 +113,14 @@ impl Peers {
         self.members.lock().retain(|id, _| membership.membership().get_node(id).is_some());
     }
 
-    /// Records the address that a member announced on an incoming connection.
-    pub(crate) fn called(&self, id: MemberId, address: &str) {
-        if let Some(peer) = self.members.lock().get(&id) {
-            peer.place.called(address);
-        }
+    /// Returns the address that a member announced when it connected, if the membership has another one.
+    pub(crate) fn announced(&self, id: MemberId) -> Option<String> {
+        self.members.lock().get(&id)?.place.announced()
+    }
+
+    /// Connects to whichever member is at `address`, which thereby learns this member's address.
+    pub(crate) async fn introduce(&self, address: &str) -> Result<Stream, DialError> {
+        self.dialer.dial_any(address).await
     }
 
     /// Watches for another member's report that this one was removed.

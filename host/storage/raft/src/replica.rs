@@ -295,7 +295,9 @@ impl Replica {
         {
             return Err(Refusal::Removed { by });
         }
-        self.peers.called(hello.from, &hello.address);
+        if let Some(node) = effective.membership().get_node(&hello.from) {
+            self.peers.get(hello.from, node).place.called(&hello.address);
+        }
         Ok(())
     }
 
@@ -305,6 +307,7 @@ impl Replica {
             // The engine cannot recover from a full disk, and the leader will retry.
             PeerRequest::Append(request) if !request.entries.is_empty() && self.check_full() => unavailable(),
             PeerRequest::Health => PeerResponse::Health(self.health()),
+            PeerRequest::Addresses => PeerResponse::Members(self.last_addresses()),
             PeerRequest::Lease { id, renew } => {
                 self.lease_as_leader(id, renew).await.map_or(PeerResponse::NotLeader, PeerResponse::Lease)
             }

@@ -15,7 +15,7 @@ use crate::state::{StateMachine, chain};
 use crate::store::RaftStore;
 use crate::transport::{PeerTransport, Transport, listen};
 use crate::types::{Command, FIRST_MEMBER, MemberId, Node, TypeConfig};
-use crate::{health, housekeeping, leases, log, stalls, state, status};
+use crate::{discovery, health, housekeeping, leases, log, stalls, state, status};
 use futures::future::BoxFuture;
 use openraft::{Config, Raft, SnapshotPolicy};
 use orlop_store::encode_batch;
@@ -42,6 +42,8 @@ pub struct Options {
     pub name: String,
     /// The address at which other members reach `peers`, as `ip:port`. It may change between restarts.
     pub address: String,
+    /// Where another member may be, as `host:port`. It is needed if no member is at an address that this one knows.
+    pub contact: Option<String>,
     /// The transport to other members. Without it, the store has a single member.
     pub peers: Option<PeerTransport>,
     /// The result of [`RaftStore::invite`], if this member is joining a cluster.
@@ -67,6 +69,7 @@ impl Default for Options {
         Self {
             name: String::new(),
             address: String::new(),
+            contact: None,
             peers: None,
             join: None,
             cache_bytes: 4 << 20,
@@ -282,6 +285,10 @@ impl RaftStore {
         until(Box::pin(stalls::watch(replica.clone())));
         until(Box::pin(leases::expire(replica.clone())));
         until(Box::pin(health::watch(replica.clone())));
+        // The leader calls a member that is joining.
+        if !alone && options.join.is_none() {
+            until(Box::pin(discovery::run(replica.clone(), options.contact)));
+        }
         match transport {
             Some(transport) => {
                 tracker.spawn(listen(transport, replica.clone(), tracker.clone(), listening));

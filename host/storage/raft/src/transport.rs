@@ -9,7 +9,7 @@ mod peer_state;
 mod snapshots;
 mod tls;
 
-pub(crate) use connection::{CallError, Connection};
+pub(crate) use connection::{CallError, Connection, call_once};
 pub(crate) use listener::listen;
 pub(crate) use peer_state::PeerState;
 pub(crate) use snapshots::{TransferError, send_snapshot};
@@ -17,7 +17,7 @@ pub use tls::PeerTransport;
 
 use crate::identity::Identity;
 use crate::published::Published;
-use crate::types::LogId;
+use crate::types::{LogId, MemberId};
 use crate::wire::{Hello, MAX_HELLO, Purpose, Refusal, Welcome};
 use async_trait::async_trait;
 use bytes::BytesMut;
@@ -34,6 +34,8 @@ use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
 /// Timeout for connecting and exchanging the handshake.
 const CONNECT: Duration = Duration::from_secs(3);
+/// An ID that no member has.
+const NO_MEMBER: MemberId = 0;
 
 /// A connection.
 pub(crate) trait Io: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -90,23 +92,43 @@ impl Dialer {
         Self { me, address, transport, published, removed: watch::Sender::new(None) }
     }
 
-    /// Opens a connection and completes the handshake.
+    /// Opens a connection to a member, and records whether it was reached.
     async fn dial(&self, place: &PeerState, purpose: Purpose) -> Result<Stream, DialError> {
-        match tokio::time::timeout(CONNECT, self.connect(place, purpose)).await {
-            Ok(result) => result,
-            Err(_) => Err(DialError::Timeout),
+        let address = place.address();
+        let dialed = self.dial_at(&address, place.member, purpose).await;
+
+        match &dialed {
+            Ok(_) => place.reached(),
+            Err(error) => place.missed(&address, error),
+        }
+        dialed
+    }
+
+    /// Opens a connection to whichever other member is at `address`.
+    pub(crate) async fn dial_any(&self, address: &str) -> Result<Stream, DialError> {
+        // A member that refuses a hello for another one reports its own ID.
+        match self.dial_at(address, NO_MEMBER, Purpose::Control).await {
+            Err(DialError::Refused(Refusal::Member { member })) if member != self.me.member => {
+                self.dial_at(address, member, Purpose::Control).await
+            }
+            other => other,
         }
     }
 
-    async fn connect(&self, place: &PeerState, purpose: Purpose) -> Result<Stream, DialError> {
-        let mut stream =
-            self.transport.as_ref().ok_or(DialError::NoTransport)?.connect(&place.address()).await?;
+    async fn dial_at(&self, address: &str, to: MemberId, purpose: Purpose) -> Result<Stream, DialError> {
+        tokio::time::timeout(CONNECT, self.connect(address, to, purpose))
+            .await
+            .unwrap_or(Err(DialError::Timeout))
+    }
+
+    async fn connect(&self, address: &str, to: MemberId, purpose: Purpose) -> Result<Stream, DialError> {
+        let mut stream = self.transport.as_ref().ok_or(DialError::NoTransport)?.connect(address).await?;
         let known = *self.published.membership().log_id();
         let hello = Hello {
             cluster: self.me.cluster,
             purpose,
             from: self.me.member,
-            to: place.member,
+            to,
             address: self.address.clone(),
             known,
         };

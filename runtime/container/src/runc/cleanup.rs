@@ -6,6 +6,7 @@ use super::records::{ContainerRecord, Directories, SandboxRecord, directories_in
 use super::{CGROUP_ROOT, mounts, sandbox};
 use crate::cgroups::Cgroups;
 use crate::error::RuntimeError;
+use crate::image::store::ImageStore;
 
 /// Kills every shim and container of the driver that used these directories, and removes its mounts, its cgroups and
 /// both directories. The pod network must remove its own resources. No driver may be open on the directories.
@@ -20,6 +21,42 @@ pub fn cleanup_all(root: &Path, run: &Path) -> Result<(), RuntimeError> {
 fn clear(directory: &Path) -> Result<(), RuntimeError> {
     crate::unmount::clear(directory)
         .map_err(|e| RuntimeError::io(format!("remove {}", directory.display()), e))
+}
+
+/// Like [`cleanup_all`], but keeps the imported images, which no registry may have. Returns their number.
+///
+/// # Errors
+/// The first failure.
+pub fn cleanup_except_imported(root: &Path, run: &Path) -> Result<usize, RuntimeError> {
+    let pods = cleanup_pods(root, run);
+    pods.and(clear_except_imported(root))
+}
+
+fn clear_except_imported(root: &Path) -> Result<usize, RuntimeError> {
+    let images = root.join("images");
+    if !images.join("index.json").exists() {
+        return clear(root).map(|()| 0);
+    }
+
+    let store = ImageStore::open(&images)?;
+    let (imported, pulled): (Vec<_>, Vec<_>) =
+        store.list().into_iter().partition(|image| store.to_cri(image).pinned);
+    if imported.is_empty() {
+        return clear(root).map(|()| 0);
+    }
+
+    let failed = |error| RuntimeError::io(format!("remove the contents of {}", root.display()), error);
+    for entry in std::fs::read_dir(root).map_err(failed)? {
+        let path = entry.map_err(failed)?.path();
+        if !path.is_dir() {
+            std::fs::remove_file(&path).map_err(failed)?;
+        } else if path != images {
+            clear(&path)?;
+        }
+    }
+
+    pulled.iter().try_for_each(|image| store.remove(&image.id))?;
+    store.collect().map(|()| imported.len())
 }
 
 /// Like [`cleanup_all`], but keeps images.

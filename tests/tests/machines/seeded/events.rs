@@ -157,8 +157,9 @@ impl Cluster {
             Operation::Backup => retry(|| {
                 // The database's node may be the one with the fault, which must not affect the objects.
                 let location = self.machines.dir().join("backups").to_string_lossy().into_owned();
-                let out =
-                    self.machines.orlop(via, &["backup", "create", &location, "--volumes", "--keep=2"])?;
+                let out = self
+                    .machines
+                    .orlop(via, &["backup", "create", &location, "--unencrypted", "--keep=2"])?;
                 ensure!(
                     out.stdout.contains(" objects, ") && out.stdout.contains("volume default/data-db-0"),
                     "{out:?}"

@@ -99,8 +99,9 @@ fn nothing_has_leaked(machines: &Machines, node: u8, pods: &[Value]) -> Result<(
 
     let has_database =
         pods.iter().any(|pod| pod["metadata"]["name"] == "db-0" && pod["spec"]["nodeName"] == name);
-    let volumes = fs::read_dir(data.join("volumes"))?.count();
-    ensure!(volumes == usize::from(has_database), "{name} has {volumes} volumes");
+    let entries = fs::read_dir(data.join("volumes"))?.flatten().map(|entry| entry.file_name());
+    let volumes: Vec<_> = entries.filter(|entry| entry != ".records").collect();
+    ensure!(volumes.len() == usize::from(has_database), "{name} has the volumes {volumes:?}");
     Ok(())
 }
 

@@ -3,7 +3,7 @@
 //! Source: upstream's Node authorizer and NodeRestriction admission.
 
 use super::{Attributes, Decision};
-use orlop_apimachinery::local_path::{CREATE_ON, REMOVE_ON};
+use orlop_apimachinery::local_path::{CREATE_ON, PersistentVolume, REMOVE_ON};
 use orlop_apimachinery::node_network::TUNNEL_PATH;
 use orlop_apimachinery::selector::Selector;
 use orlop_apimachinery::{Status, UserInfo};
@@ -117,12 +117,14 @@ impl NodeAuthorizer {
             }
             // NodeRestriction limits a node to the slices of its own devices.
             ("resource.k8s.io", "resourceslices", "") => true,
-            // In addition to upstream: a node learns which volume directories to delete, and reports when it has.
+            // In addition to upstream: a node learns which volume directories to delete, and reports when it has. It also
+            // notes which of the others have data.
             ("", "persistentvolumes", "") => read,
             ("", "persistentvolumes", "status") => {
                 write
                     && self.get("", a.resource, a.name).is_some_and(|volume| {
                         [CREATE_ON, REMOVE_ON].iter().any(|label| volume["metadata"]["labels"][label] == node)
+                            || self.uses_directory(node, &volume)
                     })
             }
             ("storage.k8s.io", "volumeattachments", "") => {
@@ -145,6 +147,18 @@ impl NodeAuthorizer {
 
     fn get(&self, group: &str, resource: &str, key: &str) -> Option<Value> {
         Some(self.cache.cacher(find(group, "v1", resource)?)?.get(key)?.object().to_value())
+    }
+
+    /// Whether a pod of the node uses this PersistentVolume, which is a directory that Orlop has not provisioned.
+    fn uses_directory(&self, node: &str, volume: &Value) -> bool {
+        let Ok(volume) = PersistentVolume::from_value(volume) else { return false };
+        let is_static = volume.directory().is_some() && volume.provisioned_on().is_none();
+        let Some(reference) = volume.claim().filter(|_| is_static) else { return false };
+
+        // A PVC of the same name may have replaced the volume's own.
+        let claim = self.get("", "persistentvolumeclaims", &reference.to_string());
+        claim.is_some_and(|claim| claim["metadata"]["uid"] == reference.uid)
+            && self.refers(node, &reference.namespace, "persistentvolumeclaims", &reference.name)
     }
 
     /// Whether a pod is bound to the node.

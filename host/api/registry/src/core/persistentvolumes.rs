@@ -6,6 +6,7 @@ use crate::core::pod_spec::placement::node_selector;
 use crate::json::{items, number, set_text, text};
 use crate::{AGE_COLUMN, Column, Context, NAME_COLUMN, SelectableField, Strategy, age_cell, at, name_cell};
 use orlop_apimachinery::field::{Path, forbidden, invalid, not_supported, required};
+use orlop_apimachinery::local_path::RESTORING_ON;
 use orlop_apimachinery::names;
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::status::Cause;
@@ -225,7 +226,12 @@ impl Strategy for Volumes {
         let source =
             |spec: &Value| sources(spec).into_iter().map(|s| spec.get(s).cloned()).collect::<Vec<_>>();
         let path = Path::new("spec");
-        if source(spec) != source(before) {
+
+        // In addition to upstream: a directory can move to another node, while this annotation keeps pods away from it.
+        let is_moving = at(old, &["metadata", "annotations", RESTORING_ON]).is_some();
+        let changes_directory = is_moving && sources(spec) == ["local"] && sources(before) == ["local"];
+
+        if source(spec) != source(before) && !changes_directory {
             let detail = "spec.persistentvolumesource is immutable after creation";
             errors.push(forbidden(&path.child("persistentvolumesource"), detail));
         }
@@ -237,7 +243,7 @@ impl Strategy for Volumes {
             ));
         }
         let affinity = before.get("nodeAffinity").filter(|a| !a.is_null());
-        if affinity.is_some() && spec.get("nodeAffinity") != affinity {
+        if affinity.is_some() && spec.get("nodeAffinity") != affinity && !is_moving {
             let value = spec.get("nodeAffinity").cloned().unwrap_or_default();
             errors.push(invalid(&path.child("nodeAffinity"), value, "field is immutable"));
         }

@@ -1,11 +1,12 @@
 //! Installs the files of a backup in a data directory. Existing files are kept under another name.
 
-use crate::store::snapshot::{REVISION_BUMP, restore};
+use crate::store::snapshot::{REVISION_BUMP, restore_earlier};
 use anyhow::{Context, Result, ensure};
-use orlop_backup::{CLUSTER, ENCRYPTION, MODULES, PKI, POLICIES, SNAPSHOT, Unpacked};
+use orlop_backup::{CLUSTER, ENCRYPTION, ENCRYPTION_OMITTED, MODULES, PKI, POLICIES, SNAPSHOT, Unpacked};
 use orlop_machines::print_line;
 use orlop_pki::Keyring;
 use orlop_roles::directories::{Layout, set_aside};
+use orlop_roles::flags::backup::remember_keyless_schedule;
 use std::fs;
 use std::path::Path;
 
@@ -37,6 +38,10 @@ fn copy_if_absent(from: &Path, to: &Path) -> Result<()> {
 pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     // The unpacked files must be on disk before they get their final names.
     nix::unistd::syncfs(fs::File::open(layout.data())?)?;
+    // A new host has no schedule from before a key was required.
+    if !layout.cluster().exists() {
+        remember_keyless_schedule(layout.data(), None);
+    }
     // With this record, a start after an interruption fails instead of creating a cluster or keys.
     copy_if_absent(&backup.path(CLUSTER), &layout.cluster())?;
     // A new host has an empty --policies directory, which must not lift the cluster's restrictions.
@@ -50,7 +55,7 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
         copy_if_absent(&backup.path(POLICIES).join(name), &layout.policy_copies().join(copy))?;
     }
 
-    restore(&backup.path(SNAPSHOT), layout, REVISION_BUMP)?;
+    restore_earlier(&backup.path(SNAPSHOT), layout, REVISION_BUMP)?;
     let (own, theirs) = (Keyring::load(&layout.pki()).ok().flatten(), Keyring::load(&backup.path(PKI))?);
     // Newer keys are kept: nodes already use them, and certificates revoked since the backup must stay revoked.
     if own
@@ -75,14 +80,20 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
         }
     }
     print_line!(
-        "restored. Start this master with the flags that the masters used before, then run `orlop rejoin` on the others"
+        "restored. Start this master with the flags that the masters used before, except old addresses, then run `orlop rejoin` on the others"
     );
     print_line!(
         "workers that joined after the backup register again, without labels and taints that were added to them"
     );
     if !backup.volumes()?.is_empty() {
         print_line!(
-            "volumes are unchanged; to restore them, run `orlop backup restore-volumes` once their nodes are running"
+            "the nodes' volumes are unchanged, and deleted ones return if their node still has them; for the others, run \
+             `orlop backup restore-volumes` once the nodes are running"
+        );
+    }
+    if backup.path(ENCRYPTION_OMITTED).exists() {
+        print_line!(
+            "the objects are encrypted at rest, so --encryption-provider-config must have the keys of that time"
         );
     }
     if !flags.is_empty() {

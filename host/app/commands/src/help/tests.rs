@@ -77,7 +77,7 @@ const WITHOUT_FORMATS: &str = "server, agent, dev, attach run, attach observe, a
     queue submit, queue shell, queue add-user, cluster apply, cluster down, upgrade, token create, token delete, \
     master remove, master lead, certs renew, certs rotate, certs retire, certs revoke, backup create, backup restore, \
     backup restore-volumes, store snapshot save, store snapshot restore, store recover, store env, store credentials, \
-    store encryption rewrite, store migrate, image import, image pull, image remove, volume accept, stop, \
+    store encryption rewrite, store migrate, image import, image pull, image remove, volume accept, volume discard, volume move, stop, \
     plugin new, plugin types, plugin upgrade, plugin build, plugin finalizers, plugin interpreters upload, plugin catalog copy, \
     plugin record, plugin enable, plugin disable, plugin grant, \
     plugin revoke, plugin push, plugin delete, plugin promote, plugin rollback, plugin logs, rejoin, reset, completion";

@@ -5,6 +5,7 @@ use crate::{Directories, Output};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Subcommand;
 use futures::TryStreamExt;
+use orlop_doctor::notes::{Note, Revision};
 use orlop_durable::StagedFile;
 use orlop_etcd::wire::{Empty, SnapshotResponse, method};
 use orlop_machines::print_line;
@@ -69,7 +70,7 @@ pub(super) fn run(command: SnapshotCommand) -> Result<()> {
             let layout = Layout::new(&directories.data_dir)?;
             let hint = "restore the snapshot to another --data-dir, then run `orlop store migrate --to etcd`";
             ensure!(!layout.external_store().exists(), "this cluster uses an external etcd; {hint}");
-            restore(&file, &layout, bump_revision)?;
+            restore_earlier(&file, &layout, bump_revision)?;
             // The snapshot may come from another cluster. The next start rebuilds the record from it.
             remove_file(&layout.cluster())?;
             print_line!(
@@ -137,8 +138,26 @@ pub(super) fn read_directory(layout: &Layout, out: &mut dyn Write) -> Result<()>
     Ok(())
 }
 
+/// Replaces the store with a snapshot that may be older than the nodes' volumes.
+pub(crate) fn restore_earlier(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
+    layout.ensure_stopped()?;
+    let marker = layout.restored_store();
+    orlop_durable::write(&marker, "", orlop_durable::PUBLIC)
+        .with_context(|| format!("cannot write {}", marker.display()))?;
+
+    // An earlier restore may have advanced the revisions beyond what the default bump reaches.
+    let mut bump = bump;
+    if bump == REVISION_BUMP
+        && let Some(last) = Revision::read(layout.data())
+    {
+        let ahead = last.revision.saturating_sub(status(file)?.revision);
+        bump += if ahead > bump / 2 { ahead } else { 0 };
+    }
+    restore(file, layout, bump)
+}
+
 /// Replaces the store with a snapshot.
-pub(crate) fn restore(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
+fn restore(file: &Path, layout: &Layout, bump: u64) -> Result<()> {
     layout.ensure_stopped()?;
     let work = tempfile::tempdir_in(layout.data())?;
     let new = work.path().join("store");

@@ -12,6 +12,7 @@ use crate::{AddressChanged, api_server, cluster_record, encryption, plugin_host,
 use anyhow::{Result, bail};
 use orlop_apiserver::Config;
 use orlop_client::LeaderConfig;
+use orlop_doctor::addresses::HostNetworks;
 use orlop_doctor::notes::{Members, Note};
 use orlop_join::JoinToken;
 use orlop_network::{Ipv4Net, usable_cidr};
@@ -50,7 +51,9 @@ impl Settings {
             args.join = Some(server);
             args.token = Some(token);
         }
-        if args.join.is_some() != args.token.is_some() {
+        // A member needs no token. Its `--join` only names the new address of another master.
+        let is_member = layout.has_store() && !layout.joining().exists();
+        if args.join.is_some() != args.token.is_some() && !(is_member && args.token.is_none()) {
             bail!(
                 "--join and --token must be used together: orlop server --join https://MASTER:6443 --token TOKEN"
             );
@@ -98,7 +101,7 @@ impl Settings {
             policies: PolicyFiles::new(args.policies.as_deref(), &layout),
             api: validation::api_server(&args, required.authorization)?,
             encryption: encryption::read(&args.store)?,
-            backups: validation::backups(&args, &layout)?,
+            backups: args.backups.plan(layout.data())?,
             kubelet_ca: validation::kubelet_ca(&args)?,
             args,
             node,
@@ -129,9 +132,26 @@ impl Settings {
         }
     }
 
+    /// Returns the virtual IP. If the cluster has left its network, this records a warning instead.
+    fn reachable_virtual_ip(&self) -> Option<IpAddr> {
+        let ip = self.cluster.virtual_ip?;
+        let networks = HostNetworks::read().without(ip);
+
+        // A host that still waits for its own address shows nothing about the virtual IP.
+        let is_online = networks.has(self.node.ip) && !self.node.ip.is_loopback();
+        if is_online && !networks.is_on_link(ip.into()) {
+            self.node.config.warn(&format!(
+                "the virtual IP {ip} is on none of this host's networks, so admin.kubeconfig uses this master's address; \
+                 start every master once with --virtual-ip NEW_ADDRESS, or with --virtual-ip none"
+            ));
+            return None;
+        }
+        Some(ip.into())
+    }
+
     /// Returns the URL at which clients reach the cluster, if they reach this master at `address`.
     pub(super) fn cluster_url(&self, address: SocketAddr) -> String {
-        let ip = self.cluster.virtual_ip.map_or(address.ip(), IpAddr::V4);
+        let ip = self.reachable_virtual_ip().unwrap_or(address.ip());
         format!("https://{}", SocketAddr::new(ip, address.port()))
     }
 

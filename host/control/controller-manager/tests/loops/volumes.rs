@@ -120,6 +120,37 @@ async fn a_directory_is_provisioned_on_the_selected_node_and_its_volume_stays_un
 }
 
 #[tokio::test]
+async fn a_claim_gets_no_empty_directory_while_a_node_may_have_its_data() {
+    const ORPHANS: &str = "orlop/orphaned-volumes";
+    let c = start();
+    c.set("nodes/a", json!({"metadata": {"annotations": {"orlop.dev/local-path-folder": "/v"}}}));
+    c.set("nodes/b", json!({"metadata": {"labels": {ORPHANS: "unknown"}}}));
+    c.set(CLAIM, claim("1Gi", json!({})));
+    c.manager.apply(plugin::<local_path::LocalPathProvisioner>(local_path::MANIFEST, "{}"));
+    c.becomes(CLAIM, "/spec/storageClassName", "local-path").await;
+
+    let owner = json!({"apiVersion": "v1", "kind": "Pod", "name": "p", "uid": "p", "controller": true});
+    let annotations = json!({"volume.kubernetes.io/selected-node": "a"});
+    c.set(CLAIM, json!({"metadata": {"annotations": annotations, "ownerReferences": [owner]}}));
+    c.await_event("ProvisioningFailed", "node b may have data").await;
+
+    let own = format!("{}/c", c.get(CLAIM, "/metadata/namespace").as_str().unwrap());
+    let report =
+        |claims: &str| json!({"metadata": {"labels": {ORPHANS: "true"}, "annotations": {ORPHANS: claims}}});
+    c.set("nodes/b", report(&format!("other/c,{own}")));
+    c.await_event("ProvisioningFailed", "orlop volume undelete").await;
+    assert!(c.get(CLAIM, "/spec/volumeName").is_null());
+
+    c.set("nodes/b", report("other/c"));
+    c.becomes(CLAIM, PHASE, "Bound").await;
+
+    // The volume of a pod's own PVC is erased with it.
+    let made = format!("persistentvolumes/{}", c.get(CLAIM, "/spec/volumeName").as_str().unwrap());
+    assert_eq!(c.get(&made, "/metadata/annotations/orlop.dev~1keep-deleted"), "false");
+    c.stop().await;
+}
+
+#[tokio::test]
 async fn a_disk_is_attached_to_another_node_only_after_it_is_detached() {
     // By `printf disk-1csi.example.coma | sha256sum`.
     const ON_A: &str =

@@ -9,7 +9,7 @@ use super::holds::HeldVolume;
 use super::rule::{Filling, Growth, Shortage};
 use super::thresholds::{DISK_PRESSURE, Signal, Threshold};
 use super::writers::{User, Writers};
-use super::{Evictor, MONITOR_INTERVAL, finished, is_evictable, rank};
+use super::{Evictor, MONITOR_INTERVAL, expendable, finished, is_evictable, rank};
 use crate::pod::handle::Handle;
 use crate::pod::model::spec_of;
 use crate::qos;
@@ -185,6 +185,12 @@ impl Evictor {
         }
         let began = Instant::now();
         let disk = self.disk_of(threshold.signal);
+
+        // Its own loop reports a failure.
+        let _ = expendable::reclaim(&self.config, &self.recorder).await;
+        if self.shortage(threshold).is_none() {
+            return;
+        }
 
         finished::remove_containers(&self.registry, &*self.runtime).await;
         self.images.remove_unused().await;

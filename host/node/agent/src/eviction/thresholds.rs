@@ -1,11 +1,20 @@
 //! Eviction thresholds, evaluated by pure functions of readings and times.
 
+use crate::host_facts;
 use crate::quantity::{milli, whole};
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 pub(crate) const DISK_PRESSURE: &str = "DiskPressure";
+/// A disk is nearly under pressure within this part of its size above the threshold, which leaves time to free space.
+const MARGIN_DIVISOR: u64 = 50;
+const MAX_MARGIN_BYTES: u64 = 2 << 30;
+
+fn margin(capacity: u64) -> u64 {
+    (capacity / MARGIN_DIVISOR).min(MAX_MARGIN_BYTES)
+}
 
 /// An eviction signal. The variants are in the order in which they are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -150,6 +159,27 @@ impl Eviction {
             self.thresholds.iter().filter(|t| matches!(t.signal, Signal::NodeFs | Signal::ImageFs));
         let capacity = i64::try_from(capacity).unwrap_or(i64::MAX);
         of_disks.map(|t| t.of(capacity).unsigned_abs()).max().unwrap_or(0)
+    }
+
+    /// Returns how many bytes can be written to the disk of `path` before it is nearly under pressure. Blocks.
+    #[must_use]
+    pub fn spare_bytes(&self, path: &Path) -> u64 {
+        let [(available, capacity), _] = host_facts::disk(path);
+        let capacity = capacity.cast_unsigned();
+
+        available.cast_unsigned().saturating_sub(self.disk_threshold(capacity) + margin(capacity))
+    }
+
+    /// Returns whether the disk of `path` is under pressure, or nearly so. A disk that is not has some
+    /// [spare bytes](Self::spare_bytes) left, for a master's backups. Blocks.
+    pub(crate) fn is_nearly_low(&self, path: &Path) -> bool {
+        let [(_, bytes), (free_inodes, inodes)] = host_facts::disk(path);
+        let of_inodes = self.thresholds.iter().filter(|threshold| threshold.signal.counts_inodes());
+        let threshold = of_inodes.map(|threshold| threshold.of(inodes)).max().unwrap_or(0);
+
+        // A path that cannot be read has no capacity, and some file systems do not count inodes.
+        bytes > 0 && self.spare_bytes(path) < margin(bytes.cast_unsigned())
+            || free_inodes < threshold + inodes / MARGIN_DIVISOR.cast_signed()
     }
 
     /// Returns the largest hard threshold of a signal. Pods can never use this amount.

@@ -117,7 +117,7 @@ pub(super) async fn start(
     let objects = Arc::new(Objects::new(client.clone(), notify_worker, tasks.clone(), cancel.clone()));
 
     // Volumes, images and devices.
-    tasks.spawn(local_path::run(config.clone(), client.clone(), cancel.clone()));
+    tasks.spawn(local_path::run(config.clone(), client.clone(), node_cache.clone(), cancel.clone()));
     let csi = Arc::new(Csi::load(config.clone(), client.clone()));
     let volumes = Arc::new(VolumeSet::new(
         config.clone(),

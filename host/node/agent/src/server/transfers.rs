@@ -3,16 +3,19 @@
 mod session;
 
 use super::Server;
-use crate::api::VOLUMES;
+use crate::api::{NODES, VOLUMES};
 use crate::config::NodeConfig;
-use crate::volumes::local_path::archive::{self, ArchiveError};
+use crate::volumes::local_path::archive::{ArchiveError, Archiver};
+use crate::volumes::local_path::kept;
+use crate::volumes::local_path::kept::orphans::{self, Scope};
 use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use http::StatusCode;
+use orlop_apimachinery::local_path::PersistentVolume;
 use orlop_apimachinery::{ErrorChain, Status};
-use orlop_client::transfer::{DEFAULT_FREEZE_SECONDS, Operation, RETRY_TIMEOUT, VolumeReport};
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_client::transfer::{Operation, RETRY_TIMEOUT, VolumeReport};
+use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
 use orlop_container::RuntimeError;
 use parking_lot::Mutex;
 use session::{Session, SessionError};
@@ -21,6 +24,7 @@ use std::io::{self, Read, Write};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
 
 const MAX_RUNNING: usize = 8;
 
@@ -32,8 +36,10 @@ enum TransferError {
     TooMany,
     #[error("the node has restarted, or the transfer was idle for too long; run the command again")]
     Unknown,
-    #[error("{0}")]
-    Unreliable(String),
+    #[error("the node has no such directory, or a PersistentVolume refers to it")]
+    NotKept,
+    #[error(transparent)]
+    Scan(#[from] orphans::ScanError),
     #[error(transparent)]
     Session(#[from] SessionError),
     #[error(transparent)]
@@ -51,6 +57,8 @@ pub(crate) struct Transfers {
     /// The directory for image archives, because runtimes import only from files.
     spool: PathBuf,
     sessions: Mutex<HashMap<String, Arc<Session>>>,
+    /// Abandons the latest restore of each volume.
+    restores: Mutex<HashMap<String, CancellationToken>>,
     running: Arc<Semaphore>,
 }
 
@@ -59,7 +67,13 @@ impl Transfers {
         let spool = config.root_dir.join("transfers");
         // Remove what a killed process has left.
         let _ = orlop_container::tree::remove(&spool);
-        Self { client, spool, sessions: Mutex::default(), running: Arc::new(Semaphore::new(MAX_RUNNING)) }
+        Self {
+            client,
+            spool,
+            sessions: Mutex::default(),
+            restores: Mutex::default(),
+            running: Arc::new(Semaphore::new(MAX_RUNNING)),
+        }
     }
 }
 
@@ -88,18 +102,43 @@ fn session(server: &Server, id: String, number: u64, body: &[u8]) -> Result<Arc<
         None => {}
     }
     let (operation, own) = (serde_json::from_slice(body)?, server.clone());
+
+    // A command that was killed has left its restore waiting for input, which must not keep out the next attempt.
+    let cancel = server.cancel.child_token();
+    if let Operation::RestoreVolume { name, .. } = &operation {
+        let mut restores = server.transfers.restores.lock();
+        restores.retain(|_, restore| !restore.is_cancelled());
+        if let Some(earlier) = restores.insert(name.clone(), cancel.clone()) {
+            earlier.cancel();
+        }
+    }
+
     let permit = server.transfers.running.clone().try_acquire_owned().map_err(|_| TransferError::TooMany)?;
     let session = Arc::new(Session::start(move |input, output| {
         let _running = permit;
         perform(&own, operation, input, output)
     }));
     sessions.insert(id.clone(), session.clone());
-    let (transfers, cancel, watched) = (server.transfers.clone(), server.cancel.clone(), session.clone());
+    let transfers = server.transfers.clone();
+    let watched = session.clone();
     server.tasks.spawn(async move {
         cancel.run_until_cancelled(watched.idle_for(2 * RETRY_TIMEOUT)).await;
+        cancel.cancel();
         transfers.sessions.lock().remove(&id);
     });
     Ok(session)
+}
+
+/// Returns the PersistentVolumes that pods can use on this node.
+async fn usable_volumes(client: &dyn ApiClient, node: &str) -> Result<Vec<PersistentVolume>, TransferError> {
+    let node = client.get(ResourceRef::new(&NODES, "", node)).await?;
+
+    let mut volumes = Vec::new();
+    for object in client.list(&VOLUMES, &ListOptions::default()).await?.items {
+        let volume = PersistentVolume::of(&object).map_err(ArchiveError::Decode)?;
+        volumes.extend(volume.is_usable_on(&node).then_some(volume));
+    }
+    Ok(volumes)
 }
 
 /// Runs an operation. Blocks.
@@ -111,17 +150,10 @@ fn perform(
 ) -> Result<(), TransferError> {
     let (runtime, Transfers { client, spool, .. }) = (tokio::runtime::Handle::current(), &*server.transfers);
     let volume = |name: &str| runtime.block_on(client.get(ResourceRef::new(&VOLUMES, "", name)));
-    let export = |name: &str, freeze_seconds, output: &mut dyn Write| -> Result<_, TransferError> {
-        let volume = volume(name)?;
-        Ok(archive::export(
-            &server.config,
-            &server.registry,
-            &*server.runtime,
-            &volume,
-            freeze_seconds,
-            output,
-        )?)
-    };
+    let archiver = Archiver { config: &server.config, pods: &server.registry, runtime: &*server.runtime };
+    let find_orphans = |scope| runtime.block_on(orphans::find(&server.config, &**client, scope));
+    let list_kept =
+        || Ok::<_, TransferError>([find_orphans(Scope::All)?, kept::deleted(&server.config)?].concat());
 
     match operation {
         Operation::ImportImages => {
@@ -131,20 +163,47 @@ fn perform(
             let references = runtime.block_on(server.runtime.import_image(file.path().to_owned()))?;
             write!(output, "{}", references.join(" "))?;
         }
-        Operation::ExportVolume { name } => {
-            // The clients of 0.2 would call any archive verified.
-            if let Some(warning) = export(&name, DEFAULT_FREEZE_SECONDS, output)?.warning {
-                return Err(TransferError::Unreliable(warning));
-            }
+        Operation::InspectVolume { name } => {
+            serde_json::to_writer(output, &archiver.inspect(&*volume(&name)?)?)?
         }
+        Operation::MoveVolume { name } => archiver.move_out(&*volume(&name)?, output)?,
         Operation::BackUpVolume { name, freeze_seconds } => {
-            let mut report = serde_json::to_vec(&export(&name, freeze_seconds, output)?)?;
+            let mut report =
+                serde_json::to_vec(&archiver.back_up(&*volume(&name)?, freeze_seconds, &mut *output)?)?;
             report.resize(VolumeReport::BYTES, b' ');
             output.write_all(&report)?;
         }
         Operation::RestoreVolume { name, replace } => {
-            let aside = archive::restore(&server.config, &server.registry, &*volume(&name)?, replace, input)?;
+            let volume = volume(&name)?;
+            archiver.ensure_no_alias(
+                &volume,
+                &runtime.block_on(usable_volumes(&**client, &server.config.node_name))?,
+            )?;
+
+            let aside = archiver.restore(&volume, replace, input)?;
             write!(output, "{}", aside.unwrap_or_default().display())?;
+        }
+        Operation::ListKeptVolumes => serde_json::to_writer(output, &list_kept()?)?,
+        Operation::UndeleteVolume { name, path, replace } => {
+            // An orphan of the same name is no longer one, since the volume refers to it.
+            let path = PathBuf::from(path);
+            let is_kept = list_kept()?.iter().any(|it| it.path == path.to_string_lossy());
+            if !is_kept && !kept::is_recorded_as(&server.config, &path, &name)? {
+                return Err(TransferError::NotKept);
+            }
+
+            let aside = archiver.undelete(&*volume(&name)?, &path, replace)?;
+            write!(output, "{}", aside.unwrap_or_default().display())?;
+        }
+        Operation::DiscardVolume { name } => {
+            match volume(&name) {
+                Ok(volume) if archiver.leave(&volume)? => return Ok(()),
+                Err(error) if !error.is_not_found() => return Err(error.into()),
+                _ => {}
+            }
+
+            let mut paths = find_orphans(Scope::Unused)?.into_iter().map(|orphan| PathBuf::from(orphan.path));
+            archiver.discard(&paths.find(|path| path.ends_with(&name)).ok_or(TransferError::NotKept)?)?;
         }
     }
     Ok(())

@@ -291,7 +291,8 @@ async fn the_mount_point_of_a_missing_disk_is_neither_backed_up_nor_used() {
 
     let volume = c.api.peek(&VOLUMES, "", "data").unwrap();
     let pods = crate::registry::Registry::default();
-    let exported = archive::export(&c.config, &pods, &c.runtime, &volume, 0, std::io::sink());
+    let archiver = archive::Archiver { config: &c.config, pods: &pods, runtime: &c.runtime };
+    let exported = archiver.back_up(&volume, 0, std::io::sink());
     assert!(exported.is_err_and(|error| error.to_string().contains("is not mounted")));
 
     c.start();

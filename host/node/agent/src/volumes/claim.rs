@@ -5,6 +5,7 @@
 
 use super::error::{ClaimError, SetupError};
 use super::kind::{self, Context, Identity, Kind, Prepared};
+use super::local_path::{expected, foreign, has_provisioned_name};
 use super::mount_options;
 use super::mounted::{Access, Place};
 use crate::api::{CLAIMS, NODES, VOLUMES};
@@ -17,7 +18,9 @@ use k8s_openapi::api::core::v1::{
     EphemeralVolumeSource, HostPathVolumeSource, PersistentVolumeClaimVolumeSource, PersistentVolumeSpec,
 };
 use nix::mount::MsFlags;
+use orlop_apimachinery::local_path::RESTORING_ON;
 use orlop_apimachinery::{NodeSelector, Object};
+use orlop_client::ApiClient;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -31,6 +34,8 @@ const LOCAL: &str = "local";
 const OPTIONS: &str = "options";
 /// The extension of the record that holds a [`VolumeSource`].
 const SOURCE: &str = "source";
+/// The extension of the empty file which shows that the PersistentVolume records where its data is.
+const HAS_DATA: &str = "has-data";
 
 /// The `local` or `hostPath` PersistentVolume of a claim. The pods of earlier releases have no such record.
 #[derive(Serialize, Deserialize)]
@@ -126,6 +131,10 @@ async fn prepare(cx: &Context<'_>, claim: &str, is_own: bool, access: Access) ->
         }
         _ => {}
     }
+
+    if let Some(volume) = &bound.object {
+        expected::ensure_has_data(&cx.set.config, cx.pod, volume).await?;
+    }
     let (Place { path, access: own }, step) = kind.prepare(&Context { bound: Some(&bound), ..*cx }).await?;
     let access = if own == Access::Writable { access } else { own };
     let place = Place { path: path.clone(), access };
@@ -183,8 +192,37 @@ pub(super) fn create_again(config: &NodeConfig, record_path: &Path) -> io::Resul
         return Ok(false);
     };
 
-    ensure_may_create(config, Path::new(&source.path))?;
+    let path = Path::new(&source.path);
+    if record_path.with_extension(HAS_DATA).exists() && !config.volumes_in_use.is_in_memory(path)? {
+        return Err(io::Error::other("it has had data; restore that, or delete the pod"));
+    }
+
+    ensure_may_create(config, path)?;
     super::host::ensure(&source).map(|()| true)
+}
+
+/// Records on the `local` and `hostPath` PersistentVolumes of a pod that they have files on this node, once they do.
+pub(super) async fn record_data(config: &NodeConfig, client: &dyn ApiClient, uid: &str) {
+    let pod_dir = config.pod_dir(uid);
+    for (name, path) in local_paths(&pod_dir).await {
+        if has_provisioned_name(&path) && path.parent() == Some(&config.local_path_dir) {
+            continue;
+        }
+
+        let record_path = pod_dir.join(super::layout::kind_dir("claim")).join(name);
+        let done = record_path.with_extension(HAS_DATA);
+        let is_done = done.clone();
+        let read = move || {
+            VolumeSource::read(&record_path)
+                .filter(|_| !is_done.exists() && foreign::has_files(&path).unwrap_or(false))
+        };
+        let Ok(Some(source)) = tokio::task::spawn_blocking(read).await else { continue };
+
+        // The next refresh tries again, and so does each backup.
+        if expected::record_data(client, &config.node_name, &source.name, &source.uid).await.is_ok() {
+            let _ = tokio::fs::write(done, "").await;
+        }
+    }
 }
 
 fn setup_lock(path: &Path) -> Arc<Mutex<()>> {
@@ -268,6 +306,9 @@ async fn bound(cx: &Context<'_>, namespace: &str, name: &str, is_own: bool) -> R
     let spec = volume.to_value()["spec"].take();
     if spec["claimRef"]["uid"] != claim["metadata"]["uid"] {
         return Err(ClaimError::BoundElsewhere { volume: name.to_owned() });
+    }
+    if volume.annotation(RESTORING_ON).is_some() {
+        return Err(ClaimError::Restoring { volume: name.to_owned() });
     }
     if let Some(required) = spec["nodeAffinity"].get("required") {
         let node = cx.get(&NODES, "", &cx.set.config.node_name).await?;

@@ -7,6 +7,7 @@ use crate::container::fields::FieldError;
 use crate::csi::error::CsiError;
 use crate::objects::ObjectError;
 use crate::tokens::TokenError;
+use orlop_apimachinery::local_path::EXPECTS_DATA;
 use orlop_client::ApiError;
 use std::io;
 use std::path::PathBuf;
@@ -62,10 +63,31 @@ pub(crate) enum SetupError {
     #[error("mountOptions are not supported for this type: set them where the disk is mounted on the node")]
     MountOptions,
     #[error(
-        "the directory {path} of volume {volume} is missing on node {node}. Mount its disk or restore the directory; \
-         to start without the data, delete the PersistentVolumeClaim or run `mkdir -m 777 {path}` on the node"
+        "the directory {path} of volume {volume} is missing on node {node}. Mount its disk, or run \
+         `orlop volume undelete` or `orlop backup restore-volumes`; to start without the data, delete the PersistentVolumeClaim or run `mkdir -m 777 {path}` on the node"
     )]
     DirectoryLost { path: PathBuf, volume: String, node: String },
+    #[error(
+        "volume {volume} has had data, but {path} is missing or empty on this node. Mount its disk, or run \
+         `orlop backup restore-volumes`; to start without the data, run `kubectl annotate pv {volume} {EXPECTS_DATA}-`"
+    )]
+    DataExpected { path: PathBuf, volume: String },
+    #[error(
+        "volume {volume} was moved to another node, so this node's files are outdated. Run `orlop volume move` with that \
+         node; to use the outdated files, delete {marker}"
+    )]
+    Moved { marker: PathBuf, volume: String },
+    #[error(
+        "volume {volume} has since been used on another node, so this node's copy may be outdated. Choose a copy with \
+         `orlop volume undelete`"
+    )]
+    Superseded { volume: String },
+    #[error(
+        "volume {volume} has its data on node {node}. Give the PersistentVolume a nodeAffinity for that node and delete \
+         this pod, or run `orlop backup restore-volumes` if that node is lost; to start without the data, run \
+         `kubectl annotate pv {volume} {EXPECTS_DATA}-`"
+    )]
+    DataElsewhere { volume: String, node: String },
     #[error("cannot create {path}")]
     CreateDir {
         path: PathBuf,
@@ -121,6 +143,8 @@ pub(crate) enum ClaimError {
     NotBound,
     #[error("volume {volume} belongs to another claim")]
     BoundElsewhere { volume: String },
+    #[error("volume {volume} is being restored or moved; if that command was interrupted, run it again")]
+    Restoring { volume: String },
     #[error("the node affinity of volume {volume} does not match this node")]
     NodeAffinity { volume: String },
     #[error(transparent)]

@@ -9,6 +9,7 @@
 pub(crate) mod adopt;
 mod conflict;
 mod entry;
+pub(crate) mod generation;
 mod history;
 mod location;
 pub(crate) mod monitor;
@@ -92,6 +93,24 @@ impl VolumesInUse {
     /// Removes the record of a volume that has been deleted.
     pub(crate) fn forget(&self, path: &Path) -> Result<(), InUseError> {
         Entry::lock(self, path)?.forget()
+    }
+
+    /// Records that the node has restored a PersistentVolume at `path`.
+    pub(crate) fn renew(&self, path: &Path, name: &str, uid: &str) -> Result<(), InUseError> {
+        let mut entry = Entry::lock(self, path)?;
+        entry.persistent_volumes().insert(name.to_owned(), uid.to_owned());
+        entry.renew()
+    }
+
+    /// As [`Self::persistent_volumes`], but empty if `path` now leads to another directory than the one that they used.
+    pub(crate) fn users(&self, path: &Path) -> Result<BTreeMap<String, String>, InUseError> {
+        let mut entry = Entry::lock(self, path)?;
+        Ok(if entry.is_latest(Path::new("")) { entry.persistent_volumes().clone() } else { BTreeMap::new() })
+    }
+
+    /// Returns whether pods keep the files of `path` in memory, so that nobody expects them to last.
+    pub(crate) fn is_in_memory(&self, path: &Path) -> io::Result<bool> {
+        Ok(Entry::lock(self, path).map_err(io::Error::other)?.is_in_memory())
     }
 
     /// Returns the UIDs of the PersistentVolumes that have used `path`, by name.

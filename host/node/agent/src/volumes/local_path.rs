@@ -1,5 +1,5 @@
-//! The directories of `local-path` volumes. They are created once, limited to their size, and removed when
-//! the provisioner requests it.
+//! The directories of `local-path` volumes. They are created once, limited to their size, and [`kept`] for
+//! some days after the provisioner has requested their removal.
 //!
 //! Whether a directory has ever existed is recorded on the PersistentVolume, in the label [`CREATE_ON`], because a
 //! record on the node could be lost together with the data.
@@ -7,26 +7,40 @@
 pub(crate) mod archive;
 mod directory;
 pub(super) mod disk;
+pub(super) mod expected;
 mod export;
+pub(super) mod foreign;
 pub(crate) mod freezer;
+pub(crate) mod kept;
 
 use super::error::SetupError;
 use super::kind::Context;
 use crate::api::{self, PODS, VOLUMES};
 use crate::config::NodeConfig;
-use orlop_apimachinery::local_path::{CREATE_ON, LIMIT_ON, PROVISIONER, REMOVE_ON, REMOVED};
+use kept::orphans::{Report, ScanError};
+use orlop_apimachinery::local_path::{
+    CREATE_ON, LIMIT_ON, NOT_REPORTED, ORPHANS, PROVISIONER, PersistentVolume, Phase, REMOVE_ON, REMOVED,
+    RESTORING_ON,
+};
 use orlop_apimachinery::{ErrorChain, Object, json};
 use orlop_client::{
-    ApiClient, ApiError, Informer, ListOptions, PatchType, ResourceRef, WorkQueue, WriteOptions,
+    ApiClient, ApiError, Cache, Informer, ListOptions, PatchType, ResourceRef, WorkQueue, WriteOptions,
 };
+use parking_lot::Mutex;
 use serde_json::{Value, json};
+use std::collections::HashMap;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
 /// The annotation that tells whether the file system limited the volume when its directory was created.
 const SIZE_ENFORCED: &str = "orlop.dev/size-enforced";
+/// The key in the work queue for the report of orphans. No volume has this name.
+const REPORT: &str = "";
+/// How often that report is compared with the Node.
+const REPORT_PERIOD: Duration = Duration::from_secs(2);
 
 /// Why the directory of a `local-path` volume was not created or removed. The work queue retries.
 #[derive(Debug, thiserror::Error)]
@@ -39,6 +53,12 @@ enum ProvisionError {
     },
     #[error("cannot limit the size of the volume")]
     Limit(#[source] io::Error),
+    #[error("cannot update the volume's directory or its record")]
+    Record(#[source] io::Error),
+    #[error("invalid PersistentVolume")]
+    Decode(#[from] serde_json::Error),
+    #[error(transparent)]
+    Scan(#[from] ScanError),
     #[error("{path} is not in the node's directory for volumes: remove it by hand")]
     Foreign { path: String },
     #[error(transparent)]
@@ -64,7 +84,14 @@ pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), SetupEr
         }
         return Ok(());
     }
-    if tokio::fs::try_exists(path).await.unwrap_or(true) {
+    if recover(&cx.set.config, path, volume).await.unwrap_or(true) {
+        let directory = path.to_owned();
+        if tokio::task::spawn_blocking(move || kept::is_superseded(&directory))
+            .await
+            .map_err(io::Error::other)?
+        {
+            return Err(SetupError::Superseded { volume: volume.name().to_owned() });
+        }
         return Ok(());
     }
     if volume.label(CREATE_ON).is_none()
@@ -77,6 +104,16 @@ pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), SetupEr
         volume: volume.name().to_owned(),
         node: node.clone(),
     })
+}
+
+/// Returns whether the directory exists, after bringing it back if it was deleted.
+async fn recover(config: &Arc<NodeConfig>, path: &Path, volume: &Object) -> io::Result<bool> {
+    let config = config.clone();
+    let path = path.to_owned();
+    let uid = volume.uid().to_owned();
+    tokio::task::spawn_blocking(move || kept::recover(&config, &path, &uid))
+        .await
+        .map_err(io::Error::other)?
 }
 
 fn pod_name<'a>(cx: &Context<'a>) -> &'a str {
@@ -128,8 +165,13 @@ pub(super) fn has_provisioned_name(path: &Path) -> bool {
 async fn create(config: &Arc<NodeConfig>, path: &Path, volume: &Object) -> Result<bool, SetupError> {
     let config = config.clone();
     let (owned, limit) = (path.to_owned(), directory::limit(volume));
+    let owner = kept::Owner::of(volume, false);
+    let uid = volume.uid().to_owned();
     let work = move || {
         disk::ensure_mounted(&config, &owned)?;
+        kept::recover(&config, &owned, &uid)?;
+        owner.save(&owned)?;
+
         directory::ensure(&owned, limit)
             .and_then(|()| Ok(limit.is_some() && orlop_quota::set_limit(&owned, limit)?))
     };
@@ -146,8 +188,13 @@ async fn mark_created(client: &dyn ApiClient, volume: &Object, is_limited: bool)
         .map(drop)
 }
 
-/// Creates, resizes and removes directories, until `cancel`.
-pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, cancel: CancellationToken) {
+/// Creates, resizes and removes directories, and reports orphans on the `node`, until `cancel`.
+pub(crate) async fn run(
+    config: Arc<NodeConfig>,
+    client: Arc<dyn ApiClient>,
+    node: Cache,
+    cancel: CancellationToken,
+) {
     // This remembers the disk even if the node never creates another volume.
     let own = config.clone();
     let checked = tokio::task::spawn_blocking(move || disk::ensure_mounted(&own, &own.local_path_dir));
@@ -156,29 +203,50 @@ pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, can
     }
 
     let queue = WorkQueue::<String>::default();
+    queue.add(REPORT.to_owned());
+    // The last state of the volumes that are being deleted, which may be gone before their turn.
+    let deleted: Arc<Mutex<HashMap<String, Arc<Object>>>> = Arc::default();
     let follow = |label: &str| {
         let options =
             ListOptions { label_selector: format!("{label}={}", config.node_name), ..ListOptions::default() };
         let changed = queue.clone();
+        let deleted = deleted.clone();
         let informer =
             Informer::new(client.clone(), VOLUMES.clone(), options).with_handler(Box::new(move |delta| {
-                delta.new.iter().for_each(|new| changed.add(new.name().to_owned()))
+                let Some(volume) = delta.new.as_ref().or(delta.old.as_ref()) else { return };
+                if volume.is_being_deleted() {
+                    deleted.lock().insert(volume.name().to_owned(), Arc::clone(volume));
+                }
+                changed.add(volume.name().to_owned());
+                changed.add(REPORT.to_owned());
             }));
         informer.start(cancel.clone()).1
     };
+
+    let report = tokio::sync::Mutex::new(None);
     let work = async {
         while let Some(name) = queue.get().await {
-            // Read the volume from the API server, because a stale cache must never cause data to be removed.
-            let done = match client.get(ResourceRef::new(&VOLUMES, "", &name)).await {
-                Ok(volume) if volume.label(REMOVE_ON) == Some(&config.node_name) => {
-                    remove(&config, client.as_ref(), &volume).await
-                }
-                Ok(volume) => record(&config, client.as_ref(), &volume).await,
-                Err(error) if error.is_not_found() => Ok(()),
-                Err(error) => Err(error.into()),
+            let done = if name == REPORT {
+                let mut report = report.lock().await;
+                *report = None;
+                let published =
+                    Report::publish(&config, client.as_ref(), node.get("", &config.node_name).as_deref())
+                        .await;
+                published.map(|published| *report = Some(published)).map_err(ProvisionError::from)
+            } else {
+                let last_state = deleted.lock().remove(&name);
+                update(&config, client.as_ref(), &name, last_state).await
             };
+
+            if let Err(ProvisionError::Scan(ScanError::Io(error))) = &done
+                && node
+                    .get("", &config.node_name)
+                    .is_some_and(|node| node.label(ORPHANS) == Some(NOT_REPORTED))
+            {
+                config.warn(&format!("the node cannot report its volumes, for which new PVCs wait: {error}"));
+            }
             if let Err(error) = done {
-                tracing::warn!(volume = name, error = %ErrorChain(&error), "cannot update a local-path volume, trying again");
+                tracing::warn!(volume = name, error = %ErrorChain(&error), "cannot update local-path volumes, trying again");
                 queue.add_rate_limited(name.clone());
             } else {
                 queue.forget(&name);
@@ -186,7 +254,53 @@ pub(crate) async fn run(config: Arc<NodeConfig>, client: Arc<dyn ApiClient>, can
             queue.done(&name);
         }
     };
-    tokio::join!(follow(CREATE_ON), follow(LIMIT_ON), follow(REMOVE_ON), cancel.run_until_cancelled(work));
+    let compare = async {
+        loop {
+            orlop_polling::tick(REPORT_PERIOD).await;
+            let Some(node) = node.get("", &config.node_name) else { continue };
+
+            // Without a report, the queue retries with backoff, unless new volumes are waiting for this node.
+            let is_due = match &*report.lock().await {
+                Some(report) => !report.is_current(&node).await,
+                None => node.label(ORPHANS).is_some(),
+            };
+            if is_due {
+                queue.add(REPORT.to_owned());
+            }
+        }
+    };
+
+    let loops = cancel.run_until_cancelled(async { tokio::join!(work, compare) });
+    tokio::join!(follow(CREATE_ON), follow(LIMIT_ON), follow(REMOVE_ON), loops);
+}
+
+/// Brings a volume's directory up to date. `last_state` is the volume while it was being deleted.
+async fn update(
+    config: &Arc<NodeConfig>,
+    client: &dyn ApiClient,
+    name: &str,
+    last_state: Option<Arc<Object>>,
+) -> Result<(), ProvisionError> {
+    // Read the volume from the API server, because a stale cache must never cause data to be removed.
+    match (client.get(ResourceRef::new(&VOLUMES, "", name)).await, last_state) {
+        (Ok(volume), _) if volume.label(REMOVE_ON) == Some(&config.node_name) => {
+            remove(config, client, volume).await
+        }
+        (Ok(volume), _) => record(config, client, &volume).await,
+        (Err(error), Some(volume)) if error.is_not_found() => record_owner(config, &volume, true).await,
+        (Err(error), None) if error.is_not_found() => Ok(()),
+        (Err(error), _) => Err(error.into()),
+    }
+}
+
+/// Records whose data a volume's directory is, if the directory exists.
+async fn record_owner(config: &NodeConfig, volume: &Object, is_released: bool) -> Result<(), ProvisionError> {
+    let Some(path) = own_path(config, volume) else { return Ok(()) };
+    let owner = kept::Owner::of(volume, is_released);
+
+    let save =
+        move || if path.try_exists()? && !kept::is_superseded(&path) { owner.save(&path) } else { Ok(()) };
+    tokio::task::spawn_blocking(save).await?.map_err(ProvisionError::Record)
 }
 
 /// Creates and records the directory of a new volume without waiting for a pod. This also records a directory that an agent
@@ -196,30 +310,41 @@ async fn record(
     client: &dyn ApiClient,
     volume: &Object,
 ) -> Result<(), ProvisionError> {
-    let Some(path) = own_path(config, volume).filter(|_| volume.to_value()["status"]["phase"] != "Released")
+    let view = PersistentVolume::of(volume)?;
+    // All nodes may have the same path, so that does not tell whether the volume has moved away.
+    let is_elsewhere = view.provisioned_on().is_some_and(|node| node != config.node_name);
+    let Some(path) =
+        own_path(config, volume).filter(|_| !is_elsewhere && view.annotation(RESTORING_ON).is_none())
     else {
         return Ok(());
     };
+
+    if view.phase() == Phase::Released {
+        return record_owner(config, volume, true).await;
+    }
     if volume.label(CREATE_ON) == Some(&config.node_name) {
         return Ok(mark_created(client, volume, create(config, &path, volume).await?).await?);
     }
-    let Some(limit) = directory::limit(volume) else { return Ok(()) };
+    recover(config, &path, volume).await.map_err(ProvisionError::Record)?;
+    let recorded = record_owner(config, volume, false).await;
+
+    let Some(limit) = directory::limit(volume) else { return recorded };
     match tokio::task::spawn_blocking(move || orlop_quota::set_limit(&path, Some(limit))).await? {
         // The volume's pod reports a lost directory.
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(ProvisionError::Limit(error)),
-        _ => Ok(()),
+        _ => recorded,
     }
 }
 
-/// Removes the directory of a released volume and reports the result in the volume's status. Only its
+/// Takes the directory of a released volume out of use, and reports the result in the volume's status. Only its
 /// [`own_path`] is ever removed.
 async fn remove(
     config: &Arc<NodeConfig>,
     client: &dyn ApiClient,
-    volume: &Object,
+    volume: Arc<Object>,
 ) -> Result<(), ProvisionError> {
     let value = volume.to_value();
-    let path = own_path(config, volume);
+    let path = own_path(config, &volume);
     let is_due =
         value["status"]["phase"] == "Released" && value["spec"]["persistentVolumeReclaimPolicy"] == "Delete";
     if !is_due || value["status"]["reason"] == REMOVED {
@@ -227,11 +352,12 @@ async fn remove(
     }
     let named = json::path::text(&value, &["spec", "local", "path"]).to_owned();
     let config = config.clone();
+    let released = volume.clone();
     let removal = tokio::task::spawn_blocking(move || {
         if let Some(path) = path.filter(|path| !path.is_symlink()) {
             disk::ensure_mounted(&config, &path)
                 .and_then(|()| config.volumes_in_use.check_unless_lost(&path).map_err(io::Error::other))
-                .and_then(|()| directory::remove(&path))
+                .and_then(|()| kept::delete(&path, &released))
                 .and_then(|()| config.volumes_in_use.forget(&path).map_err(io::Error::other))
                 .map_err(|source| ProvisionError::Remove { path: named, source })
         } else if Path::new(&named).exists() {

@@ -35,6 +35,7 @@ impl Volumes<'_> {
             Ok::<_, VolumeError>(Segment { file, bytes, sha256: checksum(&data) })
         });
         let segment = write.await.map_err(io::Error::from)??;
+        self.location.ensure_space(segment.bytes.into())?;
         self.location.put(&segment.file, &copy).await?;
         Ok(segment)
     }

@@ -3,7 +3,7 @@
 //! Many calls can be in flight at once. A cancelled call is not sent; if it was already sent, its response is dropped.
 
 use super::{Dialer, PeerState, Stream, frames};
-use crate::wire::{MAX_FRAME, Purpose, open_frame, put_frame};
+use crate::wire::{MAX_FRAME, PeerRequest, PeerResponse, Purpose, open_frame, put_frame};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt;
 use parking_lot::Mutex;
@@ -87,6 +87,18 @@ impl Connection {
     }
 }
 
+/// Makes one call on a new connection, and closes it. Returns `None` if there is no valid response.
+pub(crate) async fn call_once(mut stream: Stream, request: &PeerRequest) -> Option<PeerResponse> {
+    let mut out = BytesMut::new();
+    put_frame(&mut out, 1, &request.encode());
+    stream.write_all(&out).await.ok()?;
+    stream.flush().await.ok()?;
+
+    let frame = frames(stream, MAX_FRAME).next().await?.ok()?;
+    let (_, record) = open_frame(&frame.freeze()).ok()?;
+    PeerResponse::decode(&record).ok()
+}
+
 async fn run(dialer: &Dialer, place: &PeerState, purpose: Purpose, mut calls: mpsc::Receiver<Call>) {
     while let Some(call) = calls.recv().await {
         if place.is_backing_off() {
@@ -94,12 +106,8 @@ async fn run(dialer: &Dialer, place: &PeerState, purpose: Purpose, mut calls: mp
             continue;
         }
         match dialer.dial(place, purpose).await {
-            Ok(stream) => {
-                place.reached();
-                exchange(stream, call, &mut calls, place).await;
-            }
-            Err(error) => {
-                place.missed(&error);
+            Ok(stream) => exchange(stream, call, &mut calls, place).await,
+            Err(_) => {
                 call.fail();
                 while let Ok(call) = calls.try_recv() {
                     call.fail();

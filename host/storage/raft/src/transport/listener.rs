@@ -90,6 +90,10 @@ impl RejectedPeers {
         if matches!(error, DialError::Io(error) if error.kind() == ErrorKind::UnexpectedEof) {
             return;
         }
+        // The caller is searching for the members. If it needs the one that it asked for, it logs the failure itself.
+        if matches!(error, DialError::Refused(Refusal::Member { .. })) {
+            return;
+        }
         let error = chain(error);
         let mut known = self.0.lock();
         known.retain(|_, at| at.elapsed() < LOG_INTERVAL);

@@ -28,6 +28,12 @@ struct State {
     refused: bool,
 }
 
+impl State {
+    fn address(&self) -> &str {
+        self.announced.as_ref().filter(|_| !self.try_listed).unwrap_or(&self.listed)
+    }
+}
+
 /// The address and reachability of another member.
 pub(crate) struct PeerState {
     pub(crate) member: MemberId,
@@ -50,8 +56,11 @@ impl PeerState {
     }
 
     pub(crate) fn address(&self) -> String {
-        let state = self.state.lock();
-        state.announced.as_ref().filter(|_| !state.try_listed).unwrap_or(&state.listed).clone()
+        self.state.lock().address().to_owned()
+    }
+
+    pub(crate) fn announced(&self) -> Option<String> {
+        self.state.lock().announced.clone()
     }
 
     /// Updates the address from the membership.
@@ -59,7 +68,9 @@ impl PeerState {
         let mut state = self.state.lock();
         if state.listed != address {
             address.clone_into(&mut state.listed);
-            state.announced = None;
+            // A member that catches up replays addresses that are older than the announced one.
+            state.announced.take_if(|announced| announced == address);
+            state.try_listed = true;
             state.until = None;
         }
     }
@@ -102,15 +113,20 @@ impl PeerState {
     }
 
     /// Records a failed connection. Logs only the first failure until the member is reached again.
-    pub(crate) fn missed(&self, error: &DialError) {
+    pub(crate) fn missed(&self, address: &str, error: &DialError) {
         let mut state = self.state.lock();
+        // The member has announced another address meanwhile, or another connection has already failed at this one.
+        if state.address() != address {
+            return;
+        }
+
         state.until = Some(Instant::now() + state.rest);
         state.rest = (state.rest * 2).min(MAX_BACKOFF);
         state.try_listed = !state.try_listed;
         state.refused = matches!(error, DialError::Refused(_));
         let error = chain(error);
         if state.last_error.is_none() {
-            tracing::warn!(member = self.member, address = state.listed, %error, "the member cannot be reached");
+            tracing::warn!(member = self.member, address, %error, "the member cannot be reached");
         }
         state.last_error = Some(error);
     }
@@ -119,5 +135,34 @@ impl PeerState {
     pub(crate) fn last_error(&self) -> (Option<String>, bool) {
         let state = self.state.lock();
         (state.last_error.clone(), state.refused)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn late_failures_at_the_old_address_do_not_displace_the_new_one() {
+        let place = PeerState::new(2, "old");
+        place.called("new");
+        place.missed("old", &DialError::Timeout);
+        assert_eq!(place.address(), "new");
+        assert!(!place.is_backing_off());
+
+        place.missed("new", &DialError::Timeout);
+        assert_eq!(place.address(), "old");
+    }
+
+    #[test]
+    fn an_announced_address_is_kept_until_the_membership_has_it() {
+        let place = PeerState::new(2, "first");
+        place.called("third");
+        place.list("second");
+        place.missed("second", &DialError::Timeout);
+        assert_eq!(place.address(), "third");
+
+        place.list("third");
+        assert_eq!(place.announced(), None);
     }
 }

@@ -59,6 +59,8 @@ pub(crate) enum PeerRequest {
     Lease { id: LeaseId, renew: bool },
     /// Asks for the member's health.
     Health,
+    /// Asks any member where it has last heard of the others. Release 0.4 closes the connection instead.
+    Addresses,
 }
 
 pub(super) fn put_vote(e: &mut Encoder, vote: &Vote<MemberId>) {
@@ -156,6 +158,9 @@ impl PeerRequest {
             Self::Health => {
                 e.u8(16);
             }
+            Self::Addresses => {
+                e.u8(17);
+            }
         }
         e.finish()
     }
@@ -210,6 +215,7 @@ impl PeerRequest {
             14 => return Ok(Self::Part(record.slice_ref(d.rest()))),
             15 => Self::Lease { id: d.signed()?, renew: d.flag()? },
             16 => Self::Health,
+            17 => Self::Addresses,
             found => return Err(DecodeError::Tag { record: "peer request", found }),
         };
         d.finish()?;
@@ -265,6 +271,7 @@ pub(super) fn samples() -> Vec<Vec<u8>> {
         PeerRequest::Part("part".into()),
         PeerRequest::Lease { id: 7, renew: true },
         PeerRequest::Health,
+        PeerRequest::Addresses,
     ];
     asks.iter().map(PeerRequest::encode).collect()
 }

@@ -1,5 +1,6 @@
 //! Several members in one process, over real TLS on the loopback.
 
+mod addresses;
 mod authority;
 mod failover;
 mod invalid_peers;

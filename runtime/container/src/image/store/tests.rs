@@ -72,6 +72,27 @@ fn records_uses_and_pins_imported_images() {
 }
 
 #[test]
+fn a_cleanup_keeps_only_the_imported_images() {
+    let dir = tempfile::tempdir().unwrap();
+    let root = dir.path().join("root");
+    let (store, config) = store(&root.join("images"));
+    let other_config = [&config[..], b"\n"].concat();
+    let imported = store.commit(image(&config, "imported", true)).unwrap();
+    store.commit(image(&other_config, "pulled", false)).unwrap();
+    fs::write(root.join("unconfined.json"), "{}").unwrap();
+    let cleanup = || crate::cleanup_except_imported(&root, &dir.path().join("run")).unwrap();
+
+    assert_eq!(cleanup(), 1);
+    assert_eq!(fs::read_dir(&root).unwrap().count(), 1);
+    let store = ImageStore::open(&root.join("images")).unwrap();
+    assert_eq!(Vec::from_iter(store.list().iter().map(|image| &image.id)), [&imported.id]);
+
+    store.remove(&imported.id).unwrap();
+    assert_eq!(cleanup(), 0);
+    assert!(!root.exists());
+}
+
+#[test]
 fn a_damaged_index_or_blob_is_replaced_by_the_next_pull() {
     let dir = tempfile::tempdir().unwrap();
     let (store, config) = store(dir.path());

@@ -3,7 +3,7 @@
 use super::settings::{ANNOTATIONS, LABELS, Source};
 use super::workloads::{SUBMITTER_ANNOTATION, Workload, any_template};
 use orlop_admission::context::RequestCx;
-use orlop_apimachinery::names;
+use orlop_apimachinery::{local_path, names};
 use orlop_registry::Resource;
 use serde_json::Value;
 
@@ -69,7 +69,7 @@ const KNOWN: &[Keys] = &[
     },
     Keys {
         place: Place::Kind("Namespace"),
-        labels: &[],
+        labels: &["orlop.dev/backup"],
         annotations: &[
             "orlop.dev/gid",
             "orlop.dev/groups",
@@ -87,8 +87,13 @@ const KNOWN: &[Keys] = &[
     },
     Keys {
         place: Place::Kind("PersistentVolume"),
-        labels: &["orlop.dev/create-on", "orlop.dev/limit-on"],
-        annotations: &[],
+        labels: &["orlop.dev/backup", "orlop.dev/create-on", "orlop.dev/limit-on"],
+        annotations: &[local_path::EXPECTS_DATA, local_path::KEEP_DELETED, local_path::RESTORING_ON],
+    },
+    Keys {
+        place: Place::Kind("StorageClass"),
+        labels: &["orlop.dev/backup"],
+        annotations: &[local_path::KEEP_DELETED],
     },
     Keys {
         place: Place::Kind("Node"),
@@ -155,6 +160,15 @@ fn known() -> impl Iterator<Item = (Key<'static>, Place)> {
     })
 }
 
+/// The kinds of objects on which a key has an effect.
+fn kinds_with(key: Key<'_>) -> Vec<&'static str> {
+    let kinds = known().filter_map(|(known, place)| match place {
+        Place::Kind(kind) if known == key => Some(kind),
+        _ => None,
+    });
+    kinds.collect()
+}
+
 /// Whether a key has Orlop's prefix or a similar one. Validation rejects a name that is too long.
 fn has_our_prefix(key: &str) -> bool {
     let Some((domain, name)) = key.split_once('/') else { return false };
@@ -181,8 +195,8 @@ fn advice(key: Key<'_>, kind: Option<&str>) -> String {
         Some((known, Place::Kind("Pod"))) => {
             return format!("has no effect here; move it to the {} of the pod template", known.map);
         }
-        Some((known, Place::Kind(kind))) => {
-            format!("has an effect only in the {} of {kind} objects", known.map)
+        Some((known, Place::Kind(_))) => {
+            format!("has an effect only in the {} of {} objects", known.map, kinds_with(known).join(", "))
         }
         Some((known, _)) => format!("has an effect only in the {} of workloads", known.map),
     };

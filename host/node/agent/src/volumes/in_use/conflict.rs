@@ -88,6 +88,23 @@ impl VolumeConflict {
         }
     }
 
+    /// The volume's path leads to `current`, which pods had left behind when they last started or stopped.
+    pub(super) fn outdated(volume: &Path, current: &Location) -> Self {
+        let volume = volume.display();
+
+        Self {
+            cause: format!(
+                "{volume} leads to an earlier state of the volume, {current}, such as a snapshot or the original of a \
+                 cloned disk; it lacks the pods' latest writes"
+            ),
+            remedy: format!(
+                "mount the disk that pods used last; or, to use the earlier state without those writes, run \
+                 `orlop volume accept {volume}` on the node"
+            ),
+            sub: PathBuf::new(),
+        }
+    }
+
     /// Returns whether a mount of `sub` would show files that have two copies.
     pub(super) fn affects(&self, sub: &Path) -> bool {
         sub.starts_with(&self.sub) || self.sub.starts_with(sub)

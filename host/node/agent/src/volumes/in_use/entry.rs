@@ -7,10 +7,11 @@ use super::conflict::{Replaced, VolumeConflict};
 use super::history::{Returned, VolumeCopy};
 use super::location::{self, Location};
 use super::record::{Directory, Inode, VolumeRecord};
-use super::{InUseError, VolumesInUse};
+use super::{InUseError, VolumesInUse, generation};
 use crate::host_facts;
 use crate::volumes::{layout, subpath, teardown};
 use nix::mount::{MsFlags, mount};
+use nix::sys::statfs::{TMPFS_MAGIC, statfs};
 use orlop_apimachinery::ErrorChain;
 use orlop_record::Record;
 use sha2::{Digest, Sha256};
@@ -143,9 +144,20 @@ impl Entry {
     }
 
     /// Returns whether `sub` leads to the copy that pods have used last.
-    fn is_latest(&self, sub: &Path) -> bool {
+    pub(super) fn is_latest(&self, sub: &Path) -> bool {
         let Some(history) = self.record.histories.get(sub) else { return false };
         self.current_copy(sub).is_some_and(|copy| history.is_latest(&copy))
+    }
+
+    /// Returns whether pods have last used the volume on the tmpfs that its path leads to, or on that of an earlier boot.
+    pub(super) fn is_in_memory(&self) -> bool {
+        let path = &self.record.path;
+        let file_system = path.ancestors().find_map(|above| statfs(above).ok());
+        let is_tmpfs = file_system.is_some_and(|found| found.filesystem_type() == TMPFS_MAGIC);
+
+        // The mount point of a missing disk can be on a tmpfs too.
+        let mut used = self.record.histories.values().filter_map(|history| history.latest_location());
+        is_tmpfs && Location::of_path(path).is_some_and(|now| used.any(|last| last.has_same_source(&now)))
     }
 
     /// Returns the directories that lead to a copy which they have left.
@@ -163,6 +175,40 @@ impl Entry {
         if let Some(copy) = self.current_copy(sub) {
             self.record.histories.entry(sub.to_owned()).or_default().set_latest(copy);
         }
+    }
+
+    /// Returns where the path leads, if that directory's generation is behind the record's.
+    fn outdated(&self) -> Option<Location> {
+        let current = Opened::at(&self.record.path, Path::new("")).filter(|_| self.record.generation > 0)?;
+
+        let is_behind = match generation::read(&current.file).ok()? {
+            Some(generation) => generation < self.record.generation,
+            // A tool may have copied the files without their attributes. A clone from before the first count has the
+            // same inode.
+            None => self.is_latest(Path::new("")),
+        };
+        Location::of(&current.file).ok().filter(|_| is_behind)
+    }
+
+    /// Makes all other copies of the volume outdated. A volume that cannot count is used without this protection.
+    fn advance_generation(&mut self) {
+        let Some(current) = Opened::at(&self.record.path, Path::new("")) else { return };
+
+        match generation::advance(&current.file, self.record.generation) {
+            Ok(generation) => self.record.generation = generation,
+            Err(error) => {
+                tracing::debug!(path = %self.record.path.display(), %error, "cannot count the uses of a volume");
+                self.record.generation = generation::read(&current.file).ok().flatten().unwrap_or(0);
+            }
+        }
+    }
+
+    /// Records that the path leads to the latest copy, because the node has just put that there.
+    pub(super) fn renew(&mut self) -> Result<(), InUseError> {
+        self.record.histories.clear();
+        self.set_latest(Path::new(""));
+        self.advance_generation();
+        self.save()
     }
 
     /// Drops the histories of deleted directories, as a `subPathExpr` can name a new one for each pod.
@@ -212,6 +258,7 @@ impl Entry {
         let mut in_place: BTreeMap<PathBuf, u64> = BTreeMap::new();
         self.replaced.clear();
 
+        let had_pods = self.has_pods();
         let is_partial = self.is_latest(Path::new(""));
         let returned = self.returned();
 
@@ -279,6 +326,15 @@ impl Entry {
         }
         self.forget_deleted_histories();
 
+        if conflicts.is_empty() {
+            conflicts
+                .extend(self.outdated().map(|current| VolumeConflict::outdated(&self.record.path, &current)));
+        }
+        // A copy that was taken while the pods ran lacks their last writes.
+        if conflicts.is_empty() && had_pods && !self.has_pods() {
+            self.advance_generation();
+        }
+
         // The earlier record gives the same result, so a full disk need not stop the caller.
         if let Err(error) = self.save() {
             let path = self.record.path.display();
@@ -295,11 +351,17 @@ impl Entry {
 
         // Only the operator chooses between two copies, also for a container that is already running.
         let returned = self.returned();
+        let is_outdated = self.outdated().is_some();
         for directory in sub.ancestors() {
             let mut disputed = self.replaced.iter().chain(returned.keys());
             if !disputed.any(|other| other.starts_with(directory) || directory.starts_with(other)) {
                 self.set_latest(directory);
             }
+        }
+
+        let is_disputed = !self.replaced.is_empty() || !returned.is_empty() || is_outdated;
+        if !is_disputed && !self.is_used_by(&pod.uid) {
+            self.advance_generation();
         }
 
         let known = self.record.directories.remove(sub);
@@ -333,6 +395,7 @@ impl Entry {
     /// Takes over the record of the volume's earlier path.
     pub(super) fn take_over(&mut self, mut earlier: Self) -> Result<(), InUseError> {
         self.record.directories.append(&mut earlier.record.directories);
+        self.record.generation = self.record.generation.max(earlier.record.generation);
         self.record.persistent_volumes.append(&mut earlier.record.persistent_volumes);
         for (sub, history) in std::mem::take(&mut earlier.record.histories) {
             self.record.histories.entry(sub).or_insert(history);
@@ -396,6 +459,7 @@ impl Entry {
         for sub in Vec::from_iter(self.record.histories.keys().chain(&self.replaced).cloned()) {
             self.set_latest(&sub);
         }
+        self.advance_generation();
         self.save()?;
         Ok(others.iter().filter(|location| !location.is_deleted()).map(ToString::to_string).collect())
     }

@@ -25,7 +25,7 @@ pub(super) struct Returned {
 
 impl VolumeCopy {
     /// Without a birth time, the roots of two disks have equal inodes. A block-level clone equals its original, because
-    /// only the device differs, whose name may change at a reboot.
+    /// only the device differs, whose name may change at a reboot. The [generation](super::generation) tells them apart.
     fn is(&self, other: &Self) -> bool {
         self.inode == other.inode && (self.inode.has_birth_time() || self.location == other.location)
     }
@@ -44,6 +44,10 @@ impl History {
 
     pub(super) fn is_latest(&self, copy: &VolumeCopy) -> bool {
         self.latest.as_ref().is_some_and(|latest| latest.is(copy))
+    }
+
+    pub(super) fn latest_location(&self) -> Option<&Location> {
+        self.latest.as_ref().map(|latest| &latest.location)
     }
 
     /// Returns where the latest copy is, if the path has left `copy`.

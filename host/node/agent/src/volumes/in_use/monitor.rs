@@ -4,8 +4,9 @@ use super::{InUseError, VolumeConflict, with_timeout};
 use crate::api::{self, NODES, VOLUMES};
 use crate::config::NodeConfig;
 use crate::events::{Recorder, Severity, Subject};
+use crate::volumes::local_path::{expected, has_provisioned_name};
 use futures::StreamExt;
-use orlop_apimachinery::ErrorChain;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{ApiClient, Cache, ResourceRef};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -35,7 +36,12 @@ impl Monitor {
     /// Runs until it is dropped.
     pub(crate) async fn run(self) {
         let mut known = Conflicts::new();
+        let mut has_caught_up = false;
         loop {
+            if !has_caught_up && let Some(node) = self.node.get("", &self.config.node_name) {
+                has_caught_up = self.mark_volumes_that_left(node).await.is_ok();
+            }
+
             if let Some(found) = self.compare_all(&known).await {
                 self.announce(&known, &found);
                 known = found;
@@ -49,6 +55,35 @@ impl Monitor {
             }
             tokio::time::sleep(PERIOD).await;
         }
+    }
+
+    /// Marks the directories whose volumes were restored on other nodes while this one was away.
+    async fn mark_volumes_that_left(&self, node: Arc<Object>) -> Result<(), InUseError> {
+        let volumes = self.config.volumes_in_use.clone();
+        let (mut paths, _) = with_timeout(move || Ok(volumes.list()?)).await?;
+        paths.retain(|path| !has_provisioned_name(path));
+
+        for path in paths {
+            let volumes = self.config.volumes_in_use.clone();
+            let directory = path.clone();
+            let Ok(users) = with_timeout(move || volumes.users(&directory)).await else { continue };
+
+            for name in users.keys() {
+                let volume = match api::get(self.client.as_ref(), &VOLUMES, "", name).await {
+                    Err(error) if error.is_not_found() => continue,
+                    volume => volume.map_err(std::io::Error::other)?,
+                };
+
+                let config = self.config.clone();
+                let node = node.clone();
+                let directory = path.clone();
+                let mark = move || Ok(expected::mark_if_left(&config, &node, &volume, &directory)?);
+                if let Err(error) = with_timeout(mark).await {
+                    tracing::warn!(volume = name, error = %ErrorChain(&error), "cannot mark an outdated directory");
+                }
+            }
+        }
+        Ok(())
     }
 
     /// A volume that cannot be compared keeps its `known` conflicts.

@@ -34,6 +34,9 @@ pub(super) struct VolumeRecord {
     /// The UIDs of the PersistentVolumes that have used the path, by name.
     #[serde(default)]
     pub(super) persistent_volumes: BTreeMap<String, String>,
+    /// The latest value of the directory's [counter](super::generation), or 0 if it has never had one.
+    #[serde(default)]
+    pub(super) generation: u64,
 }
 
 impl orlop_record::Record for VolumeRecord {
@@ -78,7 +81,7 @@ impl Directory {
     pub(super) fn new(directory: &File, location: Location) -> std::io::Result<Self> {
         Ok(Self {
             inode: Inode::of(&directory.metadata()?),
-            is_persistent: PERSISTENT_INODES.contains(&statfs::fstatfs(directory)?.filesystem_type()),
+            is_persistent: has_persistent_inodes(directory)?,
             is_ambiguous: false,
             location,
             pods: BTreeMap::new(),
@@ -98,6 +101,10 @@ impl Directory {
     pub(super) fn resembles(&self, current: Option<&Metadata>) -> bool {
         !self.is_persistent || current.map(Inode::of) == Some(self.inode)
     }
+}
+
+pub(super) fn has_persistent_inodes(directory: &File) -> std::io::Result<bool> {
+    Ok(PERSISTENT_INODES.contains(&statfs::fstatfs(directory)?.filesystem_type()))
 }
 
 pub(super) fn is_same_file(one: &Metadata, other: &Metadata) -> bool {

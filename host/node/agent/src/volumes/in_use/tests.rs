@@ -146,6 +146,7 @@ fn a_tmpfs_that_is_empty_after_a_reboot_is_no_conflict() {
 
     host.sh("rm -r volumes; mkdir -p volumes/v");
     assert_eq!(host.conflict(), None);
+    assert!(host.volumes.is_in_memory(&host.path).unwrap());
 }
 
 #[test]
@@ -156,6 +157,7 @@ fn a_replacement_that_no_agent_has_seen_is_found_after_a_power_cut() {
     host.reboot();
 
     assert!(host.conflict().unwrap().contains("their copy is /v on /dev/loop"));
+    assert!(!host.volumes.is_in_memory(&host.path).unwrap());
     host.sh("mount -o loop disk volumes");
     assert_eq!(host.conflict(), None);
 }

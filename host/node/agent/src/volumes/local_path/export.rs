@@ -75,17 +75,19 @@ impl Findings {
 }
 
 /// Writes the archive of the directory `path`. Its writers are frozen for at most `limit`, and a snapshot stays
-/// clear of the thresholds of `eviction`.
+/// clear of the thresholds of `eviction`. `make_room` is asked to free the bytes that a snapshot needs.
 pub(super) fn run(
     path: &Path,
     writers: &Writers,
     limit: Duration,
     eviction: &Eviction,
+    make_room: impl Fn(u64),
     output: impl Write,
 ) -> io::Result<VolumeReport> {
     let tree = Tree::open(path)?;
     let survey = Survey::of(&tree)?;
-    let snapshot = (!survey.is_idle()).then(|| Snapshot::take(&tree, &survey, writers, limit, eviction));
+    let snapshot =
+        (!survey.is_idle()).then(|| Snapshot::take(&tree, &survey, writers, limit, eviction, make_room));
 
     let mut compressed = zstd::Encoder::new(output, 3)?;
     compressed.include_checksum(true)?;

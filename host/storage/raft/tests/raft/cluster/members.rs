@@ -50,6 +50,8 @@ pub(crate) struct Cluster {
     pub(crate) members: Vec<Option<Running>>,
     /// The quota for members started from now on.
     pub(crate) quota_bytes: u64,
+    /// The contact for members started from now on.
+    pub(crate) contact: Option<String>,
     _cancel: DropGuard,
 }
 
@@ -67,6 +69,7 @@ impl Cluster {
             directory: directory(),
             members: Vec::new(),
             quota_bytes: 0,
+            contact: None,
             _cancel: cancel.drop_guard(),
         };
         cluster.members.push(Some(cluster.start(0, None).await.unwrap()));
@@ -84,11 +87,23 @@ impl Cluster {
     pub(crate) async fn start(&self, number: usize, join: Option<Invitation>) -> Result<Running, OpenError> {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = self.links.proxy(number, listener.local_addr().unwrap()).await.to_string();
+        self.start_at(number, join, listener, address).await
+    }
+
+    /// Like [`Self::start`], for a member that others reach at `address`.
+    pub(crate) async fn start_at(
+        &self,
+        number: usize,
+        join: Option<Invitation>,
+        listener: TcpListener,
+        address: String,
+    ) -> Result<Running, OpenError> {
         let options = Options {
             name: format!("m{number}"),
             address: address.clone(),
             peers: Some(self.authority.transport(listener, number)),
             join,
+            contact: self.contact.clone(),
             quota_bytes: self.quota_bytes,
             ..Options::default()
         };

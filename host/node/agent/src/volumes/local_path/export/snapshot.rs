@@ -68,6 +68,7 @@ impl Snapshot {
         writers: &Writers,
         limit: Duration,
         eviction: &Eviction,
+        make_room: impl Fn(u64),
     ) -> io::Result<Self> {
         // One at a time, so that none thaws the containers or counts on the free space of another.
         static TURN: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
@@ -77,10 +78,14 @@ impl Snapshot {
         let mut index = BufWriter::new(tempfile::tempfile_in(directory)?);
         let mut store = Store::new(directory, eviction)?;
         if !store.has_reflinks {
-            survey.age_within(store.free_bytes).ok_or_else(no_space)?;
             survey
                 .age_within(limit.as_secs() * FAST_BYTES_PER_SECOND)
                 .ok_or_else(|| Frozen::timeout(limit))?;
+            if survey.age_within(store.free_bytes).is_none() {
+                make_room(survey.0[0]);
+                store = Store::new(directory, eviction)?;
+            }
+            survey.age_within(store.free_bytes).ok_or_else(no_space)?;
         }
         let affordable = (store.free_bytes / 2).min(limit.as_secs() * SLOW_BYTES_PER_SECOND);
         let max_age = survey.age_within(affordable).unwrap_or(ACTIVE_AGE);

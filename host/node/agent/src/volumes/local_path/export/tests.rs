@@ -48,7 +48,7 @@ impl Volume {
         let mut output = Output(Vec::new(), Some(|| drop(sh(&self.path, meanwhile))));
         // The test host's own disk may be nearly full.
         let eviction = Eviction { thresholds: Vec::new(), ..Eviction::default() };
-        let report = run(&self.path, &Writers::default(), limit, &eviction, &mut output).unwrap();
+        let report = run(&self.path, &Writers::default(), limit, &eviction, drop, &mut output).unwrap();
         extract(&self.restored, output.0.as_slice()).unwrap();
         report.warning
     }
@@ -114,7 +114,7 @@ fn a_snapshot_may_use_the_free_space_above_the_eviction_threshold() {
     let is_reliable = |threshold: &str| {
         let eviction = Eviction { thresholds: vec![threshold.parse().unwrap()], ..Eviction::default() };
         let output = Output(Vec::new(), Some(|| drop(sh(&volume, "echo row 1<>table"))));
-        run(&volume, &Writers::default(), SNAPSHOT, &eviction, output).unwrap().warning.is_none()
+        run(&volume, &Writers::default(), SNAPSHOT, &eviction, drop, output).unwrap().warning.is_none()
     };
     let results = ["nodefs.available<10%", "nodefs.available<13%", "imagefs.available<13Mi"].map(is_reliable);
 

@@ -1,6 +1,7 @@
 //! Reads a directory tree that others may be changing, and notices when they do. No symlink is ever followed.
 
 use super::Findings;
+use crate::volumes::in_use::generation;
 use nix::errno::Errno;
 use nix::fcntl::{OFlag, OpenHow, ResolveFlag, openat2, readlinkat};
 use nix::libc::{PATH_MAX, S_IFMT, S_IFREG};
@@ -139,7 +140,8 @@ fn attributes(file: &File) -> io::Result<Vec<Attribute>> {
 
     let mut attributes = Vec::new();
     let mut bytes = 0;
-    for name in names {
+    // The counter means something only to this node's record.
+    for name in names.filter(|name| name != generation::ATTRIBUTE) {
         let Some(value) = xattr::get_deref(path_of(file), &name)? else { continue };
         bytes += value.len();
         if bytes > MAX_ATTRIBUTE_BYTES {

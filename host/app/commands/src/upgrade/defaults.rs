@@ -1,0 +1,72 @@
+//! Names what the defaults of this release change in a cluster that still runs the previous one.
+
+use anyhow::Result;
+use orlop_apimachinery::Gvr;
+use orlop_apimachinery::local_path::{KEEP_DELETED, PROVISIONER};
+use orlop_backup::STATUS;
+use orlop_client::{ApiClient, HttpsClient, ListOptions, ResourceRef};
+use orlop_machines::api::nodes;
+use orlop_machines::version::Version;
+
+static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
+static CLASSES: Gvr = Gvr::new("storage.k8s.io", "v1", "storageclasses");
+
+/// Returns one warning for each change, with the setting that keeps today's behaviour.
+pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
+    if nodes(client, None)
+        .await?
+        .iter()
+        .all(|node| node.version.is_none_or(|version| version >= Version::V0_5))
+    {
+        return Ok(Vec::new());
+    }
+
+    let mut warnings = match client.get(ResourceRef::new(&CONFIG_MAPS, STATUS.0, STATUS.1)).await {
+        Ok(status) => of_schedule(client, status.value_at("data.name").as_str()).await?,
+        Err(error) if error.is_not_found() => Vec::new(),
+        Err(error) => return Err(error.into()),
+    };
+
+    for class in client.list(&CLASSES, &ListOptions::default()).await?.items {
+        let deletes =
+            class.value_at("provisioner") == PROVISIONER && class.value_at("reclaimPolicy") == "Delete";
+        if deletes && class.annotation(KEEP_DELETED).is_none() {
+            warnings.push(format!(
+                "storageclass {0}: nodes will keep its deleted volumes for seven days, while they have space.\n  To erase \
+                 them at once, run `kubectl annotate storageclass {0} {KEEP_DELETED}=false`",
+                class.name()
+            ));
+        }
+    }
+    Ok(warnings)
+}
+
+/// `last` is the file name of the schedule's latest backup.
+async fn of_schedule(client: &HttpsClient, last: Option<&str>) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+    if last.is_some_and(|name| !name.ends_with(".enc")) {
+        warnings.push(
+            "the scheduled backups are not encrypted. They will continue, and `orlop doctor` will report an error.\n  Set \
+             --backup-key; or, to keep them in plain text, set --backup-unencrypted after the upgrade"
+                .to_owned(),
+        );
+    }
+
+    for item in orlop_backup::inventory(client).await? {
+        let effect = match &item.volume {
+            Some(volume) if volume.directory().is_some() => {
+                "each scheduled backup will contain a full copy of it"
+            }
+            _ => "scheduled backups will be reported as incomplete, because Orlop cannot copy it",
+        };
+        let object = match item.name.split_once('/') {
+            Some((namespace, name)) => format!("-n {namespace} pvc {name}"),
+            None => format!("pv {}", item.name),
+        };
+        warnings.push(format!(
+            "volume {}: {effect}.\n  To leave it out, run `kubectl label {object} orlop.dev/backup=false`",
+            item.name
+        ));
+    }
+    Ok(warnings)
+}
