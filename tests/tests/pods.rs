@@ -10,6 +10,7 @@ mod pressure;
 mod replaced_volumes;
 mod runtimes;
 mod streams;
+mod tenants;
 pub(crate) mod upkeep;
 
 use crate::{bad_input, services, workloads};
@@ -34,6 +35,7 @@ fn cases_on_one_node(driver: Driver) -> Result<()> {
         cases.extend(cases![
             access::the_node_requires_authentication_and_authorization,
             a_port_is_forwarded,
+            tenants::a_tenant_gets_baseline_and_an_administrator_does_not,
             failures::a_pod_without_its_nfs_server_reports_it_and_can_be_deleted,
             bad_input::a_data_directory_that_is_in_use_foreign_or_incompatible_is_rejected,
         ]);

@@ -8,6 +8,7 @@ const LAYERS: &[&[&str]] = &[
         "host/lib/cron",
         "host/lib/durable",
         "host/lib/job-conditions",
+        "host/lib/pod-security",
         "host/lib/polling",
         "host/lib/preflight",
         "host/lib/quota",

@@ -2,7 +2,6 @@
 //!
 //! Source: `staging/src/k8s.io/pod-security-admission`.
 
-mod checks;
 mod config;
 mod namespace;
 mod pods;

@@ -56,7 +56,8 @@ pub trait BuiltinAdmission: Send + Sync {
     ) -> Option<BoxFuture<'a, Result<(), Status>>>;
 
     /// Whether [`Self::complete`] would leave a copy of this admitted object unchanged, so that it can be skipped.
-    fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta) -> bool;
+    /// `tenant` is the tenant that the object records.
+    fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta, tenant: Option<&str>) -> bool;
 
     /// Whether writes to the `status` subresource ignore labels as well as the spec.
     fn status_ignores_labels(&self, row: &Resource) -> bool;
@@ -136,8 +137,8 @@ impl AdmissionChain {
     }
 
     /// Whether the built-in steps allow a copy of an admitted object to skip the chain.
-    pub fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta) -> bool {
-        self.builtin.allows_copy(cx, admitted)
+    pub fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta, tenant: Option<&str>) -> bool {
+        self.builtin.allows_copy(cx, admitted, tenant)
     }
 
     /// Returns the fields that a write to `subresource` ignores, and that its manager therefore does not own.

@@ -152,7 +152,8 @@ fn reject_if_invalid(row: &Resource, object: &Value, errors: Vec<Cause>) -> Resu
     Err(Status::invalid(&row.gvr.group, &row.kind, name, errors))
 }
 
-fn spec_changed(new: &Value, old: &Value) -> bool {
+/// Whether anything but the metadata and the status differs.
+pub fn spec_changed(new: &Value, old: &Value) -> bool {
     let (Value::Object(new), Value::Object(old)) = (new, old) else { return true };
     let counts = |key: &String| !matches!(key.as_str(), "metadata" | "status" | "apiVersion" | "kind");
     new.iter().any(|(k, v)| counts(k) && old.get(k) != Some(v))

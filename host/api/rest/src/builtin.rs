@@ -23,3 +23,4 @@ pub(crate) mod reviews;
 pub mod secrets;
 pub(crate) mod service_accounts;
 pub mod services;
+mod tenancy;

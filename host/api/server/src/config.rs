@@ -28,6 +28,8 @@ pub struct Origin {
 pub struct Config {
     /// The address that clients reach this server at. It is the endpoint of `default/kubernetes`.
     pub advertise_address: IpAddr,
+    /// The masters' virtual IP, which any Service may use as an external IP.
+    pub virtual_ip: Option<IpAddr>,
     /// The node name of this master, which is published in its Lease.
     pub node_name: String,
     /// The port of the HTTPS listener, which is published in the same endpoint.
@@ -88,6 +90,7 @@ impl Default for Config {
         let issuer = "https://kubernetes.default.svc.cluster.local".to_owned();
         Self {
             advertise_address: IpAddr::from([127, 0, 0, 1]),
+            virtual_ip: None,
             node_name: String::new(),
             secure_port: 6443,
             service_network: ServiceNetwork::DEFAULT,

@@ -218,7 +218,8 @@ impl ApiServer {
         let services = ServiceAllocator::follow(config.service_network, &cache);
         let dialer = Dialer { cache: cache.clone(), tasks: tasks.clone() };
         let converter = Arc::new(Converter::new(dialer.clone()));
-        let native = Box::new(NativeAdmission::new(cache.clone(), authorizer.clone(), rbac));
+        let native =
+            Box::new(NativeAdmission::new(cache.clone(), authorizer.clone(), rbac, config.virtual_ip));
         let admission = Arc::new(AdmissionChain::new(
             dialer,
             converter.clone(),

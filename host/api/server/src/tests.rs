@@ -36,6 +36,7 @@ mod rbac;
 mod services;
 mod streams;
 mod templates;
+mod tenancy;
 mod tokens;
 mod types;
 mod unreadable;

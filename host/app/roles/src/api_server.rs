@@ -31,6 +31,7 @@ pub(super) async fn start(options: Options<'_>, storage: &Storage, tasks: &Tasks
         storage.backend.member().map(|_| (orlop_node::STORE_ID.to_owned(), storage.revision.store_id()));
     let config = Config {
         advertise_address: address.ip(),
+        virtual_ip: cluster.virtual_ip.map(Into::into),
         secure_port: address.port(),
         service_network: cluster.service_cidr.range(),
         service_network_ipv6: cluster.service_cidr.range_ipv6(),

@@ -29,6 +29,7 @@ mod last_known;
 pub mod log;
 pub mod master;
 mod masters;
+pub mod migrations;
 mod node;
 pub mod notes;
 mod own_ports;

@@ -14,7 +14,7 @@ use super::store::{Ports, StoreBackend};
 use super::store_health::Reporter;
 use super::{Tasks, block_on, log, until_signalled};
 use super::{api_server, backups, certificates, cloud, dashboard, handover, notes, plugin_host};
-use super::{role_label, runtime_class, slow_start, taints, telemetry, versions};
+use super::{migrations, role_label, runtime_class, slow_start, taints, telemetry, versions};
 use crate::directories::Layout;
 use crate::embedded;
 use crate::flags::{Component, ServerArgs};
@@ -230,6 +230,7 @@ async fn start_services(
     settings.policies.start_reporting(&master);
     taints::of_master(&master);
     runtime_class::start(&master);
+    migrations::start(&master);
 
     slow_start::start(&plane);
     let reporter = Reporter::start(&plane, revision);

@@ -1,6 +1,7 @@
 //! The configuration: defaults for namespaces without labels, and exemptions.
 
-use crate::pod_security::policy::{Level, Policy, Standard, Version};
+use crate::pod_security::policy::Policy;
+use orlop_pod_security::{Level, Standard, Version};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -9,6 +10,8 @@ use std::collections::BTreeSet;
 #[derive(Debug)]
 pub(crate) struct Config {
     pub(crate) defaults: Policy,
+    /// Whether the operator has chosen `defaults.enforce`, which then applies to tenants too.
+    pub(crate) sets_enforce: bool,
     namespaces: BTreeSet<String>,
     runtime_classes: BTreeSet<String>,
 }
@@ -23,7 +26,7 @@ struct Raw {
 #[derive(Deserialize)]
 #[serde(default, rename_all = "kebab-case")]
 struct Defaults {
-    enforce: String,
+    enforce: Option<String>,
     enforce_version: String,
     audit: String,
     audit_version: String,
@@ -35,7 +38,7 @@ impl Default for Defaults {
     fn default() -> Self {
         let (level, version) = (|| "privileged".to_owned(), || "latest".to_owned());
         Self {
-            enforce: level(),
+            enforce: None,
             enforce_version: version(),
             audit: level(),
             audit_version: version(),
@@ -66,9 +69,11 @@ impl Config {
     /// A message for the user if the configuration is invalid.
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, String> {
         let Raw { defaults, exemptions } = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
+        let enforce = defaults.enforce.as_deref().unwrap_or("privileged");
         Ok(Self {
+            sets_enforce: defaults.enforce.is_some(),
             defaults: Policy {
-                enforce: standard("enforce", &defaults.enforce, &defaults.enforce_version)?,
+                enforce: standard("enforce", enforce, &defaults.enforce_version)?,
                 audit: standard("audit", &defaults.audit, &defaults.audit_version)?,
                 warn: standard("warn", &defaults.warn, &defaults.warn_version)?,
             },
@@ -93,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nothing_is_enforced_by_default() {
+    fn the_configuration_sets_defaults_and_exemptions() {
         let config = Config::read(b"{}").unwrap();
         assert!(config.defaults.is_privileged());
         let config = br#"{"defaults": {"enforce": "baseline", "warn-version": "v1.30"}, "exemptions": {"namespaces": ["kube-system"]}}"#;

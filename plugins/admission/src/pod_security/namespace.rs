@@ -2,9 +2,9 @@
 //!
 //! Source: `admission/admission.go`.
 
-use crate::pod_security::checks;
 use crate::pod_security::config::Config;
-use crate::pod_security::policy::{Level, Policy, Standard, has_label};
+use crate::pod_security::policy::{Policy, has_label};
+use orlop_pod_security::{Level, Standard, checks};
 use orlop_sdk::admission::{Operation, Request, Response};
 use orlop_sdk::apimachinery::Status;
 use serde_json::Value;

@@ -2,9 +2,9 @@
 //!
 //! Source: `admission/admission.go`.
 
-use crate::pod_security::checks;
 use crate::pod_security::config::Config;
-use crate::pod_security::policy::{Level, PREFIX, Policy, Standard};
+use crate::pod_security::policy::{PREFIX, Policy, has_label};
+use orlop_pod_security::{ENFORCE_LABEL, Level, Standard, TENANT, checks, template_pointer};
 use orlop_sdk::admission::{Operation, Request, Response};
 use serde_json::Value;
 
@@ -25,10 +25,43 @@ fn allow_with(key: &str, value: &str) -> Response {
     response
 }
 
-/// Returns the policy of the request's namespace, and any error in its labels.
+fn namespace_labels(request: &Request) -> &Value {
+    request.context(0).pointer("/metadata/labels").unwrap_or(&Value::Null)
+}
+
+/// Returns the tenant to whom the object belongs, if nobody has chosen a level for its namespace.
+fn default_tenant<'r>(config: &Config, request: &'r Request) -> Option<&'r str> {
+    if config.sets_enforce || has_label(namespace_labels(request), "enforce") {
+        return None;
+    }
+    request.object.pointer("/metadata/annotations")?.get(TENANT)?.as_str()
+}
+
+/// Returns the denial of a pod or template that violates the enforced level.
+fn denial(config: &Config, request: &Request, enforce: Standard, pod: &Value) -> Option<Response> {
+    let found = checks::evaluate(enforce, pod);
+    if found.is_empty() {
+        return None;
+    }
+
+    let mut why = format!("violates PodSecurity \"{enforce}\": {}", checks::details(&found));
+    if let Some(tenant) = default_tenant(config, request) {
+        why += &format!(
+            ". This level applies because {tenant} is not a cluster administrator (annotation {TENANT}). An administrator \
+             can allow such pods with `kubectl label namespace {} {ENFORCE_LABEL}=privileged`",
+            request.namespace
+        );
+    }
+    Some(Response::deny(request.forbidden(&why)))
+}
+
+/// Returns the policy for the request's object, and any error in the labels of its namespace.
 fn policy(config: &Config, request: &Request) -> (Policy, Option<String>) {
-    let labels = request.context(0).pointer("/metadata/labels").unwrap_or(&Value::Null);
-    let (policy, errors) = Policy::of(labels, config.defaults);
+    let (mut policy, errors) = Policy::of(namespace_labels(request), config.defaults);
+    if default_tenant(config, request).is_some() {
+        policy.enforce.level = Level::Baseline;
+    }
+
     let errors: Vec<String> =
         errors.iter().map(|error| format!("{}: {}", error.field, error.message)).collect();
     let errors = match errors.as_slice() {
@@ -55,31 +88,22 @@ pub(crate) fn validate(config: &Config, request: &Request) -> Response {
     if config.exempts_runtime(pod.get("spec").unwrap_or(&Value::Null)) {
         return allow_with("exempt", "runtimeClass");
     }
-    let found = checks::evaluate(policy.enforce, pod);
-    let mut response = if found.is_empty() {
-        Response::allow()
-    } else {
-        let why = format!("violates PodSecurity \"{}\": {}", policy.enforce, checks::details(&found));
-        Response::deny(request.forbidden(&why))
-    };
+    let mut response = denial(config, request, policy.enforce, pod).unwrap_or_else(Response::allow);
     annotate(&mut response, "enforce-policy", &policy.enforce.to_string());
     report(response, policy, error, pod)
 }
 
-/// Applies the `warn` and `audit` modes to a workload's pod template. `enforce` applies only to pods.
+/// Applies the `warn` and `audit` modes to a workload's pod template. As upstream, a level that was chosen is enforced
+/// only on pods. The default for tenants is enforced on templates too, so that the tenant sees the error at once.
 pub(crate) fn validate_template(config: &Config, request: &Request) -> Response {
     if config.exempts_namespace(&request.namespace) {
         return allow_with("exempt", "namespace");
     }
     let (policy, error) = policy(config, request);
-    if error.is_none() && policy.warn.level == Level::Privileged && policy.audit.level == Level::Privileged {
+    if error.is_none() && policy.is_privileged() {
         return Response::allow();
     }
-    let path = match request.resource.as_str() {
-        "podtemplates" => "/template",
-        "cronjobs" => "/spec/jobTemplate/spec/template",
-        _ => "/spec/template",
-    };
+    let Some(path) = template_pointer(&request.group, &request.resource) else { return Response::allow() };
     // The template of a ReplicationController may be missing.
     let Some(template) = request.object.pointer(path).filter(|template| template.is_object()) else {
         return Response::allow();
@@ -87,7 +111,15 @@ pub(crate) fn validate_template(config: &Config, request: &Request) -> Response 
     if config.exempts_runtime(template.get("spec").unwrap_or(&Value::Null)) {
         return allow_with("exempt", "runtimeClass");
     }
-    report(Response::allow(), policy, error, template)
+
+    let is_enforced =
+        default_tenant(config, request).is_some() && request.old_object.pointer(path) != Some(template);
+    let denied = is_enforced.then(|| denial(config, request, policy.enforce, template)).flatten();
+    if request.resource == "controllerrevisions" {
+        // Its workload has had the warnings.
+        return denied.unwrap_or_else(Response::allow);
+    }
+    report(denied.unwrap_or_else(Response::allow), policy, error, template)
 }
 
 /// Adds the findings of the `audit` and `warn` modes. A rejection gets no warning.
@@ -152,8 +184,13 @@ mod tests {
     use serde_json::json;
 
     fn request(resource: &'static str, object: Value, labels: Value) -> Request {
+        let group = match resource {
+            "deployments" | "controllerrevisions" => "apps",
+            "cronjobs" => "batch",
+            _ => "",
+        };
         let mut request =
-            Request::new(Operation::Create, &Gvr::new("", "v1", resource), "Pod", "shop", object);
+            Request::new(Operation::Create, &Gvr::new(group, "v1", resource), "Pod", "shop", object);
         request.context = vec![json!({"metadata": {"labels": labels}}), Value::Null];
         request
     }
@@ -188,6 +225,44 @@ mod tests {
         assert!(validate(&config("{}"), &update).denied().is_none(), "it is no worse than it was");
         update.old_object["spec"]["containers"][0]["image"] = json!("two");
         assert!(validate(&config("{}"), &update).denied().is_some());
+    }
+
+    fn of_jane(mut object: Value) -> Value {
+        object["metadata"]["annotations"] = json!({TENANT: "jane"});
+        object
+    }
+
+    #[test]
+    fn a_tenant_gets_baseline_unless_a_level_was_chosen() {
+        let is_denied = |text: &str, pod: Value, labels: Value| {
+            validate(&config(text), &request("pods", pod, labels)).denied().is_some()
+        };
+
+        assert!(is_denied("{}", of_jane(pod()), Value::Null));
+        assert!(is_denied("{}", of_jane(pod()), json!({"pod-security.kubernetes.io/warn": "privileged"})));
+        assert!(is_denied(r#"{"defaults": {"warn": "restricted"}}"#, of_jane(pod()), Value::Null));
+
+        assert!(!is_denied("{}", pod(), Value::Null));
+        assert!(!is_denied("{}", of_jane(pod()), json!({ENFORCE_LABEL: "privileged"})));
+        assert!(!is_denied(r#"{"defaults": {"enforce": "privileged"}}"#, of_jane(pod()), Value::Null));
+        assert!(!is_denied(r#"{"exemptions": {"namespaces": ["shop"]}}"#, of_jane(pod()), Value::Null));
+    }
+
+    #[test]
+    fn a_tenants_template_is_denied_when_it_changes() {
+        let spec = json!({"template": pod()});
+        for (resource, workload) in [
+            ("deployments", json!({"spec": spec})),
+            ("cronjobs", json!({"spec": {"jobTemplate": {"spec": spec}}})),
+            ("controllerrevisions", json!({"data": {"spec": spec}})),
+        ] {
+            let mut request = request(resource, of_jane(workload.clone()), Value::Null);
+            assert!(validate_template(&config("{}"), &request).denied().is_some(), "{resource}");
+
+            request.operation = Operation::Update;
+            request.old_object = workload;
+            assert!(validate_template(&config("{}"), &request).denied().is_none(), "{resource}");
+        }
     }
 
     #[test]

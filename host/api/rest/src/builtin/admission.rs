@@ -7,6 +7,8 @@ use super::pod_cidrs;
 use super::pods::topology::label_with_topology;
 use super::queues::QueueAdmission;
 use super::resource_claims::authorization;
+use super::services::external_ips;
+use super::tenancy::Tenancy;
 use futures::future::BoxFuture;
 use orlop_admission::chain::BuiltinAdmission;
 use orlop_admission::change::WriteRequest;
@@ -17,6 +19,7 @@ use orlop_auth::authz::{Authorizer, Rbac};
 use orlop_cacher::cache::WatchCache;
 use orlop_registry::Resource;
 use serde_json::Value;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The built-in steps of the admission chain.
@@ -25,13 +28,22 @@ pub struct NativeAdmission {
     chunks: ChunkAdmission,
     guards: Guards,
     queues: QueueAdmission,
+    tenancy: Tenancy,
+    virtual_ip: Option<IpAddr>,
 }
 
 impl NativeAdmission {
-    pub fn new(cache: Arc<WatchCache>, authorizer: Arc<dyn Authorizer>, rbac: Arc<Rbac>) -> Self {
+    pub fn new(
+        cache: Arc<WatchCache>,
+        authorizer: Arc<dyn Authorizer>,
+        rbac: Arc<Rbac>,
+        virtual_ip: Option<IpAddr>,
+    ) -> Self {
         let queues = QueueAdmission::new(cache.clone(), authorizer.clone());
         let chunks = ChunkAdmission::new(cache.clone(), authorizer.clone());
-        Self { chunks, guards: Guards { cache: cache.clone(), authorizer, rbac }, queues, cache }
+        let tenancy = Tenancy { cache: cache.clone(), authorizer: authorizer.clone() };
+        let guards = Guards { cache: cache.clone(), authorizer, rbac };
+        Self { cache, chunks, guards, queues, tenancy, virtual_ip }
     }
 }
 
@@ -47,6 +59,7 @@ impl BuiltinAdmission for NativeAdmission {
         new: &mut Value,
         old: &Value,
     ) -> Result<(), Status> {
+        Tenancy::prepare_for_update(target, new, old)?;
         QueueAdmission::prepare_for_update(cx, target, new, old)
     }
 
@@ -77,11 +90,28 @@ impl BuiltinAdmission for NativeAdmission {
         if plugin_chunks::applies(&cx.user, target) {
             return Some(Box::pin(self.chunks.check(&cx.user, target, write, new)));
         }
-        self.queues.complete(cx, target, write, new)
+
+        let added = external_ips::added(target, new, write.change.old());
+        if !added.is_empty() {
+            return Some(Box::pin(async move {
+                external_ips::check(&self.tenancy, self.virtual_ip, cx, target, new, &added).await
+            }));
+        }
+
+        if !Tenancy::applies(target, write.change, new) {
+            return self.queues.complete(cx, target, write, new);
+        }
+        Some(Box::pin(async move {
+            self.tenancy.record(cx, target, write.change, new).await?;
+            match self.queues.complete(cx, target, write, new) {
+                Some(step) => step.await,
+                None => Ok(()),
+            }
+        }))
     }
 
-    fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta) -> bool {
-        self.queues.stays_unqueued(cx, admitted)
+    fn allows_copy(&self, cx: &RequestCx, admitted: &ObjectMeta, tenant: Option<&str>) -> bool {
+        self.queues.stays_unqueued(cx, admitted) && self.tenancy.allows_copy(cx, admitted, tenant)
     }
 
     fn status_ignores_labels(&self, row: &Resource) -> bool {

@@ -17,7 +17,7 @@ mod pods;
 mod priorities;
 mod quotas;
 mod scope;
-mod settings;
+pub(super) mod settings;
 mod spelling;
 mod time_limits;
 mod workloads;

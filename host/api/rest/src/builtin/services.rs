@@ -2,6 +2,7 @@
 
 pub mod allocator;
 pub mod dns;
+pub(super) mod external_ips;
 
 use crate::hooks::{HookFuture, Reserved, TypeHooks};
 use crate::write::Writer;

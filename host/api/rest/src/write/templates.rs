@@ -57,6 +57,8 @@ struct Template {
     /// The object in its stored form.
     value: Bytes,
     meta: ObjectMeta,
+    /// The tenant for whom the object was admitted.
+    tenant: Option<String>,
     fields: FieldValues,
     /// `metadata.generateName`
     base: String,
@@ -88,7 +90,7 @@ impl Writer {
         let key = is_template_cacheable.then(|| key(cx, target, format, body, query));
         let known = key.and_then(|key| self.templates.0.lock().bodies.get(&key).cloned());
         if let Some(Some(template)) = &known
-            && self.admission.allows_copy(cx, &template.meta)
+            && self.admission.allows_copy(cx, &template.meta, template.tenant.as_deref())
             && let Some(written) = self.instantiate(cx, target, template).await?
         {
             return Ok(written);
@@ -102,9 +104,9 @@ impl Writer {
         let is_own = is_named || configuration != self.admission.configuration_version();
         if let Some(key) = key.filter(|_| !is_own && cx.warnings.lock().is_empty()) {
             let declared = self.cache.require(row)?;
-            let grounds = grounds.filter(|_| self.admission.allows_copy(cx, written.object.meta()));
-            let template =
-                grounds.and_then(|grounds| Template::of(&written.object, declared.fields(), grounds));
+            let template = grounds
+                .and_then(|grounds| Template::of(&written.object, declared.fields(), grounds))
+                .filter(|it| self.admission.allows_copy(cx, &it.meta, it.tenant.as_deref()));
             let annotations = std::mem::take(&mut *cx.admission_annotations.lock());
             let template = template.map(|template| Template { annotations, ..template });
             self.templates.put(key, template.filter(|template| template.grounds.hold()).map(Arc::new));
@@ -202,7 +204,8 @@ impl Template {
         let fields = FieldValues::of(declared, &body);
         let (name, uid) = (*places(&meta.name, 1)?.first()?, *places(&meta.uid, 1)?.first()?);
         let times = places(&meta.creation_timestamp, times)?;
-        Some(Self { grounds, annotations: Vec::new(), fields, base, name, uid, times, meta, value })
+        let tenant = object.annotation(orlop_pod_security::TENANT);
+        Some(Self { grounds, annotations: Vec::new(), fields, base, name, uid, times, meta, tenant, value })
     }
 
     /// Creates a new object, and returns its name and stored form.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Labels objects with a number.
 #[derive(Default)]
-struct Numbers {
+pub(super) struct Numbers {
     number: Arc<AtomicUsize>,
     asked: AtomicUsize,
 }
@@ -47,7 +47,7 @@ impl Admission for Numbers {
     }
 }
 
-fn unnamed() -> Value {
+pub(super) fn unnamed() -> Value {
     let mut pod = pod("");
     pod["metadata"] = json!({"generateName": "web-", "labels": {"app": "web"}});
     pod

@@ -1,5 +1,7 @@
 //! Names what the defaults of this release change in a cluster that still runs the previous one.
 
+mod tenants;
+
 use anyhow::Result;
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::local_path::{KEEP_DELETED, PROVISIONER};
@@ -38,6 +40,8 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
             ));
         }
     }
+
+    warnings.extend(tenants::warnings(client).await?);
     Ok(warnings)
 }
 

@@ -20,15 +20,15 @@ pub(super) const TOPOLOGY_ANNOTATIONS: [[&str; 2]; 2] = [
 ];
 
 pub(super) const LABELS: &str = "labels";
-pub(super) const ANNOTATIONS: &str = "annotations";
+pub(crate) const ANNOTATIONS: &str = "annotations";
 
 /// Returns a label or an annotation.
-pub(super) fn get<'v>(object: &'v Value, map: &str, key: &str) -> Option<&'v str> {
+pub(crate) fn get<'v>(object: &'v Value, map: &str, key: &str) -> Option<&'v str> {
     at(object, &["metadata", map, key])?.as_str()
 }
 
 /// Sets or removes a label or an annotation.
-pub(super) fn set(object: &mut Value, map: &str, key: &str, value: Option<&str>) -> Result<(), Status> {
+pub(crate) fn set(object: &mut Value, map: &str, key: &str, value: Option<&str>) -> Result<(), Status> {
     if get(object, map, key) == value {
         return Ok(());
     }

@@ -44,6 +44,7 @@ const KNOWN: &[Keys] = &[
             "orlop.dev/owner-reference",
             "orlop.dev/prune",
             "orlop.dev/replace",
+            orlop_pod_security::TENANT,
         ],
     },
     Keys {
@@ -74,6 +75,7 @@ const KNOWN: &[Keys] = &[
             "orlop.dev/gid",
             "orlop.dev/groups",
             "orlop.dev/home",
+            "orlop.dev/migrations",
             "orlop.dev/projects",
             "orlop.dev/subject",
             "orlop.dev/uid",

@@ -2,7 +2,7 @@
 
 use super::baseline::any_proc_mount;
 use super::{Container, Pod, Violation, containers, plural, quoted, set, setters};
-use crate::pod_security::policy::Version;
+use crate::Version;
 use serde_json::Value;
 
 /// The volume types that do not expose the host.

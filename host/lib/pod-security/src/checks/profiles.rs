@@ -1,7 +1,7 @@
 //! The checks for AppArmor, SELinux and seccomp profiles.
 
 use super::{Container, Pod, Violation, containers, plural, quoted, set, setters};
-use crate::pod_security::policy::Version;
+use crate::Version;
 use serde_json::Value;
 use std::collections::BTreeSet;
 

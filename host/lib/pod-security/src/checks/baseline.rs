@@ -1,7 +1,7 @@
 //! The baseline checks, which prevent known privilege escalations.
 
 use super::{Container, Pod, Violation, containers, plural, quoted, set, setters};
-use crate::pod_security::policy::Version;
+use crate::Version;
 use serde_json::Value;
 
 /// The capabilities that container runtimes grant by default.

@@ -6,13 +6,13 @@ mod baseline;
 mod profiles;
 mod restricted;
 
-use crate::pod_security::policy::{Level, Standard, Version};
+use crate::{Level, Standard, Version};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// A failed check.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Violation {
+pub struct Violation {
     /// The kind of violation.
     reason: String,
     /// The offending containers and values.
@@ -136,7 +136,7 @@ const RESTRICTED: [(u32, Check); 7] = [
 ];
 
 /// Returns the violations of a pod or pod template.
-pub(crate) fn evaluate(standard: Standard, pod: &Value) -> Vec<Violation> {
+pub fn evaluate(standard: Standard, pod: &Value) -> Vec<Violation> {
     let Standard { level, version } = standard;
     if level == Level::Privileged {
         return Vec::new();
@@ -157,13 +157,13 @@ pub(crate) fn evaluate(standard: Standard, pod: &Value) -> Vec<Violation> {
 }
 
 /// `hostPort (container "a" uses hostPort 80), privileged (…)`
-pub(crate) fn details(found: &[Violation]) -> String {
+pub fn details(found: &[Violation]) -> String {
     let all: Vec<String> = found.iter().map(|v| format!("{} ({})", v.reason, v.detail)).collect();
     all.join(", ")
 }
 
 /// `hostPort, privileged`
-pub(crate) fn reasons(found: &[Violation]) -> String {
+pub fn reasons(found: &[Violation]) -> String {
     let all: Vec<&str> = found.iter().map(|v| v.reason.as_str()).collect();
     all.join(", ")
 }

@@ -1,0 +1,36 @@
+//! Names the objects that tenants can no longer create, and the settings that the migrations will write.
+
+use anyhow::Result;
+use orlop_apimachinery::Gvr;
+use orlop_client::{ApiClient, HttpsClient, ListOptions};
+use orlop_pod_security::ENFORCE_LABEL;
+use orlop_roles::migrations::pod_security::Affected;
+use orlop_roles::migrations::{pod_security, preview};
+
+static SERVICES: Gvr = Gvr::new("", "v1", "services");
+
+pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
+    let mut warnings = Vec::new();
+
+    for Affected { namespace, pod, reasons } in pod_security::affected(client).await? {
+        warnings.push(format!(
+            "namespace {namespace}: pods like {} ({reasons}) keep running, but only administrators will be able to create or \
+             change them.\n  To let tenants do so, run `kubectl label namespace {namespace} {ENFORCE_LABEL}=privileged`",
+            pod.name()
+        ));
+    }
+
+    for service in client.list(&SERVICES, &ListOptions::default()).await?.items {
+        if service.value_at("spec.externalIPs").as_array().is_some_and(|ips| !ips.is_empty()) {
+            warnings.push(format!(
+                "service {}/{}: it keeps its external IPs, but only administrators will be able to add one that is not a \
+                 node's.\n  To let a tenant do so, grant `create` on `services/externalips` with a ClusterRoleBinding",
+                service.namespace(),
+                service.name()
+            ));
+        }
+    }
+
+    warnings.extend(preview(client).await?.into_iter().map(|setting| setting.description));
+    Ok(warnings)
+}

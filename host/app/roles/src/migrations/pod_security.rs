@@ -1,0 +1,136 @@
+//! Keeps the privileged pods of operators running, now that tenants get the level `baseline`.
+//!
+//! Existing workloads record no tenant, so the built-in controllers still create their pods. A label is needed only
+//! where a ServiceAccount creates such pods itself, and counts as a tenant.
+
+use super::{NAMESPACES, Setting, is_refusal};
+use orlop_apimachinery::{Gvr, Object, UserInfo};
+use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WriteOptions};
+use orlop_pod_security::{ENFORCE_LABEL, Level, Standard, Version, WORKLOADS, checks};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+static PODS: Gvr = Gvr::new("", "v1", "pods");
+static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
+static ROLE_BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
+
+/// A namespace without a level, in which a pod violates `baseline`.
+#[derive(Debug)]
+pub struct Affected {
+    pub namespace: String,
+    /// One of those pods.
+    pub pod: Arc<Object>,
+    /// What that pod violates.
+    pub reasons: String,
+}
+
+fn within(namespace: &str) -> ListOptions {
+    ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() }
+}
+
+/// Returns the namespaces in which tenants can create pods that `baseline` forbids, and have such pods.
+///
+/// # Errors
+/// If the cluster cannot be read.
+pub async fn affected(client: &dyn ApiClient) -> Result<Vec<Affected>, ApiError> {
+    let baseline = Standard { level: Level::Baseline, version: Version::LATEST };
+
+    let mut found = Vec::new();
+    for namespace in client.list(&NAMESPACES, &ListOptions::default()).await?.items {
+        if namespace.name() == "kube-system" || namespace.label(ENFORCE_LABEL).is_some() {
+            continue;
+        }
+
+        let pods = client.list(&PODS, &within(namespace.name())).await?.items;
+        found.extend(pods.into_iter().find_map(|pod| {
+            let violations = checks::evaluate(baseline, &pod.to_unmanaged_value());
+            let reasons = (!violations.is_empty()).then(|| checks::reasons(&violations))?;
+            Some(Affected { namespace: namespace.name().to_owned(), pod, reasons })
+        }));
+    }
+    Ok(found)
+}
+
+pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
+    let mut settings = Vec::new();
+    for Affected { namespace, pod, reasons } in affected(client).await? {
+        let Some(account) = untrusted_creator(client, &namespace).await? else { continue };
+
+        // The label would override a stricter default that the operator has configured.
+        if !is_admitted(client, &pod).await? {
+            continue;
+        }
+
+        settings.push(Setting {
+            description: format!(
+                "namespace {namespace} gets the label {ENFORCE_LABEL}=privileged, because {account} may have to create \
+                 pods like {} ({reasons}).\n  Remove the label if it does not, and if tenants use the namespace",
+                pod.name()
+            ),
+            resource: &NAMESPACES,
+            namespace: String::new(),
+            name: namespace,
+            patch: json!({"metadata": {"labels": {ENFORCE_LABEL: "privileged"}}}),
+        });
+    }
+    Ok(settings)
+}
+
+/// Returns a ServiceAccount that can create pods or workloads in the namespace, but not in `kube-system`.
+async fn untrusted_creator(client: &dyn ApiClient, namespace: &str) -> Result<Option<String>, ApiError> {
+    let mut accounts = BTreeSet::new();
+    for binding in client.list(&ROLE_BINDINGS, &within(namespace)).await?.items {
+        let subjects = binding.value_at("subjects");
+        for subject in subjects.as_array().into_iter().flatten().filter(|it| it["kind"] == "ServiceAccount") {
+            let home = subject["namespace"].as_str().unwrap_or(namespace).to_owned();
+            accounts.extend(subject["name"].as_str().map(|name| (home, name.to_owned())));
+        }
+    }
+
+    for (home, name) in accounts {
+        let account = UserInfo::service_account(&home, &name, "");
+        if runs_pods(client, &account, namespace).await?
+            && !runs_pods(client, &account, "kube-system").await?
+        {
+            return Ok(Some(account.name));
+        }
+    }
+    Ok(None)
+}
+
+async fn runs_pods(client: &dyn ApiClient, user: &UserInfo, namespace: &str) -> Result<bool, ApiError> {
+    for (group, resource) in WORKLOADS {
+        let attributes =
+            json!({"verb": "create", "group": group, "resource": resource, "namespace": namespace});
+        let review = json!({
+            "apiVersion": "authorization.k8s.io/v1", "kind": "SubjectAccessReview",
+            "spec": {"user": user.name, "groups": user.groups, "resourceAttributes": attributes},
+        });
+
+        let at = ResourceRef::new(&REVIEWS, "", "");
+        let answer = client.create(at, review.to_string().into(), &WriteOptions::default()).await?;
+        if answer.value_at("status.allowed") == true {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Whether an administrator could create a copy of the pod today.
+async fn is_admitted(client: &dyn ApiClient, pod: &Object) -> Result<bool, ApiError> {
+    let mut spec = pod.value_at("spec");
+    if let Value::Object(fields) = &mut spec {
+        fields.remove("ephemeralContainers");
+    }
+    let metadata = json!({"generateName": "migration-", "labels": pod.value_at("metadata.labels")});
+    let copy = json!({"apiVersion": "v1", "kind": "Pod", "metadata": metadata, "spec": spec});
+
+    let dry_run = WriteOptions { dry_run: true, ..WriteOptions::default() };
+    match client.create(ResourceRef::new(&PODS, pod.namespace(), ""), copy.to_string().into(), &dry_run).await
+    {
+        Ok(_) => Ok(true),
+        Err(error) if is_refusal(&error) => Ok(false),
+        Err(error) => Err(error),
+    }
+}
