@@ -1,6 +1,6 @@
 //! A cluster on Hetzner Cloud, from its first token to the deletion of its last server.
 
-use crate::cloud::hetzner_api::{Hardware, NETWORK, Project, TOKEN};
+use crate::cloud::hetzner_api::{Hardware, NETWORK, PRIVATE_IP, Project, TOKEN};
 use crate::cloud::{becomes, https, hurry_autoscaler, is_refused, kubectl, none_left, says, words};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, binary, capture, eventually, succeed};
@@ -159,6 +159,7 @@ fn pending_pods_create_servers_routes_load_balancers_and_volumes() -> Result<()>
     adoption(&machines, &provider, &api)?;
     growth(&machines, &provider)?;
     balancing(&machines, &provider)?;
+    restrictions(&machines, &provider)?;
     volumes(&machines, &provider)?;
     devices(&machines, &provider)?;
     machines.kill(0)?;
@@ -289,6 +290,44 @@ fn balancing(machines: &Machines, provider: &Provider) -> Result<()> {
     says(machines, "describe service closed", "remove loadBalancerSourceRanges")?;
     ensure!(provider.0.lock().all("load_balancers").len() == 1, "it would have been open to all");
     kubectl(machines, "delete service closed --timeout=60s").map(drop)
+}
+
+/// A restriction takes effect, or closes the load balancer.
+fn restrictions(machines: &Machines, provider: &Provider) -> Result<()> {
+    let apply = |annotations: &str, spec: &str| {
+        let annotations = annotations.replace("H/", "load-balancer.hetzner.cloud/");
+        let service = format!(
+            "---\n{{apiVersion: v1, kind: Service, metadata: {{name: admin, annotations: {{{annotations}}}}}, \
+             spec: {{type: LoadBalancer, ports: [{{port: 443}}], {spec}}}}}"
+        );
+        machines.apply(0, &service)
+    };
+    let has_address =
+        |ip: &str| becomes(machines, "service/admin", "{.status.loadBalancer.ingress[*].ip}", ip);
+    let newest = || provider.0.lock().all("load_balancers").pop().unwrap_or_default();
+
+    apply("H/disable-public-network: 'True', H/uses-proxyprotocol: 'True', H/name: admin", "")?;
+    has_address(PRIVATE_IP)?;
+    let created = newest();
+    ensure!(
+        created["public_net"]["enabled"] == false && created["services"][0]["proxyprotocol"] == true,
+        "{created}"
+    );
+
+    apply("H/disable-public-network: 'false'", "")?;
+    has_address(&machines.address(PROVIDER).to_string())?;
+    apply("", "loadBalancerSourceRanges: [192.0.2.0/24]")?;
+    says(machines, "describe service admin", "the load balancer accepts no connections")?;
+    provider.has("load_balancers", "services", 0)?;
+
+    apply("service.beta.kubernetes.io/aws-load-balancer-internal: 'true'", "")?;
+    has_address(PRIVATE_IP)?;
+    provider.has("load_balancers", "services", 1)?;
+    apply("H/protocol: https", "")?;
+    says(machines, "describe service admin", "hetzner.cloud/protocol is not supported")?;
+    provider.has("load_balancers", "services", 0)?;
+
+    kubectl(machines, "delete service admin --timeout=60s").map(drop)
 }
 
 /// One node reads what the other has written.

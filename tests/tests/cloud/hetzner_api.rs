@@ -17,16 +17,20 @@ use std::time::{Duration, Instant};
 
 pub(crate) const TOKEN: &str = "jEheVytlAoFl7F8MqUQ7jAo2hOXASztX";
 pub(crate) const NETWORK: u64 = 7;
+/// The address of every load balancer in that network.
+pub(crate) const PRIVATE_IP: &str = "192.0.2.200";
 /// How long an action takes.
 const ACTION: Duration = Duration::from_millis(100);
 
 /// The fields of each request body. `!` marks the required ones.
-const FIELDS: [(&str, &str); 12] = [
+const FIELDS: [(&str, &str); 14] = [
     (
         "servers",
         "name! image! server_type! location networks ssh_keys firewalls placement_group user_data labels",
     ),
-    ("load_balancers", "name! load_balancer_type! location network services labels"),
+    ("load_balancers", "name! load_balancer_type! location network services labels public_interface"),
+    ("disable_public_interface", ""),
+    ("enable_public_interface", ""),
     ("volumes", "name! size! location labels"),
     ("add_service", "protocol! listen_port! destination_port! proxyprotocol! health_check!"),
     ("update_service", "protocol listen_port! destination_port proxyprotocol health_check"),
@@ -249,9 +253,9 @@ impl Project {
                 json!({ "status": "creating", "size": size, "server": null, "linux_device": device.trim() })
             }
             _ => {
-                json!({ "services": body["services"], "targets": [], "private_net": [{ "network": body["network"] }],
+                json!({ "services": body["services"], "targets": [], "private_net": [{ "network": body["network"], "ip": PRIVATE_IP }],
                 "load_balancer_type": { "name": body["load_balancer_type"] },
-                "public_net": { "ipv4": { "ip": null }, "ipv6": { "ip": null } } })
+                "public_net": { "enabled": body["public_interface"] != false, "ipv4": { "ip": null }, "ipv6": { "ip": null } } })
             }
         };
         more.as_object().into_iter().flatten().for_each(|(field, value)| new[field] = value.clone());
@@ -302,6 +306,9 @@ impl Project {
                 {
                     targets.retain(|target| target["server"]["id"] != key.1);
                 }
+            }
+            ("disable_public_interface" | "enable_public_interface", _) => {
+                resource["public_net"]["enabled"] = action.starts_with("enable").into();
             }
             ("attach", _) => {
                 ensure!(resource["server"].is_null(), "it is attached");

@@ -293,6 +293,17 @@ fn addresses<'a>(texts: impl IntoIterator<Item = &'a String>) -> Vec<IpAddr> {
     texts.into_iter().filter_map(|text| text.parse().ok()).collect()
 }
 
+/// Returns the source ranges of a Service's field, or else those of the annotation that preceded it.
+fn source_ranges(service: &Object, field: &[String]) -> Vec<String> {
+    if !field.is_empty() {
+        return field.iter().map(|range| range.trim().to_owned()).collect();
+    }
+
+    let list =
+        service.annotation("service.beta.kubernetes.io/load-balancer-source-ranges").unwrap_or_default();
+    list.split(',').map(str::trim).filter(|range| !range.is_empty()).map(str::to_owned).collect()
+}
+
 /// Parses a Service. Returns `None` if it gets no rules.
 #[must_use]
 pub fn service(object: &Object) -> Option<Service> {
@@ -332,7 +343,7 @@ pub fn service(object: &Object) -> Option<Service> {
         withheld: BTreeSet::new(),
         created: object.meta().creation_timestamp.clone(),
         load_balancer_ips: addresses(vips.map(|i| &i.ip)),
-        source_ranges: spec.load_balancer_source_ranges.iter().map(|r| r.trim().to_owned()).collect(),
+        source_ranges: source_ranges(object, &spec.load_balancer_source_ranges),
         affinity: (spec.session_affinity == "ClientIP").then(|| {
             spec.session_affinity_config.client_ip.timeout_seconds.unwrap_or(DEFAULT_AFFINITY_SECONDS)
         }),

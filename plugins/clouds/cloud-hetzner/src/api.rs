@@ -17,7 +17,11 @@ pub(crate) fn id_of(resource: &Value) -> Outcome<u64> {
 fn outline(resource: &Value) -> Vec<&Value> {
     let whole =
         ["server", "routes", "services", "private_net", "load_balancer_type"].map(|field| &resource[field]);
-    whole.into_iter().chain(items(&resource["targets"]).map(|target| &target["server"])).collect()
+    whole
+        .into_iter()
+        .chain([&resource["public_net"]["enabled"]])
+        .chain(items(&resource["targets"]).map(|target| &target["server"]))
+        .collect()
 }
 
 pub(crate) struct Api<'a> {
@@ -85,6 +89,11 @@ impl Api<'_> {
         Ok(self.list(kind, &format!("name={name}"))?.0.into_iter().find(|one| one["name"] == name))
     }
 
+    /// Returns the resource with this name, if this cluster has created it.
+    pub(crate) fn own(&self, kind: &str, name: &str) -> Outcome<Option<Value>> {
+        Ok(self.named(kind, name)?.filter(|found| self.is_ours(found)))
+    }
+
     fn is_ours(&self, resource: &Value) -> bool {
         resource["labels"][CLUSTER] == self.cx.cluster
     }
@@ -115,7 +124,7 @@ impl Api<'_> {
     pub(crate) fn delete(&self, kind: &str, name: &str, id: Option<u64>) -> Outcome<()> {
         let found = match id {
             Some(id) => self.get(kind, id)?,
-            None => self.named(kind, name)?.filter(|found| self.is_ours(found)),
+            None => self.own(kind, name)?,
         };
         let Some(found) = found else { return Ok(()) };
         let id = id_of(&found)?;

@@ -1,5 +1,6 @@
 //! Manages one load balancer per Service, which forwards TCP to the node ports.
 
+use crate::annotations::{self, Settings, Unenforced};
 use crate::api::Api;
 use crate::servers;
 use orlop_sdk::apimachinery::json::{items, text};
@@ -7,14 +8,10 @@ use orlop_sdk::cloud::{Ingress, LoadBalancer, Outcome, Port, Stop};
 use serde_json::{Value, json};
 
 const KIND: &str = "load_balancer";
-/// The annotation prefix of Hetzner's own controller.
-const ANNOTATION: &str = "load-balancer.hetzner.cloud/";
 
 fn rejection(wanted: &LoadBalancer) -> Option<&'static str> {
     if wanted.ports.iter().any(|port| port.protocol != "TCP") {
         Some("Hetzner's load balancers support TCP only")
-    } else if !wanted.source_ranges.is_empty() {
-        Some("Hetzner's load balancers cannot restrict source addresses: remove loadBalancerSourceRanges")
     } else if wanted.session_affinity == "ClientIP" {
         Some("Hetzner's load balancers do not support session affinity: remove sessionAffinity")
     } else if !wanted.load_balancer_ip.is_empty() {
@@ -56,30 +53,98 @@ fn service_changes(found: &Value, services: Vec<Value>) -> Vec<(&'static str, Va
     changes
 }
 
-pub(crate) fn ensure(api: &Api<'_>, wanted: &LoadBalancer) -> Outcome<Vec<Ingress>> {
-    if let Some(why) = rejection(wanted) {
-        return Err(why.into());
+fn is_public(found: &Value) -> bool {
+    found["public_net"]["enabled"] != false
+}
+
+fn private_net<'a>(api: &Api<'_>, found: &'a Value) -> Option<&'a Value> {
+    let network = api.config.network?;
+    items(&found["private_net"]).find(|net| net["network"] == network)
+}
+
+/// Removes the ports of a load balancer. It keeps its addresses for when its Service is corrected.
+fn close(api: &Api<'_>, found: &Value) -> Outcome<()> {
+    api.act(KIND, found, &service_changes(found, Vec::new()))
+}
+
+/// Succeeds once a load balancer has no public interface. It needs a private one for that, and is closed until then.
+fn make_private(api: &Api<'_>, found: &Value) -> Outcome<()> {
+    if !is_public(found) {
+        return Ok(());
     }
-    let said = |key: &str| wanted.annotations.get(&format!("{ANNOTATION}{key}")).map(String::as_str);
-    let proxies = said("uses-proxyprotocol") == Some("true");
-    let services: Vec<Value> = wanted.ports.iter().map(|port| service(wanted, port, proxies)).collect();
+    if private_net(api, found).is_some() {
+        return api.act(KIND, found, &[("disable_public_interface", json!({}))]);
+    }
+
+    close(api, found)?;
+    api.act(KIND, found, &[("attach_to_network", json!({ "network": api.config.network }))])
+}
+
+/// Returns the settings of a Service that can be served. A rejected Service's restrictions still apply to its existing
+/// load balancer.
+fn accept(api: &Api<'_>, wanted: &LoadBalancer) -> Outcome<Settings> {
+    let settings = match Settings::of(wanted, api.config.network.is_some()) {
+        Ok(settings) => settings,
+        Err(Unenforced(why)) => {
+            let Some(found) = api.own(KIND, &wanted.name)? else { return Err(why.into()) };
+            close(api, &found)?;
+            return Err(format!("{why}; until then, the load balancer accepts no connections").into());
+        }
+    };
+
+    let Some(why) = rejection(wanted) else { return Ok(settings) };
+    if settings.is_private == Some(true)
+        && let Some(found) = api.own(KIND, &wanted.name)?
+    {
+        make_private(api, &found)?;
+    }
+    Err(why.into())
+}
+
+fn addresses(api: &Api<'_>, found: &Value, settings: &Settings) -> Vec<Ingress> {
+    let all = if is_public(found) {
+        let families =
+            ["ipv4", "ipv6"].into_iter().filter(|family| *family == "ipv4" || !settings.hides_ipv6);
+        families.map(|family| text(&found["public_net"][family]["ip"])).collect()
+    } else {
+        Vec::from_iter(private_net(api, found).map(|net| text(&net["ip"])))
+    };
+
+    let ingress = |ip: &str| Ingress { ip: ip.to_owned(), ip_mode: "Proxy".into(), ..Ingress::default() };
+    all.into_iter().filter(|ip| !ip.is_empty()).map(ingress).collect()
+}
+
+pub(crate) fn ensure(api: &Api<'_>, wanted: &LoadBalancer) -> Outcome<Vec<Ingress>> {
+    let settings = accept(api, wanted)?;
+    let is_private = settings.is_private == Some(true);
+    let said = |name: &str| annotations::get(wanted, name);
+
+    let services: Vec<Value> =
+        wanted.ports.iter().map(|port| service(wanted, port, settings.uses_proxy_protocol)).collect();
     let new = || {
         let mut body = json!({ "load_balancer_type": said("type").unwrap_or("lb11"), "services": services,
-            "location": said("location").unwrap_or(&api.config.location) });
+            "location": said("location").unwrap_or(&api.config.location), "public_interface": !is_private });
         if let Some(network) = api.config.network {
             body["network"] = network.into();
         }
         Ok(body)
     };
     let found = api.ensure(KIND, &wanted.name, new)?;
+    if is_private {
+        make_private(api, &found)?;
+    }
+
     let mut changes = service_changes(&found, services);
     if let Some(kind) = said("type").filter(|kind| found["load_balancer_type"]["name"] != *kind) {
         changes.insert(0, ("change_type", json!({ "load_balancer_type": kind })));
     }
     if let Some(network) = api.config.network
-        && !items(&found["private_net"]).any(|net| net["network"] == network)
+        && private_net(api, &found).is_none()
     {
         changes.push(("attach_to_network", json!({ "network": network })));
+    }
+    if settings.is_private == Some(false) && !is_public(&found) {
+        changes.push(("enable_public_interface", json!({})));
     }
     let targets = wanted.instances.iter().map(|id| servers::number(id)).collect::<Outcome<Vec<_>>>()?;
     let has: Vec<u64> =
@@ -92,8 +157,7 @@ pub(crate) fn ensure(api: &Api<'_>, wanted: &LoadBalancer) -> Outcome<Vec<Ingres
         changes.push(("add_target", target));
     }
     api.act(KIND, &found, &changes)?;
-    let addresses = ["ipv4", "ipv6"].map(|family| text(&found["public_net"][family]["ip"]).to_owned());
-    let ingress = |ip| Ingress { ip, ip_mode: "Proxy".into(), ..Ingress::default() };
-    let all: Vec<Ingress> = addresses.into_iter().filter(|ip| !ip.is_empty()).map(ingress).collect();
+
+    let all = addresses(api, &found, &settings);
     if all.is_empty() { Err(Stop::Wait("the load balancer has no address yet".into())) } else { Ok(all) }
 }

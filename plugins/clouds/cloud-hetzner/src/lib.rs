@@ -2,6 +2,7 @@
 //!
 //! Based on the specification of version 1 of the Hetzner Cloud API.
 
+mod annotations;
 mod api;
 mod balancers;
 mod routes;

@@ -11,6 +11,8 @@ use serde_json::{Value, json};
 use std::sync::Arc;
 
 static EVENT_OBJECT: (&Gvr, &str) = (&SERVICES, "Service");
+const NEEDS_NODE_PORTS: &str =
+    "the provider reaches pods through node ports: set allocateLoadBalancerNodePorts to true";
 
 fn ingress_of(service: &Object) -> Value {
     service.value_at("status")["loadBalancer"]["ingress"].take()
@@ -62,16 +64,17 @@ impl Loops {
         let service = self.api.set_finalizer(&SERVICES, service, &self.mark, true).await?;
         let (spec, mut annotations) =
             (service.value_at("spec"), service.value_at("metadata")["annotations"].take());
-        let port = |port: &Value| match port["nodePort"].as_u64() {
-            Some(node_port) => {
-                Ok(json!({ "protocol": port["protocol"], "port": port["port"], "nodePort": node_port }))
-            }
-            None => Err(Incomplete::Failed(
-                "the provider reaches pods through node ports: set allocateLoadBalancerNodePorts to true"
-                    .to_owned(),
-            )),
+        let port = |port: &Value| {
+            let node_port = port["nodePort"].as_u64()?;
+            Some(json!({ "protocol": port["protocol"], "port": port["port"], "nodePort": node_port }))
         };
-        let ports = list(&spec["ports"]).iter().map(port).collect::<Result<Vec<_>, _>>()?;
+        let ports: Vec<Value> = list(&spec["ports"]).iter().filter_map(port).collect();
+        let lacks_node_port = ports.len() < list(&spec["ports"]).len();
+        // An existing load balancer is still updated, because the Service may have got a restriction too.
+        if lacks_node_port && list(&ingress_of(&service)).is_empty() {
+            return Err(Incomplete::Failed(NEEDS_NODE_PORTS.to_owned()));
+        }
+
         let mut annotations = annotations.as_object_mut().map(std::mem::take).unwrap_or_default();
         annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
         let mut ranges: Vec<&str> = list(&spec["loadBalancerSourceRanges"]).iter().map(text).collect();
@@ -87,6 +90,10 @@ impl Loops {
             "sessionAffinity": text(&spec["sessionAffinity"]), "loadBalancerIP": text(&spec["loadBalancerIP"]),
         });
         let ingress = json!(self.provider.call::<Vec<Ingress>>("ensureLoadBalancer", fields).await?);
+        if lacks_node_port {
+            return Err(Incomplete::Failed(NEEDS_NODE_PORTS.to_owned()));
+        }
+
         let before = ingress_of(&service);
         if list(&before) != list(&ingress) {
             let written = self

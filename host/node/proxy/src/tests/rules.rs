@@ -143,6 +143,17 @@ fn load_balancers() {
 }
 
 #[test]
+fn source_ranges_can_be_in_the_older_annotation() {
+    let annotations =
+        json!({"service.beta.kubernetes.io/load-balancer-source-ranges": "192.0.2.0/24, 10.0.0.0/8"});
+    let spec = json!({"type": "LoadBalancer", "clusterIP": "172.30.0.41", "ports": port(json!({}))});
+    let value =
+        json!({"metadata": {"name": "svc1", "namespace": "ns1", "annotations": annotations}, "spec": spec});
+
+    assert_eq!(model::service(&object(&value)).unwrap().source_ranges, ["192.0.2.0/24", "10.0.0.0/8"]);
+}
+
+#[test]
 fn affinity_and_protocols() {
     let affine = json!({
         "clusterIP": "172.30.0.41", "sessionAffinity": "ClientIP",
