@@ -35,6 +35,7 @@ fn cases_with_ingresses_and_gateways() -> Result<()> {
     Cluster::start_with(Options { without_image: true, ..Options::default() })?.run_exclusive_cases(&cases![
         ingress::certificates_are_chosen_by_name_and_renewed,
         gateway::routes_match_filter_and_report_errors,
+        ingress::a_host_stays_with_its_namespace,
         ingress::requests_of_all_kinds_pass,
     ])
 }

@@ -2,7 +2,7 @@
 
 use crate::traffic::{Site, certificate};
 use anyhow::{Result, ensure};
-use orlop_tests::Cluster;
+use orlop_tests::{Cluster, binary};
 use serde_json::{Value, json};
 
 const INGRESS: &str = "networking.k8s.io/v1 Ingress";
@@ -125,4 +125,37 @@ pub(super) fn certificates_are_chosen_by_name_and_renewed(c: &Cluster) -> Result
     c.kubectl(&["patch", "ingress", "a", "-p", r#"{"spec": {"ingressClassName": "other"}}"#])?;
     s.shell(may, "no")?;
     c.wait_for(&["ingress", "a"], "{.status.loadBalancer}", "{}")
+}
+
+pub(super) fn a_host_stays_with_its_namespace(c: &Cluster) -> Result<()> {
+    let s = Site::start(c)?;
+    let namespace = c.namespace();
+    let apply = |namespace: &str, annotations: Value, rule: Value| {
+        let metadata = json!({"name": "shop", "namespace": namespace, "annotations": annotations});
+        s.apply(INGRESS, &metadata, &json!({ "rules": [rule] }))
+    };
+    let has_claimed = |namespace, hosts| {
+        c.wait_for(&["namespace", namespace], r"{.metadata.annotations.orlop\.dev/claimed-hosts}", hosts)
+    };
+
+    // The other namespace has the older Ingress, and no Service.
+    apply("kube-public", json!({}), rule("trial.test", "/", "one"))?;
+    has_claimed("kube-public", "trial.test")?;
+    apply(namespace, json!({}), rule("shop.test", "/", "one"))?;
+    has_claimed(namespace, "shop.test")?;
+    apply("kube-public", json!({}), rule("shop.test", "/orders", "one"))?;
+    s.shell(
+        "kubectl describe ingress shop -n kube-public",
+        &format!("belongs to the namespace {namespace}"),
+    )?;
+    ensure!(s.curl("shop.test/orders", "HTTP/1.1")?.contains("9001"));
+    let findings = c.command(binary()?).args(["doctor", "--json"]).output()?.stdout;
+    ensure!(String::from_utf8_lossy(&findings).contains("route-refused"));
+
+    apply(namespace, json!({"orlop.dev/share-hosts-with": "kube-public"}), rule("shop.test", "/", "one"))?;
+    s.curl("shop.test/orders", " 500 ")?;
+
+    c.kubectl(&["delete", "ingress", "shop", "-n", "kube-public"])?;
+    c.kubectl(&["delete", "ingress", "shop"])?;
+    has_claimed(namespace, "")
 }

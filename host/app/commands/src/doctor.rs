@@ -4,6 +4,7 @@ mod attached;
 pub(super) mod closed_routes;
 mod ingress_ports;
 mod probe;
+pub(super) mod refused_routes;
 
 use super::cluster::read_only_options;
 use super::config::ConfigError;
@@ -158,7 +159,9 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
         && let Ok(client) = kubeconfigs.https_client().await
     {
         ingress_ports::examine(&client, &mut report).await;
-        closed_routes::examine(std::sync::Arc::new(client), &mut report).await;
+        let client = std::sync::Arc::new(client);
+        closed_routes::examine(client.clone(), &mut report).await;
+        refused_routes::examine(client, &mut report).await;
     }
 
     for problem in dev_directory.and_then(PolicyProblems::read).unwrap_or_default().problems {

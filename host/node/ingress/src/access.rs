@@ -24,8 +24,10 @@ const UNAUTHORIZED: Refusal = Refusal(StatusCode::UNAUTHORIZED, "authentication 
 #[derive(Default)]
 pub(crate) struct Access {
     /// Empty if there is no allow list.
-    pub(crate) allow: Vec<IpNet>,
-    pub(crate) deny: Vec<IpNet>,
+    pub(crate) allow: Arc<[IpNet]>,
+    pub(crate) deny: Arc<[IpNet]>,
+    /// Like `deny`, but no other check can admit these clients.
+    pub(crate) blocked: Arc<[IpNet]>,
     pub(crate) basic: Option<Basic>,
     pub(crate) external: Option<External>,
     /// Whether one successful check is enough (`satisfy: any`).
@@ -72,10 +74,10 @@ impl Basic {
 
 impl Access {
     pub(crate) fn is_open(&self) -> bool {
-        self.allow.is_empty() && self.deny.is_empty() && !self.authenticates()
+        self.allow.is_empty() && self.deny.is_empty() && self.blocked.is_empty() && !self.authenticates()
     }
 
-    fn authenticates(&self) -> bool {
+    pub(crate) fn authenticates(&self) -> bool {
         self.basic.is_some() || self.external.is_some()
     }
 
@@ -87,6 +89,10 @@ impl Access {
 
     /// Runs the checks in nginx's order: address, password, authentication service.
     pub(crate) async fn check(&self, action: &Action, served: &Served, context: &Context<'_>) -> Verdict {
+        if self.blocked.iter().any(|cidr| cidr.contains(&context.origin.address)) {
+            return FORBIDDEN.into();
+        }
+
         let mut verdict = match self.allows(context.origin.address) {
             Some(true) if self.satisfies_any => return Verdict::default(),
             Some(false) if !self.satisfies_any => return FORBIDDEN.into(),

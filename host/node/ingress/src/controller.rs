@@ -6,6 +6,7 @@ use crate::backends::Backends;
 use crate::front::{self, Candidate};
 use crate::metrics::{self, RouteMetrics};
 use crate::network_policy::NetworkPolicies;
+use crate::nginx_config::{self, ConfigMaps};
 use crate::own_node::{self, OwnNode, PodPort, Ports};
 use crate::pattern::Patterns;
 use crate::port_claims::{self, Workloads};
@@ -187,6 +188,7 @@ impl Ingress {
                 pod_ports: None,
                 reporter: None,
                 workloads: Workloads::default(),
+                nginx_config: ConfigMaps::default(),
             }
             .run()
             .await;
@@ -211,6 +213,7 @@ struct Controller<'a> {
     pod_ports: Option<Vec<PodPort>>,
     reporter: Option<Reporter>,
     workloads: Workloads,
+    nginx_config: ConfigMaps,
 }
 
 impl Controller<'_> {
@@ -355,8 +358,11 @@ impl Controller<'_> {
         nodes.retain(|node| table.settings.nodes.matches(&node.meta().labels));
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
         if self.enabled && self.reporter.is_some() {
-            findings.class(&self.workloads.claims(&self.watcher, class.as_deref(), &nodes));
+            let recorded = class.as_ref().and_then(|class| class.annotation(nginx_config::ANNOTATION));
+            let config = self.nginx_config.record(&self.watcher, &self.watches.classes.list(), recorded);
+            findings.class(&self.workloads.claims(&self.watcher, class.as_deref(), &nodes), config);
         } else {
+            self.nginx_config = ConfigMaps::default();
             self.workloads = Workloads::default();
         }
         let serves = nodes.iter().any(|node| node.name() == shared.node);

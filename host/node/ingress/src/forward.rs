@@ -196,7 +196,10 @@ impl Routed<'_> {
             return Err(CLOSED);
         }
         let host = context.public_authority().host();
-        if action.requires_https && !self.origin.is_https && !self.path.starts_with(ACME_CHALLENGE) {
+        // A challenge is fetched over HTTP, but must not be a way to ask for a password there.
+        let is_challenge = self.path.starts_with(ACME_CHALLENGE)
+            && (action.path.starts_with(ACME_CHALLENGE) || !action.policy.access.authenticates());
+        if action.requires_https && !self.origin.is_https && !is_challenge {
             return redirect(
                 StatusCode::PERMANENT_REDIRECT,
                 &format!("https://{host}{}", context.request_uri()),

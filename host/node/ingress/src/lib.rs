@@ -20,9 +20,11 @@ mod cors;
 mod filters;
 mod forward;
 mod front;
+mod hosts;
 mod http1;
 mod metrics;
 mod network_policy;
+mod nginx_config;
 mod own_node;
 mod pattern;
 mod policy;
@@ -45,9 +47,11 @@ mod watches;
 mod workers;
 
 pub use controller::{Ingress, IsLeader};
+pub use hosts::sharing::{HostSharing, host_sharing};
+pub use hosts::uses::RoutingObjects;
 pub use network_policy::{Access, NetworkPolicies};
 pub use settings::LOAD_BALANCER_SERVICE;
-pub use survey::{RouteBackend, Survey};
+pub use survey::{RefusedRoute, RouteBackend, Survey};
 
 use orlop_apimachinery::json::{items, text};
 use serde_json::Value;

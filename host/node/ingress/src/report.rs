@@ -2,9 +2,11 @@
 
 use crate::backends::Backend;
 use crate::front::{self, Candidate};
+use crate::hosts::CLAIMED_HOSTS;
+use crate::nginx_config;
 use crate::port_claims::{self, Claims};
 use crate::settings::{CLASS, CONTROLLER, LOAD_BALANCER_SERVICE};
-use crate::watches::{CLASSES, INGRESSES};
+use crate::watches::{CLASSES, INGRESSES, NAMESPACES};
 use crate::{Key, text};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::write::Reference;
@@ -34,6 +36,10 @@ pub(crate) struct Findings {
     /// The status of each Ingress that this controller serves.
     served: HashMap<Key, Value>,
     pub(crate) warnings: Vec<(Arc<Object>, &'static str, String)>,
+    /// The positions of the `warnings` that say why requests are not served.
+    pub(crate) refusals: Vec<usize>,
+    /// The Namespaces whose record of their hosts has changed, with its new value.
+    pub(crate) claimed_hosts: Vec<(String, Option<String>)>,
     /// The number of warnings for each object, by its address, and each reason.
     warning_counts: HashMap<(usize, &'static str), usize>,
     objects: HashMap<(&'static Gvr, Key), Value>,
@@ -59,6 +65,13 @@ impl Findings {
         }
     }
 
+    /// Warns that an object is not served as it asks, for the sake of access control. `orlop doctor` reports it too.
+    pub(crate) fn refuse(&mut self, object: &Arc<Object>, reason: &'static str, message: String) {
+        let position = self.warnings.len();
+        self.warn(object, reason, message);
+        self.refusals.extend(position..self.warnings.len());
+    }
+
     fn keep(&mut self, gvr: &'static Gvr, (namespace, name): (&str, &str), mut object: Value) {
         object["apiVersion"] = gvr.api_version().into();
         object["metadata"]["name"] = name.into();
@@ -66,10 +79,13 @@ impl Findings {
         self.objects.insert((gvr, (namespace.to_owned(), name.to_owned())), object);
     }
 
-    pub(crate) fn class(&mut self, claims: &Claims) {
+    pub(crate) fn class(&mut self, claims: &Claims, nginx_config: Option<String>) {
         let mut class = json!({ "kind": "IngressClass", "spec": { "controller": CONTROLLER } });
         if !claims.is_empty() {
             class["metadata"]["annotations"][port_claims::ANNOTATION] = json!(claims).to_string().into();
+        }
+        if let Some(config) = nginx_config {
+            class["metadata"]["annotations"][nginx_config::ANNOTATION] = config.into();
         }
         self.keep(&CLASSES, ("", CLASS), class);
     }
@@ -164,7 +180,14 @@ impl Reporter {
                 warn(events, &object, reason, message);
             }
         }
-        let mut result = self.keep(client, findings.objects).await;
+        let mut result = Ok(());
+        for (namespace, hosts) in findings.claimed_hosts {
+            let patch = json!({ "metadata": { "annotations": { CLAIMED_HOSTS: hosts } } }).to_string();
+            let at = ResourceRef::new(&NAMESPACES, "", &namespace);
+            result = result.and(client.patch(at, PatchType::Merge, patch.into(), &options()).await.map(drop));
+        }
+
+        result = result.and(self.keep(client, findings.objects).await);
         for (gvr, object, status) in findings.statuses {
             let (mut value, at) =
                 (object.to_value(), ResourceRef::new(gvr, object.namespace(), object.name()));

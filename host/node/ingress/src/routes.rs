@@ -1,4 +1,5 @@
-//! Builds the routing table and the statuses from the API objects. In a conflict, the older object wins.
+//! Builds the routing table and the statuses from the API objects. A host serves only the namespaces that
+//! [`crate::hosts`] admits. In any other conflict, the older object wins.
 
 mod annotations;
 mod canary;
@@ -6,19 +7,26 @@ mod gateway;
 mod http_route;
 mod ingress;
 mod nginx;
-mod shared_hosts;
+mod schemes;
 #[cfg(test)]
 mod tests;
+
+pub(crate) use annotations::snippet_restricts;
+pub(crate) use gateway::allows;
+pub(crate) use http_route::{attachment_hosts, gateway_of, names_listener};
+pub(crate) use ingress::{is_canary, www_alias};
 
 use crate::Key;
 use crate::backends::{Backend, BackendError, Backends, Protocol};
 use crate::filters::Unsupported;
+use crate::hosts::Owners;
+use crate::hosts::uses::age;
 use crate::metrics::RouteMetrics;
 use crate::pattern::Patterns;
 use crate::report::Findings;
 use crate::secrets::Secrets;
 use crate::table::Table;
-use crate::watches::{Watcher, Watches};
+use crate::watches::{GatewayApi, Watcher, Watches};
 use orlop_apimachinery::Object;
 use orlop_client::Cache;
 use parking_lot::Mutex;
@@ -52,11 +60,6 @@ fn by_age(cache: &Cache) -> Vec<(Arc<Object>, Value)> {
     all.into_iter().map(|object| (object.clone(), object.to_unmanaged_value())).collect()
 }
 
-/// The sort key that orders objects oldest first.
-fn age(object: &Object) -> (&str, &str, &str) {
-    (&object.meta().creation_timestamp, object.namespace(), object.name())
-}
-
 /// Parses a timeout such as `90s` or `1h30m`, capped at one year. Zero means no limit and returns `Ok(None)`.
 fn timeout(declared: &str) -> Result<Option<Duration>, Unsupported> {
     let time = declared
@@ -69,13 +72,26 @@ fn timeout(declared: &str) -> Result<Option<Duration>, Unsupported> {
 
 impl Builder<'_> {
     pub(crate) fn build(mut self, watches: &Watches) {
-        self.ingresses(watches);
+        let objects = watches.objects();
+        let [served, foreign] = objects.partition_ingresses();
+        let uses = objects.uses(&served);
+        let owners = Arc::new(Owners::new(&uses, &objects.namespaces));
+        for it in &uses {
+            if let Some(message) = owners.refusal(it) {
+                self.findings.refuse(&it.object, "HostClaimed", message);
+            }
+        }
+        let has_all_uses = watches.gateway_api.iter().all(GatewayApi::is_known);
+        self.findings.claimed_hosts = owners.changed_records(&objects.namespaces, has_all_uses);
+
+        self.unknown_classes(watches, &foreign);
+        self.ingresses(watches, &served, &owners);
         if let Some(api) = watches.gateway_api.as_ref().filter(|api| api.is_known()) {
             self.gateways(api);
         }
         for port in self.table.ports.values_mut() {
             port.sort();
-            shared_hosts::report(port, self.findings);
+            port.owners = owners.clone();
         }
     }
 

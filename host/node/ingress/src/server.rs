@@ -151,11 +151,7 @@ impl ResolvesServerCert for Listener {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let table = self.served.table.load();
         let port = table.ports.get(&self.port)?;
-        let own = port.certificates.of(hello.server_name().unwrap_or_default()).map(|(_, it)| it);
-        let self_signed =
-            port.has_self_signed.then_some(()).into_iter().filter_map(|()| crate::tls::self_signed());
-        let mut keys =
-            own.chain(&port.default_certificate).filter_map(|it| it.key.load_full()).chain(self_signed);
+        let mut keys = port.keys(hello.server_name().unwrap_or_default());
         keys.find(|it| it.key.choose_scheme(hello.signature_schemes()).is_some())
     }
 }

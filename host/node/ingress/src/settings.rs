@@ -1,5 +1,6 @@
 //! The settings in the annotations of the IngressClass `orlop`.
 
+use crate::nginx_config::{self, Configs};
 use crate::{Key, is_name};
 use ipnet::IpNet;
 use orlop_apimachinery::Object;
@@ -12,6 +13,7 @@ pub(crate) const CLASS: &str = "orlop";
 pub(crate) const CONTROLLER: &str = "orlop.dev/ingress";
 /// The optional, user-created Service whose load balancer forwards to the nodes.
 pub const LOAD_BALANCER_SERVICE: (&str, &str) = ("kube-system", "orlop-ingress");
+pub(crate) const DEFAULT_CERTIFICATE: &str = "orlop.dev/default-certificate";
 /// The annotation with the ports that the ingress uses only where no pod wants them.
 const SHARED_PORTS: &str = "orlop.dev/shared-ports";
 
@@ -26,6 +28,7 @@ pub(crate) struct Settings {
     pub(crate) default_certificate: Option<Key>,
     pub(crate) logs: bool,
     pub(crate) shared_ports: BTreeSet<u16>,
+    pub(crate) nginx_configs: Configs,
 }
 
 impl Default for Settings {
@@ -38,6 +41,7 @@ impl Default for Settings {
             default_certificate: None,
             logs: false,
             shared_ports: BTreeSet::new(),
+            nginx_configs: Configs::new(),
         }
     }
 }
@@ -58,6 +62,8 @@ pub(crate) enum SettingsError {
     DefaultCertificate,
     #[error("{SHARED_PORTS}: expected comma-separated port numbers")]
     SharedPorts,
+    #[error("{}: expected JSON with an object of strings for each class", nginx_config::ANNOTATION)]
+    NginxConfig(#[source] serde_json::Error),
     #[error("orlop.dev/node-selector")]
     NodeSelector(#[source] SelectorError),
 }
@@ -82,7 +88,7 @@ impl Settings {
         let list = |annotation| {
             cidrs(declared(annotation)).map_err(|source| SettingsError::Cidrs { annotation, source })
         };
-        let default_certificate = match declared("orlop.dev/default-certificate") {
+        let default_certificate = match declared(DEFAULT_CERTIFICATE) {
             "" => None,
             reference => {
                 let key =
@@ -92,7 +98,10 @@ impl Settings {
             }
         };
         let shared_ports = declared(SHARED_PORTS).split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let nginx_configs =
+            class["metadata"]["annotations"][nginx_config::ANNOTATION].as_str().unwrap_or("{}");
         Ok(Self {
+            nginx_configs: serde_json::from_str(nginx_configs).map_err(SettingsError::NginxConfig)?,
             shared_ports: shared_ports
                 .map(str::parse)
                 .collect::<Result<_, _>>()

@@ -1,6 +1,7 @@
 //! Builds a cluster's routes once, as its nodes do, without serving or writing anything.
 
 use crate::backends::{Backend, Backends};
+use crate::nginx_config::{self, ConfigMaps};
 use crate::own_node::status_of;
 use crate::report::Findings;
 use crate::routes::Builder;
@@ -32,6 +33,20 @@ pub struct RouteBackend {
     pub target_port: Value,
 }
 
+/// An Ingress, Gateway or HTTPRoute that is not served as it asks, for the sake of access control.
+pub struct RefusedRoute {
+    /// Such as `Ingress shop/web`.
+    pub route: String,
+    /// The reason of its Event.
+    pub reason: &'static str,
+    /// What is wrong, and how to correct it.
+    pub message: String,
+}
+
+fn describe(route: &Object) -> String {
+    format!("{} {}/{}", text(&route.value_at("kind")), route.namespace(), route.name())
+}
+
 impl RouteBackend {
     fn of(route: &Object, (namespace, name): Key, backend: &Backend, caches: &ServiceCaches) -> Self {
         let slices: Vec<Value> = caches.slices_of(&namespace, &name).iter().map(|it| it.to_value()).collect();
@@ -40,7 +55,7 @@ impl RouteBackend {
         let selector = spec["selector"].as_object().into_iter().flatten();
 
         Self {
-            route: format!("{} {}/{}", text(&route.value_at("kind")), route.namespace(), route.name()),
+            route: describe(route),
             namespace,
             endpoints: backend.listed(&slices).map(|(at, _)| at).collect(),
             selector: selector.map(|(key, value)| (key.clone(), text(value).to_owned())).collect(),
@@ -56,6 +71,12 @@ pub struct Survey {
     pub nodes: Vec<Arc<Object>>,
     /// The backends of all routes that they serve.
     pub backends: Vec<RouteBackend>,
+    /// The routes that they refuse.
+    pub refused: Vec<RefusedRoute>,
+    /// The Ingresses with a rule that redirects HTTP to HTTPS, by kind, namespace and name.
+    pub redirecting: BTreeMap<String, Arc<Object>>,
+    /// The access control of ingress-nginx's ConfigMaps, as JSON by class.
+    pub nginx_config: Option<String>,
 }
 
 #[derive(Default)]
@@ -89,7 +110,8 @@ impl Survey {
         }
 
         let caches = synced.0.wait().await.clone();
-        Self::of(&watcher, &watches, caches)
+        let survey = Self::of(&watcher, &watches, caches);
+        Self { nginx_config: read_nginx_config(&watcher, &watches).await, ..survey }
     }
 
     fn of(watcher: &Watcher, watches: &Watches, caches: ServiceCaches) -> Self {
@@ -102,6 +124,7 @@ impl Survey {
         nodes.retain(|node| !status_of(node).is_some_and(|status| status.ignores_policies));
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
 
+        let mut table = Table { settings: settings.unwrap_or_default(), ..Table::default() };
         let mut findings = Findings::default();
         Builder {
             watcher,
@@ -112,14 +135,41 @@ impl Survey {
             counts: &mut Default::default(),
             named: &Default::default(),
             addresses: Vec::new(),
-            table: &mut Table::default(),
+            table: &mut table,
             findings: &mut findings,
         }
         .build(watches);
 
+        let refusals = findings.refusals.iter().filter_map(|position| findings.warnings.get(*position));
+        let refused = refusals
+            .map(|(route, reason, message)| RefusedRoute {
+                route: describe(route),
+                reason,
+                message: message.clone(),
+            })
+            .collect();
+
+        let routes = table.ports.values().flat_map(|port| port.routes.iter()).flat_map(|(_, routes)| routes);
+        let sources: BTreeMap<_, _> =
+            routes.filter(|it| it.action.requires_https).map(|it| (it.source.uid(), &it.source)).collect();
+        let redirecting = sources.into_values().map(|it| (describe(it), it.clone())).collect();
+
         let backends = findings.backends.into_iter();
         let backends =
             backends.map(|(route, service, backend)| RouteBackend::of(&route, service, &backend, &caches));
-        Self { nodes, backends: backends.collect() }
+        Self { nodes, backends: backends.collect(), refused, redirecting, nginx_config: None }
     }
+}
+
+/// Reads the ConfigMaps as the leader does.
+async fn read_nginx_config(watcher: &Watcher, watches: &Watches) -> Option<String> {
+    let recorded = watches.classes.get("", CLASS)?.annotation(nginx_config::ANNOTATION);
+    let classes = watches.classes.list();
+    let mut maps = ConfigMaps::default();
+
+    maps.record(watcher, &classes, None);
+    while !maps.are_known() {
+        watcher.changed.notified().await;
+    }
+    maps.record(watcher, &classes, recorded)
 }

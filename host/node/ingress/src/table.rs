@@ -5,6 +5,7 @@ use crate::balance::Canary;
 use crate::certificates::Certificate;
 use crate::filters::Filters;
 use crate::forward::{MALFORMED, NO_ROUTE, Refusal};
+use crate::hosts::{Api, Owners};
 use crate::metrics::RouteMetrics;
 use crate::pattern::{Pattern, Throttled, decode};
 use crate::policy::Policy;
@@ -13,6 +14,7 @@ use crate::template::Context;
 use http::request::Parts;
 use orlop_apimachinery::Object;
 use percent_encoding::{percent_decode_str, percent_encode_byte};
+use rustls::sign::CertifiedKey;
 use std::borrow::Cow;
 use std::cell::OnceCell;
 use std::cmp::Reverse;
@@ -29,10 +31,17 @@ pub(crate) struct Table {
 
 impl Table {
     /// Returns the Ingress rule that matches a path and has exactly this host, which may be a wildcard or empty.
-    pub(crate) fn ingress_rule(&self, host: &str, path: &str) -> Result<Option<&Route>, Throttled> {
-        let routes = self.ports.get(&80).and_then(|port| port.routes.0.get(host.trim_start_matches('*')));
+    /// The rules of the client's scheme come first.
+    pub(crate) fn ingress_rule(
+        &self,
+        host: &str,
+        path: &str,
+        is_https: bool,
+    ) -> Result<Option<&Route>, Throttled> {
+        let ports = if is_https { [443, 80] } else { [80, 443] };
+        let ports = ports.iter().filter_map(|number| self.ports.get(number));
         let path = Path::new(path);
-        for route in routes.into_iter().flatten() {
+        for route in ports.filter_map(|port| port.routes.0.get(host.trim_start_matches('*'))).flatten() {
             if route.when.listener.is_none() && !route.when.is_default && route.try_covers(&path)? {
                 return Ok(Some(route));
             }
@@ -41,16 +50,24 @@ impl Table {
     }
 }
 
+/// The certificate of an Ingress or a listener.
+pub(crate) struct HostCertificate {
+    pub(crate) certificate: Arc<Certificate>,
+    pub(crate) source: Arc<Object>,
+    pub(crate) api: Api,
+}
+
 #[derive(Default)]
 pub(crate) struct Port {
     pub(crate) is_tls: bool,
-    pub(crate) certificates: Hosts<Arc<Certificate>>,
+    pub(crate) certificates: Hosts<HostCertificate>,
     /// The certificate for hosts without a usable one. Without it, a self-signed certificate is used.
     pub(crate) default_certificate: Option<Arc<Certificate>>,
     pub(crate) has_self_signed: bool,
     pub(crate) routes: Hosts<Route>,
     /// The hostnames of the Gateway listeners on this port.
     pub(crate) listeners: Hosts<Arc<str>>,
+    pub(crate) owners: Arc<Owners>,
     /// The routes that were added since the last [`Port::sort`], to find duplicates.
     pub(crate) added: HashMap<RouteKey, Route>,
 }
@@ -74,13 +91,6 @@ impl<T> Hosts<T> {
         self.0
             .iter()
             .map(|(key, all)| (if key.starts_with('.') { format!("*{key}") } else { key.clone() }, &all[..]))
-    }
-
-    /// Returns the values of the wildcards that are broader than a host, most specific first.
-    pub(crate) fn wildcards_of(&self, host: &str) -> Vec<&[T]> {
-        let name = host.trim_start_matches("*.");
-        let suffixes = name.match_indices('.').filter_map(|(at, _)| name.get(at..));
-        suffixes.filter_map(|suffix| self.0.get(suffix).map(Vec::as_slice)).collect()
     }
 
     /// Returns the values that match a host, most specific first, each with the number of labels that its `*` matched.
@@ -193,17 +203,6 @@ impl Match {
     pub(crate) fn path(path: &str, is_exact: bool) -> Self {
         let path = if is_exact { path } else { path.trim_end_matches('/') };
         Self { path: normalize(path).unwrap_or(path.into()).into_owned(), is_exact, ..Self::default() }
-    }
-
-    /// Whether a path can match. It runs no regular expression, but compares the literal text with which one starts.
-    pub(crate) fn may_cover(&self, path: &str) -> bool {
-        if !matches!(self.syntax, Syntax::Regex(_)) {
-            return self.covers_path(&Path::new(path));
-        }
-
-        let literal = &self.path[..pattern_start(&self.path).unwrap_or(self.path.len())];
-        let literal = literal.trim_end_matches(['.', '/']);
-        path.get(..literal.len()).is_some_and(|start| start.eq_ignore_ascii_case(literal))
     }
 
     fn covers_path(&self, path: &Path<'_>) -> bool {
@@ -378,6 +377,20 @@ impl Port {
         }
     }
 
+    /// Returns the keys for a server name, best first. That of a namespace which cannot use the host is only better than
+    /// a self-signed one.
+    pub(crate) fn keys(&self, host: &str) -> impl Iterator<Item = Arc<CertifiedKey>> {
+        let of_namespaces = move |is_admitted: bool| {
+            let all = self.certificates.of(host).map(|(_, it)| it);
+            all.filter(move |it| self.owners.admits(host, it.source.namespace(), it.api) == is_admitted)
+                .map(|it| &it.certificate)
+        };
+        let certificates = of_namespaces(true).chain(&self.default_certificate).chain(of_namespaces(false));
+        let self_signed =
+            self.has_self_signed.then_some(()).into_iter().filter_map(|()| crate::tls::self_signed());
+        certificates.filter_map(|it| it.key.load_full()).chain(self_signed)
+    }
+
     /// Finds the route for a request. Among HTTPRoutes, only those of the listener with the most specific hostname are
     /// considered.
     pub(crate) fn find(&self, host: &str, path: &str, request: &Parts) -> Result<Option<&Route>, Throttled> {
@@ -388,6 +401,18 @@ impl Port {
             (when.listener.is_none() || when.listener.as_ref() == listener)
                 && (*labels <= 1 || !when.one_label)
         });
+
+        // The rules of one object are mostly adjacent, so the last answer is kept.
+        let mut last: Option<(&Arc<Object>, bool)> = None;
+        let fitting = fitting.filter(|&(_, route)| {
+            let api = if route.when.listener.is_some() { Api::Gateway } else { Api::Ingress };
+            let known = last.filter(|(source, _)| Arc::ptr_eq(source, &route.source));
+            let is_admitted =
+                known.map_or_else(|| self.owners.admits(host, route.source.namespace(), api), |it| it.1);
+            last = Some((&route.source, is_admitted));
+            is_admitted
+        });
+
         let mut default: Option<&Route> = None;
         for (_, route) in fitting {
             // A host's default backend yields only to the broader rules of its own namespace.

@@ -26,7 +26,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 static SERVICES: Gvr = Gvr::new("", "v1", "services");
 static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
-pub(crate) struct Built(pub(crate) Table, pub(crate) Findings, Secrets, MemoryApi);
+pub(crate) struct Built(pub(crate) Table, pub(crate) Findings, Secrets, pub(crate) MemoryApi);
 
 /// Objects are created in order, so their names sort by age too.
 pub(crate) async fn build(objects: Vec<(&Gvr, Value)>) -> Built {
@@ -394,6 +394,56 @@ async fn basic_authentication_follows_its_secret() {
     site.api.client().update(at, changed.to_string().into(), &Default::default()).await.unwrap();
     let is_revoked = || async { site.send("a.test/", right).await.starts_with("HTTP/1.1 401") };
     eventually_async("the old password is rejected", is_revoked).await.unwrap();
+}
+
+#[tokio::test]
+async fn no_password_is_asked_for_over_http_if_the_host_has_tls() {
+    let basic = "auth-type=basic | auth-secret=users";
+    let with_tls = |mut it: Value| {
+        it["spec"]["tls"] = json!([{"hosts": [it["spec"]["rules"][0]["host"]]}]);
+        it
+    };
+    let ingresses = vec![
+        with_tls(ingress("a", "a.test/", basic)),
+        ingress("acme", "a.test/.well-known/acme-challenge/token", basic),
+        with_tls(ingress("b", "b.test/", "")),
+        ingress("b-admin", "b.test/admin", "auth-url=http://web.a.svc/auth"),
+        with_tls(ingress("c", "c.test/", &format!("{basic} | ssl-redirect=false"))),
+    ];
+    let data = json!({"auth": STANDARD.encode("ann:{PLAIN}pw")});
+    let secret = json!({"metadata": {"namespace": "a", "name": "users"}, "data": data});
+    let site = Site::start(ingresses, vec![(&SECRETS, secret)]).await;
+    site.check(&[
+        ("a.test/", "", "HTTP/1.1 308 | !www-authenticate"),
+        ("https://a.test/", "", "HTTP/1.1 401"),
+        ("a.test/.well-known/acme-challenge/token", "", "HTTP/1.1 200"),
+        ("a.test/.well-known/acme-challenge/other", "", "HTTP/1.1 308"),
+        ("b.test/", "", "HTTP/1.1 200"),
+        ("b.test/admin", "", "HTTP/1.1 308"),
+        ("c.test/", "", "HTTP/1.1 401"),
+    ])
+    .await;
+}
+
+#[tokio::test]
+async fn the_global_lists_of_ingress_nginx_apply() {
+    let config = json!({"nginx": {"whitelist-source-range": "10.0.0.0/8", "block-cidrs": "10.0.0.9"}});
+    let settings = json!({"orlop.dev/forwarded-headers-from": "127.0.0.1", "orlop.dev/ingress-nginx-config": config.to_string()});
+    let class =
+        |metadata| (&CLASSES, json!({"metadata": metadata, "spec": {"controller": "orlop.dev/ingress"}}));
+    let classes =
+        vec![class(json!({"name": "orlop", "annotations": settings})), class(json!({"name": "nginx"}))];
+    let mut ingresses =
+        vec![ingress("a", "a.test/", ""), ingress("b", "b.test/", "whitelist-source-range=0.0.0.0/0")];
+    ingresses.iter_mut().for_each(|it| it["spec"]["ingressClassName"] = "nginx".into());
+    let site = Site::start(ingresses, classes).await;
+    site.check(&[
+        ("a.test/", "X-Forwarded-For: 10.0.0.1", "HTTP/1.1 200"),
+        ("a.test/", "X-Forwarded-For: 192.0.2.1", "HTTP/1.1 403"),
+        ("b.test/", "X-Forwarded-For: 192.0.2.1", "HTTP/1.1 200"),
+        ("b.test/", "X-Forwarded-For: 10.0.0.9", "HTTP/1.1 403"),
+    ])
+    .await;
 }
 
 #[tokio::test]

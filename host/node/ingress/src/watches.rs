@@ -1,5 +1,7 @@
 //! Watches the objects that routes are built from. Gateway API objects are watched once their CRDs are installed.
 
+use crate::hosts::uses::RoutingObjects;
+use crate::hosts::{ALLOWED_HOSTS, CLAIMED_HOSTS};
 use crate::items;
 use crate::own_node::{status_of, version};
 use orlop_apimachinery::{Gvr, Object};
@@ -16,6 +18,7 @@ pub(crate) static INGRESSES: Gvr = Gvr::new("networking.k8s.io", "v1", "ingresse
 pub(crate) static GATEWAY_CLASSES: Gvr = Gvr::new(GATEWAY_API, "v1", "gatewayclasses");
 pub(crate) static GATEWAYS: Gvr = Gvr::new(GATEWAY_API, "v1", "gateways");
 pub(crate) static HTTP_ROUTES: Gvr = Gvr::new(GATEWAY_API, "v1", "httproutes");
+pub(crate) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
 pub(crate) static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
@@ -91,8 +94,9 @@ pub(crate) struct Watches {
     pub(crate) classes: Cache,
     pub(crate) ingresses: Cache,
     pub(crate) gateway_api: Option<GatewayApi>,
-    /// Nodes are watched only once there is a route.
+    /// Nodes and Namespaces are watched only once there is a route.
     pub(crate) nodes: Option<Cache>,
+    namespaces: Option<Cache>,
     definition: Cache,
 }
 
@@ -118,6 +122,7 @@ impl Watches {
             ingresses: watcher.watch(&INGRESSES),
             gateway_api: None,
             nodes: None,
+            namespaces: None,
             definition,
         }
     }
@@ -125,20 +130,35 @@ impl Watches {
     /// Starts and stops the watches that depend on other objects. An empty `node` watches all nodes. Returns whether
     /// the required caches are synced.
     pub(crate) fn update_watches(&mut self, watcher: &Watcher, node: &str) -> bool {
-        let start = || {
+        let has_gateway_api = !self.definition.is_empty();
+        if self.namespaces.is_none() && (has_gateway_api || !self.ingresses.is_empty()) {
+            let facts = |namespace: &Option<Arc<Object>>| {
+                let hosts = |it: &Object| [ALLOWED_HOSTS, CLAIMED_HOSTS].map(|key| it.annotation(key));
+                namespace.as_ref().map(|it| (it.meta().labels.clone(), hosts(it)))
+            };
+            let matters = move |delta: &Delta| facts(&delta.old) != facts(&delta.new);
+            self.namespaces = Some(watcher.watch_with(&NAMESPACES, "", "", matters));
+        }
+
+        let start = |namespaces: &Cache| {
             let (watcher, ends) = watcher.part();
             GatewayApi {
                 classes: watcher.watch(&GATEWAY_CLASSES),
                 gateways: watcher.watch(&GATEWAYS),
                 routes: watcher.watch(&HTTP_ROUTES),
                 grants: watcher.watch(&Gvr::new(GATEWAY_API, "v1beta1", "referencegrants")),
-                namespaces: watcher.watch(&Gvr::new("", "v1", "namespaces")),
+                namespaces: namespaces.clone(),
                 _ends: ends,
             }
         };
-        self.gateway_api =
-            (!self.definition.is_empty()).then(|| self.gateway_api.take().unwrap_or_else(start));
-        if self.nodes.is_none() && (self.gateway_api.is_some() || !self.ingresses.is_empty()) {
+        let running = self.gateway_api.take();
+        self.gateway_api = self
+            .namespaces
+            .as_ref()
+            .filter(|_| has_gateway_api)
+            .map(|it| running.unwrap_or_else(|| start(it)));
+
+        if self.nodes.is_none() && self.namespaces.is_some() {
             let facts = |node: &Option<Arc<Object>>| {
                 node.as_ref()
                     .map(|node| (node.meta().labels.clone(), ready_at(node), version(node), status_of(node)))
@@ -150,7 +170,23 @@ impl Watches {
         [&self.classes, &self.ingresses, &self.definition]
             .into_iter()
             .chain(&self.nodes)
+            .chain(&self.namespaces)
             .all(|cache| cache.resource_version() > 0)
+    }
+
+    /// Returns the objects that decide who can use a host.
+    pub(crate) fn objects(&self) -> RoutingObjects {
+        // Without the Namespaces, an Ingress could get another namespace's host.
+        let Some(namespaces) = &self.namespaces else { return RoutingObjects::default() };
+        let api = self.gateway_api.as_ref().filter(|api| api.is_known());
+        RoutingObjects {
+            namespaces: namespaces.list(),
+            ingress_classes: self.classes.list(),
+            ingresses: self.ingresses.list(),
+            gateway_classes: api.map(|api| api.classes.list()).unwrap_or_default(),
+            gateways: api.map(|api| api.gateways.list()).unwrap_or_default(),
+            http_routes: api.map(|api| api.routes.list()).unwrap_or_default(),
+        }
     }
 }
 

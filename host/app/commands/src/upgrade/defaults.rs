@@ -1,6 +1,7 @@
 //! Names what the defaults of this release change in a cluster that still runs the previous one.
 
 mod tenants;
+mod ingress;
 
 use anyhow::Result;
 use orlop_apimachinery::Gvr;
@@ -42,6 +43,7 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     }
 
     warnings.extend(tenants::warnings(client).await?);
+    warnings.extend(ingress::warnings(client).await?);
     Ok(warnings)
 }
 

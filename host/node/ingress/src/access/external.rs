@@ -102,7 +102,7 @@ impl External {
             target.split_once('?').map_or((target.as_str(), None), |(path, query)| (path, Some(query)));
         let path = normalize(path)?;
         let route = if is_same_host {
-            served.table.load().ingress_rule(&action.host, &path).ok()?.cloned()
+            served.table.load().ingress_rule(&action.host, &path, context.origin.is_https).ok()?.cloned()
         } else {
             None
         };

@@ -29,10 +29,10 @@ const DOMAINS: [&str; 20] = [
 /// filters are defined elsewhere, so they may do either.
 const RESTRICTING_WORDS: &str = "auth authn authz authentication authorization authenticated basicauth oauth oauth2 oidc \
     openid saml ldap jwt apikey mtls satisfy acl allowed allowlist whitelist denylist blacklist blocklist \
-    middleware middlewares plugin plugins policies";
+    middleware middlewares plugin plugins policies modsecurity owasp waf csrf internal private conditions snis";
 
 /// Like the words above, for phrases of several words.
-const RESTRICTING_PHRASES: [&str; 16] = [
+const RESTRICTING_PHRASES: [&str; 22] = [
     "allow-list",
     "white-list",
     "deny-list",
@@ -49,11 +49,17 @@ const RESTRICTING_PHRASES: [&str; 16] = [
     "skipper-routes",
     "deny-ip",
     "allow-ip",
+    "allow-methods",
+    "block-",
+    "app-protect",
+    "security-prefix-lists",
+    "listen-ports",
+    "frontend-ip",
 ];
 
 /// Words in an nginx or HAProxy snippet that reject clients.
 const RESTRICTING_DIRECTIVES: &str =
-    "allow deny reject silent-drop tarpit auth satisfy internal include ssl_verify_client 401 403 404 444";
+    "allow deny reject silent-drop tarpit auth satisfy internal include ssl_verify_client limit_except";
 
 /// How an annotation of another controller is treated.
 #[derive(Debug, PartialEq, Eq)]
@@ -64,39 +70,70 @@ pub(super) enum Foreign {
     RestrictsAccess,
 }
 
-/// `None` unless the annotation is for another ingress controller.
-pub(super) fn classify(key: &str, value: &str) -> Option<Foreign> {
-    let (key, value) = (key.to_ascii_lowercase(), value.trim().to_ascii_lowercase());
+/// Returns the name of an annotation for another ingress controller, in lower case and with `-` between its words.
+pub(super) fn foreign_name(key: &str) -> Option<String> {
+    let key = key.to_ascii_lowercase();
     // Traefik 1 also accepted names without a domain.
     let (domain, name) =
         key.split_once('/').or_else(|| Some(("traefik.io", key.strip_prefix("traefik.")?)))?;
     let is_known =
         |known: &&str| domain.strip_suffix(known).is_some_and(|sub| sub.is_empty() || sub.ends_with('.'));
-    if !domain.split(['.', '-']).any(|label| label == "ingress") && !DOMAINS.iter().any(is_known) {
-        return None;
-    }
-    Some(if restricts(&name.replace(['.', '_'], "-"), &value) {
-        Foreign::RestrictsAccess
-    } else {
-        Foreign::Ignored
+    let is_foreign = domain.split(['.', '-']).any(|label| label == "ingress") || DOMAINS.iter().any(is_known);
+    is_foreign.then(|| name.replace(['.', '_'], "-"))
+}
+
+/// `None` unless the annotation is for another ingress controller.
+pub(super) fn classify(key: &str, value: &str) -> Option<Foreign> {
+    let name = foreign_name(key)?;
+    let value = value.trim().to_ascii_lowercase();
+    // Kong's routes match only requests with these methods and headers.
+    let is_condition = key == "konghq.com/methods" || key.starts_with("konghq.com/headers.");
+    Some(if is_condition || restricts(&name, &value) { Foreign::RestrictsAccess } else { Foreign::Ignored })
+}
+
+/// Whether an annotation restricts access to the whole host, also for the paths of other Ingresses.
+pub(super) fn restricts_host(key: &str, value: &str) -> bool {
+    let is_of_host = |name: String| {
+        ["auth-tls-secret", "server-snippet", "server-snippets", "router-tls-options"]
+            .contains(&name.as_str())
+    };
+    foreign_name(key).is_some_and(is_of_host) && classify(key, value) == Some(Foreign::RestrictsAccess)
+}
+
+fn is_in(list: &str, word: &str) -> bool {
+    list.split_whitespace().any(|listed| listed == word)
+}
+
+/// Whether an nginx or HAProxy snippet rejects clients.
+pub(crate) fn snippet_restricts(snippet: &str) -> bool {
+    let snippet = snippet.to_ascii_lowercase();
+    let words = snippet.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-');
+
+    let mut previous = "";
+    words.filter(|word| !word.is_empty()).any(|word| {
+        let is_returned = std::mem::replace(&mut previous, word) == "return";
+        is_in(RESTRICTING_DIRECTIVES, word)
+            || matches!(word, "401" | "403" | "404" | "444")
+            || is_returned && word.parse::<u16>().is_ok_and(|status| status >= 400)
+            || ["auth_", "http_auth", "access_by_lua", "rewrite_by_lua", "secure_link", "modsecurity"]
+                .iter()
+                .any(|start| word.starts_with(start))
     })
 }
 
 fn restricts(name: &str, value: &str) -> bool {
-    let is_in = |list: &str, word: &str| list.split_whitespace().any(|listed| listed == word);
     let has = |word: &str| name.split('-').any(|own| own == word);
-    if matches!(value, "" | "false" | "off" | "none") {
-        return false;
+    match (name, value) {
+        (_, "" | "false" | "off" | "none") => return false,
+        ("scheme", _) => return value == "internal",
+        ("tls-minimum-protocol-version", _) => return value == "1.3",
+        ("router-pathmatcher", _) => return value != "pathprefix",
+        _ if has("snippet") || has("snippets") || name.starts_with("config-") => {
+            return has("modsecurity") || snippet_restricts(value);
+        }
+        _ => {}
     }
-    if has("snippet") || has("snippets") || name.starts_with("config-") {
-        let mut words = value.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-');
-        return words.any(|word| {
-            is_in(RESTRICTING_DIRECTIVES, word)
-                || ["auth_", "http_auth", "access_by_lua", "secure_link"]
-                    .iter()
-                    .any(|start| word.starts_with(start))
-        });
-    }
+
     // Rate limit exemptions, CORS origins and a list that allows everyone do not restrict access.
     let is_allow_list = ["allow", "white", "inbound"].iter().any(|word| name.contains(word));
     if has("limit")
@@ -149,6 +186,14 @@ mod tests {
             k8s.apisix.apache.org/blocklist-source-range
             ingress.pomerium.io/policy
             ingress.pomerium.io/allowed_users
+            N/enable-modsecurity=true
+            N/configuration-snippet=if ($country != DE) { return 451; }
+            alb.ingress.kubernetes.io/scheme=internal
+            alb.ingress.kubernetes.io/conditions.web
+            appgw.ingress.kubernetes.io/use-private-ip=true
+            k8s.apisix.apache.org/http-block-methods
+            konghq.com/methods=GET
+            traefik.ingress.kubernetes.io/router.pathmatcher=Path
             zalando.org/skipper-filter",
         );
     }
@@ -164,7 +209,10 @@ mod tests {
             N/whitelist-source-range=0.0.0.0/0, ::/0
             N/configuration-snippet=more_set_headers \"Access-Control-Allow-Headers: Authorization\";
             alb.ingress.kubernetes.io/ssl-policy
-            traefik.ingress.kubernetes.io/router.entrypoints",
+            alb.ingress.kubernetes.io/scheme=internet-facing
+            N/cors-allow-methods=GET
+            N/server-snippet=keepalive_timeout 500;
+            traefik.ingress.kubernetes.io/router.priority",
         );
         check(
             None,

@@ -2,7 +2,7 @@
 
 use super::Builder;
 use super::annotations::{Foreign, classify};
-use super::ingress::{HTTP, rules};
+use super::ingress::{HTTP, HTTPS, rules};
 use super::nginx::Reader;
 use crate::table::Route;
 use crate::text;
@@ -28,7 +28,8 @@ impl Builder<'_> {
         }
 
         let mut main_rules = HashMap::new();
-        if let Some(port) = self.table.ports.get_mut(&HTTP) {
+        for number in [HTTPS, HTTP] {
+            let Some(port) = self.table.ports.get_mut(&number) else { continue };
             port.sort();
             for (host, routes) in port.routes.iter() {
                 for route in routes {

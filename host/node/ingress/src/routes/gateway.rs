@@ -1,9 +1,10 @@
 //! GatewayClasses, Gateways and their listeners. All Gateways share the ports of the nodes.
 
-use super::{Builder, age, by_age};
+use super::{Builder, by_age};
 use crate::certificates::Certificate;
+use crate::hosts::Api;
 use crate::settings::CONTROLLER;
-use crate::table::Port;
+use crate::table::{HostCertificate, Port};
 use crate::watches::{GATEWAY_API, GATEWAY_CLASSES, GATEWAYS, GatewayApi};
 use crate::{Key, items, port, text};
 use orlop_apimachinery::Object;
@@ -85,14 +86,14 @@ pub(super) fn follow(
     Ok((namespace.to_owned(), name.to_owned()))
 }
 
-/// Returns whether a listener of a Gateway in `home` allows routes from `namespace`.
-pub(super) fn allows(api: &GatewayApi, home: &str, listener: &Value, namespace: &str) -> bool {
+/// Returns whether a listener of a Gateway in `home` allows routes from `namespace`, whose Namespace is `object`.
+pub(crate) fn allows(home: &str, listener: &Value, namespace: &str, object: Option<&Object>) -> bool {
     let allowed = &listener["allowedRoutes"]["namespaces"];
     match text(&allowed["from"]) {
         "All" => true,
         "Selector" => Selector::from_label_selector(&allowed["selector"])
             .ok()
-            .zip(api.namespaces.get("", namespace))
+            .zip(object)
             .is_some_and(|(selector, it)| selector.matches(&it.meta().labels)),
         _ => namespace == home,
     }
@@ -122,6 +123,12 @@ fn conflict(listeners: &Value, own: &Value) -> Option<ConditionFailure> {
 
 fn parameters(reference: &Value) -> Option<ConditionFailure> {
     reference.is_object().then(|| ("InvalidParameters", "parametersRef is not supported".to_owned()))
+}
+
+/// Returns a TLS setting of a listener that can require client certificates or exclude clients.
+fn unsupported_tls(tls: &Value) -> Option<&'static str> {
+    let is_set = |field: &&str| tls[*field].as_object().is_some_and(|entries| !entries.is_empty());
+    ["frontendValidation", "options"].into_iter().find(is_set)
 }
 
 fn refusal(spec: &Value) -> Option<ConditionFailure> {
@@ -162,7 +169,7 @@ impl Builder<'_> {
             }
         }
         for gateway in &gateways {
-            gateway.listeners.iter().for_each(|listener| self.isolate(api, &gateway.object, listener));
+            gateway.listeners.iter().for_each(|listener| self.isolate(listener));
         }
         for (object, route) in by_age(&api.routes) {
             self.http_route(api, &grants, &mut gateways, &object, &route);
@@ -172,33 +179,15 @@ impl Builder<'_> {
         }
     }
 
-    /// Reserves a listener's hostname against the routes of broader listeners, and against newer Ingresses in
-    /// namespaces that it does not allow. This also applies while the listener is not served because it has no
-    /// certificate.
-    fn isolate(&mut self, api: &GatewayApi, gateway: &Object, listener: &Listener) {
+    /// Reserves a listener's hostname against the routes of broader listeners. This also applies while the listener is
+    /// not served because of its TLS settings.
+    fn isolate(&mut self, listener: &Listener) {
         let (spec, hostname) = (&listener.spec, text(&listener.spec["hostname"]));
         let served = port(&spec["port"]).and_then(|number| self.table.ports.get_mut(&number));
-        let is_tls = spec["protocol"] == "HTTPS";
-        let Some(served) = served.filter(|port| listener.refusal.is_none() && port.is_tls == is_tls) else {
-            return;
-        };
-        served.listeners.at(hostname).push(hostname.into());
-        served.routes.at(hostname).retain(|route| {
-            let stays = hostname.is_empty()
-                || age(&route.source) < age(gateway)
-                || route.source.namespace() == gateway.namespace()
-                || allows(api, gateway.namespace(), spec, route.source.namespace());
-            if !stays {
-                let message = format!(
-                    "{hostname} on port {} belongs to a listener of the older Gateway {}/{}; its rules have no effect there",
-                    spec["port"],
-                    gateway.namespace(),
-                    gateway.name()
-                );
-                self.findings.warn(&route.source, "Conflict", message);
-            }
-            stays
-        });
+        let has_protocol = |port: &&mut Port| spec["protocol"] == if port.is_tls { "HTTPS" } else { "HTTP" };
+        if let Some(served) = served.filter(has_protocol).filter(|_| listener.conflict.is_none()) {
+            served.listeners.at(hostname).push(hostname.into());
+        }
     }
 
     fn listener(
@@ -248,6 +237,14 @@ impl Builder<'_> {
         if conflict.is_some() {
             return Listener { refusal: conflict.clone(), conflict, takes_http_routes: false, ..this };
         }
+        if let Some(field) = unsupported_tls(&spec["tls"]) {
+            let message = format!(
+                "the listener {} is not served, because tls.{field} is not supported and may restrict access; remove it",
+                text(&spec["name"])
+            );
+            self.findings.refuse(gateway, "UnsupportedAccessControl", message.clone());
+            return Listener { refusal: Some(("UnsupportedValue", message)), ..this };
+        }
         let (is_tls, mut certificates) = (protocol == "HTTPS", Vec::new());
         for reference in items(&spec["tls"]["certificateRefs"]) {
             let failure =
@@ -256,7 +253,11 @@ impl Builder<'_> {
                         let (certificate, failure) =
                             self.secrets.certificates.get(self.watcher, &key, Certificate::problem);
                         if certificate.key.load().is_some() {
-                            certificates.push(certificate);
+                            certificates.push(HostCertificate {
+                                certificate,
+                                source: gateway.clone(),
+                                api: Api::Gateway,
+                            });
                         }
                         failure.map(|why| ("InvalidCertificateRef", why))
                     });

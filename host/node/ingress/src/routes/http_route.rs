@@ -1,5 +1,6 @@
 //! Translates HTTPRoutes into rules and attaches them to listeners.
 
+use super::annotations::{Foreign, classify};
 use super::gateway::{ConditionFailure, Gateway, allows, condition, follow};
 use super::{Builder, DEFAULT_IDLE_TIMEOUT, timeout};
 use crate::filters::{Filters, Unsupported};
@@ -17,6 +18,34 @@ fn intersection<'a>(one: &'a str, other: &'a str) -> Option<&'a str> {
         wide.is_empty() || wide == narrow || wide.strip_prefix('*').is_some_and(|end| narrow.ends_with(end))
     };
     covers(one, other).then_some(other).or(covers(other, one).then_some(one))
+}
+
+/// Returns the namespace and name of the Gateway that a route's parent reference names, if it names a Gateway.
+pub(crate) fn gateway_of<'a>(parent: &'a Value, namespace: &'a str) -> Option<(&'a str, &'a str)> {
+    let is_gateway = parent["kind"].as_str().is_none_or(|kind| kind == "Gateway")
+        && parent["group"].as_str().is_none_or(|group| group == GATEWAY_API);
+    is_gateway.then(|| (parent["namespace"].as_str().unwrap_or(namespace), text(&parent["name"])))
+}
+
+/// Whether a parent reference selects a listener of its Gateway.
+pub(crate) fn names_listener(parent: &Value, listener: &Value) -> bool {
+    [("sectionName", "name"), ("port", "port")]
+        .iter()
+        .all(|(declared, own)| parent.get(declared).is_none_or(|declared| *declared == listener[own]))
+}
+
+/// Returns the hosts that a route gets from a listener.
+pub(crate) fn attachment_hosts<'a>(route: &'a Value, listener: &'a Value) -> Vec<&'a str> {
+    let names = &route["spec"]["hostnames"];
+    let hosts = items(names).map(text).chain(names[0].is_null().then_some(""));
+    hosts.filter_map(|host| intersection(host, text(&listener["hostname"]))).collect()
+}
+
+/// Returns an annotation with the access control of another controller.
+fn restricting_annotation(route: &Value) -> Option<&str> {
+    let mut annotations = route["metadata"]["annotations"].as_object().into_iter().flatten();
+    let found = annotations.find(|(key, value)| classify(key, text(value)) == Some(Foreign::RestrictsAccess));
+    found.map(|(key, _)| key.as_str())
 }
 
 fn matching(declared: &Value) -> Result<Match, Unsupported> {
@@ -53,22 +82,26 @@ impl Builder<'_> {
             items(&route["status"]["parents"]).cloned().partition(|one| one["controllerName"] == CONTROLLER);
         let foreign = parents.len();
         for parent in items(&route["spec"]["parentRefs"]) {
-            let is_gateway = parent["kind"].as_str().is_none_or(|kind| kind == "Gateway")
-                && parent["group"].as_str().is_none_or(|group| group == GATEWAY_API);
-            let named = (parent["namespace"].as_str().unwrap_or(object.namespace()), text(&parent["name"]));
-            let Some(gateway) = gateways
-                .iter_mut()
-                .find(|it| is_gateway && (it.object.namespace(), it.object.name()) == named)
+            let named = gateway_of(parent, object.namespace());
+            let Some(gateway) =
+                gateways.iter_mut().find(|it| Some((it.object.namespace(), it.object.name())) == named)
             else {
                 continue;
             };
             let mut unresolved = None;
-            let refusal = match self.rules(grants, object, &route["spec"], &mut unresolved) {
+            let annotation = restricting_annotation(route);
+            let rules = match annotation {
+                Some(key) => Err(format!("the annotation {key} is not supported")),
+                None => {
+                    self.rules(grants, object, &route["spec"], &mut unresolved).map_err(|it| it.to_string())
+                }
+            };
+            let refusal = match rules {
                 Ok(routes) => self.attach(api, gateway, parent, route, &routes, true),
                 Err(error) => {
-                    let closed = self.closed_rules(object, &route["spec"]);
+                    let closed = self.closed_rules(object, &route["spec"], annotation);
                     self.attach(api, gateway, parent, route, &closed, false);
-                    Some(("UnsupportedValue", error.to_string()))
+                    Some(("UnsupportedValue", error))
                 }
             };
             let old = old.iter().find(|old| old["parentRef"] == *parent).unwrap_or(&Value::Null);
@@ -83,9 +116,9 @@ impl Builder<'_> {
         }
     }
 
-    /// Returns the rules of a rejected route that have a filter which may authenticate. Their requests get status 403
-    /// instead of falling through to a broader route.
-    fn closed_rules(&mut self, object: &Arc<Object>, spec: &Value) -> Vec<Route> {
+    /// Returns the rules of a rejected route that have a filter which may authenticate, or all rules if it has
+    /// a restricting `annotation`. Their requests get status 403 instead of falling through to a broader route.
+    fn closed_rules(&mut self, object: &Arc<Object>, spec: &Value, annotation: Option<&str>) -> Vec<Route> {
         let is_guarded = |rule: &&Value| {
             let lists = items(&rule["backendRefs"]).chain([*rule]).map(|owner| &owner["filters"]);
             lists
@@ -93,7 +126,7 @@ impl Builder<'_> {
                 .any(|filter| matches!(text(&filter["type"]), "ExtensionRef" | "ExternalAuth"))
         };
         let mut routes = Vec::new();
-        for rule in items(&spec["rules"]).filter(is_guarded) {
+        for rule in items(&spec["rules"]).filter(|rule| annotation.is_some() || is_guarded(rule)) {
             for declared in
                 items(&rule["matches"]).chain(rule["matches"][0].is_null().then_some(&Value::Null))
             {
@@ -105,8 +138,11 @@ impl Builder<'_> {
             }
         }
         if !routes.is_empty() {
-            let message = "rules with an ExtensionRef or ExternalAuth filter respond with status 403: these filters are not supported";
-            self.findings.warn(object, "UnsupportedAccessControl", message.to_owned());
+            let message = match annotation {
+                Some(key) => format!("all requests get status 403, because {key} is not supported; remove it to allow all clients"),
+                None => "rules with an ExtensionRef or ExternalAuth filter respond with status 403: these filters are not supported".to_owned(),
+            };
+            self.findings.refuse(object, "UnsupportedAccessControl", message);
         }
         routes
     }
@@ -179,18 +215,15 @@ impl Builder<'_> {
         routes: &[Route],
         is_accepted: bool,
     ) -> Option<ConditionFailure> {
-        let (namespace, names) = (text(&route["metadata"]["namespace"]), &route["spec"]["hostnames"]);
+        let namespace = text(&route["metadata"]["namespace"]);
         let home = gateway.object.namespace();
-        let is_named = |spec: &Value| {
-            [("sectionName", "name"), ("port", "port")]
-                .iter()
-                .all(|(declared, own)| parent.get(declared).is_none_or(|declared| *declared == spec[own]))
-        };
-        let mut listeners: Vec<_> = gateway.listeners.iter_mut().filter(|it| is_named(&it.spec)).collect();
+        let mut listeners: Vec<_> =
+            gateway.listeners.iter_mut().filter(|it| names_listener(parent, &it.spec)).collect();
         if listeners.is_empty() {
             return Some(("NoMatchingParent", "the Gateway has no such listener".to_owned()));
         }
-        listeners.retain(|it| it.takes_http_routes && allows(api, home, &it.spec, namespace));
+        let object = api.namespaces.get("", namespace);
+        listeners.retain(|it| it.takes_http_routes && allows(home, &it.spec, namespace, object.as_deref()));
         if listeners.is_empty() {
             return Some(("NotAllowedByListeners", format!("no listener allows HTTPRoutes of {namespace}")));
         }
@@ -199,9 +232,7 @@ impl Builder<'_> {
             "no listener matches any of the route's hostnames".to_owned(),
         ));
         for listener in listeners {
-            let hosts = items(names).map(text).chain(names[0].is_null().then_some(""));
-            let hosts: Vec<&str> =
-                hosts.filter_map(|host| intersection(host, text(&listener.spec["hostname"]))).collect();
+            let hosts = attachment_hosts(route, &listener.spec);
             if !hosts.is_empty() {
                 (listener.attached, failure) = (listener.attached + usize::from(is_accepted), None);
             }

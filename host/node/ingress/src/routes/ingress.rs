@@ -1,28 +1,30 @@
 //! Translates Ingresses into routes on ports 80 and 443.
 
-use super::annotations::{Foreign, classify};
-use super::nginx::{PREFIX, Reader};
-use super::{Builder, DEFAULT_IDLE_TIMEOUT, by_age, timeout};
+use super::annotations::{Foreign, classify, restricts_host};
+use super::nginx::{ClassAccess, PREFIX, Reader};
+use super::schemes::Schemes;
+use super::{Builder, DEFAULT_IDLE_TIMEOUT, timeout};
 use crate::backends::{Backend, BackendError, Protocol};
 use crate::certificates::Certificate;
 use crate::filters::Filters;
+use crate::hosts::uses::class;
+use crate::hosts::{Api, Owners};
+use crate::nginx_config::NGINX;
 use crate::policy::Policy;
 use crate::settings::{CLASS, CONTROLLER};
-use crate::table::{Action, Match, Port, Route, Spellings, Syntax, pattern_start};
+use crate::table::{Action, HostCertificate, Match, Port, Route, Spellings, Syntax, pattern_start};
 use crate::template::Template;
 use crate::watches::{INGRESSES, Watches};
 use crate::{items, text};
 use http::StatusCode;
 use orlop_apimachinery::Object;
 use serde_json::{Value, json};
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 pub(super) const HTTP: u16 = 80;
-const HTTPS: u16 = 443;
-/// Ingresses of this class get the defaults of ingress-nginx.
-const NGINX: &str = "nginx";
+pub(super) const HTTPS: u16 = 443;
 
 pub(super) struct Rule<'a> {
     pub(super) host: &'a str,
@@ -60,38 +62,72 @@ fn hosts(spec: &Value) -> impl Iterator<Item = &str> {
     items(&spec["rules"]).map(|rule| text(&rule["host"]))
 }
 
-fn class(ingress: &Value) -> Option<&str> {
-    ingress["spec"]["ingressClassName"]
-        .as_str()
-        .or(ingress["metadata"]["annotations"]["kubernetes.io/ingress.class"].as_str())
+pub(crate) fn is_canary(ingress: &Value) -> bool {
+    Reader::new(&ingress["metadata"]["annotations"]).flag("canary") == Some(true)
 }
 
-/// The settings that Ingresses in one namespace share for a host. Both sets hold namespace and host.
-#[derive(Default)]
+/// Returns a function from a host to the one that `from-to-www-redirect` redirects to it, if there is one.
+pub(crate) fn www_alias(annotations: &Value) -> impl Fn(&str) -> Option<String> {
+    let redirects = Reader::new(annotations).flag("from-to-www-redirect") == Some(true);
+    move |host| {
+        (redirects && !host.is_empty() && !host.starts_with('*'))
+            .then(|| host.strip_prefix("www.").map_or_else(|| format!("www.{host}"), str::to_owned))
+    }
+}
+
+/// The settings that the Ingresses of a host share.
 struct HostModes<'a> {
-    /// The hosts in a `tls` section.
-    tls: HashSet<(&'a str, &'a str)>,
-    /// As in ingress-nginx, one `use-regex` or `rewrite-target` turns all paths of a host into regular expressions.
+    owners: &'a Owners,
+    /// The hosts in a `tls` section, each with the namespaces of those Ingresses.
+    tls: HashMap<&'a str, HashSet<&'a str>>,
+    /// Namespace and host. As in ingress-nginx, one `use-regex` or `rewrite-target` turns all paths of a host into
+    /// regular expressions.
     regex: HashSet<(&'a str, &'a str)>,
+    /// The Ingress and its annotation that close a whole host, by [`closed_key`].
+    closed: HashMap<(&'a str, &'a str), (&'a Object, &'a str)>,
+}
+
+/// Rules without a host have no owner, so a namespace can close only its own.
+fn closed_key<'a>(namespace: &'a str, host: &'a str) -> (&'a str, &'a str) {
+    (if host.is_empty() { namespace } else { "" }, host)
 }
 
 impl<'a> HostModes<'a> {
-    fn add(&mut self, namespace: &'a str, ingress: &'a Value) {
-        let (spec, mut reader) = (&ingress["spec"], Reader::new(&ingress["metadata"]["annotations"]));
-        for tls in items(&spec["tls"]) {
-            self.tls.extend(items(&tls["hosts"]).map(|host| (namespace, text(host))));
-        }
-        if items(&spec["tls"]).any(|tls| tls["hosts"][0].is_null()) {
-            self.tls.extend(hosts(spec).map(|host| (namespace, host)));
+    fn new(owners: &'a Owners) -> Self {
+        Self { owners, tls: HashMap::new(), regex: HashSet::new(), closed: HashMap::new() }
+    }
+
+    fn add(&mut self, object: &'a Object, ingress: &'a Value) {
+        let namespace = object.namespace();
+        let (spec, annotations) = (&ingress["spec"], &ingress["metadata"]["annotations"]);
+
+        let named = items(&spec["tls"]).flat_map(|tls| items(&tls["hosts"])).map(text);
+        let covers_all = items(&spec["tls"]).any(|tls| tls["hosts"][0].is_null());
+        for host in named.chain(hosts(spec).filter(|_| covers_all)) {
+            self.tls.entry(host).or_default().insert(namespace);
         }
 
+        let mut reader = Reader::new(annotations);
         let regex = rules(spec).into_iter().filter(|rule| !rule.is_default && reader.uses_regex(rule.path));
         self.regex.extend(regex.map(|rule| (namespace, rule.host)));
+
+        let mut annotations = annotations.as_object().into_iter().flatten();
+        if let Some((key, _)) = annotations.find(|(key, value)| restricts_host(key, text(value))) {
+            for host in hosts(spec).filter(|host| self.owners.admits(host, namespace, Api::Ingress)) {
+                self.closed.entry(closed_key(namespace, host)).or_insert((object, key));
+            }
+        }
+    }
+
+    /// Returns the namespaces with a `tls` section for a host, and for its wildcard.
+    fn tls_namespaces(&self, host: &str) -> impl Iterator<Item = &HashSet<&'a str>> {
+        let wildcard =
+            host.split_once('.').and_then(|(_, parent)| self.tls.get(format!("*.{parent}").as_str()));
+        self.tls.get(host).into_iter().chain(wildcard)
     }
 
     fn has_tls(&self, namespace: &str, host: &str) -> bool {
-        let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));
-        std::iter::once(host).chain(wildcard.as_deref()).any(|name| self.tls.contains(&(namespace, name)))
+        self.tls_namespaces(host).any(|namespaces| namespaces.contains(namespace))
     }
 }
 
@@ -102,26 +138,72 @@ struct Common<'a> {
     idle_timeout: Option<Duration>,
     is_nginx_class: bool,
     is_closed: bool,
+    schemes: Schemes<'a>,
     redirects_always: bool,
-    /// Only for hosts in a `tls` section.
+    /// Only for hosts in a `tls` section of the namespace.
     redirects_with_tls: bool,
+    /// The Ingress asks for credentials, so it redirects wherever there is TLS.
+    protects_credentials: bool,
+    has_default_certificate: bool,
+    has_tls_section: bool,
 }
 
 impl Common<'_> {
     fn requires_https(&self, modes: &HostModes<'_>, host: &str) -> bool {
-        self.redirects_always || self.redirects_with_tls && modes.has_tls(self.object.namespace(), host)
+        let is_admitted = |namespace: &&str| modes.owners.admits(host, namespace, Api::Ingress);
+        let has_any_tls = || {
+            self.has_default_certificate
+                || host.is_empty() && self.has_tls_section
+                || modes.has_tls(self.object.namespace(), host)
+                || !host.is_empty() && modes.tls_namespaces(host).flatten().any(is_admitted)
+        };
+        self.redirects_always
+            || self.redirects_with_tls && modes.has_tls(self.object.namespace(), host)
+            || self.protects_credentials && has_any_tls()
+    }
+}
+
+/// A route on a port on which its Ingress is not served. It keeps requests from broader rules, and is added last, so that
+/// it yields to an equal rule.
+struct Guard {
+    port: u16,
+    host: String,
+    route: Route,
+}
+
+fn route(object: &Arc<Object>, when: Match, action: Action) -> Route {
+    Route { when: Match { one_label: true, ..when }, action: Arc::new(action), source: object.clone() }
+}
+
+fn guard(schemes: &Schemes<'_>, host: &str, route: Route) -> Option<Guard> {
+    match (schemes.excludes_http, schemes.excludes_https) {
+        // It redirects, because it requires HTTPS.
+        (true, false) => Some(Guard { port: HTTP, host: host.to_owned(), route }),
+        (false, true) if route.action.spellings.is_some() => {
+            let Action { spellings, counts, .. } = &*route.action;
+            let closed = Action {
+                is_closed: true,
+                spellings: spellings.clone(),
+                counts: counts.clone(),
+                ..Action::default()
+            };
+            Some(Guard {
+                port: HTTPS,
+                host: host.to_owned(),
+                route: Route { action: Arc::new(closed), ..route },
+            })
+        }
+        _ => None,
     }
 }
 
 impl Builder<'_> {
-    pub(super) fn ingresses(&mut self, watches: &Watches) {
-        let all = self.served_ingresses(watches);
-        let (canaries, main): (Vec<_>, Vec<_>) = all
-            .iter()
-            .partition(|(_, it)| Reader::new(&it["metadata"]["annotations"]).flag("canary") == Some(true));
-        let mut modes = HostModes::default();
+    /// `all` has the Ingresses of our classes, oldest first.
+    pub(super) fn ingresses(&mut self, watches: &Watches, all: &[(Arc<Object>, Value)], owners: &Owners) {
+        let (canaries, main): (Vec<_>, Vec<_>) = all.iter().partition(|(_, it)| is_canary(it));
+        let mut modes = HostModes::new(owners);
         for (object, ingress) in main.iter().copied() {
-            modes.add(object.namespace(), ingress);
+            modes.add(object, ingress);
             self.secure(object, ingress);
         }
         if let Some(key) = self.table.settings.default_certificate.clone().filter(|_| !main.is_empty()) {
@@ -136,29 +218,39 @@ impl Builder<'_> {
             }
             self.https_port().default_certificate = Some(certificate);
         }
+
+        let configs = &self.table.settings.nginx_configs;
+        let classes: HashMap<String, ClassAccess> = (watches.classes.list().iter())
+            .map(|class| (class.name().to_owned(), ClassAccess::new(class, configs.get(class.name()))))
+            .collect();
+        let unrestricted = ClassAccess::default();
+        let access = |ingress| classes.get(class(ingress).unwrap_or(CLASS)).unwrap_or(&unrestricted);
+        if main.iter().any(|(_, ingress)| access(ingress).forces_https) {
+            self.https_port();
+        }
+
+        let mut guards = Vec::new();
         for (object, ingress) in main.iter().copied() {
-            self.ingress(object, ingress, &modes);
+            guards.extend(self.ingress(object, ingress, access(ingress), &modes));
         }
         self.canaries(&canaries);
-        for (object, ingress) in &all {
+        for Guard { port, host, route } in guards {
+            if let Some(port) = self.table.ports.get_mut(&port) {
+                port.add(&host, route);
+            }
+        }
+
+        for (object, ingress) in all {
             let balancer =
                 if self.addresses.is_empty() { json!({}) } else { json!({ "ingress": self.addresses }) };
             self.findings.status(&INGRESSES, object, ingress, json!({ "loadBalancer": balancer }));
         }
     }
 
-    /// Returns the Ingresses of our classes, oldest first.
-    fn served_ingresses(&mut self, watches: &Watches) -> Vec<(Arc<Object>, Value)> {
-        let (ours, others): (Vec<_>, Vec<_>) = by_age(&watches.classes)
-            .into_iter()
-            .partition(|(_, class)| class["spec"]["controller"] == CONTROLLER);
-        let is_default = others.is_empty()
-            || ours.iter().any(|(_, class)| {
-                class["metadata"]["annotations"]["ingressclass.kubernetes.io/is-default-class"] == "true"
-            });
-        let mut all = by_age(&watches.ingresses);
-        all.retain(|(object, ingress)| {
-            let Some(class) = class(ingress) else { return is_default };
+    /// Reports the Ingresses whose class does not exist.
+    pub(super) fn unknown_classes(&mut self, watches: &Watches, foreign: &[(Arc<Object>, Value)]) {
+        for (object, ingress) in foreign {
+            let Some(class) = class(ingress) else { continue };
             // The annotation needs no IngressClass, so another controller may serve the other names in it.
             let needs_class = class == NGINX || ingress["spec"]["ingressClassName"].is_string();
             if needs_class && watches.classes.get("", class).is_none() {
@@ -168,9 +260,7 @@ impl Builder<'_> {
                 );
                 self.findings.warn(object, "UnknownClass", message);
             }
-            ours.iter().any(|(own, _)| own.name() == class)
-        });
-        all
+        }
     }
 
     fn https_port(&mut self) -> &mut Port {
@@ -182,8 +272,9 @@ impl Builder<'_> {
     }
 
     fn secure(&mut self, object: &Arc<Object>, ingress: &Value) {
-        let is_forced =
-            Reader::new(&ingress["metadata"]["annotations"]).flag("force-ssl-redirect") == Some(true);
+        let annotations = &ingress["metadata"]["annotations"];
+        let is_forced = Reader::new(annotations).flag("force-ssl-redirect") == Some(true)
+            || Schemes::of(annotations).excludes_http;
         if is_forced || class(ingress) == Some(NGINX) || !ingress["spec"]["tls"][0].is_null() {
             self.https_port();
         }
@@ -198,15 +289,23 @@ impl Builder<'_> {
                 self.findings.warn(object, "InvalidCertificate", message);
             }
             for host in items(&tls["hosts"]).map(text).chain(tls["hosts"][0].is_null().then_some("")) {
-                self.https_port().certificates.at(host).push(certificate.clone());
+                let certificate = certificate.clone();
+                let entry = HostCertificate { certificate, source: object.clone(), api: Api::Ingress };
+                self.https_port().certificates.at(host).push(entry);
             }
         }
     }
 
-    fn ingress(&mut self, object: &Arc<Object>, ingress: &Value, modes: &HostModes<'_>) {
+    fn ingress(
+        &mut self,
+        object: &Arc<Object>,
+        ingress: &Value,
+        access: &ClassAccess,
+        modes: &HostModes<'_>,
+    ) -> Vec<Guard> {
         let (annotations, spec) = (&ingress["metadata"]["annotations"], &ingress["spec"]);
         let (mut reader, is_nginx_class) = (Reader::new(annotations), class(ingress) == Some(NGINX));
-        let mut policy = self.policy(object, &mut reader, is_nginx_class);
+        let mut policy = self.policy(object, &mut reader, is_nginx_class, access);
         let own_timeout =
             annotations["orlop.dev/timeout"].as_str().map(timeout).transpose().unwrap_or_else(|which| {
                 reader.ignored.push(format!("{which} is ignored; write it as 90s or 5m"));
@@ -219,60 +318,86 @@ impl Builder<'_> {
         }
         reader.flag("canary");
         reader.flag("use-regex");
+        reader.flag("from-to-www-redirect");
+        let is_admitted = |host: &str| modes.owners.admits(host, object.namespace(), Api::Ingress);
         let rules: Vec<_> = rules(spec)
             .into_iter()
             .map(|rule| (reader.upstream_host(object.namespace(), &rule.backend["service"]), rule))
             .collect();
-        let (app_root, redirects_www) =
-            (reader.app_root(), reader.flag("from-to-www-redirect") == Some(true));
-        let redirects_always = reader.flag("force-ssl-redirect") == Some(true)
-            || annotations["orlop.dev/redirect-to-https"] == "true";
-        let redirects_with_tls = reader.flag("ssl-redirect").unwrap_or(is_nginx_class);
-        let common = Common {
+        let app_root = reader.app_root();
+
+        let schemes = Schemes::of(annotations);
+        let ssl_redirect = reader.flag("ssl-redirect");
+        let mut common = Common {
             object,
             idle_timeout: own_timeout.unwrap_or(policy.read_timeout.or(Some(DEFAULT_IDLE_TIMEOUT))),
-            policy: Arc::new(policy),
             is_nginx_class,
-            is_closed: self.check_annotations(object, annotations, &reader),
-            redirects_always,
-            redirects_with_tls,
+            is_closed: false,
+            redirects_always: reader.flag("force-ssl-redirect").unwrap_or(access.forces_https)
+                || annotations["orlop.dev/redirect-to-https"] == "true"
+                || schemes.excludes_http,
+            redirects_with_tls: ssl_redirect.unwrap_or(is_nginx_class) || schemes.redirects_with_tls,
+            protects_credentials: policy.access.authenticates() && ssl_redirect != Some(false),
+            has_default_certificate: self.table.settings.default_certificate.is_some(),
+            has_tls_section: !spec["tls"][0].is_null(),
+            policy: Arc::new(policy),
+            schemes,
         };
-        for host in hosts(spec) {
+        if common.schemes.excludes_https {
+            let keys = common.schemes.read.join(", ");
+            if common.schemes.excludes_http {
+                reader.fatal.push(format!(
+                    "{keys} allows neither HTTP nor HTTPS; the only entry points are web and websecure"
+                ));
+            } else if common.protects_credentials
+                && hosts(spec).any(|host| common.requires_https(modes, host))
+            {
+                reader.fatal.push(format!("{keys} allows only HTTP, but passwords need HTTPS; allow HTTPS"));
+            }
+        }
+        common.is_closed = self.check_annotations(&common, annotations, &reader);
+
+        let alias = www_alias(annotations);
+        for host in hosts(spec).filter(|host| is_admitted(host)) {
             if let Some(location) = app_root.clone() {
                 self.redirect(&common, host, Match::path("/", true), (StatusCode::FOUND, location));
             }
-            let location = Template::parse(&format!("$scheme://{host}$request_uri"));
-            if let Some(location) =
-                location.filter(|_| redirects_www && !host.is_empty() && !host.starts_with('*'))
+            if let Some(other) = alias(host).filter(|other| is_admitted(other))
+                && let Some(location) = Template::parse(&format!("$scheme://{host}$request_uri"))
             {
-                let other = host.strip_prefix("www.").map_or_else(|| format!("www.{host}"), str::to_owned);
                 let when = Match { is_default: true, ..Match::default() };
                 self.redirect(&common, &other, when, (StatusCode::PERMANENT_REDIRECT, location));
             }
         }
-        for (upstream_host, rule) in rules {
-            self.rule(&common, &rule, upstream_host, modes, &mut reader);
-        }
+
+        let admitted = rules.into_iter().filter(|(_, rule)| is_admitted(rule.host));
+        admitted
+            .filter_map(|(upstream_host, rule)| self.rule(&common, &rule, upstream_host, modes, &mut reader))
+            .collect()
     }
 
     /// Adds a route that only redirects, unless an older route matches the same requests.
     fn redirect(&mut self, common: &Common<'_>, host: &str, when: Match, redirect: (StatusCode, Template)) {
         let policy = Arc::new(Policy { redirect: Some(redirect), ..Policy::default() });
         let action = Action { policy, counts: self.counts("Ingress", common.object), ..Action::default() };
-        self.add(common.object, host, when, action);
+        self.add(common, host, &route(common.object, when, action));
     }
 
-    /// Adds a route. Returns the older route that matches the same requests, if there is one.
-    fn add(&mut self, object: &Arc<Object>, host: &str, when: Match, action: Action) -> Option<Route> {
-        let route = Route {
-            when: Match { one_label: true, ..when },
-            action: Arc::new(action),
-            source: object.clone(),
-        };
-        if let Some(port) = self.table.ports.get_mut(&HTTPS) {
-            port.add(host, route.clone());
+    /// Adds a route to the ports of its schemes. Returns the older route that matches the same requests, if there is one.
+    fn add(&mut self, common: &Common<'_>, host: &str, route: &Route) -> Option<Route> {
+        let Schemes { excludes_http, excludes_https, .. } = common.schemes;
+        self.table.ports.entry(HTTP).or_default();
+
+        // An Ingress that excludes both is closed, on both.
+        let mut earlier = None;
+        for (number, is_excluded) in
+            [(HTTPS, excludes_https && !excludes_http), (HTTP, excludes_http && !excludes_https)]
+        {
+            if let Some(port) = self.table.ports.get_mut(&number).filter(|_| !is_excluded) {
+                earlier = port.add(host, route.clone()).or(earlier);
+            }
         }
-        self.table.ports.entry(HTTP).or_default().add(host, route)
+        earlier
     }
 
     fn rule(
@@ -282,14 +407,24 @@ impl Builder<'_> {
         upstream_host: Option<String>,
         modes: &HostModes<'_>,
         reader: &mut Reader<'_>,
-    ) {
+    ) -> Option<Guard> {
         let Rule { host, path, is_default, .. } = *rule;
         let (object, policy) = (common.object, &common.policy);
         let is_regex = !is_default && modes.regex.contains(&(object.namespace(), host));
         let compiled = is_regex.then(|| self.patterns.path(object.namespace(), path)).transpose();
         let error = compiled.as_ref().err().copied().filter(|_| reader.uses_regex(path));
         let pattern = compiled.ok().flatten();
-        let is_closed = common.is_closed || error.is_some();
+        let closer = modes.closed.get(&closed_key(object.namespace(), host));
+        if let Some((other, key)) = closer.filter(|_| !common.is_closed) {
+            let message = format!(
+                "requests for `{host}` get status 403, because this controller cannot enforce {key} of the Ingress \
+                 {}/{}, which applies to the whole host",
+                other.namespace(),
+                other.name()
+            );
+            self.findings.refuse(object, "UnsupportedAccessControl", message);
+        }
+        let is_closed = common.is_closed || error.is_some() || closer.is_some();
         let literal = Match { is_default, ..Match::path(path, rule.path_type == "Exact") };
         let when = match &pattern {
             // As an expression, `/` matches everything; so it conflicts with the prefix `/` of other namespaces.
@@ -342,19 +477,20 @@ impl Builder<'_> {
         } else {
             format!("{host}{:/<1}", when.path)
         };
-        let earlier = self.add(object, host, when, action);
+        let route = route(object, when, action);
+        let earlier = self.add(common, host, &route);
         if let Some(earlier) = earlier.filter(|earlier| earlier.action.counts.route != counts.route) {
             let message = format!(
                 "{what} is served by the older {}; this rule has no effect",
                 earlier.action.counts.route
             );
-            self.findings.warn(object, "Conflict", message);
-            if !host.is_empty() && earlier.source.namespace() != object.namespace() {
-                let message =
-                    format!("{} also claims {what}, without effect while this rule exists", counts.route);
-                self.findings.warn(&earlier.source, "HostShared", message);
+            if route.action.spellings.is_some() {
+                self.findings.refuse(object, "Conflict", format!("{message}, nor has its access control"));
+            } else {
+                self.findings.warn(object, "Conflict", message);
             }
         }
+        guard(&common.schemes, host, route)
     }
 
     pub(super) fn ingress_backend(
@@ -379,14 +515,24 @@ impl Builder<'_> {
     }
 
     /// Reports the annotations that are invalid or not implemented. Returns whether one of them closes the Ingress.
-    fn check_annotations(&mut self, object: &Arc<Object>, annotations: &Value, reader: &Reader<'_>) -> bool {
-        let fatal = reader.fatal.iter().map(|error| format!("all requests get status 403, because {error}"));
-        for message in reader.ignored.iter().cloned().chain(fatal) {
-            self.findings.warn(object, "InvalidAnnotation", message);
+    fn check_annotations(&mut self, common: &Common<'_>, annotations: &Value, reader: &Reader<'_>) -> bool {
+        let object = common.object;
+        for error in &reader.fatal {
+            self.findings.refuse(
+                object,
+                "InvalidAnnotation",
+                format!("all requests get status 403, because {error}"),
+            );
         }
+        for message in &reader.ignored {
+            self.findings.warn(object, "InvalidAnnotation", message.clone());
+        }
+
+        let schemes: HashSet<&str> = common.schemes.read.iter().copied().collect();
         let mut restricting = Vec::new();
         for (key, value) in annotations.as_object().into_iter().flatten() {
-            let is_unread = !reader.was_read(key) && !text(value).trim().is_empty();
+            let is_unread =
+                !reader.was_read(key) && !schemes.contains(key.as_str()) && !text(value).trim().is_empty();
             match classify(key, text(value)).filter(|_| is_unread) {
                 Some(Foreign::RestrictsAccess) => restricting.push(key.as_str()),
                 Some(Foreign::Ignored) => {
@@ -407,7 +553,7 @@ impl Builder<'_> {
                  clients",
                 restricting.join(", ")
             );
-            self.findings.warn(object, "UnsupportedAccessControl", message);
+            self.findings.refuse(object, "UnsupportedAccessControl", message);
         }
         !restricting.is_empty() || !reader.fatal.is_empty()
     }

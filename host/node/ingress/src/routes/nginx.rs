@@ -2,6 +2,8 @@
 
 mod access;
 
+pub(super) use access::ClassAccess;
+
 use super::Builder;
 use crate::backends::Protocol;
 use crate::balance::{Affinity, Canary};
@@ -278,6 +280,7 @@ impl Builder<'_> {
         object: &Arc<Object>,
         reader: &mut Reader<'_>,
         is_nginx_class: bool,
+        class: &ClassAccess,
     ) -> Policy {
         // Bodies are streamed, and response headers may be far larger than nginx's buffers.
         reader.satisfied("proxy-buffering", |value| value == "off");
@@ -293,7 +296,7 @@ impl Builder<'_> {
             |value| (value == "off").then_some(()),
         );
         Policy {
-            access: self.access(object, reader),
+            access: self.access(object, reader, class),
             cors: reader.cors(),
             redirect: reader.redirect(),
             rewrite: reader.critical(

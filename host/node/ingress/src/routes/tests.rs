@@ -1,5 +1,8 @@
 //! Tests which route a request matches for a given set of objects.
 
+mod hosts;
+mod restrictions;
+
 use crate::tests::{Built, build};
 use crate::watches::{CLASSES, GATEWAYS, HTTP_ROUTES, INGRESSES};
 use orlop_apimachinery::Gvr;
@@ -7,11 +10,14 @@ use serde_json::{Value, json};
 
 impl Built {
     /// Returns the `namespace/name` of the object that serves a URL on port 80, or `403` or `404`.
+    /// A URL that starts with `https://` is for port 443, and a redirect to there is `308`.
     fn serves(&self, url: &str) -> String {
+        let (port, url) = url.strip_prefix("https://").map_or((80, url), |url| (443, url));
         let (host, path) = url.split_at(url.find('/').unwrap());
-        match self.0.ports[&80].find(host, path, &http::Request::new(()).into_parts().0).unwrap() {
+        match self.0.ports[&port].find(host, path, &http::Request::new(()).into_parts().0).unwrap() {
             None => "404".to_owned(),
             Some(route) if route.action.is_closed => "403".to_owned(),
+            Some(route) if route.action.requires_https && port == 80 => "308".to_owned(),
             Some(route) => format!("{}/{}", route.source.namespace(), route.source.name()),
         }
     }
@@ -70,39 +76,14 @@ async fn a_listener_keeps_its_hostname() {
     ] {
         assert_eq!(built.serves(url), expected, "{url}");
     }
-    assert!(built.events("d", "Conflict")[0].contains("older Gateway a/g"));
-}
-
-#[tokio::test]
-async fn both_namespaces_learn_of_a_shared_host() {
-    let mut with_default = ingress("f/site", "site.other", "/app");
-    with_default.1["spec"]["defaultBackend"] = json!({});
-    let built = build(vec![
-        ingress("a/shop", "shop.test", "/"),
-        ingress("b/login", "shop.test", "/login"),
-        ingress("c/same", "shop.test", "/"),
-        ingress("d/all", "*.apps.test", "/"),
-        ingress("e/one", "one.apps.test", "/x"),
-        with_default,
-        ingress("g/hostless", "", "/x"),
-    ])
-    .await;
-    assert_eq!(
-        ["shop.test/", "shop.test/login", "site.other/x"].map(|url| built.serves(url)),
-        ["a/shop", "b/login", "f/site"]
-    );
-    assert!(built.events("a", "HostShared").contains(&"requests for shop.test/login go to Ingress b/login"));
-    assert_eq!(built.events("b", "HostShared"), ["shop.test/login takes requests from Ingress a/shop"]);
-    assert_eq!(built.events("c", "Conflict").len(), 1);
-    assert_eq!(built.events("d", "HostShared"), ["requests for one.apps.test/x go to Ingress e/one"]);
-    assert!(built.events("f", "HostShared").is_empty());
+    assert!(built.events("d", "HostClaimed")[0].contains("belongs to the namespace a"));
 }
 
 #[tokio::test]
 async fn a_closed_path_does_not_fall_through_to_an_open_route() {
     let protected = |id, host, path| {
         let mut it = ingress(id, host, path);
-        it.1["metadata"]["annotations"] = json!({"nginx.ingress.kubernetes.io/auth-tls-secret": "a/ca"});
+        it.1["metadata"]["annotations"] = json!({"nginx.ingress.kubernetes.io/enable-modsecurity": "true"});
         it
     };
     let mut filtered = route("a/guarded", "a/g", &[], "/admin");
@@ -126,7 +107,7 @@ async fn a_closed_path_does_not_fall_through_to_an_open_route() {
         ["a.test/administrator", "b.test/y", "g.test/admin/x", "g.test/"].map(|url| built.serves(url)),
         ["a/open", "403", "403", "a/all"]
     );
-    assert!(built.events("a", "UnsupportedAccessControl")[0].contains("auth-tls-secret"));
+    assert!(built.events("a", "UnsupportedAccessControl")[0].contains("enable-modsecurity"));
 }
 
 fn annotated(id: &str, host: &str, path: &str, annotations: &str) -> (&'static Gvr, Value) {
@@ -145,6 +126,7 @@ async fn regular_expressions_are_ordered_as_by_ingress_nginx() {
         annotated("a/three", "b.test", "/foo/bar/[A-Z0-9]{3}", "use-regex=true"),
         ingress("a/cpp", "b.test", "/c("),
         ingress("b/other", "b.test", "/other"),
+        hosts::namespace("b", "allowed-hosts", "b.test"),
         annotated("c/invalid", "c.test", "/x(", "use-regex=true"),
     ])
     .await;
@@ -280,14 +262,10 @@ async fn thousands_of_rules_on_another_namespaces_host_cause_few_events() {
     let mut large = ingress("b/large", "shop.test", "/");
     large.1["spec"]["rules"][0]["http"]["paths"] =
         (0..20_000).map(|n| json!({"path": format!("/p{n}"), "pathType": "Prefix"})).collect();
-    let built =
-        build(vec![ingress("a/shop", "shop.test", "/"), large, ingress("c/cart", "shop.test", "/c")]).await;
+    let built = build(vec![ingress("a/shop", "shop.test", "/"), large]).await;
 
-    assert_eq!(built.serves("shop.test/p19999/x"), "b/large");
-    assert_eq!(built.serves("shop.test/other"), "a/shop");
-    assert_eq!(built.events("b", "HostShared").len(), 25);
-    assert_eq!(built.events("a", "HostShared").len(), 25);
-    assert_eq!(built.events("c", "HostShared"), ["shop.test/c takes requests from Ingress a/shop"]);
+    assert_eq!(built.serves("shop.test/p19999/x"), "a/shop");
+    assert_eq!(built.events("b", "HostClaimed").len(), 1);
 }
 
 #[tokio::test]
@@ -298,18 +276,6 @@ async fn a_long_upstream_host_is_not_copied_for_each_rule() {
     let built = build(vec![long]).await;
 
     assert!(built.1.warnings.iter().any(|(.., message)| message.contains("upstream-vhost is ignored")));
-}
-
-#[tokio::test]
-async fn a_shared_host_is_reported_without_running_an_expression() {
-    let mut wildcard = ingress("a/all", "*.test", "/api/(?!x)x");
-    wildcard.1["metadata"]["annotations"] = json!({"nginx.ingress.kubernetes.io/use-regex": "true"});
-    let built =
-        build(vec![wildcard, ingress("b/api", "b.test", "/api/v1"), ingress("c/web", "c.test", "/web")])
-            .await;
-
-    assert_eq!(built.events("b", "HostShared"), ["b.test/api/v1 takes requests from Ingress a/all"]);
-    assert!(built.events("c", "HostShared").is_empty());
 }
 
 #[tokio::test]

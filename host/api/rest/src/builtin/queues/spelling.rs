@@ -72,6 +72,8 @@ const KNOWN: &[Keys] = &[
         place: Place::Kind("Namespace"),
         labels: &["orlop.dev/backup"],
         annotations: &[
+            "orlop.dev/allowed-hosts",
+            "orlop.dev/claimed-hosts",
             "orlop.dev/gid",
             "orlop.dev/groups",
             "orlop.dev/home",
@@ -110,7 +112,7 @@ const KNOWN: &[Keys] = &[
     Keys {
         place: Place::Kind("Ingress"),
         labels: &[],
-        annotations: &["orlop.dev/redirect-to-https", "orlop.dev/timeout"],
+        annotations: &["orlop.dev/redirect-to-https", "orlop.dev/share-hosts-with", "orlop.dev/timeout"],
     },
     Keys {
         place: Place::Kind("IngressClass"),
@@ -119,6 +121,7 @@ const KNOWN: &[Keys] = &[
             "orlop.dev/access-log",
             "orlop.dev/default-certificate",
             "orlop.dev/forwarded-headers-from",
+            "orlop.dev/ingress-nginx-config",
             "orlop.dev/node-selector",
             "orlop.dev/proxy-protocol-from",
             "orlop.dev/shared-ports",

@@ -6,16 +6,63 @@ use crate::access::htpasswd::Format;
 use crate::access::remote::{Remote, is_forbidden};
 use crate::access::{Access, Basic};
 use crate::backends::Protocol;
+use crate::nginx_config::{self, ALLOW, AUTH_URL, BLOCK, Config, DENY, FORCE_HTTPS};
 use crate::routes::Builder;
-use crate::settings::cidrs;
+use crate::settings::{CLASS, cidrs};
 use crate::template::Template;
 use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Method};
+use ipnet::IpNet;
 use orlop_apimachinery::Object;
 use std::net::IpAddr;
 use std::sync::Arc;
 
 const MAX_HEADERS: usize = 64;
+
+/// The access control that applies to all Ingresses of a class.
+#[derive(Default)]
+pub(in crate::routes) struct ClassAccess {
+    allow: Arc<[IpNet]>,
+    deny: Arc<[IpNet]>,
+    blocked: Arc<[IpNet]>,
+    pub(in crate::routes) forces_https: bool,
+    /// An Ingress is closed unless it has its own authentication service, or opts out.
+    has_auth_url: bool,
+    /// Why all Ingresses are closed.
+    errors: Vec<String>,
+}
+
+impl ClassAccess {
+    pub(in crate::routes) fn new(class: &Object, config: Option<&Config>) -> Self {
+        let mut access = Self::default();
+        if class.value_at("spec.parameters").is_object() {
+            access.errors.push(format!(
+                "the parameters of the IngressClass {} are not supported, and may restrict access; remove them",
+                class.name()
+            ));
+        }
+
+        for (key, value) in config.into_iter().flatten() {
+            match (key.as_str(), cidrs(value)) {
+                (ALLOW, Ok(list)) if !list.is_empty() => access.allow = list.into(),
+                (DENY, Ok(list)) => access.deny = list.into(),
+                (BLOCK, Ok(list)) => access.blocked = list.into(),
+                (FORCE_HTTPS, _) => access.forces_https = value != "false",
+                (AUTH_URL, _) => access.has_auth_url = true,
+                _ => access.errors.push(unenforced(key)),
+            }
+        }
+        access
+    }
+}
+
+fn unenforced(key: &str) -> String {
+    format!(
+        "{key} of ingress-nginx's ConfigMap is invalid or not implemented; remove it from that ConfigMap or, if that is \
+         deleted, from the annotation {} of the IngressClass {CLASS}",
+        nginx_config::ANNOTATION
+    )
+}
 
 struct AuthUrl {
     is_tls: bool,
@@ -86,7 +133,18 @@ impl Reader<'_> {
 }
 
 impl Builder<'_> {
-    pub(super) fn access(&mut self, object: &Arc<Object>, reader: &mut Reader<'_>) -> Access {
+    pub(super) fn access(
+        &mut self,
+        object: &Arc<Object>,
+        reader: &mut Reader<'_>,
+        class: &ClassAccess,
+    ) -> Access {
+        reader.fatal.extend(class.errors.iter().cloned());
+        if reader.flag("enable-global-auth") != Some(false) && class.has_auth_url && !reader.is_on("auth-url")
+        {
+            reader.fatal.push(unenforced(AUTH_URL));
+        }
+
         let mut read = |name| {
             let parse = |text| cidrs(text).ok().filter(|all| !all.is_empty());
             reader.critical(name, "a comma-separated list of IP addresses and CIDRs", parse)
@@ -99,8 +157,10 @@ impl Builder<'_> {
         let satisfy = reader
             .critical("satisfy", "all or any", |value| ["all", "any"].contains(&value).then_some(value));
         Access {
-            allow,
-            deny,
+            // As in ingress-nginx, the list of an Ingress replaces that of the ConfigMap.
+            allow: if allow.is_empty() { class.allow.clone() } else { allow.into() },
+            deny: if deny.is_empty() { class.deny.clone() } else { deny.into() },
+            blocked: class.blocked.clone(),
             basic: if reader.is_on("auth-type") { self.basic(object, reader) } else { None },
             external: if reader.is_on("auth-url") { self.external(object, reader) } else { None },
             satisfies_any: satisfy == Some("any"),

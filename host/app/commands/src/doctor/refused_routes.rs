@@ -1,0 +1,34 @@
+//! Finds the Ingresses, Gateways and HTTPRoutes that the ingress refuses, for their hosts or their access control.
+
+use anyhow::{Context, Result};
+use orlop_client::ApiClient;
+use orlop_doctor::{Report, Severity};
+use orlop_ingress::Survey;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Reads the routes. Of each object's refusals, only the first with each reason is kept.
+pub(crate) async fn survey(client: Arc<dyn ApiClient>) -> Result<Survey> {
+    let mut survey =
+        tokio::time::timeout(TIMEOUT, Survey::read(client)).await.context("timed out reading the routes")?;
+
+    let mut seen = HashSet::new();
+    survey.refused.retain(|it| seen.insert((it.route.clone(), it.reason)));
+    Ok(survey)
+}
+
+/// Adds a warning for each refused route.
+pub(super) async fn examine(client: Arc<dyn ApiClient>, report: &mut Report) {
+    match survey(client).await {
+        Ok(survey) => {
+            for refused in survey.refused {
+                let remedy = format!("correct or delete it; its {} Events have the details", refused.reason);
+                report.add(Severity::Warning, "route-refused", &refused.route, &refused.message, &remedy);
+            }
+        }
+        Err(error) => report.not_examined.push(format!("routes that the ingress refuses: {error:#}")),
+    }
+}
