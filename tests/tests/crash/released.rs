@@ -2,6 +2,7 @@
 
 mod extensions;
 mod interpreted;
+mod migrations;
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, Machines, Options, binary, eventually, plugin_cache, succeed};
@@ -128,7 +129,7 @@ fn the_data_directory_of_784e278a_opens_without_loss() -> Result<()> {
 
 #[test]
 fn the_data_directory_of_b2a961a0_opens_without_loss() -> Result<()> {
-    let c = open("b2a961a0.tar.gz", &[])?;
+    let mut c = open("b2a961a0.tar.gz", &[])?;
     unpacked_volume_is_known_as_a_copy(&c)?;
     objects_and_pods_are_intact(&c)?;
     volume_has_its_data(&c)?;
@@ -136,7 +137,8 @@ fn the_data_directory_of_b2a961a0_opens_without_loss() -> Result<()> {
     interpreted::policies_deny(&c)?;
     interpreted::rule_decides(&c)?;
     interpreted::controller_updates_its_child(&c)?;
-    pods_can_be_deleted(&c)
+    pods_can_be_deleted(&c)?;
+    migrations::keep_workloads_running(&mut c)
 }
 
 #[test]

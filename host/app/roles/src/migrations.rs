@@ -4,6 +4,7 @@
 //! prints them beforehand, and the first master of the new release writes them. The number of the last migration is
 //! recorded on the namespace `kube-system`, which cannot be deleted, so a removed setting does not return.
 
+mod ingress_hosts;
 pub mod pod_security;
 
 use super::master::Master;
@@ -18,17 +19,19 @@ const LAST_MIGRATION: &str = "orlop.dev/migrations";
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The migrations, in the order in which they run. A released one keeps its number.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Migration {
     PodSecurity = 1,
+    IngressHosts = 2,
 }
 
 impl Migration {
-    const ALL: [Self; 1] = [Self::PodSecurity];
+    const ALL: [Self; 2] = [Self::PodSecurity, Self::IngressHosts];
 
     async fn settings(self, client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
         match self {
             Self::PodSecurity => pod_security::settings(client).await,
+            Self::IngressHosts => ingress_hosts::settings(client).await,
         }
     }
 }
@@ -53,13 +56,15 @@ fn kube_system() -> ResourceRef<'static> {
     ResourceRef::new(&NAMESPACES, "", "kube-system")
 }
 
+/// Returns the migrations that follow the recorded one.
+fn after(record: Option<&str>) -> Vec<Migration> {
+    // Migrations relax defaults, so a damaged record must not make them run again.
+    let last = record.map_or(0, |text| text.parse().unwrap_or(u32::MAX));
+    Migration::ALL.into_iter().filter(|migration| *migration as u32 > last).collect()
+}
+
 async fn pending(client: &dyn ApiClient) -> Result<Vec<Migration>, ApiError> {
-    let last = match client.get(kube_system()).await?.annotation(LAST_MIGRATION) {
-        None => 0,
-        // Migrations relax defaults, so a damaged record must not make them run again.
-        Some(text) => text.parse().unwrap_or(u32::MAX),
-    };
-    Ok(Migration::ALL.into_iter().filter(|migration| *migration as u32 > last).collect())
+    Ok(after(client.get(kube_system()).await?.annotation(LAST_MIGRATION).as_deref()))
 }
 
 /// Returns the settings that the pending migrations would write.
@@ -126,4 +131,18 @@ async fn write(client: &dyn ApiClient, setting: &Setting) -> Result<(), ApiError
 /// Whether the API server has decided against a request, as opposed to failing.
 fn is_refusal(error: &ApiError) -> bool {
     matches!(error, ApiError::Status(status) if matches!(status.code, 400 | 403 | 404 | 422))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_migration_runs_once() {
+        assert_eq!(after(None), Migration::ALL);
+        assert_eq!(after(Some("1")), Migration::ALL[1..]);
+        for record in [&Migration::ALL.len().to_string(), "99", "", "two"] {
+            assert_eq!(after(Some(record)), [], "{record}");
+        }
+    }
 }

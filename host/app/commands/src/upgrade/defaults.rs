@@ -1,7 +1,7 @@
 //! Names what the defaults of this release change in a cluster that still runs the previous one.
 
-mod tenants;
 mod ingress;
+mod tenants;
 
 use anyhow::Result;
 use orlop_apimachinery::Gvr;

@@ -1,0 +1,52 @@
+//! The numbered migrations write their settings only where a workload needs them.
+
+use anyhow::{Result, ensure};
+use orlop_tests::Cluster;
+
+const LAST: &str = "2";
+const RECORD: &str = r"{.metadata.annotations.orlop\.dev/migrations}";
+const LEVEL: &str = r"{.metadata.labels.pod-security\.kubernetes\.io/enforce}";
+const HOSTS: &str = r"{.metadata.annotations.orlop\.dev/allowed-hosts}";
+
+/// A pod with the host's processes, and an Ingress for a host that both namespaces use.
+fn objects(namespace: &str) -> String {
+    format!(
+        "
+apiVersion: v1
+kind: Pod
+metadata: {{name: agent, namespace: {namespace}}}
+spec: {{hostPID: true, schedulerName: none, containers: [{{name: c, image: busybox}}]}}
+---
+apiVersion: networking.k8s.io/v1
+kind: Ingress
+metadata: {{name: site, namespace: {namespace}}}
+spec:
+  rules:
+    - host: shop.example
+      http: {{paths: [{{path: /{namespace}, pathType: Prefix, backend: {{service: {{name: site, port: {{number: 80}}}}}}}}]}}
+"
+    )
+}
+
+pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
+    c.wait_for(&["namespace", "kube-system"], RECORD, LAST)?;
+    ensure!(c.jsonpath(&["namespace", "kept"], LEVEL)?.is_empty());
+
+    // The fixture has no such objects. So add them, and let the migrations run again.
+    for namespace in ["chart", "operator"] {
+        c.kubectl(&["create", "namespace", namespace])?;
+        c.wait_for(&["-n", namespace, "serviceaccount/default"], "{.metadata.name}", "default")?;
+        c.apply(&objects(namespace))?;
+    }
+    let binding =
+        "-n operator create rolebinding runner --clusterrole=edit --serviceaccount=operator:default";
+    c.kubectl(&binding.split(' ').collect::<Vec<_>>())?;
+    c.kubectl(&["annotate", "namespace", "kube-system", "orlop.dev/migrations-"])?;
+    c.restart()?;
+    c.wait_for(&["namespace", "kube-system"], RECORD, LAST)?;
+
+    let settings = format!("{{range .items[*]}}{LEVEL},{HOSTS};{{end}}");
+    let written = c.jsonpath(&["namespace", "chart", "operator"], &settings)?;
+    ensure!(written == ",shop.example;privileged,shop.example;", "{written}");
+    Ok(())
+}
