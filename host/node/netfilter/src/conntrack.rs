@@ -1,4 +1,4 @@
-//! Deletes conntrack entries of UDP flows that no longer lead to an endpoint.
+//! Deletes conntrack entries of UDP flows that no longer lead to an endpoint, and marks the entries of given addresses.
 //!
 //! A UDP client that keeps sending keeps its conntrack entry alive, and with it the NAT decision for its first packet.
 //! That may point to a removed endpoint, or to none if there was no endpoint at the time. Flows to endpoints that still
@@ -10,12 +10,15 @@ use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 const NFNL_SUBSYS_CTNETLINK: u16 = 1;
+const IPCTNL_MSG_CT_NEW: u16 = 0;
 const IPCTNL_MSG_CT_GET: u16 = 1;
 const IPCTNL_MSG_CT_DELETE: u16 = 2;
 const CTA_TUPLE_ORIG: u16 = 1;
 const CTA_TUPLE_REPLY: u16 = 2;
+const CTA_MARK: u16 = 8;
 const CTA_ID: u16 = 12;
 const CTA_ZONE: u16 = 18;
+const CTA_MARK_MASK: u16 = 21;
 const CTA_TUPLE_IP: u16 = 1;
 const CTA_TUPLE_PROTO: u16 = 2;
 const CTA_IP_V4_SRC: u16 = 1;
@@ -27,8 +30,6 @@ const CTA_PROTO_SRC_PORT: u16 = 2;
 const CTA_PROTO_DST_PORT: u16 = 3;
 
 const IPPROTO_UDP: u8 = 17;
-const AF_INET: u8 = 2;
-const AF_INET6: u8 = 10;
 const ENOENT: i32 = 2;
 
 /// The endpoints that serve each UDP destination.
@@ -40,7 +41,7 @@ pub struct UdpTargets {
     pub local_ports: BTreeMap<u16, BTreeSet<SocketAddr>>,
 }
 
-/// Why stale flows could not be deleted.
+/// Why conntrack entries could not be deleted or marked.
 #[derive(Debug, thiserror::Error)]
 pub enum ConntrackError {
     /// The netlink request failed. Retryable.
@@ -114,34 +115,70 @@ fn remove_stale(family: Family, targets: &UdpTargets) -> std::io::Result<usize> 
         })
         .collect();
     let is_local = |ip: IpAddr| ip.is_loopback() || own.contains(&ip);
-    let family = match family {
-        Family::V4 => AF_INET,
-        Family::V6 => AF_INET6,
+    let is_stale = |entry: &[u8]| flow(entry).is_some_and(|flow| targets.is_stale(&flow, is_local));
+    change_entries(family, is_stale, IPCTNL_MSG_CT_DELETE, &[])
+}
+
+/// Sets the bits of `mark` on every connection whose client or server is one of `addresses`, and returns their number.
+///
+/// # Errors
+/// [`ConntrackError`]. Some connections may already have been marked.
+pub async fn mark_connections(
+    family: Family,
+    addresses: BTreeSet<IpAddr>,
+    mark: u32,
+) -> Result<usize, ConntrackError> {
+    if addresses.is_empty() {
+        return Ok(0);
+    }
+
+    let mut change = Vec::new();
+    put(&mut change, CTA_MARK, &mark.to_be_bytes());
+    put(&mut change, CTA_MARK_MASK, &mark.to_be_bytes());
+
+    // The source of each direction is the address before any translation.
+    let is_selected = move |entry: &[u8]| {
+        let source =
+            |tuple| ip(attribute(attribute(entry, tuple)?, CTA_TUPLE_IP)?, CTA_IP_V4_SRC, CTA_IP_V6_SRC);
+        [CTA_TUPLE_ORIG, CTA_TUPLE_REPLY].into_iter().filter_map(source).any(|ip| addresses.contains(&ip))
     };
+    let work = move || change_entries(family, is_selected, IPCTNL_MSG_CT_NEW, &change);
+    Ok(tokio::task::spawn_blocking(work).await.map_err(|_| ConntrackError::ShuttingDown)??)
+}
+
+/// Sends `message` with the attributes `change` for each selected entry, and returns their number.
+fn change_entries(
+    family: Family,
+    is_selected: impl Fn(&[u8]) -> bool,
+    message: u16,
+    change: &[u8],
+) -> std::io::Result<usize> {
     let socket = Socket::open()?;
     let request = |message, dump, attributes| Request {
         subsystem: NFNL_SUBSYS_CTNETLINK,
         message,
-        family,
+        family: family.number(),
         dump,
         attributes,
     };
-    let mut stale = Vec::new();
+
+    let mut selected = Vec::new();
     socket.request(&request(IPCTNL_MSG_CT_GET, true, &[]), |entry| {
-        if flow(entry).is_some_and(|flow| targets.is_stale(&flow, is_local)) {
-            stale.extend(name(entry));
+        if is_selected(entry) {
+            selected.extend(name(entry).map(|name| [&name, change].concat()));
         }
     })?;
-    let mut removed = 0;
-    for entry in &stale {
-        match socket.request(&request(IPCTNL_MSG_CT_DELETE, false, entry), |_| {}) {
-            Ok(()) => removed += 1,
+
+    let mut changed = 0;
+    for entry in &selected {
+        match socket.request(&request(message, false, entry), |_| {}) {
+            Ok(()) => changed += 1,
             // The entry has expired since the dump.
             Err(error) if error.raw_os_error() == Some(ENOENT) => {}
             Err(error) => return Err(error),
         }
     }
-    Ok(removed)
+    Ok(changed)
 }
 
 /// Returns the attributes that identify exactly this entry in a request.

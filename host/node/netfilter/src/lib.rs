@@ -2,23 +2,30 @@
 //!
 //! [`OwnedRules`] writes the chains of one component and detects when another tool has flushed or replaced them.
 //! [`delete_stale_flows`] deletes UDP flows that no longer lead to an endpoint. Both iptables backends (nf_tables and legacy)
-//! work, because the command names resolve to the host's choice.
+//! work, because the command names resolve to the host's choice. A [`Guard`] closes addresses while their rules are
+//! missing.
 #![forbid(unsafe_code)]
 
 mod command;
 mod conntrack;
 mod embedding;
+mod guard;
 pub mod ingress;
 mod netlink;
 mod owned;
 
 pub use command::{NetfilterError, run};
-pub use conntrack::{ConntrackError, UdpTargets, delete_stale_flows};
+pub use conntrack::{ConntrackError, UdpTargets, delete_stale_flows, mark_connections};
 pub use embedding::{AddressMapping, Embedding};
+pub use guard::{Guard, GuardError, Guarded};
 pub use netlink::rules_generation;
 pub use owned::{Jump, OwnedRules, Owner, Position, new_mark};
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// The bit of the packet mark with which the proxy flags a connection to a cluster IP that no pod has opened. A cluster
+/// IP is not published, so no rule of Orlop accepts such a connection on behalf of the host's firewall.
+pub const UNPUBLISHED_MARK: u32 = 0x800;
 
 /// An IP family. Each family has its own rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,6 +49,14 @@ impl Family {
         match self {
             Self::V4 => Ipv4Addr::from_bits(last.into()).into(),
             Self::V6 => Ipv6Addr::from_bits(last.into()).into(),
+        }
+    }
+
+    /// Returns `AF_INET` or `AF_INET6`.
+    const fn number(self) -> u8 {
+        match self {
+            Self::V4 => 2,
+            Self::V6 => 10,
         }
     }
 

@@ -1,4 +1,4 @@
-//! The subset of netlink that netfilter needs: requests, dumps and attributes.
+//! The subset of netlink that netfilter needs: requests, dumps, transactions and attributes.
 //!
 //! All calls block, so they must not run on async threads. A socket belongs to the network namespace of the thread that
 //! creates it.
@@ -18,6 +18,8 @@ const NLMSG_DONE: u16 = 3;
 const NLM_F_REQUEST: u16 = 1;
 const NLM_F_ACK: u16 = 4;
 const NLM_F_DUMP: u16 = 0x300;
+const NFNL_MSG_BATCH_BEGIN: u16 = 16;
+const NFNL_MSG_BATCH_END: u16 = 17;
 
 /// The sizes of the netlink header and of the netfilter header that follows it.
 const HEADER: usize = 16;
@@ -53,6 +55,39 @@ pub(crate) struct Request<'a> {
     pub(crate) attributes: &'a [u8],
 }
 
+/// One message of an nftables transaction.
+pub(crate) struct Change {
+    pub(crate) message: u16,
+    pub(crate) flags: u16,
+    pub(crate) attributes: Vec<u8>,
+}
+
+/// The fields of the netlink header and of the netfilter header.
+struct Header {
+    kind: u16,
+    flags: u16,
+    sequence: u32,
+    family: u8,
+    resource: u16,
+}
+
+impl Header {
+    fn encode(&self, attributes: &[u8]) -> io::Result<Vec<u8>> {
+        let length = HEADER + NETFILTER_HEADER + attributes.len();
+        let mut message = Vec::with_capacity(length);
+        message.extend(u32::try_from(length).map_err(io::Error::other)?.to_ne_bytes());
+        message.extend(self.kind.to_ne_bytes());
+        message.extend((NLM_F_REQUEST | self.flags).to_ne_bytes());
+        message.extend(self.sequence.to_ne_bytes());
+        message.extend([0; 4]);
+
+        message.extend([self.family, 0]);
+        message.extend(self.resource.to_be_bytes());
+        message.extend(attributes);
+        Ok(message)
+    }
+}
+
 fn number(buf: &[u8], at: usize) -> Option<u32> {
     Some(u32::from_ne_bytes(buf.get(at..at + 4)?.try_into().ok()?))
 }
@@ -74,22 +109,46 @@ impl Socket {
         Ok(Self { fd, sequence: Cell::new(0) })
     }
 
+    fn next_sequence(&self) -> u32 {
+        self.sequence.set(self.sequence.get().wrapping_add(1));
+        self.sequence.get()
+    }
+
     /// Sends a request and passes the attributes of each response message to `each`.
-    pub(crate) fn request(&self, request: &Request<'_>, mut each: impl FnMut(&[u8])) -> io::Result<()> {
-        let sequence = self.sequence.get().wrapping_add(1);
-        self.sequence.set(sequence);
-        let length = HEADER + NETFILTER_HEADER + request.attributes.len();
-        let length = u32::try_from(length).map_err(io::Error::other)?;
-        let flags = NLM_F_REQUEST | if request.dump { NLM_F_DUMP } else { NLM_F_ACK };
-        let mut message = Vec::with_capacity(length as usize);
-        message.extend(length.to_ne_bytes());
-        message.extend((request.subsystem << 8 | request.message).to_ne_bytes());
-        message.extend(flags.to_ne_bytes());
-        message.extend(sequence.to_ne_bytes());
-        message.extend([0; 4]);
-        message.extend([request.family, 0, 0, 0]);
-        message.extend(request.attributes);
-        send(self.fd.as_raw_fd(), &message, MsgFlags::empty())?;
+    pub(crate) fn request(&self, request: &Request<'_>, each: impl FnMut(&[u8])) -> io::Result<()> {
+        let sequence = self.next_sequence();
+        let header = Header {
+            kind: request.subsystem << 8 | request.message,
+            flags: if request.dump { NLM_F_DUMP } else { NLM_F_ACK },
+            sequence,
+            family: request.family,
+            resource: 0,
+        };
+        self.exchange(&header.encode(request.attributes)?, sequence, each)
+    }
+
+    /// Applies changes to the nftables of a family in one transaction.
+    pub(crate) fn commit(&self, family: u8, changes: &[Change]) -> io::Result<()> {
+        // With one sequence number, the first response is the first error, or else the last change's acknowledgement.
+        let sequence = self.next_sequence();
+        let boundary =
+            |kind| Header { kind, flags: 0, sequence, family: 0, resource: NFNL_SUBSYS_NFTABLES }.encode(&[]);
+
+        let mut batch = boundary(NFNL_MSG_BATCH_BEGIN)?;
+        for (number, change) in (1..).zip(changes) {
+            let kind = NFNL_SUBSYS_NFTABLES << 8 | change.message;
+            let flags = change.flags | if number == changes.len() { NLM_F_ACK } else { 0 };
+            batch.extend(Header { kind, flags, sequence, family, resource: 0 }.encode(&change.attributes)?);
+        }
+        batch.extend(boundary(NFNL_MSG_BATCH_END)?);
+
+        // A transaction is one datagram. Without the permission for this, only a large one fails.
+        _ = setsockopt(&self.fd, sockopt::SndBufForce, &batch.len().max(BUFFER));
+        self.exchange(&batch, sequence, |_| {})
+    }
+
+    fn exchange(&self, message: &[u8], sequence: u32, mut each: impl FnMut(&[u8])) -> io::Result<()> {
+        send(self.fd.as_raw_fd(), message, MsgFlags::empty())?;
         let mut buffer = vec![0; BUFFER];
         loop {
             let n = match recv(self.fd.as_raw_fd(), &mut buffer, MsgFlags::MSG_TRUNC) {
@@ -150,7 +209,7 @@ pub(crate) fn attribute(buf: &[u8], kind: u16) -> Option<&[u8]> {
 
 /// Appends an attribute.
 pub(crate) fn put(out: &mut Vec<u8>, kind: u16, content: &[u8]) {
-    // Our requests are only a few dozen bytes long.
+    // Our attributes are at most a few hundred bytes long.
     let length = u16::try_from(content.len() + 4).unwrap_or(u16::MAX);
     out.extend(length.to_ne_bytes());
     out.extend(kind.to_ne_bytes());

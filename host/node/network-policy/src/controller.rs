@@ -1,12 +1,13 @@
 //! The controller that keeps the iptables rules in sync with the policies.
 
+use crate::ingress::NODE_MARK;
 use crate::isolation::{Isolation, Shared};
 use crate::ruleset;
 use crate::state::Needed;
 use crate::watches::Watches;
 use orlop_apimachinery::ErrorChain;
 use orlop_client::ApiClient;
-use orlop_netfilter::{Family, NetfilterError, OwnedRules};
+use orlop_netfilter::{Family, Guard, Guarded, NetfilterError, OwnedRules, mark_connections};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -36,6 +37,42 @@ struct Applied {
     is_known: bool,
     /// Whether any of our rules may exist.
     is_used: bool,
+    /// Whether connections may have started while the rules were missing or outdated.
+    has_lapsed: bool,
+    guard: Guard,
+    /// Whether the last attempt to write the guard failed.
+    is_unguarded: bool,
+}
+
+/// What to write for one revision of the state.
+struct Update {
+    /// The input of `iptables-restore`.
+    text: String,
+    guarded: Guarded,
+    revision: u64,
+}
+
+impl Applied {
+    /// Closes the isolated pods during the next lapse of the rules, and has the rules check the connections of the last.
+    async fn protect(&mut self, guarded: Guarded) {
+        if self.is_used {
+            let written = self.guard.set(&guarded).await;
+            let was_unguarded = std::mem::replace(&mut self.is_unguarded, written.is_err());
+            if let (Err(error), false) = (written, was_unguarded) {
+                tracing::warn!(error = %ErrorChain(&error), "a reload of the host's firewall will lift network policies for a moment");
+            }
+        }
+
+        if self.has_lapsed {
+            let pods = &guarded.sources | &guarded.destinations;
+            match mark_connections(self.rules.family(), pods, ruleset::UNCHECKED).await {
+                Ok(_) => self.has_lapsed = false,
+                Err(error) => {
+                    tracing::warn!(error = %ErrorChain(&error), "failed to check established connections against network policies; retrying");
+                }
+            }
+        }
+    }
 }
 
 impl PolicyController {
@@ -43,6 +80,7 @@ impl PolicyController {
     /// [`PolicyController::run`].
     #[must_use]
     pub fn new(client: Arc<dyn ApiClient>, node: &str, isolation: &Isolation) -> Self {
+        _ = isolation.0.client.set(client.clone());
         Self { client, node: node.into(), shared: isolation.0.clone() }
     }
 
@@ -84,7 +122,15 @@ async fn work(shared: &Shared, watches: &mut Watches) {
         return;
     }
     let family = shared.state.lock().rules.mapping.family();
-    let mut applied = Applied { rules: ruleset::owned(family), is_known: false, is_used: true };
+    let has_policies = shared.state.lock().has_policies();
+    let mut applied = Applied {
+        rules: ruleset::owned(family),
+        is_known: false,
+        is_used: true,
+        has_lapsed: has_policies && !ruleset::are_inherited(family).await.unwrap_or(false),
+        guard: Guard::new(family, ruleset::ADMITTED, NODE_MARK),
+        is_unguarded: false,
+    };
     let mut failures = 0u32;
     // Outside the loop, so that a stream of changes cannot postpone the check.
     let mut check = tokio::time::interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
@@ -102,7 +148,8 @@ async fn work(shared: &Shared, watches: &mut Watches) {
             }
             Err(error) => {
                 tracing::error!(error = %ErrorChain(&error), "failed to apply network policy rules; retrying");
-                applied.is_known = false;
+                // An update also fails if another tool has removed or replaced the rules.
+                applied.has_lapsed |= std::mem::take(&mut applied.is_known);
                 let pause = Duration::from_millis(200).saturating_mul(1 << failures.min(8)).min(MAX_BACKOFF);
                 failures = failures.saturating_add(1);
                 tokio::time::sleep(pause).await;
@@ -117,10 +164,12 @@ async fn work(shared: &Shared, watches: &mut Watches) {
                 }
                 _ = check.tick(), if applied.is_used => {
                     match applied.rules.intact().await {
+                        Ok(true) if applied.has_lapsed || applied.is_unguarded => break,
                         Ok(true) => {}
                         Ok(false) => {
                             tracing::warn!("network policy rules were removed by another process; rewriting them");
                             applied.is_known = false;
+                            applied.has_lapsed = true;
                             break;
                         }
                         Err(error) => {
@@ -149,7 +198,7 @@ async fn sync(shared: &Shared, watches: &mut Watches, applied: &mut Applied) -> 
         );
         break;
     }
-    let (text, revision) = loop {
+    let Update { text, guarded, revision } = loop {
         let needed = {
             let mut state = shared.state.lock();
             state.render_dirty();
@@ -175,18 +224,18 @@ async fn sync(shared: &Shared, watches: &mut Watches, applied: &mut Applied) -> 
         applied.rules.restore(&text).await?;
         (applied.is_known, applied.is_used) = (true, true);
     }
+    applied.protect(guarded).await;
     shared.applied.send_replace(revision);
     Ok(())
 }
 
-/// Returns the changes to write and the state revision that they represent, or `None` if the set of needed pods has
-/// changed in the meantime.
+/// Returns the changes to write, or `None` if the set of needed pods has changed in the meantime.
 fn difference(
     shared: &Shared,
     needed: &Needed,
     applied: &Applied,
     present: &BTreeSet<Box<str>>,
-) -> Option<(String, u64)> {
+) -> Option<Update> {
     let mut state = shared.state.lock();
     state.render_dirty();
     if state.needed() != *needed {
@@ -200,5 +249,5 @@ fn difference(
     } else {
         String::new()
     };
-    Some((text, state.revision()))
+    Some(Update { text, guarded: state.guarded(), revision: state.revision() })
 }

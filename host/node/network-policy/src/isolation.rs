@@ -1,21 +1,27 @@
 //! The state that the watches, the controller and starting pods share, and the wait for a new pod's rules.
 
+use crate::barrier::Current;
 use crate::ingress::{Access, IngressHost};
-use crate::state::State;
+use crate::state::{Key, State};
+use orlop_client::ApiClient;
 use parking_lot::Mutex;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
-/// How long a pod waits for its policies. A pod that the API server does not know, such as a static pod, starts after
-/// this time.
+/// How long one attempt to start a pod waits for its policies.
 const TIMEOUT: Duration = Duration::from_secs(2);
+/// The pause before a master is asked again whether the watches have caught up.
+const CATCH_UP: Duration = Duration::from_millis(100);
 
 /// The pod must not start yet. Retryable.
 #[derive(Debug, thiserror::Error)]
-#[error("the rules for the pod's NetworkPolicies are not in place yet; if this persists, see the node's log")]
+#[error(
+    "the pod's NetworkPolicies are not enforced yet; if this persists, check that the node reaches a master, that a \
+     static pod has its mirror pod, and the node's log"
+)]
 pub struct NotIsolated;
 
 pub(crate) struct Shared {
@@ -25,6 +31,8 @@ pub(crate) struct Shared {
     pub(crate) applied: watch::Sender<u64>,
     /// Whether the state has been complete once.
     pub(crate) is_complete: watch::Sender<bool>,
+    /// The controller's client.
+    pub(crate) client: OnceLock<Arc<dyn ApiClient>>,
     /// Counts the changes, and is read without the lock.
     changes: AtomicU64,
 }
@@ -59,6 +67,7 @@ impl Isolation {
             changed: Notify::new(),
             applied: watch::Sender::new(0),
             is_complete: watch::Sender::new(false),
+            client: OnceLock::new(),
             changes: AtomicU64::new(0),
         }))
     }
@@ -102,10 +111,10 @@ impl Isolation {
     }
 
     /// Reports that a pod's sandbox has an address, before any container runs. Returns as soon as the pod's policies
-    /// are enforced, which is immediately if its namespace has none.
+    /// are enforced, which needs no new rule if its namespace has none.
     ///
     /// # Errors
-    /// If the pod and its policies are known but their rules are not written in time.
+    /// If the pod's policies are not known, or their rules are not written in time.
     pub async fn attached(
         &self,
         namespace: &str,
@@ -113,32 +122,34 @@ impl Isolation {
         sandbox: &str,
         address: Ipv4Addr,
     ) -> Result<(), NotIsolated> {
-        let key = (namespace.into(), name.into());
+        let key: Key = (namespace.into(), name.into());
         let mut applied = self.0.applied.subscribe();
-        self.0.state.lock().set_address((namespace.into(), name.into()), sandbox, address);
+        self.0.state.lock().set_address(key.clone(), sandbox, address);
         self.0.notify();
+
         let isolated = async {
+            self.caught_up(&key).await;
             loop {
                 let revision = *applied.borrow_and_update();
-                if self.0.state.lock().is_enforced(&key, revision) == Some(true)
-                    || applied.changed().await.is_err()
-                {
-                    return;
+                if self.0.state.lock().is_enforced(&key, revision) {
+                    return Ok(());
                 }
+                applied.changed().await.map_err(|_| NotIsolated)?;
             }
         };
-        if tokio::time::timeout(TIMEOUT, isolated).await.is_err() {
-            let revision = *applied.borrow();
-            let is_enforced = self.0.state.lock().is_enforced(&key, revision);
-            match is_enforced {
-                Some(true) => {}
-                Some(false) => return Err(NotIsolated),
-                None => {
-                    tracing::warn!(namespace, name, "starting a pod before its network policies are known")
-                }
-            }
+        tokio::time::timeout(TIMEOUT, isolated).await.map_err(|_| NotIsolated)?
+    }
+
+    /// Waits until the state has what a master has for a pod. Returns at once if no master answers.
+    async fn caught_up(&self, key: &Key) {
+        let Some(client) = self.0.client.get() else { return };
+        let Some(mut current) = Current::read(&**client, key).await else { return };
+
+        while !self.0.state.lock().reflects(key, &current) {
+            tokio::time::sleep(CATCH_UP).await;
+            // The state may be ahead of the answer by now.
+            current = Current::read(&**client, key).await.unwrap_or(current);
         }
-        Ok(())
     }
 
     /// Reports that a sandbox has lost its address.

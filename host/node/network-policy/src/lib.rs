@@ -5,6 +5,8 @@
 //! rules. [`Isolation`] lets the runtime delay a pod's start until its policies are enforced.
 //!
 //! - Policies are evaluated when a connection starts. Established connections continue.
+//! - While another tool has removed the rules, isolated pods get no new connections; see [`orlop_netfilter::Guard`].
+//!   Afterwards, their established connections are evaluated again.
 //! - Traffic between a node and its own pods, such as probes, is always allowed. So is traffic from a pod to itself.
 //! - The built-in ingress controller counts as a pod, not as its node; see `ingress`.
 //! - The number of rules that a packet traverses is logarithmic in the cluster size, and a pod change rewrites only a
@@ -13,6 +15,7 @@
 //! If no policy applies to the node's pods, only policies are watched and no rules are installed.
 #![forbid(unsafe_code)]
 
+mod barrier;
 mod controller;
 mod ingress;
 mod isolation;

@@ -21,11 +21,25 @@ pub(crate) const FOUND: &str = "ORLOP-NP-FOUND";
 /// Clears the mark and allows the packet.
 pub(crate) const PASS: &str = "ORLOP-NP-PASS";
 
+/// Records that the policies allow a packet.
+const ADMIT: &str = "ORLOP-NP-ADMIT";
+
 /// The prefix of all our chains except the entry chain.
 const PREFIX: &str = "ORLOP-NP-";
 
 /// The packet mark bit that records a matching peer.
 pub(crate) const MARK: &str = "0x10000/0x10000";
+
+/// The packet mark bit that shows the guard that these rules have allowed a packet.
+pub(crate) const ADMITTED: u32 = 0x1000;
+
+/// The conntrack mark bit of a connection that may have started while the rules were missing. The next packet of its
+/// client is evaluated like a first one.
+pub(crate) const UNCHECKED: u32 = 0x1000_0000;
+/// The conntrack mark bit of such a connection whose evaluation has begun and not succeeded. Its replies are dropped.
+const DENIED: u32 = 0x2000_0000;
+
+const FORWARDED: Jump = Jump::new(TABLE, "FORWARD", ROOT, Position::First).comment("network policies");
 
 /// This hook sees the destination after a Service has translated it.
 const FROM_INGRESS: Jump = Jump::new(TABLE, "POSTROUTING", ROOT, Position::First)
@@ -34,13 +48,19 @@ const FROM_INGRESS: Jump = Jump::new(TABLE, "POSTROUTING", ROOT, Position::First
 
 static OWNER: Owner = Owner {
     canary: "ORLOP-NP-CANARY",
-    jumps: &[Jump::new(TABLE, "FORWARD", ROOT, Position::First).comment("network policies"), FROM_INGRESS],
-    non_empty: &[(TABLE, ROOT), (TABLE, PASS)],
+    jumps: &[FORWARDED, FROM_INGRESS],
+    non_empty: &[(TABLE, ROOT), (TABLE, PASS), (TABLE, ADMIT)],
 };
 
 /// Returns a handle to the policy rules that assumes nothing about existing rules.
 pub(crate) const fn owned(family: Family) -> OwnedRules {
     OwnedRules::new(&OWNER, family)
+}
+
+/// Returns whether a previous process has left rules that still filter forwarded packets.
+pub(crate) async fn are_inherited(family: Family) -> Result<bool, NetfilterError> {
+    static LEFT: Owner = Owner { canary: OWNER.canary, jumps: &[FORWARDED], non_empty: &[(TABLE, ROOT)] };
+    OwnedRules::new(&LEFT, family).intact().await
 }
 
 /// Lists our chains that exist in the kernel.
@@ -78,24 +98,31 @@ pub(crate) struct Ruleset {
 impl Ruleset {
     /// Creates the chains that exist regardless of the policies.
     pub(crate) fn new(mapping: AddressMapping) -> Self {
-        // Pods on one bridge need Neighbor Discovery, but must not bypass their policies with link-local addresses.
-        let link = [
-            "-p icmpv6 --icmpv6-type 135 -j RETURN",
-            "-p icmpv6 --icmpv6-type 136 -j RETURN",
-            "-s fe80::/10 -j DROP",
-            "-d fe80::/10 -j DROP",
+        let both = UNCHECKED | DENIED;
+        let is_unchecked = format!("-m connmark --mark {UNCHECKED:#x}/{UNCHECKED:#x}");
+        let mut root = vec![
+            format!("-m conntrack --ctstate ESTABLISHED -m connmark --mark 0x0/{UNCHECKED:#x} -j RETURN"),
+            "-m conntrack --ctstate RELATED -j RETURN".to_owned(),
+            format!("-m conntrack --ctdir REPLY -m connmark --mark {both:#x}/{both:#x} -j DROP"),
+            "-m conntrack --ctstate ESTABLISHED --ctdir REPLY -j RETURN".to_owned(),
+            format!("{is_unchecked} -j CONNMARK --set-xmark {DENIED:#x}/{DENIED:#x}"),
         ];
-        let link: String = link
-            .iter()
-            .filter(|_| mapping.family() == Family::V6)
-            .map(|rule| format!("-A {ROOT} {rule}\n"))
-            .collect();
-        let root = format!(
-            "-A {ROOT} -m conntrack --ctstate RELATED,ESTABLISHED -j RETURN\n\
-             {link}-A {ROOT} -j {FROM}\n-A {ROOT} -j {TO}\n"
+        // Pods on one bridge need Neighbor Discovery, but must not bypass their policies with link-local addresses.
+        if mapping.family() == Family::V6 {
+            root.extend([135, 136].map(|kind| format!("-p icmpv6 --icmpv6-type {kind} -g {ADMIT}")));
+            root.extend(["-s", "-d"].map(|side| format!("{side} fe80::/10 -j DROP")));
+        }
+        root.extend([format!("-j {FROM}"), format!("-j {TO}"), format!("-g {ADMIT}")]);
+        let root = root.iter().map(|rule| format!("-A {ROOT} {rule}\n")).collect();
+
+        let admit = format!(
+            "-A {ADMIT} -j MARK --set-xmark {ADMITTED:#x}/{ADMITTED:#x}\n\
+             -A {ADMIT} {is_unchecked} -j CONNMARK --set-xmark 0x0/{both:#x}\n"
         );
+
         let mut all = Self { mapping, chains: BTreeMap::new(), touched: BTreeSet::new() };
         all.set(ROOT, root);
+        all.set(ADMIT, admit);
         all.set(FROM, String::new());
         all.set(TO, String::new());
         all.set(FOUND, format!("-A {FOUND} -j MARK --set-xmark {MARK}\n"));

@@ -5,13 +5,14 @@
 
 mod ingress;
 
+use crate::barrier::Current;
 use crate::ingress::IngressHost;
 use crate::model::{Labels, Pod, Policy};
 use crate::peers::{PeerSet, Scope};
 use crate::render::{Direction, isolate};
 use crate::ruleset::{FROM, Ruleset, TO, chain_name};
 use crate::tree::{Side, Tree};
-use orlop_netfilter::AddressMapping;
+use orlop_netfilter::{AddressMapping, Guarded};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::Ipv4Addr;
 
@@ -242,12 +243,30 @@ impl State {
         }
     }
 
-    /// Returns whether a pod's policies are enforced at the revision `applied`, or `None` if that is not known yet.
-    pub(crate) fn is_enforced(&self, key: &Key, applied: u64) -> Option<bool> {
+    /// Returns whether a pod's policies are known, and enforced at the revision `applied`.
+    pub(crate) fn is_enforced(&self, key: &Key, applied: u64) -> bool {
         if !self.policies.contains_key(&key.0) {
-            return self.is_complete.then_some(true);
+            return self.is_complete;
         }
-        self.local.get(key).filter(|local| local.pod.is_some()).map(|local| local.revision <= applied)
+        self.local.get(key).is_some_and(|local| local.pod.is_some() && local.revision <= applied)
+    }
+
+    /// Returns whether the watches have delivered what a master has reported for a local pod.
+    pub(crate) fn reflects(&self, key: &Key, current: &Current) -> bool {
+        let policies = self.policies.get(&key.0).into_iter().flatten();
+        let labels = self.local.get(key).and_then(|local| local.pod.as_ref()).map(|pod| &pod.labels);
+        policies.eq(&current.policies) && (current.labels.is_none() || current.labels.as_ref() == labels)
+    }
+
+    /// Returns the addresses of the isolated pods, as of the last [`Self::render_dirty`].
+    pub(crate) fn guarded(&self) -> Guarded {
+        let mut guarded = Guarded::default();
+        for isolated in self.local.values().flat_map(|local| &local.isolated) {
+            let addresses =
+                if isolated.side == Side::Source { &mut guarded.sources } else { &mut guarded.destinations };
+            addresses.insert(self.rules.mapping.address(isolated.address));
+        }
+        guarded
     }
 
     /// Returns which pods the rules and the ingress controller need.

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::process::Command;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -187,6 +188,39 @@ fn flushed_rules_return_while_policies_keep_changing() {
 }
 
 #[test]
+fn a_reload_of_the_firewall_opens_no_gap() {
+    let world = World::new();
+    let saved = world.host.netns.command("iptables-save");
+    world.allow("Ingress", &json!([{"from": [pods("b")]}]));
+    let is_guarded =
+        || world.host.netns.command("nft list table ip orlop-guard").contains("daddr 10.88.0.2 drop");
+    wait_until("c is kept out", || world.closed() == "ca80 ca81" && is_guarded());
+    let mut allowed = world.pods[1].dial(address(0, 80)).unwrap();
+
+    for reload in ["nft flush ruleset", "iptables -t mangle -F"] {
+        world.host.netns.command(reload);
+        assert!(world.pods[2].reaches(address(1, 80), Duration::from_secs(1)), "b is not isolated");
+        assert!(allowed.echo("during the reload").unwrap());
+        wait_until("the rules are back", || {
+            assert!(!world.pods[2].reaches(address(0, 80), SHORT), "{reload}");
+            world.pods[1].reaches(address(0, 80), SHORT)
+        });
+    }
+
+    // An outdated copy of the rules satisfies the guard. The connections that it admits end with it.
+    let restore = format!("iptables-restore <<'END'\n{saved}\nEND");
+    let mut forbidden = None;
+    wait_until("c gets in", || {
+        let restore = restore.clone();
+        world.host.netns.run(move || Command::new("sh").args(["-c", &restore]).status().unwrap());
+        forbidden = world.pods[2].dial(address(0, 80)).ok();
+        forbidden.is_some()
+    });
+    wait_until("its connection is cut", || forbidden.as_mut().unwrap().echo("still there?").is_err());
+    assert!(allowed.echo("after the reload").unwrap());
+}
+
+#[test]
 fn a_pod_does_not_start_without_its_rules() {
     let world = World::new();
     let starts = |namespace: &'static str, name: &'static str| {
@@ -196,9 +230,26 @@ fn a_pod_does_not_start_without_its_rules() {
         })
     };
     wait_until("the rules are written", || starts("x", "a"));
+    assert!(!starts("x", "unknown"), "its labels decide which policies apply");
     world.cancel.cancel();
     wait_until("the rules are not written", || !starts("x", "b"));
     assert!(starts("y", "c"), "its namespace has no policy");
+
+    let policy = json!({"metadata": {"name": "p", "namespace": "y"}, "spec": {"podSelector": {}}});
+    world.api.put(&POLICIES, policy).unwrap();
+    assert!(!starts("y", "c"), "the watch has not delivered the new policy");
+
+    world
+        .api
+        .intercept(|_| Err(orlop_client::ApiError::Transport { message: "connection refused".to_owned() }));
+    assert!(starts("y", "c"), "without a master, the last known policies count");
+
+    let isolation = Isolation::new(Default::default());
+    world
+        .host
+        .spawn(PolicyController::new(world.api.client(), "here", &isolation).run(CancellationToken::new()));
+    let attached = async move { isolation.attached("y", "c", "s", Ipv4Addr::new(10, 88, 9, 2)).await };
+    assert!(world.host.block(attached).is_err(), "no policies are known");
 }
 
 #[test]

@@ -112,7 +112,8 @@ impl Watches {
     pub(crate) async fn local_pods_and_namespaces(&mut self) -> bool {
         self.watch(Subject::Own);
         self.watch(Subject::Namespaces);
-        self.synced().await
+        // Without a master, the watch of some peers may never be complete. That must not delay every pod's rules.
+        self.synced(|subject| matches!(subject, Subject::Own | Subject::Namespaces)).await
     }
 
     /// Watches exactly the pods that are needed. Returns whether all of them are known.
@@ -131,7 +132,7 @@ impl Watches {
             return true;
         }
         wanted.difference(&running).for_each(|subject| self.watch(subject.clone()));
-        let is_complete = self.synced().await;
+        let is_complete = self.synced(|_| true).await;
         for subject in running.difference(&wanted) {
             if let Some(watch) = self.running.remove(subject) {
                 watch.cancel.cancel();
@@ -143,9 +144,9 @@ impl Watches {
         is_complete
     }
 
-    async fn synced(&self) -> bool {
+    async fn synced(&self, is_needed: fn(&Subject) -> bool) -> bool {
         let all = async {
-            for watch in self.running.values() {
+            for (_, watch) in self.running.iter().filter(|(subject, _)| is_needed(subject)) {
                 watch.cache.synced().await;
             }
         };

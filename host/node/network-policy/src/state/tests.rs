@@ -69,18 +69,22 @@ impl Filter {
                         matches &= *mark;
                     }
                     // Each packet is the first of its flow.
-                    "--ctstate" => {
+                    "--ctstate" | "--ctdir" => {
                         value();
                         matches = false;
                     }
-                    "-m" | "--comment" => {
+                    "-m" => matches &= value() != "connmark",
+                    "--comment" => {
                         value();
                     }
                     "-j" | "-g" if !matches => break,
                     "-j" | "-g" => match value() {
                         "RETURN" => return true,
                         "DROP" => return false,
-                        "MARK" => *mark = rule.last().unwrap().starts_with("0x10000/"),
+                        "MARK" if rule.last().unwrap().ends_with("/0x10000") => {
+                            *mark = rule.last().unwrap().starts_with("0x10000/");
+                        }
+                        "MARK" => {}
                         next if word == "-g" => return self.run(next, packet, mark),
                         next => {
                             if !self.run(next, packet, mark) {
@@ -232,18 +236,15 @@ fn ip_blocks_have_exceptions() {
 fn a_pod_waits_for_its_policies() {
     let mut state = state();
     let web = key("x/web");
-    assert_eq!(state.is_enforced(&web, 0), None, "nothing is known yet");
+    assert!(!state.is_enforced(&web, 0), "nothing is known yet");
     state.is_complete = true;
-    assert_eq!(state.is_enforced(&web, 0), Some(true), "there is no policy");
+    assert!(state.is_enforced(&web, 0), "there is no policy");
     apply(&mut state, "x/deny", json!({"podSelector": {}}));
     state.set_address(web.clone(), "new", "10.1.0.9".parse().unwrap());
-    assert_eq!(state.is_enforced(&web, state.revision()), None, "the API has not told of it");
+    assert!(!state.is_enforced(&web, state.revision()), "the API has not told of it");
     state.set_local(web.clone(), pod("x/web", ""));
     let revision = state.revision();
-    assert_eq!(
-        [revision - 1, revision].map(|applied| state.is_enforced(&web, applied)),
-        [Some(false), Some(true)]
-    );
+    assert_eq!([revision - 1, revision].map(|applied| state.is_enforced(&web, applied)), [false, true]);
     let packet = Packet { from: "10.1.0.1", to: "10.1.0.9", protocol: "tcp", port: 80 };
     assert!(!Filter::of(&mut state).passes(packet), "its address is known before the API has it");
     state.clear_address(web.clone(), "old");
