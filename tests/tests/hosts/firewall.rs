@@ -6,6 +6,7 @@ use crate::traffic::machines::WEB;
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Machines, eventually};
 use serde_json::Value;
+use std::collections::BTreeSet;
 use std::net::TcpListener;
 
 /// The port of a server on the master's host that is not Orlop's.
@@ -67,6 +68,26 @@ fn pods_have_their_network(m: &Machines) -> Result<()> {
     Ok(())
 }
 
+/// Connects to the master from an address on the worker's host that is no node's.
+fn node_ports_work(m: &Machines) -> Result<()> {
+    let node_port =
+        m.kubectl(0, &["get", "service", "web", "--output=jsonpath={.spec.ports[0].nodePort}"])?;
+    let master = m.address(0);
+
+    sh(m, 0, "ip address replace 192.0.2.1/24 dev eth0")?;
+    sh(m, 1, "ip address replace 192.0.2.9/24 dev eth0")?;
+    let fetch =
+        |to: &str| sh(m, 1, &format!("curl -sf --noproxy '*' -m 1 --interface 192.0.2.9 http://{to}/"));
+
+    let mut servers = BTreeSet::new();
+    eventually("the pods of both nodes behind the node port", || {
+        servers.extend(fetch(&format!("{master}:{node_port}")).ok());
+        Ok((servers.len() == 2).then_some(()))
+    })?;
+    ensure!(fetch(&format!("192.0.2.1:{node_port}")).is_err(), "--nodeport-addresses excludes this address");
+    Ok(())
+}
+
 fn start() -> Result<Machines> {
     let mut m = Machines::new(1, 1)?;
     close(&m, 0)?;
@@ -80,7 +101,7 @@ fn start() -> Result<Machines> {
     );
 
     let flags = "--cluster-cidr=10.244.0.0/16,fd00:244::/56 --service-cidr=10.96.0.0/16,fd00:96::/112 \
-                 --proxy-mode=iptables";
+                 --proxy-mode=iptables --nodeport-addresses=primary";
     m.bootstrap_args = flags.split(' ').map(str::to_owned).collect();
     m.bootstrap()?;
     m.spawn(1, "agent", &["--server", &m.url(0), "--token", &m.token(&[])?, "--proxy-mode=nftables"])?;
@@ -135,9 +156,19 @@ fn orlop_opens_what_it_can_and_names_the_rules_for_the_rest() -> Result<()> {
     follow_advice(&m, 1, "iptables-legacy chain FORWARD")?;
 
     pods_have_their_network(&m)?;
+    node_ports_work(&m)?;
     ensure!(!succeeds(&m, 0, &to_foreign_port)?);
     let check = m.orlop(0, &["check"])?.stdout;
     ensure!(check.contains("ok       host firewall") && check.contains("ok       ports between"), "{check}");
+
+    // The manual's rules are equivalent to the doctor's.
+    let manual = include_str!("../../../docs/operating/firewalls.md");
+    let rules = manual.split("```").find_map(|block| block.strip_prefix("nft")).context("no rules")?;
+    let closed = "table inet filter { chain forward { type filter hook forward priority 0; policy drop; }; }";
+    sh(&m, 0, &format!("nft delete table inet strict; nft -f - <<'END'\n{closed}\n{rules}\nEND"))?;
+    node_ports_work(&m)?;
+    let check = m.orlop(0, &["check"])?.stdout;
+    ensure!(check.contains("ok       host firewall"), "{check}");
 
     // The worker's pod reaches the API through FORWARD, where its policy applies.
     let policy = "---\n{apiVersion: networking.k8s.io/v1, kind: NetworkPolicy, metadata: {name: closed},

@@ -66,6 +66,7 @@ const NODE_HEADINGS: Headings = &[
             "pod-mtu",
             "behind-nat",
             "proxy-mode",
+            "nodeport-addresses",
             "cni*",
         ],
     ),

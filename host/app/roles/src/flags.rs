@@ -9,6 +9,7 @@ pub mod disk;
 pub mod dns;
 pub mod duration;
 pub mod etcd;
+mod node_ports;
 pub mod path;
 pub mod registration;
 pub mod request_header;
@@ -123,6 +124,10 @@ pub struct NodeArgs {
     /// Packet filter that implements Services
     #[arg(long, value_name = "MODE", default_value = "iptables")]
     pub(crate) proxy_mode: ProxyMode,
+    /// Comma-separated CIDRs of this node's addresses on which node ports are open; `primary` stands for the address of
+    /// --node-ip [default: all addresses]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    pub(crate) nodeport_addresses: Vec<node_ports::NodePortRange>,
     /// Port of the kubelet API (logs and exec)
     #[arg(long, value_name = "PORT", default_value_t = 10250)]
     pub(crate) kubelet_port: u16,

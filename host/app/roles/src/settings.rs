@@ -185,6 +185,7 @@ impl NodeSettings {
     pub(super) fn new(args: &NodeArgs) -> Result<Self> {
         super::log::filter(&args.log)?;
         crate::validation::node_ip(args)?;
+        crate::validation::node_ports(args)?;
 
         warn_if_resolv_conf_is_unreadable(args);
 

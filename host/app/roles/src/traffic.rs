@@ -64,6 +64,8 @@ pub(super) fn proxy(
     let mut config = orlop_proxy::Config::new(settings.name.clone(), Some(cluster.cluster_cidr.to_string()));
     config.node_ip = Some(settings.ip);
     config.pod_ranges = pod_ranges;
+    config.node_port_addresses =
+        settings.args.nodeport_addresses.iter().map(|range| range.resolve(settings.ip)).collect();
     config.own_endpoints = ingress::own_endpoints(&ingress, tasks);
     config.service_cidr = cluster.service_cidr.to_string();
     config.floating_ips.extend(cluster.virtual_ip.map(IpAddr::V4));

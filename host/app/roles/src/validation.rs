@@ -2,7 +2,7 @@
 
 use super::settings::ClusterSettings;
 use crate::directories::Layout;
-use crate::flags::{NodeArgs, ServerArgs};
+use crate::flags::{Component, NodeArgs, ServerArgs};
 use crate::policy_files::PolicyFiles;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_apiserver::{ApiServer, Config};
@@ -55,6 +55,14 @@ pub(super) fn node_ip(args: &NodeArgs) -> Result<()> {
     if let Some(ip) = args.node_ip.filter(|ip| ip.is_unspecified() || ip.is_multicast()) {
         bail!("--node-ip {ip} is not the address of a host; remove the flag to detect the address");
     }
+    Ok(())
+}
+
+pub(super) fn node_ports(args: &NodeArgs) -> Result<()> {
+    ensure!(
+        args.nodeport_addresses.is_empty() || args.runs(Component::Proxy),
+        "--nodeport-addresses has no effect with --disable proxy; set it on the proxy that replaces Orlop's"
+    );
     Ok(())
 }
 

@@ -91,6 +91,15 @@ impl Router {
         self.device_dirty || (self.can_write() && (self.all_dirty || !self.dirty.is_empty()))
     }
 
+    /// Returns the addresses of the other nodes. Until all are known, they include those of the previous process.
+    pub(crate) fn nodes(&self) -> BTreeSet<Ipv4Addr> {
+        let leads_to_node = |entry: &Entry| match self.local.mode {
+            Mode::Vxlan => matches!(entry, Entry::Forwarding(_)),
+            _ => matches!(entry, Entry::Route(_)),
+        };
+        self.table.iter().filter(|(entry, _)| leads_to_node(entry)).map(|(_, node)| node).collect()
+    }
+
     /// Applies changed nodes and deleted ones (`None`). `complete` means that there are no other nodes.
     pub(crate) fn update(&mut self, changes: Vec<(String, Option<Peer>)>, complete: bool) {
         if complete {

@@ -1,10 +1,14 @@
 //! The pod network's iptables rules. A pure function renders them, and [`orlop_netfilter::OwnedRules`] keeps them in
 //! place.
 
+mod nodes;
+mod source_ports;
+
+use crate::Mode;
 use crate::addresses::{Lease, Protocol};
 use ipnet::Ipv4Net;
 use orlop_netfilter::{
-    AddressMapping, Family, Jump, NetfilterError, OwnedRules, Owner, Position, UdpTargets,
+    AddressMapping, Family, Jump, NetfilterError, OwnedRules, Owner, Position, UNPUBLISHED_MARK, UdpTargets,
 };
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
@@ -12,13 +16,14 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, SocketAddrV4};
 
 const MASQUERADE: &str = "ORLOP-MASQUERADE";
 const HOST_PORTS: &str = "ORLOP-HOSTPORTS";
+/// The name of one chain in `filter` and one in `mangle`.
 const FORWARD: &str = "ORLOP-FORWARD";
 const INPUT: &str = "ORLOP-INPUT";
 /// `orlop doctor` reads from this chain and from [`INPUT`] which packets the rest of the firewall must let pass.
 const OWN_PORTS: &str = "ORLOP-OWN-PORTS";
 
 /// The mark of a connection that the Service proxy masquerades.
-const PROXY_MARK: &str = "0x4000/0x4000";
+const PROXY_MARK_BIT: u32 = 0x4000;
 /// The ICMPv6 types of Neighbor Solicitation and Neighbor Advertisement.
 const NEIGHBOR_DISCOVERY: [u8; 2] = [135, 136];
 
@@ -31,6 +36,8 @@ const COMMENT: &str = "orlop pod network";
 /// Packets to any address of the host.
 const TO_HOST: &[&str] = &["-m", "addrtype", "--dst-type", "LOCAL"];
 
+const NEW: &[&str] = &["-m", "conntrack", "--ctstate", "NEW"];
+
 static OWNER: Owner = Owner {
     canary: "ORLOP-CANARY",
     jumps: &[
@@ -40,11 +47,14 @@ static OWNER: Owner = Owner {
         jump("filter", "FORWARD", FORWARD).comment(COMMENT),
         Jump::new("filter", "INPUT", INPUT, Position::First).comment(COMMENT),
         jump("filter", "INPUT", OWN_PORTS).comment(COMMENT),
+        Jump::new("nat", "POSTROUTING", source_ports::OUTGOING, Position::First).comment(COMMENT),
+        Jump::new("nat", "INPUT", source_ports::INCOMING, Position::First).comment(COMMENT),
+        Jump::new("mangle", "FORWARD", FORWARD, Position::First).matching(NEW).comment(COMMENT),
     ],
-    non_empty: &[("nat", MASQUERADE), ("filter", FORWARD)],
+    non_empty: &[("nat", MASQUERADE), ("filter", FORWARD), ("mangle", FORWARD)],
 };
 
-const TABLES: [&str; 2] = ["nat", "filter"];
+const TABLES: [&str; 3] = ["nat", "filter", "mangle"];
 
 /// Returns a handle to this network's rules that assumes nothing about existing rules.
 pub(crate) const fn owned(family: Family) -> OwnedRules {
@@ -56,8 +66,11 @@ pub(crate) struct Networks<'a> {
     pub(crate) bridge: &'a str,
     /// The VXLAN or WireGuard device, if any.
     pub(crate) tunnel: Option<&'a str>,
-    /// Whether the tunnel is WireGuard, which authenticates the source address of each packet.
-    pub(crate) is_wireguard: bool,
+    pub(crate) mode: Mode,
+    /// The address and port at which this node receives VXLAN packets, in that mode.
+    pub(crate) vxlan: Option<SocketAddrV4>,
+    /// The addresses of the other nodes, in the modes that have a route to each.
+    pub(crate) nodes: &'a BTreeSet<Ipv4Addr>,
     /// The CIDRs of this node's pods.
     pub(crate) own: &'a [Ipv4Net],
     /// The networks that pods reach without masquerading.
@@ -70,13 +83,20 @@ pub(crate) struct Networks<'a> {
     pub(crate) own_ports: Option<BTreeSet<u16>>,
 }
 
+impl Networks<'_> {
+    /// Returns the interfaces that lead only to pods.
+    fn interfaces(&self) -> impl Iterator<Item = &str> {
+        std::iter::once(self.bridge).chain(self.tunnel)
+    }
+}
+
 /// Renders our chains.
 pub(crate) fn render<'a>(
     networks: &Networks<'_>,
     mapping: AddressMapping,
     leases: impl Iterator<Item = (Ipv4Addr, &'a Lease)>,
 ) -> String {
-    let Networks { bridge, tunnel, is_wireguard, own, direct, dns, dns_from, .. } = networks;
+    let Networks { bridge, tunnel, mode, own, direct, dns, dns_from, .. } = networks;
     let is_v4 = mapping.family() == Family::V4;
     let (dns, spell) =
         (dns.filter(|_| is_v4), |range: &Ipv4Net| mapping.network(range.network(), range.prefix_len()));
@@ -130,7 +150,7 @@ pub(crate) fn render<'a>(
     }
     if let Some(tunnel) = tunnel {
         // A master relays the traffic of workers behind NAT, which keeps its source address.
-        for pods in direct.iter().filter(|_| *is_wireguard).map(spell) {
+        for pods in direct.iter().filter(|_| *mode == Mode::WireGuard).map(spell) {
             let _ = writeln!(out, "-A {MASQUERADE} -s {pods} -o {tunnel} -j RETURN");
         }
         // Replies to other sources, such as another address of the host, would bypass the tunnel, and many hosts drop
@@ -148,7 +168,11 @@ pub(crate) fn render<'a>(
             );
         }
     }
+    out.push_str(&source_ports::nat(networks, mapping));
     let _ = writeln!(out, "COMMIT\n*filter\n:{FORWARD} - [0:0]\n:{INPUT} - [0:0]\n:{OWN_PORTS} - [0:0]");
+    if let Some(vxlan) = networks.vxlan.filter(|_| is_v4) {
+        out.push_str(&nodes::vxlan(networks, vxlan.port(), *vxlan.ip()));
+    }
     if let Some(dns) = dns {
         // This applies regardless of what else the host accepts. The host's other servers listen on this address too.
         let rule = format!("-A {INPUT} -d {}/32", dns.ip());
@@ -164,24 +188,67 @@ pub(crate) fn render<'a>(
     out.push_str(&own_ports(networks, mapping));
     // The connections of the ingress start on this host, so these packets are forged.
     out.extend(ingress.map(|source| format!("-A {FORWARD} -s {source} -j DROP\n")));
-    let interfaces = || std::iter::once(bridge).chain(tunnel);
-    out.extend(interfaces().map(|name| format!("-A {FORWARD} -i {name} -j ACCEPT\n")));
-    // A pod's address on any other interface is forged.
-    out.extend(
-        direct
-            .iter()
-            .filter(|_| *is_wireguard)
-            .map(|pods| format!("-A {FORWARD} -s {} -j DROP\n", spell(pods))),
-    );
-    out.extend(interfaces().map(|name| format!("-A {FORWARD} -o {name} -j ACCEPT\n")));
-    // A Service may lead from outside to an endpoint on another node. In nftables mode, the proxy cannot accept that here.
-    let _ = writeln!(out, "-A {FORWARD} -m mark --mark {PROXY_MARK} -j ACCEPT");
-    let _ = writeln!(
-        out,
-        "-A {FORWARD} -m conntrack --ctstate RELATED,ESTABLISHED -m conntrack --ctstate DNAT -j ACCEPT"
-    );
-    out.push_str("COMMIT\n");
+    out.push_str(&forward(networks, mapping));
+    let _ = writeln!(out, "COMMIT\n*mangle\n:{FORWARD} - [0:0]\n{}COMMIT", leaving(networks, mapping));
     out
+}
+
+/// Renders the rules that forward the traffic of pods and of published ports, ahead of a host firewall's default
+/// verdict. That verdict applies to other hosts that connect to a pod's address or to a cluster IP.
+fn forward(networks: &Networks<'_>, mapping: AddressMapping) -> String {
+    let Networks { bridge, mode, direct, .. } = networks;
+    let cluster = || direct.iter().map(|range| mapping.network(range.network(), range.prefix_len()));
+    let mut rules = Vec::from_iter(networks.interfaces().map(|name| format!("-i {name} -j ACCEPT")));
+
+    // With a tunnel, a pod's address on any other interface is forged.
+    match mode {
+        Mode::WireGuard => rules.extend(cluster().map(|pods| format!("-s {pods} -j DROP"))),
+        Mode::Vxlan => rules.extend(cluster().map(|pods| format!("-s {pods} -j RETURN"))),
+        Mode::HostGw | Mode::None => {}
+    }
+
+    let established = "-m conntrack --ctstate RELATED,ESTABLISHED";
+    let translated = "-m conntrack --ctstate DNAT";
+    rules.extend(networks.interfaces().map(|name| format!("-o {name} {established} -j ACCEPT")));
+    rules.push(format!("{established} {translated} -j ACCEPT"));
+
+    // Host ports, node ports, external IPs and load balancers.
+    rules.push(format!("-m mark --mark {UNPUBLISHED_MARK:#x}/{UNPUBLISHED_MARK:#x} -j RETURN"));
+    rules.extend(networks.interfaces().map(|name| format!("-o {name} {translated} -j ACCEPT")));
+    // A Service may lead from outside to an endpoint on another node. In nftables mode, the proxy cannot accept that here.
+    rules.push(format!("-m mark --mark {PROXY_MARK_BIT:#x}/{PROXY_MARK_BIT:#x} -j ACCEPT"));
+
+    // Without a tunnel, other nodes and their pods arrive on the same interface as any host.
+    let mut out = String::new();
+    match mode {
+        Mode::HostGw if mapping.family() == Family::V4 => {
+            out = nodes::lookup(networks.nodes, "ACCEPT", "RETURN");
+            rules.extend(cluster().map(|pods| format!("-s {pods} -o {bridge} -j ACCEPT")));
+            rules.push(format!("-o {bridge} -j {}", nodes::NODES));
+        }
+        // The administrator's routes decide who reaches the pods.
+        Mode::None => rules.push(format!("-o {bridge} -j ACCEPT")),
+        Mode::HostGw | Mode::Vxlan | Mode::WireGuard => {}
+    }
+
+    out.extend(rules.iter().map(|rule| format!("-A {FORWARD} {rule}\n")));
+    out
+}
+
+/// Renders the rules for new connections that leave the pod network. They are in the table `mangle`, so that no rule of
+/// `filter` can accept a packet first.
+fn leaving(networks: &Networks<'_>, mapping: AddressMapping) -> String {
+    let mut out: String =
+        networks.interfaces().map(|name| format!("-A {FORWARD} -o {name} -j RETURN\n")).collect();
+
+    // Once masqueraded, these packets would pass for this node's own VXLAN packets.
+    if let Some(vxlan) = networks.vxlan.filter(|_| mapping.family() == Family::V4) {
+        let rule = format!("-A {FORWARD} -p udp -m udp --dport {}", vxlan.port());
+        let _ = writeln!(out, "{rule} -i {} -j DROP", networks.bridge);
+        let _ = writeln!(out, "{rule} -m mark --mark {PROXY_MARK_BIT:#x}/{PROXY_MARK_BIT:#x} -j DROP");
+    }
+
+    out + &source_ports::mangle(networks, mapping, FORWARD)
 }
 
 /// Renders the rules that admit pods to the node's own ports, ahead of a host firewall's default verdict.
@@ -225,7 +292,11 @@ pub(crate) fn add_udp_targets(targets: &mut UdpTargets, lease: &Lease, server: O
 
 /// Removes all chains and rules of this module.
 pub(crate) async fn remove() -> Result<(), NetfilterError> {
-    let ours = |_: &str, chain: &str| [MASQUERADE, HOST_PORTS, FORWARD, INPUT, OWN_PORTS].contains(&chain);
+    let ours = |_: &str, chain: &str| {
+        [MASQUERADE, HOST_PORTS, FORWARD, INPUT, OWN_PORTS, nodes::VXLAN].contains(&chain)
+            || [source_ports::OUTGOING, source_ports::INCOMING].contains(&chain)
+            || chain.starts_with(nodes::NODES)
+    };
     // The kernel may not support IPv6.
     let _ = owned(Family::V6).clean_up(&TABLES, ours).await;
     owned(Family::V4).clean_up(&TABLES, ours).await

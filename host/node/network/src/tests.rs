@@ -4,3 +4,4 @@ mod announce;
 mod firewall;
 mod nodes;
 mod pods;
+mod source_ports;

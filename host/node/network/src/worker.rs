@@ -19,7 +19,7 @@ use rtnetlink::packet_core::NetlinkMessage;
 use rtnetlink::packet_route::RouteNetlinkMessage;
 use std::collections::HashSet;
 use std::fs::File;
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddrV4};
 use std::path::Path;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -243,7 +243,7 @@ impl Worker {
     async fn write_rules(&mut self) -> Result<(), NetfilterError> {
         let all = !std::mem::replace(&mut self.written, false);
         let pause = Duration::from_secs(1).saturating_mul(1 << self.failures.min(5)).min(MAX_BACKOFF);
-        self.next_check = Instant::now() + pause;
+        let due = std::mem::replace(&mut self.next_check, Instant::now() + pause);
         self.failures = self.failures.saturating_add(1);
         let networks = Networks {
             bridge: &self.config.bridge,
@@ -252,7 +252,14 @@ impl Worker {
                 Mode::WireGuard => Some(&self.config.wireguard_device),
                 Mode::HostGw | Mode::None => None,
             },
-            is_wireguard: self.config.mode == Mode::WireGuard,
+            mode: self.config.mode,
+            vxlan: match (self.config.mode, self.config.node_address) {
+                (Mode::Vxlan, Some(IpAddr::V4(address))) => {
+                    Some(SocketAddrV4::new(address, self.config.vxlan.port))
+                }
+                _ => None,
+            },
+            nodes: &self.backend.nodes(),
             own: &self.ranges,
             direct: &self.config.direct,
             dns: self.config.dns,
@@ -269,7 +276,8 @@ impl Worker {
         }
         self.written = true;
         self.failures = 0;
-        self.next_check = Instant::now() + self.config.check;
+        // A stream of changes must not postpone the check of the jumps.
+        self.next_check = if all { Instant::now() + self.config.check } else { due };
         let mut targets = UdpTargets::default();
         for lease in std::mem::take(&mut self.released) {
             rules::add_udp_targets(&mut targets, &lease, None);
@@ -315,7 +323,12 @@ impl Worker {
                 let _ = reply.send(Ok(()));
             }
             Job::Peers { changes, complete, reply } => {
+                let before = self.backend.nodes();
                 self.backend.update(changes, complete);
+                // This precedes the routes, so that a new node's replies are accepted from the start.
+                if self.backend.nodes() != before {
+                    self.update_rules().await;
+                }
                 let _ = reply.send(Ok(()));
             }
         }

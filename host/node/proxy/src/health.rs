@@ -5,6 +5,7 @@
 
 use crate::applied::Mode;
 use crate::model::ServiceKey;
+use crate::node_ports::NodePortAddresses;
 use http_body_util::Full;
 use hyper::body::{Bytes, Incoming};
 use hyper::header::{CONTENT_TYPE, HeaderValue};
@@ -140,12 +141,14 @@ pub(crate) async fn serve(
 ) {
     let health = listen(
         || orlop_serving::bind_everywhere(HEALTH),
+        NodePortAddresses::default(),
         Arc::new(move |path| health(&proxy_health, path)),
         tracker.clone(),
         cancel.clone(),
     );
     let status = listen(
         || orlop_serving::bind(STATUS),
+        NodePortAddresses::default(),
         Arc::new(move |path| status(mode, path)),
         tracker,
         cancel.clone(),
@@ -153,8 +156,10 @@ pub(crate) async fn serve(
     cancel.run_until_cancelled(async { tokio::join!(health, status) }).await;
 }
 
+/// Serves a port, and closes the connections that do not go to one of `addresses`.
 pub(crate) async fn listen(
     bind: impl Fn() -> std::io::Result<TcpListener>,
+    addresses: NodePortAddresses,
     answer: Answer,
     tracker: TaskTracker,
     cancel: CancellationToken,
@@ -179,6 +184,9 @@ pub(crate) async fn listen(
             tokio::time::sleep(Duration::from_millis(50)).await;
             continue;
         };
+        if !stream.local_addr().is_ok_and(|local| addresses.contains(local.ip())) {
+            continue;
+        }
         let (answer, tasks, cancel) = (answer.clone(), tracker.clone(), cancel.clone());
         tracker.spawn(async move {
             let service = service_fn(move |request: Request<Incoming>| {

@@ -2,6 +2,7 @@
 
 use crate::health::{self, Health};
 use crate::model::{Service, ServiceKey, Slice};
+use crate::node_ports::NodePortAddresses;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -37,6 +38,7 @@ pub(crate) struct LoadBalancers {
     is_excluded: bool,
     health: Arc<Health>,
     announced: watch::Sender<Announced>,
+    node_port_addresses: NodePortAddresses,
     tracker: TaskTracker,
     cancel: CancellationToken,
 }
@@ -45,6 +47,7 @@ impl LoadBalancers {
     pub(crate) fn new(
         health: Arc<Health>,
         announced: watch::Sender<Announced>,
+        node_port_addresses: NodePortAddresses,
         tracker: TaskTracker,
         cancel: CancellationToken,
     ) -> Self {
@@ -55,6 +58,7 @@ impl LoadBalancers {
             is_excluded: false,
             health,
             announced,
+            node_port_addresses,
             tracker,
             cancel,
         }
@@ -112,6 +116,7 @@ impl LoadBalancers {
         let answer = Arc::new(move |_: &str| health.of_service(&key, count.load(Ordering::Relaxed)));
         let serving = health::listen(
             move || orlop_serving::bind_everywhere(port),
+            self.node_port_addresses.clone(),
             answer,
             self.tracker.clone(),
             cancel.clone(),

@@ -1,7 +1,7 @@
 //! The nftables backend: one table for each family, updated in one transaction.
 
 use crate::model::{Family, Protocol};
-use crate::rule::{Chains, Match, Rule, Table, Target};
+use crate::rule::{Chains, Match, Rule, Table, Target, UNPUBLISHED};
 use orlop_netfilter::{NetfilterError, new_mark, rules_generation, run};
 use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
@@ -9,14 +9,15 @@ use std::fmt::{self, Write as _};
 const TABLE: &str = "orlop-proxy";
 
 /// The chains that do not depend on Services, with their hooks. They run before those of iptables.
-const FIXED: [(&str, &str, &[&str]); 7] = [
+const FIXED: [(&str, &str, &[&str]); 8] = [
     ("KUBE-MARK-MASQ", "", &["meta mark set meta mark | 0x4000"]),
+    (UNPUBLISHED, "", &["meta mark set meta mark | 0x4800"]),
     ("nat-prerouting", "nat hook prerouting priority -110", &["jump KUBE-SERVICES"]),
     ("nat-output", "nat hook output priority -110", &["jump KUBE-SERVICES"]),
     (
         "nat-postrouting",
         "nat hook postrouting priority 90",
-        &["meta mark & 0x4000 != 0 meta mark set meta mark ^ 0x4000 masquerade fully-random"],
+        &["meta mark & 0x4000 != 0 meta mark set meta mark & 0xffffb7ff masquerade fully-random"],
     ),
     ("filter-input", "filter hook input priority -10", &[FIREWALL, EXTERNAL]),
     (
@@ -148,6 +149,7 @@ impl Nftables {
             match one {
                 Match::To(address) => write!(out, " {ip} daddr {address}"),
                 Match::Within(range) => write!(out, " {ip} daddr {range} fib daddr type != local"),
+                Match::ToRange(range) => write!(out, " {ip} daddr {range}"),
                 Match::ToLastByte(value, mask) => {
                     write!(
                         out,

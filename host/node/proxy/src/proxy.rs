@@ -7,6 +7,7 @@ use crate::hosts::HostWatch;
 use crate::load_balancers::{Announced, LoadBalancers};
 use crate::metrics::METRICS;
 use crate::model::{self, Family, Service, ServiceKey, Slice};
+use crate::node_ports::NodePortAddresses;
 use crate::render::{Fragment, Settings, render};
 use ipnet::{IpNet, Ipv4Net};
 
@@ -22,7 +23,7 @@ use parking_lot::Mutex;
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap, HashSet};
-use std::net::{IpAddr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,6 +66,8 @@ pub struct Config {
     pub service_cidr: String,
     /// Addresses that move between nodes, such as the masters' virtual IP. External IPs treat them like nodes' addresses.
     pub floating_ips: Vec<IpAddr>,
+    /// The addresses of this node on which node ports are open.
+    pub node_port_addresses: NodePortAddresses,
     /// The endpoints at `node_ip` that this node knows first-hand. They need no master to publish them.
     pub own_endpoints: watch::Receiver<model::OwnEndpoints>,
     /// The backend. With `None`, the proxy writes no rules and only computes the load balancer addresses to announce.
@@ -88,6 +91,7 @@ impl Config {
             pod_ranges: watch::channel(Vec::new()).1,
             service_cidr: String::new(),
             floating_ips: Vec::new(),
+            node_port_addresses: NodePortAddresses::default(),
             own_endpoints: watch::channel(BTreeMap::new()).1,
             mode: Some(Mode::Iptables),
             debounce: Duration::from_millis(5),
@@ -356,7 +360,9 @@ impl Proxy {
                 None,
             )
             .await?;
-            set_route_localnet("1", "node ports are not reachable through 127.0.0.1");
+            if self.config.node_port_addresses.contains(Ipv4Addr::LOCALHOST.into()) {
+                set_route_localnet("1", "node ports are not reachable through 127.0.0.1");
+            }
         }
         // The informers stop when this call ends.
         let cancel = cancel.child_token();
@@ -389,6 +395,7 @@ impl Proxy {
         let load_balancers = LoadBalancers::new(
             self.shared.health.clone(),
             self.announced.clone(),
+            self.config.node_port_addresses.clone(),
             tracker.clone(),
             cancel.clone(),
         );
@@ -557,7 +564,11 @@ impl Proxy {
                         .into_iter()
                         .chain(networks(state.cluster_cidr.as_deref().unwrap_or_default()))
                         .find(|range| family.has(range.addr()));
-                    let settings = Settings { cluster_cidr, zone: state.zone.clone() };
+                    let settings = Settings {
+                        cluster_cidr,
+                        zone: state.zone.clone(),
+                        node_port_addresses: self.config.node_port_addresses.clone(),
+                    };
                     let new = service
                         .as_deref()
                         .map(|s| render(&key, s, slices.clone(), *family, &settings))

@@ -8,7 +8,8 @@
 
 use crate::chains::{PortChains, endpoint_chain};
 use crate::model::{Endpoint, Family, Protocol, Service, ServiceKey, ServicePort, Slice};
-use crate::rule::{self, MASQUERADE, Match, Rule, Shared, Target, jump};
+use crate::node_ports::NodePortAddresses;
+use crate::rule::{self, MASQUERADE, Match, Rule, Shared, Target, UNPUBLISHED, jump};
 use ipnet::IpNet;
 use orlop_netfilter::UdpTargets;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,8 @@ pub struct Settings {
     pub cluster_cidr: Option<IpNet>,
     /// The zone of this node, for endpoints with topology hints.
     pub zone: Option<String>,
+    /// Where node ports and health check node ports are open.
+    pub node_port_addresses: NodePortAddresses,
 }
 
 /// The rules of one Service: its rules in the shared chains, and its own chains.
@@ -96,10 +99,14 @@ pub fn render<'a>(
     let Some(cluster_ip) = service.cluster_ips.iter().copied().find(|ip| family.has(*ip)) else { return out };
     if let port @ 1.. = service.health_check_port {
         let comment = format!("{}/{} health check node port", key.0, key.1);
-        out.shared.push((
-            rule::HEALTH_PORTS,
-            Rule { comment, matches: vec![Match::Ports(Protocol::Tcp, port, port)], target: Target::Accept },
-        ));
+        for matches in
+            settings.node_port_addresses.restrict(family, &[Match::Ports(Protocol::Tcp, port, port)])
+        {
+            out.shared.push((
+                rule::HEALTH_PORTS,
+                Rule { comment: comment.clone(), matches, target: Target::Accept },
+            ));
+        }
     }
     for port in &service.ports {
         let endpoints = endpoints_of(slices.clone(), port, family);
@@ -203,10 +210,10 @@ impl PortRules<'_> {
         let mut all: Vec<_> = self.external_ips().map(|ip| entry("external IP", ip, external)).collect();
         all.extend(self.load_balancer_ips().map(|ip| entry("loadbalancer IP", ip, balanced)));
         if let port @ 1.. = self.port.node_port {
-            all.push((
-                rule::NODE_PORTS,
-                self.rule("node port", vec![Match::Ports(self.port.protocol, port, port)], jump(external)),
-            ));
+            let to_port = [Match::Ports(self.port.protocol, port, port)];
+            for matches in self.settings.node_port_addresses.restrict(self.family, &to_port) {
+                all.push((rule::NODE_PORTS, self.rule("node port", matches, jump(external))));
+            }
         }
         all
     }
@@ -252,7 +259,7 @@ impl PortRules<'_> {
             rules.push(self.rule(
                 "not from a pod",
                 vec![Match::To(self.cluster_ip), Match::NotFrom(pods)],
-                jump(MASQUERADE),
+                jump(UNPUBLISHED),
             ));
         }
         let affinity = self.service.affinity;

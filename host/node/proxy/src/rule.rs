@@ -11,6 +11,8 @@ pub enum Match {
     To(IpAddr),
     /// The destination is in this network and is not a local address.
     Within(IpNet),
+    /// The destination is in this network.
+    ToRange(IpNet),
     /// The last byte of the destination equals the first value under the mask in the second.
     ToLastByte(u8, u8),
     /// The destination is a local address.
@@ -82,6 +84,11 @@ pub(crate) const SHARED: [Shared; 6] =
 
 /// The chain that marks a packet for masquerading. Each backend defines it.
 pub(crate) const MASQUERADE: &str = "KUBE-MARK-MASQ";
+/// Like [`MASQUERADE`], and also sets [`orlop_netfilter::UNPUBLISHED_MARK`].
+pub(crate) const UNPUBLISHED: &str = "ORLOP-MARK-UNPUBLISHED";
+
+// The fixed chains of both backends contain this number.
+const _: () = assert!(orlop_netfilter::UNPUBLISHED_MARK == 0x800);
 
 /// The chains to rewrite completely, and those to delete as `None`.
 pub type Chains = std::collections::BTreeMap<(Table, String), Option<Vec<Rule>>>;

@@ -101,7 +101,8 @@ fn blockages<'a>(tables: impl Iterator<Item = &'a Table>, flows: &[Flow]) -> Vec
     let mut found = Vec::new();
     for table in tables {
         for base in &table.base_chains {
-            let dropped: Vec<&Flow> = flows.iter().filter(|flow| table.drops(base, &flow.packet)).collect();
+            let is_dropped = |flow: &&Flow| table.drops(base, &flow.packet) && remedy::exists(table, flow);
+            let dropped: Vec<&Flow> = flows.iter().filter(is_dropped).collect();
             if dropped.is_empty() {
                 continue;
             }

@@ -1,7 +1,8 @@
 //! Tests pods on several nodes with a real kernel. The hosts are joined by a switch or a router, and each has its
 //! network, a route controller and a proxy.
 
-use crate::{Config, Mode, Network, NetworkError, RouteController};
+use super::source_ports::seen;
+use crate::{Config, Mode, Network, NetworkError, Peer, RouteController};
 use orlop_apimachinery::Gvr;
 use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_proxy::Proxy;
@@ -119,6 +120,9 @@ struct Cluster {
     _links: Netns,
     temp: tempfile::TempDir,
 }
+
+/// Packets between namespaces are handled within the system call that sends them.
+const SHORT: Duration = Duration::from_millis(200);
 
 /// All ordered pairs of nodes.
 const PAIRS: [(usize, usize); 6] = [(0, 1), (1, 0), (0, 2), (2, 0), (1, 2), (2, 1)];
@@ -342,6 +346,9 @@ fn host_gw_routes_between_nodes_on_one_link() {
     cluster.outside.ip("route add 10.244.3.0/24 via 198.51.100.3");
     cluster.connect(0, 2);
     cluster.connect(2, 0);
+    // The firewall forwards the traffic of nodes to pods, but not that of other hosts.
+    assert_eq!(cluster.nodes[1].host.netns.dial(at(&pod_ip(0), 8080)).unwrap().seen, "192.0.2.2");
+    assert!(!cluster.outside.reaches(at(&pod_ip(0), 8080), SHORT));
     // All nodes switch to VXLAN, one after the other.
     for n in 0..2 {
         let api = cluster.api.clone();
@@ -458,6 +465,69 @@ fn services_work_between_all_nodes() {
             }
         }
     }
+
+    // A host on the link reaches what is not published only if the host's firewall forwards it.
+    cluster.outside.ip("route add 10.0.0.0/8 via 192.0.2.1");
+    let unpublished = [at(&pod_ip(0), 8080), at(&pod_ip(1), 8080), at("10.96.0.1", 80), at("10.96.0.2", 80)];
+    for to in unpublished {
+        assert!(!cluster.outside.reaches(to, SHORT), "{to}");
+    }
+    cluster.nodes[0].host.netns.command("iptables -A FORWARD -s 192.0.2.9 -j ACCEPT");
+    for to in unpublished {
+        assert!(cluster.outside.dial(to).is_ok(), "{to}");
+    }
+
+    // Another node is a host like any other for the source port of a pod.
+    let gateway = at("10.244.2.1", 2049);
+    let sources = seen(&cluster.nodes[0].pod, 900, gateway, &cluster.nodes[1].host.netns, gateway);
+    assert!(sources.iter().all(|source| source.port() > 1023), "{sources:?}");
+}
+
+#[test]
+fn vxlan_accepts_only_the_packets_of_nodes() {
+    let mut cluster = Cluster::start(Mode::Vxlan);
+    cluster.connect(1, 0);
+    let receiver = cluster.nodes[0].pod.run(|| UdpSocket::bind("0.0.0.0:7000").unwrap());
+    receiver.set_read_timeout(Some(SHORT)).unwrap();
+
+    // A datagram from 10.244.2.9 to that socket, in a frame for the first node's VXLAN device.
+    let packet = [
+        &[8, 0, 0, 0, 0, 0x19, 0x2b, 0][..],
+        &[0x0a, 0x6f, 192, 0, 2, 1, 0x0a, 0x6f, 192, 0, 2, 2, 8, 0],
+        &[0x45, 0, 0, 29, 0, 0, 0, 0, 64, 17, 0x61, 0xde, 10, 244, 2, 9, 10, 244, 1, 2],
+        &[0x1b, 0x58, 0x1b, 0x58, 0, 9, 0, 0, b'?'],
+    ]
+    .concat();
+    let arrives = |from: &Netns| {
+        let socket = from.run(|| UdpSocket::bind("0.0.0.0:0").unwrap());
+        socket.send_to(&packet, "192.0.2.1:8473").unwrap();
+        receiver.recv(&mut [0]).is_ok()
+    };
+    wait_until("a node's packet arrives", || arrives(&cluster.nodes[1].host.netns));
+    assert!(!arrives(&cluster.outside));
+    assert!(!arrives(&cluster.nodes[0].pod));
+    assert!(!arrives(&cluster.nodes[1].pod), "its node would masquerade it");
+
+    // A restart without a master keeps the nodes.
+    cluster.nodes[0].stop();
+    cluster.nodes[0].open();
+    wait_until("a node's packet still arrives", || arrives(&cluster.nodes[1].host.netns));
+
+    // The outside host joins a large cluster, and leaves it.
+    let update = |peers: Vec<(String, Option<Peer>)>| {
+        let network = cluster.nodes[0].network.clone().unwrap();
+        cluster.nodes[0].host.block(async move { network.update_peers(peers, false).await }).unwrap();
+    };
+    let peer = |n: u16, address: &str| {
+        let pods = format!("10.244.{}.{}/26", 10 + n / 4, n % 4 * 64).parse().unwrap();
+        (n.to_string(), Some(Peer::new(&n.to_string(), address.parse().unwrap(), vec![pods])))
+    };
+    update((1..600).map(|n| peer(n, &format!("172.16.{}.{}", n / 200, n % 200))).collect());
+    assert!(!arrives(&cluster.outside));
+    update(vec![peer(0, "192.0.2.9")]);
+    wait_until("the new node's packet arrives", || arrives(&cluster.outside));
+    update(vec![("0".to_owned(), None)]);
+    assert!(!arrives(&cluster.outside));
 }
 
 #[test]
@@ -471,6 +541,7 @@ fn wireguard_repairs_itself_and_never_sends_plaintext() {
     assert!(ask_in_full(&cluster.nodes[0].pod, &pod_ip(2)));
 
     // A neighbour cannot pose as a pod, even without reverse path filtering. Its own address is the control.
+    cluster.nodes[1].host.netns.command("iptables -P FORWARD ACCEPT");
     cluster.nodes[1].host.netns.run(|| std::fs::write("/proc/sys/net/ipv4/conf/all/rp_filter", "2").unwrap());
     cluster.outside.ip("address add 10.244.3.2/32 dev lo");
     cluster.outside.ip("route add 10.244.2.0/24 via 192.0.2.2");

@@ -288,13 +288,14 @@ impl Strict {
 fn removed_rules_are_restored() {
     let world = Strict::new();
     let rules = world.rules();
-    assert_eq!(rules.iter().filter(|r| r.contains("-j ORLOP")).count(), 6, "{rules:?}");
+    assert_eq!(rules.iter().filter(|r| r.contains("-j ORLOP")).count(), 9, "{rules:?}");
     world.assert_connected(80);
     let saved = world.host.netns.command("iptables-save");
     let foreign = "-A FORWARD -s 203.0.113.0/24 -j DROP";
     for damage in [
         "iptables -F",
         "iptables -t nat -F",
+        "iptables -t mangle -F",
         "iptables -F FORWARD",
         "iptables -t nat -F ORLOP-MASQUERADE",
         "iptables -t nat -D OUTPUT -m addrtype --dst-type LOCAL -j ORLOP-HOSTPORTS",
@@ -334,7 +335,7 @@ fn rules_are_restored_with_the_legacy_backend() {
             found.iter().find(|file| file.exists()).expect("the package iptables brings both backends");
         symlink(found, programs.path().join(name)).unwrap();
     }
-    run_with(programs.path(), "rules_that_others_remove_come_back");
+    run_with(programs.path(), "removed_rules_are_restored");
 }
 
 /// Simulates another process that holds the xtables lock. It only runs as a child of the next test, with an
@@ -347,7 +348,7 @@ fn waits_while_the_ruleset_is_busy() {
     let rules = world.rules();
     std::fs::write(&busy, "").unwrap();
     let refused = world.host.host_ports(&world.network, "ns/a", &[port(Protocol::Tcp, 81)]).unwrap_err();
-    assert!(refused.to_string().contains("which others use: the lock is held"), "{refused}");
+    assert!(refused.to_string().contains("changing the firewall rules: the lock is held"), "{refused}");
     assert_eq!(world.rules(), rules, "the rules are unchanged");
     std::fs::remove_file(&busy).unwrap();
     wait_until("the port is there without a further request", || {
@@ -367,7 +368,7 @@ fn a_busy_ruleset_is_not_mistaken_for_a_missing_rule() {
     );
     std::fs::write(&file, script).unwrap();
     std::fs::set_permissions(&file, PermissionsExt::from_mode(0o755)).unwrap();
-    run_with(programs.path(), "waits_while_the_packet_filter_is_busy");
+    run_with(programs.path(), "waits_while_the_ruleset_is_busy");
 }
 
 #[test]

@@ -8,6 +8,8 @@ use crate::{Config, Peer, fib, vxlan};
 use rtnetlink::Handle;
 use rtnetlink::packet_core::NetlinkMessage;
 use rtnetlink::packet_route::RouteNetlinkMessage;
+use std::collections::BTreeSet;
+use std::net::Ipv4Addr;
 use tokio::sync::watch;
 
 pub(super) enum Backend {
@@ -50,6 +52,14 @@ impl Backend {
     pub(super) fn note(&mut self, message: &NetlinkMessage<RouteNetlinkMessage>) {
         if let Self::Routes(router) = self {
             router.note(message);
+        }
+    }
+
+    /// Returns the addresses from which other nodes send, unless the backend authenticates them itself.
+    pub(super) fn nodes(&self) -> BTreeSet<Ipv4Addr> {
+        match self {
+            Self::Routes(router) => router.nodes(),
+            Self::WireGuard(_) | Self::None => BTreeSet::new(),
         }
     }
 

@@ -1,16 +1,17 @@
 //! Renders chains as input for `iptables-restore --noflush`.
 
 use crate::model::{Family, Protocol};
-use crate::rule::{Chains, MASQUERADE, Match, Rule, Table, Target};
+use crate::rule::{Chains, MASQUERADE, Match, Rule, Table, Target, UNPUBLISHED};
 use std::fmt::{self, Write as _};
 
 /// With this order, a Service that gets its first endpoint always has a rule.
 pub(super) const TABLES: [(Table, &str); 2] = [(Table::Nat, "nat"), (Table::Filter, "filter")];
 
-pub(super) const FIXED: [(&str, &str); 4] = [
+pub(super) const FIXED: [(&str, &str); 5] = [
     ("filter", "KUBE-FIREWALL"),
     ("filter", "KUBE-FORWARD"),
     ("nat", MASQUERADE),
+    ("nat", UNPUBLISHED),
     ("nat", "KUBE-POSTROUTING"),
 ];
 
@@ -24,13 +25,14 @@ fn fixed(family: Family, table: &str, chain: &str) -> &'static str {
         }
         ("filter", "KUBE-FORWARD") => {
             "-A KUBE-FORWARD -m conntrack --ctstate INVALID -j DROP\n\
-             -A KUBE-FORWARD -m comment --comment \"kubernetes forwarding rules\" -m mark --mark 0x4000/0x4000 -j ACCEPT\n\
+             -A KUBE-FORWARD -m comment --comment \"kubernetes forwarding rules\" -m mark --mark 0x4000/0x4800 -j ACCEPT\n\
              -A KUBE-FORWARD -m comment --comment \"kubernetes forwarding conntrack rule\" -m conntrack --ctstate RELATED,ESTABLISHED -j ACCEPT\n"
         }
         ("nat", "KUBE-MARK-MASQ") => "-A KUBE-MARK-MASQ -j MARK --or-mark 0x4000\n",
+        ("nat", UNPUBLISHED) => "-A ORLOP-MARK-UNPUBLISHED -j MARK --or-mark 0x4800\n",
         ("nat", "KUBE-POSTROUTING") => {
             "-A KUBE-POSTROUTING -m mark ! --mark 0x4000/0x4000 -j RETURN\n\
-             -A KUBE-POSTROUTING -j MARK --xor-mark 0x4000\n\
+             -A KUBE-POSTROUTING -j MARK --set-xmark 0x0/0x4800\n\
              -A KUBE-POSTROUTING -m comment --comment \"kubernetes service traffic requiring SNAT\" -j MASQUERADE --random-fully\n"
         }
         _ => "",
@@ -71,6 +73,7 @@ fn line(out: &mut String, family: Family, chain: &str, rule: &Rule) -> fmt::Resu
         match one {
             Match::To(ip) => write!(out, " -d {ip}"),
             Match::Within(range) => write!(out, " -d {range} -m addrtype ! --dst-type LOCAL"),
+            Match::ToRange(range) => write!(out, " -d {range}"),
             Match::ToLastByte(value, mask) => {
                 write!(out, " -d {}/{}", family.with_last_byte(*value), family.with_last_byte(*mask))
             }

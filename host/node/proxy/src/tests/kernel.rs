@@ -1,12 +1,14 @@
 //! Tests Services on a real kernel. A host, its pods and an external host each have a network namespace.
 
-use crate::{Config, Mode, Proxy};
+use crate::{Config, Mode, NodePortAddresses, Proxy};
 use orlop_apimachinery::Gvr;
 use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_testkit::MemoryApi;
 use orlop_testkit::netns::{Host, Netns, at, wait_until};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashSet};
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
@@ -18,6 +20,7 @@ const NODES: Gvr = Gvr::new("", "v1", "nodes");
 struct World {
     mode: Mode,
     canary: Duration,
+    node_port_addresses: NodePortAddresses,
     host: Host,
     pods: BTreeMap<&'static str, Netns>,
     outside: Netns,
@@ -42,6 +45,7 @@ impl World {
         Self {
             mode,
             canary: Duration::from_millis(300),
+            node_port_addresses: NodePortAddresses::default(),
             host,
             pods,
             outside,
@@ -55,6 +59,7 @@ impl World {
         let (cancel, client) = (self.cancel.clone(), self.api.client());
         let config = Config {
             canary: self.canary,
+            node_port_addresses: self.node_port_addresses.clone(),
             mode: Some(self.mode),
             service_cidr: "10.96.0.0/16".into(),
             ..Config::new("here", None)
@@ -207,6 +212,36 @@ fn tcp_services(mode: Mode) {
     world.delete(SERVICES, "web");
     world.wait_for_no_rule("default/web");
     assert!(c.dial(at("10.96.0.10", 80)).is_err());
+}
+
+fn node_ports_are_open_only_on_the_chosen_addresses(mode: Mode) {
+    let mut world = World::new(mode);
+    world.node_port_addresses =
+        ["192.0.2.1/31", "2001:db8::/64"].iter().map(|range| range.parse().unwrap()).collect();
+    world.host.netns.ip("addr add 192.0.2.2/24 dev uplink");
+    let spec = json!({
+        "type": "LoadBalancer", "clusterIP": "10.96.0.10", "externalTrafficPolicy": "Local",
+        "healthCheckNodePort": 30081, "ports": [{"name": "web", "port": 80, "nodePort": 30080}],
+    });
+    world.service("web", spec);
+    world.endpoints("web", "TCP", &[("a", "")]);
+    world.start();
+    world.wait_for_rule("default/web:web node port");
+
+    assert_eq!(world.outside.dial(at("192.0.2.1", 30080)).unwrap().server, "a");
+    assert!(world.outside.dial(at("192.0.2.2", 30080)).is_err());
+    assert!(world.host.netns.dial(at("127.0.0.1", 30080)).is_err());
+
+    let is_healthy = |ip: &'static str| {
+        let mut response = String::new();
+        let asked = world.outside.run(move || TcpStream::connect(at(ip, 30081))).and_then(|mut stream| {
+            stream.write_all(b"GET / HTTP/1.0\r\n\r\n")?;
+            stream.read_to_string(&mut response)
+        });
+        asked.is_ok() && response.contains("200 OK")
+    };
+    wait_until("the health check node port answers", || is_healthy("192.0.2.1"));
+    assert!(!is_healthy("192.0.2.2"));
 }
 
 fn affinity_and_traffic_policies(mode: Mode) {
@@ -478,6 +513,7 @@ macro_rules! in_both_modes {
     )*};
 }
 in_both_modes!(
+    node_ports_are_open_only_on_the_chosen_addresses,
     tcp_services,
     affinity_and_traffic_policies,
     udp_clients_follow_the_endpoints,

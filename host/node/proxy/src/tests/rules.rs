@@ -7,7 +7,11 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 fn settings() -> Settings {
-    Settings { cluster_cidr: Some("10.0.0.0/8".parse().unwrap()), zone: None }
+    Settings {
+        cluster_cidr: Some("10.0.0.0/8".parse().unwrap()),
+        zone: None,
+        node_port_addresses: Default::default(),
+    }
 }
 
 fn object(value: &Value) -> Object {
@@ -197,7 +201,7 @@ fn ipv6() {
         "ports": [{"name": "p80", "port": 8080}],
     });
     let slices = [model::slice(&object(&value), "here"), slice(80, "TCP", &[("10.180.0.1", "")])];
-    let settings = Settings { cluster_cidr: Some("fd00:1::/64".parse().unwrap()), zone: None };
+    let settings = Settings { cluster_cidr: Some("fd00:1::/64".parse().unwrap()), ..settings() };
     let mut ruleset = Ruleset::default();
     ruleset.update(vec![(key("svc1"), render(&key("svc1"), &dual, slices.iter(), Family::V6, &settings))]);
     insta::assert_snapshot!(iptables_text(Family::V6, &ruleset.full(&[]), true));

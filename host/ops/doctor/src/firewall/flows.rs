@@ -39,8 +39,12 @@ pub(super) enum Kind {
     PodToNode,
     /// Forwarded from an interface of the pod network.
     FromPod,
-    /// Forwarded to the bridge from outside the pod network.
-    ToPod,
+    /// The replies to a pod from outside the pod network.
+    ReplyToPod,
+    /// Forwarded from a node port, a host port or a load balancer to an interface of the pod network.
+    Published,
+    /// Forwarded to the bridge from another node, in a network without a tunnel.
+    RoutedToPod,
     NodeToNode,
     /// Probes, and the requests of the ingress.
     NodeToPod,
@@ -121,11 +125,22 @@ impl PodInterface {
 
         let to_pod =
             Packet { out_interface: Some(BRIDGE.to_owned()), destination: self.pod, ..request.clone() };
+        let uplink = firewall.uplink(None);
+
+        // An operator may close the published ports on purpose.
+        let packet = Packet {
+            in_interface: uplink.clone(),
+            out_interface: Some(self.name.clone()),
+            source: None,
+            destination: self.pod,
+            connection: TRANSLATED,
+            ..self.packet(Hook::Forward, "tcp", POD_PORT)
+        };
+        let published = Flow { kind: Kind::Published, packet, is_essential: false };
         if self.name != BRIDGE {
-            return vec![flow(Kind::FromPod, to_pod)];
+            return vec![flow(Kind::FromPod, to_pod), published];
         }
 
-        let uplink = firewall.uplink(None);
         // The addresses are reserved for documentation.
         let outside = Some(match self.family {
             Family::V4 => Ipv4Addr::new(203, 0, 113, 1).into(),
@@ -134,7 +149,18 @@ impl PodInterface {
         let reply =
             Packet { in_interface: uplink.clone(), source: outside, connection: REPLY, ..to_pod.clone() };
         let to_outside = Packet { out_interface: uplink, destination: outside, ..request };
-        vec![flow(Kind::FromPod, to_pod), flow(Kind::FromPod, to_outside), flow(Kind::ToPod, reply)]
+        let routed = Packet { connection: NEW, ..published.packet.clone() };
+
+        let mut flows = vec![
+            flow(Kind::FromPod, to_pod),
+            flow(Kind::FromPod, to_outside),
+            flow(Kind::ReplyToPod, reply),
+            published,
+        ];
+        if self.family == Family::V4 && tunnel_port(firewall).is_none() {
+            flows.push(flow(Kind::RoutedToPod, routed));
+        }
+        flows
     }
 }
 

@@ -8,6 +8,9 @@ use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::Command;
 
+/// The chain in which the node drops VXLAN packets from hosts that have not joined yet. It follows the cluster by itself.
+const VXLAN_CHAIN: &str = "ORLOP-VXLAN";
+
 /// Why the firewall's rules could not be read. The operator acts.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadError {
@@ -119,7 +122,8 @@ fn iptables_tables() -> Result<Vec<Table>, ReadError> {
                 _ => kernel_file(&format!("{prefix}_tables_names")).lines().any(|name| name == "filter"),
             };
             if exists {
-                let table = iptables::parse(&program, family, &output(&save, &["-t", "filter"])?);
+                let mut table = iptables::parse(&program, family, &output(&save, &["-t", "filter"])?);
+                table.chains.remove(VXLAN_CHAIN);
                 tables.push(Table { is_shared_with_orlop: is_default, ..table });
             }
         }

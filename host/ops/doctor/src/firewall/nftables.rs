@@ -7,8 +7,8 @@ use orlop_apimachinery::json::{items, pointer::text};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The table of the Service proxy, which grows with the cluster and drops only what a Service excludes.
-const PROXY_TABLE: &str = "orlop-proxy";
+/// Orlop's own tables, which grow with the cluster and drop only what a Service or a NetworkPolicy excludes.
+const OWN_TABLES: [&str; 2] = ["orlop-proxy", "orlop-guard"];
 
 /// Returns the objects of one kind, such as `chain`.
 fn objects<'a>(listing: &'a Value, kind: &'a str) -> impl Iterator<Item = &'a Value> {
@@ -24,7 +24,7 @@ fn hook(chain: &Value) -> Option<Hook> {
         "ip" | "ip6" => !is_of_iptables,
         _ => false,
     };
-    if !is_native || chain["type"] != "filter" || chain["table"] == PROXY_TABLE {
+    if !is_native || chain["type"] != "filter" || OWN_TABLES.contains(&text(chain, "/table")) {
         return None;
     }
 

@@ -8,12 +8,17 @@ use std::collections::{BTreeMap, BTreeSet};
 const NODE_CIDR: &str = "NODE_CIDR";
 /// The maximum number of nodes that one finding has rules for.
 const MAX_NODES: usize = 8;
+/// The bit of the packet mark with which the proxy flags an outside connection to a cluster IP.
+const UNPUBLISHED_MARK: &str = "0x800";
+const FIREWALLD: &str = "inet firewalld";
 
 /// What one rule admits.
 #[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Opening<'a> {
     PodPorts { interface: &'a str, protocol: &'a str },
     From { interface: &'a str },
+    Replies,
+    Published { interface: &'a str },
     ToBridge,
     NodePorts { source: String, protocol: &'a str },
     To { interface: &'a str },
@@ -28,12 +33,15 @@ fn openings<'a>(flows: &[&'a Flow]) -> BTreeMap<Opening<'a>, BTreeSet<u16>> {
 
     for Flow { kind, packet, .. } in flows {
         let interface = packet.in_interface.as_deref().unwrap_or_default();
+        let out_interface = packet.out_interface.as_deref().unwrap_or_default();
         let protocol = packet.protocol;
         let opening = match kind {
             Kind::PodToNode => Opening::PodPorts { interface, protocol },
             Kind::FromPod => Opening::From { interface },
-            Kind::ToPod => Opening::ToBridge,
-            Kind::NodeToPod => Opening::To { interface: packet.out_interface.as_deref().unwrap_or_default() },
+            Kind::ReplyToPod => Opening::Replies,
+            Kind::Published => Opening::Published { interface: out_interface },
+            Kind::RoutedToPod => Opening::ToBridge,
+            Kind::NodeToPod => Opening::To { interface: out_interface },
             Kind::ToTunnel => Opening::Tunnel,
             Kind::ClientToIngress => Opening::IngressPorts,
             Kind::NodeToNode if sources.len() == MAX_NODES && !sources.contains(&packet.source) => continue,
@@ -50,6 +58,11 @@ fn openings<'a>(flows: &[&'a Flow]) -> BTreeMap<Opening<'a>, BTreeSet<u16>> {
 
 fn join(ports: &BTreeSet<u16>, separator: &str) -> String {
     ports.iter().map(u16::to_string).collect::<Vec<_>>().join(separator)
+}
+
+/// Returns whether a rule can admit the flow. firewalld forwards published ports unless it is explicitly told not to.
+pub(super) fn exists(table: &Table, flow: &Flow) -> bool {
+    flow.kind != Kind::Published || !matches!(&table.tool, Tool::Nftables(name) if name == FIREWALLD)
 }
 
 pub(super) fn cause(table: &Table, base: &BaseChain, flows: &[&Flow]) -> String {
@@ -76,8 +89,11 @@ pub(super) fn cause(table: &Table, base: &BaseChain, flows: &[&Flow]) -> String 
     if flows.iter().any(|flow| flow.kind == Kind::NodeToPod) {
         traffic.push("traffic from this node to pods, which probes and the ingress need".to_owned());
     }
-    if traffic.is_empty() {
+    if flows.iter().any(|flow| matches!(flow.kind, Kind::FromPod | Kind::ReplyToPod | Kind::RoutedToPod)) {
         traffic.push("the forwarded traffic of pods".to_owned());
+    }
+    if flows.iter().any(|flow| flow.kind == Kind::Published) {
+        traffic.push("traffic from clients to node ports, host ports and load balancers".to_owned());
     }
 
     format!("{chain} of the host firewall drops {}", traffic.join(", and "))
@@ -90,7 +106,7 @@ pub(super) fn commands(table: &Table, base: &BaseChain, flows: &[&Flow]) -> Stri
 
     let mut commands = Vec::new();
     let is_saved = match &table.tool {
-        Tool::Nftables(name) if name == "inet firewalld" => {
+        Tool::Nftables(name) if name == FIREWALLD => {
             commands = firewalld(&openings);
             true
         }
@@ -104,15 +120,15 @@ pub(super) fn commands(table: &Table, base: &BaseChain, flows: &[&Flow]) -> Stri
             }
             false
         }
-        Tool::Iptables(_) if has_ufw => {
-            commands.extend(openings.iter().map(|(opening, ports)| ufw(opening, ports)));
-            true
-        }
         Tool::Iptables(program) => {
+            let mut is_saved = true;
             for (opening, ports) in &openings {
-                commands.push(format!("{program} -I {} {} -j ACCEPT", base.name, iptables(opening, ports)));
+                let saved = ufw(opening, ports).filter(|_| has_ufw);
+                is_saved &= saved.is_some();
+                let unsaved = || format!("{program} -I {} {} -j ACCEPT", base.name, iptables(opening, ports));
+                commands.push(saved.unwrap_or_else(unsaved));
             }
-            false
+            is_saved
         }
     };
 
@@ -130,6 +146,10 @@ fn nft(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
         Opening::To { interface } => format!("oifname \"{interface}\""),
         Opening::Tunnel => format!("udp dport {{ {ports} }}"),
         Opening::IngressPorts => format!("tcp dport {{ {ports} }}"),
+        Opening::Replies => format!("oifname \"{BRIDGE}\" ct state established,related"),
+        Opening::Published { interface } => {
+            format!("oifname \"{interface}\" ct status dnat meta mark & {UNPUBLISHED_MARK} == 0")
+        }
         Opening::ToBridge => format!("oifname \"{BRIDGE}\""),
         Opening::NodePorts { source, protocol } => {
             format!("ip saddr {source} {protocol} dport {{ {ports} }}")
@@ -145,14 +165,20 @@ fn iptables(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
         Opening::To { interface } => format!("-o {interface}"),
         Opening::Tunnel => format!("-p udp {ports}"),
         Opening::IngressPorts => format!("-p tcp {ports}"),
+        Opening::Replies => format!("-o {BRIDGE} -m conntrack --ctstate RELATED,ESTABLISHED"),
+        Opening::Published { interface } => {
+            format!("-o {interface} -m conntrack --ctstate DNAT -m mark --mark 0/{UNPUBLISHED_MARK}")
+        }
         Opening::ToBridge => format!("-o {BRIDGE}"),
         Opening::NodePorts { source, protocol } => format!("-s {source} -p {protocol} {ports}"),
     }
 }
 
-fn ufw(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
+/// Returns `None` for a rule that depends on the connection's state, which the command `ufw` cannot express.
+fn ufw(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> Option<String> {
     let ports = join(ports, ",");
-    match opening {
+    Some(match opening {
+        Opening::Replies | Opening::Published { .. } => return None,
         Opening::PodPorts { interface, protocol } => {
             format!("ufw prepend allow in on {interface} to any port {ports} proto {protocol}")
         }
@@ -164,7 +190,7 @@ fn ufw(opening: &Opening<'_>, ports: &BTreeSet<u16>) -> String {
         Opening::NodePorts { source, protocol } => {
             format!("ufw prepend allow from {source} to any port {ports} proto {protocol}")
         }
-    }
+    })
 }
 
 /// The pods' interfaces get a zone of their own, because the zone `trusted` would open every port of the host to them.
@@ -197,7 +223,7 @@ fn firewalld(openings: &BTreeMap<Opening<'_>, BTreeSet<u16>>) -> Vec<String> {
                 default_zone.extend(ports.iter().map(|port| format!("--add-port={port}/tcp")))
             }
             // firewalld accepts the replies of what it has let pass.
-            Opening::ToBridge => {}
+            Opening::Replies | Opening::Published { .. } | Opening::ToBridge => {}
             Opening::NodePorts { source, protocol } => default_zone.extend(ports.iter().map(|port| {
                 let rule = format!("source address={source} port port={port} protocol={protocol}");
                 format!("--add-rich-rule='rule family=ipv4 {rule} accept'")
