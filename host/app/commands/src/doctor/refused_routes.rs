@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use orlop_client::ApiClient;
 use orlop_doctor::{Report, Severity};
-use orlop_ingress::Survey;
+use orlop_ingress::{RoutingObjects, Survey};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,8 +12,13 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Reads the routes. Of each object's refusals, only the first with each reason is kept.
 pub(crate) async fn survey(client: Arc<dyn ApiClient>) -> Result<Survey> {
-    let mut survey =
-        tokio::time::timeout(TIMEOUT, Survey::read(client)).await.context("timed out reading the routes")?;
+    let read = async {
+        // A survey retries for a user who lacks permissions, and reads all Services even if there is no route.
+        let objects = RoutingObjects::read(client.as_ref()).await?;
+        let has_routes = !objects.ingresses.is_empty() || !objects.gateways.is_empty();
+        anyhow::Ok(if has_routes { Survey::read(client).await } else { Survey::default() })
+    };
+    let mut survey = tokio::time::timeout(TIMEOUT, read).await.context("timed out reading the routes")??;
 
     let mut seen = HashSet::new();
     survey.refused.retain(|it| seen.insert((it.route.clone(), it.reason)));
