@@ -64,20 +64,3 @@ spec: {group: system:serviceaccounts, readonly: true, nonResourcePath: "/.well-k
 apiVersion: abac.authorization.kubernetes.io/v1beta1
 kind: Policy
 spec: {group: system:serviceaccounts, readonly: true, nonResourcePath: "/openid/v1/jwks*"}
----
-# The control plane's own components.
-apiVersion: abac.authorization.kubernetes.io/v1beta1
-kind: Policy
-spec: {user: system:kube-scheduler, apiGroup: "*", resource: "*", namespace: "*"}
----
-apiVersion: abac.authorization.kubernetes.io/v1beta1
-kind: Policy
-spec: {user: system:kube-controller-manager, apiGroup: "*", resource: "*", namespace: "*"}
----
-apiVersion: abac.authorization.kubernetes.io/v1beta1
-kind: Policy
-spec: {user: system:kube-proxy, readonly: true, apiGroup: "*", resource: "*", namespace: "*"}
----
-apiVersion: abac.authorization.kubernetes.io/v1beta1
-kind: Policy
-spec: {user: system:kube-proxy, apiGroup: "*", resource: events, namespace: "*"}

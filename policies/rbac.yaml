@@ -134,32 +134,16 @@ metadata: {name: "system:orlop:queue-viewer"}
 roleRef: {kind: ClusterRole, name: "system:orlop:queue-viewer"}
 subjects: [{kind: Group, name: "system:authenticated"}]
 ---
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRole
-metadata: {name: "system:orlop:batch-scheduler"}
-rules:
-  - {apiGroups: [orlop.dev], resources: [advancereservations, batchqueues], verbs: [get, list, watch]}
-  - {apiGroups: [orlop.dev], resources: [batchqueues/status, queuedjobs/status], verbs: [patch, update]}
-  - {apiGroups: [orlop.dev], resources: [queuedjobs, queueusages], verbs: [create, delete, get, list, patch, update, watch]}
-  - {apiGroups: [batch], resources: [jobs], verbs: [get, list, patch, watch]}
-  - {apiGroups: [batch], resources: [jobs/status], verbs: [patch]}
-  - {apiGroups: [""], resources: [pods], verbs: [patch]}
-  - {apiGroups: [""], resources: [resourcequotas], verbs: [list, watch]}
----
-apiVersion: rbac.authorization.k8s.io/v1
-kind: ClusterRoleBinding
-metadata: {name: "system:orlop:batch-scheduler"}
-roleRef: {kind: ClusterRole, name: "system:orlop:batch-scheduler"}
-subjects: [{kind: User, name: "system:kube-scheduler"}]
----
 # Control plane components and node agents.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata: {name: "system:kube-scheduler"}
 rules:
   - {apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch, update]}
-  - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create, list, watch]}
-  - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, update], resourceNames: [kube-scheduler]}
+  - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create]}
+  - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [get, list, update, watch], resourceNames: [kube-scheduler]}
+  - {apiGroups: [coordination.k8s.io], resources: [leasecandidates], verbs: [create, delete, deletecollection, get, list, patch, update, watch]}
+  - {apiGroups: [""], resources: [pods/finalizers], verbs: [update]}
   - {apiGroups: [""], resources: [nodes], verbs: [get, list, watch]}
   - {apiGroups: [""], resources: [pods], verbs: [delete, get, list, watch]}
   - {apiGroups: [""], resources: [bindings, pods/binding], verbs: [create]}
@@ -171,7 +155,8 @@ rules:
   - {apiGroups: [storage.k8s.io], resources: [csidrivers, csinodes, csistoragecapacities, volumeattachments], verbs: [get, list, watch]}
   - {apiGroups: [resource.k8s.io], resources: [deviceclasses, resourceslices], verbs: [get, list, watch]}
   - {apiGroups: [resource.k8s.io], resources: [resourceclaims], verbs: [create, delete, patch, update, get, list, watch]}
-  - {apiGroups: [resource.k8s.io], resources: [resourceclaims/binding, resourceclaims/status], verbs: [patch, update]}
+  - {apiGroups: [resource.k8s.io], resources: [resourceclaims/status], verbs: [get, list, patch, update, watch]}
+  - {apiGroups: [resource.k8s.io], resources: [resourceclaims/binding], verbs: [patch, update]}
   - {apiGroups: [authentication.k8s.io], resources: [tokenreviews], verbs: [create]}
   - {apiGroups: [authorization.k8s.io], resources: [subjectaccessreviews], verbs: [create]}
 ---
@@ -445,51 +430,79 @@ metadata: {name: "system:certificates.k8s.io:legacy-unknown-approver"}
 rules:
   - {apiGroups: [certificates.k8s.io], resources: [signers], verbs: [approve], resourceNames: [kubernetes.io/legacy-unknown]}
 ---
-# The built-in controllers, which the host restricts to their manifests, and the ServiceAccounts of Kubernetes'
-# controller manager.
+# What Kubernetes' components need in one namespace. See also controller-roles.yaml.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: "system:controller:bootstrap-signer", namespace: kube-public}
+rules:
+  - {apiGroups: [""], resources: [configmaps], verbs: [get, list, watch]}
+  - {apiGroups: [""], resources: [configmaps], verbs: [update], resourceNames: [cluster-info]}
+  - {apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch, update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: "system:controller:bootstrap-signer", namespace: kube-public}
+roleRef: {kind: Role, name: "system:controller:bootstrap-signer"}
+subjects: [{kind: ServiceAccount, name: bootstrap-signer, namespace: kube-system}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: "system::leader-locking-kube-controller-manager", namespace: kube-system}
+rules:
+  - {apiGroups: [""], resources: [configmaps], verbs: [watch]}
+  - {apiGroups: [""], resources: [configmaps], verbs: [get, update], resourceNames: [kube-controller-manager]}
+  - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create, get, list, update, watch]}
+  - {apiGroups: [coordination.k8s.io], resources: [leasecandidates], verbs: [create, get, list, update, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: "system::leader-locking-kube-controller-manager", namespace: kube-system}
+roleRef: {kind: Role, name: "system::leader-locking-kube-controller-manager"}
+subjects: [{kind: User, name: "system:kube-controller-manager"}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: "system::leader-locking-kube-scheduler", namespace: kube-system}
+rules:
+  - {apiGroups: [""], resources: [configmaps], verbs: [watch]}
+  - {apiGroups: [""], resources: [configmaps], verbs: [get, update], resourceNames: [kube-scheduler]}
+  - {apiGroups: [coordination.k8s.io], resources: [leases], verbs: [create, get, list, update, watch]}
+  - {apiGroups: [coordination.k8s.io], resources: [leasecandidates], verbs: [create, get, list, update, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: "system::leader-locking-kube-scheduler", namespace: kube-system}
+roleRef: {kind: Role, name: "system::leader-locking-kube-scheduler"}
+subjects: [{kind: User, name: "system:kube-scheduler"}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: "system:controller:bootstrap-signer", namespace: kube-system}
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [get, list, watch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: "system:controller:bootstrap-signer", namespace: kube-system}
+roleRef: {kind: Role, name: "system:controller:bootstrap-signer"}
+subjects: [{kind: ServiceAccount, name: bootstrap-signer, namespace: kube-system}]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {name: "system:controller:token-cleaner", namespace: kube-system}
+rules:
+  - {apiGroups: [""], resources: [secrets], verbs: [delete, get, list, watch]}
+  - {apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch, update]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {name: "system:controller:token-cleaner", namespace: kube-system}
+roleRef: {kind: Role, name: "system:controller:token-cleaner"}
+subjects: [{kind: ServiceAccount, name: token-cleaner, namespace: kube-system}]
+---
+# The built-in controllers, which the host restricts to their manifests. No token has this group.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRoleBinding
 metadata: {name: "system:orlop:controllers"}
 roleRef: {kind: ClusterRole, name: "cluster-admin"}
-subjects:
-  - {kind: Group, name: "system:orlop:controllers"}
-  - {kind: ServiceAccount, namespace: kube-system, name: attachdetach-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: bootstrap-signer}
-  - {kind: ServiceAccount, namespace: kube-system, name: certificate-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: clusterrole-aggregation-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: cronjob-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: daemon-set-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: deployment-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: device-taint-eviction-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: disruption-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: endpoint-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: endpointslice-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: endpointslicemirroring-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: ephemeral-volume-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: expand-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: generic-garbage-collector}
-  - {kind: ServiceAccount, namespace: kube-system, name: horizontal-pod-autoscaler}
-  - {kind: ServiceAccount, namespace: kube-system, name: job-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: legacy-service-account-token-cleaner}
-  - {kind: ServiceAccount, namespace: kube-system, name: namespace-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: node-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: persistent-volume-binder}
-  - {kind: ServiceAccount, namespace: kube-system, name: pod-garbage-collector}
-  - {kind: ServiceAccount, namespace: kube-system, name: pv-protection-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: pvc-protection-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: replicaset-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: replication-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: resource-claim-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: resourcequota-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: root-ca-cert-publisher}
-  - {kind: ServiceAccount, namespace: kube-system, name: route-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: selinux-warning-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: service-account-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: service-cidrs-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: service-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: statefulset-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: token-cleaner}
-  - {kind: ServiceAccount, namespace: kube-system, name: ttl-after-finished-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: ttl-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: validatingadmissionpolicy-status-controller}
-  - {kind: ServiceAccount, namespace: kube-system, name: volumeattributesclass-protection-controller}
+subjects: [{kind: Group, name: "system:orlop:controllers"}]

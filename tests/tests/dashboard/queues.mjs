@@ -49,7 +49,7 @@ async function prepare() {
   );
   await kubectl('patch node gpu-1 gpu-2 --type=merge -p {"spec":{"taints":null}}');
   const usage = { queue: "vision", user: "=cmd()", asOf: inHours(0), days };
-  await kubectl("create --as=system:kube-scheduler -f -", JSON.stringify(ours("QueueUsage", "old", { usage })));
+  await kubectl("create --as=system:kube-scheduler --as-group=system:masters -f -", JSON.stringify(ours("QueueUsage", "old", { usage })));
   await apply(job(queued("pretrain", "research", "vision", "2h"), 2, 6));
   await becomes("pretrain", ({ phase }) => phase === "Running");
   await apply(job(queued("finetune", "research", "vision", "3h"), 2, 8));

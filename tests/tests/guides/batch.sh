@@ -140,8 +140,6 @@ run planner#configuration
 
 # A removed worker cannot return.
 kubectl delete jobs,pods --all --all-namespaces
-run clusters#delete-or-rename-a-node:1 NAME=gpu-2
-id=$(run clusters#delete-or-rename-a-node:2 | awk '$1 == "gpu-2" && $2 ~ /node-client/ { print $3 }')
-run clusters#delete-or-rename-a-node:3,4 NAME=gpu-2 ID="$id"
+run clusters#delete-or-rename-a-node NAME=gpu-2
 on gpu-2 eventually prints '^401' curl -sk -o /dev/null -w '%{http_code}' https://192.0.2.11:6443/api/v1/services \
     --cert /var/lib/orlop/pki/node-client.crt --key /var/lib/orlop/pki/node-client.key

@@ -114,9 +114,8 @@ prints 'run as alice' fails alice "${as_bob[@]}"
 
 # Removal keeps the home.
 volume=$(alice get pvc orlop-home -o 'jsonpath={.spec.volumeName}')
-for id in $(run users#remove-a-user:1 | cut -d/ -f2 | cut -d: -f1); do run users#remove-a-user:2 ID="$id"; done
-eventually fails alice get pods
-run users#remove-a-user:3
+run users#remove-a-user
+eventually prints 'logged in' fails alice get pods
 eventually prints NotFound fails kubectl get pv "$volume"
 test -e /mnt/home/alice/result
 
@@ -131,6 +130,8 @@ run access#add-a-user MASTER=192.0.2.11
 kubectl --kubeconfig jane.kubeconfig create configmap notes
 prints Forbidden fails kubectl --kubeconfig jane.kubeconfig -n default get pods
 openssl x509 -in jane.crt -checkend $((364 * 86400))
+orlop certs revoke --user jane
+prints 'logged in' fails kubectl --kubeconfig jane.kubeconfig get configmaps
 
 # The doctor and `why` say what to do.
 kubectl --kubeconfig jane.kubeconfig config set-cluster orlop --server https://127.0.0.2:6443

@@ -171,8 +171,15 @@ fn by_password(site: &Site) -> Result<()> {
         capture(site.command("sh", "-c").arg(script)).map(|out| out.stdout.contains("will expire"))
     };
     ensure!(!ends("0")? && ends("2")?);
-    orlop(&site.machines, 0, &format!("certs revoke {}", first["id"].as_str().context("no id")?))?;
-    refused(kubectl_with(&site.machines, &ada, "get pods")?, "logged in")
+
+    let backups = || passed(site.orlop("backup list backups", "")?);
+    let before = eventually("a backup", || Ok(backups().ok().filter(|list| list.contains(".tar.zst"))))?;
+    passed(site.orlop("supervisor user remove ada --data-dir own", "")?)?;
+    eventually("the certificate to be revoked", || {
+        Ok(refused(kubectl_with(&site.machines, &ada, "get pods")?, "logged in").ok())
+    })?;
+    ensure!(orlop(&site.machines, 0, "certs")?.contains(first["id"].as_str().context("no id")?));
+    eventually("a backup after the revocation", || Ok((backups()? != before).then_some(())))
 }
 
 fn by_issuer(site: &Site) -> Result<()> {

@@ -7,6 +7,7 @@ use crate::aggregation::Aggregation;
 use crate::audit::Auditor;
 use crate::body::ResponseBody;
 use crate::fairness::{self, Classification, Fairness};
+use crate::filters::authentication::WatchCredentials;
 use crate::filters::dashboard::DashboardFilter;
 use crate::filters::request_info::{self, RequestInfo};
 use crate::filters::{audit, authentication, headers, timeout};
@@ -62,6 +63,8 @@ impl Pipeline {
         let info = RequestInfo::resolve(&self.cache, &self.aggregation, &request);
         let (verb, is_endless) = (info.verb, info.is_endless());
         let (body, accept) = (request.body_slot(), request.headers.get(header::ACCEPT).cloned());
+        let is_watch = info.attributes().verb == "watch";
+        let watcher = is_watch.then(|| WatchCredentials::of(&client.certificate, &request.headers)).flatten();
 
         // 2. Start its metrics, its trace and its audit record.
         let id = audit::id(&mut request.headers);
@@ -83,6 +86,9 @@ impl Pipeline {
         headers::encode_status(&mut response, accept.as_ref());
         body.drain().await;
         headers::add_defaults(&mut response, &id);
+        if let Some(watcher) = watcher.filter(|_| response.status().is_success()) {
+            response = response.map(|events| watcher.guard(self.clone(), events));
+        }
         client.listener.finish_response(&mut response, version, is_endless);
 
         // 13. End the metrics and the trace. The audit record of a stream ends with the stream.
@@ -115,8 +121,14 @@ impl Pipeline {
         let authenticated = match &dashboard.user {
             Some(user) => Some(user.clone()),
             None => {
-                authentication::authenticate(&self.authenticator, &self.dashboard, certificate, &request)
-                    .await?
+                authentication::authenticate(
+                    &self.authenticator,
+                    &self.dashboard,
+                    certificate,
+                    &request.headers,
+                    &request.path,
+                )
+                .await?
             }
         };
         let attributes = info.attributes();

@@ -52,7 +52,7 @@ impl Routes {
                 proxy.tunnels.clone().accept(&proxy.tasks, &cx.user, request)
             }
             Route::Other if info.path.starts_with("/orlop/") => {
-                host_paths::answer(self.host_paths.get(), request).await
+                host_paths::answer(self.host_paths.get(), &cx.user, request).await
             }
             Route::Other => {
                 let Ok(response) = self.info.call(request.for_router()?).await;

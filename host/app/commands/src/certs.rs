@@ -73,8 +73,11 @@ enum CertsCommand {
     /// Permanently revoke a certificate in the whole cluster
     Revoke {
         /// A certificate file, a kubeconfig that contains one, or an ID from `orlop certs` or `orlop supervisor logins`
-        #[arg(value_name = "FILE|ID")]
-        what: String,
+        #[arg(value_name = "FILE|ID", required_unless_present = "user")]
+        what: Option<String>,
+        /// Revoke every client certificate that the cluster has issued to this user so far; a worker is system:node:NAME
+        #[arg(long, value_name = "NAME", conflicts_with = "what")]
+        user: Option<String>,
         #[command(flatten)]
         api: ApiAccess,
     },
@@ -108,8 +111,13 @@ pub(crate) fn run(args: CertsArgs) -> Result<()> {
             println!("the previous {} is no longer trusted", kind.name());
             Ok(())
         }),
-        CertsCommand::Revoke { what, api } => {
-            let revoked = find_certificate(&what)?;
+        CertsCommand::Revoke { user: Some(user), api, .. } => api.run(Effect::Change, async |client| {
+            request(&client, Some(Change::RevokeUser(user.clone()))).await?;
+            println!("all certificates that {user} has got so far are revoked");
+            Ok(())
+        }),
+        CertsCommand::Revoke { what, user: None, api } => {
+            let revoked = find_certificate(&what.context("name a certificate, or pass --user")?)?;
             api.run(Effect::Change, async |client| {
                 let (id, subject) = (revoked.id.clone(), revoked.subject.clone());
                 request(&client, Some(Change::Revoke(revoked))).await?;
@@ -125,7 +133,7 @@ pub(crate) fn run(args: CertsArgs) -> Result<()> {
     }
 }
 
-async fn request(client: &HttpsClient, change: Option<Change>) -> Result<Listing> {
+pub(super) async fn request(client: &HttpsClient, change: Option<Change>) -> Result<Listing> {
     let answer = match change {
         Some(change) => client.raw(Method::POST, PATH, serde_json::to_vec(&change)?.into()).await,
         None => client.raw(Method::GET, PATH, Bytes::new()).await,
@@ -274,7 +282,8 @@ fn table(listing: &Listing) -> String {
     }
     for it in &listing.revoked {
         let subject = if it.subject.is_empty() { "-" } else { &it.subject };
-        rows.push(["-".into(), subject.into(), it.id.clone(), end(it.until), "revoked".into()]);
+        let id = if it.is_of_user() { "all earlier" } else { &it.id };
+        rows.push(["-".into(), subject.into(), id.into(), end(it.until), "revoked".into()]);
     }
     let [a, b, c, d] = [0, 1, 2, 3].map(|at| rows.iter().map(|row| row[at].len()).max().unwrap_or(0));
     let line = |[machine, name, id, end, state]: &[String; 5]| {

@@ -3,6 +3,8 @@
 use super::{ApiAccess, Args, Directories, Effect, Output, block_on, terminal};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
+use orlop_keys::wire::Change::RevokeUser;
+use orlop_machines::api::Query;
 use orlop_machines::version::{Version, check_directory};
 use orlop_machines::{File, Options};
 use orlop_roles::flags::duration::duration;
@@ -144,6 +146,10 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
             );
             let ask = serde_json::from_reader(std::io::stdin().take(16 << 20)).context("invalid request")?;
             api.run(Effect::Change, async |client| {
+                // A host that could not be cleaned would otherwise register again.
+                if let Query::Forget { node } = &ask {
+                    super::certs::request(&client, Some(RevokeUser(format!("system:node:{node}")))).await?;
+                }
                 println!("{}", orlop_machines::api::answer(&client, ask).await?);
                 Ok(())
             })

@@ -5,7 +5,6 @@ use super::{ApiAccess, Effect, block_on};
 use anyhow::{Context, Result, bail, ensure};
 use orlop_responses::sessions::LoginCode;
 use serde_json::json;
-use std::process::{Command, Stdio};
 use std::time::Duration;
 
 #[derive(clap::Args, Debug)]
@@ -33,12 +32,10 @@ pub(crate) fn run(args: &DashboardArgs) -> Result<()> {
     println!("{address}");
     let has_screen = ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|name| std::env::var_os(name).is_some());
     let browser = std::env::var_os("BROWSER").or_else(|| has_screen.then(|| "xdg-open".into()));
-    if let Some(browser) = browser.filter(|_| !args.no_browser) {
-        let mut command = Command::new(&browser);
-        command.arg(&address).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        if let Err(error) = command.spawn() {
-            eprintln!("note: cannot start {} ({error}); open the URL yourself", browser.display());
-        }
+    if let Some(browser) = browser.filter(|_| !args.no_browser)
+        && let Err(error) = block_on(crate::browser::open(&browser, &address))
+    {
+        eprintln!("note: {error:#}; open the URL yourself");
     }
     Ok(())
 }

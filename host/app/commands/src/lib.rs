@@ -4,6 +4,7 @@
 mod access;
 mod attach;
 mod backup;
+mod browser;
 mod certs;
 mod check;
 mod cluster;
@@ -22,6 +23,7 @@ mod prompt;
 mod queue;
 mod rejoin;
 mod reset;
+mod secret_args;
 mod server_kind;
 mod simulate;
 mod stop;
@@ -149,7 +151,7 @@ pub fn main() -> ExitCode {
         return code;
     }
 
-    match help::parse().map_err(anyhow::Error::from).and_then(run) {
+    match secret_args::hide().and_then(|()| run(help::parse()?)) {
         Ok(code) => code,
         Err(error) => {
             eprintln!("error: {error:#}");

@@ -63,6 +63,10 @@ pub(crate) fn run(command: MasterCommand) -> Result<()> {
         MasterCommand::Remove { master, api } => api.run(Effect::Change, async |client| {
             client.raw(Method::DELETE, &format!("{PATH}/{}", segment(&master)), Bytes::new()).await?;
             println!("{master} is no longer a master");
+            eprintln!(
+                "note: its disk still has the cluster's keys; unless you rejoin or erase that host, replace them \
+                 with `orlop certs rotate` and `orlop certs retire`"
+            );
             Ok(())
         }),
         MasterCommand::Lead { master, api } => api.run(Effect::Change, async |client| {

@@ -122,7 +122,7 @@ enum UserCommand {
     /// List the users and their groups
     #[command(visible_alias = "ls")]
     List(Output),
-    /// Remove a user; credentials already issued stay valid until they expire or are revoked with `orlop certs revoke`
+    /// Remove a user; the running supervisor then revokes the user's certificates
     #[command(visible_alias = "rm")]
     Remove {
         /// Username

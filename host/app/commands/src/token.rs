@@ -21,7 +21,7 @@ pub(crate) enum TokenCommand {
         /// Create a token for joining as a master, which gives access to all keys of the cluster
         #[arg(long)]
         master: bool,
-        /// How long the token is valid
+        /// How long the token is valid; a master token expires at the latest 15 minutes after its first use
         #[arg(long, value_name = "DURATION", default_value = "24h", value_parser = duration)]
         ttl: Duration,
         /// Note on what the token is for

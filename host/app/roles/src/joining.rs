@@ -6,12 +6,13 @@ use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::{Gvr, Reason};
-use orlop_client::https::{HttpsClient, ServerAddress};
+use orlop_client::https::{HttpsClient, HttpsConfig, ServerAddress};
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_doctor::Code;
-use orlop_join::master::{self, Application, Welcome};
+use orlop_join::master::{self, Application, MasterError, Welcome};
 use orlop_join::{JoinToken, trust};
 use orlop_machines::version::Version;
+use orlop_pki::Pki;
 use orlop_raft::{Invitation, RaftStore};
 use orlop_record::Record;
 use serde::{Deserialize, Serialize};
@@ -78,6 +79,7 @@ impl Record for Joining {
 
 /// A master that has received the cluster's keys but is not a member yet.
 pub(super) struct Candidate {
+    server: ServerAddress,
     client: HttpsClient,
     application: Application,
     /// The identity with which its store is opened; `None` with an external etcd.
@@ -112,7 +114,6 @@ pub(super) async fn apply(
     }
     let ca = trust::authority(server, &token, USER_AGENT).await?;
     let client = trust::client(server, &ca, &token, USER_AGENT)?;
-    check_version(&client, "orlop token create --master").await?;
     let application = Application {
         name: settings.name.clone(),
         address: address.map(|address| address.to_string()).unwrap_or_default(),
@@ -122,9 +123,16 @@ pub(super) async fn apply(
     // `cluster.json` is written last: if it exists, all keys are there.
     let promised = Joining::read_file_if_intact(&layout.joining())?.filter(|_| layout.cluster().exists());
     let resumed = promised.is_some();
-    let mut welcome = match promised {
-        Some(Joining { welcome }) => welcome,
-        None => master::apply(&client, &application).await?,
+    // The token of an interrupted join may have expired.
+    let (mut welcome, published) = match promised {
+        Some(Joining { welcome }) => {
+            (welcome, ClusterSettings::load(layout)?.context("the cluster's settings have disappeared")?)
+        }
+        None => {
+            check_version(&client, "orlop token create --master").await?;
+            let published = cluster_settings(&client).await?;
+            (master::apply(&client, &application).await?, published)
+        }
     };
     let keys = std::mem::take(&mut welcome.keys);
     let Welcome { cluster: id, member, service_cidr, cluster_cidr, network, .. } = welcome.clone();
@@ -133,7 +141,7 @@ pub(super) async fn apply(
         service_cidr: service_cidr.parse()?,
         cluster_cidr: cluster_cidr.parse()?,
         network: network.parse()?,
-        ..cluster_settings(&client).await?
+        ..published
     };
     if !resumed {
         if layout.joining().exists() && orlop_raft::has_data(&layout.store()) {
@@ -145,7 +153,7 @@ pub(super) async fn apply(
         orlop_pki::take_over(&layout.pki(), &keys)?;
     }
     cluster.store(layout)?;
-    Ok(Some(Candidate { client, application, invitation, cluster, resumed }))
+    Ok(Some(Candidate { server: server.clone(), client, application, invitation, cluster, resumed }))
 }
 
 impl Candidate {
@@ -153,9 +161,18 @@ impl Candidate {
     ///
     /// # Errors
     /// If the cluster rejects the member.
-    pub(super) async fn admit(&self, layout: &Layout, store: &RaftStore) -> Result<()> {
+    pub(super) async fn admit(&self, layout: &Layout, store: &RaftStore, pki: &Pki) -> Result<()> {
         tracing::info!(member = store.member(), "catching up with the other masters");
-        master::admit(&self.client, store.member(), &self.application).await?;
+        match master::admit(&self.client, store.member(), &self.application).await {
+            // The token has expired since this host got the cluster's keys, which make it an administrator.
+            Err(MasterError::Token) => {
+                let tls = orlop_pki::mutual(&pki.clients().ca(), &pki.leaves.admin)?;
+                let config = HttpsConfig::new(vec![self.server.clone()], tls, USER_AGENT);
+                let _ends = config.cancel.clone().drop_guard();
+                master::admit(&HttpsClient::new(config)?, store.member(), &self.application).await?;
+            }
+            admitted => admitted?,
+        }
         self.joined(layout)
     }
 

@@ -284,8 +284,8 @@ fn node_access(name: &str, api: &ApiServer, services: Services) -> Access {
     Access {
         ingress: Ingress::new(api.loopback(UserInfo::master("system:ingress")), name, Some(leads)),
         network: node.clone(),
+        proxy: node.clone(),
         node,
-        proxy: api.loopback(UserInfo::new("system:kube-proxy", ["system:node-proxier"])),
         tls: node_tls,
         clients,
     }

@@ -3,11 +3,9 @@
 use super::joining::version_conflict;
 use super::settings::ClusterSettings;
 use crate::codes::rejection;
-use async_trait::async_trait;
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::{ErrorChain, Gvr, Reason, Status};
-use orlop_apiserver::HostPaths;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_doctor::Code;
 use orlop_join::master::{Application, ENCRYPTION_PATH, LEADER_PATH, Master, Masters, PATH, Welcome};
@@ -60,7 +58,7 @@ fn shown(member: Member) -> Master {
     }
 }
 
-fn application(body: &Bytes) -> Result<Application, Status> {
+pub(super) fn application(body: &Bytes) -> Result<Application, Status> {
     serde_json::from_slice(body).map_err(|e| Status::bad_request(format!("invalid join request: {e}")))
 }
 
@@ -100,7 +98,7 @@ impl MastersApi {
     }
 
     /// Checks that the host can become a master, and returns the cluster's keys.
-    async fn apply(&self, application: &Application) -> Result<Value, Status> {
+    pub(super) async fn apply(&self, application: &Application) -> Result<Value, Status> {
         let refuse = |code, why| Err(rejection(code, why));
         if let Some(conflict) = version_conflict(&application.version, env!("CARGO_PKG_VERSION")) {
             return refuse(Code::VersionSkew, conflict);
@@ -160,11 +158,9 @@ impl MastersApi {
         };
         serde_json::to_value(welcome).map_err(|e| Status::internal(e.to_string()))
     }
-}
 
-#[async_trait]
-impl HostPaths for MastersApi {
-    async fn answer(&self, method: &Method, path: &str, body: Bytes) -> Result<Value, Status> {
+    /// Handles an authorized request, except for an application.
+    pub(super) async fn answer(&self, method: &Method, path: &str, body: Bytes) -> Result<Value, Status> {
         let one = path.strip_prefix(PATH).and_then(|rest| rest.strip_prefix('/'));
         match (method.as_str(), one) {
             ("GET", None) if path == PATH => {
@@ -172,7 +168,6 @@ impl HostPaths for MastersApi {
                 items.sort_by_key(|master| master.id);
                 serde_json::to_value(Masters { items }).map_err(|e| Status::internal(e.to_string()))
             }
-            ("POST", None) if path == PATH => self.apply(&application(&body)?).await,
             ("PUT", Some(id)) => {
                 let id = id.parse().map_err(|_| Status::bad_request(format!("invalid master ID `{id}`")))?;
                 let Application { name, address, .. } = application(&body)?;

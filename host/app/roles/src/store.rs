@@ -162,7 +162,7 @@ impl StoreBackend {
             tasks.track(server.serve(listener, pki.server_config()?));
         }
         if let Some(candidate) = candidate {
-            candidate.admit(layout, &store).await?;
+            candidate.admit(layout, &store, pki).await?;
         }
         loop {
             match tokio::time::timeout(WAIT_LOG_INTERVAL, store.ready()).await {

@@ -334,7 +334,7 @@ impl Proxy {
         Self { client, node_client, config, shared, announced: watch::Sender::default() }
     }
 
-    /// Reads the host ports of this node's pods through `client`: `system:kube-proxy` may not read pods.
+    /// Reads the host ports of this node's pods through `client`.
     #[must_use]
     pub fn with_node_client(mut self, client: Arc<dyn ApiClient>) -> Self {
         self.node_client = client;

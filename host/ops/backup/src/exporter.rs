@@ -137,6 +137,9 @@ impl Exporter {
         if matches!(request, ExportRequest::Cluster) {
             return self.cluster().map(Value::from).map_err(failed);
         }
+        if matches!(request, ExportRequest::LastRevocation) {
+            return self.keyring().map(|keyring| json!(keyring.last_revocation)).map_err(failed);
+        }
         let ExportRequest::Part { session: id, number } = request else {
             let snapshot = match &self.store {
                 ExportedStore::Member(store) => {
@@ -167,7 +170,11 @@ impl Exporter {
     }
 
     fn cluster(&self) -> Result<String, ExportError> {
-        Ok(Keyring::load(&self.master_files.pki)?.ok_or(ExportError::NoKeys)?.lineage)
+        Ok(self.keyring()?.lineage)
+    }
+
+    fn keyring(&self) -> Result<Keyring, ExportError> {
+        Keyring::load(&self.master_files.pki)?.ok_or(ExportError::NoKeys)
     }
 
     fn begin(&self, snapshot: Content) -> Result<(Manifest, VecDeque<(String, Content)>), ExportError> {

@@ -12,6 +12,7 @@ mod external;
 mod local;
 mod location;
 mod restored;
+mod revocation;
 mod schedule;
 mod source;
 mod take;

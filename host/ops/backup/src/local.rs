@@ -3,6 +3,7 @@
 //! They have no volumes, and are not encrypted, because the store and the keys are beside them. They also lack the
 //! configuration of encryption at rest, which would otherwise be on the disk that it protects.
 
+use crate::revocation::{self, ExtraBackup};
 use crate::take::Backup;
 use crate::{BackupError, Location, Source, Volumes};
 use jiff::{SignedDuration, Timestamp};
@@ -45,8 +46,9 @@ impl LocalBackups {
 
         // Unknown at first, because the Node may have the problem of an earlier run.
         let mut reported = None;
+        let mut extra = ExtraBackup::default();
         loop {
-            let taken = self.take_if_due(source, spare_bytes() / COPIES).await;
+            let taken = self.take_if_due(source, spare_bytes() / COPIES, &mut extra).await;
             let problem = taken.err().map(|error| ErrorChain(&error).to_string());
 
             if reported.as_ref() != Some(&problem) {
@@ -62,12 +64,23 @@ impl LocalBackups {
         }
     }
 
-    async fn take_if_due(&self, source: &dyn Source, max_bytes: u64) -> Result<(), BackupError> {
+    async fn take_if_due(
+        &self,
+        source: &dyn Source,
+        max_bytes: u64,
+        extra: &mut ExtraBackup,
+    ) -> Result<(), BackupError> {
         let cluster = crate::source::cluster(source).await?;
         let now = Timestamp::now();
         // A backup that a wrong clock has dated far in the future does not count.
         let is_recent = |time: Timestamp| now.duration_since(time).abs() < INTERVAL;
-        if self.location.list().await?.iter().any(|entry| entry.cluster == cluster && is_recent(entry.time)) {
+        let mut recent = self.location.list().await?;
+        recent.retain(|entry| entry.cluster == cluster && is_recent(entry.time));
+
+        let is_due = recent.iter().all(|entry| extra.is(entry));
+        if let Some(last) = recent.last().filter(|_| !is_due)
+            && !revocation::is_missing_from(last, source).await
+        {
             return Ok(());
         }
 
@@ -82,7 +95,12 @@ impl LocalBackups {
         }
 
         let entry = backup.store_without_restoring().await?;
-        tracing::info!(name = entry.name, "a backup was taken on this master's own disk");
+        if is_due {
+            *extra = ExtraBackup::default();
+            tracing::info!(name = entry.name, "a backup was taken on this master's own disk");
+        } else {
+            extra.replace(&self.location, &entry).await;
+        }
         self.location.prune(&entry, KEEP, &HashSet::new()).await?;
         Ok(())
     }

@@ -2,6 +2,7 @@
 //! is repeated when another master takes over.
 
 use crate::error::BackupError;
+use crate::revocation::{self, ExtraBackup};
 use crate::take::Backup;
 use crate::{Entry, Location, Secret, Source, Volumes};
 use jiff::Timestamp;
@@ -43,9 +44,20 @@ impl Plan {
     pub async fn run(&self, source: &dyn Source, api: &dyn ApiClient, is_responsible: impl Fn() -> bool) {
         let (mut due, mut pause) = (Timestamp::MIN, POLL_INTERVAL);
         let mut is_announced = false;
+        let mut known_revocation = None;
+        let mut extra = ExtraBackup::default();
         loop {
             if !is_announced && !is_responsible() {
                 is_announced = self.announce(api).await;
+            }
+
+            if is_responsible() {
+                // The clock of the master that revoked may be ahead.
+                let last = crate::source::last_revocation(source).await.filter(|it| *it <= Timestamp::now());
+                if last > known_revocation {
+                    known_revocation = last;
+                    due = Timestamp::MIN;
+                }
             }
 
             let left = Duration::try_from(due.duration_since(Timestamp::now())).unwrap_or_default();
@@ -55,7 +67,7 @@ impl Plan {
                 continue;
             }
 
-            match self.take_if_due(source, api).await {
+            match self.take_if_due(source, api, &mut extra).await {
                 Ok(next) => (due, pause) = (next, POLL_INTERVAL),
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
@@ -72,7 +84,12 @@ impl Plan {
     }
 
     /// Takes a backup if one is due, or after a failure, whose report only a new backup clears. Returns when the next is due.
-    async fn take_if_due(&self, source: &dyn Source, api: &dyn ApiClient) -> Result<Timestamp, BackupError> {
+    async fn take_if_due(
+        &self,
+        source: &dyn Source,
+        api: &dyn ApiClient,
+        extra: &mut ExtraBackup,
+    ) -> Result<Timestamp, BackupError> {
         let next = |entry: &Entry| self.schedule.next(entry.time).unwrap_or(Timestamp::MAX);
         let cluster = crate::source::cluster(source).await?;
         let (all, now) = (self.location.list().await?, Timestamp::now());
@@ -86,8 +103,12 @@ impl Plan {
         if let Some(last) = last.filter(|last| !has_failed_since(&reported, last.time) && next(last) > now) {
             // The schedule may have changed, or the status may be that of a restored store.
             update_status(api, self.status_after(last)).await;
+            if revocation::is_missing_from(last, source).await {
+                extra.replace(&self.location, &self.take_without_volumes(source).await?).await;
+            }
             return Ok(next(last));
         }
+        *extra = ExtraBackup::default();
         crate::clear_directory(&self.work)?;
         if self.volumes {
             crate::take::prepare_volumes(source).await;
@@ -123,6 +144,16 @@ impl Plan {
         status["unfinished"] = "".into();
         update_status(api, status).await;
         Ok(next(&entry))
+    }
+
+    async fn take_without_volumes(&self, source: &dyn Source) -> Result<Entry, BackupError> {
+        crate::clear_directory(&self.work)?;
+        if self.volumes {
+            crate::take::prepare_volumes(source).await;
+        }
+
+        let target = Volumes { location: &self.location, secret: self.secret.as_ref(), work: &self.work };
+        Ok(Backup::fetch(source, &target, u64::MAX).await?.store().await?.0)
     }
 
     /// Takes the backups that become due while volumes are still being copied, without volumes.

@@ -19,6 +19,8 @@ pub const PATH: &str = "/orlop/v1/backup";
 pub(crate) enum ExportRequest {
     /// Returns the value of [`Manifest::cluster`].
     Cluster,
+    /// Returns the value of [`orlop_pki::Keyring::last_revocation`].
+    LastRevocation,
     Begin,
     /// `number` counts from 0, so that a lost response is detected.
     Part {
@@ -74,6 +76,12 @@ impl Source for HttpsClient {
 pub(crate) async fn cluster(source: &dyn Source) -> Result<String, BackupError> {
     serde_json::from_value(source.request(&json!(ExportRequest::Cluster)).await?)
         .map_err(BackupError::Response)
+}
+
+/// Returns `None` also if the master does not respond, which the next backup reports.
+pub(crate) async fn last_revocation(source: &dyn Source) -> Option<jiff::Timestamp> {
+    let response = source.request(&json!(ExportRequest::LastRevocation)).await.ok()?;
+    jiff::Timestamp::from_second(response.as_i64()?).ok()
 }
 
 /// Writes all files into `directory`, unless they exceed `max_bytes`.

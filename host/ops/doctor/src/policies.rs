@@ -13,9 +13,9 @@ pub const POLICY_FILE_PROBLEMS: &str = "orlop.dev/policy-file-problems";
 
 static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
 
-/// Identities that are held without being granted: a description, a user and its groups. Each has at least the
-/// permissions of the one before it.
-const SUBJECTS: [(&str, &str, &[&str]); 4] = [
+/// Identities that are held without being granted: a description, a user and its groups. The broadest
+/// come first.
+const SUBJECTS: [(&str, &str, &[&str]); 6] = [
     ("anonymous users", "system:anonymous", &["system:unauthenticated"]),
     ("all authenticated users", "orlop:doctor-probe", &["system:authenticated"]),
     (
@@ -28,6 +28,8 @@ const SUBJECTS: [(&str, &str, &[&str]); 4] = [
         "system:serviceaccount:kube-system:default",
         &["system:authenticated", "system:serviceaccounts", "system:serviceaccounts:kube-system"],
     ),
+    ("kube-proxy", "system:kube-proxy", &["system:authenticated"]),
+    ("kube-scheduler", "system:kube-scheduler", &["system:authenticated"]),
 ];
 
 /// Permissions that amount to administering the cluster: verb, group, resource and namespace.

@@ -210,6 +210,13 @@ impl<'a> Work<'a> {
                 noted.map(|(machine, _)| (machine.name().to_owned(), Some(machine.wanted.record.clone())));
             return fleet.query(&Query::Record(records.collect())).await;
         }
+        // Masters join one after the other, and a master token expires soon after its first use.
+        if action == Action::JoinMaster && steps.len() > 1 {
+            for step in steps {
+                Box::pin(self.execute(std::slice::from_ref(step), failed)).await?;
+            }
+            return Ok(());
+        }
         let token = match action {
             Action::JoinMaster | Action::JoinWorker => {
                 fleet.query(&Query::Token { master: action == Action::JoinMaster }).await?

@@ -12,6 +12,7 @@ pub mod journal;
 mod link;
 mod oidc;
 mod random;
+mod revocations;
 mod root;
 mod tickets;
 pub mod users;
@@ -85,13 +86,14 @@ impl Supervisor {
         Ok(Pair { certificate: read(certificate)?, key: read(key)? })
     }
 
-    /// Refreshes the certificates and collects the audit logs.
+    /// Refreshes the certificates, revokes those of removed users, and collects the audit logs.
     async fn reconcile(&self, serving: &Serving) -> Result<()> {
         let refreshed = self.link.refresh(&self.config.hosts).await;
         serving.set(&self.certificate()?)?;
         refreshed?;
+        let revoked = revocations::carry_out(&self.config.directory, &self.link).await;
         self.audit.collect(&self.link, self.config.audit_days).await;
-        Ok(())
+        revoked
     }
 }
 

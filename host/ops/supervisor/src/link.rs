@@ -10,8 +10,8 @@ use orlop_client::{ApiClient, ApiError, HttpsClient, HttpsConfig, ResourceRef, S
 use orlop_join::follow::TRUST_PATH;
 use orlop_join::master::MasterError;
 use orlop_join::{JoinToken, trust};
-use orlop_keys::wire::{CREDENTIALS_PATH, CredentialsRequest};
-use orlop_pki::{Pair, Trust, describe, mutual};
+use orlop_keys::wire::{self, CREDENTIALS_PATH, Change, CredentialsRequest};
+use orlop_pki::{Pair, Revoked, Trust, describe, mutual};
 use orlop_record::Record;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
@@ -195,6 +195,11 @@ impl Link {
             .await
             .map_err(classify)?;
         serde_json::from_slice(&answer).ok().ok_or(SupervisorError::Response)
+    }
+
+    pub(crate) async fn revoke(&self, certificate: Revoked) -> Result<()> {
+        let change = serde_json::to_vec(&Change::Revoke(certificate))?;
+        self.client.raw(Method::POST, wire::PATH, change.into()).await.map(drop).map_err(classify)
     }
 
     /// Updates the trusted CAs, and renews the supervisor's certificates after half of their lifetime.

@@ -2,8 +2,8 @@
 //!
 //! The second factor is a TOTP code (RFC 6238) as authenticator apps generate it: six digits, valid for thirty seconds.
 
-use crate::directory;
 use crate::error::{Result, SupervisorError};
+use crate::{directory, revocations};
 use data_encoding::BASE32_NOPAD;
 use ring::{hmac, pbkdf2};
 use serde::{Deserialize, Serialize};
@@ -110,16 +110,24 @@ pub fn set(data: &Path, name: &str, password: &str, groups: &[String]) -> Result
     let seed = BASE32_NOPAD.encode(&rand::random::<[u8; 20]>());
     let link = format!("otpauth://totp/Orlop:{name}?issuer=Orlop&secret={seed}");
     let user = User { groups: groups.to_vec(), iterations: ITERATIONS, salt, hash: hex::encode(hash), seed };
-    directory::write(&file(data, name)?, &user).map(|()| link)
+
+    let path = file(data, name)?;
+    let is_reset = path.exists();
+    directory::write(&path, &user)?;
+    if is_reset {
+        revocations::request(data, name)?;
+    }
+    Ok(link)
 }
 
-/// Removes a user.
+/// Removes a user, and requests the revocation of the user's certificates.
 ///
 /// # Errors
 /// Fails if there is no such user.
 pub fn remove(data: &Path, name: &str) -> Result<()> {
     std::fs::remove_file(file(data, name)?)
-        .map_err(|source| UserError::Remove { name: name.to_owned(), source }.into())
+        .map_err(|source| UserError::Remove { name: name.to_owned(), source })?;
+    revocations::request(data, name)
 }
 
 /// Lists the users and their groups.

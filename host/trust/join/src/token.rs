@@ -4,6 +4,8 @@
 //! public key, as in `kubeadm`.
 
 use base64::Engine;
+use orlop_apimachinery::{Gvr, UserInfo};
+use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_pki::{pinned, public_key_hash};
 use serde_json::{Value, json};
 use std::fmt;
@@ -18,6 +20,11 @@ pub const SECRET_PREFIX: &str = "bootstrap-token-";
 pub const MASTERS_GROUP: &str = "system:bootstrappers:orlop:masters";
 /// The group of tokens that may add workers.
 const WORKERS_GROUP: &str = "system:bootstrappers:orlop:workers";
+
+/// How long a master token stays valid after its first use, so that the masters of one cluster can share it.
+const TTL_AFTER_USE: jiff::SignedDuration = jiff::SignedDuration::from_mins(15);
+
+static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 const ID: usize = 6;
 const SECRET: usize = 16;
@@ -176,6 +183,27 @@ pub fn from_secret(secret: &Value) -> Option<Listed> {
         until: data("expiration").unwrap_or_default(),
         description: data("description").unwrap_or_default(),
     })
+}
+
+/// Makes the token of `user` expire soon, because it is about to get full control of the cluster. Does nothing for a user
+/// with other credentials.
+///
+/// # Errors
+/// Fails if the token's Secret cannot be read or written.
+pub async fn expire_after_use(client: &dyn ApiClient, user: &UserInfo) -> Result<(), ApiError> {
+    let Some(id) = user.name.strip_prefix("system:bootstrap:") else { return Ok(()) };
+    let name = format!("{SECRET_PREFIX}{id}");
+    let at = ResourceRef::new(&SECRETS, NAMESPACE, &name);
+
+    let limit = jiff::Timestamp::now() + TTL_AFTER_USE;
+    let listed = from_secret(&client.get(at).await?.to_value());
+    if listed.is_some_and(|it| it.until.parse::<jiff::Timestamp>().is_ok_and(|until| until <= limit)) {
+        return Ok(());
+    }
+
+    let until = base64::engine::general_purpose::STANDARD.encode(format!("{limit:.0}"));
+    let patch = json!({"data": {"expiration": until}}).to_string();
+    client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await.map(drop)
 }
 
 #[cfg(test)]

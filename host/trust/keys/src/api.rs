@@ -105,8 +105,15 @@ impl Keys {
                     )));
                 }
             }
+            Change::RevokeUser(user) if user.is_empty() || user.len() > 2 * MAX_NAMES => {
+                return Err(Status::bad_request(format!(
+                    "a username must have 1 to {} bytes",
+                    2 * MAX_NAMES
+                )));
+            }
             _ => {}
         }
+        let second = jiff::Timestamp::now().as_second();
         let how = |keyring: &mut Keyring| {
             match &change {
                 Change::Rotate { kind, key } => keyring.rotate(*kind, key.clone(), now)?,
@@ -115,13 +122,22 @@ impl Keys {
                 {
                     return Err(ChangeError::Busy(kind.name()));
                 }
-                Change::Retire { kind, .. } => _ = keyring.retire(*kind),
+                Change::Retire { kind, .. } => {
+                    if keyring.retire(*kind) > 0 {
+                        keyring.last_revocation = Some(second);
+                    }
+                }
+                Change::RevokeUser(user) => keyring.revoke_user(user, second)?,
                 Change::Revoke(revoked) => keyring.revoke(revoked.clone())?,
                 Change::Renew => keyring.renew(),
             }
             Ok(())
         };
         self.change(how).await.map_err(refusal)?;
+        if matches!(change, Change::RevokeUser(_)) {
+            // Certificates have whole seconds, and the caller may request a new one next.
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
         tracing::info!(?change, "the keys were changed by an administrator");
         self.listing().await
     }

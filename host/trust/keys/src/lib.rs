@@ -7,9 +7,12 @@
 
 mod api;
 mod manager;
+mod node_names;
+mod owners;
 mod record;
 #[cfg(test)]
 mod tests;
 pub mod wire;
 
 pub use manager::{Keys, KeysError, Members, catch_up};
+pub use owners::CERTIFICATE_ANNOTATION_PREFIX;

@@ -23,9 +23,9 @@ const KEYRING: &str = "/orlop/keys/keyring";
 /// The store key prefix of each master's report, followed by its name.
 const REPORTS: &str = "/orlop/keys/masters/";
 /// How often expiry dates are checked. Certificates are renewed months before they expire.
-const PERIOD: Duration = Duration::from_secs(3600);
+pub(crate) const PERIOD: Duration = Duration::from_secs(3600);
 /// Retry delay after a failure, and while a rotation waits for a master, which may be removed meanwhile.
-const RETRY_DELAY: Duration = Duration::from_secs(3);
+pub(crate) const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// The keyring could not be read or updated.
 #[derive(Debug, thiserror::Error)]
@@ -63,7 +63,7 @@ pub trait Members: Send + Sync {
 pub struct Keys {
     pub(crate) pki: Mutex<Pki>,
     pub(crate) client: Arc<dyn ApiClient>,
-    store: Arc<dyn Store>,
+    pub(crate) store: Arc<dyn Store>,
     members: Box<dyn Members>,
     name: String,
     /// The path of the administrator's kubeconfig, and the server address in it.
@@ -131,6 +131,10 @@ impl Keys {
             let revision = catch_up(&mut pki, &*self.store).await?;
             let mut keyring = pki.keyring().clone();
             how(&mut keyring)?;
+            // A revocation appends an entry.
+            if keyring.revoked.last().is_some_and(|last| !pki.keyring().revoked.contains(last)) {
+                keyring.last_revocation = Some(jiff::Timestamp::now().as_second());
+            }
             if keyring == *pki.keyring() || put(&*self.store, &keyring, revision).await? {
                 catch_up(&mut pki, &*self.store).await?;
                 // Rewrite the kubeconfig before responding, because the caller's own certificate may have been
@@ -237,6 +241,7 @@ impl Keys {
                 let _ = tokio::time::timeout(pause, changed).await;
             }
         };
-        cancel.run_until_cancelled(work).await;
+        let all = async { tokio::join!(work, self.revoke_what_has_ended(&cancel)) };
+        cancel.run_until_cancelled(all).await;
     }
 }

@@ -121,3 +121,27 @@ fn modified_record_is_rejected() {
         assert_eq!(opened.is_some(), changed == text);
     });
 }
+
+#[tokio::test]
+async fn only_a_name_that_is_used_again_changes_the_keyring() {
+    let (dir, store) = (tempfile::tempdir().unwrap(), empty());
+    let [a, b] = masters(dir.path(), &store);
+    let now = jiff::Timestamp::now().as_second();
+    for keys in [&a, &b] {
+        keys.node_joined("w", now).await.unwrap();
+    }
+    assert_eq!(b.current().await.unwrap().generation, 0);
+
+    for (keys, time) in [(&a, now + 9), (&b, now + 9), (&b, now)] {
+        keys.node_joined("w", time).await.unwrap();
+    }
+    let keyring = b.current().await.unwrap();
+    assert_eq!((keyring.generation, keyring.revoked[0].subject.as_str()), (1, "system:node:w"));
+    assert!(keyring.last_revocation >= Some(now));
+
+    // All certificates of the name have expired.
+    let later = now + 3 * 365 * 86_400;
+    a.refresh_node_names(later).await.unwrap();
+    a.node_joined("w", later).await.unwrap();
+    assert_eq!(a.current().await.unwrap().generation, 1);
+}

@@ -98,6 +98,8 @@ pub enum Change {
     },
     /// See [`orlop_pki::Keyring::revoke`].
     Revoke(Revoked),
+    /// See [`orlop_pki::Keyring::revoke_user`].
+    RevokeUser(String),
     /// See [`orlop_pki::Keyring::renew`].
     Renew,
 }

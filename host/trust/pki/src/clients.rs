@@ -5,6 +5,8 @@
 //! token.
 
 use super::PkiError;
+use super::issue::issued_at;
+use super::keyring::revoked_until;
 use super::trust::{Roots, Strict};
 use arc_swap::ArcSwap;
 use orlop_apimachinery::UserInfo;
@@ -163,9 +165,17 @@ impl Clients {
 fn counts(roots: &Roots, chain: &[CertificateDer<'_>], now: UnixTime) -> bool {
     let Some((own, others)) = chain.split_first() else { return false };
     X509Certificate::from_der(own).is_ok_and(|(_, parsed)| match parsed.version() {
+        _ if is_user_revoked(roots, &parsed) => false,
         X509Version::V1 => !roots.is_revoked(own) && is_trusted_v1_certificate(roots, &parsed, now),
         _ => roots.client(own, others, now).is_ok(),
     })
+}
+
+fn is_user_revoked(roots: &Roots, certificate: &X509Certificate<'_>) -> bool {
+    let name = certificate.subject().iter_common_name().last().and_then(|name| name.as_str().ok());
+    let valid = certificate.validity();
+    let issued = issued_at(valid.not_before.timestamp(), valid.not_after.timestamp());
+    name.and_then(|name| revoked_until(&roots.revoked, name)).is_some_and(|until| issued <= until)
 }
 
 /// Returns whether a CA directly signed an X.509 version 1 certificate, as created by `openssl x509 -req`. Such

@@ -54,6 +54,13 @@ pub(super) fn validity_of(params: &mut CertificateParams, now: SystemTime, life:
     validity(params, now - BACKDATE.min(life / 12), now, life);
 }
 
+/// Returns when the cluster issued a certificate with this validity, which reverses [`validity_of`]. All times are in
+/// seconds since the Unix epoch.
+#[must_use]
+pub fn issued_at(from: i64, until: i64) -> i64 {
+    from.saturating_add((until.saturating_sub(from) / 13).min(BACKDATE.as_secs().cast_signed()))
+}
+
 /// Loads the CA in `file`, or creates it if it is missing.
 pub(super) fn authority(
     directory: &Path,

@@ -6,10 +6,12 @@
 
 mod directory;
 mod key;
+mod users;
 
 pub use directory::authorities_ever;
 pub(super) use directory::{FILE, write_authorities};
 pub use key::{InvalidCa, Key, Root};
+pub(super) use users::revoked_until;
 
 use super::PkiError;
 use super::describe::{Description, each, seconds};
@@ -18,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime};
 
-/// The maximum number of revoked keys. Every node holds the whole list.
+/// The maximum number of revoked keys, and of revoked users. Every node holds the whole list.
 const MAX_REVOKED: usize = 4096;
 /// A key is rotated when this much of its lifetime remains, or a fifth of its lifetime if that is less.
 const RENEW_BEFORE: Duration = DAY.saturating_mul(730);
@@ -112,7 +114,7 @@ impl Slot {
     }
 }
 
-/// A key whose certificates are revoked.
+/// A key whose certificates are revoked, or a user whose earlier certificates are; see [`Keyring::revoke_user`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Revoked {
     /// See [`Description::id`].
@@ -152,6 +154,9 @@ pub enum ChangeError {
         "cannot revoke a CA of the cluster; replace it with `orlop certs rotate` and `orlop certs retire`"
     )]
     Authority,
+    /// The masters themselves have certificates of this user.
+    #[error("the masters use the name {0} themselves; revoke a single certificate by its file or ID")]
+    OwnUser(String),
     /// The revocation list is full.
     #[error("{MAX_REVOKED} keys are already revoked; rotate the CA and retire the previous one instead")]
     Full,
@@ -175,6 +180,9 @@ pub struct Keyring {
     pub renewals: u64,
     /// Revoked keys, oldest first.
     pub revoked: Vec<Revoked>,
+    /// When a certificate was last revoked or a key was retired on request, in seconds since the Unix epoch.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_revocation: Option<i64>,
     ca: Slot,
     front_proxy_ca: Slot,
     masters_ca: Slot,
@@ -283,7 +291,7 @@ impl Keyring {
             return Err(ChangeError::Authority);
         }
         drop(ids);
-        let is_full = self.revoked.len() >= MAX_REVOKED;
+        let is_full = self.revoked.iter().filter(|it| !it.is_of_user()).count() >= MAX_REVOKED;
         match self.revoked.iter_mut().find(|known| known.id == revoked.id) {
             Some(known) if known.until >= revoked.until => return Ok(()),
             Some(known) => known.until = revoked.until,

@@ -23,6 +23,7 @@ mod trust;
 pub use clients::{ClientIdentity, Clients, TrustStatus};
 pub use describe::{Description, ID_LENGTH, describe, pinned, public_key_hash};
 pub use front_proxy::{FRONT_PROXY_CLIENT, FrontProxy};
+pub use issue::issued_at;
 pub use keyring::{
     ChangeError, Former, InvalidCa, Key, Keyring, Kind, Revoked, Root, Slot, Trust, authorities_ever,
 };
@@ -43,6 +44,11 @@ use std::sync::Arc;
 use std::time::SystemTime;
 use tls::Current;
 use token::{TokenError, TokenKeys};
+
+/// The user of a master's `admin.kubeconfig`.
+const ADMIN: &str = "kubernetes-admin";
+/// The user with which masters call nodes.
+const KUBELET_CLIENT: &str = "kube-apiserver-kubelet-client";
 
 /// Why the PKI cannot be used. Every variant requires action by the operator.
 #[derive(Debug, thiserror::Error)]
@@ -381,12 +387,8 @@ impl Leaves {
                 names: serving,
                 addresses: serving_addresses,
             })?,
-            admin: leaf(user("admin", "kubernetes-admin", "system:masters"))?,
-            kubelet_client: leaf(user(
-                "apiserver-kubelet-client",
-                "kube-apiserver-kubelet-client",
-                "system:masters",
-            ))?,
+            admin: leaf(user("admin", ADMIN, "system:masters"))?,
+            kubelet_client: leaf(user("apiserver-kubelet-client", KUBELET_CLIENT, "system:masters"))?,
             node_client: leaf(user("node-client", &node_user, "system:nodes"))?,
             node_serving: leaf(Leaf {
                 authority: "ca",

@@ -297,7 +297,7 @@ mod tests {
         assert!(may(&somebody, "get", "", "/apis/apps/v1"));
         assert!(!may(&somebody, "get", "", "/metrics"));
         assert!(!may(&somebody, "list", "pods", ""));
-        assert!(may(&UserInfo::new("system:kube-scheduler", Vec::<String>::new()), "list", "pods", ""));
+        assert!(!may(&UserInfo::new("system:kube-scheduler", Vec::<String>::new()), "list", "pods", ""));
     }
 
     #[test]
@@ -379,7 +379,7 @@ mod tests {
         let open = || Policies::load(PolicyFile::with_copy(path.clone(), directory.path().join("copy")));
         let header = "---\napiVersion: abac.authorization.kubernetes.io/v1beta1\nkind: Policy\nspec:";
         let text = format!(
-            "{header} {{user: ann, resource: pods}}\n{header} {{user: 'system:kube-proxy', resource: pods}}\n"
+            "{header} {{user: ann, resource: pods}}\n{header} {{user: bob, nonResourcePath: /apis}}\n"
         );
         std::fs::write(&path, text).unwrap();
         let running = open().unwrap();
@@ -387,21 +387,19 @@ mod tests {
         std::fs::remove_file(&path).unwrap();
         running.reload().unwrap();
         for policies in [running, open().unwrap()] {
-            let may = |user: &str, verb: &'static str, resource: &'static str| {
-                let attributes = Attributes { verb, resource, ..Attributes::default() };
+            let may = |user: &str, verb: &'static str, resource: &'static str, path: &'static str| {
+                let attributes = Attributes { verb, resource, path, ..Attributes::default() };
                 let user = UserInfo::new(user, Vec::<String>::new());
                 matches!(policies.authorize(&user, &attributes), Decision::Allow(_))
             };
-            assert!(!may("ann", "get", "pods"));
-            assert!(!may("system:kube-proxy", "get", "secrets"));
-            assert!(!may("system:kube-proxy", "delete", "pods"));
-            assert!(may("system:kube-proxy", "get", "pods"));
+            assert!(!may("ann", "get", "pods", ""));
+            assert!(!may("bob", "get", "", "/openapi/v3"));
+            assert!(!may("bob", "post", "", "/apis"));
+            assert!(may("bob", "get", "", "/apis"));
 
-            let (resources, paths) =
-                policies.rules(&UserInfo::new("system:kube-proxy", Vec::<String>::new()), "");
-            let pods = json!({"verbs": ["get", "list", "watch"], "apiGroups": [""], "resources": ["pods"]});
-            assert_eq!(resources, [pods]);
-            assert!(paths.is_empty());
+            let (resources, paths) = policies.rules(&UserInfo::new("bob", Vec::<String>::new()), "");
+            assert_eq!(paths, [json!({"verbs": ["get", "list", "watch"], "nonResourceURLs": ["/apis"]})]);
+            assert!(resources.is_empty());
         }
     }
 }

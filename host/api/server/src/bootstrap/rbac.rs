@@ -1,6 +1,8 @@
-//! The roles and bindings that every cluster has, from `policies/rbac.yaml`.
+//! The roles and bindings that every cluster has, from `policies/rbac.yaml` and `policies/controller-roles.yaml`.
 //!
 //! Source: `plugin/pkg/auth/authorizer/rbac/bootstrappolicy`, `pkg/registry/rbac/reconciliation`.
+
+mod withdrawn;
 
 use super::row;
 use futures::{StreamExt, TryStreamExt};
@@ -17,8 +19,10 @@ use orlop_rest::controller::ControllerContext;
 use orlop_rest::delete::DeleteRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 const FILE: &str = include_str!("../../../../../policies/rbac.yaml");
+const CONTROLLER_ROLES: &str = include_str!("../../../../../policies/controller-roles.yaml");
 const LABEL: &str = "kubernetes.io/bootstrapping";
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
 /// Release 0.1.0 created this ClusterRole, whose name belongs to the manifests of metrics-server and kube-prometheus.
@@ -26,13 +30,17 @@ const FORMER_METRICS_READER: &str = "system:aggregated-metrics-reader";
 /// The number of concurrent writes. They share the store's disk flushes.
 const WORKERS: usize = 32;
 
-/// Returns every object in the file, with its resource.
+/// Returns every object in the files, with its resource.
 fn objects() -> Result<Vec<(&'static Row, Value)>, Status> {
     let fault = |why: String| Status::internal(format!("policies/rbac.yaml: {why}"));
-    let mut out = Vec::new();
+    let mut all = controller_roles()?;
     for document in orlop_yaml::documents(FILE.as_bytes()) {
         let read = document.and_then(|document| document.to_value());
-        let (mut object, _) = read.map_err(|e| fault(e.to_string()))?;
+        all.push(read.map_err(|e| fault(e.to_string()))?.0);
+    }
+
+    let mut out = Vec::new();
+    for mut object in all {
         let resource = match object.get("kind").and_then(Value::as_str) {
             Some("ClusterRole") => "clusterroles",
             Some("ClusterRoleBinding") => "clusterrolebindings",
@@ -48,6 +56,27 @@ fn objects() -> Result<Vec<(&'static Row, Value)>, Status> {
     }
     fill_aggregated(&mut out);
     Ok(out)
+}
+
+/// Returns a ClusterRole and its binding for each ServiceAccount of Kubernetes' controllers.
+fn controller_roles() -> Result<Vec<Value>, Status> {
+    let accounts: BTreeMap<String, Value> = orlop_yaml::from_str(CONTROLLER_ROLES)
+        .map_err(|error| Status::internal(format!("policies/controller-roles.yaml: {error}")))?;
+
+    let mut all = Vec::new();
+    for (account, rules) in accounts {
+        let name = format!("system:controller:{account}");
+        let api_version = format!("{GROUP}/v1");
+        all.push(json!({
+            "apiVersion": api_version, "kind": "ClusterRole", "metadata": {"name": name}, "rules": rules,
+        }));
+        all.push(json!({
+            "apiVersion": api_version, "kind": "ClusterRoleBinding", "metadata": {"name": name},
+            "roleRef": {"kind": "ClusterRole", "name": name},
+            "subjects": [{"kind": "ServiceAccount", "name": account, "namespace": "kube-system"}],
+        }));
+    }
+    Ok(all)
 }
 
 /// Fills in the initial rules of aggregated roles, so that they work from the start. A controller handles later
@@ -82,7 +111,9 @@ fn fill_aggregated(objects: &mut [(&'static Row, Value)]) {
 
 /// Creates the missing objects and updates those that allow automatic updates.
 pub(super) async fn run(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), Status> {
-    let writes = objects()?.into_iter().map(|(row, object)| async move {
+    let objects = objects()?;
+    let accounts = withdrawn::controller_accounts(&objects);
+    let writes = objects.into_iter().map(|(row, object)| async move {
         let name = metadata::text(&object, "name").to_owned();
         let namespace = metadata::text(&object, "namespace").to_owned();
         let target = Target { row, namespace: &namespace, name: &name, subresource: None };
@@ -105,7 +136,14 @@ pub(super) async fn run(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), S
         }
     });
     futures::stream::iter(writes).buffer_unordered(WORKERS).try_collect::<()>().await?;
+
     // A server whose disk is full must still start.
+    if let Err(status) = withdrawn::remove(ctx, cx, &accounts).await {
+        tracing::error!(
+            error = status.message,
+            "cannot remove the permissions that release 0.4.0 granted; restart this master to try again"
+        );
+    }
     if let Err(status) = remove_former_metrics_reader(ctx, cx).await {
         tracing::warn!(
             name = FORMER_METRICS_READER,

@@ -388,3 +388,65 @@ fn a_role_binding_does_not_cover_cluster_scoped_objects_in_process() {
         }
     });
 }
+
+async fn may(f: &Fixture, user: &str, verb: &str, group: &str, resource: &str) -> bool {
+    f.settled().await;
+    let attributes = json!({"verb": verb, "group": group, "resource": resource, "namespace": "default"});
+    let review = json!({"spec": {"user": user, "resourceAttributes": attributes}});
+    f.post("/apis/authorization.k8s.io/v1/subjectaccessreviews", &review).await.ok()["status"]["allowed"]
+        == true
+}
+
+#[test]
+fn components_of_kubernetes_have_only_their_own_roles_also_after_an_upgrade() {
+    let account = |name: &str| format!("system:serviceaccount:kube-system:{name}");
+    let scheduler = "system:kube-scheduler";
+    let check = async |f: &Fixture| {
+        for (user, verb, group, resource, is_allowed) in [
+            ("system:kube-proxy", "list", "", "services", true),
+            ("system:kube-proxy", "get", "", "secrets", false),
+            (scheduler, "create", "", "bindings", true),
+            (scheduler, "create", "coordination.k8s.io", "leases", true),
+            (scheduler, "list", "coordination.k8s.io", "leases", false),
+            (scheduler, "patch", "", "pods", false),
+            (scheduler, "create", "rbac.authorization.k8s.io", "clusterrolebindings", false),
+            ("system:kube-controller-manager", "list", "", "pods", true),
+            ("system:kube-controller-manager", "create", "", "pods", false),
+            (&account("replicaset-controller"), "create", "", "pods", true),
+            (&account("node-controller"), "get", "", "secrets", false),
+            (&account("route-controller"), "get", "", "secrets", false),
+            (&account("service-controller"), "get", "", "secrets", false),
+            (&account("token-cleaner"), "get", "", "secrets", false),
+        ] {
+            assert_eq!(may(f, user, verb, group, resource).await, is_allowed, "{user} {verb} {resource}");
+        }
+    };
+
+    run(async {
+        let f = start().await;
+        check(&f).await;
+
+        // What a master of 0.4.0 stores, and an addition of the operator.
+        let controllers = format!("{RBAC}/clusterrolebindings/system:orlop:controllers");
+        let subjects = ["node-controller", "token-cleaner", "own"]
+            .map(|name| json!({"kind": "ServiceAccount", "namespace": "kube-system", "name": name}));
+        f.patch(&controllers, "merge-patch+json", &json!({"subjects": subjects})).await.ok();
+        let batch = json!({
+            "metadata": {"name": "system:orlop:batch-scheduler",
+                "annotations": {"rbac.authorization.kubernetes.io/autoupdate": "true"}},
+            "roleRef": {"kind": "ClusterRole", "name": "edit"}, "subjects": [{"kind": "User", "name": scheduler}],
+        });
+        f.post(&format!("{RBAC}/clusterrolebindings"), &batch).await.ok();
+        let leases = json!({"rules": [
+            {"apiGroups": ["coordination.k8s.io"], "resources": ["leases"], "verbs": ["create", "list", "watch"]},
+        ]});
+        f.patch(&format!("{RBAC}/clusterroles/{scheduler}"), "merge-patch+json", &leases).await.ok();
+        assert!(may(&f, &account("node-controller"), "get", "", "secrets").await);
+
+        f.second().await;
+        check(&f).await;
+        let subjects = f.get(&controllers).await.ok()["subjects"].take();
+        let names: Vec<&Value> = subjects.as_array().unwrap().iter().map(|it| &it["name"]).collect();
+        assert_eq!(names, ["own", "system:orlop:controllers"]);
+    });
+}

@@ -65,3 +65,30 @@ fn a_token_expires_a_minute_after_a_deletion_that_a_finalizer_holds() {
         }
     });
 }
+
+#[test]
+fn a_watch_ends_with_its_token() {
+    run(async {
+        let f = start().await;
+        f.post(ACCOUNTS, &json!({"metadata": {"name": "bot"}})).await.ok();
+        f.bind("default", "view", "system:serviceaccount:default:bot").await;
+        f.post(MAPS, &config_map("a", json!({}), "0")).await.ok();
+
+        let token = issue(&f, json!({})).await;
+        let response = f.send(Caller::Token(&token), "GET", &format!("{MAPS}?watch=1"), &[], "").await;
+        let mut events = Events { code: 200, body: response.into_body(), buffer: Vec::new() };
+        assert_eq!(events.brief().await, ("ADDED".into(), "a".into()));
+
+        f.delete(&format!("{ACCOUNTS}/bot"), None).await.ok();
+        let ends = async {
+            for count in 1.. {
+                let change = json!({"data": {"k": count.to_string()}});
+                f.patch(&format!("{MAPS}/a"), "merge-patch+json", &change).await.ok();
+                if events.next().await.is_none() {
+                    break;
+                }
+            }
+        };
+        tokio::time::timeout(TIMEOUT, ends).await.unwrap();
+    });
+}

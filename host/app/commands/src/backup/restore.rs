@@ -64,6 +64,10 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     {
         print_line!("this host keeps its keys, which are the same as the backup's or newer");
     } else {
+        print_line!(
+            "certificates that were revoked and keys that were retired after {:.0} are valid again; repeat those revocations",
+            backup.manifest.time
+        );
         set_aside(&layout.pki())?;
         put(&backup.path(PKI), &layout.pki())?;
     }
@@ -84,6 +88,9 @@ pub(super) fn install(backup: &Unpacked, layout: &Layout) -> Result<()> {
     );
     print_line!(
         "workers that joined after the backup register again, without labels and taints that were added to them"
+    );
+    print_line!(
+        "tokens, ServiceAccounts and role bindings that were deleted after the backup are back; delete them again"
     );
     if !backup.volumes()?.is_empty() {
         print_line!(

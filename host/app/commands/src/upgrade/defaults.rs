@@ -2,6 +2,7 @@
 
 mod ingress;
 mod tenants;
+mod roles;
 
 use anyhow::Result;
 use orlop_apimachinery::Gvr;
@@ -29,6 +30,8 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
         Err(error) if error.is_not_found() => Vec::new(),
         Err(error) => return Err(error.into()),
     };
+
+    warnings.extend(roles::warnings(client).await?);
 
     for class in client.list(&CLASSES, &ListOptions::default()).await?.items {
         let deletes =

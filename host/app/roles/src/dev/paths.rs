@@ -5,7 +5,7 @@ use crate::store_health::Reporter;
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::Status;
+use orlop_apimachinery::{Status, UserInfo};
 use orlop_apiserver::HostPaths;
 use orlop_keys::Keys;
 use serde_json::{Value, json};
@@ -22,7 +22,7 @@ pub(super) struct Paths {
 
 #[async_trait]
 impl HostPaths for Paths {
-    async fn answer(&self, method: &Method, path: &str, body: Bytes) -> Result<Value, Status> {
+    async fn answer(&self, _: &UserInfo, method: &Method, path: &str, body: Bytes) -> Result<Value, Status> {
         if method == Method::GET && path == orlop_doctor::store::PATH {
             return Ok(json!(self.store.report().await));
         }

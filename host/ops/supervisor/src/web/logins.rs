@@ -4,7 +4,7 @@ use crate::journal::{Entry, Outcome};
 use crate::oidc::{Attempt, Issuer};
 use crate::tickets::Tickets;
 use crate::users::{self, Verdict};
-use crate::{ADMINS, Supervisor, SupervisorError, random};
+use crate::{ADMINS, Supervisor, SupervisorError, random, revocations};
 use jiff::Timestamp;
 use orlop_apimachinery::ErrorChain;
 use orlop_keys::wire::CredentialsRequest;
@@ -224,6 +224,7 @@ impl Supervisor {
         let request =
             CredentialsRequest { name, groups, hosts: Vec::new(), seconds: self.config.life.as_secs() };
         let issue = async {
+            revocations::carry_out(&self.config.directory, &self.link).await?;
             let pair = self.link.issue(&request).await?;
             let described = orlop_pki::describe(&pair.certificate).ok_or(SupervisorError::Response)?;
             let until = Timestamp::from_second(described.until).map_err(|_| SupervisorError::Response)?;
@@ -237,6 +238,11 @@ impl Supervisor {
             from,
             Outcome::Credentials { id, groups: request.groups, until },
         )?;
+
+        // A removal during this login may have missed the certificate.
+        if stamp.is_some() && stamp != users::stamp(&self.config.directory, &request.name) {
+            return Err(expired());
+        }
         Ok(self.link.kubeconfig(&request.name, &pair))
     }
 }

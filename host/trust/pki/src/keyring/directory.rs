@@ -62,6 +62,7 @@ impl Keyring {
             generation: 0,
             renewals: 0,
             revoked: Vec::new(),
+            last_revocation: None,
             front_proxy_ca: slot(Kind::FrontProxyCa)?,
             // The token key has no expiry time of its own.
             token_key: alone(Key::for_tokens(&tokens, masters_ca.signing.until)),

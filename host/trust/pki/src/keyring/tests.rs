@@ -56,6 +56,28 @@ fn clients_that_trust_only_a_previous_ca_accept_its_successors() {
 }
 
 #[test]
+fn revoking_a_user_ends_only_the_earlier_certificates_of_that_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut pki = master(dir.path());
+    let second = Duration::from_secs(1);
+    let then = SystemTime::now() - 2 * second;
+    let signing = pki.signing();
+    let issue = |name: &str, life, at| signing.issue(name, &[], &[], life, at).unwrap().certificate;
+
+    for time in [seconds(then) - 5, seconds(then), seconds(then) - 9] {
+        change(&mut pki, |keyring| keyring.revoke_user("bob", time)).unwrap();
+    }
+    assert_eq!(pki.keyring().revoked.len(), 1);
+
+    for life in [3600 * second, 100 * DAY, LEAF_LIFETIME] {
+        assert!(!knows(&pki.clients(), &issue("bob", life, then)));
+        assert!(knows(&pki.clients(), &issue("bob", life, then + second)));
+        assert!(knows(&pki.clients(), &issue("bob@example.org", life, then)));
+    }
+    assert!(matches!(pki.keyring().clone().revoke_user("kubernetes-admin", 0), Err(ChangeError::OwnUser(_))));
+}
+
+#[test]
 fn a_revoked_key_is_refused_and_replaced() {
     let dir = tempfile::tempdir().unwrap();
     let mut pki = master(dir.path());

@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, ListOptions, ResourceRef};
+use orlop_keys::CERTIFICATE_ANNOTATION_PREFIX;
 use orlop_pki::{Pair, Signer};
 use serde_json::{Value, json};
 use std::io::Write;
@@ -70,13 +71,12 @@ pub(super) async fn write_kubeconfig(
         cluster["server"] = json!(server);
     }
 
-    // The ID is recorded before the key reaches the disk, so that every usable certificate can be revoked.
+    // The ID is recorded before the key reaches the disk, so that every usable certificate ends with the Namespace.
     let pair = request_certificate(client, user).await?;
     let certificate =
         orlop_pki::describe(&pair.certificate).context("the signer returned an invalid certificate")?;
     let expiry = jiff::Timestamp::from_second(certificate.until)?.strftime("%F").to_string();
-    let record =
-        json!({"metadata": {"annotations": {format!("certificate.orlop.dev/{}", certificate.id): expiry}}});
+    let record = json!({"metadata": {"annotations": {format!("{CERTIFICATE_ANNOTATION_PREFIX}{}", certificate.id): expiry}}});
     objects::merge(client, ResourceRef::new(&NAMESPACES, "", &user.namespace), &record).await?;
 
     let kubeconfig = orlop_yaml::to_string(&kubeconfig(&cluster, user, &pair));
