@@ -3,6 +3,7 @@
 mod access;
 mod devices;
 mod failures;
+mod images;
 mod isolation;
 mod manifests;
 mod node_plugins;
@@ -30,6 +31,8 @@ fn cases_on_one_node(driver: Driver) -> Result<()> {
         a_static_pod_is_mirrored,
         files_environment_and_init_containers,
         runtimes::classes_choose_handlers_and_usage_is_told,
+        images::a_private_image_needs_credentials_even_if_it_is_on_the_node,
+        isolation::processes_are_bounded_by_default,
     ]);
     if driver == Driver::Runc {
         cases.extend(cases![

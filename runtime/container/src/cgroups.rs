@@ -325,7 +325,7 @@ impl Cgroups {
         if self.version() == Version::V1 && !resources.unified.is_empty() {
             return Err(RuntimeError::InvalidArgument("unified resources need cgroup v2".to_owned()));
         }
-        if resources.pids_limit > 0 && self.directory("pids", path).is_none() {
+        if resources.pids_limit > 0 && !self.has_controller("pids") {
             return Err(RuntimeError::Unavailable(
                 "cannot limit processes: mount the pids cgroup controller, or remove --pod-max-pids"
                     .to_owned(),
@@ -362,10 +362,15 @@ impl Cgroups {
 
     /// Whether the hugetlb controller is available.
     pub fn limits_huge_pages(&self) -> bool {
-        self.directory("hugetlb", "").is_some_and(|root| {
+        self.has_controller("hugetlb")
+    }
+
+    /// Whether a controller is available.
+    pub fn has_controller(&self, name: &str) -> bool {
+        self.directory(name, "").is_some_and(|root| {
             self.version() == Version::V1
                 || fs::read_to_string(root.join("cgroup.controllers"))
-                    .is_ok_and(|all| all.contains("hugetlb"))
+                    .is_ok_and(|all| all.split_whitespace().any(|controller| controller == name))
         })
     }
 
@@ -540,6 +545,19 @@ fn prune_tree(directory: &Path) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_missing_controller_is_noticed() {
+        let root = tempfile::tempdir().unwrap();
+        let v2 = Cgroups::at(Mounts { v1: [].into(), unified: Some(root.path().to_owned()) });
+        for (controllers, expected) in [("cpu memory pids\n", true), ("cpu memory\n", false)] {
+            fs::write(root.path().join("cgroup.controllers"), controllers).unwrap();
+            assert_eq!(v2.has_controller("pids"), expected);
+        }
+
+        let v1 = Cgroups::at(Mounts { v1: [("memory".into(), root.path().into())].into(), unified: None });
+        assert!(v1.has_controller("memory") && !v1.has_controller("pids"));
+    }
 
     #[test]
     fn shares_and_quota_match_the_kubelet() {

@@ -178,6 +178,12 @@ pub trait ImageService: Send + Sync + 'static {
     /// credentials are used.
     async fn pull_image(&self, image: &ImageSpec, auth: Option<AuthConfig>) -> Result<String>;
 
+    /// Checks that the repository of `image` really has the image with this ID, after a pull that found the image on
+    /// the node. The default is for a runtime whose pulls prove that. CRI has no such call.
+    async fn verify_source(&self, _image: &ImageSpec, _id: &str, _auth: Option<AuthConfig>) -> Result<()> {
+        Ok(())
+    }
+
     /// Returns the progress of a running pull, if the runtime reports it.
     fn pull_progress(&self, _image: &ImageSpec) -> Option<PullProgress> {
         None

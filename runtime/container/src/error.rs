@@ -54,6 +54,14 @@ pub enum RuntimeError {
     /// The archive or image is corrupt or malicious. The user must provide another.
     #[error("invalid image: {0}")]
     InvalidImage(String),
+    /// The image does not fit on the node's disk. Retried with back-off; an administrator must free up space.
+    #[error("no space left for the image: {reserve} must stay free on the disk of {}", directory.display())]
+    NoSpace {
+        /// A directory on the image file system.
+        directory: std::path::PathBuf,
+        /// The amount, with its unit.
+        reserve: String,
+    },
     /// The pod network failed. Retried with a new sandbox.
     #[error("failed to set up network for sandbox \"{id}\"")]
     Network {

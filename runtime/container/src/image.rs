@@ -10,6 +10,7 @@ mod parents;
 pub mod pull;
 pub mod reference;
 pub mod registries;
+pub mod space;
 pub mod store;
 mod tar_reader;
 pub mod unpack;

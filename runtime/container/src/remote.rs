@@ -18,6 +18,7 @@ mod wire;
 
 use crate::cri::{PodNetwork, PodSandboxConfig, PodSandboxFilter, Result, Runtime, RuntimeError};
 use crate::image::registries::Registries;
+use crate::image::space::Reserve;
 use facts::Facts;
 use orlop_grpc::{Client, Code, Status};
 use parking_lot::Mutex;
@@ -56,6 +57,8 @@ pub struct RemoteConfig {
     pub owner: String,
     /// Only the credentials are used, because the runtime has its own mirrors and CAs.
     pub registries: Registries,
+    /// What a pull must leave free on the runtime's disk.
+    pub reserve: Reserve,
     /// Every task of the driver is tracked here.
     pub tracker: TaskTracker,
     /// Stops the driver's tasks. Containers keep running.

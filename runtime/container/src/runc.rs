@@ -40,6 +40,7 @@ use crate::cri::{ContainerEvent, ContainerEventType, PodNetwork};
 use crate::error::RuntimeError;
 use crate::image::pull::Puller;
 use crate::image::registries::Registries;
+use crate::image::space::Reserve;
 use crate::image::store::{ImageStore, Lease};
 use records::{ContainerRecord, Directories, SandboxRecord};
 
@@ -68,6 +69,8 @@ pub struct RuncConfig {
     pub network: Option<Arc<dyn PodNetwork>>,
     /// How images are pulled.
     pub registries: Registries,
+    /// What an image must leave free on its disk.
+    pub reserve: Reserve,
     /// Other runc-compatible binaries, by RuntimeClass handler name.
     pub handlers: BTreeMap<String, PathBuf>,
     /// The directories of CDI specifications, in order of increasing priority.
@@ -94,6 +97,7 @@ impl RuncConfig {
             cgroup_root: "/orlop".to_owned(),
             network: None,
             registries: Registries::default(),
+            reserve: Reserve::default(),
             handlers: BTreeMap::new(),
             cdi_spec_dirs: crate::cdi::SPEC_DIRS.map(PathBuf::from).into(),
             tracker: TaskTracker::new(),
@@ -216,9 +220,10 @@ impl RuncRuntime {
     /// later release wrote the records.
     pub async fn open(config: RuncConfig) -> Result<Self, RuntimeError> {
         let directories = Directories { root: config.root.clone(), run: config.run.clone() };
-        let (lock, store, cgroups, runc, apparmor) = blocking({
+        let (lock, store, cgroups, runc) = blocking({
             let directories = directories.clone();
             let (wanted, cgroup_root) = (config.runc.clone(), config.cgroup_root.clone());
+            let reserve = config.reserve.clone();
             move || {
                 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
                 for directory in [&directories.root, &directories.run] {
@@ -249,11 +254,10 @@ impl RuncRuntime {
                     orlop_durable::write_unsynced(record, cgroup_root, orlop_durable::PUBLIC)
                         .map_err(|e| RuntimeError::io("record the cgroup root", e))?;
                 }
-                let store = ImageStore::open(&directories.root.join("images"))?;
+                let store = ImageStore::open(&directories.root.join("images"))?.with_reserve(reserve);
                 let cgroups = Cgroups::detect()?;
                 let runc = facts::find_runc(wanted.as_deref()).ok();
-                let apparmor = apparmor::Profiles::open(&directories.root)?;
-                Ok((lock, Arc::new(store), cgroups, runc, apparmor))
+                Ok((lock, Arc::new(store), cgroups, runc))
             }
         })
         .await?;
@@ -268,7 +272,7 @@ impl RuncRuntime {
             containers: Mutex::default(),
             events: broadcast::Sender::new(EVENT_BUFFER),
             runc: Mutex::new(runc),
-            apparmor,
+            apparmor: apparmor::Profiles::default(),
             has_overlay: Mutex::new(false),
             writable: Mutex::default(),
             _lock: lock,

@@ -40,15 +40,22 @@ pub(super) fn pods_are_kept_apart(c: &Cluster) -> Result<()> {
     kernel_settings(c)?;
     files_have_owners(c)?;
     memory_is_bounded(c)?;
-    processes_are_bounded(c)?;
+    processes_are_bounded(c, 300)?;
     what_runs_is_changed(c)
 }
 
-fn processes_are_bounded(c: &Cluster) -> Result<()> {
+pub(super) fn processes_are_bounded_by_default(c: &Cluster) -> Result<()> {
+    let of_host = |name: &str| -> Result<u64> {
+        Ok(std::fs::read_to_string(format!("/proc/sys/kernel/{name}"))?.trim().parse()?)
+    };
+    processes_are_bounded(c, of_host("pid_max")?.min(of_host("threads-max")?) / 2)
+}
+
+fn processes_are_bounded(c: &Cluster, expected: u64) -> Result<()> {
     says("oom_score_adj", &output(c, "pids", "", "", "cat /proc/self/oom_score_adj")?, "1000")?;
     let cgroups = cgroups_of(&c.jsonpath(&["pod", "pids"], "{.metadata.uid}")?);
     let limit = cgroups.iter().find_map(|cgroup| std::fs::read_to_string(cgroup.join("pids.max")).ok());
-    says("pids.max", &limit.unwrap_or_default(), "300")
+    says("pids.max", &limit.unwrap_or_default(), &expected.to_string())
 }
 
 fn what_cannot_be_given_is_refused(c: &Cluster) -> Result<()> {

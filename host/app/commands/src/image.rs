@@ -5,7 +5,8 @@ mod all_nodes;
 use super::{ApiAccess, Directories, Effect, Output, terminal};
 use anyhow::{Context, Result, bail};
 use clap::Subcommand;
-use orlop_container::{RemoteRuntime, RuncConfig, RuncRuntime, RuntimeError};
+use orlop_container::{RemoteConfig, RemoteRuntime, RuncConfig, RuncRuntime, RuntimeError};
+use orlop_node::Eviction;
 use orlop_roles::directories::Layout;
 use orlop_roles::driver::{self, Driver};
 use orlop_roles::image_service::{self, ListedImage, Request, Response};
@@ -100,14 +101,19 @@ async fn answer(layout: &Layout, request: Request) -> Result<Response> {
         if let Some(answer) = image_service::ask(&layout.image_socket(), &request).await? {
             return Ok(answer);
         }
+
+        // The flags of a stopped node are unknown, so only a margin stays free.
+        let reserve = Eviction { thresholds: Vec::new(), ..Eviction::default() }.image_reserve();
         if let Driver::Remote(socket) = Driver::choose(None, layout).await? {
-            let images = RemoteRuntime::open(driver::remote(&socket, layout)).await?;
-            return Ok(image_service::perform(images.as_ref(), request).await);
+            let images =
+                RemoteRuntime::open(RemoteConfig { reserve, ..driver::remote(&socket, layout) }).await?;
+            return Ok(image_service::perform(images.as_ref(), &layout.image_pulls(), request).await);
         }
         let mut config = RuncConfig::new(layout.containers(), layout.run(), layout.programs());
         config.registries = orlop_roles::flags::runtime::registries(layout);
+        config.reserve = reserve;
         match RuncRuntime::open(config).await {
-            Ok(images) => return Ok(image_service::perform(&images, request).await),
+            Ok(images) => return Ok(image_service::perform(&images, &layout.image_pulls(), request).await),
             Err(RuntimeError::FailedPrecondition(_)) if Instant::now() < deadline => {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }

@@ -84,7 +84,7 @@ fn remove_containers(layout: &Layout, keep_images: bool) -> Result<()> {
     if orlop_container::cleanup_except_imported(&layout.containers(), &layout.run())? > 0 {
         print_line!("imported images were kept; `orlop image remove` deletes them");
     }
-    Ok(())
+    Ok(orlop_container::tree::remove(&layout.image_pulls())?)
 }
 
 /// Whether a node has used the directory.

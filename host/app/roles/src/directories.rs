@@ -222,6 +222,11 @@ impl Layout {
         self.data.join("node")
     }
 
+    /// The records of who may run each image.
+    pub fn image_pulls(&self) -> PathBuf {
+        self.data.join("image-pulls")
+    }
+
     /// The checkpoint of this node's DNS records.
     pub fn dns(&self) -> PathBuf {
         self.data.join("dns.json")

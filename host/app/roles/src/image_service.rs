@@ -51,8 +51,9 @@ pub enum Response {
     Failed(String),
 }
 
-/// Executes a request on an image service.
-pub async fn perform(images: &dyn ImageService, request: Request) -> Response {
+/// Executes a request on an image service. `pulls` is the directory that records who may run each image.
+pub async fn perform(images: &dyn ImageService, pulls: &Path, request: Request) -> Response {
+    let adds_images = matches!(request, Request::Import(_) | Request::Pull(_));
     let done = match request {
         Request::Import(path) => images.import_image(path).await,
         Request::Pull(reference) => {
@@ -78,6 +79,13 @@ pub async fn perform(images: &dyn ImageService, request: Request) -> Response {
             };
         }
     };
+    if let Ok(references) = &done
+        && adds_images
+        && let Err(error) = orlop_node::share_images(images, pulls, references).await
+    {
+        return Response::Failed(orlop_apimachinery::ErrorChain(&error).to_string());
+    }
+
     match done {
         Ok(references) => Response::Done(references),
         Err(error) => Response::Failed(orlop_apimachinery::ErrorChain(&error).to_string()),
@@ -91,6 +99,7 @@ pub async fn perform(images: &dyn ImageService, request: Request) -> Response {
 pub(crate) fn serve(
     socket: &Path,
     images: Arc<dyn ImageService>,
+    pulls: PathBuf,
     tasks: &TaskTracker,
     cancel: &CancellationToken,
 ) -> Result<()> {
@@ -117,10 +126,11 @@ pub(crate) fn serve(
             };
             let Ok((stream, _)) = accepted else { continue };
             let (images, cancel) = (images.clone(), cancel.clone());
+            let pulls = pulls.clone();
             spawner.spawn(async move {
                 let answered = tokio::select! {
                     () = cancel.cancelled() => return,
-                    answered = answer(stream, images.as_ref()) => answered,
+                    answered = answer(stream, images.as_ref(), &pulls) => answered,
                 };
                 if let Err(error) = answered {
                     tracing::warn!(error = format!("{error:#}"), "cannot handle an image request");
@@ -131,12 +141,12 @@ pub(crate) fn serve(
     Ok(())
 }
 
-async fn answer(stream: UnixStream, images: &dyn ImageService) -> Result<()> {
+async fn answer(stream: UnixStream, images: &dyn ImageService, pulls: &Path) -> Result<()> {
     let (reader, mut writer) = stream.into_split();
     let mut line = String::new();
     BufReader::new(reader.take(MAX_REQUEST)).read_line(&mut line).await?;
     let answer = match serde_json::from_str(&line) {
-        Ok(request) => perform(images, request).await,
+        Ok(request) => perform(images, pulls, request).await,
         Err(error) => Response::Failed(format!("invalid request: {error}")),
     };
     let mut bytes = serde_json::to_vec(&answer)?;

@@ -118,7 +118,13 @@ impl Machine {
 
         // Running pods need DNS even before a master is reachable.
         let names = dns.start(settings, cluster, cluster_cidrs.current(), tasks)?;
-        image_service::serve(&layout.image_socket(), runtime.clone(), &tasks.tracker, &tasks.cancel)?;
+        image_service::serve(
+            &layout.image_socket(),
+            runtime.clone(),
+            layout.image_pulls(),
+            &tasks.tracker,
+            &tasks.cancel,
+        )?;
         Ok(Self {
             runtime,
             network,

@@ -50,6 +50,7 @@ impl SelectedRuntime {
             Code::DataInUse.error(format!("{} is in use by another process", layout.data().display()))
         );
         let config = RemoteConfig {
+            reserve: settings.config.eviction.image_reserve(),
             tracker: tasks.tracker.clone(),
             cancel: tasks.cancel.clone(),
             ..driver::remote(socket, layout)
@@ -105,6 +106,7 @@ impl SelectedRuntime {
                 mirrors: args.registry_mirror,
                 ..registries(layout)
             },
+            reserve: settings.config.eviction.image_reserve(),
             handlers: args.runtime_handler.into_iter().collect(),
             tracker: tasks.tracker.clone(),
             cancel: tasks.cancel.clone(),

@@ -304,6 +304,7 @@ fn node_config(args: &NodeArgs, name: &str, ip: IpAddr, layout: &Layout) -> Resu
     config.local_path_dir = args.local_path_dir.clone().unwrap_or_else(|| layout.data().join("volumes"));
     // `orlop reset` removes the agent's own directory, but keeps the volumes.
     config.disk_record = layout.data().join("local-path-disk");
+    config.image_pull_dir = layout.image_pulls();
     config.volumes_in_use = layout.volumes_in_use();
     config.backup_dir = Some(layout.backups());
     let mut seen = std::collections::BTreeSet::new();

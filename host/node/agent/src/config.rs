@@ -54,6 +54,8 @@ pub struct NodeConfig {
     pub backup_dir: Option<PathBuf>,
     /// The file that remembers the mount points of their disks, one on each line. It must last as long as the volumes.
     pub disk_record: PathBuf,
+    /// The directory that records who may run each image. It must last as long as the images.
+    pub image_pull_dir: PathBuf,
     /// The records of the local volumes that containers write to.
     pub volumes_in_use: VolumesInUse,
     /// The absolute path that CSI drivers, device plugins and backup agents know as `/var/lib/kubelet`.
@@ -192,6 +194,7 @@ impl NodeConfig {
             earlier_volume_dirs: Vec::new(),
             backup_dir: None,
             disk_record: root_dir.join("local-path-disk"),
+            image_pull_dir: root_dir.join("image-pulls"),
             volumes_in_use: VolumesInUse::new(&root_dir, &root_dir),
             log_dir: root_dir.join("logs"),
             log_root: root_dir.join("var-log"),

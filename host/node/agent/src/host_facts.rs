@@ -2,6 +2,7 @@
 
 use k8s_openapi::api::core::v1::NodeSystemInfo;
 use nix::sys::statvfs::statvfs;
+use orlop_container::cgroups::Cgroups;
 use orlop_container::cri::{CpuUsage, MemoryUsage};
 use std::fs;
 use std::path::Path;
@@ -50,9 +51,19 @@ pub(crate) fn free_and_total(s: &nix::sys::statvfs::Statvfs) -> [(i64, i64); 2] 
     [(bytes(s.blocks_available()), bytes(s.blocks())), (as_i64(s.files_available()), as_i64(s.files()))]
 }
 
+/// Returns the default limit on the processes and threads of a pod: half of those that the host can have. It grows with
+/// the host, as JVMs and MPI jobs do. Returns `None` if the kernel cannot limit them.
+#[must_use]
+pub fn default_pod_max_pids() -> Option<i64> {
+    let is_supported = Cgroups::detect().is_ok_and(|cgroups| cgroups.has_controller("pids"));
+    Some(pids().1 / 2).filter(|limit| is_supported && *limit > 0)
+}
+
 /// Returns the available and total number of PIDs.
 pub(crate) fn pids() -> (i64, i64) {
-    let max: u64 = read("/proc/sys/kernel/pid_max").parse().unwrap_or(0);
+    // systemd raises `pid_max` to four million, so `threads-max` is often the lower limit.
+    let limits = ["/proc/sys/kernel/pid_max", "/proc/sys/kernel/threads-max"];
+    let max: u64 = limits.into_iter().filter_map(|file| read(file).parse().ok()).min().unwrap_or(0);
     let loadavg = read("/proc/loadavg");
     let used: u64 = loadavg
         .split_whitespace()

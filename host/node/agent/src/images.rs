@@ -1,21 +1,27 @@
 //! Checks for images and pulls them, using the pod's image pull secrets.
+//!
+//! An image that is present but that the pod may not [`access`] is treated as absent, as by the kubelet.
 
 use crate::events::{Recorder, Severity};
 use crate::objects::{FIRST_READ_TIMEOUT, Objects};
 use crate::pod::model::{Role, spec_of};
 use crate::volumes::ImageVolumes;
+use access::ImageAccess;
 use k8s_openapi::api::core::v1::{Container, Pod, Secret};
 use orlop_apimachinery::ErrorChain;
 use orlop_apimachinery::duration::GoDuration;
-use orlop_container::cri::{AuthConfig, ImageSpec};
+use orlop_container::cri::{AuthConfig, Image, ImageSpec};
 use orlop_container::image::credentials::Keyring;
 use orlop_container::image::reference::ImageName;
 use orlop_container::{Runtime, RuntimeError};
+use pull_record::Credential;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+pub(crate) mod access;
 pub(crate) mod collect;
+mod pull_record;
 
 /// Why an image is unavailable: the container's waiting reason and message.
 #[derive(Clone, Debug)]
@@ -53,6 +59,7 @@ pub(crate) struct ImagePuller {
     /// The source of image pull secrets.
     pub(crate) objects: Arc<Objects>,
     pub(crate) recorder: Recorder,
+    pub(crate) access: ImageAccess,
 }
 
 impl ImagePuller {
@@ -93,7 +100,7 @@ impl ImagePuller {
             }
         };
         match (policy(container), present) {
-            ("IfNotPresent" | "Never", Some(image)) => {
+            ("IfNotPresent" | "Never", Some(image)) if self.may_run(pod, uid, name, &image).await => {
                 let message = format!(
                     "Container image {name:?} already present on machine and can be accessed by the pod"
                 );
@@ -101,7 +108,8 @@ impl ImagePuller {
                 check_platform(&image.foreign_platform);
                 return Ok(image.id.into());
             }
-            ("Never", None) => {
+            // The message does not reveal that another pod has pulled the image.
+            ("Never", _) => {
                 let message = format!("Container image {name:?} is not present with pull policy of Never");
                 event(Severity::Warning, "ErrImageNeverPull", message.clone());
                 return Err(ImageFailure { reason: "ErrImageNeverPull", message, retry: true });
@@ -188,21 +196,58 @@ impl ImagePuller {
         Ok(found)
     }
 
+    /// Whether a pod may run an image that is present, without asking the registry.
+    async fn may_run(&self, pod: &Pod, uid: &str, name: &str, image: &Image) -> bool {
+        let namespace = pod.metadata.namespace.as_deref().unwrap_or_default();
+        if self.access.allows(image, namespace, uid).await {
+            return true;
+        }
+
+        let credentials = self.credentials(pod, uid, name).await;
+        self.access.accepts(&image.id, uid, &credentials).await
+    }
+
+    /// Pulls an image, and records whose credentials could pull it.
     async fn pull(&self, pod: &Pod, uid: &str, spec: &ImageSpec) -> Result<String, RuntimeError> {
         let credentials = self.credentials(pod, uid, &spec.image).await;
+        let pull = self.access.begin_pull(&spec.image).await;
+        let (reference, credential) = self.pull_with_any(spec, &credentials).await?;
+
+        // Not by its name, which another pull may have given to another image by now.
+        let image = self.runtime.image_status(&ImageSpec::new(&reference)).await?;
+        let id = image.ok_or_else(|| RuntimeError::NotFound { kind: "image", id: reference.clone() })?.id;
+        if self.access.is_new_source(&pull, &id).await {
+            self.runtime.verify_source(spec, &id, credential.map(|it| it.auth.clone())).await?;
+        }
+
+        self.access.record_pull(pull, &id, uid, credential).await;
+        Ok(reference)
+    }
+
+    /// Returns the image's reference, and the credentials that the pull needed.
+    async fn pull_with_any<'a>(
+        &self,
+        spec: &ImageSpec,
+        credentials: &'a [Credential],
+    ) -> Result<(String, Option<&'a Credential>), RuntimeError> {
         let mut last = None;
-        for auth in credentials.into_iter().map(Some) {
-            match self.runtime.pull_image(spec, auth).await {
-                Ok(reference) => return Ok(reference),
+        for credential in credentials {
+            match self.runtime.pull_image(spec, Some(credential.auth.clone())).await {
+                Ok(reference) => return Ok((reference, Some(credential))),
+                Err(e @ RuntimeError::NoSpace { .. }) => return Err(e),
                 Err(e) => last = Some(e),
             }
         }
+
         // Fall back to the node's credentials, or to an anonymous pull.
-        self.runtime.pull_image(spec, None).await.map_err(|error| last.unwrap_or(error))
+        match self.runtime.pull_image(spec, None).await {
+            Ok(reference) => Ok((reference, None)),
+            Err(error) => Err(last.unwrap_or(error)),
+        }
     }
 
     /// Returns the credentials for the image's registry from the pod's `imagePullSecrets`.
-    async fn credentials(&self, pod: &Pod, uid: &str, image: &str) -> Vec<AuthConfig> {
+    async fn credentials(&self, pod: &Pod, uid: &str, image: &str) -> Vec<Credential> {
         let secrets: BTreeSet<String> =
             spec_of(pod).image_pull_secrets.iter().flatten().map(|r| r.name.clone()).collect();
         if secrets.is_empty() {
@@ -222,7 +267,14 @@ impl ImagePuller {
                 return Vec::new();
             }
         };
-        sources.secrets.values().flatten().flat_map(|secret| matching(secret, image)).collect()
+
+        let mut credentials = Vec::new();
+        for secret in sources.secrets.values().flatten() {
+            let Some(uid) = &secret.metadata.uid else { continue };
+            let entries = matching(secret, image).into_iter();
+            credentials.extend(entries.map(|auth| Credential { secret_uid: uid.clone(), auth }));
+        }
+        credentials
     }
 }
 

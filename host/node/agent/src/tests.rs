@@ -6,6 +6,7 @@ mod changes;
 mod debug;
 mod dra;
 mod pods;
+mod private_images;
 mod resize;
 mod restart_all;
 mod runtime;

@@ -290,6 +290,8 @@ pub struct Image {
     pub username: String,
     /// Never removed by garbage collection.
     pub pinned: bool,
+    /// The image came from an archive, and so from an administrator. Not part of CRI.
+    pub is_imported: bool,
     /// When the image was last pulled, imported or used by a container; 0 if the runtime does not report it. Not part
     /// of CRI.
     pub used_at: i64,

@@ -12,6 +12,7 @@ use sha2::{Digest, Sha256};
 
 use super::manifest::{Descriptor, DockerImage, ImageConfig, MAX_INDEX_DEPTH, choose};
 use super::reference::{ImageName, is_digest};
+use super::space::SpaceLimit;
 use super::store::{ImageStore, NewImage, digest_of};
 use super::tar_reader::TarReader;
 use super::unpack::decompress;
@@ -24,20 +25,24 @@ const MAX_DOCUMENT: u64 = 8 * 1024 * 1024;
 /// Imports every image in the archive. Returns their names, or the ID of an unnamed image.
 ///
 /// # Errors
-/// `InvalidImage`, `Io`. Images imported before the failure are kept.
+/// `InvalidImage`, `NoSpace`, `Io`. Images imported before the failure are kept.
 pub fn import(store: &ImageStore, archive: &Path) -> Result<Vec<String>, RuntimeError> {
     let file = File::open(archive).map_err(|e| RuntimeError::io(format!("open {}", archive.display()), e))?;
     let directory = store.temporary();
     let result = fs::create_dir(&directory)
         .map_err(|e| RuntimeError::io(format!("create {}", directory.display()), e))
-        .and_then(|()| Extracted::read(file, &directory))
+        .and_then(|()| Extracted::read(file, &directory, store.space_limit()))
         .and_then(|extracted| extracted.import(store, archive));
     let _ = crate::tree::remove(&directory);
+    if matches!(result, Err(RuntimeError::NoSpace { .. })) {
+        store.collect()?;
+    }
     result
 }
 
 struct Extracted {
     files: HashMap<String, PathBuf>,
+    limit: SpaceLimit,
 }
 
 fn damaged(error: io::Error) -> RuntimeError {
@@ -64,7 +69,7 @@ fn resolve(from: &str, link: &str) -> String {
 }
 
 impl Extracted {
-    fn read(file: File, directory: &Path) -> Result<Self, RuntimeError> {
+    fn read(file: File, directory: &Path, limit: SpaceLimit) -> Result<Self, RuntimeError> {
         let mut files = HashMap::new();
         let mut links = Vec::new();
         let mut reader = TarReader::new(decompress(file)?);
@@ -72,11 +77,12 @@ impl Extracted {
         while let Some(entry) = reader.next_entry().map_err(damaged)? {
             let (name, kind) = (clean(&entry.path), entry.kind);
             if kind.is_file() {
+                limit.check()?;
                 count += 1;
                 let path = directory.join(count.to_string());
                 let mut out =
                     File::create(&path).map_err(|e| RuntimeError::io("store the archive's content", e))?;
-                io::copy(&mut reader, &mut out).map_err(|e| match e.raw_os_error() {
+                limit.copy(&mut reader, &mut out, |e| match e.raw_os_error() {
                     Some(_) => RuntimeError::io("store the archive's content", e),
                     None => damaged(e),
                 })?;
@@ -93,7 +99,7 @@ impl Extracted {
                 files.insert(name, path);
             }
         }
-        Ok(Self { files })
+        Ok(Self { files, limit })
     }
 
     fn path(&self, name: &str) -> Result<&Path, RuntimeError> {
@@ -230,7 +236,7 @@ impl Extracted {
                 verify(path, digest)?;
             }
             let file = File::open(path).map_err(damaged)?;
-            store.add_layer(diff_id, file)?;
+            store.add_layer(diff_id, file, &self.limit)?;
         }
         let names = tags.clone();
         let record = store.commit(NewImage { config, manifest, tags, digests, size, imported: true })?;

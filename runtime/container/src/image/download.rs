@@ -13,6 +13,7 @@ use super::archive::verify;
 use super::client::{BlobStream, Client};
 use super::manifest::Descriptor;
 use super::reference::{ImageName, is_digest};
+use super::space::{CHECK_INTERVAL_BYTES, SpaceLimit};
 use super::store::ImageStore;
 use crate::error::RuntimeError;
 use crate::runc::blocking;
@@ -79,12 +80,18 @@ impl Downloader {
         Self { store, partials: Partials::default() }
     }
 
+    /// Removes the interrupted downloads.
+    pub(super) fn discard_partials(&self) {
+        self.partials.lock().clear();
+    }
+
     /// Downloads a blob and verifies its digest. `arrived` counts its bytes.
     pub(super) async fn download(
         &self,
         source: Source<'_>,
         blob: &Descriptor,
         arrived: &AtomicU64,
+        limit: &SpaceLimit,
     ) -> Result<Arc<Temporary>, RuntimeError> {
         if !is_digest(&blob.digest) {
             return Err(RuntimeError::InvalidImage(format!("\"{}\" is not a sha256 digest", blob.digest)));
@@ -93,13 +100,13 @@ impl Downloader {
         if let Some(partial) = partial {
             // Unwrapping it ends its expiry timer. Its bytes may be wrong: they can be from another registry.
             if let Some(partial) = Arc::into_inner(partial) {
-                match self.complete(partial, source, blob, arrived).await {
+                match self.complete(partial, source, blob, arrived, limit).await {
                     Err(RuntimeError::InvalidImage(_)) => {}
                     result => return result,
                 }
             }
         }
-        self.complete(Temporary(self.store.temporary()), source, blob, arrived).await
+        self.complete(Temporary(self.store.temporary()), source, blob, arrived, limit).await
     }
 
     async fn complete(
@@ -108,11 +115,12 @@ impl Downloader {
         source: Source<'_>,
         blob: &Descriptor,
         arrived: &AtomicU64,
+        limit: &SpaceLimit,
     ) -> Result<Arc<Temporary>, RuntimeError> {
         let file = Arc::new(file);
         let mut progress =
             InProgress { partials: &self.partials, digest: &blob.digest, file: Some(file.clone()) };
-        let result = append(&file.0, source, blob, arrived).await;
+        let result = append(&file.0, source, blob, arrived, limit).await;
         if !matches!(result, Err(RuntimeError::RegistryUnavailable { .. } | RuntimeError::ImagePull { .. })) {
             progress.file = None;
         }
@@ -128,11 +136,13 @@ async fn append(
     Source { client, repository, image }: Source<'_>,
     blob: &Descriptor,
     arrived: &AtomicU64,
+    limit: &SpaceLimit,
 ) -> Result<(), RuntimeError> {
     let disk = |e: std::io::Error| RuntimeError::io(format!("store a layer of {image}"), e);
     let mut file = tokio::fs::OpenOptions::new().create(true).append(true).open(path).await.map_err(disk)?;
     let mut length = file.metadata().await.map_err(disk)?.len();
     let mut stream = BlobStream::new(client, repository, blob, length);
+    let mut next_check = length;
     let result = loop {
         arrived.store(length, Relaxed);
         let chunk = match stream.next().await {
@@ -144,6 +154,10 @@ async fn append(
         if blob.size != 0 && length > blob.size {
             let message = format!("blob {} of {image} is longer than {} bytes", blob.digest, blob.size);
             return Err(RuntimeError::InvalidImage(message));
+        }
+        if length >= next_check {
+            limit.check()?;
+            next_check = length + CHECK_INTERVAL_BYTES;
         }
         file.write_all(&chunk).await.map_err(disk)?;
     };

@@ -12,7 +12,9 @@ use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::{MetadataExt, chown};
 use std::path::{Path, PathBuf};
 
+use super::space::SpaceLimit;
 use super::unpack::{OPAQUE, UNLISTED};
+use crate::error::RuntimeError;
 
 /// Longer paths are not examined: with the store's own path they could exceed `PATH_MAX`.
 const MAX_PATH_BYTES: usize = 2048;
@@ -28,7 +30,12 @@ struct Stack<'a> {
 }
 
 /// Creates the extra layer at `target`, if `layers` (the highest first) need one, and returns whether they do.
-pub(super) fn create_layer(layers: &[PathBuf], target: &Path) -> io::Result<bool> {
+pub(super) fn create_layer(
+    layers: &[PathBuf],
+    target: &Path,
+    limit: &SpaceLimit,
+) -> Result<bool, RuntimeError> {
+    let failed = |e: io::Error| RuntimeError::io("copy the metadata of an image's directories", e);
     let layers: Vec<&Path> = layers.iter().map(PathBuf::as_path).collect();
     let Some(top) = layers.first().copied() else { return Ok(false) };
     // For each directory that several layers have, the layer that provides its metadata.
@@ -36,7 +43,7 @@ pub(super) fn create_layer(layers: &[PathBuf], target: &Path) -> io::Result<bool
     let mut wrong = BTreeSet::new();
     let mut pending = vec![(PathBuf::new(), Stack { visible: layers.len(), layers, is_closed: false })];
     while let Some((parent, stack)) = pending.pop() {
-        for (name, mut child) in subdirectories(&parent, &stack)? {
+        for (name, mut child) in subdirectories(&parent, &stack).map_err(failed)? {
             let path = parent.join(name);
             if child.visible == 0 || child.layers.len() < 2 || path.as_os_str().len() > MAX_PATH_BYTES {
                 continue;
@@ -54,11 +61,12 @@ pub(super) fn create_layer(layers: &[PathBuf], target: &Path) -> io::Result<bool
         }
     }
     for path in &wrong {
-        fs::create_dir(target.join(path))?;
+        limit.check()?;
+        fs::create_dir(target.join(path)).map_err(failed)?;
     }
     // Only now, so that no new directory inherits a default ACL or changes its parent's time.
     for (path, layer) in sources.iter().filter(|(path, _)| wrong.contains(*path)) {
-        copy_metadata(&layer.join(path), &target.join(path))?;
+        copy_metadata(&layer.join(path), &target.join(path)).map_err(failed)?;
     }
     Ok(!wrong.is_empty())
 }

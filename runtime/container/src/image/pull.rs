@@ -3,7 +3,7 @@
 //! Registries on loopback and those listed as insecure use plain HTTP. Network failures are retried, but rejections by
 //! the registry are not.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Weak};
 
@@ -11,7 +11,7 @@ use futures::TryStreamExt;
 use parking_lot::Mutex;
 use tokio::sync::OnceCell;
 
-use super::client::{Client, MAX_DOCUMENT_BYTES};
+use super::client::{BlobStream, Client, MAX_DOCUMENT_BYTES};
 use super::download::{Downloader, Source};
 use super::manifest::{Descriptor, ImageConfig, MAX_INDEX_DEPTH, Manifest, architecture, choose};
 use super::reference::{ImageName, is_digest};
@@ -88,14 +88,14 @@ impl Puller {
     /// Pulls an image and returns its ID.
     ///
     /// # Errors
-    /// `InvalidImageName`, `ImagePull`, `RegistryUnavailable`, `InvalidImage`, `Io`. A partial image is never visible.
-    /// The next attempt reuses the layers that were downloaded.
+    /// `InvalidImageName`, `ImagePull`, `RegistryUnavailable`, `InvalidImage`, `NoSpace`, `Io`. A partial image is never
+    /// visible. After a failure of the registry, the next attempt reuses the layers that were downloaded.
     pub async fn pull(&self, image: &str, auth: Option<AuthConfig>) -> Result<String, RuntimeError> {
         let name = ImageName::parse(image)?;
         let mut refusals = String::new();
         for mirror in self.registries.mirrors_of(&name)? {
             match self.pull_from(&mirror, &name).await {
-                Err(error) if !matches!(error, RuntimeError::Io { .. }) => {
+                Err(error) if !matches!(error, RuntimeError::Io { .. } | RuntimeError::NoSpace { .. }) => {
                     tracing::warn!(image, mirror = mirror.name.domain, %error, "a mirror failed; trying the next source");
                     refusals.push_str(&format!(
                         "; at the mirror {}: {}",
@@ -142,7 +142,17 @@ impl Puller {
         }
 
         let manifest = manifest.get_or_try_init(|| self.fetch_for_platform(source, top)).await?;
-        self.pull_content(source, manifest).await
+        let pulled = self.pull_content(source, manifest).await;
+
+        // No image refers to what this pull has stored, so garbage collection would not free it.
+        if matches!(pulled, Err(RuntimeError::NoSpace { .. })) {
+            self.downloader.discard_partials();
+        }
+        if matches!(pulled, Err(RuntimeError::NoSpace { .. } | RuntimeError::InvalidImage(_))) {
+            let store = self.store.clone();
+            blocking(move || store.collect()).await?;
+        }
+        pulled
     }
 
     /// Follows the indexes from the image's name to a manifest. `top` is the first document, if it has been fetched.
@@ -192,7 +202,8 @@ impl Puller {
                 config_of.size
             )));
         }
-        let path = self.downloader.download(source, config_of, &AtomicU64::new(0)).await?;
+        let limit = &self.store.space_limit();
+        let path = self.downloader.download(source, config_of, &AtomicU64::new(0), limit).await?;
         let config =
             tokio::fs::read(&path.0).await.map_err(|e| RuntimeError::io("read the configuration", e))?;
         let parsed: ImageConfig = serde_json::from_slice(&config)
@@ -219,12 +230,13 @@ impl Puller {
                 if self.store.has_layer(diff_id) {
                     return Ok(());
                 }
-                let path = self.downloader.download(source, layer, &download.arrived).await?;
+                let path = self.downloader.download(source, layer, &download.arrived, limit).await?;
                 let (store, diff_id) = (self.store.clone(), diff_id.clone());
+                let limit = limit.clone();
                 blocking(move || {
                     let opened =
                         std::fs::File::open(&path.0).map_err(|e| RuntimeError::io("open a layer", e))?;
-                    store.add_layer(&diff_id, opened)
+                    store.add_layer(&diff_id, opened, &limit)
                 })
                 .await
             })
@@ -253,6 +265,42 @@ pub(super) async fn fetch_manifest(source: Source<'_>, reference: &str) -> Resul
         return Err(RuntimeError::InvalidImage(message));
     }
     Ok(bytes)
+}
+
+/// Checks that the repository of `name` serves the configuration of the image `id`, which only a holder of the image has.
+pub(crate) async fn verify_config(
+    registries: &Registries,
+    name: &ImageName,
+    id: &str,
+    auth: Option<AuthConfig>,
+) -> Result<(), RuntimeError> {
+    let mut origin = registries.origin(name)?;
+    origin.auth = auth.or(origin.auth);
+    let client = Client::new(&origin).map_err(|e| e.for_image(name))?;
+
+    // CRI-O omits the algorithm.
+    let digest = format!("sha256:{}", id.trim_start_matches("sha256:"));
+    let blob = Descriptor {
+        media_type: String::new(),
+        digest,
+        size: 0,
+        platform: None,
+        annotations: BTreeMap::new(),
+    };
+    let mut stream = BlobStream::new(&client, &name.path, &blob, 0);
+    let mut config = Vec::new();
+    while config.len() <= MAX_DOCUMENT_BYTES
+        && let Some(chunk) = stream.next().await.map_err(|e| e.for_image(name))?
+    {
+        config.extend_from_slice(&chunk);
+    }
+
+    if digest_of(&config) != blob.digest {
+        return Err(RuntimeError::InvalidImage(format!(
+            "the configuration of {name} does not match its digest"
+        )));
+    }
+    Ok(())
 }
 
 /// Gives `name` to the stored image with this manifest digest, if there is one, and returns its ID. Blocks.

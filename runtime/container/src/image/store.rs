@@ -23,7 +23,8 @@ use sha2::{Digest, Sha256};
 use super::manifest::{ImageConfig, Manifest, RunConfig};
 use super::parents;
 use super::reference::{ImageName, is_digest};
-use super::unpack::unpack;
+use super::space::{Reserve, SpaceLimit};
+use super::unpack::unpack_within;
 use crate::cri::Image;
 use crate::error::RuntimeError;
 use crate::{record, tree};
@@ -76,6 +77,7 @@ impl ImageRecord {
             username,
             // An imported image might be impossible to pull again.
             pinned: self.imported != Some(false),
+            is_imported: self.imported != Some(false),
             foreign_platform: self.foreign_platform.clone(),
             used_at,
         }
@@ -102,6 +104,7 @@ pub struct ImageStore {
     /// Held while the index is written, so that the last writer is the newest.
     writer: Mutex<()>,
     serial: AtomicU64,
+    reserve: Reserve,
 }
 
 /// Prevents layers from being removed until it is dropped.
@@ -172,6 +175,7 @@ impl ImageStore {
             state: Arc::default(),
             writer: Mutex::new(()),
             serial: AtomicU64::new(0),
+            reserve: Reserve::default(),
         };
         for image in index.into_iter().flat_map(|index| index.images) {
             if image.layers.iter().all(|layer| store.has_layer(layer)) {
@@ -181,6 +185,17 @@ impl ImageStore {
             }
         }
         Ok(store)
+    }
+
+    /// Sets what an image must leave free on the store's disk.
+    #[must_use]
+    pub fn with_reserve(self, reserve: Reserve) -> Self {
+        Self { reserve, ..self }
+    }
+
+    /// Returns the limit for a pull or an import that begins now.
+    pub fn space_limit(&self) -> SpaceLimit {
+        self.reserve.limit(&self.root)
     }
 
     /// Returns the parent directory of the unpacked layers.
@@ -303,8 +318,8 @@ impl ImageStore {
     /// lease on it.
     ///
     /// # Errors
-    /// `InvalidImage`, `Io`. Nothing is left behind.
-    pub fn add_layer(&self, diff_id: &str, layer: impl Read) -> Result<(), RuntimeError> {
+    /// `InvalidImage`, `NoSpace`, `Io`. Nothing is left behind.
+    pub fn add_layer(&self, diff_id: &str, layer: impl Read, limit: &SpaceLimit) -> Result<(), RuntimeError> {
         if !is_digest(diff_id) {
             return Err(RuntimeError::InvalidImage(format!("\"{diff_id}\" is not a sha256 digest")));
         }
@@ -312,17 +327,23 @@ impl ImageStore {
             return Ok(());
         }
         let partial = self.temporary();
-        let result = self.unpack_to(diff_id, layer, &partial);
+        let result = self.unpack_to(diff_id, layer, &partial, limit);
         if result.is_err() {
             let _ = tree::remove(&partial);
         }
         result
     }
 
-    fn unpack_to(&self, diff_id: &str, layer: impl Read, partial: &Path) -> Result<(), RuntimeError> {
+    fn unpack_to(
+        &self,
+        diff_id: &str,
+        layer: impl Read,
+        partial: &Path,
+        limit: &SpaceLimit,
+    ) -> Result<(), RuntimeError> {
         let fail = |e: std::io::Error| RuntimeError::io(format!("unpack layer {diff_id}"), e);
         fs::create_dir(partial).map_err(fail)?;
-        let got = unpack(layer, partial)?;
+        let got = unpack_within(layer, partial, limit)?;
         if got != diff_id {
             return Err(RuntimeError::InvalidImage(format!(
                 "layer {diff_id} does not match its digest: got {got}"
@@ -338,8 +359,7 @@ impl ImageStore {
             let paths: Vec<_> =
                 layers.iter().rev().map(|layer| self.layers_dir().join(short(layer))).collect();
             let partial = self.temporary();
-            let created = parents::create_layer(&paths, &partial)
-                .map_err(|e| RuntimeError::io("copy the metadata of an image's directories", e))
+            let created = parents::create_layer(&paths, &partial, &self.space_limit())
                 .and_then(|is_needed| is_needed.then(|| self.install_layer(&id, &partial)).transpose());
             let _ = tree::remove(&partial);
             if created?.is_none() {

@@ -26,6 +26,7 @@ use sha2::{Digest, Sha256};
 use tar::EntryType;
 use xattr::FileExt;
 
+use super::space::SpaceLimit;
 use super::tar_reader::{Entry, TarReader};
 use crate::error::RuntimeError;
 
@@ -45,6 +46,15 @@ const MAX_PENDING_TIMES_BYTES: usize = 16 << 20;
 /// # Errors
 /// `InvalidImage` if the archive is corrupt or malicious, or `Io` if the disk fails.
 pub fn unpack(layer: impl Read, target: &Path) -> Result<String, RuntimeError> {
+    unpack_within(layer, target, &SpaceLimit::default())
+}
+
+/// Like [`unpack`], but fails with `NoSpace` at the limit.
+pub(super) fn unpack_within(
+    layer: impl Read,
+    target: &Path,
+    limit: &SpaceLimit,
+) -> Result<String, RuntimeError> {
     let mut hashing = Hashing { inner: decompress(layer)?, hash: Sha256::new() };
     let root =
         nix::fcntl::open(target, OFlag::O_DIRECTORY | OFlag::O_CLOEXEC | OFlag::O_RDONLY, Mode::empty())
@@ -52,7 +62,8 @@ pub fn unpack(layer: impl Read, target: &Path) -> Result<String, RuntimeError> {
     let mut unpacker = Unpacker { root, parent: None, times: Vec::new(), times_bytes: 0 };
     let mut reader = TarReader::new(&mut hashing);
     while let Some(entry) = reader.next_entry().map_err(unreadable)? {
-        unpacker.entry(&entry, &mut reader)?;
+        limit.check()?;
+        unpacker.entry(&entry, &mut reader, limit)?;
     }
     unpacker.finish();
     // Bytes after the end of the archive are part of the digest too.
@@ -210,7 +221,12 @@ impl Unpacker {
         Ok(directory)
     }
 
-    fn entry(&mut self, entry: &Entry, contents: &mut impl Read) -> Result<(), RuntimeError> {
+    fn entry(
+        &mut self,
+        entry: &Entry,
+        contents: &mut impl Read,
+        limit: &SpaceLimit,
+    ) -> Result<(), RuntimeError> {
         let Entry { kind, mtime, device: (major, minor), .. } = *entry;
         let mode = Mode::from_bits_truncate(entry.mode);
         let (uid, gid) = (Uid::from_raw(entry.uid), Gid::from_raw(entry.gid));
@@ -251,7 +267,7 @@ impl Unpacker {
                     OFlag::O_WRONLY | OFlag::O_CREAT | OFlag::O_EXCL | OFlag::O_NOFOLLOW | OFlag::O_CLOEXEC;
                 let fd = openat(directory, *name, flags, Mode::from_bits_truncate(0o600)).map_err(fail)?;
                 let mut file = File::from(fd);
-                io::copy(contents, &mut file).map_err(|e| match e.raw_os_error() {
+                limit.copy(contents, &mut file, |e| match e.raw_os_error() {
                     Some(_) => RuntimeError::io(format!("write {}", shown.display()), e),
                     None => unreadable(e),
                 })?;

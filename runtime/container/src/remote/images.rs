@@ -2,7 +2,9 @@
 
 use super::{QUERY_TIMEOUT, RemoteRuntime, UNLIMITED_TIMEOUT, decode, encode, wire};
 use crate::cri::*;
+use crate::image::pull::verify_config;
 use crate::image::reference::{ImageName, is_digest};
+use crate::image::space::Space;
 use crate::runc::{blocking, now};
 use async_trait::async_trait;
 use orlop_apimachinery::ErrorChain;
@@ -10,6 +12,11 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+
+/// How often the free space is read during a pull.
+const SPACE_CHECK_INTERVAL: Duration = Duration::from_millis(50);
+/// What the disk may lose while the runtime only checks that an image is unchanged.
+const SPACE_FOR_CHECK: Space = Space { bytes: 16 << 20, inodes: 1000 };
 
 /// Builds a request with the fully qualified name, which CRI-O would otherwise guess.
 fn request(image: &ImageSpec) -> Result<wire::ImageRequest> {
@@ -29,7 +36,8 @@ impl RemoteRuntime {
         let is_sandbox = ImageName::parse(&self.facts.sandbox_image)
             .is_ok_and(|name| repo_tags.contains(&name.to_string()));
         // An image without a digest was imported, and could not be pulled again.
-        let pinned = pinned || is_sandbox || repo_digests.is_empty();
+        let is_imported = repo_digests.is_empty();
+        let pinned = pinned || is_sandbox || is_imported;
         let used_at = *self.used.lock().entry(id.clone()).or_insert_with(now);
         Image {
             id,
@@ -39,8 +47,28 @@ impl RemoteRuntime {
             uid: uid.map(|uid| uid.value),
             username,
             pinned,
+            is_imported,
             used_at,
             foreign_platform: None,
+        }
+    }
+
+    /// Runs a pull, and cancels it if it reaches the reserve. CRI has no way to limit the size of an image.
+    async fn within_reserve<T>(&self, image: &ImageSpec, pull: impl Future<Output = Result<T>>) -> Result<T> {
+        let Some(directory) = self.image_directory().await else { return pull.await };
+
+        let mut limit = self.config.reserve.limit(&directory);
+        if self.image_status(image).await?.is_some() {
+            // A container with the pull policy `Always` must restart on a nearly full disk.
+            limit = limit.allowing(SPACE_FOR_CHECK)?;
+        }
+
+        let mut pull = std::pin::pin!(pull);
+        loop {
+            limit.check()?;
+            if let Ok(pulled) = tokio::time::timeout(SPACE_CHECK_INTERVAL, &mut pull).await {
+                return pulled;
+            }
         }
     }
 }
@@ -74,13 +102,21 @@ impl ImageService for RemoteRuntime {
         let auth = auth.map(|AuthConfig { username, password, auth, identity_token, registry_token }| {
             wire::AuthConfig { username, password, auth, identity_token, registry_token }
         });
-        let pulled = self
-            .call_within("PullImage", &wire::ImageRequest { auth, ..request(image)? }, UNLIMITED_TIMEOUT)
-            .await;
-        pulled.map(|wire::Text { text }| text).map_err(|e| RuntimeError::ImagePull {
-            image: name.to_string(),
-            message: ErrorChain(&e).to_string(),
-        })
+        let request = wire::ImageRequest { auth, ..request(image)? };
+
+        let pull = async {
+            let pulled = self.call_within("PullImage", &request, UNLIMITED_TIMEOUT).await;
+            pulled.map(|wire::Text { text }| text).map_err(|e| RuntimeError::ImagePull {
+                image: name.to_string(),
+                message: ErrorChain(&e).to_string(),
+            })
+        };
+        self.within_reserve(image, pull).await
+    }
+
+    /// containerd downloads nothing that it has, so a registry only has to claim the digest of an image on the node.
+    async fn verify_source(&self, image: &ImageSpec, id: &str, auth: Option<AuthConfig>) -> Result<()> {
+        verify_config(&self.config.registries, &ImageName::parse(&image.image)?, id, auth).await
     }
 
     async fn import_image(&self, archive: PathBuf) -> Result<Vec<String>> {

@@ -1,10 +1,9 @@
 //! AppArmor profiles of containers. All calls block.
 
-use super::{facts, records};
+use super::facts;
 use crate::cri::{ContainerSecurityContext, Result, RuntimeError, SecurityProfile};
 use crate::kernel::has_apparmor;
 use parking_lot::Mutex;
-use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::sync::Once;
 use std::{fs, io};
@@ -12,13 +11,9 @@ use std::{fs, io};
 const DEFAULT: &str = "orlop-default";
 const PARSER: &str = "apparmor_parser";
 
-/// While this record exists, a container without a profile is unconfined.
-const EXEMPTION: &str = "unconfined.json";
-/// Releases up to 0.3.0 write this file at each start, and later ones do not.
-const EARLIER_RELEASE: &str = "cgroup_root";
-
 /// Capabilities and seccomp already restrict a container. These rules also deny mounts, changes to host settings, and
-/// access to other processes.
+/// access to other processes. In `/proc` and `/sys`, only a process's own files, the limits of shared memory and cgroups
+/// stay writable, as with containerd.
 const RULES: &str = "
   capability, file, network, umount, unix,
   signal receive,
@@ -31,11 +26,6 @@ const RULES: &str = "
   deny /proc/sys/kernel/{[^s],s[^h],sh[^m]}** w,
   deny /sys/{firmware,kernel/security,devices/virtual/powercap}/** rw,
   deny /sys/{block,bus,class,devices,kernel,module,power}/** w,
-";
-
-/// With these, only a process's own files, the limits of shared memory and cgroups stay writable in `/proc` and `/sys`,
-/// as with containerd. An exempt node omits them, because the profile that its pods have asked for did.
-const STRICT_RULES: &str = "
   deny /proc/* w,
   deny /proc/{[^0-9s/],s[^y/]}*/** w,
   deny /proc/sys/[^k]** w,
@@ -43,34 +33,14 @@ const STRICT_RULES: &str = "
   deny /sys/fs/{[^c/],c[^g/]}*/** w,
 ";
 
-#[derive(Serialize, Deserialize)]
-struct Exemption {
-    version: u32,
-}
-
 /// Selects and loads the profiles of a node's containers.
+#[derive(Default)]
 pub(crate) struct Profiles {
-    /// Whether the node has run a release that did not confine containers by default.
-    is_exempt: bool,
     /// Whether this process has loaded the default profile. Another one may have left other rules in the kernel.
     has_loaded: Mutex<bool>,
 }
 
 impl Profiles {
-    /// An exemption needs evidence of an earlier release, so a lost file never causes one.
-    pub(crate) fn open(root: &Path) -> Result<Self> {
-        let exemption = root.join(EXEMPTION);
-        let evidence = root.join(EARLIER_RELEASE);
-        if evidence.exists() {
-            records::save(&exemption, &Exemption { version: records::VERSION })?;
-            fs::remove_file(&evidence)
-                .map_err(|e| RuntimeError::io(format!("remove {}", evidence.display()), e))?;
-        }
-
-        let is_exempt = records::load::<Exemption>(&exemption)?.is_some();
-        Ok(Self { is_exempt, has_loaded: Mutex::new(false) })
-    }
-
     /// Returns the name of a loaded profile, or `None` for a container that is not confined.
     pub(crate) fn select(
         &self,
@@ -80,7 +50,7 @@ impl Profiles {
         match &context.apparmor {
             _ if context.privileged => Ok(None),
             Some(SecurityProfile::Unconfined) => Ok(None),
-            None if !self.confines_by_default() => Ok(None),
+            None if !Self::confines_by_default() => Ok(None),
             None | Some(SecurityProfile::RuntimeDefault) => {
                 self.load_default(scratch)?;
                 Ok(Some(DEFAULT.to_owned()))
@@ -98,9 +68,9 @@ impl Profiles {
     }
 
     /// As in containerd, a host without the parser does not support AppArmor: Debian's kernel always enables it.
-    fn confines_by_default(&self) -> bool {
+    fn confines_by_default() -> bool {
         static WARNING: Once = Once::new();
-        if self.is_exempt || !has_apparmor() {
+        if !has_apparmor() {
             return false;
         }
 
@@ -128,9 +98,7 @@ impl Profiles {
             let fix = orlop_preflight::install(&["apparmor"]);
             RuntimeError::FailedPrecondition(format!("the default AppArmor profile needs {PARSER}: {fix}"))
         })?;
-        let strict = if self.is_exempt { "" } else { STRICT_RULES };
-        let text =
-            format!("profile {DEFAULT} flags=(attach_disconnected,mediate_deleted) {{{RULES}{strict}}}\n");
+        let text = format!("profile {DEFAULT} flags=(attach_disconnected,mediate_deleted) {{{RULES}}}\n");
         load(&parser, &scratch.join(DEFAULT), &text)
             .map_err(|e| RuntimeError::io(format!("load the AppArmor profile {DEFAULT}"), e))?;
 
@@ -149,26 +117,4 @@ fn load(parser: &Path, file: &Path, text: &str) -> io::Result<()> {
     fs::write(file, text)?;
     let out = std::process::Command::new(parser).args(["--replace", "--skip-cache"]).arg(file).output()?;
     if out.status.success() { Ok(()) } else { Err(io::Error::other(String::from_utf8_lossy(&out.stderr))) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_a_node_of_an_earlier_release_is_exempt() {
-        let root = tempfile::tempdir().unwrap();
-        let is_exempt = || Profiles::open(root.path()).unwrap().is_exempt;
-        fs::write(root.path().join(crate::runc::CGROUP_ROOT), "/orlop").unwrap();
-        assert!(!is_exempt());
-
-        fs::write(root.path().join("cgroup_root"), "/orlop").unwrap();
-        assert!(is_exempt());
-        assert!(is_exempt(), "it lasts");
-
-        fs::write(root.path().join(EXEMPTION), "").unwrap();
-        assert!(!is_exempt(), "a damaged record exempts nothing");
-        fs::remove_file(root.path().join(EXEMPTION)).unwrap();
-        assert!(!is_exempt());
-    }
 }

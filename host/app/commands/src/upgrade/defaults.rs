@@ -3,6 +3,7 @@
 mod ingress;
 mod tenants;
 mod roles;
+mod apparmor;
 
 use anyhow::Result;
 use orlop_apimachinery::Gvr;
@@ -47,6 +48,7 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
 
     warnings.extend(tenants::warnings(client).await?);
     warnings.extend(ingress::warnings(client).await?);
+    warnings.extend(apparmor::warnings(client).await?);
     Ok(warnings)
 }
 

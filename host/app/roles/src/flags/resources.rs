@@ -15,10 +15,10 @@ pub(crate) struct ResourceArgs {
     /// Maximum number of pods on this node; more than 253 need a larger pod CIDR, which only a master can set
     #[arg(long, value_name = "COUNT", default_value_t = 110)]
     max_pods: u32,
-    /// Maximum number of processes and threads in each pod; -1 for no limit
-    #[arg(long, value_name = "COUNT", default_value_t = -1, allow_negative_numbers = true,
+    /// Maximum number of processes and threads in each pod; -1 for no limit [default: half of the host's limit]
+    #[arg(long, value_name = "COUNT", allow_negative_numbers = true,
           value_parser = clap::value_parser!(i64).range(-1..=4_194_304))]
-    pod_max_pids: i64,
+    pod_max_pids: Option<i64>,
     /// Resources reserved for the host and unavailable to pods, such as `cpu=500m,memory=1Gi,ephemeral-storage=5Gi`
     #[arg(long, visible_alias = "kube-reserved", value_name = "RESOURCE=AMOUNT", value_delimiter = ',', value_parser = reservation)]
     system_reserved: Vec<Reservation>,
@@ -103,7 +103,13 @@ impl ResourceArgs {
     /// If the flags contradict each other or exceed the host's resources.
     pub(crate) fn apply(&self, config: &mut NodeConfig) -> Result<()> {
         config.max_pods = self.max_pods;
-        config.pod_max_pids = Some(self.pod_max_pids).filter(|limit| *limit > 0);
+        let pod_max_pids = self.pod_max_pids.or_else(orlop_node::default_pod_max_pids);
+        if pod_max_pids.is_none() {
+            config.warn(
+                "pods have no limit on processes: enable the pids cgroup controller, or set --pod-max-pids -1",
+            );
+        }
+        config.pod_max_pids = pod_max_pids.filter(|limit| *limit > 0);
         for reservation in &self.system_reserved {
             let (sum, more) = match *reservation {
                 Reservation::CpuMillis(amount) => (&mut config.reserved_cpu_millis, amount),

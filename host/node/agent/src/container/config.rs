@@ -254,6 +254,7 @@ mod tests {
             uid: Some(0),
             username: String::new(),
             pinned: false,
+            is_imported: false,
             used_at: 0,
         };
         assert_eq!(verify_non_root(&pod, "u1", spec, &image), Ok(()));

@@ -2,6 +2,7 @@
 
 use crate::host_facts;
 use crate::quantity::{milli, whole};
+use orlop_container::image::space::{Reserve, Space};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::str::FromStr;
@@ -14,6 +15,14 @@ const MAX_MARGIN_BYTES: u64 = 2 << 30;
 
 fn margin(capacity: u64) -> u64 {
     (capacity / MARGIN_DIVISOR).min(MAX_MARGIN_BYTES)
+}
+
+/// Returns how much of the `available` bytes or inodes one image must leave free.
+///
+/// An image stops short of the threshold, so that it causes no eviction. On a disk that is already close to it, pods must
+/// still start: there an image may take half of what is left, but never the last of it.
+fn image_reserve(available: u64, threshold: u64, margin: u64) -> u64 {
+    (available / 2).clamp(margin.min(threshold / 2), threshold.saturating_add(margin))
 }
 
 /// An eviction signal. The variants are in the order in which they are handled.
@@ -161,6 +170,34 @@ impl Eviction {
         of_disks.map(|t| t.of(capacity).unsigned_abs()).max().unwrap_or(0)
     }
 
+    fn inode_threshold(&self, inodes: i64) -> i64 {
+        let of_inodes = self.thresholds.iter().filter(|threshold| threshold.signal.counts_inodes());
+        of_inodes.map(|threshold| threshold.of(inodes)).max().unwrap_or(0)
+    }
+
+    /// Returns what the runtime leaves free when it pulls or imports an image.
+    #[must_use]
+    pub fn image_reserve(&self) -> Reserve {
+        let eviction = self.clone();
+        Reserve::new(move |path| {
+            let [(available, capacity), (free_inodes, inodes)] = host_facts::disk(path);
+            let capacity = capacity.cast_unsigned();
+
+            Space {
+                bytes: image_reserve(
+                    available.cast_unsigned(),
+                    eviction.disk_threshold(capacity),
+                    margin(capacity),
+                ),
+                inodes: image_reserve(
+                    free_inodes.cast_unsigned(),
+                    eviction.inode_threshold(inodes).cast_unsigned(),
+                    inodes.cast_unsigned() / MARGIN_DIVISOR,
+                ),
+            }
+        })
+    }
+
     /// Returns how many bytes can be written to the disk of `path` before it is nearly under pressure. Blocks.
     #[must_use]
     pub fn spare_bytes(&self, path: &Path) -> u64 {
@@ -174,8 +211,7 @@ impl Eviction {
     /// [spare bytes](Self::spare_bytes) left, for a master's backups. Blocks.
     pub(crate) fn is_nearly_low(&self, path: &Path) -> bool {
         let [(_, bytes), (free_inodes, inodes)] = host_facts::disk(path);
-        let of_inodes = self.thresholds.iter().filter(|threshold| threshold.signal.counts_inodes());
-        let threshold = of_inodes.map(|threshold| threshold.of(inodes)).max().unwrap_or(0);
+        let threshold = self.inode_threshold(inodes);
 
         // A path that cannot be read has no capacity, and some file systems do not count inodes.
         bytes > 0 && self.spare_bytes(path) < margin(bytes.cast_unsigned())
@@ -233,6 +269,15 @@ impl History {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_image_stops_short_of_the_threshold_or_takes_half_of_what_is_left() {
+        for (available, expected) in [(900, 120), (240, 120), (130, 65), (60, 30), (30, 20), (5, 20)] {
+            assert_eq!(image_reserve(available, 100, 20), expected, "{available}");
+        }
+        assert_eq!(image_reserve(900, 0, 20), 20, "without a threshold");
+        assert_eq!(image_reserve(0, 0, 0), 0, "a file system that counts no inodes");
+    }
 
     #[test]
     fn soft_thresholds_wait_and_conditions_linger() {

@@ -239,6 +239,7 @@ mod tests {
             uid: None,
             username: String::new(),
             pinned,
+            is_imported: false,
             used_at: used_at * 1_000_000_000,
         };
         let images = vec![

@@ -19,6 +19,7 @@ use crate::eviction::holds::Holds;
 use crate::eviction::{EvictionCounts, Evictor};
 use crate::health::Health;
 use crate::images::ImagePuller;
+use crate::images::access::ImageAccess;
 use crate::images::collect::Collector;
 use crate::node_facts::NodeFacts;
 use crate::node_status::allocatable;
@@ -129,6 +130,7 @@ pub(super) async fn start(
         pod_cache.clone(),
     ));
     let images = Arc::new(ImagePuller {
+        access: ImageAccess::new(config.clone(), runtime.clone(), registry.clone()),
         runtime: runtime.clone(),
         objects: objects.clone(),
         recorder: recorder.clone(),
@@ -181,7 +183,7 @@ pub(super) async fn start(
             devices: devices.clone(),
             allocations: allocations.clone(),
         },
-        images,
+        images: images.clone(),
         sandboxes,
         starter,
         containers: containers.clone(),
@@ -233,6 +235,9 @@ pub(super) async fn start(
         state: SyncState::default(),
     };
     recover(&mut pods, cancel).await?;
+    if let Err(error) = images.access.adopt().await {
+        tracing::warn!(error = %ErrorChain(&error), "cannot list the images in use; pods may have to pull them again");
+    }
     in_use::adopt::run(config, runtime.as_ref(), pods.checkpoint.clone()).await;
 
     // The node's API.

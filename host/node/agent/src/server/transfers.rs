@@ -161,6 +161,8 @@ fn perform(
             let mut file = tempfile::NamedTempFile::new_in(spool)?;
             io::copy(input, &mut file)?;
             let references = runtime.block_on(server.runtime.import_image(file.path().to_owned()))?;
+            let shared = crate::share_images(&*server.runtime, &server.config.image_pull_dir, &references);
+            runtime.block_on(shared).map_err(io::Error::other)?;
             write!(output, "{}", references.join(" "))?;
         }
         Operation::InspectVolume { name } => {

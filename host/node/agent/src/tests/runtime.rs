@@ -33,6 +33,9 @@ struct State {
     sandboxes: BTreeMap<String, FakeSandbox>,
     containers: BTreeMap<String, FakeContainer>,
     images: BTreeSet<String>,
+    /// The images that were not imported.
+    pulled: BTreeSet<String>,
+    no_registry: bool,
     calls: Vec<String>,
     exec: BTreeMap<String, i32>,
     no_network: bool,
@@ -93,6 +96,11 @@ impl FakeRuntime {
 
     pub(crate) fn add_images<const N: usize>(&self, names: [&str; N]) {
         self.state.lock().images.extend(names.map(str::to_owned));
+    }
+
+    /// Whether pulls can succeed.
+    pub(crate) fn set_registry(&self, is_up: bool) {
+        self.state.lock().no_registry = !is_up;
     }
 
     pub(crate) fn image_names(&self) -> Vec<String> {
@@ -200,7 +208,8 @@ impl ImageService for FakeRuntime {
                 message: "blank".into(),
             });
         }
-        Ok(self.state.lock().images.contains(&image.image).then(|| Image {
+        let state = self.state.lock();
+        Ok(state.images.contains(&image.image).then(|| Image {
             foreign_platform: None,
             id: image.image.clone(),
             repo_tags: vec![image.image.clone()],
@@ -209,16 +218,24 @@ impl ImageService for FakeRuntime {
             uid: Some(0),
             username: String::new(),
             pinned: false,
+            is_imported: !state.pulled.contains(&image.image),
             used_at: 1,
         }))
     }
 
-    async fn pull_image(&self, image: &ImageSpec, _: Option<AuthConfig>) -> Result<String> {
+    async fn pull_image(&self, image: &ImageSpec, auth: Option<AuthConfig>) -> Result<String> {
         self.record_and_wait(format!("pull {}", image.image)).await;
         if image.image.contains("missing") {
             return Err(RuntimeError::ImagePull { image: image.image.clone(), message: "not there".into() });
         }
-        self.state.lock().images.insert(image.image.clone());
+
+        let mut state = self.state.lock();
+        let is_denied = image.image.contains("private") && auth.is_none_or(|auth| auth.password != "right");
+        if is_denied || state.no_registry {
+            return Err(RuntimeError::ImagePull { image: image.image.clone(), message: "denied".into() });
+        }
+        state.images.insert(image.image.clone());
+        state.pulled.insert(image.image.clone());
         Ok(image.image.clone())
     }
 

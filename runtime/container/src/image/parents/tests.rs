@@ -25,7 +25,7 @@ fn layer(entries: &str) -> Vec<u8> {
 fn extra_layer(store: &ImageStore, layers: &[&str]) -> Option<PathBuf> {
     let add = |entries: &&str| {
         let bytes = layer(entries);
-        store.add_layer(&digest_of(&bytes), bytes.as_slice()).unwrap();
+        store.add_layer(&digest_of(&bytes), bytes.as_slice(), &store.space_limit()).unwrap();
         digest_of(&bytes)
     };
     let diff_ids: Vec<String> = layers.iter().map(add).collect();

@@ -79,7 +79,7 @@ fn a_cleanup_keeps_only_the_imported_images() {
     let other_config = [&config[..], b"\n"].concat();
     let imported = store.commit(image(&config, "imported", true)).unwrap();
     store.commit(image(&other_config, "pulled", false)).unwrap();
-    fs::write(root.join("unconfined.json"), "{}").unwrap();
+    fs::write(root.join("cgroup-parent"), "/orlop").unwrap();
     let cleanup = || crate::cleanup_except_imported(&root, &dir.path().join("run")).unwrap();
 
     assert_eq!(cleanup(), 1);
