@@ -204,7 +204,7 @@ fn adoption(machines: &Machines, provider: &Provider, api: &https::Server) -> Re
     kubectl(
         machines,
         &format!(
-            "-n kube-system create secret generic hetzner --from-literal=token={TOKEN} --from-literal=hosts={}",
+            "-n kube-system create secret generic hetzner --from-literal=token={TOKEN} --from-literal=hosts={} --from-literal=plugins=hetzner",
             api.host
         ),
     )?;

@@ -108,7 +108,7 @@ fn a_bare_metal_host_is_powered_on_while_it_is_needed() -> Result<()> {
         https::serve(&machines, 1, "as-it-left-the-factory", move |request| served.lock().handle(request))?;
 
     let secret = |password: &str| {
-        let keys = json!({ "username": "operator", "password": password, "hosts": server.host });
+        let keys = json!({ "username": "operator", "password": password, "hosts": server.host, "plugins": "redfish" });
         let meta = json!({ "namespace": "kube-system", "name": "rack" });
         machines.apply(
             0,

@@ -57,9 +57,7 @@ impl Credentials {
         endpoint: &Endpoint,
         url: &Url,
     ) -> Result<Self, CredentialsError> {
-        // The Secrets of released cloud plugins have no such key.
-        let is_restricted = endpoint.is_named() || secret["data"].get("plugins").is_some();
-        if is_restricted && !lists(secret, "plugins", |name| name == plugin) {
+        if !lists(secret, "plugins", |name| name == plugin) {
             return Err(CredentialsError::PluginNotListed(plugin.to_owned()));
         }
 
@@ -165,7 +163,8 @@ mod tests {
     use serde_json::json;
 
     fn read(keys: &[(&str, &str)], url: &str) -> Result<String, CredentialsError> {
-        let data: Value = keys.iter().map(|(key, value)| (*key, STANDARD.encode(value))).collect();
+        let keys = [("plugins", "cloud")].iter().chain(keys);
+        let data: Value = keys.map(|(key, value)| (*key, STANDARD.encode(value))).collect();
         let read = Credentials::read(
             &json!({ "data": data }),
             "cloud",
@@ -205,7 +204,7 @@ mod tests {
         let url = "https://a.example".parse().unwrap();
         for form in ["Token KEY", "Token token=\"KEY\"", "sso-key a-long-account-id:KEY", "KEY "] {
             let token = STANDARD.encode(form.replace("KEY", "0123456789abcdef"));
-            let secret = json!({ "data": { "token": token, "hosts": STANDARD.encode("a.example") } });
+            let secret = json!({ "data": { "token": token, "hosts": STANDARD.encode("a.example"), "plugins": STANDARD.encode("cloud") } });
             let credentials = Credentials::read(&secret, "cloud", &Endpoint::default(), &url).unwrap();
 
             let mut redactor = Redactor::default();
@@ -227,7 +226,8 @@ mod tests {
         for (user, password, redacted) in
             [("0123456789ab", "X", "0123456789ab"), ("Administrator", "hunter2", "hunter2")]
         {
-            let keys = [("username", user), ("password", password), ("hosts", "a.example")];
+            let keys =
+                [("username", user), ("password", password), ("hosts", "a.example"), ("plugins", "cloud")];
             let data: Value = keys.iter().map(|(key, value)| (*key, STANDARD.encode(value))).collect();
             let read =
                 Credentials::read(&json!({ "data": data }), "cloud", &Endpoint::default(), &url).unwrap();
@@ -236,11 +236,17 @@ mod tests {
     }
 
     #[test]
-    fn a_cloud_plugin_must_be_listed_if_the_secret_lists_plugins() {
+    fn a_cloud_plugin_must_be_listed() {
         let with = |plugins| {
             read(&[("token", "t"), ("hosts", "a.example"), ("plugins", plugins)], "https://a.example")
         };
         assert!(with("dns, cloud").is_ok());
         assert!(with("dns").is_err() && with("").is_err());
+
+        let secret =
+            json!({ "data": { "token": STANDARD.encode("t"), "hosts": STANDARD.encode("a.example") } });
+        let read =
+            Credentials::read(&secret, "cloud", &Endpoint::default(), &"https://a.example".parse().unwrap());
+        assert!(matches!(read, Err(CredentialsError::PluginNotListed(_))));
     }
 }

@@ -38,7 +38,7 @@ const COMPUTED: [&str; 11] = [
 ];
 
 /// Verbs that some resource of Kubernetes has.
-const VERBS: [&str; 16] = [
+const VERBS: [&str; 18] = [
     "*",
     "get",
     "list",
@@ -55,6 +55,8 @@ const VERBS: [&str; 16] = [
     "approve",
     "sign",
     "attest",
+    "arbitrary-node:update",
+    "arbitrary-node:patch",
 ];
 
 /// Returns the names and settings that have no effect, each with its path and a suggestion.

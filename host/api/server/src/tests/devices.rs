@@ -174,7 +174,7 @@ fn schedulers_and_drivers_need_their_own_permissions() {
             user.extra.insert("authentication.kubernetes.io/node-name".into(), vec![node.into()]);
             user
         };
-        let (local, remote, plugin) = (on("n1"), on("n2"), UserInfo::plugin("released"));
+        let (local, remote, plugin) = (on("n1"), on("n2"), UserInfo::plugin("custom"));
         let gpu = || allocation(json!({"device": "gpu"}));
         let report =
             |n: i64| json!({"devices": [{"driver": "d.io", "pool": "p", "device": "gpu", "data": {"n": n}}]});
@@ -193,7 +193,17 @@ fn schedulers_and_drivers_need_their_own_permissions() {
             write(&f.server, &remote, "c", report(2)).await.unwrap_err().contains("[arbitrary-node:patch]")
         );
         grant(&f, &plugin, "status", "patch", &[]).await;
-        write(&f.server, &plugin, "c", json!({"allocation": null})).await.unwrap();
+        let release = || json!({"allocation": null});
+        assert!(
+            write(&f.server, &plugin, "c", report(2)).await.unwrap_err().contains("resourceclaims/driver")
+        );
+        assert!(
+            write(&f.server, &plugin, "c", release()).await.unwrap_err().contains("resourceclaims/binding")
+        );
+
+        // Like the built-in writers, it needs no `driver` to release devices that have a status.
+        grant(&f, &plugin, "binding", "patch", &[]).await;
+        write(&f.server, &plugin, "c", release()).await.unwrap();
     });
 }
 

@@ -12,7 +12,7 @@ fn get(server: &Server, path: &str) -> Request {
 /// Sends a request with a Secret that is meant for `server`.
 async fn send_to(server: &Server, endpoint: Endpoint, request: Request) -> Result<Response, String> {
     let host = Host::new(&[]);
-    host.set_secret(&[("token", TOKEN), ("hosts", &server.host)]);
+    host.set_secret(&[("plugins", "mine"), ("token", TOKEN), ("hosts", &server.host)]);
     let endpoints =
         host.gateway.cloud_endpoints("mine", &[Endpoint { secret_name: "key".into(), ..endpoint }]);
     endpoints.send(request, LEADER).await.map_err(|error| ErrorChain(&error).to_string())

@@ -8,14 +8,13 @@ use orlop_admission::query::WriteQuery;
 use orlop_admission::target::Target;
 use orlop_apimachinery::field::{self, Path};
 use orlop_apimachinery::json::path::{list, text};
-use orlop_apimachinery::user::{GROUP_MASTERS, GROUP_PLUGINS, SERVICE_ACCOUNT_PREFIX};
+use orlop_apimachinery::user::{GROUP_MASTERS, SERVICE_ACCOUNT_PREFIX};
 use orlop_apimachinery::{Status, UserInfo};
 use orlop_auth::authz::{Attributes, Authorizer, Decision, forbidden};
 use serde_json::{Value, json};
 use std::collections::{BTreeSet, HashSet};
 
 const NODE_NAME: &str = "authentication.kubernetes.io/node-name";
-const GROUP_CONTROLLERS: &str = "system:orlop:controllers";
 
 /// Whether a request needs [`authorize`].
 pub(crate) fn applies(user: &UserInfo, target: &Target<'_>) -> bool {
@@ -43,11 +42,6 @@ pub(crate) async fn authorize(
         subresource,
         ..Attributes::default()
     };
-    // Released plugins request only `resourceclaims/status`, and their manifests cannot be changed.
-    let is_plugin = user.in_group(GROUP_PLUGINS) || user.in_group(GROUP_CONTROLLERS);
-    if is_plugin && denial(authorizer, user, &[on("status")]).await.is_none() {
-        return Ok(());
-    }
     let reject = |path: &str, reason: String| {
         Err(Status::invalid(
             GROUP,
