@@ -1,6 +1,5 @@
 //! `orlop doctor`: diagnoses problems and suggests fixes.
 
-mod attached;
 pub(super) mod closed_routes;
 mod ingress_ports;
 mod probe;
@@ -127,11 +126,8 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
     );
 
     let target = target(args.api.data_dir(), &kubeconfigs).await;
-    if let Ok(Target { client: Some(Ok(client)), .. }) = &target
-        && let Err(error) = require_orlop(client, "`orlop doctor`").await
-    {
-        attached::recommend(client).await;
-        return Err(error);
+    if let Ok(Target { client: Some(Ok(client)), .. }) = &target {
+        require_orlop(client, "`orlop doctor`").await?;
     }
 
     let problem = if is_dev { None } else { settings_problem(args, target.as_ref().ok()) };

@@ -79,7 +79,6 @@ async fn start(settings: &Settings<'_>, parts: &Parts) -> Result<()> {
         user,
         features: args.features(),
         endpoint: args.endpoint(),
-        has_client_ca: settings.client_ca.is_some(),
     };
     let client: Arc<dyn ApiClient> = Arc::new(https.clone());
 
@@ -107,7 +106,8 @@ async fn start(settings: &Settings<'_>, parts: &Parts) -> Result<()> {
     retry(|| membership.renew()).await.context("cannot create the replica's Lease")?;
     parts.process.track(membership.run(parts.process.cancel.clone()));
 
-    let routes = start_handlers(&client, &installation, &certificate, &plugins, &parts.listener);
+    let routes =
+        start_handlers(&client, connector(args), &installation, &certificate, &plugins, &parts.listener);
     let cancel = parts.listener.cancel.clone();
     parts.listener.track(server::serve(listener, certificate, routes, parts.draining.clone(), cancel));
 
@@ -128,9 +128,21 @@ async fn install(client: &HttpsClient, installation: &Installation, is_pod: bool
     Ok(webhook::install(client, installation).await?)
 }
 
+fn connector(args: &Args) -> webhook::Connect {
+    let kubeconfigs = args.cluster.kubeconfigs();
+    Arc::new(move || {
+        let kubeconfigs = kubeconfigs.clone();
+        Box::pin(async move {
+            let client: Arc<dyn ApiClient> = Arc::new(kubeconfigs.long_running_client().await.ok()?);
+            Some(client)
+        })
+    })
+}
+
 /// Starts the webhooks and the diagnostics.
 fn start_handlers(
     client: &Arc<dyn ApiClient>,
+    connect: webhook::Connect,
     installation: &Installation,
     certificate: &Certificate,
     plugins: &orlop_plugin_manager::PluginSystem,
@@ -152,6 +164,7 @@ fn start_handlers(
     if installation.endpoint.is_some() {
         let (webhooks, configurations) = webhook::start(
             client.clone(),
+            connect,
             installation.clone(),
             certificate.clone(),
             plugins.admission_hooks(),

@@ -26,9 +26,6 @@ pub struct Installation {
     pub features: Features,
     /// `None` if the API server cannot reach it.
     pub endpoint: Option<Endpoint>,
-    /// Whether the webhooks require a client certificate. Releases up to 0.3.0 do not record it.
-    #[serde(default)]
-    pub has_client_ca: bool,
 }
 
 /// The kinds of plugins that run.

@@ -16,7 +16,6 @@
 pub mod certificate;
 pub mod crds;
 pub mod diagnostics;
-pub mod exposure;
 pub mod grants;
 pub mod guard;
 pub mod health;

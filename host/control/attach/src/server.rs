@@ -13,6 +13,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use orlop_serving::{Limits, Peer};
 use std::convert::Infallible;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::net::TcpListener;
@@ -33,11 +34,11 @@ pub type Routes = Vec<(&'static str, Arc<dyn Handler>)>;
 /// Responds to requests.
 #[async_trait]
 pub trait Handler: Send + Sync + 'static {
-    /// The future is dropped if the client disconnects.
+    /// The request's extensions have the client's [`IpAddr`]. The future is dropped if the client disconnects.
     async fn handle(&self, request: Request<Bytes>) -> Response<Body>;
 
     /// Decides before the body is read.
-    async fn access(&self, _path: &str) -> Access {
+    async fn access(&self, _path: &str, _client: Option<IpAddr>) -> Access {
         Access::WithoutBody
     }
 
@@ -49,7 +50,8 @@ pub trait Handler: Send + Sync + 'static {
 
 /// How a request reaches its handler.
 pub enum Access {
-    Denied,
+    /// With the reason.
+    Denied(&'static str),
     /// The handler authenticates the client.
     WithoutBody,
     /// The client must present a certificate if a client CA is configured.
@@ -123,14 +125,16 @@ impl Router {
     }
 
     async fn route(&self, request: Request<Incoming>, peer: &Peer) -> Response<Body> {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        if let Some(address) = peer.address {
+            head.extensions.insert(address);
+        }
+
         let Some((_, handler)) = self.routes.iter().find(|route| head.uri.path().starts_with(route.0)) else {
             return text(StatusCode::NOT_FOUND, "not found");
         };
-        match handler.access(head.uri.path()).await {
-            Access::Denied => {
-                return text(StatusCode::FORBIDDEN, "the path is not in the webhook configuration");
-            }
+        match handler.access(head.uri.path(), peer.address).await {
+            Access::Denied(reason) => return text(StatusCode::FORBIDDEN, reason),
             Access::WithoutBody => return handler.handle(Request::from_parts(head, Bytes::new())).await,
             Access::WithBody => {}
         }

@@ -5,7 +5,9 @@
 //! - `configurations`: writes them
 //! - `probe`: withholds new webhooks until kube-apiserver can reach them
 //! - `signature`: keeps other clients from guessing their paths
+//! - `callers`: refuses other clients that have seen a path
 
+mod callers;
 mod configurations;
 mod entries;
 mod exemptions;
@@ -14,6 +16,7 @@ mod probe;
 pub mod review;
 mod signature;
 
+pub use callers::Connect;
 pub(crate) use configurations::notify_changes;
 pub use configurations::{InstallError, MUTATING, VALIDATING, install};
 
@@ -23,12 +26,15 @@ use crate::installation::{Installation, NAME};
 use crate::server::{self, Access, Body, Handler};
 use async_trait::async_trait;
 use bytes::Bytes;
-use http::{Method, Request, Response, StatusCode};
+use callers::Callers;
+use http::header::CONNECTION;
+use http::{HeaderValue, Method, Request, Response, StatusCode, Version};
 use orlop_admission_adapter::hooks::AdmissionHooks;
 use orlop_apimachinery::{ErrorChain, Status};
 use orlop_client::admission::Verdict;
 use orlop_client::{ApiClient, Cache};
 use orlop_plugin::manifest::admission::Phase;
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -40,40 +46,61 @@ const DEADLINE: Duration = Duration::from_secs(12);
 /// Returns the handler of all webhooks, and a future that maintains their configurations until it is dropped.
 pub fn start(
     client: Arc<dyn ApiClient>,
+    connect: Connect,
     installation: Installation,
     certificate: Certificate,
     plugins: AdmissionHooks,
 ) -> (Arc<dyn Handler>, impl Future<Output = ()> + Send) {
-    if !certificate.has_client_ca {
-        tracing::warn!(
-            "the webhooks accept any client that knows their paths, which kube-apiserver shows to users during an \
-             outage, until Orlop has replaced them; set --webhook-client-ca, or allow only the API servers with a \
-             NetworkPolicy or a firewall"
-        );
-    }
-
+    let callers =
+        (!certificate.has_client_ca).then(|| Callers::new(client.clone(), connect, &installation.namespace));
     let guard = Guard::new(client.clone(), &installation);
     let (configurations, maintaining) =
         configurations::maintain(client, installation, certificate, plugins.clone());
-    (Arc::new(Webhooks { plugins, guard, configurations }), maintaining)
+    (Arc::new(Webhooks { plugins, guard, configurations, callers }), maintaining)
 }
 
 struct Webhooks {
     plugins: AdmissionHooks,
     guard: Guard,
     configurations: [Cache; 2],
+    /// `None` if the API servers present a client certificate.
+    callers: Option<Callers>,
+}
+
+impl Webhooks {
+    async fn is_signed(&self, path: &str) -> bool {
+        for cache in &self.configurations {
+            cache.synced().await;
+            if cache.get("", NAME).is_some_and(|it| signature::Keys::read(&it).accepts(path)) {
+                return true;
+            }
+        }
+        false
+    }
 }
 
 #[async_trait]
 impl Handler for Webhooks {
-    async fn access(&self, path: &str) -> Access {
-        for cache in &self.configurations {
-            cache.synced().await;
-            if cache.get("", NAME).is_some_and(|it| signature::Keys::read(&it).accepts(path)) {
-                return Access::WithBody;
-            }
+    async fn access(&self, path: &str, client: Option<IpAddr>) -> Access {
+        if !self.is_signed(path).await {
+            return Access::Denied("the path is not in the webhook configuration");
         }
-        Access::Denied
+
+        // A probe decides nothing.
+        let Some(callers) = self.callers.as_ref().filter(|_| signature::strip(path) != probe::PATH) else {
+            return Access::WithBody;
+        };
+        if let Some(address) = client
+            && callers.is_api_server(address).await
+        {
+            return Access::WithBody;
+        }
+
+        tracing::warn!(?client, "refused a review from an address from which no API server has called");
+        Access::Denied(
+            "no API server has delivered Orlop's probes from this address; let Orlop connect to all API servers, or set \
+             --webhook-client-ca",
+        )
     }
 
     fn tenant(&self, body: &[u8]) -> String {
@@ -91,10 +118,19 @@ impl Handler for Webhooks {
             return server::text(StatusCode::METHOD_NOT_ALLOWED, "expected a POST of an AdmissionReview");
         }
 
-        let mut request = match review::parse(&http.into_body()) {
+        let (head, body) = http.into_parts();
+        let mut request = match review::parse(&body) {
             Ok(request) => request,
             Err(error) => return server::text(StatusCode::BAD_REQUEST, ErrorChain(&error).to_string()),
         };
+        drop(body);
+        if is_probe
+            && let (Some(callers), Some(address), Some(lease)) =
+                (&self.callers, head.extensions.get::<IpAddr>(), &request.object)
+        {
+            callers.observe(*address, lease);
+        }
+
         let uid = request.uid.clone();
         let is_mutating = call.as_ref().is_some_and(|call| call.phase == Phase::Mutate);
         let original = request.object.as_ref().filter(|_| is_mutating).cloned();
@@ -123,10 +159,13 @@ impl Handler for Webhooks {
             (Some(original), Some(mutated)) if verdict.changed => review::patch(original, mutated),
             _ => Vec::new(),
         };
-        server::response(
-            StatusCode::OK,
-            "application/json",
-            review::response(&uid, verdict, patch).to_string(),
-        )
+        let body = review::response(&uid, verdict, patch).to_string();
+        let mut response = server::response(StatusCode::OK, "application/json", body);
+
+        // The next probe must be able to take another route, and to reach another replica.
+        if is_probe && head.version < Version::HTTP_2 {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     }
 }

@@ -227,6 +227,7 @@ fn webhooks(c: &Cluster) -> Result<Vec<Value>> {
         .into_iter()
         .flatten()
         .map(|webhook| webhook["name"].clone())
+        .filter(|name| name != "probe.orlop.dev")
         .collect())
 }
 

@@ -44,8 +44,6 @@ fn diagnostics_are_delegated_separately_and_survive_a_failover() -> Result<()> {
         let output = c.try_orlop(command)?;
         ensure!(!output.success && output.stderr.contains("needs an Orlop cluster"), "{}", output.stderr);
     }
-    let doctor = c.try_orlop(&["doctor"])?;
-    ensure!(doctor.stderr.contains("set --webhook-client-ca"), "{}", doctor.stderr);
 
     leader.kill()?;
     tenant.plugin("logs echo", 0, "cannot read the log of replica first")?;

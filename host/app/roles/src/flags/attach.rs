@@ -11,7 +11,7 @@ use std::path::PathBuf;
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(flatten)]
-    cluster: ClusterFlags,
+    pub(crate) cluster: ClusterFlags,
     /// Namespace for Orlop's Leases and Secrets
     #[arg(long, short, value_name = "NAME", default_value = DEFAULT_NAMESPACE, value_parser = namespace)]
     pub(crate) namespace: String,
@@ -24,7 +24,7 @@ pub struct Args {
     /// Address at which the API server reaches --listen, as `https://HOST:PORT`
     #[arg(long, value_name = "URL", group = "webhook", value_parser = webhook_url)]
     webhook_url: Option<String>,
-    /// CA file (PEM) for verifying the API server's client certificate [default: any client may call the webhooks]
+    /// CA file (PEM) for verifying the API server's client certificate [default: API servers are recognized by their addresses]
     #[arg(long, value_name = "FILE", requires = "webhook")]
     pub(crate) webhook_client_ca: Option<PathBuf>,
     /// Address for webhooks and diagnostics over HTTPS [default: port 9443 of all addresses; without a webhook address

@@ -174,7 +174,6 @@ pub(super) fn maintain(
             ca_bundle: String::new(),
             key: String::new(),
             has_validating_guard: false,
-            needs_probe: false,
         };
         let mut gate = Gate::default();
 
@@ -234,7 +233,6 @@ async fn reconcile(
     } else if !new.is_empty() || gate.is_due() {
         gate.probe(&*configurations[0].client, &target.installation.namespace, &new).await;
     }
-    target.needs_probe = !hooks.is_empty();
     let admitted: Vec<_> = hooks.iter().filter_map(|hook| gate.admit(hook)).collect();
 
     let has_recovered = gate.take_recovery(plugins.live_replicas());

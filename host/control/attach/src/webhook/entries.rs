@@ -32,8 +32,6 @@ pub(super) struct Target {
     pub(super) key: String,
     /// Whether the guard's validating entry is stored. It must be in effect before the mutating one.
     pub(super) has_validating_guard: bool,
-    /// Whether any plugin has a hook.
-    pub(super) needs_probe: bool,
 }
 
 impl Target {
@@ -66,7 +64,7 @@ impl Target {
             entry["clientConfig"] = self.client_config(GUARD_PATH);
             entries.insert(0, entry);
         }
-        if phase == Phase::Validate && self.needs_probe {
+        if phase == Phase::Validate {
             let mut entry = probe::webhook(&self.installation.namespace);
             entry["clientConfig"] = self.client_config(probe::PATH);
             entries.push(entry);

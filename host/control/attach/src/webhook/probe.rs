@@ -20,6 +20,7 @@ pub(super) const RESPONSE: &str = "the probe has reached Orlop";
 
 const WEBHOOK: &str = "probe.orlop.dev";
 const LABEL: &str = "orlop.dev/probe";
+const SECRET: &str = "orlop.dev/probe-secret";
 const INTERVAL: Duration = Duration::from_secs(10);
 const TIMEOUT_SECONDS: u32 = 2;
 /// The first probes can precede the API server's view of the configuration, or of the Service's endpoints.
@@ -37,6 +38,24 @@ pub(super) fn webhook(namespace: &str) -> Value {
         "namespaceSelector": { "matchLabels": { "kubernetes.io/metadata.name": namespace } },
         "objectSelector": { "matchLabels": { LABEL: "true" } },
     })
+}
+
+/// Makes an API server call the probe's webhook of any replica. The error says why the call did not arrive.
+pub(super) async fn send(client: &dyn ApiClient, namespace: &str, secret: &str) -> Result<(), String> {
+    let metadata = json!({ "name": format!("{NAME}-probe"), "labels": { LABEL: "true" }, "annotations": { SECRET: secret } });
+    let lease = json!({ "apiVersion": LEASES.api_version(), "kind": "Lease", "metadata": metadata });
+    let options = WriteOptions { dry_run: true, ..WriteOptions::default() };
+    let result =
+        client.create(ResourceRef::new(&LEASES, namespace, ""), lease.to_string().into(), &options).await;
+
+    let error =
+        result.map_or_else(|error| ErrorChain(&error).to_string(), |_| "it was not called".to_owned());
+    if error.contains(RESPONSE) { Ok(()) } else { Err(error) }
+}
+
+/// Returns the secret with which a probe was sent.
+pub(super) fn secret(lease: &Value) -> &str {
+    text(&lease["metadata"]["annotations"][SECRET])
 }
 
 /// Decides which hooks are registered.
@@ -108,15 +127,7 @@ impl Gate {
 
     /// Admits `hooks` if a dry run reaches the probe's webhook.
     pub(super) async fn probe(&mut self, client: &dyn ApiClient, namespace: &str, hooks: &[&Hook]) {
-        let metadata = json!({ "name": format!("{NAME}-probe"), "labels": { LABEL: "true" } });
-        let lease = json!({ "apiVersion": LEASES.api_version(), "kind": "Lease", "metadata": metadata });
-        let options = WriteOptions { dry_run: true, ..WriteOptions::default() };
-        let result =
-            client.create(ResourceRef::new(&LEASES, namespace, ""), lease.to_string().into(), &options).await;
-
-        let error =
-            result.map_or_else(|error| ErrorChain(&error).to_string(), |_| "it was not called".to_owned());
-        if !error.contains(RESPONSE) {
+        if let Err(error) = send(client, namespace, "").await {
             self.failures += 1;
             self.replicas = None;
             self.last_error = error;

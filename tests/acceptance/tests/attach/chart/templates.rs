@@ -1,7 +1,7 @@
 //! Checks of the rendered chart, which need no cluster.
 
 use super::release::Helm;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use orlop_tests::{binary, capture, repository, succeed};
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -64,27 +64,6 @@ fn the_chart_grants_what_the_binary_prints() -> Result<()> {
             "with {features}, the chart lacks {:#?} and adds {:#?}",
             &printed - &chart,
             &chart - &printed
-        );
-    }
-    Ok(())
-}
-
-#[test]
-fn the_notes_recommend_a_client_ca_or_a_network_policy() -> Result<()> {
-    for (values, is_recommended) in [
-        ("replicaCount=2", true),
-        ("webhook.clientCA=-----BEGIN CERTIFICATE-----", false),
-        ("networkPolicy.enabled=true,networkPolicy.apiServers[0].ipBlock.cidr=192.0.2.0/28", false),
-    ] {
-        // `helm template` omits the notes.
-        let mut helm = Command::new(Helm::V4.program()?);
-        helm.args(["install", "orlop", "--namespace=plugins", "--dry-run=client", "--set", values]);
-        let output = succeed(helm.arg(repository().join("packaging/helm/orlop")))?;
-
-        let notes = output.split_once("NOTES:").context("no notes")?.1;
-        ensure!(
-            notes.contains("set webhook.clientCA, or networkPolicy") == is_recommended,
-            "{values}: {notes}"
         );
     }
     Ok(())
