@@ -1,10 +1,10 @@
 //! `orlop attach` on a real kube-apiserver: the life of a controller under a host with minimal permissions, from
 //! `apply` to `uninstall`. The acceptance tier has the other scenarios.
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use orlop_plugin_fixtures::controller::{constant, widgets, widgets_with_finalizer};
 use orlop_tests::attach::{Cluster, Parts};
-use orlop_tests::eventually;
+use orlop_tests::{eventually, repository, succeed};
 use serde_json::{Value, json};
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
@@ -51,7 +51,62 @@ fn a_program_from_git_is_enforced_without_drift() -> Result<()> {
         })?;
         c.kubectl(&["diff", "--server-side", "-f", &file.to_string_lossy()])?;
     }
+    refuse_forged_review(&c)?;
     c.plugin("rollback door", 0, "revision 1 is active").map(drop)
+}
+
+/// The test calls from another address than the API server, with a valid path such as an outage shows.
+fn refuse_forged_review(c: &Cluster) -> Result<()> {
+    let configuration =
+        c.get("/apis/admissionregistration.k8s.io/v1/validatingwebhookconfigurations/orlop-attach")?;
+    let post = |name: &str, request: Value| {
+        let mut webhooks = configuration["webhooks"].as_array().into_iter().flatten();
+        let webhook = webhooks.find(|webhook| webhook["name"] == name).context("no such webhook")?;
+        let review =
+            json!({ "apiVersion": "admission.k8s.io/v1", "kind": "AdmissionReview", "request": request });
+
+        let mut curl = std::process::Command::new("curl");
+        curl.args(["--silent", "--insecure", "--noproxy", "*", "--data", &review.to_string()]);
+        succeed(curl.arg(webhook["clientConfig"]["url"].as_str().unwrap_or_default()))
+    };
+    let creation = |group: &str, kind: &str| {
+        json!({
+            "uid": "1", "operation": "CREATE", "namespace": "default", "name": "denied", "userInfo": { "username": "a" },
+            "kind": { "group": group, "version": "v1", "kind": kind },
+            "resource": { "group": group, "version": "v1", "resource": format!("{}s", kind.to_lowercase()) },
+            "object": { "metadata": { "name": "denied" } },
+        })
+    };
+
+    // A forged probe does not make its sender an API server.
+    let answer = post("probe.orlop.dev", creation("coordination.k8s.io", "Lease"))?;
+    assert!(answer.contains("the probe has reached Orlop"), "{answer}");
+    let answer = post("door.plugins.orlop.dev", creation("", "ConfigMap"))?;
+    assert!(answer.starts_with("no API server has delivered"), "{answer}");
+    Ok(())
+}
+
+#[test]
+fn a_handler_stays_within_its_named_grants() -> Result<()> {
+    let c = Cluster::start(Parts::ApiServer)?;
+    let _replica = c.attach("controllers", &[])?;
+
+    let check = |name: &str, result: &str| {
+        let metadata = json!({ "name": name, "labels": { "write": "true" } });
+        c.create("/api/v1/namespaces/default/configmaps", &json!({ "metadata": metadata }))?;
+        c.wait_for(&["configmap", name], "{.data.result}", result)
+    };
+    std::fs::copy(repository().join("tests/fixtures/handlers/writes.py"), c.dir().join("writes.py"))?;
+    c.kubectl(&["create", "secret", "generic", "key"])?;
+    c.plugin("apply writes.py --grant --bind=clusterrole/view --timeout=5m", 0, "is active")?;
+
+    check("read.default.key", "found")?;
+    check("read.kube-system.key", "refused")?;
+    let as_host = "--as=system:serviceaccount:orlop-system:orlop";
+    assert!(!c.try_kubectl(&["get", "secrets", as_host])?.success);
+
+    check("bind.default.view", "done")?;
+    check("bind.default.edit", "403")
 }
 
 fn install_with_crd(c: &Cluster) -> Result<()> {

@@ -8,12 +8,12 @@ use orlop_sdk::apimachinery::json::text;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-const WITHIN: &str =
-    "`within` is only for the `reads` of scheduling rules: confine this plugin with `spec.namespaces`";
+const WITHIN: &str = "`within` is only for the `reads` of controllers and scheduling rules; `spec.namespaces` confines a plugin";
+const NAMED: &str = "`named` is only for `binds`, and for the `reads` of controllers";
 const TAKE_SUBRESOURCES: [&str; 4] = ["creates", "patches", "validate", "mutate"];
 
 /// A plugin that creates all of these resources needs the verb to pass on permissions that it lacks itself. `escalate` comes
-/// only with a `bind` that is as powerful.
+/// only with a `bind` that is as powerful. Without `binds` it requests that for any role, and the operator chooses.
 const DELEGATIONS: [(&[Resource], &str, Resource); 5] = [
     (&[ROLE_BINDING], "bind", ROLE),
     (&[ROLE_BINDING], "bind", CLUSTER_ROLE),
@@ -36,6 +36,7 @@ impl Use {
     pub(crate) const CREATES: Self = Self { name: "creates", verbs: &["create"] };
     pub(crate) const PATCHES: Self = Self { name: "patches", verbs: &["patch"] };
     pub(crate) const DELETES: Self = Self { name: "deletes", verbs: &["delete"] };
+    pub(crate) const BINDS: Self = Self { name: "binds", verbs: &[] };
 }
 
 #[derive(Default)]
@@ -53,7 +54,7 @@ impl Access {
     pub(crate) fn declare(&mut self, how: Use, resources: &[Resource]) {
         self.writes.entry(how.name).or_default().extend(resources);
         self.mention(how.name, resources);
-        for resource in resources {
+        for resource in resources.iter().filter(|_| !how.verbs.is_empty()) {
             self.permit(resource, how.verbs);
         }
     }
@@ -70,6 +71,18 @@ impl Access {
             let place = format!("{} in `{method}`", resource.kind);
             if !resource.namespace.is_empty() && method != "reads" {
                 bail!("{place}: {WITHIN}");
+            }
+            if !resource.namespace.is_empty() && resource.is_cluster_scoped {
+                bail!("{place}: `within` is only for namespaced resources");
+            }
+
+            let is_named = !resource.object_name.is_empty();
+            if is_named && method != "reads" && method != Use::BINDS.name {
+                bail!("{place}: {NAMED}");
+            }
+            if method == Use::BINDS.name && !(is_named && (resource.is(&ROLE) || resource.is(&CLUSTER_ROLE)))
+            {
+                bail!("{place}: expected a Role or a ClusterRole with `named`");
             }
             if !resource.subresource.is_empty() && !TAKE_SUBRESOURCES.contains(&method) {
                 bail!("{place}: `sub` is only for `creates`, `patches` and admission handlers");
@@ -123,22 +136,26 @@ impl Access {
         let is_created = |resource: &Resource| {
             self.verbs.get(&resource.target()).is_some_and(|verbs| verbs.contains("create"))
         };
+        let bound: BTreeSet<_> =
+            self.written(Use::BINDS).iter().map(|role| (role.plural, role.object_name)).collect();
         for (created, verb, roles) in DELEGATIONS {
-            if created.iter().all(is_created) {
+            if bound.is_empty() && created.iter().all(is_created) {
                 granted.entry(roles.target()).or_default().insert(verb);
             }
         }
 
         let rule = |(target, verbs): (&RuleTarget, _)| json!({ "apiGroups": [target.group], "resources": [target.path], "verbs": verbs });
-        Ok(granted.iter().map(rule).collect())
+        let bind = |(roles, name)| json!({ "apiGroups": [ROLE.group()], "resources": [roles], "verbs": ["bind"], "resourceNames": [name] });
+        Ok(granted.iter().map(rule).chain(bound.into_iter().map(bind)).collect())
     }
 
     /// Returns one entry for each resource, in the order of [`distinct`], which covers all of its declarations.
     pub(crate) fn merged_reads(&self) -> Result<Vec<Value>> {
         let merge = |first: &Resource| {
             let reads = || self.reads.iter().filter(|read| read.is(first));
-            if reads().any(|read| read.namespace != first.namespace) {
-                bail!("all `reads` of {} must have the same `within`", first.kind);
+            if reads().any(|read| read.namespace != first.namespace || read.object_name != first.object_name)
+            {
+                bail!("all `reads` of {} must have the same `within` and `named`", first.kind);
             }
 
             let indexes: BTreeSet<_> = reads().flat_map(|read| read.indexes).collect();
@@ -146,16 +163,27 @@ impl Access {
             if reads().any(|read| read.fields.is_empty()) {
                 fields.clear();
             }
-            let entry = json!({ "namespace": first.namespace, "indexes": indexes, "fields": fields });
+            let entry = json!({ "namespace": first.namespace, "name": first.object_name, "indexes": indexes, "fields": fields });
             Ok(first.locate(compact(entry)))
         };
         distinct(&self.reads).iter().map(merge).collect()
     }
 
-    pub(crate) fn queries(&self) -> Result<Value> {
+    pub(crate) fn reject_within(&self) -> Result {
         if self.reads.iter().any(|read| !read.namespace.is_empty()) {
             bail!("{WITHIN}");
         }
+        Ok(())
+    }
+
+    pub(crate) fn reject_named(&self) -> Result {
+        if self.reads.iter().any(|read| !read.object_name.is_empty()) {
+            bail!("{NAMED}");
+        }
+        Ok(())
+    }
+
+    pub(crate) fn queries(&self) -> Result<Value> {
         Ok(compact(
             json!({ "reads": self.merged_reads()?, "endpoints": self.endpoints, "images": self.images }),
         ))
@@ -187,6 +215,9 @@ mod tests {
             ("reconcile", POD.within("shop"), Some("Pod in `reconcile`: `within` is only for")),
             ("owns", POD.only(&["spec"]), Some("Pod in `owns`: `only` and `indexed` are only for `reads`")),
             ("deletes", POD.sub("eviction"), Some("Pod in `deletes`: `sub` is only for")),
+            ("binds", ROLE.named("a"), None),
+            ("binds", ROLE, Some("Role in `binds`: expected a Role or a ClusterRole with `named`")),
+            ("patches", POD.named("a"), Some("Pod in `patches`: `named` is only for")),
             ("creates", SECRET.adopting(), None),
             ("creates", POD.adopting(), Some("Pod in `creates`: `adopting` is only for `owns`")),
             ("owns", SECRET, Some("Secret in `owns`: `adopting` applies to the whole plugin")),

@@ -104,6 +104,8 @@ impl<C: DeserializeOwned + 'static> Kind for Admission<C> {
         });
 
         let mut manifest = self.describe::<C>("admission", "orlop:admission/admission@2.0.0", section)?;
+        self.access.reject_within()?;
+        self.access.reject_named()?;
         manifest["queries"] = self.access.queries()?;
         Ok(manifest)
     }

@@ -193,6 +193,11 @@ impl<H> Declaration<'_, H> {
         self.writes(Use::DELETES, resources)
     }
 
+    /// Names the roles that the plugin's bindings may refer to, such as `kinds::CLUSTER_ROLE.named("view")`.
+    pub fn binds(self, roles: &[Resource]) -> Self {
+        self.writes(Use::BINDS, roles)
+    }
+
     fn writes(self, how: Use, resources: &[Resource]) -> Self {
         self.access.declare(how, resources);
         self

@@ -92,12 +92,12 @@ impl Reader {
 
 #[track_caller]
 fn check_queried(resource: &Resource) -> Result {
-    if resource.namespace.is_empty() && resource.subresource.is_empty() {
+    if resource.namespace.is_empty() && resource.object_name.is_empty() && resource.subresource.is_empty() {
         return Ok(());
     }
     let kind = resource.kind;
     Err(Error::located(format!(
-        "a query cannot use `within` or `sub`: name {kind} itself, and pass a namespace"
+        "a query cannot use `within`, `named` or `sub`: name {kind} itself, and pass a namespace"
     )))
 }
 

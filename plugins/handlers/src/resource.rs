@@ -13,6 +13,7 @@ pub struct Resource {
     pub(crate) is_cluster_scoped: bool,
     pub(crate) subresource: &'static str,
     pub(crate) namespace: &'static str,
+    pub(crate) object_name: &'static str,
     pub(crate) indexes: &'static [&'static str],
     pub(crate) fields: &'static [&'static str],
     pub(crate) adopt: bool,
@@ -28,6 +29,7 @@ impl Resource {
             is_cluster_scoped: false,
             subresource: "",
             namespace: "",
+            object_name: "",
             indexes: &[],
             fields: &[],
             adopt: false,
@@ -54,9 +56,14 @@ impl Resource {
         Self { adopt: true, ..self }
     }
 
-    /// In the `reads` of a scheduling rule: watches only this namespace.
+    /// In the `reads` of a controller or a scheduling rule: reads only this namespace.
     pub const fn within(self, namespace: &'static str) -> Self {
         Self { namespace, ..self }
+    }
+
+    /// In a controller's `reads`: reads only the object with this name. In `binds`: names the role.
+    pub const fn named(self, name: &'static str) -> Self {
+        Self { object_name: name, ..self }
     }
 
     /// For an admission handler, or in `creates` or `patches`: selects a subresource, such as `scale`.

@@ -193,6 +193,7 @@ impl<C: DeserializeOwned + 'static> Kind for Scheduler<C> {
             (has_filters && self.inputs.has_placed_pods()).then_some("overlay"),
         ];
 
+        self.access.reject_named()?;
         let section = json!({
             "hooks": Vec::from_iter(hooks.into_iter().flatten()),
             "columns": self.inputs.columns(),

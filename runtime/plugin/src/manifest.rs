@@ -268,7 +268,7 @@ impl RequestedWasi {
 }
 
 /// One RBAC rule.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Permission {
     /// API groups. The empty string is the core group.
@@ -277,6 +277,22 @@ pub struct Permission {
     pub resources: Vec<String>,
     /// Verbs.
     pub verbs: Vec<String>,
+    /// Limits the rule to the objects with these names. A manifest can set it only for `bind`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub resource_names: Vec<String>,
+    /// Limits the rule to one namespace. Only a grant can set it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub namespace: String,
+}
+
+impl Permission {
+    /// Whether the rule's limits include an object. An empty `namespace` or `name` stands for all.
+    #[must_use]
+    pub fn reaches(&self, namespace: &str, name: &str) -> bool {
+        (self.namespace.is_empty() || self.namespace == namespace)
+            && (self.resource_names.is_empty()
+                || !name.is_empty() && self.resource_names.iter().any(|it| it == name))
+    }
 }
 
 impl Manifest {
@@ -335,6 +351,16 @@ impl Manifest {
             check_texts(&format!("permissions[{i}].apiGroups"), &p.api_groups)?;
             check_texts(&format!("permissions[{i}].resources"), &p.resources)?;
             check_texts(&format!("permissions[{i}].verbs"), &p.verbs)?;
+            check_texts(&format!("permissions[{i}].resourceNames"), &p.resource_names)?;
+            if !p.resource_names.is_empty() && p.verbs != ["bind"] {
+                return Err(field(format!("permissions[{i}].resourceNames"), "is only for the verb `bind`"));
+            }
+            if !p.namespace.is_empty() {
+                return Err(field(
+                    format!("permissions[{i}].namespace"),
+                    "is only for a Plugin's spec.grants",
+                ));
+            }
         }
         extensions::check(self)?;
         self.check_kind(major)

@@ -9,11 +9,13 @@ type permission struct {
 	APIGroups [1]string `json:"apiGroups"`
 	Resources [1]string `json:"resources"`
 	Verbs     []string  `json:"verbs"`
+	Names     []string  `json:"resourceNames,omitempty"`
 }
 
 type read struct {
 	resourceID
 	Namespace string   `json:"namespace,omitempty"`
+	Name      string   `json:"name,omitempty"`
 	Indexes   []string `json:"indexes,omitempty"`
 	Fields    []string `json:"fields,omitempty"`
 }
@@ -36,18 +38,22 @@ const (
 	creates use = "Creates"
 	patches use = "Patches"
 	deletes use = "Deletes"
+	binds   use = "Binds"
 
 	reconciles use = "Reconcile"
 	finalizes  use = "Finalize"
 	admits     use = "Validate or Mutate"
 )
 
-const withinIsForRules = "Within is only for the Reads of scheduling rules: confine this plugin with spec.namespaces"
+const (
+	misplacedWithin = "Within is only for the Reads of controllers and scheduling rules; spec.namespaces confines a plugin"
+	misplacedNamed  = "Named is only for Binds, and for the Reads of controllers"
+)
 
 const rbacGroup = "rbac.authorization.k8s.io"
 
 // A plugin that creates all of these resources needs the verb to pass on permissions that it lacks itself. escalate
-// comes only with a bind that is as powerful.
+// comes only with a bind that is as powerful. Without Binds it requests that for any role, and the operator chooses.
 var delegations = []struct {
 	created     []string
 	verb, roles string
@@ -92,10 +98,17 @@ func (a *access) checkMentions() error {
 		isAdopted := slices.ContainsFunc(a.mentions, func(other mention) bool {
 			return other.how == owns && other.id == m.id && other.adopt
 		})
+		isRole := m.group() == rbacGroup && (m.id.Resource == "roles" || m.id.Resource == "clusterroles")
 
 		switch {
 		case m.namespace != "" && m.how != reads:
-			return fmt.Errorf("%s in %s: %s", m.kind, m.how, withinIsForRules)
+			return fmt.Errorf("%s in %s: %s", m.kind, m.how, misplacedWithin)
+		case m.namespace != "" && m.clusterScoped:
+			return fmt.Errorf("%s in %s: Within is only for namespaced resources", m.kind, m.how)
+		case m.objectName != "" && m.how != reads && m.how != binds:
+			return fmt.Errorf("%s in %s: %s", m.kind, m.how, misplacedNamed)
+		case m.how == binds && (!isRole || m.objectName == ""):
+			return fmt.Errorf("%s in %s: expected a Role or a ClusterRole with Named", m.kind, m.how)
 		case m.subresource != "" && !slices.Contains([]use{creates, patches, admits}, m.how):
 			return fmt.Errorf("%s in %s: Sub is only for Creates, Patches and admission handlers", m.kind, m.how)
 		case len(m.fields)+len(m.indexes) > 0 && !isRead:
@@ -111,6 +124,17 @@ func (a *access) checkMentions() error {
 
 // permitDelegations adds the permissions that follow from creating RBAC objects.
 func (a *access) permitDelegations() {
+	for _, role := range a.writes[binds] {
+		rule := permission{[1]string{rbacGroup}, [1]string{role.path()}, []string{"bind"}, []string{role.objectName}}
+		isSame := func(p permission) bool { return p.Resources == rule.Resources && slices.Equal(p.Names, rule.Names) }
+		if !slices.ContainsFunc(a.permissions, isSame) {
+			a.permissions = append(a.permissions, rule)
+		}
+	}
+	if len(a.writes[binds]) > 0 {
+		return
+	}
+
 	isNotCreated := func(plural string) bool {
 		return !slices.ContainsFunc(a.permissions, func(p permission) bool {
 			return p.APIGroups[0] == rbacGroup && p.Resources[0] == plural && slices.Contains(p.Verbs, "create")
@@ -128,13 +152,13 @@ func (a *access) declareReads(resources []Resource) {
 	for _, r := range resources {
 		i := a.readIndex(r)
 		if i < 0 {
-			a.reads = append(a.reads, read{r.id, r.namespace, r.indexes, r.fields})
+			a.reads = append(a.reads, read{r.id, r.namespace, r.objectName, r.indexes, r.fields})
 			continue
 		}
 
 		merged := &a.reads[i]
-		if merged.Namespace != r.namespace {
-			invalid("all Reads of %s must have the same Within", r.kind)
+		if merged.Namespace != r.namespace || merged.Name != r.objectName {
+			invalid("all Reads of %s must have the same Within and Named", r.kind)
 		}
 		merged.Indexes = union(merged.Indexes, r.indexes)
 		if len(merged.Fields) == 0 || len(r.fields) == 0 {
@@ -155,6 +179,9 @@ func (a *access) declareWrites(how use, resources []Resource, verbs ...string) {
 	}
 	a.writes[how] = append(a.writes[how], resources...)
 	a.mention(how, resources...)
+	if len(verbs) == 0 {
+		return
+	}
 	for _, resource := range resources {
 		a.permit(resource, verbs...)
 	}
@@ -165,7 +192,7 @@ func (a *access) permit(resource Resource, verbs ...string) {
 		invalid("kinds.Any can only select the requests of an admission handler")
 	}
 
-	rule := permission{[1]string{resource.group()}, [1]string{resource.path()}, verbs}
+	rule := permission{[1]string{resource.group()}, [1]string{resource.path()}, verbs, nil}
 	for i, other := range a.permissions {
 		if other.APIGroups == rule.APIGroups && other.Resources == rule.Resources {
 			a.permissions[i].Verbs = union(other.Verbs, verbs)
@@ -193,10 +220,17 @@ func (a *access) mustFind(how use, obj Object, subresource string) Resource {
 	panic(fmt.Sprintf("%s is not declared: add it to %s", name, how))
 }
 
-func (a *access) queries() any {
-	if slices.ContainsFunc(a.reads, func(r read) bool { return r.Namespace != "" }) {
-		invalid(withinIsForRules)
+// checkReads rejects the limits on reads that only a controller can have.
+func (a *access) checkReads(allowsWithin bool) {
+	if !allowsWithin && slices.ContainsFunc(a.reads, func(r read) bool { return r.Namespace != "" }) {
+		invalid(misplacedWithin)
 	}
+	if slices.ContainsFunc(a.reads, func(r read) bool { return r.Name != "" }) {
+		invalid(misplacedNamed)
+	}
+}
+
+func (a *access) queries() any {
 	return struct {
 		Reads     []read   `json:"reads,omitempty"`
 		Endpoints []string `json:"endpoints,omitempty"`
@@ -243,6 +277,12 @@ func (a WriteAccess[Handler]) Creates(resources ...Resource) Handler {
 // Patches allows [Context.Patch].
 func (a WriteAccess[Handler]) Patches(resources ...Resource) Handler {
 	plugin.declareWrites(patches, resources, "patch")
+	return a.self
+}
+
+// Binds names the roles that the plugin's bindings may refer to, such as kinds.ClusterRole.Named("view").
+func (a WriteAccess[Handler]) Binds(roles ...Resource) Handler {
+	plugin.declareWrites(binds, roles)
 	return a.self
 }
 

@@ -17,6 +17,8 @@ func TestARefinementWithoutEffectIsRejected(t *testing.T) {
 		{mention{shared, reconciles}, ""},
 		{mention{pods.Sub("eviction"), creates}, ""},
 		{mention{pods.Within("shop"), reconciles}, "Pod in Reconcile: Within is only for"},
+		{mention{secrets.Named("key"), patches}, "Secret in Patches: Named is only for"},
+		{mention{secrets.Named("key"), binds}, "Secret in Binds: expected a Role"},
 		{mention{pods.Only("spec"), owns}, "Pod in Owns: Only and Indexed are only for Reads"},
 		{mention{pods.Sub("status"), reads}, "Pod in Reads: Sub is only for"},
 		{mention{secrets.Adopting(), reads}, ""},

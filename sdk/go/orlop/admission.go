@@ -166,6 +166,7 @@ func (a *admissionHandlers) describe(m *manifest) {
 	})
 	m.Kind = "admission"
 	m.World = "orlop:admission/admission@2.0.0"
+	plugin.checkReads(false)
 	m.Queries = plugin.queries()
 	m.Admission = Object{"phases": phases, "rules": rules, "oldObject": needsOld}
 }

@@ -73,8 +73,8 @@ func GetIn[T any](ctx Source, resource Resource, namespace, name string) (found 
 }
 
 func checkQueried(resource Resource) {
-	if resource.namespace != "" || resource.subresource != "" {
-		panic(fmt.Sprintf("a query cannot use Within or Sub: name %s itself, and pass a namespace", resource.kind))
+	if resource.namespace != "" || resource.objectName != "" || resource.subresource != "" {
+		panic(fmt.Sprintf("a query cannot use Within, Named or Sub: name %s itself, and pass a namespace", resource.kind))
 	}
 }
 

@@ -14,6 +14,7 @@ type Resource struct {
 	clusterScoped bool
 	subresource   string
 	namespace     string
+	objectName    string
 	indexes       []string
 	fields        []string
 	adopt         bool
@@ -54,9 +55,15 @@ func (r Resource) Adopting() Resource {
 	return r
 }
 
-// Within, in the Reads of a scheduling rule, watches only this namespace.
+// Within, in the Reads of a controller or a scheduling rule, reads only this namespace.
 func (r Resource) Within(namespace string) Resource {
 	r.namespace = namespace
+	return r
+}
+
+// Named, in a controller's Reads, reads only the object with this name. In Binds, it names the role.
+func (r Resource) Named(name string) Resource {
+	r.objectName = name
 	return r
 }
 

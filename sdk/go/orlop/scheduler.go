@@ -111,6 +111,7 @@ func (s *schedulerHandlers) describe(m *manifest) {
 		columns = append(columns, "node.pods")
 	}
 
+	plugin.checkReads(true)
 	m.Kind = "scheduler"
 	m.World = "orlop:scheduler/scheduler-full@2.0.0"
 	m.Scheduler = struct {

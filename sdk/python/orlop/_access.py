@@ -16,10 +16,12 @@ _VERBS = {
     "deletes": ("delete",),
 }
 _IDENTITY = ("apiVersion", "kind", "metadata.name", "metadata.namespace", "metadata.resourceVersion", "metadata.uid")
-_WITHIN = "`within` is only for the `reads` of scheduling rules: confine this plugin with `spec.namespaces`"
+_WITHIN = "`within` is only for the `reads` of controllers and scheduling rules; `spec.namespaces` confines a plugin"
+_NAMED = "`named` is only for `binds`, and for the `reads` of controllers"
 _TAKE_SUBRESOURCES = ("creates", "patches", "validate", "mutate")
 
 # A plugin that creates all of these resources needs the verb to pass on permissions that it lacks itself.
+# Without `binds` it requests that for any role, and the operator chooses.
 # `escalate` comes only with a `bind` that is as powerful.
 _RBAC = "rbac.authorization.k8s.io"
 _DELEGATIONS = (
@@ -32,7 +34,7 @@ _DELEGATIONS = (
 
 
 class Uses(TypedDict, total=False):
-    """What a controller's handler uses. Each key allows the corresponding method of `Context`."""
+    """What a controller's handler uses. Each key but `binds` allows the corresponding method of `Context`."""
 
     reads: Sequence[Resource]
     images: bool
@@ -40,13 +42,15 @@ class Uses(TypedDict, total=False):
     creates: Sequence[Resource]
     patches: Sequence[Resource]
     deletes: Sequence[Resource]
+    binds: Sequence[Resource]
+    """The roles that its bindings may refer to, such as `kinds.ClusterRole.named("view")`."""
 
 
 class Access:
     def __init__(self) -> None:
         self.images = False
         self.endpoints: set[str] = set()
-        self.resources: dict[str, list[Resource]] = {use: [] for use in ("reads", *_VERBS)}
+        self.resources: dict[str, list[Resource]] = {use: [] for use in ("reads", "binds", *_VERBS)}
         self._verbs: dict[tuple[str, str], set[str]] = {}
         self._mentions: list[tuple[str, Resource, str]] = []
 
@@ -72,6 +76,13 @@ class Access:
             place = f"{resource.kind} in `{use}`"
             if resource.namespace and use != "reads":
                 raise ValueError(f"{place}: {_WITHIN}{line}")
+            if resource.namespace and resource.cluster_scoped:
+                raise ValueError(f"{place}: `within` is only for namespaced resources{line}")
+            if resource.object_name and use not in ("reads", "binds"):
+                raise ValueError(f"{place}: {_NAMED}{line}")
+            is_role = resource.group == _RBAC and resource.plural in ("roles", "clusterroles")
+            if use == "binds" and not (is_role and resource.object_name):
+                raise ValueError(f"{place}: expected a Role or a ClusterRole with `named`{line}")
             if resource.subresource and use not in _TAKE_SUBRESOURCES:
                 raise ValueError(f"{place}: `sub` is only for `creates`, `patches` and admission handlers{line}")
 
@@ -98,12 +109,18 @@ class Access:
 
     def permissions(self) -> list[Json]:
         granted = dict(self._verbs)
-        for created, verb, roles in _DELEGATIONS:
+        bound = sorted({(role.plural, role.object_name) for role in self.resources["binds"]})
+        for created, verb, roles in () if bound else _DELEGATIONS:
             if all("create" in self._verbs.get((_RBAC, plural), ()) for plural in created):
                 granted[_RBAC, roles] = granted.get((_RBAC, roles), set()) | {verb}
 
-        rules = sorted(granted.items())
-        return [{"apiGroups": [group], "resources": [path], "verbs": sorted(verbs)} for (group, path), verbs in rules]
+        rules: list[Json] = [
+            {"apiGroups": [group], "resources": [path], "verbs": sorted(verbs)}
+            for (group, path), verbs in sorted(granted.items())
+        ]
+        for roles, name in bound:
+            rules.append({"apiGroups": [_RBAC], "resources": [roles], "verbs": ["bind"], "resourceNames": [name]})
+        return rules
 
     def merged_reads(self) -> list[Json]:
         """Returns one entry for each resource, which covers all of its declarations."""
@@ -113,9 +130,10 @@ class Access:
             entry = locate(reads[0], indexes=sorted({path for read in reads for path in read.indexes}))
             if all(read.fields for read in reads):
                 entry["fields"] = sorted({path for read in reads for path in read.fields})
-            if len({read.namespace for read in reads}) > 1:
-                raise ValueError(f"all `reads` of {reads[0].kind} must have the same `within`{self._line(reads[-1])}")
-            entries.append(compact(entry | {"namespace": reads[0].namespace}))
+            if len({(read.namespace, read.object_name) for read in reads}) > 1:
+                line = self._line(reads[-1])
+                raise ValueError(f"all `reads` of {reads[0].kind} must have the same `within` and `named`{line}")
+            entries.append(compact(entry | {"namespace": reads[0].namespace, "name": reads[0].object_name}))
         return entries
 
     def _line(self, resource: Resource) -> str:
@@ -127,8 +145,13 @@ class Access:
         reads = [read for read in self.merged_reads() if "fields" in read]
         return {(read["apiVersion"], read["resource"]): Fields("only", [*read["fields"], *_IDENTITY]) for read in reads}
 
-    def queries(self) -> Json:
+    def check_reads(self, *, allows_within: bool) -> None:
+        """Rejects the limits on reads that only a controller can have."""
         for read in self.resources["reads"]:
-            if read.namespace:
+            if read.namespace and not allows_within:
                 raise ValueError(_WITHIN + self._line(read))
+            if read.object_name:
+                raise ValueError(_NAMED + self._line(read))
+
+    def queries(self) -> Json:
         return compact({"reads": self.merged_reads(), "endpoints": sorted(self.endpoints), "images": self.images})

@@ -98,6 +98,7 @@ class Admission:
             ],
             "oldObject": any(names & {"UPDATE", "DELETE"} for names in operations.values()),
         }
+        self._access.check_reads(allows_within=False)
         return {
             "kind": "admission",
             "world": "orlop:admission/admission@2.0.0",

@@ -85,6 +85,7 @@ class Resource:
         self.cluster_scoped = cluster_scoped
         self.subresource = ""
         self.namespace = ""
+        self.object_name = ""
         self.indexes: tuple[str, ...] = ()
         self.fields: tuple[str, ...] = ()
         self.adopt = False
@@ -122,8 +123,12 @@ class Resource:
         return self._replace(adopt=True)
 
     def within(self, namespace: str) -> Self:
-        """In the `reads` of a scheduling rule: watches only this namespace."""
+        """In the `reads` of a controller or a scheduling rule: reads only this namespace."""
         return self._replace(namespace=namespace)
+
+    def named(self, name: str) -> Self:
+        """In a controller's `reads`: reads only the object with this name. In `binds`: names the role."""
+        return self._replace(object_name=name)
 
     def sub(self, subresource: str) -> Self:
         """For an admission handler, or in `creates` or `patches`: selects a subresource, such as `scale`."""

@@ -64,5 +64,6 @@ class Reader:
 
 
 def _check_queried(resource: Resource) -> None:
-    if resource.namespace or resource.subresource:
-        raise ValueError(f"a query cannot use `within` or `sub`: name {resource.kind} itself, and pass a namespace")
+    if resource.namespace or resource.object_name or resource.subresource:
+        kind = resource.kind
+        raise ValueError(f"a query cannot use `within`, `named` or `sub`: name {kind} itself, and pass a namespace")

@@ -143,6 +143,7 @@ class Scheduler:
     def manifest(self) -> Json:
         if self._access.endpoints:
             raise ValueError("scheduling rules cannot use endpoints: let a controller copy the data to a ConfigMap")
+        self._access.check_reads(allows_within=True)
 
         hooks = {"filter": self.filters, "score": self.scorer, "overlay": self.filters and self._sees_placed_pods}
         columns = COLUMNS + (RESOURCE_COLUMNS if self._resources else [])

@@ -12,6 +12,7 @@ const VERBS = {
   creates: ["create"],
   patches: ["patch"],
   deletes: ["delete"],
+  binds: [],
 };
 type Use = keyof typeof VERBS;
 
@@ -24,11 +25,14 @@ const IDENTITY = [
   "metadata.uid",
 ];
 
-const WITHIN = "`within` is only for the `reads` of scheduling rules: confine this plugin with `spec.namespaces`";
+const WITHIN =
+  "`within` is only for the `reads` of controllers and scheduling rules; `spec.namespaces` confines a plugin";
+const NAMED = "`named` is only for `binds`, and for the `reads` of controllers";
 const TAKE_SUBRESOURCES = ["creates", "patches", "validate", "mutate"];
 
 /**
  * A plugin that creates all of these resources needs the verb to pass on permissions that it lacks itself.
+ * Without `binds` it requests that for any role, and the operator chooses.
  * `escalate` comes only with a `bind` that is as powerful.
  */
 const DELEGATIONS: [created: AnyResource[], verb: string, roles: AnyResource][] = [
@@ -39,7 +43,7 @@ const DELEGATIONS: [created: AnyResource[], verb: string, roles: AnyResource][] 
   [[ClusterRoleBinding, ClusterRole], "escalate", ClusterRole],
 ];
 
-/** What a handler uses. Each key allows the corresponding method of its context. */
+/** What a handler uses. Each key allows the corresponding method of its context. `binds` names roles. */
 export type Uses = { [use in Use]?: readonly AnyResource[] } & { images?: boolean };
 
 /** RBAC or admission rules, with one rule for each resource. */
@@ -73,6 +77,7 @@ export class Access {
     creates: [],
     patches: [],
     deletes: [],
+    binds: [],
   };
   private readonly mentions: [use: string, resource: AnyResource][] = [];
   private images = false;
@@ -104,6 +109,13 @@ export class Access {
     for (const [use, resource] of this.mentions) {
       const place = `${resource.kind} in \`${use}\``;
       if (resource.namespace && use !== "reads") throw new Error(`${place}: ${WITHIN}`);
+      if (resource.namespace && resource.clusterScoped) {
+        throw new Error(`${place}: \`within\` is only for namespaced resources`);
+      }
+      if (resource.objectName && use !== "reads" && use !== "binds") throw new Error(`${place}: ${NAMED}`);
+      if (use === "binds" && !([Role.key, ClusterRole.key].includes(resource.key) && resource.objectName)) {
+        throw new Error(`${place}: expected a Role or a ClusterRole with \`named\``);
+      }
       if (resource.subresource && !TAKE_SUBRESOURCES.includes(use)) {
         throw new Error(`${place}: \`sub\` is only for \`creates\`, \`patches\` and admission handlers`);
       }
@@ -122,10 +134,16 @@ export class Access {
   }
 
   listPermissions(): Json[] {
-    for (const [created, verb, roles] of DELEGATIONS) {
+    const bound = new Map<string, Json>();
+    for (const { group, plural, objectName } of this.resources.binds) {
+      const rule = { apiGroups: [group], resources: [plural], verbs: ["bind"], resourceNames: [objectName] };
+      bound.set(`${plural}/${objectName}`, rule);
+    }
+
+    for (const [created, verb, roles] of bound.size ? [] : DELEGATIONS) {
       if (created.every((resource) => this.permissions.has(resource, "create"))) this.permissions.add(roles, [verb]);
     }
-    return this.permissions.list();
+    return [...this.permissions.list(), ...bound.values()];
   }
 
   find(use: Use, obj: { apiVersion: string; kind: string }, subresource = ""): AnyResource {
@@ -139,14 +157,14 @@ export class Access {
   /** Returns one entry for each resource, which covers all of its declarations. */
   mergedReads(): Json[] {
     return [...Map.groupBy(this.resources.reads, (read) => read.key).values()].map((reads) => {
-      const [{ namespace, kind }] = reads;
-      if (reads.some((read) => read.namespace !== namespace)) {
-        throw new Error(`all \`reads\` of ${kind} must have the same \`within\``);
+      const [{ namespace, objectName, kind }] = reads;
+      if (reads.some((read) => read.namespace !== namespace || read.objectName !== objectName)) {
+        throw new Error(`all \`reads\` of ${kind} must have the same \`within\` and \`named\``);
       }
 
       const indexes = unique(reads.flatMap((read) => read.indexes));
       const fields = reads.every((read) => read.fields.length) && unique(reads.flatMap((read) => read.fields));
-      return compact(locate(reads[0], { indexes, fields, namespace }));
+      return compact(locate(reads[0], { indexes, fields, namespace, name: objectName }));
     });
   }
 
@@ -158,8 +176,13 @@ export class Access {
     return this.fields.get(resource.key)?.guard(obj) ?? obj;
   }
 
+  /** Rejects the limits on reads that only a controller can have. */
+  checkReads({ allowsWithin }: { allowsWithin: boolean }): void {
+    if (!allowsWithin && this.resources.reads.some((read) => read.namespace)) throw new Error(WITHIN);
+    if (this.resources.reads.some((read) => read.objectName)) throw new Error(NAMED);
+  }
+
   queries(): Json {
-    if (this.resources.reads.some((read) => read.namespace)) throw new Error(WITHIN);
     return compact({ reads: this.mergedReads(), endpoints: unique(this.endpoints), images: this.images });
   }
 }

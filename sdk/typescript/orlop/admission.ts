@@ -110,6 +110,7 @@ export class Admission {
       rules: merged.list().map((rule) => ({ ...rule, scope: "*" })),
       oldObject: this.rules.some(({ operations }) => operations.includes("UPDATE") || operations.includes("DELETE")),
     };
+    this.access.checkReads({ allowsWithin: false });
     return { kind: "admission", world: "orlop:admission/admission@2.0.0", queries: this.access.queries(), admission };
   }
 

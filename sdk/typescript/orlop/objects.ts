@@ -36,6 +36,7 @@ export class Resource<T = Json> {
   readonly clusterScoped: boolean;
   readonly subresource: string = "";
   readonly namespace: string = "";
+  readonly objectName: string = "";
   readonly indexes: string[] = [];
   readonly fields: string[] = [];
   readonly adopt: boolean = false;
@@ -72,9 +73,14 @@ export class Resource<T = Json> {
     return this.replace({ adopt: true });
   }
 
-  /** In the `reads` of a scheduling rule: watches only this namespace. */
+  /** In the `reads` of a controller or a scheduling rule: reads only this namespace. */
   within(namespace: string): Resource<T> {
     return this.replace({ namespace });
+  }
+
+  /** In a controller's `reads`: reads only the object with this name. In `binds`: names the role. */
+  named(name: string): Resource<T> {
+    return this.replace({ objectName: name });
   }
 
   /** For an admission handler, or in `creates` or `patches`: selects a subresource, such as `scale`. */

@@ -28,7 +28,7 @@ type Resources<T> = Resource<T> | readonly Resource<T>[];
 type Declaration<Options, Handler> = [handler: Handler] | [options: Options, handler: Handler];
 type Kind = Controller | Admission | Scheduler;
 
-const USES = ["reads", "images", "applies", "creates", "patches", "deletes"];
+const USES = ["reads", "images", "applies", "creates", "patches", "deletes", "binds"];
 const RULE_OPTIONS = ["when", "podFields", "placedPodFields", "resources", "reads"];
 
 /** A controller, an admission plugin or a scheduler plugin, depending on its handlers. Make it the default export. */

@@ -65,8 +65,8 @@ export class Reader {
   }
 }
 
-function checkQueried({ kind, namespace, subresource }: AnyResource): void {
-  if (namespace || subresource) {
-    throw new Error(`a query cannot use \`within\` or \`sub\`: name ${kind} itself, and pass a namespace`);
+function checkQueried({ kind, namespace, objectName, subresource }: AnyResource): void {
+  if (namespace || objectName || subresource) {
+    throw new Error(`a query cannot use \`within\`, \`named\` or \`sub\`: name ${kind} itself, and pass a namespace`);
   }
 }

@@ -63,6 +63,7 @@ export class Scheduler {
     if (this.access.endpoints.size) {
       throw new Error("scheduling rules cannot use endpoints: let a controller copy the data to a ConfigMap");
     }
+    this.access.checkReads({ allowsWithin: true });
 
     const hooks = { filter: this.filters, score: this.scorer, overlay: this.seesPlacedPods && this.filters };
     const columns = this.resources ? [...COLUMNS, ...RESOURCE_COLUMNS] : COLUMNS;

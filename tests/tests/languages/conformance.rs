@@ -13,10 +13,11 @@ use std::process::Command;
 const UNDECLARED: [&str; 3] = ["spec.priorityclassname", "metadata.labels.team", "only"];
 
 /// Methods of a resource that have no effect on a primary, each with a part of its error.
-const REFINEMENTS: [(&str, &str); 4] = [
+const REFINEMENTS: [(&str, &str); 5] = [
     ("adopting()", "Pod in `reconcile`: `adopting` is only for `owns`"),
     ("only('spec')", "Pod in `reconcile`: `only` and `indexed` are only for `reads`"),
     ("within('shop')", "Pod in `reconcile`: `within` is only for"),
+    ("named('a')", "Pod in `reconcile`: `named` is only for"),
     ("sub('status')", "Pod in `reconcile`: `sub` is only for"),
 ];
 

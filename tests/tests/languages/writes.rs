@@ -59,17 +59,30 @@ fn a_confined_handler_evicts_orphans_and_binds() -> Result<()> {
     fs::copy(project.path("target/orlop/writes.wasm"), c.dir().join("writes.wasm"))?;
     create_team(&c)?;
 
-    c.plugin(&format!("{APPLY} --kubeconfig=team.kubeconfig"), 0, "you lack it: bind clusterroles")?;
+    let team = format!("{APPLY} --bind=clusterrole/view --kubeconfig=team.kubeconfig");
+    c.plugin(&team, 0, "you lack it: bind clusterroles")?;
     c.plugin("status writes", 0, "bind clusterroles")?;
-    check_write(&c, "bind.default", "403")?;
+    check_write(&c, "bind.default.view", "403")?;
 
-    c.plugin(APPLY, 0, "is active")?;
-    check_write(&c, "bind.default", "done")?;
+    c.plugin(APPLY, 0, "granted: list, watch secrets named key in the namespace default")?;
+    check_write(&c, "bind.default.view", "403")?;
+
+    c.plugin("grant writes --bind=clusterrole/view", 0, "is active")?;
+    check_write(&c, "bind.default.view", "done")?;
+    check_write(&c, "bind.default.cluster-admin", "403")?;
+
+    c.plugin(&format!("{APPLY} --bind-any-role"), 0, "is active")?;
+    check_write(&c, "bind.default.cluster-admin", "done")?;
+
+    kubectl(&c, "create secret generic key")?;
+    kubectl(&c, "create secret generic other")?;
+    check_write(&c, "read.default.key", "found")?;
+    check_write(&c, "read.default.other", "refused")?;
 
     // The grant of `bind` does not extend to a namespace in which RBAC lets the plugin create bindings.
     kubectl(&c, "create role binder -n kube-public --verb=create --resource=rolebindings")?;
     kubectl(&c, "create rolebinding binder -n kube-public --role=binder --user=system:plugin:writes")?;
-    check_write(&c, "bind.kube-public", "403")?;
+    check_write(&c, "bind.kube-public.view", "403")?;
 
     c.apply(WORKLOAD)?;
     kubectl(&c, "run free --image=app")?;

@@ -34,6 +34,12 @@ pub struct Read {
     pub api_version: String,
     /// The plural name.
     pub resource: String,
+    /// Unless it is empty, a controller reads only this namespace, and needs no permission for others.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub namespace: String,
+    /// Unless it is empty, a controller reads only the objects with this name, and needs no permission for others.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
     /// The paths that [`List::index`] can use, such as `spec.rules[].host`.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub indexes: Vec<String>,
@@ -43,6 +49,34 @@ pub struct Read {
     /// Whether an admission plugin lists all of these objects at once, so that each namespace needs a share of the list.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+}
+
+impl Read {
+    /// Whether it is limited to a namespace or a name.
+    #[must_use]
+    pub const fn is_limited(&self) -> bool {
+        !self.namespace.is_empty() || !self.name.is_empty()
+    }
+
+    /// Whether a query stays within the limits. An empty `namespace` or `name` asks for all.
+    #[must_use]
+    pub fn covers(&self, namespace: &str, name: &str) -> bool {
+        (self.namespace.is_empty() || self.namespace == namespace)
+            && (self.name.is_empty() || self.name == name)
+    }
+
+    /// Describes the objects, such as `the secrets named "api" in the namespace "shop"`.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        let mut text = format!("the {}", self.resource);
+        if !self.name.is_empty() {
+            text += &format!(" named {:?}", self.name);
+        }
+        if !self.namespace.is_empty() {
+            text += &format!(" in the namespace {:?}", self.namespace);
+        }
+        text
+    }
 }
 
 /// Something that a plugin needs before it can decide.

@@ -12,6 +12,7 @@ mod audit_flags;
 mod author;
 mod catalog;
 mod cluster;
+mod delegation;
 mod delete;
 mod dry_run;
 mod endpoints;
@@ -90,7 +91,7 @@ pub(crate) enum PluginCommand {
     ///
     /// A module replaces a built-in plugin only if its manifest has the same kind and name, such as `NodeAffinity`. Any
     /// other module is rejected under the name of a built-in plugin.
-    Apply(ApplyArgs),
+    Apply(Box<ApplyArgs>),
     /// List the ready plugins that come with Orlop, install one, or copy its source
     Catalog(catalog::CatalogArgs),
     /// Enable a scheduler plugin in a scheduler profile
@@ -348,6 +349,8 @@ pub(crate) struct ApplyArgs {
     /// Grant the permissions that the manifest requests; you must hold them yourself
     #[arg(long)]
     grant: bool,
+    #[command(flatten)]
+    roles: delegation::BindFlags,
     /// Confine a controller or an admission plugin, and its grants, to these namespaces [default: the current ones]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     namespaces: Option<Vec<String>>,
@@ -497,7 +500,7 @@ pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
         PluginCommand::Search { place, output } => block_on(registry::search(&place, output)),
         PluginCommand::Record(args) => block_on(streams::record(args)),
         PluginCommand::Logs(args) => block_on(streams::logs(args)),
-        PluginCommand::Apply(args) => block_on(apply::apply(args)),
+        PluginCommand::Apply(args) => block_on(apply::apply(*args)),
         PluginCommand::Catalog(args) => catalog::run(args),
         PluginCommand::List(args) => block_on(list::list(args)),
         PluginCommand::Interpreters(args) => block_on(interpreters::run(args)),

@@ -94,6 +94,8 @@ impl TableFactory {
         let read = Read {
             api_version: gvr.api_version(),
             resource: gvr.resource.to_string(),
+            namespace: String::new(),
+            name: String::new(),
             indexes: Vec::new(),
             fields: Vec::new(),
             shared: false,

@@ -182,6 +182,14 @@ impl Grants {
         if let Some(action) = self.first_denied(None, &roles.host, "").await? {
             return Ok(Some(format!("the plugin host {} may not {action}", self.host_user)));
         }
+        for (namespace, rules) in &roles.reads {
+            if let Some(action) = self.first_denied(None, rules, namespace).await? {
+                return Ok(Some(format!(
+                    "the plugin host {} may not {action} in {namespace}",
+                    self.host_user
+                )));
+            }
+        }
 
         let mut user = UserInfo::plugin(&roles.name);
         user.groups.push(grants_group(&roles.name));

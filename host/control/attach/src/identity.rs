@@ -6,6 +6,7 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue};
+use orlop_apimachinery::json::text;
 use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX};
 use orlop_apimachinery::{Gvr, Object, Status, UserInfo};
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
@@ -15,7 +16,10 @@ use orlop_client::{
     WatchOptions, WatchStream, WriteOptions,
 };
 use orlop_plugin_set::access::is_authorization_denial;
+use serde_json::Value;
 use std::sync::{Arc, OnceLock};
+
+const RBAC: &str = "rbac.authorization.k8s.io";
 
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
@@ -78,9 +82,33 @@ struct PluginClient {
 }
 
 impl PluginClient {
-    /// Returns the client for a request that needs all these verbs.
+    /// Returns the client for a request without a body that needs all these verbs.
     async fn impersonate(&self, verbs: &[&str], at: ResourceRef<'_>) -> Result<HttpsClient, Status> {
-        self.with_group(self.is_granted(verbs, at).await.then_some(&self.group))
+        self.for_write(verbs, at, &[]).await
+    }
+
+    /// Like [`Self::impersonate`], for a request with a body.
+    async fn for_write(
+        &self,
+        verbs: &[&str],
+        at: ResourceRef<'_>,
+        body: &[u8],
+    ) -> Result<HttpsClient, Status> {
+        let role = self.role_ref(at, body).await;
+        self.with_group(self.is_granted(verbs, at, &role).await.then_some(&self.group))
+    }
+
+    /// Returns the `roleRef` of the binding that a request writes, or null. It is immutable, so a patch cannot misstate it.
+    async fn role_ref(&self, at: ResourceRef<'_>, body: &[u8]) -> Value {
+        if body.is_empty() || at.gvr.group != RBAC || !at.gvr.resource.ends_with("rolebindings") {
+            return Value::Null;
+        }
+
+        let stated = serde_json::from_slice::<Value>(body).unwrap_or_default()["roleRef"].clone();
+        if !stated.is_null() || at.name.is_empty() {
+            return stated;
+        }
+        self.identities.host.get(at).await.map(|binding| binding.value_at("roleRef")).unwrap_or_default()
     }
 
     fn with_group(&self, group: Option<&str>) -> Result<HttpsClient, Status> {
@@ -102,11 +130,11 @@ impl PluginClient {
     async fn has_lost_binding(&self, error: &ApiError, verbs: &[&str], at: ResourceRef<'_>) -> bool {
         is_authorization_denial(error)
             && !at.namespace.is_empty()
-            && self.is_granted(verbs, at).await
+            && self.is_granted(verbs, at, &Value::Null).await
             && is_terminating(&self.identities.host, at.namespace).await
     }
 
-    async fn is_granted(&self, verbs: &[&str], at: ResourceRef<'_>) -> bool {
+    async fn is_granted(&self, verbs: &[&str], at: ResourceRef<'_>, role: &Value) -> bool {
         let Some(authorizer) = self.identities.authorizer.get() else { return false };
         for verb in verbs {
             let request = Attributes {
@@ -119,7 +147,7 @@ impl PluginClient {
                 name: at.name,
                 path: "",
             };
-            for attributes in std::iter::once(request).chain(escalation(request)) {
+            for attributes in std::iter::once(request).chain(escalation(request, role)) {
                 if !matches!(authorizer.authorize(&self.user, &attributes).await, Decision::Allow(_)) {
                     return false;
                 }
@@ -131,16 +159,16 @@ impl PluginClient {
 
 /// Returns what else must be granted for a write that passes permissions on. The API server would let it pass on all
 /// those of the group, including those of earlier revisions.
-fn escalation(request: Attributes<'_>) -> Option<Attributes<'_>> {
-    let (verb, resource) = match (request.group, request.resource) {
+fn escalation<'a>(request: Attributes<'a>, role: &'a Value) -> Option<Attributes<'a>> {
+    let (verb, resource, name) = match (request.group, request.resource) {
         _ if !matches!(request.verb, "create" | "update" | "patch") => return None,
-        ("rbac.authorization.k8s.io", "rolebindings") => ("bind", "roles"),
-        ("rbac.authorization.k8s.io", "clusterrolebindings") => ("bind", "clusterroles"),
-        ("rbac.authorization.k8s.io", resource) => ("escalate", resource),
-        ("orlop.dev", "plugins" | "pluginrevisions") => ("escalate", "plugins"),
+        (RBAC, "rolebindings") if role["kind"] == "Role" => ("bind", "roles", text(&role["name"])),
+        (RBAC, "rolebindings" | "clusterrolebindings") => ("bind", "clusterroles", text(&role["name"])),
+        (RBAC, resource) => ("escalate", resource, request.name),
+        ("orlop.dev", "plugins" | "pluginrevisions") => ("escalate", "plugins", request.name),
         _ => return None,
     };
-    Some(Attributes { verb, resource, subresource: "", ..request })
+    Some(Attributes { verb, resource, name, subresource: "", ..request })
 }
 
 #[async_trait]
@@ -173,7 +201,7 @@ impl ApiClient for PluginClient {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
-        self.impersonate(&["create"], at).await?.create(at, body, options).await
+        self.for_write(&["create"], at, &body).await?.create(at, body, options).await
     }
 
     async fn update(
@@ -182,7 +210,7 @@ impl ApiClient for PluginClient {
         body: Bytes,
         options: &WriteOptions,
     ) -> Result<Arc<Object>, ApiError> {
-        match self.impersonate(&["update"], at).await?.update(at, body.clone(), options).await {
+        match self.for_write(&["update"], at, &body).await?.update(at, body.clone(), options).await {
             Err(error) if self.has_lost_binding(&error, &["update"], at).await => {
                 self.with_group(Some(&self.finalizers_group))?.update(at, body, options).await
             }
@@ -201,7 +229,7 @@ impl ApiClient for PluginClient {
         let may_create = patch == PatchType::Apply && at.subresource.is_empty() && !has_uid();
 
         let verbs: &[&str] = if may_create { &["patch", "create"] } else { &["patch"] };
-        match self.impersonate(verbs, at).await?.patch(at, patch, body.clone(), options).await {
+        match self.for_write(verbs, at, &body).await?.patch(at, patch, body.clone(), options).await {
             Err(error) if self.has_lost_binding(&error, verbs, at).await => {
                 self.with_group(Some(&self.finalizers_group))?.patch(at, patch, body, options).await
             }
@@ -225,12 +253,31 @@ mod tests {
     #[test]
     fn passing_permissions_on_needs_its_own_grant() {
         let needs = |verb, group, resource| {
-            escalation(Attributes { verb, group, resource, ..Attributes::default() }).map(|it| it.verb)
+            escalation(Attributes { verb, group, resource, ..Attributes::default() }, &Value::Null)
+                .map(|it| it.verb)
         };
 
         assert_eq!(needs("create", "rbac.authorization.k8s.io", "rolebindings"), Some("bind"));
         assert_eq!(needs("patch", "rbac.authorization.k8s.io", "roles"), Some("escalate"));
         assert_eq!(needs("delete", "rbac.authorization.k8s.io", "roles"), None);
         assert_eq!(needs("create", "", "secrets"), None);
+    }
+
+    #[test]
+    fn a_binding_needs_the_grant_for_its_role_and_not_for_its_own_name() {
+        let request = Attributes {
+            verb: "patch",
+            group: RBAC,
+            resource: "rolebindings",
+            name: "view",
+            ..Attributes::default()
+        };
+        let role = serde_json::json!({"kind": "ClusterRole", "name": "admin"});
+
+        assert_eq!(
+            escalation(request, &role).map(|it| (it.resource, it.name)),
+            Some(("clusterroles", "admin"))
+        );
+        assert_eq!(escalation(request, &Value::Null).map(|it| it.name), Some(""));
     }
 }

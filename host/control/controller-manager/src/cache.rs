@@ -5,6 +5,7 @@
 
 use crate::counts::{Group, OwnedCounts};
 use crate::desired::ownership;
+use crate::filter::Filter;
 use crate::names::{self, Name};
 use crate::paths;
 use crate::read_view::index_values;
@@ -14,6 +15,7 @@ use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
 use orlop_client::informer::Key as ObjectKey;
 use orlop_client::{ApiClient, ApiResource, Cache, Delta, Informer, ListOptions};
+use orlop_queries::Read;
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 use std::borrow::{Borrow, Cow};
@@ -422,6 +424,8 @@ pub(crate) struct Caches {
     /// The kinds of resources that are no longer served. Deletions of their last objects may still arrive.
     former: Mutex<HashMap<Gvr, String>>,
     shared: Mutex<HashMap<Gvr, Arc<Shared>>>,
+    /// The caches of the reads that are limited to a namespace or a name.
+    limited: Mutex<Vec<(Read, Arc<Shared>)>>,
     /// Recently deleted owners.
     gone: Mutex<Recent<Arc<str>, ()>>,
     tasks: TaskTracker,
@@ -445,6 +449,7 @@ impl Caches {
             served,
             former,
             shared,
+            limited: Mutex::default(),
             gone,
             tasks,
             cancel,
@@ -466,16 +471,57 @@ impl Caches {
         if let Some(shared) = all.get(gvr) {
             return shared.clone();
         }
+        let shared = self.start_informer(gvr, ListOptions::default());
+        all.insert(gvr.clone(), shared.clone());
+        shared
+    }
+
+    /// Returns the cache for a declared read. A limited one has its own, because an attached host may watch no more.
+    pub(crate) fn for_read(&self, read: &Read) -> Arc<Shared> {
+        let gvr = Gvr::from_api_version(&read.api_version, &read.resource);
+        if !read.is_limited() {
+            return self.resource(&gvr);
+        }
+
+        let mut all = self.limited.lock();
+        let same = all.iter().find(|(other, shared)| {
+            shared.gvr == gvr && other.namespace == read.namespace && other.name == read.name
+        });
+        if let Some((_, shared)) = same {
+            return shared.clone();
+        }
+
+        let filter = match read.name.as_str() {
+            "" => Filter::in_namespace(&read.namespace),
+            name => Filter::named(&read.namespace, name),
+        };
+        let shared = self.start_informer(&gvr, filter.list_options());
+        all.push((read.clone(), shared.clone()));
+        shared
+    }
+
+    /// Returns the existing caches of a resource's limited reads.
+    pub(crate) fn limited(&self, gvr: &Gvr) -> Vec<(Read, Arc<Shared>)> {
+        self.limited.lock().iter().filter(|(_, shared)| shared.gvr == *gvr).cloned().collect()
+    }
+
+    /// Lists a resource again in each of its caches.
+    pub(crate) fn relist(&self, gvr: &Gvr) {
+        let limited = self.limited(gvr).into_iter().map(|(_, shared)| shared);
+        for shared in self.existing(gvr).into_iter().chain(limited) {
+            shared.cache.relist();
+        }
+    }
+
+    fn start_informer(&self, gvr: &Gvr, options: ListOptions) -> Arc<Shared> {
         let hub = Arc::new(Hub::default());
         let handler = hub.clone();
-        let informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
+        let informer = Informer::new(self.client.clone(), gvr.clone(), options)
             .with_handler(Box::new(move |delta| handler.change(delta)));
         let cancel = self.cancel.child_token();
         let (cache, run) = informer.start(cancel.clone());
         self.tasks.spawn(run);
-        let shared = Arc::new(Shared { gvr: gvr.clone(), cache, hub, cancel });
-        all.insert(gvr.clone(), shared.clone());
-        shared
+        Arc::new(Shared { gvr: gvr.clone(), cache, hub, cancel })
     }
 
     /// Returns the cache of a resource if it exists.
@@ -555,6 +601,9 @@ impl Caches {
             }
             stays
         });
+        for (_, unused) in self.limited.lock().extract_if(.., |(_, shared)| Arc::strong_count(shared) == 1) {
+            unused.cancel.cancel();
+        }
     }
 
     /// Whether the owner's deletion was observed. If its type was removed since, the API can no longer confirm that.

@@ -75,30 +75,27 @@ impl Controller {
         let resources = self.declaration().read_resources();
         let caches = self.caches.clone();
         for gvr in resources.iter().filter(|gvr| self.is_custom(gvr)) {
-            if let Some(shared) = caches.existing(gvr) {
-                shared.cache.relist();
-            }
+            caches.relist(gvr);
         }
 
         let relist = move |delta: &Delta| {
             let (Some(old), Some(new)) = (&delta.old, &delta.new) else { return };
             let has_changed = old.meta().generation != new.meta().generation;
             for gvr in resources.iter().filter(|gvr| has_changed && gvr.group_resource() == new.name()) {
-                if let Some(shared) = caches.existing(gvr) {
-                    shared.cache.relist();
-                }
+                caches.relist(gvr);
             }
         };
         Some(self.cluster_caches.existing(&CRDS)?.subscribe_to_changes(Arc::new(relist)))
     }
 
     /// Whether a synced cache has no watch. Waits for the end of a short interruption.
-    pub(crate) async fn is_interrupted(&self, gvr: &Gvr) -> bool {
+    pub(crate) async fn is_interrupted(&self, shared: &Shared) -> bool {
+        let gvr = &shared.gvr;
+
         // In this process, only custom resources are listed again, and their groups have a dot.
-        let may_be_interrupted = self.caches.is_remote || gvr.group.contains('.');
-        let Some(shared) = may_be_interrupted.then(|| self.caches.existing(gvr)).flatten() else {
+        if !self.caches.is_remote && !gvr.group.contains('.') {
             return false;
-        };
+        }
 
         let served = self.caches.served();
         let needs_watch =
@@ -111,7 +108,9 @@ impl Controller {
     /// Gathers a key's object and declared inputs.
     pub(crate) async fn gather_item(&self, pending: &PendingKey) -> Result<Item, GatherError> {
         for gvr in &self.input_resources {
-            if self.is_interrupted(gvr).await {
+            if let Some(shared) = self.caches.existing(gvr)
+                && self.is_interrupted(&shared).await
+            {
                 let message = format!("the watch of {gvr} is interrupted");
                 return Err(ApiError::Transport { message }.into());
             }

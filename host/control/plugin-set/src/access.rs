@@ -33,7 +33,7 @@ mod requests;
 mod review;
 
 pub use denial::is_authorization_denial;
-pub use reads::{Denied, Reader};
+pub use reads::{Denied, Reader, Watched};
 pub use requests::Requests;
 pub use review::Reviews;
 
@@ -61,6 +61,18 @@ pub trait Access: Send + Sync + 'static {
     /// Whether `user` may `verb` objects of `gvr` in `namespace`, or in all namespaces if that is empty.
     async fn allows(&self, user: &UserInfo, verb: &str, gvr: &Gvr, namespace: &str)
     -> Result<bool, ApiError>;
+
+    /// Like [`Self::allows`], for the objects with one name. An empty name stands for all.
+    async fn allows_named(
+        &self,
+        user: &UserInfo,
+        verb: &str,
+        gvr: &Gvr,
+        namespace: &str,
+        _name: &str,
+    ) -> Result<bool, ApiError> {
+        self.allows(user, verb, gvr, namespace).await
+    }
 }
 
 /// Allows nothing, so that only `spec.grants` apply.
@@ -73,18 +85,28 @@ impl Access for GrantsOnly {
     }
 }
 
-/// Converts permissions to the controller manager's type.
+/// Returns the permissions that are limited to neither a namespace nor names, as the controller manager's type.
 pub fn grants(permissions: &[Permission]) -> Vec<Grant> {
+    grants_for(permissions, "", "")
+}
+
+/// Returns the permissions that apply to an object. An empty `namespace` or `name` stands for all.
+pub fn grants_for(permissions: &[Permission], namespace: &str, name: &str) -> Vec<Grant> {
     let grant = |p: &Permission| Grant {
         api_groups: p.api_groups.clone(),
         resources: p.resources.clone(),
         verbs: p.verbs.clone(),
     };
-    permissions.iter().map(grant).collect()
+    permissions.iter().filter(|p| p.reaches(namespace, name)).map(grant).collect()
 }
 
-/// Returns the intersection of two lists of permissions.
+/// Returns the unlimited permissions that two lists have in common.
 pub fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
+    grants(&intersect(a, b))
+}
+
+/// Returns the part of the `requested` permissions that is `granted`.
+fn intersect(requested: &[Permission], granted: &[Permission]) -> Vec<Permission> {
     fn common(a: &[String], b: &[String]) -> Vec<String> {
         let mut all = BTreeSet::new();
         for (x, y) in a.iter().flat_map(|x| b.iter().map(move |y| (x, y))) {
@@ -103,13 +125,24 @@ pub fn both(a: &[Permission], b: &[Permission]) -> Vec<Grant> {
         }
         all.into_iter().collect()
     }
-    let pairs = a.iter().flat_map(|x| b.iter().map(move |y| (x, y)));
-    let grants = pairs.map(|(x, y)| Grant {
-        api_groups: common(&x.api_groups, &y.api_groups),
-        resources: common(&x.resources, &y.resources),
-        verbs: common(&x.verbs, &y.verbs),
+
+    let pairs = requested.iter().flat_map(|x| granted.iter().map(move |y| (x, y)));
+    let rules = pairs.filter_map(|(x, y)| {
+        let mut resource_names = [x.resource_names.as_slice(), &y.resource_names].concat();
+        let is_named = !resource_names.is_empty();
+        resource_names.retain(|name| x.reaches(&x.namespace, name) && y.reaches(&y.namespace, name));
+        resource_names.sort();
+        resource_names.dedup();
+
+        (!is_named || !resource_names.is_empty()).then(|| Permission {
+            api_groups: common(&x.api_groups, &y.api_groups),
+            resources: common(&x.resources, &y.resources),
+            verbs: common(&x.verbs, &y.verbs),
+            resource_names,
+            namespace: y.namespace.clone(),
+        })
     });
-    grants.filter(|g| !g.api_groups.is_empty() && !g.resources.is_empty() && !g.verbs.is_empty()).collect()
+    rules.filter(|g| !g.api_groups.is_empty() && !g.resources.is_empty() && !g.verbs.is_empty()).collect()
 }
 
 /// Returns an error message if the manifest's permissions `asked` do not cover the write.
@@ -138,7 +171,7 @@ pub fn refused_write(asked: &[Grant], write: &[u8]) -> Option<String> {
 }
 
 /// Returns the resources that a plugin reads, according to its manifest.
-fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
+fn shown(manifest: &Manifest) -> Result<BTreeSet<Watched>, StageError> {
     let mut all = BTreeSet::new();
     let mut add = |api_version: &str, resource: &str| {
         if resource.is_empty() {
@@ -147,15 +180,13 @@ fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
             all.insert(Gvr::from_api_version(api_version, resource));
         }
     };
-    for read in manifest.queries.iter().flat_map(|queries| &queries.reads) {
-        add(&read.api_version, &read.resource);
-    }
     match manifest.kind {
         Kind::Controller => {
-            let Some(section) = &manifest.controller else { return Ok(all) };
-            let declaration = Declaration::parse(&section.0)
-                .map_err(|e| orlop_plugin::PluginError::Incompatible { message: e.to_string() })?;
-            all.extend(declaration.read_resources());
+            if let Some(section) = &manifest.controller {
+                let declaration = Declaration::parse(&section.0)
+                    .map_err(|e| orlop_plugin::PluginError::Incompatible { message: e.to_string() })?;
+                all.extend(declaration.read_resources());
+            }
         }
         Kind::Admission => {
             let section = manifest.admission.iter();
@@ -167,22 +198,24 @@ fn shown(manifest: &Manifest) -> Result<BTreeSet<Gvr>, StageError> {
             section.flat_map(|s| &s.watches).for_each(|w| add(&w.api_version, &w.resource));
         }
     }
-    Ok(all)
+
+    let reads = manifest.queries.iter().flat_map(|queries| &queries.reads).map(|read| Watched {
+        gvr: Gvr::from_api_version(&read.api_version, &read.resource),
+        namespace: read.namespace.clone(),
+        name: read.name.clone(),
+    });
+    let reads: Vec<_> = reads.filter(|read| !all.contains(&read.gvr)).collect();
+    Ok(all.into_iter().map(Watched::all).chain(reads).collect())
 }
 
 /// Returns all permissions that a plugin needs, for its declared reads and its requested writes.
 #[must_use]
 pub fn needs(manifest: &Manifest) -> Vec<Permission> {
-    let read = |gvr: Gvr| Permission {
-        api_groups: vec![gvr.group.to_string()],
-        resources: vec![gvr.resource.to_string()],
-        verbs: vec!["list".to_owned(), "watch".to_owned()],
-    };
     let crds = (!manifest.custom_resource_definitions.is_empty()).then(crd_permission);
     shown(manifest)
         .into_iter()
         .flatten()
-        .map(read)
+        .map(|watched| watched.permission())
         .chain(manifest.permissions.iter().cloned())
         .chain(crds)
         .collect()
@@ -195,6 +228,7 @@ pub fn crd_permission() -> Permission {
         api_groups: vec![CRDS.group.to_string()],
         resources: vec![CRDS.resource.to_string()],
         verbs: vec!["create".to_owned(), "update".to_owned()],
+        ..Permission::default()
     }
 }
 
@@ -256,10 +290,14 @@ impl PluginAuthorizer {
             return namespaces.contains(a.namespace);
         }
 
-        // An in-process request for a cluster-scoped resource can name a namespace too.
+        namespaces.contains(a.namespace) && self.is_namespaced(a)
+    }
+
+    /// An in-process request for a cluster-scoped resource can name a namespace too.
+    fn is_namespaced(&self, a: &Attributes<'_>) -> bool {
         let api_version = format!("{}/{}", a.group, a.version);
         let gvr = Gvr::from_api_version(api_version.trim_start_matches('/'), a.resource);
-        namespaces.contains(a.namespace) && self.discovery.is_namespaced(&gvr) == Some(true)
+        self.discovery.is_namespaced(&gvr) == Some(true)
     }
 
     fn given(&self, user: &UserInfo) -> Vec<Arc<ActivePlugin>> {
@@ -281,8 +319,10 @@ impl Authorizer for PluginAuthorizer {
             return Decision::NoOpinion(String::new());
         }
         let is_event = a.resource == "events" && ["create", "patch", "update"].contains(&a.verb);
+        let namespace = if a.verb == "bind" || self.is_namespaced(a) { a.namespace } else { "" };
         let allows = |permissions: &[Permission]| {
-            grants(permissions).iter().any(|g| authorizes(g, a.verb, a.group, a.resource, a.subresource))
+            let grants = grants_for(permissions, namespace, a.name);
+            grants.iter().any(|g| authorizes(g, a.verb, a.group, a.resource, a.subresource))
         };
 
         // Events about cluster-scoped objects, such as the plugin's own Namespaces, are stored in `default`.
@@ -296,7 +336,9 @@ impl Authorizer for PluginAuthorizer {
     async fn rules(&self, user: &UserInfo, namespace: &str) -> (Vec<Value>, Vec<Value>, bool) {
         let mut given = self.given(user);
         given.retain(|plugin| plugin.namespaces().is_none_or(|namespaces| namespaces.contains(namespace)));
-        let rules = given.iter().flat_map(|p| p.grants.clone()).map(|p| json!(p)).collect();
+        let grants = given.iter().flat_map(|p| p.grants.clone());
+        let grants = grants.filter(|p| p.namespace.is_empty() || p.namespace == namespace);
+        let rules = grants.map(|p| json!(Permission { namespace: String::new(), ..p })).collect();
         (rules, Vec::new(), false)
     }
 }
@@ -331,6 +373,7 @@ mod tests {
             api_groups: vec!["apps".into()],
             resources: vec![resource.into()],
             verbs: verbs.iter().map(|v| (*v).to_owned()).collect(),
+            ..Permission::default()
         }
     }
 
@@ -378,7 +421,57 @@ mod tests {
 
     fn rule(groups: &[&str], resources: &[&str], verbs: &[&str]) -> Permission {
         let texts = |list: &[&str]| list.iter().map(|t| (*t).to_owned()).collect();
-        Permission { api_groups: texts(groups), resources: texts(resources), verbs: texts(verbs) }
+        Permission {
+            api_groups: texts(groups),
+            resources: texts(resources),
+            verbs: texts(verbs),
+            ..Permission::default()
+        }
+    }
+
+    #[tokio::test]
+    async fn a_limited_read_needs_a_grant_that_covers_it() {
+        let manifest = json!({
+            "manifestVersion": 1, "name": "m", "kind": "controller", "world": "orlop:handler/controller@1.0.0",
+            "controller": { "name": "m", "start": ["tick"] },
+            "queries": { "reads": [{ "apiVersion": "v1", "resource": "secrets", "namespace": "a", "name": "key" }] },
+        });
+        let manifest = Manifest::parse(manifest.to_string().as_bytes()).unwrap();
+        let grant = |namespace: &str, name: Option<&str>| Permission {
+            namespace: namespace.to_owned(),
+            resource_names: Vec::from_iter(name.map(str::to_owned)),
+            ..rule(&[""], &["secrets"], &["list", "watch"])
+        };
+        assert_eq!(needs(&manifest), [grant("a", Some("key"))]);
+
+        for (grant, is_enough) in [
+            (grant("a", Some("key")), true),
+            (grant("a", None), true),
+            (grant("", None), true),
+            (grant("b", Some("key")), false),
+            (grant("a", Some("other")), false),
+        ] {
+            let result = check_reads(&GrantsOnly, "m", &manifest, std::slice::from_ref(&grant)).await;
+            assert_eq!(result.is_ok(), is_enough, "{grant:?}");
+        }
+
+        // A later revision that reads more cannot use the grant.
+        let mut wider = manifest;
+        wider.queries.as_mut().unwrap().reads[0].name.clear();
+        assert!(check_reads(&GrantsOnly, "m", &wider, &[grant("a", Some("key"))]).await.is_err());
+    }
+
+    #[test]
+    fn names_are_intersected() {
+        let bind = |names: &[&str]| Permission {
+            resource_names: names.iter().map(|name| (*name).to_owned()).collect(),
+            ..rule(&["rbac.authorization.k8s.io"], &["clusterroles"], &["bind"])
+        };
+
+        assert_eq!(intersect(&[bind(&[])], &[bind(&["view"])]), [bind(&["view"])]);
+        assert_eq!(intersect(&[bind(&["view"])], &[bind(&[])]), [bind(&["view"])]);
+        assert_eq!(intersect(&[bind(&["view", "edit"])], &[bind(&["admin", "view"])]), [bind(&["view"])]);
+        assert_eq!(intersect(&[bind(&["view"])], &[bind(&["edit"])]), []);
     }
 
     #[test]

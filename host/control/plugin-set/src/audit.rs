@@ -22,6 +22,7 @@ pub fn needs(manifest: &Manifest, has_audit: bool) -> Vec<Permission> {
             api_groups: rule.api_groups.clone(),
             resources,
             verbs: VERBS.map(str::to_owned).into(),
+            ..Permission::default()
         };
         if is_write && !read.resources.is_empty() && !needs.contains(&read) {
             needs.push(read);

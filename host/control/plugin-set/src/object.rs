@@ -126,11 +126,11 @@ pub enum StageError {
     /// The plugin's user lacks a permission that it needs.
     #[error(
         "the plugin reads {} of API group \"{}\", which system:plugin:{object} may not {verb}{}",
-        .gvr.resource,
-        .gvr.group,
-        .denied.advice(.object, .gvr)
+        .watched.gvr.resource,
+        .watched.gvr.group,
+        .denied.advice(.object, .watched)
     )]
-    Forbidden { object: String, verb: &'static str, gvr: Box<Gvr>, denied: Denied },
+    Forbidden { object: String, verb: &'static str, watched: Box<crate::access::Watched>, denied: Denied },
     /// See the manager's `Prerequisites`.
     #[error("{0}")]
     Prerequisite(String),

@@ -242,6 +242,7 @@ pub(crate) async fn examine(
     objects::deleted_plugins(&values(Gvr::new("", "v1", "configmaps"), stranded, report).await, report);
     plugin_chunks(client, &plugins, report).await;
     crate::policies::admission(&plugins, report);
+    crate::policies::plugin_grants(&plugins, report);
     crate::policies::authorization(client, report).await;
     objects::policies("schedulerprofile", &values(ours("schedulerprofiles"), all(), report).await, report);
     objects::policies("pluginpolicy", &values(ours("pluginpolicies"), all(), report).await, report);

@@ -29,7 +29,7 @@ pub mod volumes;
 
 pub use exits::{Code, Failure};
 pub use finding::{Finding, Notice, Report, Severity};
-pub use policies::POLICY_FILE_PROBLEMS;
+pub use policies::{POLICY_FILE_PROBLEMS, binds_any_role};
 pub use ranges::Ranges;
 
 use notes::{Members, Note, Revision, Run};

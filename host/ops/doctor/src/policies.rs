@@ -3,6 +3,7 @@
 use crate::Report;
 use crate::cluster::condition;
 use orlop_apimachinery::Gvr;
+use orlop_apimachinery::json::list;
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::node_network::CONTROL_PLANE;
 use orlop_client::{ApiClient, ResourceRef, WriteOptions};
@@ -102,9 +103,56 @@ pub(crate) fn admission(plugins: &[Value], report: &mut Report) {
     }
 }
 
+/// Whether a Plugin both requests and is granted `bind` or `escalate` for roles that it does not name.
+#[must_use]
+pub fn binds_any_role(plugin: &Value) -> bool {
+    let covers_any_role = |rule: &Value| {
+        let has = |field: &str, wanted: &[&str]| {
+            list(&rule[field]).iter().any(|it| it == "*" || wanted.iter().any(|wanted| it == wanted))
+        };
+        has("apiGroups", &["rbac.authorization.k8s.io"])
+            && has("resources", &["roles", "clusterroles"])
+            && has("verbs", &["bind", "escalate"])
+            && list(&rule["resourceNames"]).is_empty()
+    };
+    [&plugin["spec"]["grants"], &plugin["status"]["needs"]]
+        .iter()
+        .all(|rules| list(rules).iter().any(covers_any_role))
+}
+
+/// Reports the plugins that can bind any role.
+pub(crate) fn plugin_grants(plugins: &[Value], report: &mut Report) {
+    for plugin in plugins.iter().filter(|plugin| binds_any_role(plugin)) {
+        let name = text(plugin, "/metadata/name");
+        let cause = "may bind any role, so whoever controls its input can become an administrator";
+        let remedy = format!(
+            "with `kubectl edit plugin {name}`, remove the verbs `bind` and `escalate` from spec.grants; then run \
+             `orlop plugin grant {name} --bind clusterrole/NAME` for the roles that it needs"
+        );
+        report.warning("dangerous-permission", &format!("plugin {name}"), cause, &remedy);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_plugin_that_can_bind_any_role_is_a_warning() {
+        let bind = |names: &[&str]| json!([{"apiGroups": ["rbac.authorization.k8s.io"], "resources": ["clusterroles"], "verbs": ["bind"], "resourceNames": names}]);
+        let all = json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]);
+
+        for (grants, needs, warnings) in [
+            (bind(&[]), bind(&[]), 1),
+            (all.clone(), bind(&[]), 1),
+            (bind(&["view"]), bind(&[]), 0),
+            (all, bind(&["view"]), 0),
+        ] {
+            let mut report = Report::default();
+            plugin_grants(&[json!({"spec": {"grants": grants}, "status": {"needs": needs}})], &mut report);
+            assert_eq!(report.findings.len(), warnings, "{grants} {needs}");
+        }
+    }
 
     #[test]
     fn a_built_in_check_that_is_off_is_a_warning() {

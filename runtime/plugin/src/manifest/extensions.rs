@@ -52,7 +52,7 @@ pub(super) fn check(manifest: &Manifest) -> Result<(), ManifestError> {
                 "must not be set with `queries`, which already provides the time",
             ));
         }
-        check_queries(queries)?;
+        check_queries(queries, kind)?;
     }
 
     if !manifest.metrics.is_empty() && !matches!(kind, Kind::Controller | Kind::Admission) {
@@ -72,7 +72,7 @@ pub(super) fn check(manifest: &Manifest) -> Result<(), ManifestError> {
     Ok(())
 }
 
-fn check_queries(queries: &DeclaredQueries) -> Result<(), ManifestError> {
+fn check_queries(queries: &DeclaredQueries, kind: Kind) -> Result<(), ManifestError> {
     check_len("queries.reads", queries.reads.len())?;
     let mut seen = HashSet::new();
     for (i, read) in queries.reads.iter().enumerate() {
@@ -83,6 +83,13 @@ fn check_queries(queries: &DeclaredQueries) -> Result<(), ManifestError> {
                 return Err(field(at, "must name one `apiVersion` and one `resource`"));
             }
         }
+        if read.is_limited() && kind != Kind::Controller {
+            return Err(field(at, "only a controller can limit a read to a namespace or a name"));
+        }
+        if !read.namespace.is_empty() && !names::dns1123_label(&read.namespace).is_empty() {
+            return Err(field(format!("{at}.namespace"), "must be the name of a namespace"));
+        }
+        check_text(&format!("{at}.name"), &read.name)?;
         check_texts(&format!("{at}.indexes"), &read.indexes)?;
         check_texts(&format!("{at}.fields"), &read.fields)?;
         if !seen.insert((&read.api_version, &read.resource)) {

@@ -177,6 +177,14 @@ fn queries_metrics_and_crds_are_checked() {
         (json!({ "queries": { "raeds": [] } }), "unknown field `raeds`"),
         (json!({ "queries": { "reads": [read("*")] } }), "queries.reads[0]: must name one"),
         (json!({ "queries": { "reads": [read("pods"), read("pods")] } }), "reads[1]: pods is declared twice"),
+        (
+            json!({ "permissions": [{ "apiGroups": [""], "resources": ["pods"], "verbs": ["patch"], "resourceNames": ["a"] }] }),
+            "permissions[0].resourceNames: is only for the verb `bind`",
+        ),
+        (
+            json!({ "permissions": [{ "apiGroups": [""], "resources": ["pods"], "verbs": ["patch"], "namespace": "a" }] }),
+            "permissions[0].namespace: is only for",
+        ),
         (json!({ "queries": { "endpoints": ["a/b"] } }), "queries.endpoints[0]: must be a DNS label"),
         (
             json!({ "metrics": [metric("a", &[])], "kind": "planner", "world": planner }),

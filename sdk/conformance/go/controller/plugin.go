@@ -52,6 +52,7 @@ func init() {
 	orlop.Reconcile(expire, workloads...).Labels("expires=true").Patches(workloads...).Deletes(workloads...).
 		Creates(kinds.Pod.Sub("eviction"))
 	orlop.Timer(census, "census", time.Minute).Reads(kinds.Service).Applies(kinds.ConfigMap).
+		Reads(kinds.Secret.Within("dns").Named("key")).Binds(kinds.ClusterRole.Named("view"), kinds.Role.Named("reader")).
 		Creates(kinds.Namespace, kinds.Role, kinds.RoleBinding, kinds.ClusterRole)
 }
 

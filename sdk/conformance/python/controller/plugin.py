@@ -148,7 +148,8 @@ def expire(obj: Object, ctx: Context) -> None:
 
 @plugin.timer(
     60,
-    reads=[kinds.Service],
+    reads=[kinds.Service, kinds.Secret.within("dns").named("key")],
+    binds=[kinds.ClusterRole.named("view"), kinds.Role.named("reader")],
     applies=[kinds.ConfigMap],
     creates=[kinds.Namespace, kinds.Role, kinds.RoleBinding, kinds.ClusterRole],
 )

@@ -155,7 +155,8 @@ plugin.timer(
   "census",
   "1m",
   {
-    reads: [kinds.Service],
+    reads: [kinds.Service, kinds.Secret.within("dns").named("key")],
+    binds: [kinds.ClusterRole.named("view"), kinds.Role.named("reader")],
     applies: [kinds.ConfigMap],
     creates: [kinds.Namespace, kinds.Role, kinds.RoleBinding, kinds.ClusterRole],
   },

@@ -3,14 +3,25 @@
 //! The checks know the cluster only through [`Author`], so a webhook can run them too.
 
 use async_trait::async_trait;
-use orlop_apimachinery::json::list;
+use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::{Gvr, Status, names};
 use orlop_auth::authz::{Attributes, Rule};
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
 
 /// The default of a Plugin's `spec.revisionHistoryLimit`.
 const DEFAULT_HISTORY: u64 = 10;
+
+/// An entry of `spec.grants`.
+#[derive(Deserialize)]
+struct Grant {
+    #[serde(flatten)]
+    rule: Rule,
+    /// Empty for all of the plugin's namespaces.
+    #[serde(default)]
+    namespace: String,
+}
 
 /// The user who writes a plugin. A method must fail if it cannot get an answer.
 #[async_trait]
@@ -113,6 +124,9 @@ impl PluginWrite<'_> {
             "adding namespaces"
         } else if list(&new["spec"]["endpoints"]).iter().any(|endpoint| !granted.contains(endpoint)) {
             "adding or changing an endpoint"
+        } else if external_source(new).is_some_and(|source| external_source(old) != Some(source)) {
+            // The masters would read any of their files, or connect to any host.
+            "loading its module from another file or repository"
         } else if history(new) > history(old).max(DEFAULT_HISTORY) {
             // Each revision can hold a module.
             "raising revisionHistoryLimit"
@@ -152,8 +166,17 @@ impl PluginWrite<'_> {
         Ok(namespaces(&self.revision(number).await?)?.is_none())
     }
 
-    /// Checks a plugin's grants in each of the namespaces, or else in the whole cluster.
-    async fn must_hold_in(&self, wanted: Vec<Rule>, namespaces: Option<Vec<&str>>) -> Result<(), Status> {
+    /// Checks each of a plugin's grants in its own namespace, or else in each of `namespaces`, or else in the whole cluster.
+    async fn must_hold_in(&self, grants: Vec<Grant>, namespaces: Option<Vec<&str>>) -> Result<(), Status> {
+        let mut by_namespace = BTreeMap::<String, Vec<Rule>>::new();
+        for Grant { rule, namespace } in grants {
+            by_namespace.entry(namespace).or_default().push(rule);
+        }
+
+        let wanted = by_namespace.remove("").unwrap_or_default();
+        for (namespace, rules) in &by_namespace {
+            self.author.must_hold(rules, namespace).await?;
+        }
         if wanted.is_empty() {
             return Ok(());
         }
@@ -183,7 +206,7 @@ impl PluginWrite<'_> {
 }
 
 /// Parses `spec.grants`.
-fn grants(object: &Value) -> Result<Vec<Rule>, Status> {
+fn grants(object: &Value) -> Result<Vec<Grant>, Status> {
     let Some(grants) = object.pointer("/spec/grants").filter(|g| !g.is_null()) else { return Ok(Vec::new()) };
     Vec::deserialize(grants).map_err(|e| {
         Status::bad_request(format!("spec.grants must be a list of rules as in a ClusterRole: {e}"))
@@ -215,9 +238,20 @@ fn adds_namespaces(old: &Value, new: Option<&[&str]>) -> bool {
     new.is_none_or(|new| new.iter().any(|namespace| !old.iter().any(|it| it == namespace)))
 }
 
+/// Returns the path of `source.file` and the repository of `source.image`, unless both are empty.
+fn external_source(object: &Value) -> Option<[&str; 2]> {
+    let source = &object["spec"]["source"];
+    let image = text(&source["image"]);
+
+    // A tag or a digest follows the last slash. A colon before it belongs to the scheme or the port.
+    let name = image.rfind('/').map_or(0, |slash| slash + 1);
+    let end = image[name..].find([':', '@']).map_or(image.len(), |offset| name + offset);
+    Some([text(&source["file"]), &image[..end]]).filter(|parts| *parts != ["", ""])
+}
+
 /// Whether a `PluginRevision` records its module as the content of a file or an image. The module would inherit any
 /// trust placed in that source.
 fn records_source_module(object: &Value) -> bool {
-    let has = |path: &str| object.pointer(path).and_then(Value::as_str).is_some_and(|text| !text.is_empty());
+    let has = |path: &str| object.pointer(path).and_then(Value::as_str).is_some_and(|it| !it.is_empty());
     has("/spec/module") && (has("/spec/source/file") || has("/spec/source/image"))
 }

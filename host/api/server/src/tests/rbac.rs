@@ -267,6 +267,8 @@ fn extending_a_confined_plugin_needs_the_permission_to_escalate() {
             |spec: Value| f.call(Caller::Admin, "PATCH", path, &as_jane, json!({"spec": spec}).to_string());
         let extensions = [
             json!({"endpoints": [{"name": "dns", "url": "https://dns.example"}]}),
+            json!({"source": {"inline": null, "file": "/srv/mine.wasm"}}),
+            json!({"source": {"inline": null, "file": null, "image": "oci://registry.example:5000/mine:1"}}),
             json!({"revisionHistoryLimit": 11}),
             json!({"revision": 1}),
             json!({"namespaces": ["kube-system"]}),
@@ -287,6 +289,30 @@ fn extending_a_confined_plugin_needs_the_permission_to_escalate() {
         }
         patch(json!({"namespaces": ["a"], "config": {}})).await.ok();
         patch(json!({"endpoints": []})).await.ok();
+
+        // The team can publish a new version in the repository that an administrator has chosen.
+        let image = |name: &str| json!({"source": {"inline": null, "image": format!("oci://registry.example:5000/{name}")}});
+        f.call(Caller::Admin, "PATCH", path, &as_jane[..1], json!({"spec": image("mine:1")}).to_string())
+            .await
+            .ok();
+        patch(image("mine:2")).await.ok();
+        patch(image("other:2")).await.refused(403);
+
+        // A grant for one namespace needs the permission there.
+        let rule = json!({"verbs": ["list"], "apiGroups": [""], "resources": ["secrets"]});
+        f.post(&format!("{RBAC}/clusterroles"), &json!({"metadata": {"name": "keys"}, "rules": [rule]}))
+            .await
+            .ok();
+        f.bind("default", "keys", "jane").await;
+        let grants = |namespace: &str| {
+            let mut rule = rule.clone();
+            rule["namespace"] = namespace.into();
+            json!({"grants": [rule]})
+        };
+        patch(grants("kube-system")).await.refused(403);
+        patch(grants("")).await.refused(403);
+        patch(grants("default")).await.ok();
+        patch(json!({"grants": null})).await.ok();
 
         allow("escalate").await;
         for spec in extensions {

@@ -31,6 +31,7 @@ pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {
 
 pub(super) async fn apply_module(args: ApplyArgs, wasm: Vec<u8>, found: Inspection) -> Result<Verdict> {
     ensure!(args.dry_run.is_some() || args.output.is_text(), "--output requires --dry-run");
+    ensure!(args.grant || !args.roles.is_set(), "--bind and --bind-any-role require --grant");
     let settings = settings(&args, &found)?;
     let image = args.image.as_deref().or(registry::reference(&args.file));
     let place = match (&args.at, image) {
@@ -105,7 +106,8 @@ fn print(args: &ApplyArgs, module: Module, mut settings: ApplySettings) -> Resul
 
     let needs = orlop_plugin_set::audit::needs(&found.manifest, settings.audit.enables(false));
     if args.grant {
-        settings.grants = needs;
+        args.roles.note_omission(&needs, &[]);
+        settings.grants = args.roles.select(needs)?;
     } else if !needs.is_empty() {
         eprintln!("note: the plugin needs permissions; --grant adds them to the object");
     }
@@ -158,8 +160,11 @@ async fn install(args: &ApplyArgs, module: Module, mut settings: ApplySettings) 
     if args.grant {
         let has_audit =
             settings.audit.enables(current.as_ref().is_some_and(|it| it.data["spec"]["audit"].is_object()));
+        let needs = orlop_plugin_set::audit::needs(&found.manifest, has_audit);
+        let granted = current.as_ref().and_then(|it| permissions::rules(it, "/spec/grants").ok());
+        args.roles.note_omission(&needs, &granted.unwrap_or_default());
         settings.grants =
-            permissions::requested(&client, &found.manifest, confined.as_deref(), has_audit).await?;
+            permissions::requested(&client, args.roles.select(needs)?, confined.as_deref()).await?;
     }
 
     if is_confined || settings.audit.enables(false) || !located.chunks.is_empty() {

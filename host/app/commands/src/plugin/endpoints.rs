@@ -4,6 +4,7 @@ mod flags;
 
 use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, field, get, items, plugins};
 use super::cluster::{TIMEOUT, wait};
+use super::delegation::BindFlags;
 use super::rbac::{self, Revisions};
 use super::{NameArgs, Verdict, permissions, spec};
 use anyhow::{Context, Result, bail, ensure};
@@ -20,6 +21,8 @@ pub(crate) struct GrantArgs {
     #[command(flatten)]
     endpoints: EndpointFlags,
     #[command(flatten)]
+    roles: BindFlags,
+    #[command(flatten)]
     pub(super) plugin: NameArgs,
 }
 
@@ -35,9 +38,10 @@ pub(crate) struct RevokeArgs {
 pub(super) async fn grant(args: GrantArgs) -> Result<Verdict> {
     let change = args.endpoints.to_change()?;
     if change == Change::Keep {
-        return permissions::grant(args.plugin).await;
+        return permissions::grant(args.plugin, &args.roles).await;
     }
 
+    ensure!(!args.roles.is_set(), "grant endpoints and roles in separate commands");
     ensure!(
         matches!(change, Change::Merge(_)),
         "--endpoint must be NAME=URL; set the endpoints of a cloud plugin with `orlop plugin apply`"

@@ -2,13 +2,13 @@
 
 use super::api::{discover, get, items, namespaces, number, plugins};
 use super::cluster::{TIMEOUT, patch, wait};
+use super::delegation::{BindFlags, covers_any_role, without_any_role};
 use super::rbac::{self, Revisions};
 use super::{NameArgs, Verdict};
 use anyhow::{Context, Result, ensure};
 use kube::core::DynamicObject;
 use kube::discovery::Scope;
 use orlop_apimachinery::UserInfo;
-use orlop_plugin::Manifest;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin_set::access;
 use serde_json::{Value, json};
@@ -18,11 +18,28 @@ pub(super) fn format_rule(rule: &Permission) -> String {
     let named: Vec<String> = pairs(rule)
         .map(|(group, resource)| format!("{resource}.{group}").trim_end_matches('.').to_owned())
         .collect();
-    format!("{} {}", rule.verbs.join(", "), named.join(", "))
+    let mut text = format!("{} {}", rule.verbs.join(", "), named.join(", "));
+    if !rule.resource_names.is_empty() {
+        text += &format!(" named {}", rule.resource_names.join(", "));
+    }
+    if !rule.namespace.is_empty() {
+        text += &format!(" in the namespace {}", rule.namespace);
+    }
+    text
+}
+
+/// Parses a list of rules in a Plugin.
+pub(super) fn rules(plugin: &DynamicObject, pointer: &str) -> serde_json::Result<Vec<Permission>> {
+    serde_json::from_value(items(plugin, pointer).into())
 }
 
 fn pairs(rule: &Permission) -> impl Iterator<Item = (&String, &String)> {
     rule.api_groups.iter().flat_map(|group| rule.resources.iter().map(move |resource| (group, resource)))
+}
+
+/// Returns a rule's `resourceNames`, or the empty name that stands for all objects.
+fn object_names(rule: &Permission) -> impl Iterator<Item = &str> {
+    rule.resource_names.iter().map(String::as_str).chain(rule.resource_names.is_empty().then_some(""))
 }
 
 /// Returns `spec.grants` with more rules added.
@@ -37,12 +54,12 @@ pub(super) fn joined(grants: &Value, more: &[Permission]) -> Value {
 }
 
 /// Cuts rules into one for each resource.
-fn split(rules: &[Permission]) -> Vec<Permission> {
+pub(super) fn split(rules: &[Permission]) -> Vec<Permission> {
     let each = rules.iter().flat_map(|rule| {
         pairs(rule).map(|(group, resource)| Permission {
             api_groups: vec![group.clone()],
             resources: vec![resource.clone()],
-            verbs: rule.verbs.clone(),
+            ..rule.clone()
         })
     });
     each.collect()
@@ -81,12 +98,10 @@ async fn reach(client: &kube::Client, rule: &Permission, is_confined: bool) -> R
 /// Returns the rules that `--grant` adds, and prints a note about each that it leaves out.
 pub(super) async fn requested(
     client: &kube::Client,
-    manifest: &Manifest,
+    needs: Vec<Permission>,
     namespaces: Option<&[&str]>,
-    has_audit: bool,
 ) -> Result<Vec<Permission>> {
     let is_confined = namespaces.is_some();
-    let needs = orlop_plugin_set::audit::needs(manifest, has_audit);
     let mut rules = Vec::new();
     for rule in if is_confined { split(&needs) } else { needs } {
         if reach(client, &rule, is_confined).await? == Reach::BeyondGrants {
@@ -141,16 +156,41 @@ pub(super) struct Missing {
     pub(super) grantable: Vec<Permission>,
     /// The cluster-scoped resources of a confined plugin.
     pub(super) cluster_scoped: Vec<Permission>,
+    /// The requests to bind any role, unless the operator has named some.
+    pub(super) any_role: Vec<Permission>,
 }
 
 pub(super) async fn missing(client: kube::Client, name: &str, plugin: &DynamicObject) -> Result<Missing> {
-    let rules = |pointer| serde_json::from_value::<Vec<Permission>>(items(plugin, pointer).into());
+    let needs = rules(plugin, "/status/needs")?;
+    let mut missing = lacking(client.clone(), name, plugin, &without_any_role(needs.clone())).await?;
+
+    let names_roles = |rule: &Permission| rule.verbs == ["bind"] && !rule.resource_names.is_empty();
+    if !rules(plugin, "/spec/grants")?.iter().any(names_roles) {
+        let wide: Vec<_> = needs.into_iter().filter(covers_any_role).collect();
+        missing.any_role = lacking(client, name, plugin, &wide).await?.grantable;
+        missing.any_role.retain(covers_any_role);
+        for rule in &mut missing.any_role {
+            let requested = std::mem::take(&mut rule.verbs);
+            let is_requested = |verb: &String| requested.iter().any(|it| it == verb || it == "*");
+            rule.verbs = ["bind", "escalate"].map(str::to_owned).into_iter().filter(is_requested).collect();
+        }
+    }
+    Ok(missing)
+}
+
+/// Returns the part of `needs` that the plugin lacks.
+async fn lacking(
+    client: kube::Client,
+    name: &str,
+    plugin: &DynamicObject,
+    needs: &[Permission],
+) -> Result<Missing> {
     let user = UserInfo::plugin(name);
-    let granted = access::grants(&rules("/spec/grants")?);
+    let grants = rules(plugin, "/spec/grants")?;
     let namespaces = namespaces(plugin);
 
     let mut missing = Missing::default();
-    for mut rule in split(&rules("/status/needs")?) {
+    for mut rule in split(needs) {
         let reach = reach(&client, &rule, namespaces.is_some()).await?;
         let applies = |grant: &[String], group: &String| match reach {
             Reach::BeyondGrants => false,
@@ -160,9 +200,11 @@ pub(super) async fn missing(client: kube::Client, name: &str, plugin: &DynamicOb
         let is_granted = |verb: &str| {
             pairs(&rule).all(|(group, whole)| {
                 let (resource, sub) = whole.split_once('/').unwrap_or((whole, ""));
-                granted
-                    .iter()
-                    .any(|it| applies(&it.api_groups, group) && it.allows(verb, group, resource, sub))
+                object_names(&rule).all(|name| {
+                    access::grants_for(&grants, &rule.namespace, name)
+                        .iter()
+                        .any(|it| applies(&it.api_groups, group) && it.allows(verb, group, resource, sub))
+                })
             })
         };
         let accepts_role_bindings =
@@ -190,11 +232,19 @@ async fn denied_verbs(
     let Some((group, whole)) = pairs(rule).next() else { return Ok(Vec::new()) };
     let (resource, sub) = whole.split_once('/').unwrap_or((whole, ""));
 
+    let own = [rule.namespace.as_str()];
+    let namespaces = if rule.namespace.is_empty() { namespaces } else { &own };
+    let mut objects = Vec::new();
+    for namespace in namespaces {
+        objects.extend(object_names(rule).map(|name| (namespace, name)));
+    }
+
     let mut denied = Vec::new();
     for verb in &rule.verbs {
-        for namespace in namespaces {
+        for (namespace, name) in &objects {
             let attributes = json!({
                 "verb": verb, "group": group, "resource": resource, "subresource": sub, "namespace": namespace,
+                "name": name,
             });
             if !may(client, user, attributes).await.context("cannot check the plugin's permissions")? {
                 denied.push(verb.clone());
@@ -230,11 +280,13 @@ fn ensure_unpinned(name: &str, plugin: &DynamicObject) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn grant(NameArgs { name, connection }: NameArgs) -> Result<Verdict> {
+pub(super) async fn grant(NameArgs { name, connection }: NameArgs, roles: &BindFlags) -> Result<Verdict> {
     let plugins = plugins(&connection).await?;
     let plugin = get(&plugins, &name).await?;
-    let Missing { grantable: mut missing, cluster_scoped } =
-        missing(plugins.clone().into_client(), &name, &plugin).await?;
+    let needs = rules(&plugin, "/status/needs")?;
+    roles.note_omission(&needs, &rules(&plugin, "/spec/grants")?);
+    let Missing { grantable: mut missing, cluster_scoped, .. } =
+        lacking(plugins.clone().into_client(), &name, &plugin, &roles.select(needs)?).await?;
     ensure!(
         cluster_scoped.is_empty(),
         "plugin.orlop.dev/{name} is confined to namespaces; first give the user system:plugin:{name} a \

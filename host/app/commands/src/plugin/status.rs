@@ -111,6 +111,10 @@ pub(super) async fn status(ShowArgs { plugin: args, output }: ShowArgs) -> Resul
                     format!("`orlop plugin grant {name}` grants these permissions in {place} namespaces"),
                 ),
                 (
+                    missing.any_role,
+                    format!("`orlop plugin grant {name} --bind clusterrole/NAME` lets it bind a role"),
+                ),
+                (
                     missing.cluster_scoped,
                     format!("these need a ClusterRoleBinding for the user system:plugin:{name}"),
                 ),

@@ -4,6 +4,7 @@ mod ingress;
 mod tenants;
 mod roles;
 mod apparmor;
+mod plugins;
 
 use anyhow::Result;
 use orlop_apimachinery::Gvr;
@@ -49,6 +50,7 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     warnings.extend(tenants::warnings(client).await?);
     warnings.extend(ingress::warnings(client).await?);
     warnings.extend(apparmor::warnings(client).await?);
+    warnings.extend(plugins::warnings(client).await?);
     Ok(warnings)
 }
 

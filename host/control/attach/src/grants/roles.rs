@@ -9,10 +9,10 @@ use orlop_apimachinery::json::text;
 use orlop_apimachinery::user::GROUP_PLUGINS;
 use orlop_plugin::{Kind, Manifest};
 use orlop_plugin_manager::finalizers::{self, Namespaces};
-use orlop_plugin_set::access::{Requests, grants};
+use orlop_plugin_set::access::{Requests, Watched, grants};
 use orlop_plugin_set::object::PluginSpec;
 use serde_json::{Value, json};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const GROUP: &str = "rbac.authorization.k8s.io";
 pub(super) const SECRETS_NAMESPACE: &str = "kube-system";
@@ -30,6 +30,8 @@ pub struct PluginRoles {
     pub(super) finalizing: Rules,
     /// For the host, which cannot run the plugin without them.
     pub(super) host: Rules,
+    /// Like `host`, for the reads that are limited to a namespace.
+    pub(super) reads: BTreeMap<String, Rules>,
     /// For the host's work on CRDs, audits, endpoints and finalizers, whose failures have their own place in the status.
     pub(super) optional: Rules,
     /// For the host, in [`SECRETS_NAMESPACE`].
@@ -59,8 +61,13 @@ impl PluginRoles {
     /// [`GrantsError::TooMany`]
     pub fn add(&mut self, manifest: &Manifest, spec: &PluginSpec) -> Result<(), GrantsError> {
         let requests = Requests::new(manifest, spec);
-        for gvr in &requests.reads {
-            self.host.add(READ, &gvr.group, &gvr.resource, None);
+        for Watched { gvr, namespace, name } in &requests.reads {
+            let rules = match namespace.as_str() {
+                "" => &mut self.host,
+                _ if self.namespaces.as_ref().is_some_and(|allowed| !allowed.contains(namespace)) => continue,
+                _ => self.reads.entry(namespace.clone()).or_default(),
+            };
+            rules.add(READ, &gvr.group, &gvr.resource, Some(name.as_str()).filter(|name| !name.is_empty()));
         }
 
         let is_scheduler_client = manifest
@@ -128,7 +135,10 @@ impl PluginRoles {
     /// Whether the plugin needs no RBAC objects.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        [&self.plugin, &self.host, &self.optional, &self.secrets].iter().all(|rules| rules.0.is_empty())
+        self.reads.is_empty()
+            && [&self.plugin, &self.host, &self.optional, &self.secrets]
+                .iter()
+                .all(|rules| rules.0.is_empty())
     }
 
     pub(super) fn plugin_role(&self) -> String {
@@ -137,6 +147,10 @@ impl PluginRoles {
 
     pub(super) fn host_role(&self) -> String {
         format!("orlop:host:{}", self.name)
+    }
+
+    pub(super) fn reads_role(&self) -> String {
+        format!("orlop:reads:{}", self.name)
     }
 
     /// The namespaces in which the plugin's role is bound. An empty name is the whole cluster.
@@ -151,6 +165,9 @@ impl PluginRoles {
         let finalizers = finalizers_group(&self.name);
         let user = json!({ "apiGroup": GROUP, "kind": "User", "name": host_user });
         let host = Rules(&self.host.0 | &self.optional.0);
+        let reads = self.reads.iter().flat_map(|(namespace, rules)| {
+            bound_role(&self.reads_role(), namespace, rules, &user, &[namespace])
+        });
 
         [
             bound_role(
@@ -162,6 +179,7 @@ impl PluginRoles {
             ),
             bound_role(&finalizers, "", &self.finalizing, &group(&finalizers), &[""]),
             bound_role(&self.host_role(), SECRETS_NAMESPACE, &self.secrets, &user, &[SECRETS_NAMESPACE]),
+            reads.collect(),
             bound_role(&self.host_role(), "", &host, &user, &[""]),
         ]
         .concat()

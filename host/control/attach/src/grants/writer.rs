@@ -93,7 +93,7 @@ impl std::fmt::Display for ObjectId {
 
 /// Returns the UID of the Plugin for which an RBAC object was written.
 pub(crate) fn owner(object: &Object) -> Option<&str> {
-    let plugin = ["orlop:plugin:", "orlop:host:", "orlop:finalizers:"]
+    let plugin = ["orlop:plugin:", "orlop:host:", "orlop:finalizers:", "orlop:reads:"]
         .iter()
         .find_map(|prefix| object.name().strip_prefix(prefix))?;
     let mut owners = object.meta().owner_references.iter();
@@ -121,17 +121,24 @@ impl Writer<'_> {
 
     async fn write_once(&self, mut roles: PluginRoles, changes: &mut Changes) -> Result<(), GrantsError> {
         let mut existing = self.read(&roles).await?;
+        let reads_role = roles.reads_role();
         if self.other_rules == OtherRules::Keep {
-            self.keep_rules(&existing, &roles.plugin_role(), &mut roles.plugin)?;
-            self.keep_rules(&existing, &roles.host_role(), &mut roles.host)?;
-            self.keep_rules(&existing, &finalizers_group(&roles.name), &mut roles.finalizing)?;
+            self.keep_rules(&existing, "", &roles.plugin_role(), &mut roles.plugin)?;
+            self.keep_rules(&existing, "", &roles.host_role(), &mut roles.host)?;
+            self.keep_rules(&existing, "", &finalizers_group(&roles.name), &mut roles.finalizing)?;
+            for (namespace, rules) in &mut roles.reads {
+                self.keep_rules(&existing, namespace, &reads_role, rules)?;
+            }
+            existing.retain(|id, _| id.name != reads_role || roles.reads.contains_key(&id.namespace));
         }
 
         for wanted in roles.objects(self.host_user) {
             let id = ObjectId::from_value(&wanted);
             match self.put(&id, wanted, existing.remove(&id)).await {
                 Ok(change) => changes.written.extend(change.map(|change| format!("{id} {change}"))),
-                Err(error) if id.gvr.resource == "rolebindings" && !is_race(&error) => {
+                Err(error)
+                    if (id.gvr.resource == "rolebindings" || id.name == reads_role) && !is_race(&error) =>
+                {
                     changes.skipped.push(error)
                 }
                 Err(error) => return Err(error),
@@ -152,6 +159,7 @@ impl Writer<'_> {
         for (name, namespace) in [
             (roles.plugin_role(), ""),
             (finalizers_group(&roles.name), ""),
+            (roles.reads_role(), ""),
             (roles.host_role(), SECRETS_NAMESPACE),
         ] {
             for gvr in &RESOURCES {
@@ -174,10 +182,12 @@ impl Writer<'_> {
     fn keep_rules(
         &self,
         existing: &BTreeMap<ObjectId, Arc<Object>>,
+        namespace: &str,
         name: &str,
         rules: &mut Rules,
     ) -> Result<(), GrantsError> {
-        let role = existing.get(&ObjectId::new(&Gvr::new(GROUP, "v1", "clusterroles"), "", name));
+        let resource = if namespace.is_empty() { "clusterroles" } else { "roles" };
+        let role = existing.get(&ObjectId::new(&Gvr::new(GROUP, "v1", resource), namespace, name));
         if let Some(role) = role.filter(|role| owner(role) == Some(self.plugin.uid())) {
             rules.add_rules(&role.value_at("rules"));
         }

@@ -312,13 +312,28 @@ async fn wait_until_cached(
     id: &ObjectId,
     revision: Option<u64>,
 ) -> Result<(), ApiError> {
-    let Some(shared) = controller.caches.existing(&id.gvr) else { return Ok(()) };
+    let limited = controller.caches.limited(&id.gvr).into_iter();
+    let limited = limited.filter(|(read, _)| read.covers(&id.namespace, &id.name)).map(|(_, shared)| shared);
+
+    let caches: Vec<_> = controller.caches.existing(&id.gvr).into_iter().chain(limited).collect();
+    for shared in caches {
+        wait_for_write(controller, &shared, id, revision).await?;
+    }
+    Ok(())
+}
+
+async fn wait_for_write(
+    controller: &Controller,
+    shared: &crate::cache::Shared,
+    id: &ObjectId,
+    revision: Option<u64>,
+) -> Result<(), ApiError> {
     if let Some(revision) = revision {
         shared.cache.reached(revision).await;
         return Ok(());
     }
 
-    match controller.catch_up(&shared, &Filter::named(&id.namespace, &id.name)).await {
+    match controller.catch_up(shared, &Filter::named(&id.namespace, &id.name)).await {
         // A plan can name an invalid object, or one outside its namespaces.
         Err(ApiError::Status(status)) if matches!(status.code, 400 | 403 | 404 | 405 | 422) => Ok(()),
         result => result,

@@ -32,6 +32,8 @@ pub(super) enum ReadError {
     UndeclaredIndex(String),
     #[error("the namespace is outside the plugin's spec.namespaces")]
     Confined,
+    #[error("the plugin may read only {0}, as its `reads` declare")]
+    OutsideDeclared(String),
     #[error("a get of {0} needs a namespace")]
     NoNamespace(Gvr),
     #[error("invalid labelSelector: {0}")]
@@ -53,7 +55,7 @@ pub(super) struct Source {
     pub(super) shared: Arc<Shared>,
     pub(super) dependents: Dependents,
     pub(super) comparison: Comparison,
-    indexes: Vec<String>,
+    declared: Read,
     /// `None` for whole objects.
     fields: Option<Paths>,
     sync_deadline: Instant,
@@ -62,7 +64,7 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn start(read: &Read, caches: &Caches, tracker: Arc<Tracker>) -> Self {
-        let shared = caches.resource(&Gvr::from_api_version(&read.api_version, &read.resource));
+        let shared = caches.for_read(read);
         for path in &read.indexes {
             shared.ensure_index(&IndexKind::Scalars(path.clone()));
         }
@@ -93,7 +95,7 @@ impl Source {
             comparison: fields
                 .as_deref()
                 .map_or(Comparison::Whole, |it| Comparison::Fields(Paths::new(it).into())),
-            indexes: read.indexes.clone(),
+            declared: read.clone(),
             fields: fields.as_deref().map(passed_paths),
             sync_deadline: Instant::now() + SYNC_TIMEOUT,
         }
@@ -127,7 +129,8 @@ impl Source {
         if list.namespace.len() + list.label_selector.len() + index_bytes > MAX_FILTER_BYTES {
             return Err(ReadError::TooLong);
         }
-        if let Some(index) = list.index.as_ref().filter(|index| !self.indexes.contains(&index.path)) {
+        if let Some(index) = list.index.as_ref().filter(|index| !self.declared.indexes.contains(&index.path))
+        {
             return Err(ReadError::UndeclaredIndex(index.path.clone()));
         }
 
@@ -148,6 +151,9 @@ impl Source {
     ) -> Result<&'q str, ReadError> {
         let gvr = &self.shared.gvr;
         let namespace = if controller.caches.served().is_cluster_scoped(gvr) { "" } else { namespace };
+        if !self.declared.covers(namespace, name) {
+            return Err(ReadError::OutsideDeclared(self.declared.describe()));
+        }
 
         match &controller.spec.namespaces {
             Some(allowed) if !confinement::is_readable(allowed, ResourceRef::new(gvr, namespace, name)) => {
@@ -164,8 +170,7 @@ impl Source {
         if !is_served && shared.cache.is_empty() && !controller.cluster_caches.is_defined(&shared.gvr) {
             return Err(ReadError::NotServed(shared.gvr.clone()));
         }
-        if !is_served || shared.cache.resource_version() == 0 || controller.is_interrupted(&shared.gvr).await
-        {
+        if !is_served || shared.cache.resource_version() == 0 || controller.is_interrupted(shared).await {
             return Err(ReadError::NotSynced(shared.gvr.clone()));
         }
         Ok(())

@@ -1,9 +1,7 @@
 //! The API requests that running a revision takes, for an API server that knows nothing about plugins.
 
-use super::{needs, shown};
-use crate::access::both;
+use super::{Watched, intersect, needs, shown};
 use crate::object::PluginSpec;
-use orlop_apimachinery::Gvr;
 use orlop_controller_manager::Declaration;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Kind, Manifest};
@@ -14,7 +12,7 @@ pub struct Requests {
     /// What its grants let the plugin's own user do, apart from Events.
     pub granted: Vec<Permission>,
     /// The resources that the host reads for it.
-    pub reads: BTreeSet<Gvr>,
+    pub reads: BTreeSet<Watched>,
     /// The part of `granted` that can remove a finalizer from an object that it watches.
     pub finalizing: Vec<Permission>,
     /// What else the host reads for its audit, if it has one.
@@ -33,12 +31,13 @@ impl Requests {
             shown(manifest).into_iter().flatten().filter(|_| manifest.kind != Kind::Scheduler).collect();
         let declaration =
             manifest.controller.as_ref().and_then(|section| Declaration::parse(&section.0).ok());
-        reads.extend(declaration.iter().flat_map(Declaration::auxiliary_resources));
+        reads.extend(declaration.iter().flat_map(Declaration::auxiliary_resources).map(Watched::all));
 
-        let writes = reads.iter().filter(|_| declaration.is_some()).map(|gvr| Permission {
+        let writes = reads.iter().filter(|_| declaration.is_some()).map(|Watched { gvr, .. }| Permission {
             api_groups: vec![gvr.group.to_string()],
             resources: vec![gvr.resource.to_string(), format!("{}/status", gvr.resource)],
             verbs: vec!["patch".to_owned(), "update".to_owned()],
+            ..Permission::default()
         });
         let finalizing = intersect(&writes.collect::<Vec<_>>(), &granted);
 
@@ -50,13 +49,6 @@ impl Requests {
         });
         Self { granted, reads, finalizing, audit }
     }
-}
-
-fn intersect(requested: &[Permission], granted: &[Permission]) -> Vec<Permission> {
-    let rules = both(requested, granted).into_iter();
-    rules
-        .map(|it| Permission { api_groups: it.api_groups, resources: it.resources, verbs: it.verbs })
-        .collect()
 }
 
 /// The host deletes a collection by listing it and deleting each object.

@@ -27,6 +27,17 @@ impl Access for Reviews {
         gvr: &Gvr,
         namespace: &str,
     ) -> Result<bool, ApiError> {
+        self.allows_named(user, verb, gvr, namespace, "").await
+    }
+
+    async fn allows_named(
+        &self,
+        user: &UserInfo,
+        verb: &str,
+        gvr: &Gvr,
+        namespace: &str,
+        name: &str,
+    ) -> Result<bool, ApiError> {
         let review = json!({
             "apiVersion": "authorization.k8s.io/v1",
             "kind": "SubjectAccessReview",
@@ -35,7 +46,7 @@ impl Access for Reviews {
                 "groups": user.groups,
                 "resourceAttributes": {
                     "verb": verb, "group": gvr.group, "version": gvr.version, "resource": gvr.resource,
-                    "namespace": namespace,
+                    "namespace": namespace, "name": name,
                 },
             },
         });

@@ -29,6 +29,8 @@ const SEED: &str = "orlop-golden-test";
 enum Refusal {
     #[error("{0} is not declared in the manifest's `queries`")]
     Undeclared(String),
+    #[error("the plugin may read only {0}, as its `reads` declare")]
+    OutsideDeclared(String),
     #[error("invalid query: {0}")]
     Invalid(String),
     #[error("a dry run cannot send a {0} request")]
@@ -197,6 +199,10 @@ impl<'a> Rounds<'a> {
     fn get(&self, declared: &DeclaredQueries, query: &Get) -> Result<Value, Refusal> {
         let read = read(declared, &query.api_version, &query.resource)?;
         let Get { api_version, resource, namespace, name } = query;
+        if !read.covers(namespace, name) {
+            return Err(Refusal::OutsideDeclared(read.describe()));
+        }
+
         let written = self.changes.get([api_version, resource, namespace, name]);
         let found = written.or_else(|| self.fixtures.get(api_version, resource, namespace, name));
         found.filter(|object| !object.is_null()).map_or(Ok(Value::Null), |object| project(read, object))
@@ -204,6 +210,9 @@ impl<'a> Rounds<'a> {
 
     fn list(&self, declared: &DeclaredQueries, query: &List) -> Result<Value, Refusal> {
         let read = read(declared, &query.api_version, &query.resource)?;
+        if !read.covers(&query.namespace, "") {
+            return Err(Refusal::OutsideDeclared(read.describe()));
+        }
         let selector =
             Selector::parse(&query.label_selector).map_err(|error| Refusal::Invalid(error.to_string()))?;
 

@@ -63,7 +63,8 @@ fn declare(plugin: &mut Controller<Settings>) {
         .creates(&[kinds::POD.sub("eviction")]);
     plugin
         .timer("census", Duration::from_secs(60), census)
-        .reads(&[kinds::SERVICE])
+        .reads(&[kinds::SERVICE, kinds::SECRET.within("dns").named("key")])
+        .binds(&[kinds::CLUSTER_ROLE.named("view"), kinds::ROLE.named("reader")])
         .applies(&[kinds::CONFIG_MAP])
         .creates(&[kinds::NAMESPACE, kinds::ROLE, kinds::ROLE_BINDING, kinds::CLUSTER_ROLE]);
 }

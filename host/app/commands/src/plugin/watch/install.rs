@@ -226,7 +226,7 @@ impl<'a> Installation<'a> {
         let settings = ApplySettings {
             config: new_config,
             endpoints: if endpoints == self.endpoints { Change::Keep } else { endpoints.clone() },
-            grants: access::needs(&inspection.manifest),
+            grants: crate::plugin::delegation::without_any_role(access::needs(&inspection.manifest)),
             finalizers: Some(FinalizerAction::Remove),
             dev_project: Some(project_id(self.project)),
             ..ApplySettings::default()

@@ -1,0 +1,109 @@
+//! Names the plugins that have too wide a grant, or that rely on an exception which this release removes.
+
+use anyhow::Result;
+use orlop_apimachinery::Gvr;
+use orlop_apimachinery::json::{list, text};
+use orlop_client::{ApiClient, HttpsClient, ListOptions, ResourceRef};
+use orlop_plugin::manifest::Permission;
+use orlop_plugin_set::access;
+use orlop_plugin_set::object::PLUGINS;
+use serde::Deserialize;
+use serde_json::Value;
+use std::collections::BTreeSet;
+
+static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
+
+pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
+    let plugins = client.list(&PLUGINS, &ListOptions::default()).await?.items;
+    let plugins: Vec<_> = plugins.iter().map(|plugin| plugin.to_value()).collect();
+    let mut warnings: Vec<_> =
+        plugins.iter().flat_map(|it| any_role(it).into_iter().chain(claims(it))).collect();
+
+    let endpoints = plugins.iter().flat_map(|plugin| list(&plugin["spec"]["endpoints"]));
+    let names: BTreeSet<_> = endpoints.map(|endpoint| text(&endpoint["secretName"])).collect();
+    for name in names.into_iter().filter(|name| !name.is_empty()) {
+        match client.get(ResourceRef::new(&SECRETS, "kube-system", name)).await {
+            Ok(secret) => warnings.extend(credentials(&secret.to_value(), &plugins)),
+            Err(error) if error.is_not_found() => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(warnings)
+}
+
+fn any_role(plugin: &Value) -> Option<String> {
+    orlop_doctor::binds_any_role(plugin).then(|| {
+        format!(
+            "plugin {0}: it can bind any role. It keeps that grant, and `orlop doctor` will warn.\n  After the upgrade, \
+             remove `bind` and `escalate` from its spec.grants, and run `orlop plugin grant {0} --bind clusterrole/NAME`",
+            text(&plugin["metadata"]["name"])
+        )
+    })
+}
+
+/// Only the plugin's code shows which part of the status it writes, so this names each one that could be affected.
+fn claims(plugin: &Value) -> Option<String> {
+    let needs = access::grants(&Vec::<Permission>::deserialize(&plugin["status"]["needs"]).ok()?);
+    let writes_status = needs.iter().any(|rule| {
+        ["patch", "update"]
+            .iter()
+            .any(|verb| rule.allows(verb, "resource.k8s.io", "resourceclaims", "status"))
+    });
+
+    (writes_status && plugin["spec"]["source"]["builtin"].is_null()).then(|| {
+        format!(
+            "plugin {0}: `resourceclaims/status` will no longer let it change allocations, reservations or the status of \
+             devices.\n  If it does, bind the user system:plugin:{0} to a ClusterRole with `patch` and `update` on \
+             resourceclaims/binding, or with `arbitrary-node:patch` and `arbitrary-node:update` on resourceclaims/driver",
+            text(&plugin["metadata"]["name"])
+        )
+    })
+}
+
+fn credentials(secret: &Value, plugins: &[Value]) -> Option<String> {
+    orlop_gateway::plugins_key_patch(secret, plugins)?;
+
+    let name = text(&secret["metadata"]["name"]);
+    Some(if secret["immutable"] == true {
+        format!(
+            "secret kube-system/{name}: its cloud plugins will stop, because it is immutable and lacks the key \
+             `plugins`.\n  Create it again with that key, which lists the names of their Plugin objects"
+        )
+    } else {
+        format!(
+            "secret kube-system/{name}: cloud plugins will need its key `plugins`. The upgrade lists those that use it \
+             now.\n  If a tool manages the Secret, add the key there too"
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn custom_writers_of_a_claims_status_are_named() {
+        let plugin = |resource: &str, source: Value| {
+            let needs =
+                json!([{"apiGroups": ["resource.k8s.io"], "resources": [resource], "verbs": ["patch"]}]);
+            json!({"metadata": {"name": "gpus"}, "spec": {"source": source}, "status": {"needs": needs}})
+        };
+
+        assert!(claims(&plugin("resourceclaims/status", json!({}))).unwrap().contains("system:plugin:gpus"));
+        assert_eq!(claims(&plugin("resourceclaims", json!({}))), None);
+        assert_eq!(claims(&plugin("resourceclaims/status", json!({"builtin": "DynamicResources"}))), None);
+    }
+
+    #[test]
+    fn a_secret_that_no_migration_can_change_needs_the_operator() {
+        let plugins =
+            [json!({"metadata": {"name": "cloud"}, "spec": {"endpoints": [{"secretName": "key"}]}})];
+        let mut secret =
+            json!({"metadata": {"namespace": "kube-system", "name": "key"}, "data": {"hosts": "YQ=="}});
+        assert!(credentials(&secret, &plugins).unwrap().contains("The upgrade lists"));
+
+        secret["immutable"] = true.into();
+        assert!(credentials(&secret, &plugins).unwrap().contains("will stop"));
+    }
+}
