@@ -4,6 +4,7 @@
 //! prints them beforehand, and the first master of the new release writes them. The number of the last migration is
 //! recorded on the namespace `kube-system`, which cannot be deleted, so a removed setting does not return.
 
+mod cloud_credentials;
 mod ingress_hosts;
 pub mod pod_security;
 
@@ -23,15 +24,17 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 enum Migration {
     PodSecurity = 1,
     IngressHosts = 2,
+    CloudCredentials = 3,
 }
 
 impl Migration {
-    const ALL: [Self; 2] = [Self::PodSecurity, Self::IngressHosts];
+    const ALL: [Self; 3] = [Self::PodSecurity, Self::IngressHosts, Self::CloudCredentials];
 
     async fn settings(self, client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
         match self {
             Self::PodSecurity => pod_security::settings(client).await,
             Self::IngressHosts => ingress_hosts::settings(client).await,
+            Self::CloudCredentials => cloud_credentials::settings(client).await,
         }
     }
 }

@@ -19,7 +19,6 @@ mod images;
 mod keyed;
 mod limiter;
 mod message;
-mod migration;
 mod outbound;
 mod redaction;
 mod retry_after;
@@ -32,7 +31,6 @@ pub use gateway::Gateway;
 pub use health::Problem;
 pub use images::{challenge, cosign};
 pub use message::{Request, Response};
-pub use migration::plugins_key_patch;
 
 #[cfg(test)]
 mod tests;

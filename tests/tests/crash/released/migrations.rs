@@ -3,7 +3,7 @@
 use anyhow::{Result, ensure};
 use orlop_tests::Cluster;
 
-const LAST: &str = "2";
+const LAST: &str = "3";
 const RECORD: &str = r"{.metadata.annotations.orlop\.dev/migrations}";
 const LEVEL: &str = r"{.metadata.labels.pod-security\.kubernetes\.io/enforce}";
 const HOSTS: &str = r"{.metadata.annotations.orlop\.dev/allowed-hosts}";
@@ -28,6 +28,21 @@ spec:
     )
 }
 
+/// A cloud plugin whose Secret lacks the key `plugins`.
+const CLOUD: &str = "
+apiVersion: v1
+kind: Secret
+metadata: {name: cloud, namespace: kube-system}
+stringData: {token: example, hosts: cloud.example}
+---
+apiVersion: orlop.dev/v1
+kind: Plugin
+metadata: {name: cloud}
+spec:
+  source: {file: /missing.wasm}
+  endpoints: [{url: 'https://cloud.example/', secretName: cloud}]
+";
+
 pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
     c.wait_for(&["namespace", "kube-system"], RECORD, LAST)?;
     ensure!(c.jsonpath(&["namespace", "kept"], LEVEL)?.is_empty());
@@ -41,6 +56,7 @@ pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
     let binding =
         "-n operator create rolebinding runner --clusterrole=edit --serviceaccount=operator:default";
     c.kubectl(&binding.split(' ').collect::<Vec<_>>())?;
+    c.apply(CLOUD)?;
     c.kubectl(&["annotate", "namespace", "kube-system", "orlop.dev/migrations-"])?;
     c.restart()?;
     c.wait_for(&["namespace", "kube-system"], RECORD, LAST)?;
@@ -48,5 +64,8 @@ pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
     let settings = format!("{{range .items[*]}}{LEVEL},{HOSTS};{{end}}");
     let written = c.jsonpath(&["namespace", "chart", "operator"], &settings)?;
     ensure!(written == ",shop.example;privileged,shop.example;", "{written}");
+
+    let plugins = c.jsonpath(&["-n", "kube-system", "secret/cloud"], "{.data.plugins}")?;
+    ensure!(plugins == "Y2xvdWQ=", "{plugins} is not `cloud`");
     Ok(())
 }

@@ -1,10 +1,10 @@
 //! Names what the defaults of this release change in a cluster that still runs the previous one.
 
-mod ingress;
-mod tenants;
-mod roles;
 mod apparmor;
+mod ingress;
 mod plugins;
+mod roles;
+mod tenants;
 
 use anyhow::Result;
 use orlop_apimachinery::Gvr;
@@ -33,8 +33,6 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
         Err(error) => return Err(error.into()),
     };
 
-    warnings.extend(roles::warnings(client).await?);
-
     for class in client.list(&CLASSES, &ListOptions::default()).await?.items {
         let deletes =
             class.value_at("provisioner") == PROVISIONER && class.value_at("reclaimPolicy") == "Delete";
@@ -51,6 +49,10 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     warnings.extend(ingress::warnings(client).await?);
     warnings.extend(apparmor::warnings(client).await?);
     warnings.extend(plugins::warnings(client).await?);
+    warnings.extend(roles::warnings(client).await?);
+
+    let settings = orlop_roles::migrations::preview(client).await?;
+    warnings.extend(settings.into_iter().map(|setting| setting.description));
     Ok(warnings)
 }
 

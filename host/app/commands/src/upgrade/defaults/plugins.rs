@@ -1,34 +1,18 @@
 //! Names the plugins that have too wide a grant, or that rely on an exception which this release removes.
 
 use anyhow::Result;
-use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::{list, text};
-use orlop_client::{ApiClient, HttpsClient, ListOptions, ResourceRef};
+use orlop_apimachinery::json::text;
+use orlop_client::{ApiClient, HttpsClient, ListOptions};
 use orlop_plugin::manifest::Permission;
 use orlop_plugin_set::access;
 use orlop_plugin_set::object::PLUGINS;
 use serde::Deserialize;
 use serde_json::Value;
-use std::collections::BTreeSet;
-
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let plugins = client.list(&PLUGINS, &ListOptions::default()).await?.items;
-    let plugins: Vec<_> = plugins.iter().map(|plugin| plugin.to_value()).collect();
-    let mut warnings: Vec<_> =
-        plugins.iter().flat_map(|it| any_role(it).into_iter().chain(claims(it))).collect();
-
-    let endpoints = plugins.iter().flat_map(|plugin| list(&plugin["spec"]["endpoints"]));
-    let names: BTreeSet<_> = endpoints.map(|endpoint| text(&endpoint["secretName"])).collect();
-    for name in names.into_iter().filter(|name| !name.is_empty()) {
-        match client.get(ResourceRef::new(&SECRETS, "kube-system", name)).await {
-            Ok(secret) => warnings.extend(credentials(&secret.to_value(), &plugins)),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error.into()),
-        }
-    }
-    Ok(warnings)
+    let plugins = plugins.iter().map(|plugin| plugin.to_value());
+    Ok(plugins.flat_map(|plugin| any_role(&plugin).into_iter().chain(claims(&plugin))).collect())
 }
 
 fn any_role(plugin: &Value) -> Option<String> {
@@ -60,23 +44,6 @@ fn claims(plugin: &Value) -> Option<String> {
     })
 }
 
-fn credentials(secret: &Value, plugins: &[Value]) -> Option<String> {
-    orlop_gateway::plugins_key_patch(secret, plugins)?;
-
-    let name = text(&secret["metadata"]["name"]);
-    Some(if secret["immutable"] == true {
-        format!(
-            "secret kube-system/{name}: its cloud plugins will stop, because it is immutable and lacks the key \
-             `plugins`.\n  Create it again with that key, which lists the names of their Plugin objects"
-        )
-    } else {
-        format!(
-            "secret kube-system/{name}: cloud plugins will need its key `plugins`. The upgrade lists those that use it \
-             now.\n  If a tool manages the Secret, add the key there too"
-        )
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -93,17 +60,5 @@ mod tests {
         assert!(claims(&plugin("resourceclaims/status", json!({}))).unwrap().contains("system:plugin:gpus"));
         assert_eq!(claims(&plugin("resourceclaims", json!({}))), None);
         assert_eq!(claims(&plugin("resourceclaims/status", json!({"builtin": "DynamicResources"}))), None);
-    }
-
-    #[test]
-    fn a_secret_that_no_migration_can_change_needs_the_operator() {
-        let plugins =
-            [json!({"metadata": {"name": "cloud"}, "spec": {"endpoints": [{"secretName": "key"}]}})];
-        let mut secret =
-            json!({"metadata": {"namespace": "kube-system", "name": "key"}, "data": {"hosts": "YQ=="}});
-        assert!(credentials(&secret, &plugins).unwrap().contains("The upgrade lists"));
-
-        secret["immutable"] = true.into();
-        assert!(credentials(&secret, &plugins).unwrap().contains("will stop"));
     }
 }

@@ -1,11 +1,10 @@
-//! Names the objects that tenants can no longer create, and the settings that the migrations will write.
+//! Names the objects that tenants can no longer create.
 
 use anyhow::Result;
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, HttpsClient, ListOptions};
 use orlop_pod_security::ENFORCE_LABEL;
-use orlop_roles::migrations::pod_security::Affected;
-use orlop_roles::migrations::{pod_security, preview};
+use orlop_roles::migrations::pod_security::{self, Affected};
 
 static SERVICES: Gvr = Gvr::new("", "v1", "services");
 
@@ -30,7 +29,5 @@ pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
             ));
         }
     }
-
-    warnings.extend(preview(client).await?.into_iter().map(|setting| setting.description));
     Ok(warnings)
 }
