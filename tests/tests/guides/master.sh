@@ -178,7 +178,7 @@ in_force() {
 }
 apply configure#scheduler-profiles.2 CheapNodes=Guard
 in_force schedulerprofile/default-scheduler
-for name in configure#the-plugin-policy configure#the-plugin-policy.2 security#hardening; do
+for name in configure#the-plugin-policy configure#the-plugin-policy.2; do
     apply $name
     in_force pluginpolicy/default
 done

@@ -156,6 +156,22 @@ pub fn evaluate(standard: Standard, pod: &Value) -> Vec<Violation> {
     found
 }
 
+/// Returns what a tenant's pod violates in a namespace without a level: `baseline`, and a check of NFS volumes.
+///
+/// The node mounts an NFS volume from a reserved port, so the server believes whichever UID the pod chooses. A tenant
+/// must therefore get an export through a PersistentVolume.
+pub fn evaluate_for_tenant(pod: &Value) -> Vec<Violation> {
+    let mut found = evaluate(Standard { level: Level::Baseline, version: Version::LATEST }, pod);
+    found.extend(baseline::volumes_of_type(Pod(pod), "nfs"));
+    found
+}
+
+/// Returns the strictest level that allows a pod which [`evaluate_for_tenant`] has rejected.
+pub fn level_allowing(pod: &Value) -> Level {
+    let baseline = Standard { level: Level::Baseline, version: Version::LATEST };
+    if evaluate(baseline, pod).is_empty() { Level::Baseline } else { Level::Privileged }
+}
+
 /// `hostPort (container "a" uses hostPort 80), privileged (…)`
 pub fn details(found: &[Violation]) -> String {
     let all: Vec<String> = found.iter().map(|v| format!("{} ({})", v.reason, v.detail)).collect();

@@ -63,16 +63,21 @@ impl Standard {
     pub const PRIVILEGED: Self = Self { level: Level::Privileged, version: Version::LATEST };
 }
 
+impl fmt::Display for Level {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Privileged => "privileged",
+            Self::Baseline => "baseline",
+            Self::Restricted => "restricted",
+        })
+    }
+}
+
 impl fmt::Display for Standard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let level = match self.level {
-            Level::Privileged => "privileged",
-            Level::Baseline => "baseline",
-            Level::Restricted => "restricted",
-        };
         match self.version.0 {
-            None => write!(f, "{level}:latest"),
-            Some(minor) => write!(f, "{level}:v1.{minor}"),
+            None => write!(f, "{}:latest", self.level),
+            Some(minor) => write!(f, "{}:v1.{minor}", self.level),
         }
     }
 }

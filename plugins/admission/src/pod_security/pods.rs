@@ -39,19 +39,30 @@ fn default_tenant<'r>(config: &Config, request: &'r Request) -> Option<&'r str> 
 
 /// Returns the denial of a pod or template that violates the enforced level.
 fn denial(config: &Config, request: &Request, enforce: Standard, pod: &Value) -> Option<Response> {
-    let found = checks::evaluate(enforce, pod);
+    let tenant = default_tenant(config, request);
+    let found =
+        if tenant.is_some() { checks::evaluate_for_tenant(pod) } else { checks::evaluate(enforce, pod) };
     if found.is_empty() {
         return None;
     }
 
-    let mut why = format!("violates PodSecurity \"{enforce}\": {}", checks::details(&found));
-    if let Some(tenant) = default_tenant(config, request) {
-        why += &format!(
-            ". This level applies because {tenant} is not a cluster administrator (annotation {TENANT}). An administrator \
-             can allow such pods with `kubectl label namespace {} {ENFORCE_LABEL}=privileged`",
-            request.namespace
-        );
-    }
+    let details = checks::details(&found);
+    let Some(tenant) = tenant else {
+        return Some(Response::deny(
+            request.forbidden(&format!("violates PodSecurity \"{enforce}\": {details}")),
+        ));
+    };
+
+    let level = checks::level_allowing(pod);
+    let violated = match level {
+        Level::Privileged => format!("PodSecurity \"{enforce}\": {details}"),
+        _ => format!("the default for tenants: {details} must come from a PersistentVolumeClaim"),
+    };
+    let why = format!(
+        "violates {violated}. This applies because {tenant} is not a cluster administrator (annotation {TENANT}). An \
+         administrator can allow such pods with `kubectl label namespace {} {ENFORCE_LABEL}={level}`",
+        request.namespace
+    );
     Some(Response::deny(request.forbidden(&why)))
 }
 
@@ -246,6 +257,19 @@ mod tests {
         assert!(!is_denied("{}", of_jane(pod()), json!({ENFORCE_LABEL: "privileged"})));
         assert!(!is_denied(r#"{"defaults": {"enforce": "privileged"}}"#, of_jane(pod()), Value::Null));
         assert!(!is_denied(r#"{"exemptions": {"namespaces": ["shop"]}}"#, of_jane(pod()), Value::Null));
+    }
+
+    #[test]
+    fn a_tenant_cannot_name_an_nfs_export() {
+        let volumes = json!([{"name": "homes", "nfs": {"server": "files.example", "path": "/home"}}]);
+        let pod = json!({"metadata": {}, "spec": {"volumes": volumes}});
+        let verdict = |pod: Value, labels: Value| validate(&config("{}"), &request("pods", pod, labels));
+
+        let denied = format!("{:?}", verdict(of_jane(pod.clone()), Value::Null).denied());
+        assert!(denied.contains("nfs volumes") && denied.contains("enforce=baseline"), "{denied}");
+
+        assert!(verdict(of_jane(pod.clone()), json!({ENFORCE_LABEL: "baseline"})).denied().is_none());
+        assert!(verdict(pod, Value::Null).denied().is_none());
     }
 
     #[test]

@@ -6,7 +6,7 @@
 use super::{NAMESPACES, Setting, is_refusal};
 use orlop_apimachinery::{Gvr, Object, UserInfo};
 use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WriteOptions};
-use orlop_pod_security::{ENFORCE_LABEL, Level, Standard, Version, WORKLOADS, checks};
+use orlop_pod_security::{ENFORCE_LABEL, Level, WORKLOADS, checks};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ static PODS: Gvr = Gvr::new("", "v1", "pods");
 static REVIEWS: Gvr = Gvr::new("authorization.k8s.io", "v1", "subjectaccessreviews");
 static ROLE_BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
 
-/// A namespace without a level, in which a pod violates `baseline`.
+/// A namespace without a level, that has a pod which tenants can no longer create.
 #[derive(Debug)]
 pub struct Affected {
     pub namespace: String,
@@ -23,19 +23,19 @@ pub struct Affected {
     pub pod: Arc<Object>,
     /// What that pod violates.
     pub reasons: String,
+    /// The level that allows all of those pods.
+    pub level: Level,
 }
 
 fn within(namespace: &str) -> ListOptions {
     ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() }
 }
 
-/// Returns the namespaces in which tenants can create pods that `baseline` forbids, and have such pods.
+/// Returns the namespaces without a level that have pods which the default for tenants forbids.
 ///
 /// # Errors
 /// If the cluster cannot be read.
 pub async fn affected(client: &dyn ApiClient) -> Result<Vec<Affected>, ApiError> {
-    let baseline = Standard { level: Level::Baseline, version: Version::LATEST };
-
     let mut found = Vec::new();
     for namespace in client.list(&NAMESPACES, &ListOptions::default()).await?.items {
         if namespace.name() == "kube-system" || namespace.label(ENFORCE_LABEL).is_some() {
@@ -43,18 +43,21 @@ pub async fn affected(client: &dyn ApiClient) -> Result<Vec<Affected>, ApiError>
         }
 
         let pods = client.list(&PODS, &within(namespace.name())).await?.items;
-        found.extend(pods.into_iter().find_map(|pod| {
-            let violations = checks::evaluate(baseline, &pod.to_unmanaged_value());
+        let forbidden = pods.into_iter().filter_map(|pod| {
+            let value = pod.to_unmanaged_value();
+            let violations = checks::evaluate_for_tenant(&value);
             let reasons = (!violations.is_empty()).then(|| checks::reasons(&violations))?;
-            Some(Affected { namespace: namespace.name().to_owned(), pod, reasons })
-        }));
+            let level = checks::level_allowing(&value);
+            Some(Affected { namespace: namespace.name().to_owned(), pod, reasons, level })
+        });
+        found.extend(forbidden.min_by_key(|it| it.level));
     }
     Ok(found)
 }
 
 pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
     let mut settings = Vec::new();
-    for Affected { namespace, pod, reasons } in affected(client).await? {
+    for Affected { namespace, pod, reasons, level } in affected(client).await? {
         let Some(account) = untrusted_creator(client, &namespace).await? else { continue };
 
         // The label would override a stricter default that the operator has configured.
@@ -64,14 +67,14 @@ pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, Api
 
         settings.push(Setting {
             description: format!(
-                "namespace {namespace} gets the label {ENFORCE_LABEL}=privileged, because {account} may have to create \
+                "namespace {namespace} gets the label {ENFORCE_LABEL}={level}, because {account} may have to create \
                  pods like {} ({reasons}).\n  Remove the label if it does not, and if tenants use the namespace",
                 pod.name()
             ),
             resource: &NAMESPACES,
             namespace: String::new(),
             name: namespace,
-            patch: json!({"metadata": {"labels": {ENFORCE_LABEL: "privileged"}}}),
+            patch: json!({"metadata": {"labels": {ENFORCE_LABEL: level.to_string()}}}),
         });
     }
     Ok(settings)

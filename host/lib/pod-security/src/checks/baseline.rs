@@ -60,11 +60,15 @@ pub(super) fn host_namespaces(pod: Pod<'_>, _: Version) -> Option<Violation> {
 }
 
 pub(super) fn host_path_volumes(pod: Pod<'_>, _: Version) -> Option<Violation> {
+    volumes_of_type(pod, "hostPath")
+}
+
+pub(super) fn volumes_of_type(pod: Pod<'_>, source: &str) -> Option<Violation> {
     let volumes = pod.spec("/volumes").and_then(Value::as_array).into_iter().flatten();
-    let bad = volumes.filter(|volume| volume.get("hostPath").is_some_and(Value::is_object));
+    let bad = volumes.filter(|volume| volume.get(source).is_some_and(Value::is_object));
     let bad: Vec<&str> = bad.filter_map(|volume| volume.get("name")?.as_str()).collect();
     let detail = || format!("{} {}", plural(bad.len(), "volume", "volumes"), quoted(&bad));
-    (!bad.is_empty()).then(|| Violation::new("hostPath volumes", detail()))
+    (!bad.is_empty()).then(|| Violation::new(&format!("{source} volumes"), detail()))
 }
 
 pub(super) fn host_ports(pod: Pod<'_>, _: Version) -> Option<Violation> {
