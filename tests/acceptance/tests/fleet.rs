@@ -3,5 +3,6 @@
 mod apply;
 mod hosts;
 mod load;
+mod tenants;
 mod upgrade;
 mod users;

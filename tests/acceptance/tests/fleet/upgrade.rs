@@ -2,6 +2,7 @@
 
 use crate::fleet::hosts::Hosts;
 use crate::fleet::load::under_load;
+use crate::fleet::tenants;
 use crate::fleet::users::{Jobs, check_plugins, install_plugins};
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{eventually, repository, succeed};
@@ -84,6 +85,7 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     })?;
     let keeper = containers("-n kept")?;
 
+    tenants::install(&hosts)?;
     install_plugins(&hosts)?;
     check_plugins(&hosts, "before")?;
     let jobs = Jobs::submit(&hosts, "previous")?;
@@ -96,6 +98,7 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     future_release(&hosts, "broken", &old, 1, "s/node-name/node-nome/g")?;
     hosts.says("upgrade --to broken --only worker-1", 1, &format!("it is running {old} again"))?;
     hosts.says("upgrade --to orlop --only node-1 --dry-run", 0, &format!("node-1: {old} -> {OWN}"))?;
+    hosts.says("upgrade --to orlop --dry-run", 0, "namespace blog gets the annotation")?;
     ensure!(versions(&hosts)? == [&*old; 5].join(" "));
 
     let tally = under_load(&hosts, hosts.lan.address(9), || {
@@ -108,6 +111,7 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
         ensure!(versions(&hosts)? == [OWN; 5].join(" ") && containers("-l app=work")? == before);
         hosts.says("upgrade --to orlop", 0, "already")?;
 
+        tenants::check_upgraded(&hosts)?;
         check_plugins(&hosts, "upgraded")?;
         jobs.finish(&hosts)?;
         let jobs = Jobs::submit(&hosts, "orlop")?;
