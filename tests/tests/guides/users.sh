@@ -130,6 +130,7 @@ run access#add-a-user MASTER=192.0.2.11
 kubectl --kubeconfig jane.kubeconfig create configmap notes
 prints Forbidden fails kubectl --kubeconfig jane.kubeconfig -n default get pods
 openssl x509 -in jane.crt -checkend $((364 * 86400))
+prints 'delete the ServiceAccount' fails orlop certs revoke --user system:serviceaccount:team:default
 orlop certs revoke --user jane
 prints 'logged in' fails kubectl --kubeconfig jane.kubeconfig get configmaps
 

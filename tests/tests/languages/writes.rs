@@ -74,6 +74,14 @@ fn a_confined_handler_evicts_orphans_and_binds() -> Result<()> {
     c.plugin(&format!("{APPLY} --bind-any-role"), 0, "is active")?;
     check_write(&c, "bind.default.cluster-admin", "done")?;
 
+    // Naming the roles withdraws the grant for any role.
+    c.plugin("grant writes --bind=clusterrole/view", 0, "is active")?;
+    check_write(&c, "bind.default.admin", "403")?;
+    c.plugin(&format!("{APPLY} --bind-any-role"), 0, "is active")?;
+    c.plugin(&format!("{APPLY} --bind=clusterrole/edit"), 0, "is active")?;
+    check_write(&c, "bind.default.admin", "403")?;
+    check_write(&c, "bind.default.edit", "done")?;
+
     kubectl(&c, "create secret generic key")?;
     kubectl(&c, "create secret generic other")?;
     check_write(&c, "read.default.key", "found")?;

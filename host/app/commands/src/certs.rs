@@ -112,8 +112,14 @@ pub(crate) fn run(args: CertsArgs) -> Result<()> {
             Ok(())
         }),
         CertsCommand::Revoke { user: Some(user), api, .. } => api.run(Effect::Change, async |client| {
+            anyhow::ensure!(
+                !user.starts_with(orlop_apimachinery::user::SERVICE_ACCOUNT_PREFIX),
+                "{user} is a ServiceAccount, which has tokens instead of certificates; to end them, delete the ServiceAccount"
+            );
+
             request(&client, Some(Change::RevokeUser(user.clone()))).await?;
-            println!("all certificates that {user} has got so far are revoked");
+            println!("all certificates that were issued to the name {user:?} so far are revoked");
+            eprintln!("note: the cluster keeps no list of its users, so check the spelling of that name");
             Ok(())
         }),
         CertsCommand::Revoke { what, user: None, api } => {

@@ -8,13 +8,14 @@ mod http_route;
 mod ingress;
 mod nginx;
 mod schemes;
+mod snippets;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use annotations::snippet_restricts;
 pub(crate) use gateway::allows;
 pub(crate) use http_route::{attachment_hosts, gateway_of, names_listener};
 pub(crate) use ingress::{is_canary, www_alias};
+pub(crate) use snippets::snippet_restricts;
 
 use crate::Key;
 use crate::backends::{Backend, BackendError, Backends, Protocol};
@@ -74,7 +75,8 @@ impl Builder<'_> {
     pub(crate) fn build(mut self, watches: &Watches) {
         let objects = watches.objects();
         let [served, foreign] = objects.partition_ingresses();
-        let uses = objects.uses(&served);
+        let mut uses = objects.uses(&served);
+        uses.extend(objects.dormant_uses(&foreign));
         let owners = Arc::new(Owners::new(&uses, &objects.namespaces));
         for it in &uses {
             if let Some(message) = owners.refusal(it) {

@@ -97,6 +97,12 @@ impl Guard {
         Ok(())
     }
 
+    /// Whether the table is in the kernel.
+    #[must_use]
+    pub const fn exists(&self) -> bool {
+        self.table.is_some()
+    }
+
     /// Returns the table with its chains, and the rules that lead to [`CHECK`].
     fn skeleton(&self) -> Vec<Change> {
         let mut table = in_table();

@@ -55,7 +55,8 @@ struct Update {
 impl Applied {
     /// Closes the isolated pods during the next lapse of the rules, and has the rules check the connections of the last.
     async fn protect(&mut self, guarded: Guarded) {
-        if self.is_used {
+        // The guard outlives rules that another tool has flushed, and must not outlive the last policy.
+        if self.is_used || self.guard.exists() {
             let written = self.guard.set(&guarded).await;
             let was_unguarded = std::mem::replace(&mut self.is_unguarded, written.is_err());
             if let (Err(error), false) = (written, was_unguarded) {

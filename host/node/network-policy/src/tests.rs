@@ -2,6 +2,7 @@
 
 use crate::{Isolation, PolicyController};
 use orlop_apimachinery::Gvr;
+use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_testkit::MemoryApi;
 use orlop_testkit::netns::{Host, Netns, at, wait_until};
 use serde_json::{Value, json};
@@ -218,6 +219,21 @@ fn a_reload_of_the_firewall_opens_no_gap() {
     });
     wait_until("its connection is cut", || forbidden.as_mut().unwrap().echo("still there?").is_err());
     assert!(allowed.echo("after the reload").unwrap());
+}
+
+#[test]
+fn the_guard_ends_with_the_last_policy_after_a_reload() {
+    let world = World::new();
+    world.allow("Ingress", &json!([]));
+    let is_guarded = || world.host.netns.command("nft list ruleset").contains("daddr 10.88.0.2 drop");
+    wait_until("a is guarded", is_guarded);
+
+    world.host.netns.command("nft flush ruleset");
+    let client = world.api.client();
+    world.host.block(async move {
+        client.delete(ResourceRef::new(&POLICIES, "x", "p"), &DeleteOptions::default()).await.unwrap();
+    });
+    wait_until("a is open", || world.closed().is_empty());
 }
 
 #[test]

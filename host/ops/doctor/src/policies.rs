@@ -125,10 +125,8 @@ pub(crate) fn plugin_grants(plugins: &[Value], report: &mut Report) {
     for plugin in plugins.iter().filter(|plugin| binds_any_role(plugin)) {
         let name = text(plugin, "/metadata/name");
         let cause = "may bind any role, so whoever controls its input can become an administrator";
-        let remedy = format!(
-            "with `kubectl edit plugin {name}`, remove the verbs `bind` and `escalate` from spec.grants; then run \
-             `orlop plugin grant {name} --bind clusterrole/NAME` for the roles that it needs"
-        );
+        let remedy =
+            format!("name the roles that it needs, with `orlop plugin grant {name} --bind clusterrole/NAME`");
         report.warning("dangerous-permission", &format!("plugin {name}"), cause, &remedy);
     }
 }

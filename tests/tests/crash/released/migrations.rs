@@ -58,6 +58,7 @@ pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
     c.kubectl(&binding.split(' ').collect::<Vec<_>>())?;
     c.apply(CLOUD)?;
     c.kubectl(&["annotate", "namespace", "kube-system", "orlop.dev/migrations-"])?;
+    c.stop()?;
     c.restart()?;
     c.wait_for(&["namespace", "kube-system"], RECORD, LAST)?;
 

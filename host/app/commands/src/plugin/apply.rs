@@ -162,7 +162,9 @@ async fn install(args: &ApplyArgs, module: Module, mut settings: ApplySettings) 
             settings.audit.enables(current.as_ref().is_some_and(|it| it.data["spec"]["audit"].is_object()));
         let needs = orlop_plugin_set::audit::needs(&found.manifest, has_audit);
         let granted = current.as_ref().and_then(|it| permissions::rules(it, "/spec/grants").ok());
-        args.roles.note_omission(&needs, &granted.unwrap_or_default());
+        let granted = granted.unwrap_or_default();
+        args.roles.note_omission(&needs, &granted);
+        settings.narrowed_grants = args.roles.narrow(&granted);
         settings.grants =
             permissions::requested(&client, args.roles.select(needs)?, confined.as_deref()).await?;
     }

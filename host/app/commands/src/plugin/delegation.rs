@@ -42,6 +42,12 @@ impl BindFlags {
         self.bind_any_role || !self.bind.is_empty()
     }
 
+    /// Returns the plugin's grants without that for any role, if `--bind` replaces such a grant.
+    pub(super) fn narrow(&self, granted: &[Permission]) -> Option<Vec<Permission>> {
+        let is_replaced = !self.bind.is_empty() && granted.iter().any(covers_any_role);
+        is_replaced.then(|| without_any_role(granted.to_vec()))
+    }
+
     /// Returns the part of the requested rules to grant.
     pub(super) fn select(&self, requested: Vec<Permission>) -> Result<Vec<Permission>> {
         if self.bind_any_role {

@@ -284,9 +284,12 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs, roles: &BindF
     let plugins = plugins(&connection).await?;
     let plugin = get(&plugins, &name).await?;
     let needs = rules(&plugin, "/status/needs")?;
-    roles.note_omission(&needs, &rules(&plugin, "/spec/grants")?);
+    let granted = rules(&plugin, "/spec/grants")?;
+    roles.note_omission(&needs, &granted);
+
+    let selected = roles.select(needs)?;
     let Missing { grantable: mut missing, cluster_scoped, .. } =
-        lacking(plugins.clone().into_client(), &name, &plugin, &roles.select(needs)?).await?;
+        lacking(plugins.clone().into_client(), &name, &plugin, &selected).await?;
     ensure!(
         cluster_scoped.is_empty(),
         "plugin.orlop.dev/{name} is confined to namespaces; first give the user system:plugin:{name} a \
@@ -297,6 +300,12 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs, roles: &BindF
     // The CRDs may exist already, and this grant would lock out the team that maintains a confined plugin.
     if namespaces(&plugin).is_some() && rbac::is_lacking(&plugin) {
         missing.retain(|rule| *rule != access::crd_permission());
+    }
+
+    // Until now, the grant for any role has covered the named ones.
+    let narrowed = roles.narrow(&granted);
+    if narrowed.is_some() {
+        missing.extend(selected.into_iter().filter(|rule| rule.verbs.iter().any(|verb| is_delegation(verb))));
     }
 
     let client = plugins.clone().into_client();
@@ -312,8 +321,8 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs, roles: &BindF
     }
 
     ensure_unpinned(&name, &plugin)?;
-    let generation =
-        patch(&plugins, &name, json!({ "grants": joined(&plugin.data["spec"]["grants"], &missing) })).await?;
+    let kept = narrowed.map_or_else(|| plugin.data["spec"]["grants"].clone(), |rules| json!(rules));
+    let generation = patch(&plugins, &name, json!({ "grants": joined(&kept, &missing) })).await?;
     missing.iter().for_each(|rule| println!("granted: {}", format_rule(rule)));
     if rbac::write_or_note(&plugins, &name, Revisions::InUse).await {
         rbac::wait_until_noticed(&plugins, &name, generation, TIMEOUT).await?;

@@ -159,6 +159,8 @@ pub(super) struct ApplySettings {
     pub(super) finalizers: Option<super::finalizers::FinalizerAction>,
     pub(super) audit: super::audit_flags::AuditFlags,
     pub(super) endpoints: super::endpoints::Change,
+    /// Replaces the existing grants.
+    pub(super) narrowed_grants: Option<Vec<orlop_plugin::manifest::Permission>>,
     /// Added to the existing grants.
     pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
     /// The value of [`DEV_PROJECT`], which is never kept.
@@ -218,6 +220,9 @@ pub(super) fn revise(
     }
     if let Some(config) = &settings.config {
         spec["config"] = config.clone();
+    }
+    if let Some(narrowed) = &settings.narrowed_grants {
+        spec["grants"] = json!(narrowed);
     }
     // A printed program states even empty grants, and syncing it must not create another revision.
     if !settings.grants.is_empty() || spec["source"]["program"].is_object() {

@@ -1,6 +1,6 @@
 //! Finds the hosts that Ingresses, Gateways and HTTPRoutes use.
 
-use super::{Api, Names, SHARE_HOSTS_WITH, names};
+use super::{Api, CLAIMED_HOSTS, Names, SHARE_HOSTS_WITH, by_namespace, names};
 use crate::routes::{allows, attachment_hosts, gateway_of, is_canary, names_listener, www_alias};
 use crate::settings::CONTROLLER;
 use crate::watches::{CLASSES, GATEWAY_CLASSES, GATEWAYS, HTTP_ROUTES, INGRESSES, NAMESPACES};
@@ -110,16 +110,7 @@ impl RoutingObjects {
 
     /// Returns the uses of the served `ingresses`, and those of Gateway API.
     pub(crate) fn uses(&self, ingresses: &[(Arc<Object>, Value)]) -> Vec<Use> {
-        let mut uses = Vec::new();
-        for (object, ingress) in ingresses.iter().filter(|(_, ingress)| !is_canary(ingress)) {
-            let guests = Arc::new(names(object, SHARE_HOSTS_WITH));
-            uses.extend(ingress_hosts(ingress).into_iter().map(|(host, has_all_paths)| Use {
-                object: object.clone(),
-                host,
-                kind: Kind::Ingress { has_all_paths },
-                guests: guests.clone(),
-            }));
-        }
+        let mut uses = ingress_uses(ingresses);
 
         let mut classes = self.gateway_classes.clone();
         classes.retain(|class| class.value_at("spec.controllerName") == CONTROLLER);
@@ -130,6 +121,16 @@ impl RoutingObjects {
             self.add_listeners(&gateways, &mut uses);
             self.add_http_routes(&gateways, &mut uses);
         }
+        uses
+    }
+
+    /// Returns the uses of Ingresses that are not served now, but whose namespace owns the host. A second IngressClass,
+    /// for example, takes away the Ingresses without a class, and must not pass their hosts to another namespace.
+    pub(crate) fn dormant_uses(&self, foreign: &[(Arc<Object>, Value)]) -> Vec<Use> {
+        let recorded = by_namespace(&self.namespaces, CLAIMED_HOSTS);
+
+        let mut uses = ingress_uses(foreign);
+        uses.retain(|it| recorded.get(it.object.namespace()).is_some_and(|hosts| hosts.contains(&it.host)));
         uses
     }
 
@@ -186,6 +187,20 @@ impl RoutingObjects {
             }));
         }
     }
+}
+
+fn ingress_uses(ingresses: &[(Arc<Object>, Value)]) -> Vec<Use> {
+    let mut uses = Vec::new();
+    for (object, ingress) in ingresses.iter().filter(|(_, ingress)| !is_canary(ingress)) {
+        let guests = Arc::new(names(object, SHARE_HOSTS_WITH));
+        uses.extend(ingress_hosts(ingress).into_iter().map(|(host, has_all_paths)| Use {
+            object: object.clone(),
+            host,
+            kind: Kind::Ingress { has_all_paths },
+            guests: guests.clone(),
+        }));
+    }
+    uses
 }
 
 /// Whether a rule of an HTTPRoute matches every request.

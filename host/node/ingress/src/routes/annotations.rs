@@ -1,6 +1,8 @@
 //! Classifies the unimplemented annotations of other ingress controllers. If one restricts access, the Ingress is
 //! *closed*: all its requests get status 403.
 
+use super::snippet_restricts;
+
 /// The annotation domains of controllers that do not contain the word `ingress`. Subdomains also match.
 const DOMAINS: [&str; 20] = [
     "apisix.apache.org",
@@ -57,10 +59,6 @@ const RESTRICTING_PHRASES: [&str; 22] = [
     "frontend-ip",
 ];
 
-/// Words in an nginx or HAProxy snippet that reject clients.
-const RESTRICTING_DIRECTIVES: &str =
-    "allow deny reject silent-drop tarpit auth satisfy internal include ssl_verify_client limit_except";
-
 /// How an annotation of another controller is treated.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Foreign {
@@ -102,23 +100,6 @@ pub(super) fn restricts_host(key: &str, value: &str) -> bool {
 
 fn is_in(list: &str, word: &str) -> bool {
     list.split_whitespace().any(|listed| listed == word)
-}
-
-/// Whether an nginx or HAProxy snippet rejects clients.
-pub(crate) fn snippet_restricts(snippet: &str) -> bool {
-    let snippet = snippet.to_ascii_lowercase();
-    let words = snippet.split(|c: char| !c.is_ascii_alphanumeric() && c != '_' && c != '-');
-
-    let mut previous = "";
-    words.filter(|word| !word.is_empty()).any(|word| {
-        let is_returned = std::mem::replace(&mut previous, word) == "return";
-        is_in(RESTRICTING_DIRECTIVES, word)
-            || matches!(word, "401" | "403" | "404" | "444")
-            || is_returned && word.parse::<u16>().is_ok_and(|status| status >= 400)
-            || ["auth_", "http_auth", "access_by_lua", "rewrite_by_lua", "secure_link", "modsecurity"]
-                .iter()
-                .any(|start| word.starts_with(start))
-    })
 }
 
 fn restricts(name: &str, value: &str) -> bool {

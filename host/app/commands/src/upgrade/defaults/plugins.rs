@@ -19,7 +19,7 @@ fn any_role(plugin: &Value) -> Option<String> {
     orlop_doctor::binds_any_role(plugin).then(|| {
         format!(
             "plugin {0}: it can bind any role. It keeps that grant, and `orlop doctor` will warn.\n  After the upgrade, \
-             remove `bind` and `escalate` from its spec.grants, and run `orlop plugin grant {0} --bind clusterrole/NAME`",
+             limit it with `orlop plugin grant {0} --bind clusterrole/NAME`",
             text(&plugin["metadata"]["name"])
         )
     })

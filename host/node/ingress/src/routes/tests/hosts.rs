@@ -125,6 +125,25 @@ async fn an_older_ingress_that_is_edited_does_not_get_a_recorded_host() {
 }
 
 #[tokio::test]
+async fn an_ingress_that_is_not_served_keeps_its_host_but_claims_none() {
+    let of_another_class = |mut ingress: Stored| {
+        ingress.1["spec"]["ingressClassName"] = "other".into();
+        ingress
+    };
+    let built = build(vec![
+        of_another_class(ingress("a/foreign", "free.test", "/")),
+        ingress("b/waiting", "shop.test", "/"),
+        ingress("b/free", "free.test", "/"),
+        of_another_class(ingress("c/shop", "shop.test", "/")),
+        namespace("c", "claimed-hosts", "shop.test"),
+    ])
+    .await;
+
+    assert_eq!(["shop.test/", "free.test/"].map(|url| built.serves(url)), ["404", "b/free"]);
+    assert!(built.1.claimed_hosts.is_empty());
+}
+
+#[tokio::test]
 async fn ingresses_and_http_routes_keep_their_hosts_from_each_other() {
     let objects = vec![
         gateway("a/g", &[("*.test", "All"), ("open.test", "All"), ("*.own.example", "Same")]),
