@@ -4,6 +4,9 @@
 //! records each owner's hosts in its Namespace, which tenants cannot write. Age decides only until then. The decision is
 //! a pure function of the objects, so all nodes agree.
 //!
+//! A record lasts while any object names the host, whether or not the owner still does. So a refused object gains
+//! nothing by waiting until the owner recreates an Ingress or a Gateway.
+//!
 //! Between Gateways and HTTPRoutes, the rules of Gateway API apply instead. Rules without a host have no owner.
 
 pub(crate) mod sharing;
@@ -52,13 +55,14 @@ pub(crate) enum Api {
 }
 
 struct Claim {
-    /// The owner's first object that names the host.
-    first: Arc<Object>,
-    is_recorded: bool,
+    owner: String,
+    /// The owner's first object that names the host, until the claim is recorded.
+    unrecorded: Option<Arc<Object>>,
     /// The namespaces with which the owner shares the host. `*` is all of them.
     guests: Vec<Arc<Names>>,
     /// The owner has a listener or an HTTPRoute for the host.
     uses_gateway_api: bool,
+    uses_ingress: bool,
 }
 
 /// The owners of all hosts.
@@ -76,9 +80,12 @@ impl Owners {
     }
 
     fn with_allowed(uses: &[Use], namespaces: &[Arc<Object>], allowed: HashMap<String, Names>) -> Self {
-        let recorded = by_namespace(namespaces, CLAIMED_HOSTS);
-        let is_recorded =
-            |it: &Use| recorded.get(it.object.namespace()).is_some_and(|hosts| hosts.contains(&it.host));
+        let mut recorded = HashMap::<String, BTreeSet<&str>>::new();
+        for namespace in namespaces {
+            for host in names(namespace, CLAIMED_HOSTS) {
+                recorded.entry(host).or_default().insert(namespace.name());
+            }
+        }
 
         // A wildcard is decided before the hosts below it.
         let mut by_host = BTreeMap::<_, Vec<&Use>>::new();
@@ -89,20 +96,30 @@ impl Owners {
 
         let mut owners = Self { claims: HashMap::new(), allowed };
         for ((.., host), mut candidates) in by_host {
-            candidates.sort_by_cached_key(|it| (!is_recorded(it), uses::age(&it.object)));
-            let Some(first) = candidates.iter().find(|it| is_recorded(it) || owners.can_claim(it)) else {
-                continue;
+            candidates.sort_by_cached_key(|it| uses::age(&it.object));
+            let (owner, unrecorded) = match recorded.get(host) {
+                // Two namespaces have a record only while the leader moves it.
+                Some(holders) => {
+                    let mut users = candidates.iter().map(|it| it.object.namespace());
+                    (users.find(|it| holders.contains(it)).or(holders.first().copied()), None)
+                }
+                None => {
+                    let first = candidates.iter().find(|it| owners.can_claim(it)).map(|it| &it.object);
+                    (first.map(|it| it.namespace()), first.cloned())
+                }
             };
+            let Some(owner) = owner else { continue };
 
-            let own = || candidates.iter().filter(|it| it.object.namespace() == first.object.namespace());
+            let own = || candidates.iter().filter(|it| it.object.namespace() == owner);
             let mut seen = HashSet::new();
             let guests =
                 own().map(|it| &it.guests).filter(|it| !it.is_empty() && seen.insert(Arc::as_ptr(it)));
             let claim = Claim {
-                first: first.object.clone(),
-                is_recorded: is_recorded(first),
+                owner: owner.to_owned(),
+                unrecorded,
                 guests: guests.cloned().collect(),
                 uses_gateway_api: own().any(|it| it.api() == Api::Gateway),
+                uses_ingress: own().any(|it| it.api() == Api::Ingress),
             };
             owners.claims.insert(host.trim_start_matches('*').to_owned(), claim);
         }
@@ -112,7 +129,8 @@ impl Owners {
     /// Whether a host that has no owner yet is free of an earlier wildcard that keeps this namespace out.
     fn can_claim(&self, it: &Use) -> bool {
         self.wildcard_of(&it.host).is_none_or(|wildcard| {
-            let is_earlier = wildcard.is_recorded || uses::age(&wildcard.first) < uses::age(&it.object);
+            let is_earlier =
+                wildcard.unrecorded.as_ref().is_none_or(|first| uses::age(first) < uses::age(&it.object));
             !is_earlier || self.accepts(wildcard, &it.host, it.object.namespace(), it.api())
         })
     }
@@ -131,8 +149,8 @@ impl Owners {
                 || hosts.contains(host)
                 || suffixes(host).any(|suffix| hosts.contains(&format!("*{suffix}")))
         };
-        claim.first.namespace() == namespace
-            || api == Api::Gateway && claim.uses_gateway_api
+        claim.owner == namespace
+            || api == Api::Gateway && claim.uses_gateway_api && !claim.uses_ingress
             || claim.guests.iter().any(|guests| guests.contains("*") || guests.contains(namespace))
             || self.allowed.get(namespace).is_some_and(is_allowed)
     }
@@ -150,7 +168,14 @@ impl Owners {
     pub(crate) fn refusal(&self, it: &Use) -> Option<String> {
         let (host, namespace) = (&it.host, it.object.namespace());
         let claim = self.claim_of(host).filter(|claim| !self.accepts(claim, host, namespace, it.api()))?;
-        let owner = claim.first.namespace();
+        let owner = &claim.owner;
+        if !claim.uses_ingress && !claim.uses_gateway_api {
+            return Some(format!(
+                "{host} belongs to the namespace {owner}, which no longer uses it. To take the host over, delete all \
+                 objects that name it, and create this one again"
+            ));
+        }
+
         Some(format!(
             "{host} belongs to the namespace {owner}, which used it first, so this object gets no requests for it. \
              Use another host, or ask {owner} to set {SHARE_HOSTS_WITH}={namespace} on its Ingress or HTTPRoute, or ask \
@@ -176,7 +201,7 @@ impl Owners {
         for (key, claim) in &self.claims {
             let host = if key.starts_with('.') { format!("*{key}") } else { key.clone() };
             if !taken.contains(&host) {
-                owned.entry(claim.first.namespace()).or_default().insert((!claim.is_recorded, host));
+                owned.entry(&claim.owner).or_default().insert((claim.unrecorded.is_some(), host));
             }
         }
 

@@ -19,7 +19,10 @@ pub(crate) const ANNOTATION: &str = "orlop.dev/ingress-nginx-config";
 pub(crate) const NGINX: &str = "nginx";
 /// The namespace of a standard installation.
 const NAMESPACE: &str = "ingress-nginx";
+const RELEASE_NAMESPACE: &str = "meta.helm.sh/release-namespace";
 const INSTANCE: &str = "app.kubernetes.io/instance";
+
+static BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings");
 
 pub(crate) const ALLOW: &str = "whitelist-source-range";
 pub(crate) const DENY: &str = "denylist-source-range";
@@ -52,16 +55,24 @@ struct Source {
     instance: Option<String>,
 }
 
-fn sources(classes: &[Arc<Object>]) -> BTreeMap<String, Source> {
+fn is_of_chart(object: &Object) -> bool {
+    object.label("app.kubernetes.io/name").is_some_and(|name| name.ends_with("ingress-nginx"))
+}
+
+/// Argo CD and `helm template` do not annotate the class, but the chart binds its ServiceAccount.
+fn bound_namespace(class: &Object, bindings: &[Arc<Object>]) -> Option<String> {
+    let mut own = bindings.iter().filter(|it| is_of_chart(it) && it.label(INSTANCE) == class.label(INSTANCE));
+    own.find_map(|binding| binding.value_at("subjects")[0]["namespace"].as_str().map(str::to_owned))
+}
+
+fn sources(classes: &[Arc<Object>], bindings: &[Arc<Object>]) -> BTreeMap<String, Source> {
     let mut sources =
         BTreeMap::from([(NGINX.to_owned(), Source { namespace: NAMESPACE.to_owned(), instance: None })]);
-    for class in classes {
-        if class.label("app.kubernetes.io/name").is_some_and(|name| name.ends_with("ingress-nginx")) {
-            let namespace =
-                class.annotation("meta.helm.sh/release-namespace").unwrap_or_else(|| NAMESPACE.to_owned());
-            let instance = class.label(INSTANCE).map(str::to_owned);
-            sources.insert(class.name().to_owned(), Source { namespace, instance });
-        }
+    for class in classes.iter().filter(|class| is_of_chart(class)) {
+        let namespace = class.annotation(RELEASE_NAMESPACE).or_else(|| bound_namespace(class, bindings));
+        let namespace = namespace.unwrap_or_else(|| NAMESPACE.to_owned());
+        let instance = class.label(INSTANCE).map(str::to_owned);
+        sources.insert(class.name().to_owned(), Source { namespace, instance });
     }
     sources
 }
@@ -89,7 +100,16 @@ impl Source {
 
 /// Watches the ConfigMaps of the namespaces in which ingress-nginx is installed.
 #[derive(Default)]
-pub(crate) struct ConfigMaps(BTreeMap<String, (Cache, DropGuard)>);
+pub(crate) struct ConfigMaps {
+    by_namespace: BTreeMap<String, (Cache, DropGuard)>,
+    /// Watched only while a class does not name its namespace.
+    bindings: Option<(Cache, DropGuard)>,
+}
+
+fn watch(watcher: &Watcher, gvr: &Gvr, namespace: &str) -> (Cache, DropGuard) {
+    let (watcher, ends) = watcher.part();
+    (watcher.watch_with(gvr, namespace, "", |_| true), ends)
+}
 
 impl ConfigMaps {
     /// Returns the new value of the annotation, whose current value is `recorded`.
@@ -99,18 +119,23 @@ impl ConfigMaps {
         classes: &[Arc<Object>],
         recorded: Option<String>,
     ) -> Option<String> {
-        let sources = sources(classes);
-        self.0.retain(|namespace, _| sources.values().any(|source| source.namespace == *namespace));
+        let needs_bindings =
+            classes.iter().any(|it| is_of_chart(it) && it.annotation(RELEASE_NAMESPACE).is_none());
+        let watched = self.bindings.take();
+        self.bindings = needs_bindings.then(|| watched.unwrap_or_else(|| watch(watcher, &BINDINGS, "")));
+
+        let bindings = self.bindings.as_ref().map(|(bindings, _)| bindings.list()).unwrap_or_default();
+        let sources = sources(classes, &bindings);
+        self.by_namespace
+            .retain(|namespace, _| sources.values().any(|source| source.namespace == *namespace));
 
         // The operator must correct an invalid value.
         let Ok(mut configs) = serde_json::from_str::<Configs>(recorded.as_deref().unwrap_or("{}")) else {
             return recorded;
         };
         for (class, source) in sources {
-            let (maps, _) = self.0.entry(source.namespace.clone()).or_insert_with(|| {
-                let (watcher, ends) = watcher.part();
-                (watcher.watch_with(&Gvr::new("", "v1", "configmaps"), &source.namespace, "", |_| true), ends)
-            });
+            let start = || watch(watcher, &Gvr::new("", "v1", "configmaps"), &source.namespace);
+            let (maps, _) = self.by_namespace.entry(source.namespace.clone()).or_insert_with(start);
             configs.extend(source.config(maps.list()).map(|config| (class, config)));
         }
 
@@ -120,6 +145,6 @@ impl ConfigMaps {
 
     /// Whether the ConfigMaps that the last [`Self::record`] needed have been listed.
     pub(crate) fn are_known(&self) -> bool {
-        self.0.values().all(|(maps, _)| maps.resource_version() > 0)
+        self.by_namespace.values().chain(&self.bindings).all(|(cache, _)| cache.resource_version() > 0)
     }
 }

@@ -167,9 +167,12 @@ async fn read_nginx_config(watcher: &Watcher, watches: &Watches) -> Option<Strin
     let classes = watches.classes.list();
     let mut maps = ConfigMaps::default();
 
-    maps.record(watcher, &classes, None);
-    while !maps.are_known() {
-        watcher.changed.notified().await;
+    // The first round finds the namespaces, and the second their ConfigMaps.
+    for _ in 0..2 {
+        maps.record(watcher, &classes, None);
+        while !maps.are_known() {
+            watcher.changed.notified().await;
+        }
     }
     maps.record(watcher, &classes, recorded)
 }

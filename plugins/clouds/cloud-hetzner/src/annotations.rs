@@ -55,17 +55,20 @@ fn boolean(value: &str) -> Option<bool> {
 /// Whether an annotation asks another cloud for a private load balancer. Many charts have no other way to ask.
 fn asks_for_internal(key: &str, value: &str) -> bool {
     let Some((_, name)) = key.split_once('/') else { return false };
-    if name.ends_with("load-balancer-internal") || name.ends_with("internal-load-balancer") {
-        return boolean(value) != Some(false);
-    }
+    let name = name.replace("load-balancer", "loadbalancer");
 
-    (name.ends_with("load-balancer-scheme") || name.ends_with("load-balancer-type"))
-        && value.eq_ignore_ascii_case("internal")
+    let is_switched_on = name.contains("internal") && boolean(value) != Some(false);
+    name.contains("loadbalancer") && (is_switched_on || value.eq_ignore_ascii_case("internal"))
+}
+
+/// Many charts set `0.0.0.0/0` by default.
+fn admits_everybody(source_ranges: &[String]) -> bool {
+    source_ranges.is_empty() || source_ranges.iter().any(|range| range.trim() == "0.0.0.0/0")
 }
 
 impl Settings {
     pub(crate) fn of(wanted: &LoadBalancer, has_network: bool) -> Result<Self, Unenforced> {
-        if !wanted.source_ranges.is_empty() {
+        if !admits_everybody(&wanted.source_ranges) {
             let why =
                 "Hetzner's load balancers cannot restrict source addresses: remove loadBalancerSourceRanges";
             return Err(Unenforced(why.to_owned()));
@@ -101,5 +104,33 @@ impl Settings {
             settings.is_private = settings.is_private.max(is_private);
         }
         Ok(settings)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_clouds_annotations_ask_for_a_private_load_balancer() {
+        for (name, value, expected) in [
+            ("do-loadbalancer-network", "INTERNAL", true),
+            ("azure-load-balancer-internal", "true", true),
+            ("aws-load-balancer-internal", "false", false),
+            ("aws-load-balancer-scheme", "internet-facing", false),
+            ("audience", "internal", false),
+        ] {
+            assert_eq!(
+                asks_for_internal(&format!("service.beta.kubernetes.io/{name}"), value),
+                expected,
+                "{name}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_range_of_all_addresses_restricts_nothing() {
+        assert!(admits_everybody(&["0.0.0.0/0".to_owned()]));
+        assert!(!admits_everybody(&["192.0.2.0/24".to_owned()]));
     }
 }

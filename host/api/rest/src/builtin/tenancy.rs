@@ -7,8 +7,6 @@
 //! This step runs after all mutating admission, so that nothing can remove the annotation. It decides nothing about
 //! pods: the PodSecurity plugin does.
 
-mod programs;
-
 use super::queues::settings::{ANNOTATIONS, get, set};
 use orlop_admission::change::{Change, Part, spec_changed};
 use orlop_admission::context::RequestCx;
@@ -76,10 +74,6 @@ fn is_in_trusted_group(user: &UserInfo) -> bool {
     TRUSTED_GROUPS.iter().any(|group| user.in_group(group))
 }
 
-fn create_in<'a>(namespace: &'a str, (group, resource): (&'a str, &'a str)) -> Attributes<'a> {
-    Attributes { verb: "create", group, version: "v1", resource, namespace, ..Attributes::default() }
-}
-
 /// The admission step.
 pub(super) struct Tenancy {
     pub(super) cache: Arc<WatchCache>,
@@ -117,10 +111,7 @@ impl Tenancy {
     ) -> Result<(), Status> {
         let is_changed = Subject::of(target.row).is_some_and(|subject| subject.is_changed(change, new));
 
-        let is_trusted =
-            self.is_trusted(&cx.user, target).await || self.is_administrators_program(&cx.user, target).await;
-
-        let tenant = if !is_trusted {
+        let tenant = if !self.is_trusted(&cx.user, target).await {
             change.old().and_then(recorded).or(is_changed.then_some(cx.user.name.as_str())).map(str::to_owned)
         } else if target.subresource_name() == "ephemeralcontainers" {
             // An administrator debugs the pod. The rest of it was checked, and a tenant's next change marks it again.
@@ -159,11 +150,18 @@ impl Tenancy {
             return true;
         }
 
-        let create = |resource| create_in(KUBE_SYSTEM, resource);
+        let create = |(group, resource)| Attributes {
+            verb: "create",
+            group,
+            version: "v1",
+            resource,
+            namespace: KUBE_SYSTEM,
+            ..Attributes::default()
+        };
         let mut takeovers = Vec::from(WORKLOADS.map(create));
 
         // A PersistentVolume can name any directory of a host. Provisioners also run such pods in their own namespace.
-        takeovers.push(create_in("", ("", "persistentvolumes")));
+        takeovers.push(Attributes { namespace: "", ..create(("", "persistentvolumes")) });
 
         // Some controllers write only one kind of workload, or only update it, such as those that restart pods.
         if let Some(Subject::Workload(_)) = Subject::of(target.row) {
@@ -171,11 +169,7 @@ impl Tenancy {
             takeovers.extend(["create", "update", "patch"].map(|verb| Attributes { verb, ..own }));
         }
 
-        self.allows_any(user, &takeovers).await
-    }
-
-    async fn allows_any(&self, user: &UserInfo, requests: &[Attributes<'_>]) -> bool {
-        for attributes in requests {
+        for attributes in &takeovers {
             if self.allows(user, attributes).await {
                 return true;
             }

@@ -115,53 +115,6 @@ fn an_operators_pod_belongs_to_the_author_of_its_owner() {
 }
 
 #[test]
-fn an_administrators_program_is_trusted_only_in_its_own_namespace_without_tenants() {
-    run(async {
-        let f = start().await;
-        let accounts = "/api/v1/namespaces/default/serviceaccounts";
-        f.post(accounts, &json!({"metadata": {"name": "bot"}})).await.ok();
-        f.post("/api/v1/namespaces", &json!({"metadata": {"name": "team"}})).await.ok();
-        for namespace in ["default", "team"] {
-            let rule = json!({"apiGroups": [""], "resources": ["pods"], "verbs": ["create"]});
-            f.allow("system:serviceaccount:default:bot", namespace, rule).await;
-        }
-
-        let token_of = async |mut pod: Value| {
-            pod["spec"]["serviceAccountName"] = "bot".into();
-            let pod = f.post(PODS, &pod).await.ok();
-            let bound = json!({"apiVersion": "v1", "kind": "Pod", "name": pod["metadata"]["name"]});
-            let request = json!({"spec": {"boundObjectRef": bound}});
-            let issued = f.post(&format!("{accounts}/bot/token"), &request).await.ok();
-            issued["status"]["token"].as_str().unwrap().to_owned()
-        };
-        let is_tenant = async |token: &str, pods: &str| {
-            f.settled().await;
-            let body = templates::unnamed().to_string();
-            tenant(&f.call(Caller::Token(token), "POST", pods, &[], body).await.ok()).is_some()
-        };
-
-        let workload = f.post(DEPLOYMENTS, &deployment("operator")).await.ok();
-        let operator = token_of(owned_by(&workload, pod("operator"))).await;
-        assert!(!is_tenant(&operator, PODS).await);
-        assert!(is_tenant(&operator, "/api/v1/namespaces/team/pods").await);
-        assert!(is_tenant(&token_of(pod("notebook")).await, PODS).await);
-
-        let mut hers = owned_by(&workload, pod("hers"));
-        hers["metadata"]["annotations"] = json!({TENANT: "jane"});
-        assert!(is_tenant(&token_of(hers).await, PODS).await);
-
-        f.bind("default", "view", "joe").await;
-        assert!(!is_tenant(&operator, PODS).await);
-
-        for user in ["jane", "system:serviceaccount:default:jane"] {
-            f.bind("default", "edit", user).await;
-            assert!(is_tenant(&operator, PODS).await, "{user}");
-            f.delete(&format!("{RBAC}/namespaces/default/rolebindings/{user}-edit"), None).await.ok();
-        }
-    });
-}
-
-#[test]
 fn a_cached_pod_is_not_copied_for_another_author() {
     run(async {
         let f = with_jane_and_an_operator().await;

@@ -119,7 +119,7 @@ fn restricts(name: &str, value: &str) -> bool {
     let is_allow_list = ["allow", "white", "inbound"].iter().any(|word| name.contains(word));
     if has("limit")
         || has("cors")
-        || is_allow_list && value.split(',').any(|range| range.trim() == "0.0.0.0/0")
+        || is_allow_list && !value.contains('!') && value.split(',').any(|range| range.trim() == "0.0.0.0/0")
     {
         return false;
     }
@@ -157,6 +157,7 @@ mod tests {
             traefik.frontend.auth.basic
             haproxy.org/auth-type
             haproxy.org/allow-list
+            haproxy-ingress.github.io/allowlist-source-range=0.0.0.0/0,!192.0.2.0/24
             haproxy.org/backend-config-snippet=http-request deny if !office
             haproxy-ingress.github.io/oauth
             haproxy.router.openshift.io/ip_whitelist

@@ -62,7 +62,7 @@ fn ignored_settings(service: &Object) -> Vec<String> {
         None if key.ends_with("/load-balancer-source-ranges") => true,
         None => {
             is_of_cloud
-                && key.contains("load-balancer")
+                && key.replace("load-balancer", "loadbalancer").contains("loadbalancer")
                 && (key.contains("internal") || value.eq_ignore_ascii_case("internal"))
         }
     };

@@ -113,7 +113,7 @@ async fn an_older_ingress_that_is_edited_does_not_get_a_recorded_host() {
         ingress("b/wildcard", "*.apps.test", "/"),
         namespace("a", "claimed-hosts", ""),
         namespace("b", "claimed-hosts", "*.apps.test,shop.test"),
-        namespace("c", "claimed-hosts", "new.test"),
+        namespace("c", "claimed-hosts", "unused.test"),
     ])
     .await;
 
@@ -122,6 +122,17 @@ async fn an_older_ingress_that_is_edited_does_not_get_a_recorded_host() {
     let mut records = built.1.claimed_hosts;
     records.sort();
     assert_eq!(records, [("a".to_owned(), Some("new.test".to_owned())), ("c".to_owned(), None)]);
+}
+
+#[tokio::test]
+async fn a_refused_ingress_does_not_get_the_host_while_its_owner_has_no_object() {
+    let built =
+        build(vec![ingress("a/waiting", "shop.test", "/"), namespace("b", "claimed-hosts", "shop.test")])
+            .await;
+
+    assert_eq!(built.serves("shop.test/"), "404");
+    assert!(built.events("a", "HostClaimed")[0].contains("create this one again"));
+    assert!(built.1.claimed_hosts.is_empty());
 }
 
 #[tokio::test]

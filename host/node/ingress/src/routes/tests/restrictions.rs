@@ -159,4 +159,12 @@ async fn the_restrictions_of_an_administrators_config_map_are_copied_and_kept() 
         json!({"nginx": {"whitelist-source-range": "10.0.0.0/8"}, "office": {"global-auth-url": "true"}});
     assert_eq!(recorded, Some(expected.to_string()));
     assert_eq!(maps.record(&watcher, &[], recorded.clone()), recorded);
+
+    // Without Helm's annotation, the chart's ClusterRoleBinding names the namespace.
+    let binding =
+        json!({"metadata": {"name": "office", "labels": labels}, "subjects": [{"namespace": "edge"}]});
+    api.put(&Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings"), binding).unwrap();
+    let office = json!({"metadata": {"name": "office", "labels": labels}});
+    let classes = [Arc::new(Object::from_value(&office).unwrap())];
+    eventually("the same settings", || maps.record(&watcher, &classes, None) == recorded).await.unwrap();
 }
