@@ -24,6 +24,9 @@ pub(crate) const ALLOWED_HOSTS: &str = "orlop.dev/allowed-hosts";
 /// The annotation of an Ingress or HTTPRoute with the namespaces that can use its hosts.
 pub(crate) const SHARE_HOSTS_WITH: &str = "orlop.dev/share-hosts-with";
 
+/// Marks an entry of [`CLAIMED_HOSTS`] as a host that its owner has shared with the namespace.
+const GUEST_PREFIX: &str = "shared:";
+
 /// The longest value of [`CLAIMED_HOSTS`]. For a namespace's further hosts, age decides.
 const MAX_RECORD_BYTES: usize = 64 << 10;
 
@@ -63,6 +66,15 @@ struct Claim {
     /// The owner has a listener or an HTTPRoute for the host.
     uses_gateway_api: bool,
     uses_ingress: bool,
+    /// The guests that use the host.
+    present_guests: Names,
+}
+
+impl Claim {
+    fn is_shared_with(&self, namespace: &str, api: Api) -> bool {
+        api == Api::Gateway && self.uses_gateway_api && !self.uses_ingress
+            || self.guests.iter().any(|guests| guests.contains("*") || guests.contains(namespace))
+    }
 }
 
 /// The owners of all hosts.
@@ -114,13 +126,24 @@ impl Owners {
             let mut seen = HashSet::new();
             let guests =
                 own().map(|it| &it.guests).filter(|it| !it.is_empty() && seen.insert(Arc::as_ptr(it)));
-            let claim = Claim {
+            let mut claim = Claim {
                 owner: owner.to_owned(),
                 unrecorded,
                 guests: guests.cloned().collect(),
                 uses_gateway_api: own().any(|it| it.api() == Api::Gateway),
                 uses_ingress: own().any(|it| it.api() == Api::Ingress),
+                present_guests: Names::new(),
             };
+
+            // The owner's objects say who can share the host. Without one, the recorded guests stay.
+            if own().next().is_none() {
+                let recorded = recorded.get(&format!("{GUEST_PREFIX}{host}")).into_iter().flatten();
+                claim.guests = vec![Arc::new(recorded.map(|it| (*it).to_owned()).collect())];
+            }
+
+            let others = candidates.iter().filter(|it| it.object.namespace() != owner);
+            let present = others.filter(|it| claim.is_shared_with(it.object.namespace(), it.api()));
+            claim.present_guests = present.map(|it| it.object.namespace().to_owned()).collect();
             owners.claims.insert(host.trim_start_matches('*').to_owned(), claim);
         }
         owners
@@ -150,8 +173,7 @@ impl Owners {
                 || suffixes(host).any(|suffix| hosts.contains(&format!("*{suffix}")))
         };
         claim.owner == namespace
-            || api == Api::Gateway && claim.uses_gateway_api && !claim.uses_ingress
-            || claim.guests.iter().any(|guests| guests.contains("*") || guests.contains(namespace))
+            || claim.is_shared_with(namespace, api)
             || self.allowed.get(namespace).is_some_and(is_allowed)
     }
 
@@ -200,6 +222,9 @@ impl Owners {
         }
         for (key, claim) in &self.claims {
             let host = if key.starts_with('.') { format!("*{key}") } else { key.clone() };
+            for guest in &claim.present_guests {
+                owned.entry(guest).or_default().insert((true, format!("{GUEST_PREFIX}{host}")));
+            }
             if !taken.contains(&host) {
                 owned.entry(&claim.owner).or_default().insert((claim.unrecorded.is_some(), host));
             }

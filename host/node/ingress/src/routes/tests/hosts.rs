@@ -136,6 +136,30 @@ async fn a_refused_ingress_does_not_get_the_host_while_its_owner_has_no_object()
 }
 
 #[tokio::test]
+async fn a_guest_is_recorded_and_stays_when_the_owner_leaves() {
+    let others = |record: &str| {
+        vec![
+            ingress("b/guest", "shop.test", "/b"),
+            ingress("c/stranger", "shop.test", "/c"),
+            namespace("a", "claimed-hosts", "shop.test"),
+            namespace("b", "claimed-hosts", record),
+            namespace("c", "claimed-hosts", ""),
+        ]
+    };
+    let with_owner = |guests: &str, record: &str| {
+        build([vec![shared(ingress("a/shop", "shop.test", "/"), guests)], others(record)].concat())
+    };
+
+    let record = "shared:shop.test";
+    assert_eq!(with_owner("b", "").await.1.claimed_hosts, [("b".to_owned(), Some(record.to_owned()))]);
+    assert_served(others(record), &[("shop.test/b", "b/guest"), ("shop.test/c", "404")]).await;
+
+    let withdrawn = with_owner("", record).await;
+    assert_eq!(withdrawn.serves("shop.test/b"), "a/shop");
+    assert_eq!(withdrawn.1.claimed_hosts, [("b".to_owned(), None)]);
+}
+
+#[tokio::test]
 async fn an_ingress_that_is_not_served_keeps_its_host_but_claims_none() {
     let of_another_class = |mut ingress: Stored| {
         ingress.1["spec"]["ingressClassName"] = "other".into();
