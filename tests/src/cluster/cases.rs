@@ -15,7 +15,7 @@ use std::{env, fs, thread};
 const CONCURRENT_CASES: usize = 3;
 
 /// What is deleted after an exclusive case. The case itself deletes controllers that would create pods again.
-const LEFTOVERS: &str = "pods,services";
+const LEFTOVERS: &str = "pods,services,ingresses";
 
 /// A name, and a function that gets the cluster with its own default namespace.
 pub type Case = (&'static str, fn(&Cluster) -> Result<()>);

@@ -24,8 +24,8 @@ pub const KEEP_DELETED: &str = "orlop.dev/keep-deleted";
 /// Annotation of a volume: the node that is receiving its data. No pod starts on such a volume, and its path and node
 /// affinity may change.
 pub const RESTORING_ON: &str = "orlop.dev/restoring-on";
-/// Annotation of a `local` or `hostPath` volume that Orlop has not provisioned: the node on which pods have written to it,
-/// or [`ANY_NODE`]. That node starts no pod on the volume if its directory is missing, or is another one that is empty.
+/// Annotation of a `local` or `hostPath` volume that Orlop has not provisioned: the node that has its files, or
+/// [`ANY_NODE`]. That node starts no pod on the volume if the files are gone, and no other node does without a copy.
 pub const EXPECTS_DATA: &str = "orlop.dev/expects-data";
 /// The value of [`EXPECTS_DATA`] after a restore of the cluster, whose hosts may all be new.
 pub const ANY_NODE: &str = "*";

@@ -4,8 +4,8 @@
 //! records each owner's hosts in its Namespace, which tenants cannot write. Age decides only until then. The decision is
 //! a pure function of the objects, so all nodes agree.
 //!
-//! A record lasts while any object names the host, whether or not the owner still does. So a refused object gains
-//! nothing by waiting until the owner recreates an Ingress or a Gateway.
+//! The leader also records who shares a host, and who was refused. A refusal lasts until the refused namespace stops
+//! naming the host or is given a share. So nobody gains by waiting until the owner recreates an Ingress or a Gateway.
 //!
 //! Between Gateways and HTTPRoutes, the rules of Gateway API apply instead. Rules without a host have no owner.
 
@@ -26,6 +26,8 @@ pub(crate) const SHARE_HOSTS_WITH: &str = "orlop.dev/share-hosts-with";
 
 /// Marks an entry of [`CLAIMED_HOSTS`] as a host that its owner has shared with the namespace.
 const GUEST_PREFIX: &str = "shared:";
+/// Marks an entry of [`CLAIMED_HOSTS`] as a host that the namespace was refused.
+const REFUSED_PREFIX: &str = "refused:";
 
 /// The longest value of [`CLAIMED_HOSTS`]. For a namespace's further hosts, age decides.
 const MAX_RECORD_BYTES: usize = 64 << 10;
@@ -66,15 +68,6 @@ struct Claim {
     /// The owner has a listener or an HTTPRoute for the host.
     uses_gateway_api: bool,
     uses_ingress: bool,
-    /// The guests that use the host.
-    present_guests: Names,
-}
-
-impl Claim {
-    fn is_shared_with(&self, namespace: &str, api: Api) -> bool {
-        api == Api::Gateway && self.uses_gateway_api && !self.uses_ingress
-            || self.guests.iter().any(|guests| guests.contains("*") || guests.contains(namespace))
-    }
 }
 
 /// The owners of all hosts.
@@ -84,6 +77,16 @@ pub(crate) struct Owners {
     claims: HashMap<String, Claim>,
     /// The [`ALLOWED_HOSTS`] of each namespace.
     allowed: HashMap<String, Names>,
+    /// The [`CLAIMED_HOSTS`] of each namespace.
+    recorded: HashMap<String, Names>,
+    /// The entries for guests and refusals that each namespace's record should have.
+    verdicts: HashMap<String, Names>,
+}
+
+/// Whether `entries` has `prefix` followed by the host, or by a wildcard that is broader.
+fn covers(entries: &Names, prefix: &str, host: &str) -> bool {
+    entries.contains(&format!("{prefix}{host}"))
+        || suffixes(host).any(|suffix| entries.contains(&format!("{prefix}*{suffix}")))
 }
 
 impl Owners {
@@ -92,11 +95,9 @@ impl Owners {
     }
 
     fn with_allowed(uses: &[Use], namespaces: &[Arc<Object>], allowed: HashMap<String, Names>) -> Self {
-        let mut recorded = HashMap::<String, BTreeSet<&str>>::new();
+        let mut holders = HashMap::<String, &str>::new();
         for namespace in namespaces {
-            for host in names(namespace, CLAIMED_HOSTS) {
-                recorded.entry(host).or_default().insert(namespace.name());
-            }
+            holders.extend(names(namespace, CLAIMED_HOSTS).into_iter().map(|host| (host, namespace.name())));
         }
 
         // A wildcard is decided before the hosts below it.
@@ -106,47 +107,72 @@ impl Owners {
             by_host.entry(order).or_default().push(it);
         }
 
-        let mut owners = Self { claims: HashMap::new(), allowed };
+        let mut owners =
+            Self { allowed, recorded: by_namespace(namespaces, CLAIMED_HOSTS), ..Self::default() };
         for ((.., host), mut candidates) in by_host {
             candidates.sort_by_cached_key(|it| uses::age(&it.object));
-            let (owner, unrecorded) = match recorded.get(host) {
-                // Two namespaces have a record only while the leader moves it.
-                Some(holders) => {
-                    let mut users = candidates.iter().map(|it| it.object.namespace());
-                    (users.find(|it| holders.contains(it)).or(holders.first().copied()), None)
-                }
-                None => {
-                    let first = candidates.iter().find(|it| owners.can_claim(it)).map(|it| &it.object);
-                    (first.map(|it| it.namespace()), first.cloned())
-                }
-            };
-            let Some(owner) = owner else { continue };
-
-            let own = || candidates.iter().filter(|it| it.object.namespace() == owner);
-            let mut seen = HashSet::new();
-            let guests =
-                own().map(|it| &it.guests).filter(|it| !it.is_empty() && seen.insert(Arc::as_ptr(it)));
-            let mut claim = Claim {
-                owner: owner.to_owned(),
-                unrecorded,
-                guests: guests.cloned().collect(),
-                uses_gateway_api: own().any(|it| it.api() == Api::Gateway),
-                uses_ingress: own().any(|it| it.api() == Api::Ingress),
-                present_guests: Names::new(),
-            };
-
-            // The owner's objects say who can share the host. Without one, the recorded guests stay.
-            if own().next().is_none() {
-                let recorded = recorded.get(&format!("{GUEST_PREFIX}{host}")).into_iter().flatten();
-                claim.guests = vec![Arc::new(recorded.map(|it| (*it).to_owned()).collect())];
+            if let Some(claim) = owners.decide(host, &candidates, holders.get(host).copied()) {
+                owners.claims.insert(host.trim_start_matches('*').to_owned(), claim);
             }
 
-            let others = candidates.iter().filter(|it| it.object.namespace() != owner);
-            let present = others.filter(|it| claim.is_shared_with(it.object.namespace(), it.api()));
-            claim.present_guests = present.map(|it| it.object.namespace().to_owned()).collect();
-            owners.claims.insert(host.trim_start_matches('*').to_owned(), claim);
+            for it in candidates {
+                if let Some(entry) = owners.verdict(it) {
+                    owners.verdicts.entry(it.object.namespace().to_owned()).or_default().insert(entry);
+                }
+            }
         }
         owners
+    }
+
+    fn has_recorded(&self, it: &Use, prefix: &str) -> bool {
+        let entries = self.recorded.get(it.object.namespace());
+        entries.is_some_and(|entries| entries.contains(&format!("{prefix}{}", it.host)))
+    }
+
+    /// Chooses the owner of a host. `candidates` are its uses, oldest first, and `holder` is its recorded owner.
+    fn decide(&self, host: &str, candidates: &[&Use], holder: Option<&str>) -> Option<Claim> {
+        let namespace = |it: &&Use| it.object.namespace().to_owned();
+        let guests: Names =
+            candidates.iter().filter(|it| self.has_recorded(it, GUEST_PREFIX)).map(namespace).collect();
+
+        // An owner without an object keeps the host for the sake of its guests, and may be recreating its object.
+        let is_shared =
+            !guests.is_empty() || candidates.iter().any(|it| self.is_allowed(host, it.object.namespace()));
+        let present = candidates.iter().find(|it| self.has_recorded(it, "")).map(|it| it.object.namespace());
+
+        let (owner, unrecorded) = match present.or(holder.filter(|_| is_shared)) {
+            Some(owner) => (owner, None),
+            None => {
+                let first = candidates
+                    .iter()
+                    .find(|it| !self.has_recorded(it, REFUSED_PREFIX) && self.can_claim(it))?;
+                (first.object.namespace(), Some(first.object.clone()))
+            }
+        };
+
+        let own: Vec<_> = candidates.iter().filter(|it| it.object.namespace() == owner).collect();
+        let mut seen = HashSet::new();
+        let lists =
+            own.iter().map(|it| &it.guests).filter(|it| !it.is_empty() && seen.insert(Arc::as_ptr(it)));
+
+        Some(Claim {
+            owner: owner.to_owned(),
+            unrecorded,
+            guests: if own.is_empty() { vec![Arc::new(guests)] } else { lists.cloned().collect() },
+            uses_gateway_api: own.iter().any(|it| it.api() == Api::Gateway),
+            uses_ingress: own.iter().any(|it| it.api() == Api::Ingress),
+        })
+    }
+
+    /// Returns the entry that records a use as refused or as a guest's. An administrator's permission needs no record.
+    fn verdict(&self, it: &Use) -> Option<String> {
+        let (host, namespace) = (it.host.as_str(), it.object.namespace());
+        if !self.admits(host, namespace, it.api()) {
+            return Some(format!("{REFUSED_PREFIX}{host}"));
+        }
+
+        let is_guest = self.claim_of(host)?.owner != namespace && !self.is_allowed(host, namespace);
+        is_guest.then(|| format!("{GUEST_PREFIX}{host}"))
     }
 
     /// Whether a host that has no owner yet is free of an earlier wildcard that keeps this namespace out.
@@ -166,15 +192,21 @@ impl Owners {
         })
     }
 
+    fn is_allowed(&self, host: &str, namespace: &str) -> bool {
+        self.allowed.get(namespace).is_some_and(|hosts| hosts.contains("*") || covers(hosts, "", host))
+    }
+
+    fn was_refused(&self, host: &str, namespace: &str) -> bool {
+        self.recorded.get(namespace).is_some_and(|entries| covers(entries, REFUSED_PREFIX, host))
+    }
+
     fn accepts(&self, claim: &Claim, host: &str, namespace: &str, api: Api) -> bool {
-        let is_allowed = |hosts: &Names| {
-            hosts.contains("*")
-                || hosts.contains(host)
-                || suffixes(host).any(|suffix| hosts.contains(&format!("*{suffix}")))
-        };
+        let is_within_gateway_api = api == Api::Gateway && claim.uses_gateway_api && !claim.uses_ingress;
+
         claim.owner == namespace
-            || claim.is_shared_with(namespace, api)
-            || self.allowed.get(namespace).is_some_and(is_allowed)
+            || claim.guests.iter().any(|guests| guests.contains("*") || guests.contains(namespace))
+            || is_within_gateway_api && !self.was_refused(host, namespace)
+            || self.is_allowed(host, namespace)
     }
 
     fn claim_of(&self, host: &str) -> Option<&Claim> {
@@ -183,21 +215,26 @@ impl Owners {
 
     /// Whether a namespace can receive the requests for a host, and provide its certificate.
     pub(crate) fn admits(&self, host: &str, namespace: &str, api: Api) -> bool {
-        self.claim_of(host).is_none_or(|claim| self.accepts(claim, host, namespace, api))
+        match self.claim_of(host) {
+            Some(claim) => self.accepts(claim, host, namespace, api),
+            None => !self.was_refused(host, namespace) || self.is_allowed(host, namespace),
+        }
     }
 
     /// Explains why a use of a host has no effect, if that is so.
     pub(crate) fn refusal(&self, it: &Use) -> Option<String> {
         let (host, namespace) = (&it.host, it.object.namespace());
-        let claim = self.claim_of(host).filter(|claim| !self.accepts(claim, host, namespace, it.api()))?;
-        let owner = &claim.owner;
-        if !claim.uses_ingress && !claim.uses_gateway_api {
-            return Some(format!(
-                "{host} belongs to the namespace {owner}, which no longer uses it. To take the host over, delete all \
-                 objects that name it, and create this one again"
-            ));
+        if self.admits(host, namespace, it.api()) {
+            return None;
         }
 
+        let Some(Claim { owner, .. }) = self.claim_of(host) else {
+            return Some(format!(
+                "{host} belonged to another namespace when this object named it, so this object gets no requests for it. \
+                 The host is free now. To use it, delete this object, wait until the annotation {CLAIMED_HOSTS} of the \
+                 Namespace {namespace} no longer lists the host, and create the object again"
+            ));
+        };
         Some(format!(
             "{host} belongs to the namespace {owner}, which used it first, so this object gets no requests for it. \
              Use another host, or ask {owner} to set {SHARE_HOSTS_WITH}={namespace} on its Ingress or HTTPRoute, or ask \
@@ -220,11 +257,11 @@ impl Owners {
         for (namespace, hosts) in &kept {
             owned.entry(namespace).or_default().extend(hosts.iter().map(|host| (false, host.clone())));
         }
+        for (namespace, entries) in &self.verdicts {
+            owned.entry(namespace).or_default().extend(entries.iter().map(|entry| (false, entry.clone())));
+        }
         for (key, claim) in &self.claims {
             let host = if key.starts_with('.') { format!("*{key}") } else { key.clone() };
-            for guest in &claim.present_guests {
-                owned.entry(guest).or_default().insert((true, format!("{GUEST_PREFIX}{host}")));
-            }
             if !taken.contains(&host) {
                 owned.entry(&claim.owner).or_default().insert((claim.unrecorded.is_some(), host));
             }

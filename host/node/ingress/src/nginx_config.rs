@@ -56,7 +56,10 @@ struct Source {
 }
 
 fn is_of_chart(object: &Object) -> bool {
-    object.label("app.kubernetes.io/name").is_some_and(|name| name.ends_with("ingress-nginx"))
+    // The chart's `nameOverride` changes only the first of these labels.
+    let mut labels =
+        ["app.kubernetes.io/name", "helm.sh/chart"].into_iter().filter_map(|key| object.label(key));
+    labels.any(|name| name.contains("ingress-nginx"))
 }
 
 /// Argo CD and `helm template` do not annotate the class, but the chart binds its ServiceAccount.

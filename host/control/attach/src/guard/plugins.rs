@@ -186,7 +186,7 @@ mod tests {
         let mut grant = json!({ "apiGroups": [""], "resources": ["secrets"], "verbs": ["get"] });
         assert!(check_syntax(&json!({ "grants": [grant] })).is_ok());
 
-        grant["resourceNames"] = json!(["mine"]);
+        grant["nonResourceURLs"] = json!(["/metrics"]);
         assert!(check_syntax(&json!({ "grants": [grant] })).is_err());
         assert!(check_syntax(&json!({ "grants": [[[""], ["secrets"], ["get"]]] })).is_err());
     }

@@ -214,7 +214,7 @@ pub(super) async fn record_data(config: &NodeConfig, client: &dyn ApiClient, uid
         let is_done = done.clone();
         let read = move || {
             VolumeSource::read(&record_path)
-                .filter(|_| !is_done.exists() && foreign::has_files(&path).unwrap_or(false))
+                .filter(|_| !is_done.exists() && foreign::has_written_files(&path).unwrap_or(false))
         };
         let Ok(Some(source)) = tokio::task::spawn_blocking(read).await else { continue };
 

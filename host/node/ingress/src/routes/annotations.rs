@@ -31,7 +31,7 @@ const DOMAINS: [&str; 20] = [
 /// filters are defined elsewhere, so they may do either.
 const RESTRICTING_WORDS: &str = "auth authn authz authentication authorization authenticated basicauth oauth oauth2 oidc \
     openid saml ldap jwt apikey mtls satisfy acl allowed allowlist whitelist denylist blacklist blocklist \
-    middleware middlewares plugin plugins policies modsecurity owasp waf csrf internal private conditions snis";
+    middleware middlewares modules plugin plugins policies modsecurity owasp waf csrf internal private conditions snis";
 
 /// Like the words above, for phrases of several words.
 const RESTRICTING_PHRASES: [&str; 22] = [
@@ -109,6 +109,7 @@ fn restricts(name: &str, value: &str) -> bool {
         ("scheme", _) => return value == "internal",
         ("tls-minimum-protocol-version", _) => return value == "1.3",
         ("router-pathmatcher", _) => return value != "pathprefix",
+        _ if has("actions") => return value.contains("fixed-response"),
         _ if has("snippet") || has("snippets") || name.starts_with("config-") => {
             return has("modsecurity") || snippet_restricts(value);
         }
@@ -175,6 +176,8 @@ mod tests {
             appgw.ingress.kubernetes.io/use-private-ip=true
             k8s.apisix.apache.org/http-block-methods
             konghq.com/methods=GET
+            k8s.ngrok.com/modules
+            alb.ingress.kubernetes.io/actions.block={\"type\":\"fixed-response\"}
             traefik.ingress.kubernetes.io/router.pathmatcher=Path
             zalando.org/skipper-filter",
         );

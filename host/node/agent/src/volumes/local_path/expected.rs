@@ -92,7 +92,7 @@ pub(super) fn node_with_data(
 
     // Files that no pod has written here are a copy that the operator has made, or are on a file server.
     let users = config.volumes_in_use.users(path).map_err(io::Error::other)?;
-    let is_here = users.contains_key(volume.name()) || users.is_empty() && foreign::has_files(path)?;
+    let is_here = users.contains_key(volume.name()) || users.is_empty() && foreign::has_written_files(path)?;
     Ok((!is_here).then(|| node.to_owned()))
 }
 
@@ -196,6 +196,8 @@ mod tests {
         assert!(elsewhere("ReadWriteOnce") && !elsewhere("ReadWriteMany"));
 
         fs::create_dir_all(path.join("copied")).unwrap();
+        assert!(elsewhere("ReadWriteOnce"));
+        fs::write(path.join("copied/rows"), "1").unwrap();
         assert!(!elsewhere("ReadWriteOnce"));
         config.volumes_in_use.renew(&path, "bob", "uid").unwrap();
         assert!(elsewhere("ReadWriteOnce"));

@@ -38,6 +38,21 @@ pub(crate) fn has_files(path: &Path) -> io::Result<bool> {
     Ok(has_entries && !path.join(STAGING).join("moving").try_exists()?)
 }
 
+/// Like [`has_files`], but empty directories do not count. A `subPath` or an installation script creates those on any node.
+pub(crate) fn has_written_files(path: &Path) -> io::Result<bool> {
+    let mut directories = Vec::from_iter(has_files(path)?.then(|| path.to_owned()));
+    while let Some(directory) = directories.pop() {
+        for entry in fs::read_dir(directory)? {
+            let entry = entry?;
+            if !entry.file_type()?.is_dir() {
+                return Ok(true);
+            }
+            directories.push(entry.path());
+        }
+    }
+    Ok(false)
+}
+
 /// Returns a path to an open directory that tar can use too.
 fn through(descriptor: RawFd) -> PathBuf {
     format!("/proc/{}/fd/{descriptor}", std::process::id()).into()

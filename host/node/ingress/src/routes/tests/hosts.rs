@@ -121,18 +121,49 @@ async fn an_older_ingress_that_is_edited_does_not_get_a_recorded_host() {
     assert_eq!(served, ["b/shop", "b/wildcard", "a/new"]);
     let mut records = built.1.claimed_hosts;
     records.sort();
-    assert_eq!(records, [("a".to_owned(), Some("new.test".to_owned())), ("c".to_owned(), None)]);
+    assert_eq!(
+        records,
+        [
+            ("a".to_owned(), Some("new.test,refused:shop.test,refused:x.apps.test".to_owned())),
+            ("c".to_owned(), None)
+        ]
+    );
 }
 
 #[tokio::test]
-async fn a_refused_ingress_does_not_get_the_host_while_its_owner_has_no_object() {
-    let built =
-        build(vec![ingress("a/waiting", "shop.test", "/"), namespace("b", "claimed-hosts", "shop.test")])
-            .await;
+async fn a_refusal_outlasts_the_owner_until_the_host_is_shared() {
+    let waiting = |more: Vec<Stored>| {
+        let objects = vec![
+            ingress("a/exact", "shop.test", "/"),
+            ingress("a/below", "x.apps.test", "/"),
+            ingress("a/wildcard", "*.mail.test", "/"),
+            ingress("a/own", "own.test", "/"),
+            namespace(
+                "a",
+                "claimed-hosts",
+                "own.test,refused:shop.test,refused:x.apps.test,refused:*.mail.test",
+            ),
+        ];
+        build([objects, more].concat())
+    };
 
-    assert_eq!(built.serves("shop.test/"), "404");
-    assert!(built.events("a", "HostClaimed")[0].contains("create this one again"));
+    let built = waiting(Vec::new()).await;
+    assert_eq!(["shop.test/", "x.apps.test/", "y.mail.test/"].map(|url| built.serves(url)), ["404"; 3]);
+    assert!(built.events("a", "HostClaimed")[0].contains("is free now"));
     assert!(built.1.claimed_hosts.is_empty());
+
+    let built =
+        waiting(vec![ingress("b/back", "shop.test", "/"), ingress("b/all", "*.apps.test", "/")]).await;
+    assert_eq!(["shop.test/", "x.apps.test/"].map(|url| built.serves(url)), ["b/back", "b/all"]);
+
+    let built = waiting(vec![shared(ingress("b/back", "shop.test", "/b"), "a")]).await;
+    assert_eq!(built.serves("shop.test/"), "a/exact");
+}
+
+#[tokio::test]
+async fn a_new_ingress_gets_a_host_that_its_owner_has_given_up() {
+    let objects = vec![ingress("a/new", "shop.test", "/"), namespace("b", "claimed-hosts", "shop.test")];
+    assert_served(objects, &[("shop.test/", "a/new")]).await;
 }
 
 #[tokio::test]
@@ -143,7 +174,7 @@ async fn a_guest_is_recorded_and_stays_when_the_owner_leaves() {
             ingress("c/stranger", "shop.test", "/c"),
             namespace("a", "claimed-hosts", "shop.test"),
             namespace("b", "claimed-hosts", record),
-            namespace("c", "claimed-hosts", ""),
+            namespace("c", "claimed-hosts", "refused:shop.test"),
         ]
     };
     let with_owner = |guests: &str, record: &str| {
@@ -156,7 +187,7 @@ async fn a_guest_is_recorded_and_stays_when_the_owner_leaves() {
 
     let withdrawn = with_owner("", record).await;
     assert_eq!(withdrawn.serves("shop.test/b"), "a/shop");
-    assert_eq!(withdrawn.1.claimed_hosts, [("b".to_owned(), None)]);
+    assert_eq!(withdrawn.1.claimed_hosts, [("b".to_owned(), Some("refused:shop.test".to_owned()))]);
 }
 
 #[tokio::test]
