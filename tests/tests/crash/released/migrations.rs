@@ -2,13 +2,14 @@
 
 use anyhow::{Result, ensure};
 use orlop_tests::Cluster;
+use serde_json::json;
 
 const LAST: &str = "3";
 const RECORD: &str = r"{.metadata.annotations.orlop\.dev/migrations}";
 const LEVEL: &str = r"{.metadata.labels.pod-security\.kubernetes\.io/enforce}";
 const HOSTS: &str = r"{.metadata.annotations.orlop\.dev/allowed-hosts}";
 
-/// A pod with the host's processes, and an Ingress for a host that both namespaces use.
+/// A pod with the host's processes, and an Ingress for a host that all namespaces use.
 fn objects(namespace: &str) -> String {
     format!(
         "
@@ -48,14 +49,25 @@ pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
     ensure!(c.jsonpath(&["namespace", "kept"], LEVEL)?.is_empty());
 
     // The fixture has no such objects. So add them, and let the migrations run again.
-    for namespace in ["chart", "operator"] {
+    for namespace in ["chart", "operator", "group", "owned"] {
         c.kubectl(&["create", "namespace", namespace])?;
         c.wait_for(&["-n", namespace, "serviceaccount/default"], "{.metadata.name}", "default")?;
         c.apply(&objects(namespace))?;
     }
-    let binding =
-        "-n operator create rolebinding runner --clusterrole=edit --serviceaccount=operator:default";
-    c.kubectl(&binding.split(' ').collect::<Vec<_>>())?;
+    for line in [
+        "-n operator create rolebinding runner --clusterrole=edit --serviceaccount=operator:default",
+        "-n operator create quota full --hard=pods=1",
+        "-n group create rolebinding runner --clusterrole=edit --group=system:serviceaccounts:group",
+        "-n owned create configmap owner",
+    ] {
+        c.kubectl(&line.split(' ').collect::<Vec<_>>())?;
+    }
+
+    let uid = c.jsonpath(&["-n", "owned", "configmap/owner"], "{.metadata.uid}")?;
+    let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "owner", "uid": uid});
+    let patch = json!({"metadata": {"ownerReferences": [owner]}}).to_string();
+    c.kubectl(&["-n", "owned", "patch", "pod/agent", "--type=merge", "--patch", &patch])?;
+
     c.apply(CLOUD)?;
     c.kubectl(&["annotate", "namespace", "kube-system", "orlop.dev/migrations-"])?;
     c.stop()?;
@@ -63,8 +75,8 @@ pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
     c.wait_for(&["namespace", "kube-system"], RECORD, LAST)?;
 
     let settings = format!("{{range .items[*]}}{LEVEL},{HOSTS};{{end}}");
-    let written = c.jsonpath(&["namespace", "chart", "operator"], &settings)?;
-    ensure!(written == ",shop.example;privileged,shop.example;", "{written}");
+    let written = c.jsonpath(&["namespace", "chart", "operator", "group", "owned"], &settings)?;
+    ensure!(written == format!(",shop.example;{}", "privileged,shop.example;".repeat(3)), "{written}");
 
     let plugins = c.jsonpath(&["-n", "kube-system", "secret/cloud"], "{.data.plugins}")?;
     ensure!(plugins == "Y2xvdWQ=", "{plugins} is not `cloud`");

@@ -1,9 +1,11 @@
 //! Keeps the privileged pods of operators running, now that tenants get the level `baseline`.
 //!
 //! Existing workloads record no tenant, so the built-in controllers still create their pods. A label is needed only
-//! where a ServiceAccount creates such pods itself, and counts as a tenant.
+//! where a ServiceAccount creates such pods itself and counts as a tenant, or where their owner has no recorded author.
 
 use super::{NAMESPACES, Setting, is_refusal};
+use orlop_apimachinery::json::list;
+use orlop_apimachinery::user::SERVICE_ACCOUNT_PREFIX;
 use orlop_apimachinery::{Gvr, Object, UserInfo};
 use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WriteOptions};
 use orlop_pod_security::{ENFORCE_LABEL, Level, WORKLOADS, checks};
@@ -25,6 +27,8 @@ pub struct Affected {
     pub reasons: String,
     /// The level that allows all of those pods.
     pub level: Level,
+    /// The kind of an owner of those pods for which the API server records no author.
+    unrecorded_owner: Option<String>,
 }
 
 fn within(namespace: &str) -> ListOptions {
@@ -48,17 +52,26 @@ pub async fn affected(client: &dyn ApiClient) -> Result<Vec<Affected>, ApiError>
             let violations = checks::evaluate_for_tenant(&value);
             let reasons = (!violations.is_empty()).then(|| checks::reasons(&violations))?;
             let level = checks::level_allowing(&value);
-            Some(Affected { namespace: namespace.name().to_owned(), pod, reasons, level })
+            let unrecorded_owner = unrecorded_owner(&pod);
+            Some(Affected { namespace: namespace.name().to_owned(), pod, reasons, level, unrecorded_owner })
         });
-        found.extend(forbidden.min_by_key(|it| it.level));
+        found.extend(forbidden.min_by_key(|it| (it.level, it.unrecorded_owner.is_none())));
     }
     Ok(found)
 }
 
+fn unrecorded_owner(pod: &Object) -> Option<String> {
+    let mut core = pod.meta().owner_references.iter().filter(|owner| &*owner.api_version == "v1");
+    let owner =
+        core.find(|owner| !matches!(&*owner.kind, "Namespace" | "Node" | "Pod" | "ReplicationController"))?;
+    Some(owner.kind.to_string())
+}
+
 pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
     let mut settings = Vec::new();
-    for Affected { namespace, pod, reasons, level } in affected(client).await? {
-        let Some(account) = untrusted_creator(client, &namespace).await? else { continue };
+    for Affected { namespace, pod, reasons, level, unrecorded_owner } in affected(client).await? {
+        let operator = unrecorded_owner.map(|kind| format!("the controller of a {kind}"));
+        let Some(account) = untrusted_creator(client, &namespace).await?.or(operator) else { continue };
 
         // The label would override a stricter default that the operator has configured.
         if !is_admitted(client, &pod).await? {
@@ -80,15 +93,24 @@ pub(super) async fn settings(client: &dyn ApiClient) -> Result<Vec<Setting>, Api
     Ok(settings)
 }
 
+/// Returns the namespace and name of a ServiceAccount that a subject of a RoleBinding in `namespace` includes.
+fn account_of(subject: &Value, namespace: &str) -> Option<(String, String)> {
+    let name = subject["name"].as_str()?;
+    let (home, name) = match subject["kind"].as_str()? {
+        "ServiceAccount" => (subject["namespace"].as_str().unwrap_or(namespace), name),
+        "Group" if name == "system:serviceaccounts" => (namespace, "default"),
+        "Group" => (name.strip_prefix("system:serviceaccounts:")?, "default"),
+        _ => name.strip_prefix(SERVICE_ACCOUNT_PREFIX)?.split_once(':')?,
+    };
+    Some((home.to_owned(), name.to_owned()))
+}
+
 /// Returns a ServiceAccount that can create pods or workloads in the namespace, but not in `kube-system`.
 async fn untrusted_creator(client: &dyn ApiClient, namespace: &str) -> Result<Option<String>, ApiError> {
     let mut accounts = BTreeSet::new();
     for binding in client.list(&ROLE_BINDINGS, &within(namespace)).await?.items {
         let subjects = binding.value_at("subjects");
-        for subject in subjects.as_array().into_iter().flatten().filter(|it| it["kind"] == "ServiceAccount") {
-            let home = subject["namespace"].as_str().unwrap_or(namespace).to_owned();
-            accounts.extend(subject["name"].as_str().map(|name| (home, name.to_owned())));
-        }
+        accounts.extend(list(&subjects).iter().filter_map(|subject| account_of(subject, namespace)));
     }
 
     for (home, name) in accounts {
@@ -120,7 +142,7 @@ async fn runs_pods(client: &dyn ApiClient, user: &UserInfo, namespace: &str) -> 
     Ok(false)
 }
 
-/// Whether an administrator could create a copy of the pod today.
+/// Whether PodSecurity lets an administrator create a copy of the pod today. A full quota, for example, does not count.
 async fn is_admitted(client: &dyn ApiClient, pod: &Object) -> Result<bool, ApiError> {
     let mut spec = pod.value_at("spec");
     if let Value::Object(fields) = &mut spec {
@@ -133,7 +155,7 @@ async fn is_admitted(client: &dyn ApiClient, pod: &Object) -> Result<bool, ApiEr
     match client.create(ResourceRef::new(&PODS, pod.namespace(), ""), copy.to_string().into(), &dry_run).await
     {
         Ok(_) => Ok(true),
-        Err(error) if is_refusal(&error) => Ok(false),
+        Err(error) if is_refusal(&error) => Ok(!error.to_string().contains("violates PodSecurity")),
         Err(error) => Err(error),
     }
 }

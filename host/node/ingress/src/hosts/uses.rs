@@ -1,6 +1,6 @@
 //! Finds the hosts that Ingresses, Gateways and HTTPRoutes use.
 
-use super::{Api, CLAIMED_HOSTS, Names, SHARE_HOSTS_WITH, by_namespace, names};
+use super::{Api, CLAIMED_HOSTS, GUEST_PREFIX, Names, REFUSED_PREFIX, SHARE_HOSTS_WITH, by_namespace, names};
 use crate::routes::{allows, attachment_hosts, gateway_of, is_canary, names_listener, www_alias};
 use crate::settings::CONTROLLER;
 use crate::watches::{CLASSES, GATEWAY_CLASSES, GATEWAYS, HTTP_ROUTES, INGRESSES, NAMESPACES};
@@ -124,13 +124,19 @@ impl RoutingObjects {
         uses
     }
 
-    /// Returns the uses of Ingresses that are not served now, but whose namespace owns the host. A second IngressClass,
+    /// Returns the uses of Ingresses that are not served now, but whose namespace has a record for the host. A second IngressClass,
     /// for example, takes away the Ingresses without a class, and must not pass their hosts to another namespace.
     pub(crate) fn dormant_uses(&self, foreign: &[(Arc<Object>, Value)]) -> Vec<Use> {
         let recorded = by_namespace(&self.namespaces, CLAIMED_HOSTS);
 
         let mut uses = ingress_uses(foreign);
-        uses.retain(|it| recorded.get(it.object.namespace()).is_some_and(|hosts| hosts.contains(&it.host)));
+        uses.retain(|it| {
+            recorded.get(it.object.namespace()).is_some_and(|entries| {
+                ["", GUEST_PREFIX, REFUSED_PREFIX]
+                    .iter()
+                    .any(|prefix| entries.contains(&format!("{prefix}{}", it.host)))
+            })
+        });
         uses
     }
 

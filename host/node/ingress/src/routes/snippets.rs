@@ -9,12 +9,12 @@ use std::sync::LazyLock;
 /// The directives of nginx that cannot keep a request from its backend. A final `_` stands for a family of them.
 const NGINX: &str = "access_log add_header add_trailer allow charset chunked_transfer_encoding client_body_ client_header_ \
     client_max_body_size default_type error_log error_page etag expires grpc_read_timeout grpc_send_timeout \
-    grpc_set_header gzip gzip_ http2_ if keepalive_ large_client_header_buffers limit_conn limit_conn_ limit_rate \
+    grpc_set_header grpc_socket_keepalive gzip gzip_ http2_ if keepalive_ large_client_header_buffers limit_conn limit_conn_ limit_rate \
     limit_req limit_req_ location log_ more_clear_headers more_set_headers opentelemetry_ proxy_buffer_size \
     proxy_buffering proxy_buffers proxy_busy_buffers_size proxy_cache proxy_cache_ proxy_connect_timeout proxy_cookie_ \
     proxy_hide_header proxy_http_version proxy_ignore_ proxy_intercept_errors proxy_max_temp_file_size proxy_next_upstream \
     proxy_no_cache proxy_pass_header proxy_read_timeout proxy_redirect proxy_request_buffering proxy_send_timeout \
-    proxy_set_header more_set_input_headers resolver send_timeout sendfile server_tokens set sub_filter sub_filter_ tcp_ \
+    proxy_set_header proxy_socket_keepalive resolver send_timeout sendfile server_tokens set sub_filter sub_filter_ tcp_ \
     underscores_in_headers";
 
 /// The blocks of nginx that define something else than the handling of an Ingress's requests.
@@ -32,6 +32,11 @@ fn is_harmless_directive(name: &str) -> bool {
     NGINX.split_whitespace().any(matches) && !name.contains("lua")
 }
 
+/// A backend may trust a header such as `X-Forwarded-User`, which the proxy must therefore remove from requests.
+fn removes_identity(statement: &[&str]) -> bool {
+    matches!(statement, ["proxy_set_header", header, "\"\"" | "''"] if !matches!(*header, "accept-encoding" | "connection"))
+}
+
 /// `blocks` are the statements that opened the enclosing blocks.
 fn is_harmless_statement(statement: &[&str], blocks: &[Vec<&str>]) -> bool {
     let Some(name) = statement.first().and_then(|word| word.split('(').next()) else { return true };
@@ -40,7 +45,7 @@ fn is_harmless_statement(statement: &[&str], blocks: &[Vec<&str>]) -> bool {
     let is_preflight =
         |block: &Vec<&str>| block.concat().replace(['"', '\''], "") == "if($request_method=options)";
 
-    is_harmless_directive(name)
+    is_harmless_directive(name) && !removes_identity(statement)
         || NGINX_DEFINITIONS.contains(outermost)
         || name == "return" && blocks.iter().any(is_preflight)
 }
@@ -96,6 +101,7 @@ mod tests {
             "add_header X-Frame-Options\n  DENY always;",
             "more_set_headers \"Content-Security-Policy: default-src 'self'; sandbox allow\";",
             "client_max_body_size 1g; # allow large uploads, don't deny them",
+            "proxy_set_header Connection \"\";",
             "error_page 404 /404.html; allow all;",
             "location ~ \\.css$ { expires 1h; }",
             "if ($request_method = 'OPTIONS') { add_header Vary Origin; return 204; }",
@@ -116,6 +122,7 @@ mod tests {
             "if (${remote_addr}\n != 10.0.0.1) { rewrite ^ /login; }",
             "if ($request_method != OPTIONS) { return 204; }",
             "http-request set-header A b\nhttp-request redirect location /login unless { src 10.0.0.0/8 }",
+            "proxy_set_header X-WEBAUTH-USER \"\";",
             "include /etc/nginx/access.conf;",
             "set_by_lua $a 'ngx.exit(403)';",
             "}",

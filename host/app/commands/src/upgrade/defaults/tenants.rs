@@ -11,7 +11,7 @@ static SERVICES: Gvr = Gvr::new("", "v1", "services");
 pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
 
-    for Affected { namespace, pod, reasons, level } in pod_security::affected(client).await? {
+    for Affected { namespace, pod, reasons, level, .. } in pod_security::affected(client).await? {
         warnings.push(format!(
             "namespace {namespace}: pods like {} ({reasons}) keep running, but only administrators will be able to create or \
              change them.\n  To let tenants do so, run `kubectl label namespace {namespace} {ENFORCE_LABEL}={level}`",

@@ -201,7 +201,9 @@ async fn an_ingress_that_is_not_served_keeps_its_host_but_claims_none() {
         ingress("b/waiting", "shop.test", "/"),
         ingress("b/free", "free.test", "/"),
         of_another_class(ingress("c/shop", "shop.test", "/")),
+        of_another_class(ingress("d/refused", "shop.test", "/")),
         namespace("c", "claimed-hosts", "shop.test"),
+        namespace("d", "claimed-hosts", "refused:shop.test"),
     ])
     .await;
 
