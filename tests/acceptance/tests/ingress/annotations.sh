@@ -77,7 +77,7 @@ ingress by-service 'service.test/*=web:80' auth-url=http://oauth2-proxy.default.
 ingress by-node 'node.test/*=web:80' "auth-url=http://$NODE:9001/forbidden"
 ingress by-loopback 'loopback.test/*=web:80' auth-url=http://127.1:9001/forbidden
 ingress loop 'loop.test/*=web:80' "auth-url=http://$NODE/loop"
-ingress hostless '/loop*=web:80' "auth-url=http://$NODE/loop"
+ingress hostless '/loop*=web:80' "auth-url=http://$NODE/loop" ssl-redirect=false
 
 expect '^http /v1/ ' web rewrite.test/api
 for path in /api/ /API/x /apis '//api//a//b?c=%2F' '/api/a%20b%2Fc%3Fd%25' '/api/caf%C3%A9%ff' '/api/a;b=c,d@e:f+g' \
@@ -111,7 +111,9 @@ done
 
 expect 'HTTP/2 302 .*location: https://sso.test/oauth2/sign_in\?rd=%2Fapp%3Fa%3D1' web -i 'https://sso.test/app?a=1'
 expect '^http /app user=ann' web -L -c cookies -H 'X-Auth-Request-User: other' -d 'username=ann&password=secret&rd=/app' https://sso.test/oauth2/sign_in
-expect '^401' status service.test
-expect '^200' status -u ann:secret service.test
-for host in node.test loopback.test loop.test; do expect '^500' status "$host"; done
+# With a default certificate, no Ingress asks for credentials over HTTP.
+expect '^308' status service.test
+expect '^401' status https://service.test
+expect '^200' status -u ann:secret https://service.test
+for host in node.test loopback.test loop.test; do expect '^500' status "https://$host"; done
 expect '^0' grep -c forbidden access.log
