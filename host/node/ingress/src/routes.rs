@@ -89,7 +89,7 @@ impl Builder<'_> {
         self.unknown_classes(watches, &foreign);
         self.ingresses(watches, &served, &owners);
         if let Some(api) = watches.gateway_api.as_ref().filter(|api| api.is_known()) {
-            self.gateways(api);
+            self.gateways(api, &owners);
         }
         for port in self.table.ports.values_mut() {
             port.sort();

@@ -147,7 +147,7 @@ fn refusal(spec: &Value) -> Option<ConditionFailure> {
 }
 
 impl Builder<'_> {
-    pub(super) fn gateways(&mut self, api: &GatewayApi) {
+    pub(super) fn gateways(&mut self, api: &GatewayApi, hosts: &crate::hosts::Owners) {
         let mut classes = by_age(&api.classes);
         classes.retain(|(object, class)| class["spec"]["controllerName"] == CONTROLLER && {
             let failure = parameters(&class["spec"]["parametersRef"]);
@@ -172,7 +172,7 @@ impl Builder<'_> {
             gateway.listeners.iter().for_each(|listener| self.isolate(listener));
         }
         for (object, route) in by_age(&api.routes) {
-            self.http_route(api, &grants, &mut gateways, &object, &route);
+            self.http_route((api, hosts), &grants, &mut gateways, &object, &route);
         }
         for gateway in &gateways {
             self.findings.status(&GATEWAYS, &gateway.object, &gateway.value, gateway.status(&self.addresses));

@@ -4,6 +4,7 @@ use super::annotations::{Foreign, classify};
 use super::gateway::{ConditionFailure, Gateway, allows, condition, follow};
 use super::{Builder, DEFAULT_IDLE_TIMEOUT, timeout};
 use crate::filters::{Filters, Unsupported};
+use crate::hosts::{Api, Owners};
 use crate::settings::CONTROLLER;
 use crate::table::{Action, Match, Route, Spellings};
 use crate::watches::{GATEWAY_API, GatewayApi, HTTP_ROUTES};
@@ -72,7 +73,7 @@ fn matching(declared: &Value) -> Result<Match, Unsupported> {
 impl Builder<'_> {
     pub(super) fn http_route(
         &mut self,
-        api: &GatewayApi,
+        (api, owners): (&GatewayApi, &Owners),
         grants: &[(Arc<Object>, Value)],
         gateways: &mut [Gateway],
         object: &Arc<Object>,
@@ -97,10 +98,10 @@ impl Builder<'_> {
                 }
             };
             let refusal = match rules {
-                Ok(routes) => self.attach(api, gateway, parent, route, &routes, true),
+                Ok(routes) => self.attach((api, owners), gateway, parent, route, &routes, true),
                 Err(error) => {
                     let closed = self.closed_rules(object, &route["spec"], annotation);
-                    self.attach(api, gateway, parent, route, &closed, false);
+                    self.attach((api, owners), gateway, parent, route, &closed, false);
                     Some(("UnsupportedValue", error))
                 }
             };
@@ -208,7 +209,7 @@ impl Builder<'_> {
     /// Attaches the routes to the matching listeners. Returns the reason if no listener accepts them.
     fn attach(
         &mut self,
-        api: &GatewayApi,
+        (api, owners): (&GatewayApi, &Owners),
         gateway: &mut Gateway,
         parent: &Value,
         route: &Value,
@@ -232,10 +233,13 @@ impl Builder<'_> {
             "no listener matches any of the route's hostnames".to_owned(),
         ));
         for listener in listeners {
-            let hosts = attachment_hosts(route, &listener.spec);
+            let mut hosts = attachment_hosts(route, &listener.spec);
             if !hosts.is_empty() {
                 (listener.attached, failure) = (listener.attached + usize::from(is_accepted), None);
             }
+
+            // The rule of a refused namespace would displace an equal one of the owner.
+            hosts.retain(|host| owners.admits(host, namespace, Api::Gateway));
             if let Some(port) = listener.port.and_then(|number| self.table.ports.get_mut(&number)) {
                 let hostname: Arc<str> = text(&listener.spec["hostname"]).into();
                 for route in routes {

@@ -233,6 +233,18 @@ async fn ingresses_and_http_routes_keep_their_hosts_from_each_other() {
 }
 
 #[tokio::test]
+async fn a_refused_http_route_does_not_displace_the_owners() {
+    let objects = vec![
+        gateway("a/g", &[("*.test", "All")]),
+        route("b/refused", "a/g", &["shop.test"], "/"),
+        route("c/shop", "a/g", &["shop.test"], "/"),
+        namespace("b", "claimed-hosts", "refused:shop.test"),
+        namespace("c", "claimed-hosts", "shop.test"),
+    ];
+    assert_served(objects, &[("shop.test/", "c/shop")]).await;
+}
+
+#[tokio::test]
 async fn another_namespace_does_not_replace_a_certificate() {
     let mut objects = vec![
         with_tls(ingress("a/other", "a.test", "/"), &["shop.test", "plain.test"]),
