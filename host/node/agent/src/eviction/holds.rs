@@ -267,13 +267,16 @@ mod tests {
         c.config.eviction.thresholds.push("imagefs.available<1Ei".parse().unwrap());
         c.start();
 
-        c.create("waiting", one());
-        c.until_event("DiskPressure", "pulling the image busybox:1").await;
+        // The node starts with the usual image, and may not have reclaimed it yet.
+        let mut spec = one();
+        spec["containers"][0]["image"] = "absent:1".into();
+
+        c.create("waiting", spec.clone());
+        c.until_event("DiskPressure", "pulling the image absent:1").await;
         assert_ne!(c.pod("waiting").unwrap()["status"]["phase"], "Failed");
 
-        let mut tolerant = one();
-        tolerant["tolerations"] = json!([{"key": "node.kubernetes.io/disk-pressure", "operator": "Exists"}]);
-        c.create("tolerant", tolerant);
+        spec["tolerations"] = json!([{"key": "node.kubernetes.io/disk-pressure", "operator": "Exists"}]);
+        c.create("tolerant", spec);
         c.until_ready("tolerant").await;
 
         // The image is on the node now.
