@@ -6,6 +6,7 @@
 mod counts;
 mod dependency;
 pub mod file_systems;
+mod hardware;
 mod job;
 mod queue;
 mod reservation;
@@ -15,6 +16,7 @@ mod usage;
 
 pub use counts::PodCounts;
 pub use dependency::{After, Dependency, DependencyError, MAX_DEPENDENCIES};
+pub use hardware::{GPU_RESOURCE, GPU_TYPE_PREFIX, GpuType, NodeFeature};
 pub use job::{JobPhase, JobSpec, JobStatus, Outcome, QUEUED_JOBS, QueuedJob, reason};
 pub use orlop_job_conditions as condition;
 pub use queue::{

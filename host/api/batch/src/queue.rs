@@ -1,9 +1,10 @@
 //! BatchQueue, which is cluster-scoped.
 
-use crate::Span;
+use crate::{GpuType, NodeFeature, Span};
 use orlop_apimachinery::Gvr;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
+use std::collections::BTreeMap;
 
 /// `batchqueues`
 pub static BATCH_QUEUES: Gvr = Gvr::new("orlop.dev", "v1", "batchqueues");
@@ -38,6 +39,10 @@ pub struct QueueSpec {
     pub guaranteed: Quantities,
     /// The most that it may use at a time.
     pub limit: Quantities,
+    /// The most that each user may use at a time.
+    #[serde(skip_serializing_if = "Quantities::is_empty")]
+    #[ts(as = "Option<_>", optional)]
+    pub user_limit: Quantities,
     /// The time limit of a job that has none. The default is the parent's, and then the maximum.
     pub default_time_limit: Option<Span>,
     /// The longest time limit. Those of its ancestors apply too.
@@ -54,7 +59,11 @@ pub struct QueueSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub retention: Option<Span>,
-    /// The PriorityClasses that jobs may name. The default is the parent's, and then all but the system classes.
+    /// How long a job runs before another job can evict it. The default is the parent's.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[ts(optional)]
+    pub min_run_time: Option<Span>,
+    /// The PriorityClasses that jobs may name. The default is the parent's, and then none.
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub priority_classes: Option<Vec<String>>,
@@ -70,6 +79,14 @@ pub struct QueueSpec {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[ts(optional)]
     pub file_systems: Option<Vec<String>>,
+    /// The GPU models that jobs can request, by name. It also has those of its ancestors.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[ts(as = "Option<_>", optional)]
+    pub gpu_types: BTreeMap<String, GpuType>,
+    /// The node features that jobs can request, by name. It also has those of its ancestors.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    #[ts(as = "Option<_>", optional)]
+    pub features: BTreeMap<String, NodeFeature>,
 }
 
 /// A directory that all nodes share, with one subdirectory for each user.

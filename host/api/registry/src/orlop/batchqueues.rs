@@ -1,5 +1,7 @@
 //! `orlop.dev/v1` BatchQueues. The scheduler checks the hierarchy, so that queues can be created in any order.
 
+mod hardware;
+
 use crate::json::{items, number, objects, or_none, set_text, text};
 use crate::{
     AGE_COLUMN, Column, Context, GenerationRule, NAME_COLUMN, Strategy, age_cell, keep_all_but_status,
@@ -8,7 +10,7 @@ use crate::{
 use orlop_apimachinery::field::{Path, duplicate, invalid, not_supported, required, too_many};
 use orlop_apimachinery::status::Cause;
 use orlop_apimachinery::{Quantity, names, resources};
-use orlop_batch::{Span, file_systems};
+use orlop_batch::{GPU_TYPE_PREFIX, Span, file_systems};
 use serde_json::{Value, json};
 
 const PERIODS: [&str; 5] = ["Day", "Week", "Month", "Quarter", "Year"];
@@ -24,6 +26,10 @@ pub(super) fn check_queue_name(name: &str, path: &Path, errors: &mut Vec<Cause>)
 
 /// Rejects names that no pod can request, such as `gpu`, because a limit on them would have no effect.
 fn check_resource_name(name: &str, path: &Path, errors: &mut Vec<Cause>) {
+    if name.starts_with(GPU_TYPE_PREFIX) {
+        return errors.push(invalid(path, name, "only limit and userLimit can name a GPU type"));
+    }
+
     let is_known = matches!(name, "cpu" | "memory" | "ephemeral-storage" | "pods")
         || resources::is_hugepages(name)
         || resources::is_extended(name);
@@ -33,11 +39,15 @@ fn check_resource_name(name: &str, path: &Path, errors: &mut Vec<Cause>) {
 }
 
 fn check_quantities(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
-    for field in ["guaranteed", "limit"] {
+    for field in ["guaranteed", "limit", "userLimit"] {
         for (resource, amount) in spec[field].as_object().into_iter().flatten() {
             let at = path.child(field).key(resource);
-            check_resource_name(resource, &at, errors);
-            let limit = Quantity::from_value(&spec["limit"][resource]);
+            match resource.strip_prefix(GPU_TYPE_PREFIX).filter(|_| field != "guaranteed") {
+                Some(gpu_type) => hardware::check_limited_type(spec, gpu_type, &at, errors),
+                None => check_resource_name(resource, &at, errors),
+            }
+
+            let limit = Quantity::from_value(&spec["limit"][resource]).filter(|_| field == "guaranteed");
             match (Quantity::from_value(amount).filter(|amount| amount.signum() >= 0), limit) {
                 (None, _) => errors.push(invalid(&at, amount.clone(), "must be greater than or equal to 0")),
                 (Some(parsed), Some(limit)) if parsed > limit => {
@@ -105,7 +115,7 @@ fn check_budgets(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     }
 }
 
-/// The schema does not type this field, because decoding drops an empty typed list, which would allow every class.
+/// The schema does not type this field, because decoding drops an empty typed list, which overrides the parent's.
 fn check_priority_classes(spec: &Value, path: &Path, errors: &mut Vec<Cause>) {
     let path = path.child("priorityClasses");
     let classes = match &spec["priorityClasses"] {
@@ -207,6 +217,8 @@ impl Strategy for BatchQueues {
         check_budgets(spec, &path, &mut errors);
         check_duration(spec, "startTimeout", &mut errors);
         check_duration(spec, "retention", &mut errors);
+        check_duration(spec, "minRunTime", &mut errors);
+        hardware::check(spec, &path, &mut errors);
         check_priority_classes(spec, &path, &mut errors);
         check_file_systems(spec, &path, &mut errors);
         check_user_defaults(spec, &path, &mut errors);
