@@ -23,6 +23,8 @@ use async_trait::async_trait;
 use futures::stream::BoxStream;
 use serde::{Deserialize, Serialize};
 
+use crate::image::reference::ImageName;
+
 pub use crate::cgroups::CgroupStats;
 pub use crate::error::RuntimeError;
 pub use pods::*;
@@ -173,6 +175,12 @@ pub trait ImageService: Send + Sync + 'static {
 
     /// `None` when the image is not present. Accepts a tag, a digest reference or an image id.
     async fn image_status(&self, image: &ImageSpec) -> Result<Option<Image>>;
+
+    /// Whether `image` got the tag in `name` from an archive, so that no registry may know that tag. The same image can
+    /// have other tags from a pull. CRI has no such call.
+    fn is_imported_as(&self, image: &Image, _name: &ImageName) -> bool {
+        image.is_imported
+    }
 
     /// Pulls an image and returns its reference by ID, to be used as `image_ref`. Without `auth`, the host's
     /// credentials are used.

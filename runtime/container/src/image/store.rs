@@ -51,6 +51,9 @@ pub struct ImageRecord {
     /// stored by the first release.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub imported: Option<bool>,
+    /// The tags of an imported image that only a pull has given it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub pulled_tags: Vec<String>,
     /// See [`Image::foreign_platform`].
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub foreign_platform: Option<String>,
@@ -60,6 +63,27 @@ impl ImageRecord {
     /// Returns the value for `imageID`: the reference by digest if known, otherwise the ID.
     pub fn image_ref(&self) -> String {
         self.repo_digests.first().cloned().unwrap_or_else(|| self.id.clone())
+    }
+
+    /// Whether the image has this tag from an archive.
+    pub fn is_imported_as(&self, tag: &str) -> bool {
+        let is_in = |tags: &[String]| tags.iter().any(|it| it == tag);
+        self.imported != Some(false) && is_in(&self.repo_tags) && !is_in(&self.pulled_tags)
+    }
+
+    /// Adds the tags of a pull or an import, and records where they come from.
+    fn add_tags(&mut self, tags: Vec<String>, is_import: bool) {
+        let mut imported: Vec<String> =
+            self.repo_tags.iter().filter(|tag| self.is_imported_as(tag)).cloned().collect();
+        if is_import {
+            imported.extend_from_slice(&tags);
+        }
+
+        self.imported = Some(is_import || self.imported == Some(true));
+        merge(&mut self.repo_tags, tags);
+        if self.imported == Some(true) {
+            self.pulled_tags = self.repo_tags.iter().filter(|tag| !imported.contains(tag)).cloned().collect();
+        }
     }
 
     /// Converts the record to CRI's type. For `used_at`, see [`Image::used_at`].
@@ -431,10 +455,10 @@ impl ImageStore {
                 config: config.config,
                 size: new.size,
                 imported: None,
+                pulled_tags: Vec::new(),
             },
         };
-        record.imported = Some(new.imported || record.imported == Some(true));
-        merge(&mut record.repo_tags, new.tags);
+        record.add_tags(new.tags, new.imported);
         merge(&mut record.repo_digests, new.digests);
         let record = Arc::new(record);
         images.insert(id, record.clone());

@@ -96,6 +96,12 @@ impl ImageService for RemoteRuntime {
         Ok(images.pop().map(|image| self.image(image)))
     }
 
+    /// Only a pull records a digest for the repository.
+    fn is_imported_as(&self, image: &Image, name: &ImageName) -> bool {
+        let prefix = name.with_digest("");
+        !image.repo_digests.iter().any(|digest| digest.starts_with(&prefix))
+    }
+
     async fn pull_image(&self, image: &ImageSpec, auth: Option<AuthConfig>) -> Result<String> {
         let name = ImageName::parse(&image.image)?;
         let auth = auth.or_else(|| self.config.registries.credentials_of(&name));

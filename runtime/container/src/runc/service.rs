@@ -17,6 +17,7 @@ use super::{RuncRuntime, blocking, container, exec, facts, sandbox, shim, stats}
 use crate::cri::*;
 use crate::error::RuntimeError;
 use crate::image::archive;
+use crate::image::reference::ImageName;
 
 impl RuncRuntime {
     async fn run_to_completion<T, F>(&self, work: F) -> Result<T>
@@ -319,6 +320,11 @@ impl ImageService for RuncRuntime {
 
     async fn image_status(&self, image: &ImageSpec) -> Result<Option<Image>> {
         Ok(self.inner.store.find(&image.image)?.map(|i| self.inner.store.to_cri(&i)))
+    }
+
+    fn is_imported_as(&self, image: &Image, name: &ImageName) -> bool {
+        let record = self.inner.store.find(&image.id).ok().flatten();
+        record.zip(name.tagged()).is_some_and(|(record, tag)| record.is_imported_as(&tag))
     }
 
     async fn pull_image(&self, image: &ImageSpec, auth: Option<AuthConfig>) -> Result<String> {

@@ -115,3 +115,16 @@ fn an_image_cannot_name_a_directory_as_its_layer() {
         assert!(store.commit(image(&config, "app", false)).is_err(), "{layer}");
     }
 }
+
+#[test]
+fn a_tag_is_imported_only_if_an_archive_had_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, config) = store(dir.path());
+    for (tag, imported) in [("before", false), ("archive", true), ("after", false), ("archive", false)] {
+        store.commit(image(&config, tag, imported)).unwrap();
+    }
+
+    let record = ImageStore::open(dir.path()).unwrap().list().remove(0);
+    let is_imported = |tag| record.is_imported_as(&format!("example.org/{tag}:1"));
+    assert_eq!(["before", "archive", "after"].map(is_imported), [false, true, false]);
+}
