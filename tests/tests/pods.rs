@@ -1,6 +1,7 @@
 //! A node's guarantees to a pod: its files, environment, probes, limits and termination.
 
 mod access;
+mod annotations;
 mod devices;
 mod failures;
 mod images;
@@ -33,6 +34,9 @@ fn cases_on_one_node(driver: Driver) -> Result<()> {
         runtimes::classes_choose_handlers_and_usage_is_told,
         images::a_private_image_needs_credentials_even_if_it_is_on_the_node,
         isolation::processes_are_bounded_by_default,
+        annotations::any_user_runs_the_client_and_root_cannot_change_it,
+        annotations::confined_containers_see_their_own_cpus,
+        annotations::a_pod_runs_what_its_tag_names_now,
     ]);
     if driver == Driver::Runc {
         cases.extend(cases![

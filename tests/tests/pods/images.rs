@@ -11,9 +11,9 @@ const PORT: &str = "5027";
 const REGISTRY: &str = "127.0.0.1:5027";
 const SECRET: &str = "imagePullSecrets: [{name: pull}]";
 
-fn start_registry(c: &Cluster) -> Result<Running> {
+pub(super) fn start_registry(c: &Cluster, port: &str) -> Result<Running> {
     let mut command = c.command("python3");
-    command.args(["-c", include_str!("registry.py"), PORT]);
+    command.args(["-c", include_str!("registry.py"), port]);
     command.arg(artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?);
     let mut registry = Running(command.stdout(Stdio::piped()).stderr(Stdio::null()).spawn()?);
 
@@ -36,7 +36,7 @@ fn runs(c: &Cluster, name: &str, spec: &str, image: &str, policy: &str) -> Resul
 }
 
 pub(super) fn a_private_image_needs_credentials_even_if_it_is_on_the_node(c: &Cluster) -> Result<()> {
-    let registry = start_registry(c)?;
+    let registry = start_registry(c, PORT)?;
     let server = format!("--docker-server={REGISTRY}");
     let login = [&server, "--docker-username=team", "--docker-password=example"];
     c.kubectl(&[&["create", "secret", "docker-registry", "pull"], &login[..]].concat())?;
@@ -89,7 +89,7 @@ fn an_image_does_not_fill_the_disk(driver: Driver) -> Result<()> {
     }
     c.restart()?;
 
-    let _registry = start_registry(&c)?;
+    let _registry = start_registry(&c, PORT)?;
     for (tag, reserve) in [("large", "MiB must stay free"), ("many", "inodes must stay free")] {
         let out = c.try_orlop(&["image", "pull", &format!("{REGISTRY}/public/app:{tag}")])?;
         ensure!(!out.success && out.stderr.contains(reserve), "{out:?}");

@@ -1,7 +1,7 @@
 """registry.py PORT ARCHIVE: serves the image of an OCI archive, with one more layer, on loopback.
 
 The tag selects that layer. Repositories below `private/` need the login `team:example`, and those below
-`empty/` have manifests but no blobs.
+`empty/` have manifests but no blobs. A manifest that is pushed to a tag replaces that tag's image.
 """
 
 import base64
@@ -21,6 +21,7 @@ with tarfile.open(sys.argv[2]) as archive:
     files = {member.name: archive.extractfile(member).read() for member in archive if member.isfile()}
 blobs = {"sha256:" + name.rpartition("/")[2]: content for name, content in files.items()}
 base = blobs[json.loads(files["index.json"])["manifests"][0]["digest"]]
+pushed = {}
 
 
 def digest(content):
@@ -66,7 +67,7 @@ class Handler(BaseHTTPRequestHandler):
         elif self.path.startswith("/v2/empty/") and "/blobs/" in self.path:
             status, body, headers = 404, b"", {}
         else:
-            body = blobs[reference if ":" in reference else manifest(reference)]
+            body = blobs[reference if ":" in reference else pushed.get(reference) or manifest(reference)]
             status, headers = 200, {"Content-Type": MANIFEST, "Docker-Content-Digest": digest(body)}
 
         self.send_response(status)
@@ -77,6 +78,12 @@ class Handler(BaseHTTPRequestHandler):
             self.wfile.write(body)
 
     do_HEAD = do_GET
+
+    def do_PUT(self):
+        content = self.rfile.read(int(self.headers["Content-Length"]))
+        pushed[self.path.rpartition("/")[2]] = store(content)["digest"]
+        self.send_response(201)
+        self.end_headers()
 
 
 server = ThreadingHTTPServer(("127.0.0.1", int(sys.argv[1])), Handler)

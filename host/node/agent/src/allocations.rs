@@ -1,11 +1,15 @@
-//! Exclusive resources of pods: user ID ranges, CPUs, pinned memory and devices.
+//! Exclusive resources of pods: user ID ranges, CPUs, pinned memory and devices. Also the shared CPUs to which
+//! containers are confined.
 //!
 //! Each pod's allocation is a file in its directory, so it survives a restart of the agent and is removed with the pod.
 
+mod confined;
 pub(crate) mod cpus;
+mod cpusets;
 pub(crate) mod memory;
 pub(crate) mod numa;
 mod plan;
+pub(crate) mod usable_cpus;
 
 use crate::config::NodeConfig;
 use crate::config::cpu_set::CpuSet;
@@ -13,12 +17,12 @@ use crate::devices::{Allocated, DeviceError, Devices};
 use crate::dra::references::spec_without_dra_resources;
 use crate::pod::handle::Failure;
 use crate::registry::Registry;
+use confined::Confinement;
 use cpus::Topology;
 use k8s_openapi::api::core::v1::{Pod, PodSpec};
 use memory::Amounts;
 use numa::NumaSet;
-use orlop_container::Runtime;
-use orlop_container::cri::{ContainerConfig, LinuxContainerResources, USERS};
+use orlop_container::cri::{ContainerConfig, USERS};
 use parking_lot::{Mutex, MutexGuard};
 use plan::Planner;
 use serde::{Deserialize, Serialize};
@@ -26,6 +30,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
+use usable_cpus::UsableCpus;
 
 const FILE: &str = "allocations.json";
 /// IDs for user namespaces. They lie above those of `/etc/subuid` and systemd's containers, and below systemd's foreign
@@ -38,6 +43,9 @@ const USER_IDS: std::ops::Range<u32> = 0x7000_0000..0x7ffe_0000;
 struct PodAllocation {
     users: Option<u32>,
     containers: BTreeMap<String, ContainerAllocation>,
+    /// By container name.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    confined: BTreeMap<String, Confinement>,
 }
 
 /// The allocation of one container. It is kept across restarts.
@@ -94,6 +102,8 @@ pub(crate) enum AllocationError {
     Device(#[from] DeviceError),
     #[error("not enough cpus available to satisfy request")]
     CpusUnavailable,
+    #[error("cannot confine the container to its CPUs: enable the cpuset cgroup controller on the node")]
+    NoCpusetController,
     #[error("all ID ranges for user namespaces are in use")]
     UserIdsExhausted,
     #[error("Resources cannot be allocated with Topology locality")]
@@ -118,11 +128,19 @@ pub(crate) struct Allocations {
     pods: PathBuf,
     allocations: Mutex<PodAllocations>,
     planner: Planner,
+    /// All CPUs, whatever the policy is.
+    topology: Topology,
+    usable_cpus: UsableCpus,
     registry: Arc<Registry>,
 }
 
 impl Allocations {
-    pub(crate) fn load(config: &NodeConfig, registry: Arc<Registry>, devices: Arc<Devices>) -> Self {
+    pub(crate) fn load(
+        config: &NodeConfig,
+        registry: Arc<Registry>,
+        devices: Arc<Devices>,
+        usable_cpus: UsableCpus,
+    ) -> Self {
         let pods = config.root_dir.join("pods");
         let allocation = |pod: fs::DirEntry| {
             Some((pod.file_name().into_string().ok()?, crate::state_file::read(&pod.path().join(FILE))?))
@@ -138,7 +156,14 @@ impl Allocations {
             memory: memory::allocatable(config),
             devices,
         };
-        Self { pods, allocations: Mutex::new(allocations), planner, registry }
+        Self {
+            pods,
+            allocations: Mutex::new(allocations),
+            planner,
+            topology: Topology::read(),
+            usable_cpus,
+            registry,
+        }
     }
 
     /// Locks the allocations and drops those of finished pods.
@@ -197,12 +222,7 @@ impl Allocations {
             return Err(error);
         }
         let held = self.of_container(uid, name);
-        if let Some(topology) = &self.planner.cpus {
-            let cpus = if held.cpus.is_empty() {
-                topology.shared(&taken_cpus(&self.current()))
-            } else {
-                CpuSet(held.cpus)
-            };
+        if let Some(cpus) = self.starting_cpuset(uid, pod, name)? {
             config.resources.cpuset_cpus = cpus.to_string();
         }
         if !self.planner.memory.is_empty() {
@@ -256,40 +276,6 @@ impl Allocations {
             if allocations.get(uid).is_none_or(|now| *now == own) && other_pods(&allocations, uid).eq(&others)
             {
                 return self.save(&mut allocations, uid, planned?);
-            }
-        }
-    }
-
-    /// Keeps containers without exclusive CPUs on the shared pool. Runs until it is dropped.
-    pub(crate) async fn reconcile_shared_cpus(self: Arc<Self>, runtime: Arc<dyn Runtime>) {
-        let Some(topology) = &self.planner.cpus else { return };
-        let mut applied: BTreeMap<Box<str>, String> = BTreeMap::new();
-        loop {
-            tokio::time::sleep(std::time::Duration::from_secs(1)).await;
-            // List the containers before reading the allocations, so that every running container has its allocation.
-            let pods: Vec<_> =
-                self.registry.all().iter().map(|pod| (pod.uid.clone(), pod.published().containers)).collect();
-            let allocations = self.current().clone();
-            let (pool, before) =
-                (topology.shared(&taken_cpus(&allocations)).to_string(), std::mem::take(&mut applied));
-            for (uid, containers) in pods {
-                for container in containers {
-                    let held = allocations
-                        .get(&*uid)
-                        .and_then(|allocation| allocation.containers.get(&container.name));
-                    let Some((id, _, true)) =
-                        container.current.filter(|_| held.is_none_or(|held| held.cpus.is_empty()))
-                    else {
-                        continue;
-                    };
-                    let resources =
-                        LinuxContainerResources { cpuset_cpus: pool.clone(), ..Default::default() };
-                    if before.get(&id) == Some(&pool)
-                        || runtime.update_container_resources(&id, resources).await.is_ok()
-                    {
-                        applied.insert(id, pool.clone());
-                    }
-                }
             }
         }
     }

@@ -2,6 +2,7 @@
 //!
 //! An image that is present but that the pod may not [`access`] is treated as absent, as by the kubelet.
 
+use crate::annotations::{self, REFRESH_IMAGES};
 use crate::events::{Recorder, Severity};
 use crate::objects::{FIRST_READ_TIMEOUT, Objects};
 use crate::pod::model::{Role, spec_of};
@@ -12,7 +13,7 @@ use orlop_apimachinery::ErrorChain;
 use orlop_apimachinery::duration::GoDuration;
 use orlop_container::cri::{AuthConfig, Image, ImageSpec};
 use orlop_container::image::credentials::Keyring;
-use orlop_container::image::reference::ImageName;
+use orlop_container::image::reference::{ImageName, is_digest};
 use orlop_container::{Runtime, RuntimeError};
 use pull_record::Credential;
 use std::collections::BTreeSet;
@@ -100,6 +101,7 @@ impl ImagePuller {
             }
         };
         match (policy(container), present) {
+            ("IfNotPresent", Some(image)) if self.must_refresh(pod, name, &image) => {}
             ("IfNotPresent" | "Never", Some(image)) if self.may_run(pod, uid, name, &image).await => {
                 let message = format!(
                     "Container image {name:?} already present on machine and can be accessed by the pod"
@@ -194,6 +196,17 @@ impl ImagePuller {
             }
         }
         Ok(found)
+    }
+
+    /// Whether the pod wants what `name` means now, and a push may have changed that since `image` was pulled.
+    fn must_refresh(&self, pod: &Pod, name: &str, image: &Image) -> bool {
+        if !annotations::is_set(pod, REFRESH_IMAGES) {
+            return false;
+        }
+
+        let is_id = is_digest(name) || is_digest(&format!("sha256:{name}"));
+        let tag = ImageName::parse(name).ok().filter(|name| !is_id && name.digest.is_none());
+        tag.is_some_and(|tag| !self.runtime.is_imported_as(image, &tag))
     }
 
     /// Whether a pod may run an image that is present, without asking the registry.

@@ -11,9 +11,11 @@
 
 mod admission;
 mod allocations;
+mod annotations;
 mod api;
 mod budget;
 mod checkpoint;
+mod client_files;
 mod config;
 mod container;
 mod csi;

@@ -182,6 +182,15 @@ pub(crate) fn container_limits(spec: &PodSpec, container: &Container) -> Amounts
     limits(container.resources.as_ref()).or(limits(spec.resources.as_ref()))
 }
 
+/// A container's CPU request in milli-CPUs, with an even share of what only its pod requests.
+pub(crate) fn container_cpu_request(spec: &PodSpec, container: &Container) -> i64 {
+    let of_pod = spec.resources.as_ref().map_or(0, |r| Amounts::of(r.requests.as_ref()).cpu_millis);
+    let rest = of_pod - together(spec, |c| requests(c.resources.as_ref())).cpu_millis;
+    let count = i64::try_from(spec.containers.len() + spec.init_containers.iter().flatten().count());
+
+    requests(container.resources.as_ref()).cpu_millis + rest.max(0) / count.unwrap_or(1).max(1)
+}
+
 /// `oom_score_adj` of a container on a node with `capacity` bytes of memory: the less it requests, the sooner
 /// it is killed.
 pub(crate) fn oom_score_adj(spec: &PodSpec, container: &Container, capacity: i64) -> i64 {

@@ -1,6 +1,7 @@
 //! Tests of the whole agent against an in-memory API and a fake runtime.
 
 mod admission;
+mod annotations;
 mod api_unavailable;
 mod changes;
 mod debug;

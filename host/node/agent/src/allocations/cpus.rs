@@ -22,9 +22,8 @@ pub(super) struct Topology {
 }
 
 impl Topology {
-    /// Returns `None` if the static policy is off.
-    pub(super) fn of(config: &NodeConfig) -> Option<Self> {
-        let reserved = config.static_cpus.clone()?.0;
+    /// Reads the online CPUs, and reserves none.
+    pub(super) fn read() -> Self {
         let nodes = read("/sys/devices/system/node/online").0;
         let place = |cpu: u16| {
             let node = nodes.iter().find(|node| {
@@ -35,7 +34,12 @@ impl Topology {
                 .pop_first();
             (cpu, (node.copied().unwrap_or(0), core.unwrap_or(cpu)))
         };
-        let mut this = Self { places: CpuSet::online().0.into_iter().map(place).collect(), reserved };
+        Self { places: CpuSet::online().0.into_iter().map(place).collect(), reserved: BTreeSet::new() }
+    }
+
+    /// Returns `None` if the static policy is off.
+    pub(super) fn of(config: &NodeConfig) -> Option<Self> {
+        let mut this = Self { reserved: config.static_cpus.clone()?.0, ..Self::read() };
         if this.reserved.is_empty() {
             let count = usize::try_from(config.reserved_cpu_millis).unwrap_or(0).div_ceil(1000).max(1);
             this.reserved = this.take(count.min(this.places.len()), &BTreeSet::new())?;

@@ -5,8 +5,10 @@
 use super::{Node, NodeError};
 use crate::admission::{Admitter, ResizeAdmitter};
 use crate::allocations::Allocations;
+use crate::allocations::usable_cpus::UsableCpus;
 use crate::api::{NODES, PODS};
 use crate::checkpoint::Checkpoint;
+use crate::client_files::{ClientFiles, OWN_BINARY};
 use crate::config::NodeConfig;
 use crate::csi::Csi;
 use crate::device_health::DeviceHealth;
@@ -139,7 +141,8 @@ pub(super) async fn start(
     let drivers = Drivers::new(registry.clone());
     let boot_id = host_facts::boot_id();
     let dra = Arc::new(Dra::load(&config.root_dir, boot_id, client.clone(), drivers.clone()));
-    let allocations = Arc::new(Allocations::load(config, registry.clone(), devices.clone()));
+    let usable_cpus = UsableCpus::detect(runtime.cgroup_path(&format!("/{}", config.cgroup_root)));
+    let allocations = Arc::new(Allocations::load(config, registry.clone(), devices.clone(), usable_cpus));
 
     // Pod workers, and the loop that starts them.
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
@@ -169,6 +172,7 @@ pub(super) async fn start(
         volumes: volumes.clone(),
         dra: dra.clone(),
         allocations: allocations.clone(),
+        client_files: ClientFiles::new(OWN_BINARY.as_ref(), &config.root_dir),
         containers: containers.clone(),
         starts,
     };
@@ -313,7 +317,7 @@ pub(super) async fn start(
         dra,
     };
     let pod_resources = pod_resources.serve(config.kubelet_dir.join("pod-resources/kubelet.sock"));
-    let cpusets = allocations.reconcile_shared_cpus(runtime.clone());
+    let cpusets = allocations.reconcile_cpusets(runtime.clone());
     tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
         tokio::join!(
             evictor.run(),

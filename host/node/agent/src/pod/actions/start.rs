@@ -3,6 +3,8 @@
 use super::containers::Containers;
 use super::environment::EnvironmentResolver;
 use crate::allocations::Allocations;
+use crate::annotations::{self, MOUNT_CLIENT};
+use crate::client_files::ClientFiles;
 use crate::config::NodeConfig;
 use crate::container::config::{Inputs, container_config, message_file, message_path, verify_non_root};
 use crate::container::{admit, files, nvidia};
@@ -91,6 +93,7 @@ pub(crate) struct ContainerStarter {
     pub(crate) volumes: Arc<VolumeSet>,
     pub(crate) dra: Arc<Dra>,
     pub(crate) allocations: Arc<Allocations>,
+    pub(crate) client_files: ClientFiles,
     pub(crate) containers: Arc<Containers>,
     /// Limits how many sandboxes and containers the node creates at a time.
     pub(crate) starts: Arc<Semaphore>,
@@ -151,6 +154,7 @@ impl ContainerStarter {
                 .await
                 .map_err(|e| StartError::config(ConfigError::Files(e)))?,
         );
+        mounts.extend(self.client_mount(pod, uid, (inputs.role, &spec.name), &mounts).await);
         let mut config = container_config(
             pod,
             uid,
@@ -225,6 +229,33 @@ impl ContainerStarter {
             }),
             (Err(e), instance) => Err(StartError { instance, ..StartError::new("RunContainerError", &e) }),
         }
+    }
+
+    /// Returns the mount of the node's binary, if the pod asks for it. A failure only causes an Event.
+    async fn client_mount(
+        &self,
+        pod: &Pod,
+        uid: &str,
+        container: (Role, &str),
+        others: &[Mount],
+    ) -> Option<Mount> {
+        if !annotations::is_set(pod, MOUNT_CLIENT) {
+            return None;
+        }
+
+        let mount = self.client_files.mount(&self.config.pod_dir(uid), others).await;
+        if let Err(error) = &mount {
+            let message = format!("The container starts without the orlop command: {}", ErrorChain(error));
+            self.recorder.pod_event(
+                pod,
+                uid,
+                Some(container),
+                Severity::Warning,
+                "FailedMountClient",
+                message,
+            );
+        }
+        mount.ok()
     }
 }
 
