@@ -132,6 +132,14 @@ apply submitting#submitting-jobs registry.example.com=localhost
 eventually prints ': Running' orlop queue explain train
 apply submitting#pod-groups
 
+kubectl label node gpu-1 nvidia.com/gpu.product=NVIDIA-A100-SXM4-80GB
+apply queues#gpu-types-and-node-features
+submit ann research training first 1 2 1h Running
+submit ann research training second 1 2 1h Running
+submit ann research training third 1 1 1h UserLimit
+prints 'a limit of gpu:a100=2, nvidia.com/gpu=4 for each user' orlop queue explain third -n research
+prints gpu-2 kubectl -n research get pods -o wide
+
 kubectl apply -f batch/queues.yaml
 apply queues#advance-reservations
 run submitting#mandatory-queues

@@ -13,6 +13,7 @@ mod dependencies;
 mod effects;
 mod ended;
 mod feed;
+mod gpu_types;
 mod grouping;
 mod groups;
 mod job_events;
@@ -20,6 +21,7 @@ mod job_status;
 mod jobs;
 mod ledger;
 mod lifecycle;
+mod limits;
 mod member;
 mod members;
 
@@ -319,6 +321,7 @@ impl Batch {
         if events.intersects(EventSet::NODE_ADD.or(EventSet::NODE_DELETE).or(EventSet::NODE_LABELS)) {
             self.jobs.reservations.nodes_changed();
             self.planning.domains.clear();
+            self.planning.are_labels_changed = true;
         }
     }
 

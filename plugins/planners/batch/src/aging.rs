@@ -190,8 +190,8 @@ impl Demand {
 }
 
 pub(crate) fn demands(tree: &Tree, backlog: &Backlog) -> Vec<Demand> {
-    let mut demands = vec![Demand::default(); tree.nodes.len()];
-    for (queue, node) in tree.nodes.iter().enumerate().rev().filter(|(_, node)| node.paused_by.is_none()) {
+    let mut demands = vec![Demand::default(); tree.queues().len()];
+    for (queue, node) in tree.queues().iter().enumerate().rev().filter(|(_, node)| node.paused_by.is_none()) {
         let firsts = backlog.lines(&node.spec.name).filter_map(|(_, line)| line.places.first());
         if let Some(oldest) = firsts.map(|place| place.submitted).min() {
             demands[queue].add(1, oldest);

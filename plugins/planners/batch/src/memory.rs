@@ -6,6 +6,9 @@ use crate::tree::UNKNOWN;
 use orlop_sdk::planner::{GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The most groups whose place is remembered. The host does not say whether a group was held or deleted.
+const MAX_ABSENT: usize = 1_000;
+
 #[derive(Clone, Debug)]
 pub(crate) struct Reservation {
     pub(crate) group: GroupId,
@@ -46,6 +49,15 @@ impl Holders {
     }
 }
 
+/// What was kept for a group when the host withdrew it.
+pub(crate) struct Absence {
+    pub(crate) since: Time,
+    /// Without one, it had a claim on a limit.
+    pub(crate) reservation: Option<Reservation>,
+    pub(crate) turn: Turn,
+    pub(crate) claim_number: u64,
+}
+
 /// What is known about a waiting group.
 #[derive(Default)]
 pub(crate) struct Note {
@@ -57,6 +69,8 @@ pub(crate) struct Note {
     pub(crate) has_yielded: bool,
     /// How it got its reservation or its claim on a limit.
     pub(crate) turn: Turn,
+    /// Orders the claims on limits by when they were first made.
+    pub(crate) claim_number: u64,
     pub(crate) drain: Drain,
     /// Its last search for victims that failed.
     pub(crate) failed_preemption: Option<FailedSearch>,
@@ -111,6 +125,11 @@ pub(crate) struct Sweep {
 pub(crate) struct Memory {
     pub(crate) holders: Holders,
     pub(crate) notes: BTreeMap<GroupId, Note>,
+    pub(crate) absent: BTreeMap<GroupId, Absence>,
+    /// The number of claims on limits so far.
+    claims: u64,
+    /// When the first group that a search for victims had to spare has run for its minimum time.
+    pub(crate) protection_ends: Option<Time>,
     /// The groups that began to wait since the last pass.
     pub(crate) arrived: BTreeSet<GroupId>,
     pub(crate) sweep: Sweep,
@@ -130,6 +149,26 @@ impl Memory {
         self.generation += 1;
         self.sweep.visited = 0;
         self.round.is_stale |= !self.round.moved.is_empty();
+    }
+
+    pub(crate) fn number_claim(&mut self, group: GroupId) {
+        self.claims += 1;
+        self.note(group).claim_number = self.claims;
+    }
+
+    /// Remembers the place of a waiting group that the host has removed, because it returns if it was only held.
+    pub(crate) fn withdraw(&mut self, group: GroupId, now: Time) {
+        let reservation = self.holders.reservations.extract_if(.., |it| it.group == group).last();
+        let has_claim = self.holders.limits.extract_if(.., |id| *id == group).count() > 0;
+        if reservation.is_none() && !has_claim {
+            return;
+        }
+
+        let Note { turn, claim_number, .. } = *self.note(group);
+        self.absent.insert(group, Absence { since: now, reservation, turn, claim_number });
+        if self.absent.len() > MAX_ABSENT {
+            self.absent.pop_first();
+        }
     }
 
     /// Returns how the successor of a group with a reservation or a claim is chosen.

@@ -209,9 +209,12 @@ impl<'a> Order<'a> {
         pinned: &[&'a Group],
     ) -> Self {
         let View { cluster, tree, usage, backlog, .. } = view;
-        let mut order =
-            Self { view, lanes: tree.nodes.iter().map(|_| Lane::default()).collect(), has_left_out: false };
-        for (queue, node) in tree.nodes.iter().enumerate().skip(1) {
+        let mut order = Self {
+            view,
+            lanes: tree.queues().iter().map(|_| Lane::default()).collect(),
+            has_left_out: false,
+        };
+        for (queue, node) in tree.queues().iter().enumerate().skip(1) {
             let load = usage.of_queue(queue, cluster.now);
             node.path.iter().for_each(|&above| order.lanes[above].load.add(&load, 1.0));
             let lines = backlog.lines(&node.spec.name).filter(|_| node.paused_by.is_none());
@@ -240,7 +243,7 @@ impl<'a> Order<'a> {
         if view.config.order == QueueOrder::FairShare {
             order.set_turns(room, memory, pinned);
         }
-        for queue in (0..tree.nodes.len()).rev() {
+        for queue in (0..tree.queues().len()).rev() {
             (0..order.lanes[queue].users.len()).for_each(|user| order.advance(queue, user));
             order.choose(queue, room);
         }
@@ -249,7 +252,7 @@ impl<'a> Order<'a> {
 
     /// The claims on each limit alternate on their own. Other queues follow their parent.
     fn set_turns(&mut self, room: &Room, memory: &Memory, pinned: &[&Group]) {
-        for (queue, node) in self.view.tree.nodes.iter().enumerate() {
+        for (queue, node) in self.view.tree.queues().iter().enumerate() {
             let inherited = node.path.get(1).map_or(memory.turn, |&parent| self.lanes[parent].turn);
             let mut holders = room.claims(queue).iter().map(|claim| claim.group.id);
             let holder = holders.find(|id| pinned.iter().any(|group| group.id == *id));

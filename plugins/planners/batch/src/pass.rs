@@ -5,6 +5,7 @@ mod independent;
 mod preempt;
 mod renew;
 mod reserve;
+mod resume;
 mod sweep;
 mod victims;
 
@@ -15,7 +16,7 @@ use crate::memory::{FailedSearch, Holders, Memory, Reservation};
 use crate::order::{Order, Outcome, Turn};
 use crate::partitions::Partition;
 use crate::planner::View;
-use crate::room::{Obstacle, Room};
+use crate::room::Room;
 use crate::tree::{CLUSTER, QueueId, UNKNOWN};
 use crate::unfit::{self, Unfit};
 use orlop_sdk::planner::{Group, GroupId, Host, Question, State, Step, Time};
@@ -100,7 +101,9 @@ impl<'a> Pass<'a> {
     }
 
     pub(crate) async fn run(&mut self) {
-        let before = std::mem::take(&mut self.memory.holders);
+        let mut before = std::mem::take(&mut self.memory.holders);
+        self.resume(&mut before).await;
+        self.expire_protection();
         self.clear_windows().await;
         for &id in &self.view.backlog.completing {
             if let Some(group) = self.eligible(id).filter(|_| self.effort.refusals < MAX_REFUSALS)
@@ -125,6 +128,9 @@ impl<'a> Pass<'a> {
             self.memory.turn = Turn::ByAge;
         }
         self.measure_drains();
+        if let Some(end) = self.memory.protection_ends {
+            self.wake(end);
+        }
     }
 
     /// Returns when the next pass is due, and the groups that cannot fit.
@@ -253,11 +259,11 @@ impl<'a> Pass<'a> {
             return Outcome::Placed;
         }
 
+        // The other users of the queue keep their turn.
+        let outcome = if self.room.waits_for_user_limit(group) { Outcome::Passed } else { outcome };
+
         let displaced = self.displaced_by(group);
-        let waits_for_limit = matches!(
-            self.room.obstacle(group),
-            Some(Obstacle::Full { queue, .. } | Obstacle::Claimed { queue, .. }) if queue != CLUSTER
-        );
+        let waits_for_limit = self.room.obstacle(group).is_some_and(|obstacle| obstacle.queue() != CLUSTER);
         let is_next = !is_backfill && !waits_for_limit && self.may_add_reservation();
         let claims_limit = !is_backfill && waits_for_limit && self.may_claim_limit(group);
         if is_next
@@ -285,6 +291,7 @@ impl<'a> Pass<'a> {
             self.memory.changed();
             self.cut_short();
         } else if claims_limit {
+            self.memory.number_claim(group.id);
             self.claim_limits(group);
         } else if is_next {
             // A further reservation must end before the others begin.

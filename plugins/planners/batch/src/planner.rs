@@ -76,6 +76,7 @@ impl Planner for BatchPlanner {
                 self.tree.iter_mut().for_each(|tree| tree.insert(group));
                 continue;
             }
+            self.tree.iter_mut().for_each(|tree| tree.add_user(group));
             self.backlog.insert(group);
             self.memory.arrived.insert(group.id);
             self.memory.partitions.add_unknown(group);
@@ -133,6 +134,9 @@ impl BatchPlanner {
                 self.memory.partitions.remove(group);
                 if self.memory.holders.contains(id) {
                     self.memory.changed();
+                    if changes.removed.contains(&id) {
+                        self.memory.withdraw(id, changes.now);
+                    }
                 }
                 self.memory.notes.remove(&id);
                 self.reporter.forget(id);

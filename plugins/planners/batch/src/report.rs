@@ -189,7 +189,7 @@ fn explain(pass: &mut Pass, group: &Group) -> (&'static str, String, Time) {
                 Some(&(_, limit)) if queue != CLUSTER => {
                     let (scope, limit) = (text::scope(tree, queue), amount(resource, limit));
                     (
-                        "QueueLimit",
+                        if tree[queue].user.is_some() { "UserLimit" } else { "QueueLimit" },
                         format!(
                             "The job needs {needed}, and {scope} has {left} left of its limit of {limit}."
                         ),

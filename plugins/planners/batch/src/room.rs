@@ -34,6 +34,14 @@ pub(crate) enum Obstacle<'a> {
     Claimed { queue: QueueId, by: &'a Group },
 }
 
+impl Obstacle<'_> {
+    pub(crate) const fn queue(self) -> QueueId {
+        match self {
+            Self::Full { queue, .. } | Self::Claimed { queue, .. } => queue,
+        }
+    }
+}
+
 /// How much of a resource must be freed in or below a queue.
 #[derive(Clone, Copy)]
 pub(crate) struct Deficit {
@@ -112,11 +120,15 @@ impl<'a> Room<'a> {
         })
     }
 
-    /// Returns what keeps a group from starting now, beginning at its own queue.
+    /// Returns what keeps a group from starting now, beginning at its user and its own queue.
     pub(crate) fn obstacle(&self, group: &Group) -> Option<Obstacle<'a>> {
-        self.tree.path(group).iter().find_map(|&queue| {
+        self.tree.users_first(group).find_map(|queue| {
             self.shortage(queue, &group.requests).or_else(|| self.claimed(queue, group, &group.requests))
         })
+    }
+
+    pub(crate) fn waits_for_user_limit(&self, group: &Group) -> bool {
+        self.obstacle(group).is_some_and(|obstacle| self.tree[obstacle.queue()].user.is_some())
     }
 
     /// Returns a claim on a queue that a group must respect, and that it would delay by adding `requests`.

@@ -1,5 +1,6 @@
 //! The planner's policy, against a mock host.
 
+mod limits;
 mod load;
 mod pool;
 
@@ -275,6 +276,47 @@ fn only_a_higher_priority_in_its_queue_or_a_guarantee_takes_a_reservation() {
     assert_eq!(holder_after(Group { priority: 1, ..job("a", 8, HOUR) }), Some(4));
     holder_after(job("c", 4, 2 * DAY));
     assert!(pool.started.contains_key(&5));
+}
+
+#[test]
+fn a_job_that_is_held_and_released_keeps_its_turn() {
+    // In the first cluster it waits for the limit, and in the second it has a reservation.
+    for (gpus, main) in [(64, limited(8, queue("a"))), (8, queue("a"))] {
+        let mut pool = Pool::new("{}", gpus, vec![main]);
+        let a = pool.one(job("a", 4, 30 * MINUTE));
+        pool.one(job("a", 4, HOUR));
+        pool.run_until(MINUTE);
+        let [c, d, e] =
+            [(4, 20), (8, 120), (2, 10)].map(|(size, time)| pool.one(job("a", size, time * MINUTE)));
+        pool.run_until(2 * MINUTE);
+
+        let held = pool.waiting.remove(&c).unwrap();
+        pool.changes.removed.push(c);
+        pool.run_until(3 * MINUTE);
+        pool.changes.groups.push(held.clone());
+        pool.waiting.insert(c, held);
+        pool.run_until(4 * MINUTE);
+
+        pool.running.remove(&a);
+        pool.changes.removed.push(a);
+        pool.run_until(5 * MINUTE);
+        assert_eq!([c, d, e].map(|id| pool.started.contains_key(&id)), [true, false, false], "{gpus}");
+    }
+}
+
+#[test]
+fn a_job_that_has_outlived_its_prediction_is_expected_to_reach_its_time_limit() {
+    let mut pool = Pool::new("{}", 8, vec![queue("a")]);
+    for _ in 0..2 {
+        pool.submit(job("a", 8, 10 * MINUTE), 1_000);
+    }
+    pool.run_until(MINUTE);
+
+    pool.one(job("a", 8, 4 * HOUR));
+    pool.run_until(MINUTE + 5_000);
+    let next = pool.one(job("a", 8, 4 * HOUR));
+    pool.pass();
+    assert_eq!(pool.statuses[&next].expected_start, Some(MINUTE + 4 * HOUR));
 }
 
 #[test]

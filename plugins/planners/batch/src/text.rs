@@ -43,5 +43,10 @@ pub(crate) fn budget(tree: &Tree, queue: QueueId, budget: &Budget) -> String {
 }
 
 pub(crate) fn scope(tree: &Tree, queue: QueueId) -> String {
-    if queue == CLUSTER { "the cluster".to_owned() } else { format!("queue {}", tree[queue].spec.name) }
+    let node = &tree[queue];
+    match node.user.as_ref().zip(node.path.get(1)) {
+        Some((user, &queue)) => format!("user {user} in {}", scope(tree, queue)),
+        None if queue == CLUSTER => "the cluster".to_owned(),
+        None => format!("queue {}", node.spec.name),
+    }
 }

@@ -1,4 +1,7 @@
 //! The hierarchy of queues, and the groups that run in each. Its root stands for the whole cluster.
+//!
+//! A queue with a user limit has a further node for each user, whose limit that is. Such a node is on the paths of the
+//! user's groups, but it is no child of the queue, and takes no part in the order.
 
 use orlop_sdk::planner::{Amounts, Cluster, Group, GroupId, Queue, State, Time, Window};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,6 +21,10 @@ pub(crate) struct Node {
     /// The queue, its ancestors, and last [`CLUSTER`].
     pub(crate) path: Vec<QueueId>,
     pub(crate) children: Vec<QueueId>,
+    /// The user whose limit it stands for, if it is no queue.
+    pub(crate) user: Option<String>,
+    /// By user, the path with the user's nodes. Empty without a user limit on the path.
+    user_paths: BTreeMap<String, Vec<QueueId>>,
     /// The paused queue on its path.
     pub(crate) paused_by: Option<QueueId>,
     /// The requests of the running and terminating groups in and below it.
@@ -40,6 +47,7 @@ impl Node {
 
 #[derive(Default)]
 pub(crate) struct Tree {
+    /// The cluster, the queues, and then the users.
     pub(crate) nodes: Vec<Node>,
     pub(crate) terminating: BTreeSet<GroupId>,
     ids: BTreeMap<String, QueueId>,
@@ -66,7 +74,47 @@ impl Tree {
             tree.ids.insert(spec.name.clone(), id);
         }
         cluster.running.values().for_each(|group| tree.insert(group));
+        if cluster.queues.iter().any(|queue| !queue.user_limit.is_empty()) {
+            cluster.waiting.values().for_each(|group| tree.add_user(group));
+        }
         tree
+    }
+
+    /// Returns the nodes of the cluster and the queues.
+    pub(crate) fn queues(&self) -> &[Node] {
+        &self.nodes[..=self.ids.len()]
+    }
+
+    /// Must be called for every group before [`Self::path`].
+    pub(crate) fn add_user(&mut self, group: &Group) {
+        self.user_path(self.find(&group.queue), &group.user);
+    }
+
+    /// Returns a user's path, after adding its nodes, or `None` if it is the queue's own.
+    fn user_path(&mut self, queue: QueueId, user: &str) -> Option<Vec<QueueId>> {
+        if self[queue].path.iter().all(|&above| self[above].spec.user_limit.is_empty()) {
+            return None;
+        }
+        if let Some(known) = self[queue].user_paths.get(user) {
+            return Some(known.clone());
+        }
+
+        let parent = *self[queue].path.get(1)?;
+        let mut path = self.user_path(parent, user).unwrap_or_else(|| self[parent].path.clone());
+        path.insert(0, queue);
+
+        if !self[queue].spec.user_limit.is_empty() {
+            path.insert(0, self.nodes.len());
+            let spec = Queue { limit: self[queue].spec.user_limit.clone(), ..Queue::default() };
+            self.nodes.push(Node {
+                spec,
+                path: path.clone(),
+                user: Some(user.to_owned()),
+                ..Node::default()
+            });
+        }
+        self.nodes[queue].user_paths.insert(user.to_owned(), path.clone());
+        Some(path)
     }
 
     /// Returns [`CLUSTER`] for a queue that does not exist.
@@ -74,9 +122,24 @@ impl Tree {
         self.ids.get(name).copied().unwrap_or(CLUSTER)
     }
 
-    /// Returns the path of a group's queue.
+    /// Returns the path of a group's queue, with the nodes of its user.
     pub(crate) fn path(&self, group: &Group) -> &[QueueId] {
-        &self[self.find(&group.queue)].path
+        let node = &self[self.find(&group.queue)];
+        node.user_paths.get(&group.user).unwrap_or(&node.path)
+    }
+
+    /// Returns the same nodes in the order in which a group waits for them: nothing shared is kept for a user at a limit.
+    pub(crate) fn users_first(&self, group: &Group) -> impl Iterator<Item = QueueId> {
+        let path = self.path(group).iter().copied();
+        let users = path.clone().filter(|&node| self[node].user.is_some());
+        users.chain(path.filter(|&node| self[node].user.is_none()))
+    }
+
+    /// Returns from when another group may evict a running one.
+    pub(crate) fn protected_until(&self, group: &Group) -> Option<Time> {
+        let min_run_time = self[self.find(&group.queue)].spec.min_run_time;
+        let started = group.started.filter(|_| min_run_time > 0 && group.state == State::Running)?;
+        Some(started.saturating_add(min_run_time))
     }
 
     /// Whether a window keeps a group off its nodes if the group starts at `start`.
@@ -99,6 +162,7 @@ impl Tree {
     }
 
     pub(crate) fn insert(&mut self, group: &Group) {
+        self.add_user(group);
         let queue = self.find(&group.queue);
         let is_leaving = group.state == State::Terminating;
         if is_leaving {
@@ -106,7 +170,7 @@ impl Tree {
         } else {
             self.nodes[queue].priorities.insert((group.priority, group.id));
         }
-        for queue in self[queue].path.clone() {
+        for queue in self.path(group).to_vec() {
             let node = &mut self.nodes[queue];
             node.deadlines.insert((group.deadline.unwrap_or(UNKNOWN), group.id));
             node.used += &group.requests;
@@ -121,7 +185,7 @@ impl Tree {
         let queue = self.find(&group.queue);
         let is_leaving = self.terminating.remove(&group.id);
         self.nodes[queue].priorities.remove(&(group.priority, group.id));
-        for queue in self[queue].path.clone() {
+        for queue in self.path(group).to_vec() {
             let node = &mut self.nodes[queue];
             if node.deadlines.remove(&(group.deadline.unwrap_or(UNKNOWN), group.id)) {
                 node.used -= &group.requests;

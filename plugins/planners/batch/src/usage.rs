@@ -90,7 +90,7 @@ impl Usage {
         let accounts: Vec<&Account> = if self.day.replace(today) == Some(today) {
             changed.iter().filter_map(|key| cluster.accounts.get(key)).collect()
         } else {
-            self.queues = tree.nodes.iter().map(|_| Default::default()).collect();
+            self.queues = tree.queues().iter().map(|_| Default::default()).collect();
             cluster.accounts.values().collect()
         };
         self.per_millisecond = LN_2 / half_life as f64;

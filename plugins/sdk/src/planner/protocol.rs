@@ -102,7 +102,7 @@ pub struct Capacity {
 
 /// A queue. Its guarantee, limit and budgets cover its descendants too.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(default, rename_all = "camelCase")]
 pub struct Queue {
     /// The name of its BatchQueue.
     pub name: String,
@@ -114,6 +114,12 @@ pub struct Queue {
     pub guaranteed: Vec<(usize, i64)>,
     /// Resources and the most that it may use at a time.
     pub limit: Vec<(usize, i64)>,
+    /// The same for each user. The host refuses a step that exceeds it.
+    #[serde(skip_serializing_if = "is_default")]
+    pub user_limit: Vec<(usize, i64)>,
+    /// How long its own groups run before the host accepts them as victims.
+    #[serde(skip_serializing_if = "is_default")]
+    pub min_run_time: Time,
     /// Whether no group in or below it may start.
     pub paused: bool,
     /// The most that it may use in a period.

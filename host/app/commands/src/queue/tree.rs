@@ -96,6 +96,7 @@ fn queue_table(queues: &[Queue]) -> Block {
             cell(Some(amounts(&queue.allocated(), ","))),
             cell(Some(amounts(&spec.guaranteed, ","))),
             cell(Some(amounts(&spec.limit, ","))),
+            cell(Some(amounts(&spec.user_limit, ","))),
             cell(spec.max_time_limit),
             cell(Some(namespaces)),
         ]
@@ -109,6 +110,7 @@ fn queue_table(queues: &[Queue]) -> Block {
         "ALLOCATED",
         "GUARANTEED",
         "LIMIT",
+        "USER LIMIT",
         "MAX TIME",
         "NAMESPACES",
     ];

@@ -2,6 +2,7 @@
 
 use super::admission::Admission;
 use super::bound::Members;
+use super::gpu_types::GpuTypes;
 use super::groups::{Group, Groups};
 use super::jobs::{Job, JobTable};
 use super::resources::Resources;
@@ -118,17 +119,16 @@ impl StatusSources<'_> {
             .iter()
             .filter_map(|id| self.groups.get(*id))
             .filter(|group| group.is_waiting());
+        let queues = &self.admission.queues;
+        let gpu_types =
+            GpuTypes { queues, groups: self.groups, members: self.members, resources: self.resources };
         let grouped = groups.flat_map(|group| {
             let cannot_fit = group
                 .status
                 .as_ref()
                 .is_some_and(|status| matches!(&*status.reason, CANNOT_FIT | UNQUEUED_PODS));
             let needs_nodes = group.reserved.is_some()
-                || cannot_fit
-                    && self
-                        .admission
-                        .queues
-                        .allows(&group.submission.queue, &self.resources.rounded_up(&group.requests));
+                || cannot_fit && queues.allows(&group.submission.queue, &gpu_types.requests(group));
             group.members.values().map(move |uid| (uid.clone(), needs_nodes))
         });
         grouped.chain(job.grouping.ungrouped().values().map(|uid| (uid.clone(), false))).collect()

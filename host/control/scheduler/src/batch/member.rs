@@ -2,6 +2,7 @@
 
 use super::attempt::Attempt;
 use super::effects::{Effects, Timer};
+use super::gpu_types::Labels;
 use super::ledger::{AccountKey, Ledger};
 use super::queues::Queues;
 use super::resources::Resources;
@@ -21,6 +22,8 @@ pub(super) struct Member {
     pub(super) serial: u64,
     pub(super) submission: Arc<Submission>,
     pub(super) requests: Amounts,
+    /// The labels that it requires of its node, if it requests a device and has waited.
+    pub(super) node_labels: Labels,
     pub(super) created: Time,
     pub(super) priority: i32,
     pub(super) never_preempts: bool,
@@ -56,6 +59,7 @@ impl Member {
             serial,
             submission,
             requests,
+            node_labels: Labels::new(),
             created,
             priority,
             never_preempts,

@@ -2,7 +2,9 @@
 
 use super::bound::kill_time;
 use super::deleted_claims::{requests_of_ended, restore_devices};
+use super::gpu_types::{Labels, required_labels};
 use super::member::Member;
+use super::resources::devices;
 use super::summary::add_hours;
 use super::workload::{transition_time, true_condition};
 use super::{Aborted, Batch, parse_time};
@@ -133,7 +135,10 @@ impl Batch {
 
         let pod = placer.pods().get(uid)?;
         let since = || bound_at(&pod.object.value_at("status")).unwrap_or(time).min(time);
-        let Some(member) = self.jobs.members.get(uid) else {
+        let awaits_device = !is_placed && devices(&requests).next().is_some();
+        let node_labels = if awaits_device { required_labels(&pod.object) } else { Labels::new() };
+
+        let Some(member) = self.jobs.members.get_mut(uid) else {
             let (job, submission) = match Submission::of(&pod.object) {
                 Ok(Some(found)) => found,
                 Err(error) if pod.state == State::Waiting => {
@@ -152,6 +157,7 @@ impl Batch {
             let mut member =
                 Member::new((pod.key.0.clone(), job.into()), submission, created, pod.priority, never);
             member.requests = requests;
+            member.node_labels = node_labels;
             member.is_usable = is_usable;
 
             self.jobs.refresh_queues();
@@ -159,6 +165,9 @@ impl Batch {
             self.jobs.observe_pod(placer, uid, since);
             return None;
         };
+
+        // They can change while the pod has a scheduling gate.
+        member.node_labels = node_labels;
 
         let aborted = match (member.is_placed, is_placed) {
             (false, true) => {

@@ -1,6 +1,8 @@
 //! One pass: sends the changes to a planner, answers its questions, and validates its plan.
 
 use super::SECOND;
+use super::gpu_types::GpuTypes;
+use super::limits::LimitUse;
 use super::planning::{Budget, Planning};
 use super::reservations::Reservation;
 use super::state::Jobs;
@@ -61,6 +63,13 @@ impl Planning {
         self.passes += 1;
         self.revision += u64::from(placer.events().since(self.mark, STRUCTURAL));
         jobs.reservations.select_nodes(placer.table());
+
+        // A node's labels decide which GPU type its pods count as.
+        if std::mem::take(&mut self.are_labels_changed) && jobs.admission.queues.limits_types() {
+            for (_, id) in jobs.groups.deadlines() {
+                jobs.effects.feeds.iter_mut().for_each(|feed| feed.group_changed(*id));
+            }
+        }
 
         let report = self.next_report <= time;
         if report {
@@ -128,14 +137,24 @@ impl Planning {
 
         let mut what_if = WhatIf::new(time, changes.report);
         what_if.effort.limit = self.limit;
+        what_if.limits = LimitUse::new(jobs, placer);
         let began = self.limit.map(|limit| (limit.clock)());
         let run = || {
             let planner = installed.planner.as_mut();
-            let send =
-                |changes, plan| call(planner, &Request { changes: Some(changes), plan, answers: Vec::new() });
             if jobs.effects.feeds[role as usize].is_new_day(time) {
                 jobs.effects.settle_accounts(&jobs.ledger.active.clone(), &mut jobs.ledger, time);
             }
+
+            let gpu_types = GpuTypes {
+                queues: &jobs.admission.queues,
+                groups: &jobs.groups,
+                members: &jobs.members,
+                resources: &jobs.resources,
+            };
+            let send = |changes, plan| {
+                let changes = Some(gpu_types.for_planner(placer, changes));
+                call(planner, &Request { changes, plan, answers: Vec::new() })
+            };
             let feed = &mut jobs.effects.feeds[role as usize];
             let response = feed.send(
                 &jobs.groups,

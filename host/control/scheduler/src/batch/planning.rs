@@ -44,6 +44,8 @@ pub(super) struct Planning {
     pub(super) last_pass: Option<PassRecord>,
     pub(super) keeps_passes: bool,
     pub(super) domains: Domains,
+    /// Whether the labels of a node have changed since the last pass.
+    pub(super) are_labels_changed: bool,
     pub(super) selectors: Selectors,
 }
 

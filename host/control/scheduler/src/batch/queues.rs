@@ -1,13 +1,17 @@
 //! The hierarchy of queues, and which jobs each accepts.
 
+use super::gpu_types::LimitedType;
+use super::limits::Limit;
 use super::resources::Resources;
 use super::{SECOND, millis, span};
 use orlop_apimachinery::Object;
 use orlop_batch::{
-    BatchQueue, DEFAULT_RETENTION, JobPhase, Period, QueueSpec, QueueStatus, Span, Submission, reason,
+    BatchQueue, DEFAULT_RETENTION, GPU_TYPE_PREFIX, GpuType, JobPhase, Period, QueueSpec, QueueStatus, Span,
+    Submission, reason,
 };
 use orlop_sdk::planner::{self, Amounts, Time};
 use std::collections::BTreeMap;
+use std::ops::RangeFrom;
 
 /// The maximum number of queues from a queue to its root.
 const MAX_DEPTH: usize = 32;
@@ -30,6 +34,8 @@ pub(super) struct Queue {
     converted: Result<planner::Queue, String>,
     /// Its name and those of its ancestors.
     pub(super) path: Result<Vec<String>, Problem>,
+    /// Its own limits that the host enforces.
+    limits: Vec<Limit>,
     pub(super) generation: i64,
     pub(super) stored: QueueStatus,
 }
@@ -56,20 +62,26 @@ impl Queues {
         };
         let before = self.all.remove(name).filter(|it| it.spec == spec && it.converted == converted);
         self.is_stale |= before.is_none();
-        let path = before.map_or(Ok(Vec::new()), |before| before.path);
+        let (path, limits) =
+            before.map_or((Ok(Vec::new()), Vec::new()), |before| (before.path, before.limits));
         let generation = object.meta().generation;
-        self.all.insert(name.to_owned(), Queue { spec, converted, path, generation, stored });
+        self.all.insert(name.to_owned(), Queue { spec, converted, path, limits, generation, stored });
     }
 
     pub(super) const fn is_stale(&self) -> bool {
         self.is_stale
     }
 
-    /// Finds each queue's ancestors. Returns whether any spec has changed since the last call.
-    pub(super) fn resolve(&mut self) -> bool {
+    /// Finds each queue's ancestors and GPU types. Returns whether any spec has changed since the last call.
+    pub(super) fn resolve(&mut self, resources: &mut Resources) -> bool {
         if self.is_stale {
             let paths: Vec<_> = self.all.keys().map(|name| self.walk(name)).collect();
             self.all.values_mut().zip(paths).for_each(|(queue, path)| queue.path = path);
+
+            let mut ids = 0..;
+            let limits: Vec<_> =
+                self.all.keys().map(|name| self.own_limits(name, &mut ids, resources)).collect();
+            self.all.values_mut().zip(limits).for_each(|(queue, limits)| queue.limits = limits);
         }
         std::mem::take(&mut self.is_stale)
     }
@@ -95,7 +107,81 @@ impl Queues {
             path.push(next.to_owned());
             next = &queue.spec.parent;
         }
+
+        self.check_limited_types(&path).map_err(|problem| ("Invalid", problem))?;
         Ok(path)
+    }
+
+    /// Checks that each GPU type that a queue on a path limits can be counted, and means the same on the whole path.
+    fn check_limited_types(&self, path: &[String]) -> Result<(), String> {
+        for (position, queue) in path.iter().enumerate() {
+            let Some(Queue { spec, .. }) = self.all.get(queue) else { continue };
+            let resources = spec.limit.keys().chain(spec.user_limit.keys());
+
+            for name in resources.filter_map(|resource| resource.strip_prefix(GPU_TYPE_PREFIX)) {
+                let problem = match self.gpu_type(&path[position..], name) {
+                    None => "neither it nor an ancestor has that type in spec.gpuTypes",
+                    Some(GpuType { device_class: Some(_), .. }) => {
+                        "that type has a deviceClass; limit the resource of each class instead"
+                    }
+                    limited if limited != self.gpu_type(path, name) => {
+                        "a descendant defines that type differently; give one of them another name"
+                    }
+                    Some(_) => continue,
+                };
+                return Err(format!("{queue:?} limits {GPU_TYPE_PREFIX}{name}, but {problem}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn gpu_type(&self, path: &[String], name: &str) -> Option<&GpuType> {
+        path.iter().find_map(|queue| self.all.get(queue)?.spec.gpu_types.get(name))
+    }
+
+    fn own_limits(&self, name: &str, ids: &mut RangeFrom<usize>, resources: &mut Resources) -> Vec<Limit> {
+        let Some(Queue { converted: Ok(queue), path: Ok(path), .. }) = self.all.get(name) else {
+            return Vec::new();
+        };
+        let shared = queue.limit.iter().map(|entry| (entry, false));
+        let entries = shared.chain(queue.user_limit.iter().map(|entry| (entry, true)));
+
+        let mut limits = Vec::new();
+        for ((&(own_resource, amount), per_user), id) in entries.zip(ids) {
+            let key = resources.names()[own_resource].clone();
+            let gpu_type = key.strip_prefix(GPU_TYPE_PREFIX).and_then(|name| self.gpu_type(path, name));
+            let gpu_type = gpu_type.map(|it| LimitedType {
+                own_resource,
+                resource: resources.number(&it.resource_name()),
+                labels: it.node_selector.clone(),
+            });
+
+            if per_user || gpu_type.is_some() {
+                let resource = gpu_type.as_ref().map_or(own_resource, |it| it.resource);
+                let whose = if per_user { "user limit" } else { "limit" };
+                let description = format!("the {whose} on {key} of the queue {name:?}").into();
+                limits.push(Limit { id, per_user, resource, amount, gpu_type, description });
+            }
+        }
+        limits
+    }
+
+    /// Returns the limits that the host enforces for the jobs of a queue.
+    pub(super) fn limits(&self, name: &str) -> impl Iterator<Item = &Limit> {
+        self.path(name).iter().filter_map(|name| self.all.get(name)).flat_map(|queue| &queue.limits)
+    }
+
+    pub(super) fn all_limits(&self) -> impl Iterator<Item = &Limit> {
+        self.all.values().flat_map(|queue| &queue.limits)
+    }
+
+    pub(super) fn limited_types(&self, name: &str) -> impl Iterator<Item = &LimitedType> {
+        self.limits(name).filter_map(|limit| limit.gpu_type.as_ref())
+    }
+
+    /// Whether any queue limits a GPU type.
+    pub(super) fn limits_types(&self) -> bool {
+        self.all_limits().any(|limit| limit.gpu_type.is_some())
     }
 
     /// Returns the name of a valid queue and those of its ancestors.
@@ -109,7 +195,11 @@ impl Queues {
             self.path(name).iter().filter_map(|name| self.all.get(name)?.converted.as_ref().ok());
         queues.all(|queue| {
             !queue.paused
-                && queue.limit.iter().all(|(resource, limit)| requests.get(*resource) <= *limit)
+                && queue
+                    .limit
+                    .iter()
+                    .chain(&queue.user_limit)
+                    .all(|(resource, limit)| requests.get(*resource) <= *limit)
                 && queue.budgets.iter().all(|budget| requests.get(budget.resource) == 0)
         })
     }
@@ -125,7 +215,10 @@ impl Queues {
         let valid = |queue: &Queue| Some((queue.path.as_ref().ok()?.len(), queue.converted.clone().ok()?));
         let mut queues: Vec<(usize, planner::Queue)> = self.all.values().filter_map(valid).collect();
         queues.sort_by_key(|(depth, _)| *depth);
-        queues.into_iter().map(|(_, queue)| queue).collect()
+
+        let inherit =
+            |queue: planner::Queue| planner::Queue { min_run_time: self.min_run_time(&queue.name), ..queue };
+        queues.into_iter().map(|(_, queue)| inherit(queue)).collect()
     }
 
     /// Returns the specs of a valid queue and its ancestors.
@@ -135,6 +228,10 @@ impl Queues {
 
     pub(super) fn max_time_limit(&self, name: &str) -> Option<Time> {
         self.specs(name).filter_map(|spec| spec.max_time_limit).min().map(millis)
+    }
+
+    pub(super) fn min_run_time(&self, name: &str) -> Time {
+        self.specs(name).find_map(|spec| spec.min_run_time).map_or(0, millis)
     }
 
     pub(super) fn start_timeout(&self, name: &str) -> Time {
@@ -196,7 +293,10 @@ impl Queues {
 fn convert(name: &str, spec: &QueueSpec, resources: &mut Resources) -> Result<planner::Queue, String> {
     let mut parse =
         |list| resources.parse(list).map_err(|name| format!("the amount of {name} is not a quantity"));
-    let (guaranteed, limit) = (parse(&spec.guaranteed)?, parse(&spec.limit)?);
+    let guaranteed = parse(&spec.guaranteed)?;
+    let limit = parse(&spec.limit)?;
+    let user_limit = parse(&spec.user_limit)?;
+
     let budget = |budget: &orlop_batch::Budget| planner::Budget {
         resource: resources.number(&budget.resource),
         hours: (budget.hours * orlop_batch::unit(&budget.resource)).min(f64::MAX),
@@ -215,7 +315,9 @@ fn convert(name: &str, spec: &QueueSpec, resources: &mut Resources) -> Result<pl
         weight: spec.weight.unwrap_or(1).max(1),
         guaranteed,
         limit,
+        user_limit,
         paused: spec.paused,
         budgets: spec.budgets.iter().map(budget).collect(),
+        ..planner::Queue::default()
     })
 }

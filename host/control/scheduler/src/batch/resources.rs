@@ -83,6 +83,12 @@ impl Resources {
         self.wholes.get(&resource).copied().unwrap_or(resource)
     }
 
+    /// Returns the amount of a resource in thousandths, with the fractions of its devices.
+    pub(super) fn thousandths(&self, amounts: &Amounts, resource: usize) -> i64 {
+        let fraction = self.fractions().find(|it| self.whole(*it) == resource);
+        thousandths(amounts.get(resource), fraction.map_or(0, |it| amounts.get(it)))
+    }
+
     /// Returns amounts without fractions of devices.
     pub(super) fn rounded_up(&self, amounts: &Amounts) -> Amounts {
         let mut rounded = amounts.clone();
@@ -159,6 +165,16 @@ impl Resources {
     }
 }
 
+/// Returns the amounts of the extended resources.
+pub(super) fn devices(amounts: &Amounts) -> impl Iterator<Item = (usize, i64)> {
+    amounts.iter().filter(|(resource, _)| *resource >= FIXED.len())
+}
+
+/// Returns the request that is most likely to keep a pod waiting: a device, or else its CPUs.
+pub(super) fn scarcest(requests: &Amounts) -> Option<(usize, i64)> {
+    devices(requests).last().or_else(|| requests.iter().next())
+}
+
 fn thousandths(whole: i64, fraction: i64) -> i64 {
     whole.saturating_mul(WHOLE).saturating_add(fraction).max(0)
 }
@@ -186,7 +202,7 @@ fn add_to_amounts(changes: &mut Changes, whole: usize, fraction: usize) {
 
 fn add_to_queues(changes: &mut Changes, whole: usize, fraction: usize) {
     for queue in changes.queues.iter_mut().flatten() {
-        for list in [&mut queue.guaranteed, &mut queue.limit] {
+        for list in [&mut queue.guaranteed, &mut queue.limit, &mut queue.user_limit] {
             let found = list.iter().find(|(resource, _)| *resource == whole);
             list.extend(found.map(|(_, amount)| (fraction, thousandths(*amount, 0))));
         }

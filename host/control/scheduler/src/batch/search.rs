@@ -8,12 +8,16 @@
 mod backtracking;
 mod effort;
 mod fallback;
+mod freed;
 mod packing;
 mod shapes;
 
 pub(super) use effort::Effort;
+pub(super) use freed::Freed;
 
+use super::limits::{self, Allowance};
 use super::reserved::Claims;
+use super::state::Jobs;
 use super::what_if::{Trial, WhatIf};
 use crate::class::{Preemption, Unfit, best_of, bit, choose_among};
 use crate::error::Failed;
@@ -22,7 +26,7 @@ use crate::pod::Uid;
 use crate::table::Slot;
 use orlop_batch::Topology;
 use orlop_devices::Unsatisfied;
-use orlop_sdk::planner::{GroupId, Time};
+use orlop_sdk::planner::{Amounts, GroupId, Time};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -62,6 +66,25 @@ struct Search<'a> {
     previous: HashMap<Uid, Slot>,
     /// The nodes without room for pods of a class beside the reservations, by its key.
     full: HashMap<usize, HashSet<Slot>>,
+    allowances: Vec<Allowance>,
+    freed: Freed,
+}
+
+impl Search<'_> {
+    /// Returns a limit on a GPU type that has too little left for `requests` on a node.
+    fn exceeded(&self, jobs: &Jobs, requests: &Amounts, slot: Slot) -> Option<&Allowance> {
+        let mut covering = self.allowances.iter().filter(|it| it.covers(slot));
+        covering.find(|it| jobs.resources.thousandths(requests, it.resource) > it.left)
+    }
+
+    /// Counts a pod on a node if `sign` is 1, and takes that back if it is -1.
+    fn shift(&mut self, jobs: &Jobs, uid: &Uid, slot: Slot, sign: i64) {
+        let Some(member) = jobs.members.get(uid) else { return };
+        self.freed.shift(slot, &member.requests, sign);
+        for allowance in self.allowances.iter_mut().filter(|it| it.covers(slot)) {
+            allowance.left -= sign * jobs.resources.thousandths(&member.requests, allowance.resource);
+        }
+    }
 }
 
 /// Why a pod has no node.
@@ -114,7 +137,7 @@ impl From<Interrupted> for Unplaced {
 }
 
 impl Trial<'_> {
-    /// Adds a group's pods to the table. Without `timing`, reservations are ignored.
+    /// Adds a group's pods to the table, preferably in the place of what is `freed`.
     ///
     /// # Errors
     /// Why the group does not fit. The table is then unchanged.
@@ -122,10 +145,11 @@ impl Trial<'_> {
         &mut self,
         what_if: &mut WhatIf,
         id: GroupId,
-        timing: Option<Timing>,
+        timing: Timing,
+        freed: Freed,
         now: Instant,
     ) -> Result<Placed, String> {
-        self.search_group(what_if, id, timing, now).map_err(|unplaced| unplaced.message)
+        self.search_group(what_if, id, Some(timing), freed, now).map_err(|unplaced| unplaced.message)
     }
 
     /// Checks a group on a table without the other groups, and leaves the table unchanged.
@@ -138,7 +162,7 @@ impl Trial<'_> {
         id: GroupId,
         now: Instant,
     ) -> Result<(), String> {
-        match self.search_group(what_if, id, None, now) {
+        match self.search_group(what_if, id, None, Freed::default(), now) {
             Ok(placed) => self.unplace(&placed),
             Err(Unplaced { message, is_certain }) => {
                 let group = self.jobs.groups.get(id);
@@ -151,14 +175,19 @@ impl Trial<'_> {
         Ok(())
     }
 
+    /// Without `timing`, reservations are ignored.
     fn search_group(
         &mut self,
         what_if: &mut WhatIf,
         id: GroupId,
         timing: Option<Timing>,
+        freed: Freed,
         now: Instant,
     ) -> Result<Placed, Unplaced> {
         let Some(group) = self.jobs.groups.get(id) else { return Ok(Vec::new()) };
+        let allowances = limits::allowances(self.jobs, what_if, group, timing)
+            .map_err(|message| Unplaced { message, is_certain: true })?;
+
         let mut pods: Vec<Uid> = group.members.values().cloned().collect();
         // Devices are the scarcest resources, and the last in the amounts.
         pods.sort_by_cached_key(|uid| {
@@ -185,6 +214,8 @@ impl Trial<'_> {
             closed: closed.map(|(nodes, name)| (nodes, name.to_owned())).unwrap_or_default(),
             previous: hold.flat_map(|(slot, uids)| uids.iter().map(|uid| (uid.clone(), *slot))).collect(),
             full: HashMap::new(),
+            allowances,
+            freed,
         };
 
         let result = self.search_nodes(&mut search, &mut effort, &pods, group.submission.topology.as_ref());
@@ -330,11 +361,13 @@ impl Trial<'_> {
             match self.find_node(search, uid, domain, now) {
                 Ok(slot) => {
                     self.placer.shift(uid, slot, 1);
+                    search.shift(self.jobs, uid, slot, 1);
                     placed.push((uid.clone(), slot));
                 }
                 Err(failure) => {
-                    let cause = self.describe(&failure, search, explains, now);
+                    let cause = self.describe(&failure, search, uid, explains, now);
                     self.unplace(&placed);
+                    placed.iter().for_each(|(uid, slot)| search.shift(self.jobs, uid, *slot, -1));
                     let message = match placed.len() {
                         0 => cause,
                         count => {
@@ -348,13 +381,28 @@ impl Trial<'_> {
         Ok(placed)
     }
 
-    fn describe(&mut self, failure: &Failure, search: &Search<'_>, explains: bool, now: Instant) -> String {
+    fn describe(
+        &mut self,
+        failure: &Failure,
+        search: &Search<'_>,
+        uid: &Uid,
+        explains: bool,
+        now: Instant,
+    ) -> String {
         let mut evaluator = match failure {
             Failure::Plugin(failed) => return failed.message.clone(),
             Failure::NoNode(class) => self.placer.evaluator(class, now),
         };
 
         let feasible = evaluator.feasible();
+        if let Some(member) = self.jobs.members.get(uid).filter(|_| !search.allowances.is_empty()) {
+            let mut nodes = evaluator.table().live_slots().filter(|slot| bit(feasible, *slot as usize));
+            if let Some(allowance) = nodes.find_map(|slot| search.exceeded(self.jobs, &member.requests, slot))
+            {
+                return format!("on the free nodes, it has to respect {}", allowance.description);
+            }
+        }
+
         if feasible.iter().zip(&search.closed.0).any(|(fits, closed)| fits & closed != 0) {
             return format!(
                 "the advance reservation {:?} needs the free nodes before the job would end",
@@ -384,20 +432,26 @@ impl Trial<'_> {
         let open = evaluate_pod(self.placer, uid, now)?;
         let mut evaluator = self.placer.evaluator(&open, now);
         let draw = evaluator.draw(uid);
-        let full = search.full.entry(open.class().key()).or_default();
+        let none = Amounts::default();
+        let requests = self.jobs.members.get(uid).map_or(&none, |member| &member.requests);
+        let key = open.class().key();
 
         loop {
             let Some(class) = evaluator.results() else { return Err(Failure::NoNode(open)) };
+            let full = search.full.get(&key);
             let is_open = |slot: Slot| {
                 bit(class.feasible(), slot as usize)
                     && !bit(&search.closed.0, slot as usize)
-                    && !full.contains(&slot)
+                    && full.is_none_or(|full| !full.contains(&slot))
+                    && search.exceeded(self.jobs, requests, slot).is_none()
             };
 
             let is_in_domain = |slot: &Slot| domain.is_none_or(|domain| domain.binary_search(slot).is_ok());
             let previous =
                 search.previous.get(uid).copied().filter(|slot| is_open(*slot) && is_in_domain(slot));
-            let best = previous.or_else(|| match domain {
+            let busy =
+                search.freed.better_nodes(requests, previous, |slot| is_open(slot) && is_in_domain(&slot));
+            let best = best_of(class, busy.into_iter(), draw).or(previous).or_else(|| match domain {
                 Some(domain) => best_of(class, domain.iter().copied().filter(|slot| is_open(*slot)), draw),
                 None => class.choose(draw).and_then(|best| {
                     if is_open(best) { Some(best) } else { choose_among(class, is_open, draw) }
@@ -412,6 +466,7 @@ impl Trial<'_> {
             }
 
             // One call for all reserved nodes costs less than trying them one by one.
+            let full = search.full.entry(key).or_default();
             if full.is_empty() {
                 full.extend(claims.without_room(self.jobs, &mut evaluator, uid, None)?);
             }

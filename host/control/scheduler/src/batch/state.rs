@@ -97,7 +97,12 @@ impl Jobs {
     }
 
     pub(super) fn refresh_queues(&mut self) {
-        if self.admission.queues.resolve() {
+        if self.admission.queues.resolve(&mut self.resources) {
+            if self.admission.queues.limits_types() {
+                // The planners count GPU types in the requests of every group.
+                self.effects.feeds.iter_mut().for_each(Feed::reset);
+            }
+
             self.shared_claims.queues_changed();
             self.effects.feeds.iter_mut().for_each(|feed| feed.queues = true);
             self.effects.is_changed = true;

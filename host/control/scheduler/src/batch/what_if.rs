@@ -3,8 +3,9 @@
 //! The pods of kept starts are added to the table, and the groups that a step assumes to have ended are taken out of it.
 //! They stay out until a step needs them back, so that similar questions in a row are cheap.
 
+use super::limits::LimitUse;
 use super::reservations::Hold;
-use super::search::{Domains, Effort, Placed, Timing};
+use super::search::{Domains, Effort, Freed, Placed, Timing};
 use super::state::Jobs;
 use super::{NEVER, UNKNOWN};
 use crate::placement::Placer;
@@ -25,6 +26,7 @@ pub(super) struct WhatIf {
     /// Whether questions were left unevaluated because the pass had reached its limits.
     pub(super) is_cut_short: bool,
     pub(super) effort: Effort,
+    pub(super) limits: LimitUse,
     /// The kept steps, each with the pods that it places.
     pub(super) steps: Vec<(Step, Placed)>,
     /// The groups that have a kept step.
@@ -114,13 +116,10 @@ impl Trial<'_> {
                 let end = group.end(time);
                 let until = until.map_or(end, |until| until.max(time + 1));
                 self.set_absent(what_if, BTreeSet::new());
-                let placed = self.place_group(
-                    what_if,
-                    id,
-                    Some(Timing { at: time, until, closed: (time, end) }),
-                    now,
-                )?;
+                let timing = Timing { at: time, until, closed: (time, end) };
+                let placed = self.place_group(what_if, id, timing, Freed::default(), now)?;
                 if keep {
+                    what_if.limits.start(self.jobs, group, &placed, until);
                     what_if.started.insert(id, (until, what_if.steps.len()));
                     placed.iter().for_each(|(uid, slot)| {
                         what_if.started_on.entry(*slot).or_default().push(uid.clone())
@@ -147,6 +146,10 @@ impl Trial<'_> {
                 {
                     return Err(format!("group {other} cannot be a victim").into());
                 }
+                if let Some(other) = victims.iter().find(|other| self.is_protected(**other, time)) {
+                    return Err(format!("group {other} has not run for its queue's minRunTime").into());
+                }
+
                 let end = group.end(time);
                 let timing = Timing { at: time, until: end, closed: (time, end) };
                 self.reserve_group(what_if, (id, priority), timing, victims, keep, now)?
@@ -162,6 +165,13 @@ impl Trial<'_> {
 
     fn is_running(&self, id: GroupId) -> bool {
         self.jobs.groups.get(id).is_some_and(|group| !group.is_waiting())
+    }
+
+    /// Whether a group has run for too short a time to be a victim.
+    fn is_protected(&self, id: GroupId, time: Time) -> bool {
+        let Some(group) = self.jobs.groups.get(id).filter(|group| group.is_running()) else { return false };
+        let min_run_time = self.jobs.admission.queues.min_run_time(&group.submission.queue);
+        min_run_time > 0 && group.started.is_some_and(|started| time - started < min_run_time)
     }
 
     /// Returns the running and started groups that have ended by a time.
@@ -181,9 +191,20 @@ impl Trial<'_> {
     ) -> Result<Placed, String> {
         let absent = self.ended_by(what_if, timing.at).chain(without.iter().copied()).collect();
         self.set_absent(what_if, absent);
-        let placed = self.place_group(what_if, group, Some(timing), now)?;
+        let mut placed = self.place_group(what_if, group, timing, Freed::default(), now)?;
         self.unplace(&placed);
         if keep {
+            // This is a second search so that the answer does not depend on `keep`.
+            if !what_if.absent.is_empty()
+                && let Ok(better) = self.place_group(what_if, group, timing, self.freed(what_if), now)
+            {
+                self.unplace(&better);
+                placed = better;
+            }
+
+            if let Some(group) = self.jobs.groups.get(group) {
+                what_if.limits.reserve(self.jobs, group, &placed, timing.until);
+            }
             let mut pods: BTreeMap<Slot, Vec<Uid>> = BTreeMap::new();
             placed.iter().for_each(|(uid, slot)| pods.entry(*slot).or_default().push(uid.clone()));
             let without = without.iter().copied().collect();
@@ -192,21 +213,30 @@ impl Trial<'_> {
         Ok(placed)
     }
 
+    /// Returns what the absent groups leave free.
+    fn freed(&self, what_if: &WhatIf) -> Freed {
+        let pods = what_if.absent.iter().flat_map(|id| self.pods_of(what_if, *id));
+        let requests = pods.filter_map(|(uid, slot)| Some((slot, &self.jobs.members.get(&uid)?.requests)));
+        let reserved = self.jobs.groups.holds.all.iter().flat_map(|hold| hold.pods.keys().copied());
+        Freed::new(requests, &reserved.collect())
+    }
+
+    /// Returns the pods of a running or started group.
+    fn pods_of(&self, what_if: &WhatIf, id: GroupId) -> Placed {
+        if let Some((_, placed)) = what_if.started.get(&id).and_then(|(_, at)| what_if.steps.get(*at)) {
+            return placed.clone();
+        }
+
+        let members = self.jobs.groups.get(id).into_iter().flat_map(|group| group.members.values());
+        members.filter_map(|uid| Some((uid.clone(), self.placer.pods().get(uid)?.slot()?))).collect()
+    }
+
     /// Makes exactly these groups absent from the table.
     fn set_absent(&mut self, what_if: &mut WhatIf, absent: BTreeSet<GroupId>) {
         let before = std::mem::replace(&mut what_if.absent, absent);
         let back = before.difference(&what_if.absent).map(|id| (id, 1));
         for (id, sign) in back.chain(what_if.absent.difference(&before).map(|id| (id, -1))) {
-            let pods: Placed = match what_if.started.get(id).and_then(|(_, at)| what_if.steps.get(*at)) {
-                Some((_, placed)) => placed.clone(),
-                None => {
-                    let members =
-                        self.jobs.groups.get(*id).into_iter().flat_map(|group| group.members.values());
-                    members
-                        .filter_map(|uid| Some((uid.clone(), self.placer.pods().get(uid)?.slot()?)))
-                        .collect()
-                }
-            };
+            let pods = self.pods_of(what_if, *id);
             pods.iter().for_each(|(uid, slot)| self.placer.shift(uid, *slot, sign));
         }
     }

@@ -8,6 +8,7 @@ mod fitting;
 mod gangs;
 mod job_cluster;
 pub(crate) mod lab;
+mod limits;
 mod partitions;
 mod progress;
 mod properties;

@@ -94,7 +94,7 @@ mod tests {
         let stored = json!({"metadata": {"name": "train"}, "status": {"queue": "gpu", "position": 3}});
         let job: Job = serde_json::from_value(stored).unwrap();
         for (job, summary) in [
-            (Some(&job), "The job waits in the queue gpu at position 3."),
+            (Some(&job), "The job waits in the queue gpu, at position 3 among the jobs of all queues."),
             (None, "The pod waits in a batch queue: in gpu."),
         ] {
             let mut explanation = of_pod(&pod, &SchedulerView::default());

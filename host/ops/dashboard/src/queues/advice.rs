@@ -29,7 +29,9 @@ fn summary(job: &Job) -> String {
         (JobPhase::Running, _) if status.reason == reason::CONTAINERS_NOT_STARTED => {
             format!("holds nodes in {queue}")
         }
-        (JobPhase::Waiting, Some(position)) => format!("waits in {queue} at position {position}"),
+        (JobPhase::Waiting, Some(position)) => {
+            format!("waits in {queue}, at position {position} among the jobs of all queues")
+        }
         (JobPhase::Waiting, None) => format!("waits in {queue}"),
         (JobPhase::Held, _) if status.reason == reason::HELD => {
             return format!("The job is held in {queue}.");
@@ -136,6 +138,10 @@ fn limits(queue: &Queue) -> Option<String> {
     for (what, quantities) in [("a guarantee of", &spec.guaranteed), ("a limit of", &spec.limit)] {
         parts.extend((!quantities.is_empty()).then(|| format!("{what} {}", amounts(quantities, ", "))));
     }
+    if !spec.user_limit.is_empty() {
+        parts.push(format!("a limit of {} for each user", amounts(&spec.user_limit, ", ")));
+    }
+    parts.extend(spec.min_run_time.map(|time| format!("a minimum run time of {time} before evictions")));
     parts.extend(spec.max_time_limit.map(|limit| format!("a maximum time limit of {limit}")));
     parts.extend(spec.budgets.iter().map(|budget| {
         let period = format!("{:?}", budget.period).to_lowercase();

@@ -122,7 +122,7 @@ fn a_waiting_job_is_explained_with_its_reservation_and_all_limits_above_it() {
     let advice = advise(&job("train", status), &tree, minute(0));
     assert_eq!(
         advice.summary,
-        "The job waits in the queue gpu at position 1 (Resources). Too few CPUs are free."
+        "The job waits in the queue gpu, at position 1 among the jobs of all queues (Resources). Too few CPUs are free."
     );
     let details = [
         "It requests cpu=6 for 2 pods. Its time limit is 1h.",

@@ -30,6 +30,7 @@ impl<'a> Pass<'a> {
             }
             if reservations.iter().any(|other| self.memory.partitions.compete(group.id, other.group))
                 || !self.is_allowed(group)
+                || self.room.waits_for_user_limit(group)
                 || !self.fits_limits_beside_claims(group)
                 || !self.may_search_reservation(group)
             {

@@ -93,7 +93,19 @@ impl<'a> Pass<'a> {
         own.sort_by_key(|victim| (victim.priority, Reverse((victim.started, victim.id))));
         candidates.append(&mut own);
         candidates.retain(|victim| !self.room.victims.contains(&victim.id));
+
+        let protection = |victim: &Group| tree.protected_until(victim).filter(|end| *end > cluster.now);
+        let ends = candidates.iter().filter_map(|victim| protection(victim));
+        self.memory.protection_ends = ends.chain(self.memory.protection_ends).min();
+        candidates.retain(|victim| protection(victim).is_none());
         candidates
+    }
+
+    /// Lets the searches for victims be repeated once a group that they had to spare has run for its minimum time.
+    pub(super) fn expire_protection(&mut self) {
+        if self.memory.protection_ends.take_if(|end| *end <= self.view.cluster.now).is_some() {
+            self.memory.changed();
+        }
     }
 
     async fn search_victims(&mut self, group: &'a Group, right: &Right<'a>) -> bool {

@@ -242,7 +242,7 @@ impl<'a> Pass<'a> {
         self.probe(step(high), true).await.then_some(high)
     }
 
-    /// Renews the claims on limits, and returns the groups that have one.
+    /// Renews the claims on limits, and returns the groups that have one on the limit of a queue.
     pub(super) fn keep_limits(&mut self, holders: &[GroupId]) -> Vec<&'a Group> {
         let mut pinned = Vec::new();
         for group in holders.iter().filter_map(|id| self.view.cluster.waiting.get(id)) {
@@ -253,7 +253,13 @@ impl<'a> Pass<'a> {
                 && self.may_claim_limit(group)
             {
                 self.claim_limits(group);
-                pinned.push(group);
+
+                // A claim on a user's own limit gives no precedence over other users.
+                let mut queues = self.view.tree[self.view.tree.find(&group.queue)].path.iter();
+                if queues.any(|&queue| self.room.claims(queue).iter().any(|claim| claim.group.id == group.id))
+                {
+                    pinned.push(group);
+                }
             }
         }
         pinned
@@ -261,9 +267,9 @@ impl<'a> Pass<'a> {
 
     /// Whether no other group of the same or a higher rank waits for the lowest limit above a group.
     pub(super) fn may_claim_limit(&self, group: &Group) -> bool {
-        let lowest = self.view.tree.path(group).iter().find(|&&queue| !self.room.limit(queue).is_empty());
+        let lowest = self.view.tree.users_first(group).find(|&queue| !self.room.limit(queue).is_empty());
         !self.holders.limits.contains(&group.id)
-            && lowest.is_some_and(|&queue| {
+            && lowest.is_some_and(|queue| {
                 queue != CLUSTER
                     && self.room.claims(queue).iter().all(|claim| self.room.outranks(group, claim.group))
             })
@@ -272,7 +278,8 @@ impl<'a> Pass<'a> {
     /// Keeps smaller groups from taking the part of its limits that a group waits for. The limits above the first that is
     /// too full stay open to other queues, and so do the nodes.
     pub(super) fn claim_limits(&mut self, group: &'a Group) {
-        for &queue in self.view.tree.path(group) {
+        let tree = self.view.tree;
+        for queue in tree.users_first(group) {
             if queue == CLUSTER
                 || self.room.claims(queue).iter().any(|claim| !self.room.outranks(group, claim.group))
             {
@@ -280,7 +287,12 @@ impl<'a> Pass<'a> {
             }
             if !self.room.limit(queue).is_empty() {
                 let at = self.room.earliest(queue, &group.requests);
-                self.room.claim(queue, group, at, &[]);
+
+                // Until the cluster has room for the group, the user's other groups can use the limit.
+                let has_room =
+                    tree[queue].user.as_ref().map(|_| self.room.earliest(CLUSTER, &group.requests));
+                let from = has_room.filter(|time| *time != UNKNOWN).map_or(at, |time| time.max(at));
+                self.room.claim(queue, group, from, &[]);
                 if at > self.view.cluster.now {
                     break;
                 }

@@ -7,7 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Returns the running groups, latest first, because they lose the least work. The groups of a queue swap places so that
-/// its lowest priority comes first. Priorities do not count between queues, since any tenant can name a high one.
+/// its lowest priority comes first. Priorities do not count between queues, since each allows its own classes.
 pub(super) fn eviction_order<'a>(cluster: &'a Cluster, tree: &Tree) -> Vec<(QueueId, &'a Group)> {
     let running = cluster.running.values().filter(|group| group.state == State::Running);
     let mut latest: Vec<_> = running.map(|group| (tree.find(&group.queue), group)).collect();

@@ -65,14 +65,21 @@ impl Profile {
     }
 }
 
-/// A group that has outlived its prediction is expected to run as long again, up to its deadline.
+/// Once a group has run for twice its prediction, that says nothing about it, and it is expected to reach its deadline.
 fn expected_end(view: View, group: &Group, deadline: Time) -> Time {
-    let (now, started) = (view.cluster.now, group.started.unwrap_or(view.cluster.now));
-    match view.usage.predict(view.tree, group).filter(|_| group.state != State::Terminating) {
-        Some(run_time) if started.saturating_add(run_time) > now => {
-            deadline.min(started.saturating_add(run_time))
-        }
-        Some(_) => deadline.min(now + (now - started)),
+    let now = view.cluster.now;
+    let started = group.started.unwrap_or(now);
+    let Some(run_time) = view.usage.predict(view.tree, group).filter(|_| group.state != State::Terminating)
+    else {
+        return deadline;
+    };
+
+    let mut ends =
+        [run_time, run_time.saturating_mul(2)].into_iter().map(|time| started.saturating_add(time));
+    match ends.find(|end| *end > now) {
+        Some(end) => end.min(deadline),
+        // Without a time limit, it is expected to run as long again.
+        None if deadline == UNKNOWN => now + (now - started),
         None => deadline,
     }
 }

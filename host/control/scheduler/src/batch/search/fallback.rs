@@ -115,7 +115,20 @@ impl Trial<'_> {
             }
         }
 
-        let fits = |slot: &Slot| bit(&feasible, *slot as usize) && !bit(&search.closed.0, *slot as usize);
+        // These searches do not count a limit on a GPU type, so they avoid a type whose limit the group could exceed.
+        let is_limited = |slot: Slot| {
+            let requests = |resource| {
+                self.jobs
+                    .members
+                    .get(uid)
+                    .is_some_and(|it| self.jobs.resources.thousandths(&it.requests, resource) > 0)
+            };
+            search.allowances.iter().any(|it| it.covers(slot) && requests(it.resource))
+        };
+
+        let fits = |slot: &Slot| {
+            bit(&feasible, *slot as usize) && !bit(&search.closed.0, *slot as usize) && !is_limited(*slot)
+        };
         Ok(nodes.iter().map(fits).collect())
     }
 }

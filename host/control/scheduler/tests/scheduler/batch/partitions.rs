@@ -64,3 +64,43 @@ fn a_job_waits_for_pods_without_a_queue_unless_it_could_never_fit() {
     lab.pass(HOUR);
     assert_eq!([lab.starts("small"), lab.starts("large")], [[60], [3600]]);
 }
+
+#[test]
+fn a_reservation_leaves_the_idle_node_to_a_longer_job() {
+    for idle in 0..6 {
+        let mut lab = Lab::new(6);
+        submit_to(&mut lab, &format!("n{idle}"), "short", job(1, 8, 2 * MINUTE));
+        lab.pass(MINUTE);
+        lab.submit("runs", job(5, 8, 4 * HOUR));
+        lab.pass(2 * MINUTE);
+
+        lab.submit("waits", job(5, 8, 4 * HOUR));
+        lab.pass(MINUTE);
+        lab.submit("beside", job(1, 8, 8 * HOUR));
+        lab.pass(5 * HOUR);
+        assert_eq!([lab.starts("beside"), lab.starts("waits")], [[240], [4 * 3600 + 60]]);
+    }
+}
+
+#[test]
+fn a_reservation_moves_off_a_node_that_becomes_idle() {
+    for early in 0..3 {
+        let mut lab = Lab::new(3);
+        for node in 0..3 {
+            let run_time = if node == early { HOUR } else { 4 * HOUR };
+            submit_to(
+                &mut lab,
+                &format!("n{node}"),
+                &format!("runs{node}"),
+                Spec { run_time, ..job(1, 8, 4 * HOUR) },
+            );
+        }
+        lab.pass(MINUTE);
+
+        lab.submit("waits", job(2, 8, 4 * HOUR));
+        lab.pass(MINUTE);
+        lab.submit("beside", job(1, 8, 8 * HOUR));
+        lab.pass(5 * HOUR);
+        assert_eq!([lab.starts("beside"), lab.starts("waits")], [[3600], [4 * 3600]]);
+    }
+}
