@@ -86,6 +86,7 @@ impl<'a> Scenario<'a> {
         let name = format!("{}{suffix}", self.name);
         self.log(&format!("queue {name}: {spec}"));
         spec["namespaces"] = json!([self.name]);
+        spec["priorityClasses"] = json!([super::server::URGENT]);
         self.server.create(QUEUES, &json!({"metadata": {"name": name}, "spec": spec}))
     }
 

@@ -7,6 +7,7 @@
 mod cloud_credentials;
 mod ingress_hosts;
 pub mod pod_security;
+pub mod priority_classes;
 
 use super::master::Master;
 use orlop_apimachinery::{Gvr, UserInfo};
@@ -25,16 +26,19 @@ enum Migration {
     PodSecurity = 1,
     IngressHosts = 2,
     CloudCredentials = 3,
+    PriorityClasses = 4,
 }
 
 impl Migration {
-    const ALL: [Self; 3] = [Self::PodSecurity, Self::IngressHosts, Self::CloudCredentials];
+    const ALL: [Self; 4] =
+        [Self::PodSecurity, Self::IngressHosts, Self::CloudCredentials, Self::PriorityClasses];
 
     async fn settings(self, client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
         match self {
             Self::PodSecurity => pod_security::settings(client).await,
             Self::IngressHosts => ingress_hosts::settings(client).await,
             Self::CloudCredentials => cloud_credentials::settings(client).await,
+            Self::PriorityClasses => priority_classes::settings(client).await,
         }
     }
 }

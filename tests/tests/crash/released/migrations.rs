@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use orlop_tests::Cluster;
 use serde_json::json;
 
-const LAST: &str = "3";
+const LAST: &str = "4";
 const RECORD: &str = r"{.metadata.annotations.orlop\.dev/migrations}";
 const LEVEL: &str = r"{.metadata.labels.pod-security\.kubernetes\.io/enforce}";
 const HOSTS: &str = r"{.metadata.annotations.orlop\.dev/allowed-hosts}";
@@ -44,6 +44,32 @@ spec:
   endpoints: [{url: 'https://cloud.example/', secretName: cloud}]
 ";
 
+/// A CronJob that uses one of two PriorityClasses in its queue.
+const QUEUED: &str = "
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: used}
+value: 1
+---
+apiVersion: scheduling.k8s.io/v1
+kind: PriorityClass
+metadata: {name: unused}
+value: 2
+---
+apiVersion: orlop.dev/v1
+kind: BatchQueue
+metadata: {name: nightly}
+spec: {namespaces: [chart], priorityClasses: [used]}
+---
+apiVersion: batch/v1
+kind: CronJob
+metadata: {name: report, namespace: chart, labels: {orlop.dev/queue: nightly}}
+spec:
+  schedule: '@yearly'
+  jobTemplate:
+    spec: {template: {spec: {priorityClassName: used, restartPolicy: Never, containers: [{name: c, image: busybox}]}}}
+";
+
 pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
     c.wait_for(&["namespace", "kube-system"], RECORD, LAST)?;
     ensure!(c.jsonpath(&["namespace", "kept"], LEVEL)?.is_empty());
@@ -68,6 +94,14 @@ pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
     let patch = json!({"metadata": {"ownerReferences": [owner]}}).to_string();
     c.kubectl(&["-n", "owned", "patch", "pod/agent", "--type=merge", "--patch", &patch])?;
 
+    c.apply(QUEUED)?;
+    c.kubectl(&[
+        "patch",
+        "batchqueue/nightly",
+        "--type=merge",
+        r#"--patch={"spec": {"priorityClasses": null}}"#,
+    ])?;
+
     c.apply(CLOUD)?;
     c.kubectl(&["annotate", "namespace", "kube-system", "orlop.dev/migrations-"])?;
     c.stop()?;
@@ -80,5 +114,8 @@ pub(super) fn keep_workloads_running(c: &mut Cluster) -> Result<()> {
 
     let plugins = c.jsonpath(&["-n", "kube-system", "secret/cloud"], "{.data.plugins}")?;
     ensure!(plugins == "Y2xvdWQ=", "{plugins} is not `cloud`");
+
+    let classes = c.jsonpath(&["batchqueue/nightly"], "{.spec.priorityClasses[*]}")?;
+    ensure!(classes == "used", "{classes}");
     Ok(())
 }

@@ -3,6 +3,7 @@
 mod apparmor;
 mod ingress;
 mod plugins;
+mod queues;
 mod roles;
 mod tenants;
 
@@ -49,6 +50,7 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     warnings.extend(ingress::warnings(client).await?);
     warnings.extend(apparmor::warnings(client).await?);
     warnings.extend(plugins::warnings(client).await?);
+    warnings.extend(queues::warnings(client).await?);
     warnings.extend(roles::warnings(client).await?);
 
     let settings = orlop_roles::migrations::preview(client).await?;

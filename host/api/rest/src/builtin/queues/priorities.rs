@@ -20,18 +20,16 @@ impl QueueAdmission {
     /// Rejects a PriorityClass that the queue does not allow.
     pub(super) fn check_priority(&self, target: &Target<'_>, queue: &str, class: &str) -> Result<(), Status> {
         let listed = self.ancestry(queue)?.into_iter().find_map(|spec| spec.priority_classes);
-        let is_allowed = match &listed {
-            // Admission has already given the default class to a pod that named none.
-            Some(listed) => listed.iter().any(|name| name == class) || self.is_default_class(class),
-            None => !is_system_class(class),
-        };
-        if is_allowed {
+        let listed = listed.unwrap_or_default();
+
+        // Admission has already given the default class to a pod that named none.
+        if listed.iter().any(|name| name == class) || self.is_default_class(class) {
             return Ok(());
         }
 
-        let alternative = match listed.filter(|listed| !listed.is_empty()) {
-            Some(listed) => format!("use one of: {}", listed.join(", ")),
-            None => "ask an administrator to list it in the queue's spec.priorityClasses".to_owned(),
+        let alternative = match listed.as_slice() {
+            [] => "ask an administrator to list it in the queue's spec.priorityClasses".to_owned(),
+            _ => format!("use one of: {}", listed.join(", ")),
         };
         let reason = format!(
             "queue {queue:?} does not allow the PriorityClass {class:?}; remove priorityClassName, or {alternative}"

@@ -39,11 +39,11 @@ fn a_queue_limits_the_priority_classes_of_its_descendants() {
         let configure = async |queue: &str, spec: Value| {
             f.patch(&format!("{QUEUES}/{queue}"), "merge-patch+json", &json!({"spec": spec})).await.ok();
         };
-        assert_eq!([submit("high").await, submit(CRITICAL).await], [201, 403]);
+        assert_eq!([submit("high").await, submit(CRITICAL).await], [403, 403]);
 
         configure("gpu", json!({"parent": "cpu"})).await;
-        configure("cpu", json!({"parent": "gpu", "priorityClasses": [CRITICAL]})).await;
-        assert_eq!([submit("high").await, submit(CRITICAL).await], [403, 201]);
+        configure("cpu", json!({"parent": "gpu", "priorityClasses": ["high", CRITICAL]})).await;
+        assert_eq!([submit("high").await, submit(CRITICAL).await], [201, 201]);
 
         configure("gpu", json!({"priorityClasses": []})).await;
         let default = json!({"metadata": {"name": "normal"}, "value": 1, "globalDefault": true});
