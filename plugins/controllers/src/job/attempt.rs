@@ -3,6 +3,9 @@
 //! The pods of an attempt end together. When one is interrupted, all are stopped. Once all have ended, the first cause
 //! decides whether the Job fails or is requeued. In an array, each pod is an attempt of its own.
 //!
+//! A pod can request a requeue in its termination message. The request takes precedence over every other cause, and over
+//! the time limit and the success of other pods, so no outcome is reported while a pod still runs.
+//!
 //! The pods keep their finalizers until then, so they are the record of the attempt. A requeue is one write, which
 //! raises the Job's restart count above that of its pods.
 
@@ -11,12 +14,15 @@ use crate::job::claims::untrack;
 use crate::job::model::{Job, Pod, time};
 use crate::job::scaling;
 use crate::job::sync::End;
-use orlop_sdk::controller::{Event, Meta, Write};
+use orlop_sdk::controller::{Event, Meta, Write, now_text};
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 
 /// These are defined in `host/api/batch/src/submission.rs`.
 const REQUEUES_LEFT: &str = "orlop.dev/requeues-left";
 pub(crate) const RESTART_COUNT: &str = "orlop.dev/restart-count";
+/// On a Job and its pods: when a requeue was last requested. The scheduler counts their time in the queue from then.
+pub(crate) const REQUEUE_TIME: &str = "orlop.dev/requeue-time";
 
 /// What an attempt needs next.
 pub(crate) enum Step {
@@ -30,6 +36,8 @@ pub(crate) enum Step {
 /// Why a pod has stopped before its work was done. Of causes in the same second, the first of these counts.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Cause {
+    /// It has asked to run again. There is no limit to that.
+    Request,
     /// Its node has not reported its end, or has restarted.
     NodeLost,
     /// Its node has run out of memory or disk space, and evicts the pod that uses the most. It would do so again.
@@ -50,10 +58,38 @@ pub(crate) fn restart_count(metadata: &Meta) -> i64 {
     metadata.annotation(RESTART_COUNT).and_then(|number| number.parse::<u32>().ok()).map_or(0, i64::from)
 }
 
+/// Returns the value of [`REQUEUE_TIME`] for the pods that replace this one.
+pub(crate) fn requeue_time(pod: &Pod, template: &Value) -> Option<String> {
+    if pod.requests_requeue() {
+        return Some(now_text(finished_at(pod, template)));
+    }
+    pod.metadata.annotation(REQUEUE_TIME).map(str::to_owned)
+}
+
 /// Whether the pod of an array's task was interrupted, and must not be replaced.
 pub(crate) fn ends_task(pod: &Pod, requeues_left: i64, earlier_failures: i64) -> bool {
     let left = if pod.is_requeued() { requeues_left } else { requeues_left - earlier_failures };
-    pod.has_started() && (pod.is_evicted_by_node() || left <= 0)
+    pod.has_started() && !pod.requests_requeue() && (pod.is_evicted_by_node() || left <= 0)
+}
+
+/// Deletes the pods that a requested requeue has replaced, because a Job can request any number of requeues.
+pub(crate) fn delete_replaced(job: &Job, pods: &[Pod]) -> Vec<Write> {
+    let mut latest: BTreeMap<Option<i64>, i64> = BTreeMap::new();
+    for pod in pods {
+        let count = latest.entry(pod.index()).or_default();
+        *count = restart_count(&pod.metadata).max(*count);
+    }
+
+    let is_replaced = |pod: &&Pod| {
+        let count = restart_count(&pod.metadata);
+        if job.spec.backoff_limit_per_index.is_some() {
+            pod.requests_requeue() && latest.get(&pod.index()).is_some_and(|latest| count < *latest)
+        } else {
+            job.metadata.annotation(REQUEUE_TIME).is_some() && count < restart_count(&job.metadata)
+        }
+    };
+    let kept = pods.iter().filter(|pod| !pod.is_tracked() && !pod.metadata.is_being_deleted());
+    scaling::delete(&kept.filter(is_replaced).take(scaling::BURST).collect::<Vec<_>>()).writes
 }
 
 /// Returns the next step of a Job. It hides the successes of an attempt that may yet be repeated.
@@ -82,8 +118,14 @@ pub(crate) fn review(job: &Job, pods: &mut [Pod]) -> Step {
 
     let causes = current.iter().filter_map(|pod| Some((cause(pod, &job.spec.template)?, *pod)));
     let first = causes.min_by_key(|(cause, _)| *cause);
-    if is_complete(job, &current) || current.iter().any(|pod| pod.is_timed_out()) {
-        return Step::Continue;
+    if !current.iter().any(|pod| pod.requests_requeue()) {
+        if is_complete(job, &current) {
+            return stop_others(job, &current);
+        }
+        if current.iter().any(|pod| pod.is_timed_out()) {
+            let is_stopping = current.iter().any(|pod| !pod.spec.node_name.is_empty() && !pod.has_stopped());
+            return if is_stopping { Step::Write(Vec::new()) } else { Step::Continue };
+        }
     }
 
     let Some(((_, cause), pod)) = first else {
@@ -110,13 +152,31 @@ fn is_complete(job: &Job, pods: &[&Pod]) -> bool {
     let completions = job.spec.completions.unwrap_or(1);
 
     let policy = job.spec.success_policy.as_ref();
-    i64::try_from(indexes.len())
-        .is_ok_and(|count| count >= completions.min(job.spec.parallelism.unwrap_or(1)))
+    let has_enough = i64::try_from(indexes.len())
+        .is_ok_and(|count| count >= completions.min(job.spec.parallelism.unwrap_or(1)));
+    has_enough && pods.iter().all(|pod| pod.has_stopped())
         || policy.is_some_and(|policy| policy.met(&indexes.into_iter().collect(), completions).is_some())
+}
+
+/// Stops the remaining pods of a complete attempt. Unless one of them requests a requeue, their ends do not count.
+fn stop_others(job: &Job, pods: &[&Pod]) -> Step {
+    if !pods.iter().all(|pod| pod.has_stopped()) {
+        let active: Vec<&Pod> = pods.iter().copied().filter(|pod| pod.is_active()).collect();
+        return Step::Write(scaling::delete(&active).writes);
+    }
+
+    let was_stopped =
+        |pod: &&Pod| pod.metadata.is_being_deleted() && cause(pod, &job.spec.template).is_some();
+    let untracking: Vec<Write> = pods.iter().copied().filter(was_stopped).filter_map(untrack).collect();
+    if untracking.is_empty() { Step::Continue } else { Step::Write(untracking) }
 }
 
 /// Returns when and why a pod was interrupted.
 fn cause(pod: &Pod, template: &Value) -> Option<(i64, Cause)> {
+    if pod.requests_requeue() {
+        return Some((i64::MIN, Cause::Request));
+    }
+
     // The other pods notice a dead node long before the cluster does.
     if pod.is_lost() || pod.has_vanished() && !pod.is_evicted_by_node() {
         return Some((i64::MIN, Cause::NodeLost));
@@ -145,6 +205,10 @@ fn decide(job: &Job, cause: Cause, pod: &Pod, requeues_left: i64) -> Step {
     let node = &pod.spec.node_name;
 
     let (reason, message) = match cause {
+        Cause::Request => {
+            let annotations = json!({REQUEUE_TIME: requeue_time(pod, &job.spec.template)});
+            return requeue(job, annotations, format!("The job has requested a requeue on the node {node}."));
+        }
         Cause::Script => return Step::Fail(script_failure(pod)),
         Cause::Deletion => return fail("PodDeleted", format!("The pod {} was deleted.", pod.metadata.name)),
         Cause::Pressure => {
@@ -157,10 +221,13 @@ fn decide(job: &Job, cause: Cause, pod: &Pod, requeues_left: i64) -> Step {
         return fail(reason, format!("{message} The job allows no further requeue."));
     }
 
-    let annotations = json!({
-        RESTART_COUNT: (restart_count(&job.metadata) + 1).to_string(),
-        REQUEUES_LEFT: (requeues_left - i64::from(cause != Cause::Queue)).to_string(),
-    });
+    let left = requeues_left - i64::from(cause != Cause::Queue);
+    requeue(job, json!({REQUEUES_LEFT: left.to_string()}), message)
+}
+
+/// Begins the next attempt, and sets the Job's `annotations` in the same write.
+fn requeue(job: &Job, mut annotations: Value, message: String) -> Step {
+    annotations[RESTART_COUNT] = json!((restart_count(&job.metadata) + 1).to_string());
     let patch =
         Write::patch("batch/v1", "jobs", &job.metadata, json!({"metadata": {"annotations": annotations}}));
     let patch = patch.subresource("status").at_revision(&job.metadata);

@@ -9,6 +9,8 @@ use serde_json::Value;
 
 /// The reason of the condition DisruptionTarget on a pod whose gang was evicted and waits again.
 const REQUEUED: &str = "RequeuedByScheduler";
+/// The termination message with which a pod asks for a requeue. The scheduler reads it too, in `batch/ended.rs`.
+const REQUEUE_MESSAGE: &str = "orlop.dev/requeue";
 /// Keeps a pod until its Job has counted it.
 pub(crate) const FINALIZER: &str = "batch.kubernetes.io/job-tracking";
 /// Label and annotation of the pods of indexed Jobs.
@@ -144,6 +146,9 @@ pub(crate) struct Pod {
     pub(crate) metadata: Meta,
     pub(crate) spec: PodSpec,
     pub(crate) status: PodStatus,
+    /// Whether its Job has the annotation `orlop.dev/requeues-left`.
+    #[serde(skip)]
+    pub(crate) may_request_requeue: bool,
 }
 
 #[derive(Clone, Debug, Default, Deserialize)]
@@ -253,18 +258,27 @@ impl Pod {
         self.disruption().filter(|condition| condition.reason == REQUEUED)
     }
 
-    /// Whether the pod was evicted to wait in its queue again. That is not a failure of the Job.
+    /// Whether the pod has ended with the request to run again.
+    pub(crate) fn requests_requeue(&self) -> bool {
+        let containers = self.status.container_statuses.iter().chain(&self.status.init_container_statuses);
+        let mut exits = containers.filter_map(|it| it.state.terminated.as_ref());
+        self.may_request_requeue
+            && self.is_over()
+            && exits.any(|exit| exit.exit_code != 0 && exit.message == REQUEUE_MESSAGE)
+    }
+
+    /// Whether the pod was evicted to wait in its queue again, or has asked for that. Neither is a failure of the Job.
     pub(crate) fn is_requeued(&self) -> bool {
-        self.requeued().is_some() && !self.is_timed_out()
+        self.requests_requeue() || self.requeued().is_some() && !self.is_timed_out()
     }
 
     fn timed_out(&self) -> Option<&Condition> {
         self.status.conditions.iter().find(|c| c.status == "True" && c.reason == TIME_LIMIT_EXCEEDED)
     }
 
-    /// Whether the batch queue has told the pod to stop at its time limit.
+    /// Whether the batch queue has told the pod to stop at its time limit, and the pod has not asked for a requeue.
     pub(crate) fn is_timed_out(&self) -> bool {
-        self.timed_out().is_some()
+        self.timed_out().is_some() && !self.requests_requeue()
     }
 
     /// Whether the pod has failed although its phase differs. A program that the batch queue stops may exit with code 0

@@ -1,6 +1,6 @@
 //! Computes the desired number of pods, and which pods to create or delete.
 
-use crate::job::attempt::{RESTART_COUNT, restart_count};
+use crate::job::attempt::{REQUEUE_TIME, RESTART_COUNT, requeue_time, restart_count};
 use crate::job::backoff::{annotations, remaining_for};
 use crate::job::claims::{reference, untrack};
 use crate::job::model::{FINALIZER, INDEX, Job, Pod, Spec, time};
@@ -12,7 +12,7 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 /// The maximum number of creations or deletions in one plan.
-const BURST: usize = 500;
+pub(crate) const BURST: usize = 500;
 /// The size of the indexed pods in one plan. The host rejects a plan that is twice as large.
 const MAX_CREATED_BYTES: usize = 8 << 20;
 /// The longest `generateName` that is not truncated.
@@ -192,6 +192,9 @@ fn pod(job: &Job) -> Value {
     }
     if job.spec.requeues_left.is_some() {
         metadata["annotations"][RESTART_COUNT] = json!(restart_count(&job.metadata).to_string());
+        if let Some(time) = job.metadata.annotation(REQUEUE_TIME) {
+            metadata["annotations"][REQUEUE_TIME] = json!(time);
+        }
     }
     let own = template.pointer("/metadata/finalizers").and_then(Value::as_array);
     let others = own.into_iter().flatten().filter(|f| *f != FINALIZER).cloned();
@@ -213,6 +216,9 @@ fn indexed_pod(job: &Job, index: i64, replaced: Option<&Pod>) -> Value {
         if let Some(replaced) = replaced.filter(|_| job.spec.requeues_left.is_some()) {
             let count = restart_count(&replaced.metadata) + i64::from(replaced.has_started());
             metadata["annotations"][RESTART_COUNT] = json!(count.to_string());
+            if let Some(time) = requeue_time(replaced, &job.spec.template) {
+                metadata["annotations"][REQUEUE_TIME] = json!(time);
+            }
         }
         let is_ignored = replaced.is_some_and(|pod| verdict(&job.spec, pod) == Verdict::Ignore);
         for (key, number) in annotations(replaced, is_ignored) {

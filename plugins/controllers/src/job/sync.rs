@@ -1,6 +1,6 @@
 //! Reconciles one Job: evaluates its pods, decides whether it is finished and plans the writes.
 
-use crate::job::attempt::{self, Step};
+use crate::job::attempt::{self, Step, restart_count};
 use crate::job::backoff::{Record, all_failures, counted_failures, finished_at};
 use crate::job::claims::{claims, forgotten};
 use crate::job::indexes::Indexes;
@@ -79,6 +79,16 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
         pods.sort_by_key(Pod::index);
     }
 
+    let mut deletions = Vec::new();
+    if job.spec.requeues_left.is_some() {
+        for pod in &mut pods {
+            pod.may_request_requeue = true;
+        }
+        deletions = attempt::delete_replaced(&job, &pods);
+        // The failure policy must not see the pods whose ends an attempt has discarded.
+        pods.retain(|pod| pod.is_tracked() || !pod.is_over());
+    }
+
     let end = match attempt::review(&job, &mut pods) {
         Step::Continue => None,
         Step::Fail(end) => Some(end),
@@ -89,6 +99,7 @@ pub(crate) fn plan(item: &Item<'_>, now: i64) -> Result<Plan, String> {
     };
     let view = View::new(&job, &pods, Record::read(&item.memo), Timeouts::read(&job)?, now);
     decide(&view, end, item.failure.as_ref(), &mut plan);
+    plan.writes.extend(deletions);
     plan.memo = view.record.memo();
     Ok(plan)
 }
@@ -266,13 +277,19 @@ impl<'a> View<'a> {
             self.cancelled = Indexes::parse(cancelled, completions).without(&succeeded);
             let failed = before.with(&failed).with(&self.cancelled);
             let active: BTreeSet<i64> = self.active.iter().filter_map(|p| p.index()).collect();
+            let bound = self.active.iter().filter(|p| !p.spec.node_name.is_empty());
+            let bound: BTreeSet<i64> = bound.filter_map(|p| p.index()).collect();
             let mut delayed: BTreeMap<i64, &'a Pod> = BTreeMap::new();
             for pod in self.pods.iter().filter(|p| p.is_tracked() && p.has_failed(spec)) {
                 let Some(index) = spec.index_of(pod) else { continue };
-                if succeeded.has(index) || failed.has(index) || active.contains(&index) {
+                // A replacement that waits in a queue can be withdrawn, and the request would be lost with it.
+                let replaced = if pod.requests_requeue() { &bound } else { &active };
+                if succeeded.has(index) || failed.has(index) || replaced.contains(&index) {
                     continue;
                 }
-                let rank = |pod: &Pod| (all_failures(pod), finished_at(pod, &spec.template));
+                let rank = |pod: &Pod| {
+                    (all_failures(pod), restart_count(&pod.metadata), finished_at(pod, &spec.template))
+                };
                 if delayed.get(&index).is_none_or(|known| rank(known) <= rank(pod)) {
                     delayed.insert(index, pod);
                 }

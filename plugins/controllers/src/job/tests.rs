@@ -6,6 +6,7 @@ mod endings;
 mod indexed;
 mod interruptions;
 mod queue;
+mod requests;
 mod requeue;
 
 use cluster::Cluster;

@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 const START: &str = "2026-01-01T00:00:00Z";
 
-fn job(requeues: &str, mut spec: Value) -> Cluster {
+pub(super) fn job(requeues: &str, mut spec: Value) -> Cluster {
     let disrupted = json!({"type": "DisruptionTarget", "status": "True"});
     spec["podFailurePolicy"] = json!({"rules": [{"action": "Ignore", "onPodConditions": [disrupted]}]});
     spec["completionMode"] = json!("Indexed");
@@ -19,7 +19,7 @@ fn job(requeues: &str, mut spec: Value) -> Cluster {
     c
 }
 
-fn gang(requeues: &str) -> Cluster {
+pub(super) fn gang(requeues: &str) -> Cluster {
     job(requeues, json!({"backoffLimit": 0}))
 }
 
@@ -34,14 +34,14 @@ fn start(c: &mut Cluster) {
     }
 }
 
-fn disrupt(c: &mut Cluster, pod: usize, reason: &str) {
+pub(super) fn disrupt(c: &mut Cluster, pod: usize, reason: &str) {
     c.exit(pod, "Failed", 143);
     let condition =
         json!({"type": "DisruptionTarget", "status": "True", "reason": reason, "lastTransitionTime": START});
     c.pods[pod]["status"]["conditions"] = json!([condition]);
 }
 
-fn restart_counts(c: &Cluster) -> Vec<&Value> {
+pub(super) fn restart_counts(c: &Cluster) -> Vec<&Value> {
     c.living().iter().map(|pod| &pod["metadata"]["annotations"]["orlop.dev/restart-count"]).collect()
 }
 

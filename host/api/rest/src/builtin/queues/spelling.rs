@@ -61,6 +61,7 @@ const KNOWN: &[Keys] = &[
             orlop_batch::SUBMISSION_ANNOTATION,
             orlop_batch::TIME_LIMIT_ANNOTATION,
             SUBMITTER_ANNOTATION,
+            "orlop.dev/requeue-time",
         ],
     },
     Keys {
