@@ -4,6 +4,7 @@ mod container;
 mod kubelet;
 mod objects;
 mod progress;
+mod requeues;
 mod scenario;
 mod seeded;
 mod server;

@@ -4,7 +4,7 @@ use super::effects::Effects;
 use super::jobs::JobTable;
 use super::members::{bound_at, ended_at};
 use super::summary::Exit;
-use super::workload::transition_time;
+use super::workload::{restart_count, transition_time};
 use crate::action::Key;
 use crate::pod::Uid;
 use orlop_apimachinery::Object;
@@ -14,12 +14,17 @@ use orlop_sdk::planner::Time;
 use serde_json::Value;
 use std::collections::HashMap;
 
+/// The termination message with which a pod asks the Job controller for a requeue.
+const REQUEUE_MESSAGE: &str = "orlop.dev/requeue";
+
 /// See the module.
 pub(super) struct EndedPod {
     uid: Uid,
     job: Key,
     pub(super) outcome: Outcome,
     pub(super) exit: Option<Exit>,
+    pub(super) restart_count: Option<u32>,
+    pub(super) requests_requeue: bool,
     /// Whether no pod will replace it. The pods of a Job are left to the Job's status.
     is_completed: bool,
 }
@@ -42,12 +47,17 @@ impl EndedPod {
         };
 
         let has_failed = outcome != Outcome::Succeeded && !was_stopped(REQUEUED_REASON);
+        // Only the pods of a Job that can be requeued have a count.
+        let restart_count = restart_count(pod);
+        let has_request = failed_containers(status).any(|exit| exit["message"] == REQUEUE_MESSAGE);
 
         Some(Self {
             uid: pod.uid().into(),
             job: (pod.namespace().into(), pod.label(JOB_LABEL)?.into()),
             outcome,
             exit: failed_exit(pod, status, time).filter(|_| has_failed),
+            restart_count,
+            requests_requeue: has_request && restart_count.is_some(),
             is_completed: match pod.controller_ref() {
                 Some(owner) => &*owner.kind != "Job" && outcome == Outcome::Succeeded,
                 None => outcome != Outcome::Cancelled,
@@ -56,10 +66,15 @@ impl EndedPod {
     }
 }
 
+/// Returns the terminated states of the containers that failed.
+fn failed_containers(status: &Value) -> impl Iterator<Item = &Value> {
+    let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
+    containers.map(|it| &it["state"]["terminated"]).filter(|exit| number(&exit["exitCode"]) != 0)
+}
+
 /// Returns the exit of the pod's first container that failed.
 fn failed_exit(pod: &Object, status: &Value, time: Time) -> Option<Exit> {
-    let containers = items(&status["containerStatuses"]).chain(items(&status["initContainerStatuses"]));
-    let exit = containers.map(|it| &it["state"]["terminated"]).find(|exit| number(&exit["exitCode"]) != 0)?;
+    let exit = failed_containers(status).next()?;
 
     // After a reboot, a node reports 137 for the containers that it no longer finds.
     let has_vanished = matches!(text(&exit["reason"]), "ContainerStatusUnknown" | "Unknown");

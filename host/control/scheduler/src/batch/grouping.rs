@@ -261,7 +261,9 @@ impl Grouping {
 
         let gang = completes.and_then(|(id, _)| groups.get(id));
         let created = joining().map(|member| member.created).min()?.min(now);
-        let submitted = gang.map(|gang| gang.submitted).or_else(|| self.requeued.pop()).unwrap_or(created);
+        let inherited = gang.map(|gang| gang.submitted).or_else(|| self.requeued.pop());
+        let submitted = inherited.and_then(|since| joining().map(|it| it.inherit_age(since)).max());
+        let submitted = submitted.unwrap_or(created);
         let remaining = gang.map(|gang| gang.deadline).filter(|at| *at != NEVER).map(|at| (at - now).max(1));
 
         let id = groups.create(pods, submitted, members, effects)?;

@@ -7,7 +7,7 @@ use super::lifecycle::{JobRecord, read_job};
 use super::parse_time;
 use super::state::Jobs;
 use super::summary::Summary;
-use super::workload::{Workload, transition_time};
+use super::workload::{Workload, restart_count, transition_time};
 use crate::action::Key;
 use orlop_apimachinery::Object;
 use orlop_batch::{JobPhase, JobStatus, Outcome, QueuedJob, Submission};
@@ -131,6 +131,9 @@ impl Jobs {
 
         let Some(job) = self.jobs.get_mut(key) else { return };
         job.quota.is_unknown |= is_new && workload.is_withheld();
+        if let Some(count) = restart_count(object).filter(|_| workload.is_owner) {
+            job.summary.begin_attempt(count);
+        }
         job.workloads.insert(name.1.clone(), workload);
         if is_new {
             job.summary.workload_added(parse_time(&object.meta().creation_timestamp).unwrap_or(now));

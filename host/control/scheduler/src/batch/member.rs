@@ -25,6 +25,8 @@ pub(super) struct Member {
     /// The labels that it requires of its node, if it requests a device and has waited.
     pub(super) node_labels: Labels,
     pub(super) created: Time,
+    /// When its job or task last requested a requeue.
+    pub(super) requeue_time: Option<Time>,
     pub(super) priority: i32,
     pub(super) never_preempts: bool,
     /// Whether it has a node, and is therefore charged.
@@ -61,6 +63,7 @@ impl Member {
             requests,
             node_labels: Labels::new(),
             created,
+            requeue_time: None,
             priority,
             never_preempts,
             is_placed,
@@ -71,6 +74,12 @@ impl Member {
             lost_at: None,
             timer: None,
         }
+    }
+
+    /// Returns since when it has waited, if it succeeds a pod that has waited since `submitted`. A job that requests a
+    /// requeue loses its age, or it could keep its nodes from waiting jobs forever.
+    pub(super) fn inherit_age(&self, submitted: Time) -> Time {
+        self.requeue_time.map_or(submitted, |time| time.min(self.created).max(submitted))
     }
 
     pub(super) fn account(&self) -> AccountKey {

@@ -21,6 +21,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
+/// Set by the Job controller, in `plugins/controllers/src/job/attempt.rs`.
+const REQUEUE_TIME_ANNOTATION: &str = "orlop.dev/requeue-time";
+
 /// Returns when a pod got its node.
 pub(super) fn bound_at(status: &Value) -> Option<Time> {
     let is_it = |it: &&Value| it["type"] == "PodScheduled" && it["status"] == "True";
@@ -159,6 +162,8 @@ impl Batch {
             member.requests = requests;
             member.node_labels = node_labels;
             member.is_usable = is_usable;
+            member.requeue_time =
+                pod.object.annotation(REQUEUE_TIME_ANNOTATION).and_then(|it| parse_time(&it));
 
             self.jobs.refresh_queues();
             self.jobs.add_member(uid, member, is_placed.then(since), time);

@@ -59,8 +59,8 @@ impl Jobs {
                 .accepted_limit(&self.jobs, key, submission)
                 .unwrap_or(submission.time_limit.map(millis)),
         };
-        let submitted =
-            restored.and_then(|it| it.submit_time).map_or(member.created, |it| it.as_millisecond());
+        let inherited = restored.and_then(|it| it.submit_time);
+        let submitted = inherited.map_or(member.created, |it| member.inherit_age(it.as_millisecond()));
 
         let Some(job) = self.jobs.get_mut(key) else { return };
         let adoption = Adoption { gang_size: job.gang_size(), submitted, started: since, time_limit };

@@ -50,6 +50,8 @@ pub(super) struct Summary {
     /// The requests that were last published.
     pub(super) requests: Quantities,
     hours: Hours,
+    /// The restart count of its Job. The exits of earlier attempts are not reported.
+    restart_count: u32,
     exit: Option<Exit>,
     /// The ended pods that this leader has seen.
     seen: PodCounts,
@@ -98,6 +100,15 @@ impl Summary {
         self.reported.failed = self.reported.failed.max(sum(|it| it.failed));
     }
 
+    /// Forgets how the pods of earlier attempts have ended.
+    pub(super) fn begin_attempt(&mut self, restart_count: u32) {
+        if restart_count > self.restart_count {
+            self.restart_count = restart_count;
+            self.exit = None;
+            self.seen = PodCounts::default();
+        }
+    }
+
     /// Forgets the previous run, if it is over.
     pub(super) fn restart_if_idle(&mut self) {
         if self.bound_pods == 0 && !self.peak.is_zero() {
@@ -141,6 +152,10 @@ impl Summary {
     }
 
     pub(super) fn pod_ended(&mut self, pod: &EndedPod) {
+        if pod.requests_requeue || pod.restart_count.is_some_and(|count| count < self.restart_count) {
+            return;
+        }
+
         self.add_outcome(pod.outcome);
         self.exit = self.exit.max(pod.exit);
         match pod.outcome {

@@ -12,7 +12,7 @@ use orlop_apimachinery::resources::{ResourceList, pod_limits, pod_requests};
 use orlop_batch::condition::{
     DEPENDENCIES_MET, PODS_REJECTED, PODS_WITHHELD, QuotaShortage, TIME_LIMIT_EXCEEDED,
 };
-use orlop_batch::{Outcome, PodCounts, Span, Submission, TIME_LIMIT_ANNOTATION};
+use orlop_batch::{Outcome, PodCounts, RESTART_COUNT_ANNOTATION, Span, Submission, TIME_LIMIT_ANNOTATION};
 use orlop_sdk::planner::Time;
 use serde_json::{Value, json};
 
@@ -24,6 +24,11 @@ pub(super) fn true_condition<'v>(conditions: &'v Value, kind: &str) -> Option<&'
 /// Returns the `lastTransitionTime` of a condition.
 pub(super) fn transition_time(condition: &Value) -> Option<Time> {
     parse_time(text(&condition["lastTransitionTime"]))
+}
+
+/// Returns the number of earlier attempts of a Job or a pod, if the Job controller counts them.
+pub(super) fn restart_count(object: &Object) -> Option<u32> {
+    object.annotation(RESTART_COUNT_ANNOTATION)?.parse().ok()
 }
 
 /// Returns how a Job with these conditions has finished.

@@ -12,4 +12,5 @@ mod limits;
 mod partitions;
 mod progress;
 mod properties;
+mod requeues;
 mod reservations;

@@ -30,6 +30,8 @@ pub(super) struct JobCluster {
     /// In GPUs. Each pod has one.
     pub(super) quota: Option<usize>,
     pub(super) is_node_dead: bool,
+    /// Whether a pod that is told to stop ends with a request for a requeue.
+    pub(super) traps_sigterm: bool,
     /// The reason for which the containers of newly bound pods wait.
     pub(super) waiting_reason: Option<&'static str>,
 }
@@ -59,6 +61,13 @@ fn end(pod: &mut Value, code: i32, now: i64) {
         json!([{"state": {"terminated": {"exitCode": code, "finishedAt": timestamp(now)}}}]);
 }
 
+fn end_with_request(pod: &mut Value, now: i64) {
+    end(pod, 99, now);
+    let exit = &mut pod["status"]["containerStatuses"][0]["state"]["terminated"];
+    exit["startedAt"] = json!(timestamp(START));
+    exit["message"] = json!("orlop.dev/requeue");
+}
+
 impl JobCluster {
     pub(super) fn new(queue: Value) -> Self {
         let mut cluster = Self {
@@ -72,6 +81,7 @@ impl JobCluster {
             created: 0,
             quota: None,
             is_node_dead: false,
+            traps_sigterm: false,
             waiting_reason: None,
         };
         cluster.object(BatchKind::Queue, "main")["spec"] = queue;
@@ -138,6 +148,12 @@ impl JobCluster {
         pods.filter(|pod| pod["status"]["phase"] == "Running")
             .take(count)
             .for_each(|pod| end(pod, code, self.now));
+    }
+
+    /// Ends a running pod of a job with a request for a requeue.
+    pub(super) fn request_requeue(&mut self, name: &str) {
+        let mut pods = self.pods.values_mut().filter(|pod| pod["metadata"]["labels"][JOB_LABEL] == name);
+        end_with_request(pods.find(|pod| pod["status"]["phase"] == "Running").unwrap(), self.now);
     }
 
     fn instant(&self) -> Instant {
@@ -210,7 +226,10 @@ impl JobCluster {
             let is_deleted = pod["metadata"]["deletionTimestamp"].is_string();
             let is_stopped = is_deleted || pod["spec"]["activeDeadlineSeconds"] == 1;
             if is_stopped && !has_ended(pod) && !self.is_node_dead {
-                end(pod, 143, self.now);
+                match self.traps_sigterm {
+                    true => end_with_request(pod, self.now),
+                    false => end(pod, 143, self.now),
+                }
             }
             !(is_deleted && has_ended(pod) && list(&pod["metadata"]["finalizers"]).is_empty())
         });
