@@ -67,7 +67,13 @@ const KNOWN: &[Keys] = &[
     Keys {
         place: Place::Kind("Pod"),
         labels: &["orlop.dev/gpu-device", "orlop.dev/gpu-fraction"],
-        annotations: &[orlop_batch::END_TIME_ANNOTATION, "orlop.dev/rebalance"],
+        annotations: &[
+            orlop_batch::END_TIME_ANNOTATION,
+            "orlop.dev/confine-cpus",
+            "orlop.dev/mount-client",
+            "orlop.dev/rebalance",
+            "orlop.dev/refresh-images",
+        ],
     },
     Keys {
         place: Place::Kind("Namespace"),
