@@ -7,8 +7,9 @@ use orlop_submit::{BatchOptions, Context, JOB_IDS, Plan, Script};
 pub(crate) fn seeds() -> Result<Vec<Vec<u8>>> {
     let scripts = [
         "#!/usr/bin/env bash\r\n#SBATCH --image=i -J 'a b' -t 1-2:3:4 -a 1-9:2,20%3 -o %x/%3a # c\r\nsrun a\r\n",
-        "#SBATCH --image i -N 2-4 -n 5 --gres=gpu:a:2 --mem-per-cpu 2G\n#SBATCH --signal B:USR1@9\nmpirun a",
+        "#SBATCH --image i -N 2-4 -n 5 --gres=gpu:2 --mem-per-cpu 2G\n#SBATCH --signal B:USR1@9\nmpirun a",
         "#SBATCH --image i -G 4 --cpus-per-gpu 2 -d afterok:a:b -C a=b --export ALL,A=$(B) -D ~/a\n",
+        "#SBATCH --image i -C (a=b|c=d)&e=f -x n[01-3,7]x[1-2],m --exclusive -A a -m block:cyclic\n",
     ];
     Ok(scripts.map(Vec::from).into())
 }
@@ -20,6 +21,7 @@ pub(crate) fn run(input: &[u8]) -> Result<()> {
         mandatory_queue: Some("lab".to_owned()),
         home: Some("/home/ann".into()),
         directory: "/home/ann".into(),
+        nodes: Some(Vec::new()),
         ..Context::default()
     };
     let Ok(script) = Script::new("a.sh", input) else { return Ok(()) };

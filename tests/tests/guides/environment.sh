@@ -51,12 +51,12 @@ login=(SEED=7 TMPDIR=/run/user/2001 DISPLAY=:0 JAVA_HOME=/missing LMOD_CMD=/miss
 login+=(PATH=/missing SLURM_NTASKS=9 SLURM_CPUS_PER_TASK=4 OMP_NUM_THREADS=4 RANK=8)
 ann "${login[@]}" "${submit[@]}" show.sh
 prints '^orlop: not inherited.*JAVA_HOME.*TMPDIR.7/4//tmp/////8.$' cat out
-ann "${login[@]}" ORLOP_JOB=outer "${submit[@]}" --export ALL,SEED=8,DISPLAY show.sh
-prints 'TMPDIR.8/1//tmp/:0////.$' cat out
+ann "${login[@]}" ORLOP_LAUNCH=per-node "${submit[@]}" --export ALL,SEED=8,DISPLAY show.sh
+prints 'TMPDIR.8///tmp/:0////.$' cat out
 ann "${login[@]}" "${submit[@]}" --export RANK,UNSET show.sh
-prints '^/1//tmp/////8.$' cat out
+prints '^///tmp/////8.$' cat out
 ann "${login[@]}" "${submit[@]}" --export NONE show.sh
-prints '^/1//tmp/////.$' cat out
+prints '^///tmp/////.$' cat out
 
 # A submission that creates no Job leaves no file.
 ann orlop queue submit --dry-run --wrap true >/dev/null
@@ -93,17 +93,18 @@ ann orlop queue cancel "$first"
 eventually prints 'environment is missing' ann orlop queue explain "$job"
 test ! -e ran
 
-# Without a place for the file, the job runs with the named variables, and the user is told.
+# Without a place for the file, a job that is to have all variables is refused.
 chmod 500 $state
-ann SEED=7 "${submit[@]}" --export ALL,RANK=8 show.sh 2>said
-prints 'only the variables that --export names, because it cannot be stored' cat said
-prints '/1//tmp/////8.$' cat out
+ann "${submit[@]}" show.sh 2>said && exit 1
+prints 'cannot inherit your environment, because it cannot be stored' cat said
+ann SEED=7 "${submit[@]}" --export SEED,RANK=8 show.sh
+prints '^7///tmp/////8.$' cat out
 chmod 700 $state
-SEED=7 "${submit[@]}" show.sh 2>said
+"${submit[@]}" show.sh 2>said && exit 1
 prints 'because the job runs as UID 2001' cat said
 is_clean
 mv .local /srv/local
 ln -s /srv/local .local
-ann SEED=7 "${submit[@]}" show.sh 2>said
+ann "${submit[@]}" show.sh 2>said && exit 1
 prints 'a link to /srv/local/state/orlop, which the job lacks' cat said
 is_clean

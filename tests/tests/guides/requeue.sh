@@ -4,7 +4,7 @@ boot_master() {
     daemon 'orlop server'
     ready m1
 }
-submit() { orlop queue submit --kubeconfig /srv/work/ann.kubeconfig --parsable --mem 32M "$@"; }
+submit() { orlop queue submit --kubeconfig /srv/work/ann.kubeconfig --parsable --export NONE --mem 32M "$@"; }
 cancel() { orlop queue cancel --kubeconfig /srv/work/ann.kubeconfig "$@"; }
 explains() { eventually prints "$1" orlop queue explain --kubeconfig /srv/work/ann.kubeconfig "$2"; }
 ends() { kubectl wait -n ann --for="condition=$1" --timeout=5m "job/$2"; }

@@ -42,7 +42,7 @@ chmod 777 /mnt/software
 mount -o remount,bind,ro /mnt/software
 
 queue() { KUBECONFIG=$PWD/renewed.kubeconfig env -C "${from:-/mnt/home/alice}" orlop queue "$@"; }
-submit() { queue submit --wait --parsable --wrap "$1"; }
+submit() { queue submit --export NONE --wait --parsable --wrap "$1"; }
 name() { kubectl patch batchqueue "$1" --type=merge -p "{\"spec\": {\"fileSystems\": $2}}"; }
 clean='cd /mnt/data/work && echo entered; rm -f ./*.tmp'
 submit "$clean" 2>said
@@ -60,7 +60,7 @@ test -e /mnt/home/alice/a.tmp -a ! -e /mnt/data/work/a.tmp
 prints 'Sees: +/mnt/home/alice, /mnt/data, /mnt/home, /mnt/software and' queue explain "$job"
 from=/mnt/data/work submit '! touch ../reads/b && ! touch /mnt/software/b && touch mine'
 prints '^2001' stat -c %u /mnt/data/work/mine
-prints '^5' queue shell grep -c . /mnt/data/reads/a.txt </dev/null
+prints '^5' queue shell --export NONE grep -c . /mnt/data/reads/a.txt </dev/null
 
 # A running job sees what the node mounts later, as an automounter does.
 submit 'touch started; until [ -e /mnt/data/auto/file ]; do sleep 0.1; done' &
@@ -82,13 +82,13 @@ test -z "$(kubectl -n plain get pvc -o name)"
 
 # A node that has not mounted one does not run the job. The queue's own list replaces its parent's.
 name lab '["/mnt/unmounted"]'
-job=$(queue submit --parsable --wrap true)
+job=$(queue submit --export NONE --parsable --wrap true)
 eventually prints '/mnt/unmounted is not mounted' alice get events
 queue cancel "$job"
 
 # Only root's links are followed, and not to a system directory.
 refuses() {
-    job=$(queue submit --parsable --wrap true)
+    job=$(queue submit --export NONE --parsable --wrap true)
     eventually prints "FailedMount.*$1" alice get events
     queue cancel "$job"
 }

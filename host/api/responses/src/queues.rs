@@ -1,10 +1,12 @@
 //! The batch queues, their jobs and the plan.
 
 mod job;
+mod node;
 mod queue;
 mod usage;
 
 pub use job::Job;
+pub use node::QueueNode;
 pub use queue::Queue;
 pub use usage::{BudgetUse, ClusterCapacity, OwnUsage, ResourceCapacity};
 

@@ -138,6 +138,7 @@ enum ParseError {
 
 fn parse_with(mut command: Command) -> Result<Args, ParseError> {
     let line = leading_flags::move_to_subcommand(&command, crate::secret_args::original());
+    let line = crate::queue::separate_arguments(&command, line).map_err(ParseError::Flags)?;
     let line = config::complete(&mut command, line).map_err(ParseError::Config)?;
     let args = command.try_get_matches_from_mut(line).map_err(ParseError::Flags)?;
     Args::from_arg_matches(&args).map_err(|error| ParseError::Flags(error.format(&mut command)))

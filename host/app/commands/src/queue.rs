@@ -6,6 +6,7 @@ mod control;
 mod directories;
 mod explain;
 mod extend;
+mod in_job;
 mod job_files;
 mod list;
 mod own_jobs;
@@ -22,6 +23,7 @@ use super::{ApiAccess, Effect, block_on, terminal};
 use anyhow::Result;
 use api::Api;
 use control::Change;
+pub(crate) use submit::arguments::separate as separate_arguments;
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum QueueCommand {
@@ -47,6 +49,12 @@ pub(crate) enum QueueCommand {
     Usage(usage::UsageArgs),
     /// Give a user a namespace and a kubeconfig; the pods there run with the user's UID and home directory
     AddUser(add_user::AddUserArgs),
+    /// The sbatch of a job
+    #[command(hide = true)]
+    Sbatch(Box<in_job::SbatchArgs>),
+    /// The scancel of a job
+    #[command(hide = true)]
+    Scancel(in_job::ScancelArgs),
 }
 
 /// The flags that select a cluster and a namespace.
@@ -88,6 +96,8 @@ pub(crate) fn run(command: &QueueCommand) -> Result<()> {
             QueueCommand::Cancel(args) => control::run_cancel(args).await,
             QueueCommand::Usage(args) => usage::run(args).await,
             QueueCommand::AddUser(args) => add_user::run(args).await,
+            QueueCommand::Sbatch(args) => in_job::sbatch(args).await,
+            QueueCommand::Scancel(args) => in_job::scancel(args).await,
         }
     });
     // Errors can quote the names of users and owners.

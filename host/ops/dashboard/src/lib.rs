@@ -2,7 +2,8 @@
 //!
 //! Its sources are in `web/`, and `cargo xtask dashboard` builds them into `dist/`. The pages call the API as their
 //! user. This crate serves the data that would take too many requests or is not in any object, to users who can read
-//! the underlying resources. The exceptions are a user's own queue usage and the cluster's free capacity.
+//! the underlying resources. The exceptions are a user's own queue usage, the cluster's free capacity, and the
+//! sizes of its nodes.
 #![forbid(unsafe_code)]
 
 mod cached;
@@ -32,6 +33,7 @@ use orlop_client::{ApiClient, ApiError};
 use orlop_responses::queues::ClusterCapacity;
 use orlop_responses::sessions::User;
 use orlop_scheduler::Decisions;
+use queues::nodes::NodeSizes;
 use queues::usage::Accounts;
 use serde::Serialize;
 use serde_json::Value;
@@ -75,6 +77,7 @@ struct Dashboard {
     tallies: overview::Tallies,
     accounts: Cached<Accounts>,
     capacity: Cached<ClusterCapacity>,
+    node_sizes: Cached<NodeSizes>,
     searches: Semaphore,
     plans: Semaphore,
     inventories: Semaphore,
@@ -90,6 +93,7 @@ pub fn serve(api: &Arc<ApiServer>, options: Options) {
         tallies: overview::Tallies::default(),
         accounts: Cached::default(),
         capacity: Cached::default(),
+        node_sizes: Cached::default(),
         searches: Semaphore::new(2),
         plans: Semaphore::new(1),
         inventories: Semaphore::new(1),
@@ -195,6 +199,14 @@ impl Pages for Dashboard {
             (&Method::GET, "queue-capacity") => {
                 let read = queues::capacity::read(user_request.own_client());
                 to_json(&*self.capacity.get(&self.options.tasks, read).await?)
+            }
+            (&Method::GET, "queue-nodes") if !queues::nodes::may_read(&user_request).await => {
+                Err(Status::failure(Reason::Forbidden, "this requires permission to create Jobs"))
+            }
+            (&Method::GET, "queue-nodes") => {
+                let read = NodeSizes::read(user_request.own_client());
+                let sizes = self.node_sizes.get(&self.options.tasks, read).await?;
+                to_json(sizes.answer(user_request.text("selectors"))?)
             }
             (&Method::GET, "devices") => {
                 let _turn = self.inventories.acquire().await;

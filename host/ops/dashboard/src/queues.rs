@@ -4,6 +4,7 @@ mod advice;
 mod budgets;
 pub(crate) mod capacity;
 mod hints;
+pub(crate) mod nodes;
 pub(crate) mod page;
 #[cfg(test)]
 mod tests;

@@ -1,8 +1,10 @@
 //! What a submission needs to know about the cluster and the client, and the choice of a queue.
 
 use crate::Error;
+use crate::constraint::Labels;
 use crate::values::TimeLimit;
-use orlop_batch::{DEFAULT_RETENTION, QueueSpec, Span};
+use orlop_batch::{DEFAULT_RETENTION, GpuType, QueueSpec, Span};
+use orlop_responses::queues::QueueNode;
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::path::PathBuf;
@@ -33,6 +35,34 @@ pub struct Context {
     pub variables: BTreeMap<String, String>,
     /// The client's file mode creation mask.
     pub umask: u32,
+    /// The client's host name.
+    pub host: String,
+    /// How the client has reached the cluster. `sbatch` and `scancel` in the job do the same.
+    pub credentials: Credentials,
+    /// The job in which the client runs as `sbatch`.
+    pub enclosing: Option<Enclosing>,
+    /// All nodes. They are read only after [`Error::NeedsNodes`], because most jobs do not depend on them.
+    pub nodes: Option<Vec<QueueNode>>,
+}
+
+/// Where a user's credentials are. The Job contains only these names.
+#[derive(Clone, Debug, Default)]
+pub struct Credentials {
+    /// The kubeconfig files, at the paths that they have in the job.
+    pub files: Vec<PathBuf>,
+    /// The name of the context in them.
+    pub context: String,
+}
+
+/// The defaults that a job passes on to those that it submits. Under Slurm, both would run on the same system.
+#[derive(clap::Args, Clone, Debug)]
+pub struct Enclosing {
+    /// Queue of the enclosing job
+    #[arg(long)]
+    pub(crate) queue: String,
+    /// Image of the enclosing job
+    #[arg(long)]
+    pub(crate) image: String,
 }
 
 /// A queue with its inherited settings.
@@ -41,6 +71,9 @@ pub(crate) struct Queue {
     pub(crate) name: String,
     pub(crate) default_image: Option<String>,
     pub(crate) retention: Span,
+    /// These include the GPU types that select nodes.
+    pub(crate) features: BTreeMap<String, Labels>,
+    gpu_types: BTreeMap<String, GpuType>,
     default_time_limit: Option<Span>,
     max_time_limit: Option<Span>,
 }
@@ -55,7 +88,7 @@ impl Context {
     }
 
     /// Returns the first queue of a comma-separated list that the namespace may use.
-    pub(crate) fn first_usable(&self, list: &str) -> Option<String> {
+    fn first_usable(&self, list: &str) -> Option<String> {
         let usable = self.usable();
         list.split(',').map(str::to_owned).find(|name| usable.contains(name))
     }
@@ -84,11 +117,20 @@ impl Context {
     }
 
     pub(crate) fn queue(&self, wanted: Option<&str>) -> Result<Queue, Error> {
-        let name = self.choose(wanted)?;
-
+        let name = self.choose(wanted.or(self.enclosing.as_ref().map(|job| &*job.queue)))?;
         let ancestry: Vec<_> = self.ancestry(&name).collect();
+
+        // A queue's own entry replaces that of an ancestor, and a feature replaces a GPU type of the same name.
+        let gpu_types: BTreeMap<_, _> =
+            ancestry.iter().rev().flat_map(|spec| spec.gpu_types.clone()).collect();
+        let of_types = gpu_types.iter().map(|(name, it)| (name.clone(), it.node_selector.clone()));
+        let features = ancestry.iter().rev().flat_map(|spec| &spec.features);
+        let features = features.map(|(name, it)| (name.clone(), it.node_selector.clone()));
+
         Ok(Queue {
             name,
+            features: of_types.chain(features).filter(|(_, labels)| !labels.is_empty()).collect(),
+            gpu_types,
             default_image: ancestry.iter().find_map(|spec| spec.default_image.clone()),
             retention: ancestry.iter().find_map(|spec| spec.retention).unwrap_or(DEFAULT_RETENTION),
             default_time_limit: ancestry.iter().find_map(|spec| spec.default_time_limit),
@@ -98,6 +140,16 @@ impl Context {
 }
 
 impl Queue {
+    pub(crate) fn gpu_type(&self, name: &str) -> Result<&GpuType, Error> {
+        self.gpu_types.get(name).ok_or_else(|| Error::UnknownName {
+            queue: self.name.clone(),
+            kind: "GPU type",
+            name: name.to_owned(),
+            known: self.gpu_types.keys().cloned().collect(),
+            field: "gpuTypes",
+        })
+    }
+
     /// Returns the limit that a job gets.
     pub(crate) fn time_limit(&self, wanted: Option<TimeLimit>) -> Result<Option<Span>, Error> {
         match (wanted, self.max_time_limit) {

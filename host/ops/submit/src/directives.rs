@@ -1,26 +1,23 @@
-//! Reads the `#SBATCH` lines of a script.
+//! Reads options in the syntax of `sbatch`: the `#SBATCH` lines of a script, `SBATCH_*` variables and a command line.
+//!
+//! An option that Orlop lacks is an error, because the job would otherwise differ from the same job under Slurm.
 
-use crate::{BatchOptions, Context, Error};
-use clap::error::ErrorKind;
-use clap::{Args, Command, FromArgMatches};
+use crate::{BatchOptions, Error};
+use clap::error::{ContextKind, ErrorKind};
+use clap::{Arg, Args, Command, FromArgMatches};
+use std::collections::BTreeMap;
 
 const MAX_OPTIONS: usize = 256;
 
-/// The options of `sbatch` that affect only when, where or how fast a job runs, or what Slurm reports.
-const HINTS: &str = "--acctg-freq --cluster --clusters -M --comment --contiguous --core-spec -S --cores-per-socket \
-    --cpu-freq --extra-node-info -B --get-user-env --gpu-bind --gpu-freq --gres-flags --hint --ignore-pbs \
-    --kill-on-invalid-dep --licenses -L --mem-bind --network --nice --ntasks-per-core --ntasks-per-socket \
-    --oversubscribe -s --prefer --priority --profile --propagate --quiet -Q --reservation --sockets-per-node \
-    --spread-job --switches --threads-per-core --time-min --tmp --use-min-nodes --verbose -v --wait-all-nodes --wckey";
-const HAS_NO_EFFECT: &str = "ignored; it does not change the results";
+/// The input variables of `sbatch` whose option has the same name, without the prefix `SBATCH_`.
+const VARIABLES: &str = "ACCOUNT BATCH CLUSTERS CONSTRAINT CONTAINER CORE_SPEC CPUS_PER_GPU DELAY_BOOT DISTRIBUTION \
+    ERROR EXCLUSIVE EXPORT GPU_BIND GPU_FREQ GPUS GPUS_PER_NODE GPUS_PER_TASK GRES GRES_FLAGS HINT IGNORE_PBS INPUT \
+    JOB_NAME MEM_BIND MEM_PER_CPU MEM_PER_GPU NETWORK NO_KILL NO_REQUEUE OPEN_MODE OUTPUT OVERCOMMIT PARTITION POWER \
+    REQUEUE RESERVATION SIGNAL SPREAD_JOB THREAD_SPEC THREADS_PER_CORE WAIT";
 
-/// Returns the options of the `#SBATCH` lines, and adds a warning for each line that does not take full effect.
-pub(crate) fn read(
-    script: &str,
-    context: &Context,
-    warnings: &mut Vec<String>,
-) -> Result<BatchOptions, Error> {
-    let mut directives = Directives::new(context);
+/// Returns the options of the `#SBATCH` lines, and adds a note for each line that Slurm ignores too.
+pub(crate) fn read(script: &str, notes: &mut Vec<String>) -> Result<BatchOptions, Error> {
+    let mut directives = Directives::new();
     let mut is_header = true;
 
     for (text, line) in script.lines().zip(1..) {
@@ -28,101 +25,159 @@ pub(crate) fn read(
         is_header &= trimmed.is_empty() || trimmed.starts_with('#');
 
         if let Some(arguments) = text.strip_prefix("#SBATCH").filter(|_| is_header) {
-            warnings
-                .extend(directives.read(line, arguments)?.iter().map(|note| format!("line {line}: {note}")));
+            directives.read_line(arguments).map_err(|reason| Error::Directive {
+                line,
+                text: arguments.trim().to_owned(),
+                reason,
+            })?;
         } else if trimmed.starts_with("#SBATCH") {
-            warnings.push(format!(
-                "line {line}: {trimmed}: ignored, because it is indented or follows the first command"
+            notes.push(format!(
+                "line {line}: {trimmed}: a comment, as under Slurm, because it is indented or follows the first command"
             ));
         }
     }
     Ok(directives.options)
 }
 
-/// The `#SBATCH` lines that were read so far.
-struct Directives<'a> {
-    context: &'a Context,
+/// Refuses the directives of PBS and LSF, from which `sbatch` takes options too.
+pub(crate) fn refuse_foreign(script: &str) -> Result<(), Error> {
+    let is_foreign = |text: &str| text.starts_with("#PBS") || text.starts_with("#BSUB");
+    match script.lines().zip(1..).find(|(text, _)| is_foreign(text)) {
+        Some((text, line)) => Err(Error::Directive {
+            line,
+            text: text.to_owned(),
+            reason: "not supported; write an #SBATCH line instead, or pass --ignore-pbs".to_owned(),
+        }),
+        None => Ok(()),
+    }
+}
+
+/// Returns the options that the submitter's `SBATCH_*` variables set.
+pub(crate) fn read_variables(variables: &BTreeMap<String, String>) -> Result<BatchOptions, Error> {
+    let mut directives = Directives::new();
+    for (name, value) in variables {
+        let option = match name.strip_prefix("SBATCH_").unwrap_or_default() {
+            "ARRAY_INX" => "array".to_owned(),
+            "MEM_PER_NODE" => "mem".to_owned(),
+            "TIMELIMIT" => "time".to_owned(),
+            same if VARIABLES.split_whitespace().any(|known| known == same) => {
+                same.to_ascii_lowercase().replace('_', "-")
+            }
+            _ => continue,
+        };
+        directives
+            .read_variable(&option, value)
+            .map_err(|reason| Error::Variable { name: name.clone(), reason })?;
+    }
+    Ok(directives.options)
+}
+
+/// The command line of `sbatch`.
+#[derive(Debug)]
+pub struct Sbatch {
+    /// They override the script's.
+    pub options: BatchOptions,
+    /// The value of `--wrap`.
+    pub wrap: Option<String>,
+    /// The script's path, and its arguments.
+    pub script: Vec<String>,
+}
+
+impl Sbatch {
+    /// # Errors
+    /// An option is invalid or not supported.
+    pub fn parse(arguments: &[String]) -> Result<Self, Error> {
+        let script = Arg::new("script").num_args(1..).trailing_var_arg(true);
+        let wrap = Arg::new("wrap").long("wrap").allow_hyphen_values(true).conflicts_with("script");
+        let parser = parser().args_override_self(true).args([script, wrap]);
+
+        let refuse = |error: clap::Error| Error::CommandLine(explain(&error));
+        let matches = parser.try_get_matches_from(arguments).map_err(refuse)?;
+        Ok(Self {
+            options: BatchOptions::from_arg_matches(&matches).map_err(refuse)?,
+            wrap: matches.get_one("wrap").cloned(),
+            script: matches.get_many("script").into_iter().flatten().cloned().collect(),
+        })
+    }
+}
+
+fn parser() -> Command {
+    let parser = Command::new("sbatch").no_binary_name(true).disable_help_flag(true).infer_long_args(true);
+    // For `orlop queue submit`, -n selects the namespace.
+    BatchOptions::augment_args(parser).mut_arg("ntasks", |arg| arg.short('n'))
+}
+
+/// The options that were read so far. Its methods return the reason why they refuse an option.
+struct Directives {
     parser: Command,
     options: BatchOptions,
     count: usize,
 }
 
-impl<'a> Directives<'a> {
-    fn new(context: &'a Context) -> Self {
-        let parser =
-            Command::new("#SBATCH").no_binary_name(true).disable_help_flag(true).infer_long_args(true);
-        // On the command line, -n selects the namespace.
-        let parser = BatchOptions::augment_args(parser).mut_arg("ntasks", |arg| arg.short('n'));
-        Self { context, parser, options: BatchOptions::default(), count: 0 }
+impl Directives {
+    fn new() -> Self {
+        Self { parser: parser(), options: BatchOptions::default(), count: 0 }
     }
 
-    /// Returns the line's warnings. Each option is parsed alone, so that an unknown one does not hide the others.
-    fn read(&mut self, line: usize, arguments: &str) -> Result<Vec<String>, Error> {
-        let invalid = |reason: &str| Error::Directive {
-            line,
-            text: arguments.trim().to_owned(),
-            reason: reason.to_owned(),
-        };
-        let words = split(arguments).ok_or_else(|| invalid("a quotation mark is not closed"))?;
-
-        let mut warnings = Vec::new();
-        for option in words.chunk_by(|_, next| !next.starts_with('-')) {
-            self.count += 1;
-            if self.count > MAX_OPTIONS {
-                return Err(invalid(&format!("a script can have at most {MAX_OPTIONS} options")));
-            }
-
-            let reasons = self.apply(option).map_err(|error| match std::error::Error::source(&error) {
-                Some(source) => invalid(&source.to_string()),
-                None => invalid(
-                    error.to_string().trim_start_matches("error: ").lines().next().unwrap_or_default(),
-                ),
-            })?;
-            warnings.extend(reasons.iter().map(|reason| format!("{}: {reason}", option.join(" "))));
-        }
-        Ok(warnings)
+    fn read_line(&mut self, arguments: &str) -> Result<(), String> {
+        let words = split(arguments).ok_or("a quotation mark is not closed")?;
+        words.chunk_by(|_, next| !next.starts_with('-')).try_for_each(|option| self.apply(option))
     }
 
-    fn apply(&mut self, option: &[String]) -> Result<Vec<&'static str>, clap::Error> {
-        let flag = &option[0];
-        let alone = self.parser.try_get_matches_from_mut([flag]);
-        if flag == "--" || alone.is_err_and(|error| error.kind() == ErrorKind::UnknownArgument) {
-            let refuse = |reason| clap::Error::raw(ErrorKind::UnknownArgument, format!("{flag} is {reason}"));
-            return unsupported(option).map(|warning| vec![warning]).map_err(refuse);
+    fn read_variable(&mut self, option: &str, value: &str) -> Result<(), String> {
+        let is_this_flag = |arg: &Arg| arg.get_long() == Some(option) && !arg.get_action().takes_values();
+        let is_flag = self.parser.get_arguments().any(is_this_flag);
+        match value {
+            _ if !is_flag => self.apply(&[format!("--{option}={value}")]),
+            "0" | "no" => Ok(()),
+            "" | "1" | "yes" => self.apply(&[format!("--{option}")]),
+            _ => Err("expected 1 or 0".to_owned()),
+        }
+    }
+
+    /// Each option is parsed alone, so that a later one replaces an earlier one.
+    fn apply(&mut self, option: &[String]) -> Result<(), String> {
+        self.count += 1;
+        if self.count > MAX_OPTIONS {
+            return Err(format!("a script can have at most {MAX_OPTIONS} options"));
+        }
+        if option[0] == "--" {
+            return Err(unsupported("--"));
         }
 
-        let mut options = BatchOptions::from_arg_matches(&self.parser.try_get_matches_from_mut(option)?)?;
-        let mut warnings = options.warnings(self.context);
-        // A script often names a partition of the cluster that it was written for.
-        if options.job.queue.take_if(|list| self.context.first_usable(list).is_none()).is_some() {
-            warnings.push("ignored, because this namespace can use no such queue");
-        }
-
+        let matches = self.parser.try_get_matches_from_mut(option).map_err(|error| explain(&error))?;
+        let options = BatchOptions::from_arg_matches(&matches).map_err(|error| explain(&error))?;
         self.options = options.or(std::mem::take(&mut self.options));
-        Ok(warnings)
+        Ok(())
     }
 }
 
-/// Returns the warning for an option of `sbatch` that has no equivalent, or the error if it could change the results.
-fn unsupported(option: &[String]) -> Result<&'static str, &'static str> {
-    let flag = &option[0];
-    let name = if flag.starts_with("--") { flag.split('=').next() } else { flag.get(..2) };
-    let is_block = option.concat().contains("block") && !option.concat().contains("cyclic");
+/// Returns one line about an error, without clap's advice on its own syntax.
+fn explain(error: &clap::Error) -> String {
+    let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
+    let argument = context(ContextKind::InvalidArg);
+    let flag = argument.split([' ', '=']).next().unwrap_or_default();
+    let value = context(ContextKind::InvalidValue);
 
-    match name.unwrap_or_default() {
-        "--account" | "-A" | "--qos" | "-q" => Ok("ignored; the queue determines limits and accounting"),
-        "--mail-type" | "--mail-user" => Ok("ignored; Orlop sends no mail"),
-        "--exclusive" => Ok("ignored; request all CPUs or GPUs of a node instead"),
-        "--exclude" | "-x" => Ok("ignored; select nodes with --constraint LABEL=VALUE"),
-        "--wait" | "-W" | "--parsable" => Ok("ignored; pass it on the command line"),
-        "--distribution" | "-m" if is_block => Ok(HAS_NO_EFFECT),
-        name if HINTS.split_whitespace().any(|hint| hint == name) => Ok(HAS_NO_EFFECT),
-
-        "--nodelist" | "-w" => Err("not supported; use --constraint kubernetes.io/hostname=NODE"),
-        "--hold" | "-H" => Err("not supported; use `orlop queue hold`"),
-        "--input" | "-i" => Err("not supported; write `exec <FILE` in the script"),
-        _ => Err("not supported, and ignoring it could change the results; remove it"),
+    match (error.kind(), std::error::Error::source(error)) {
+        (_, Some(source)) => format!("{flag}: {source}"),
+        (ErrorKind::UnknownArgument, _) => unsupported(flag),
+        (ErrorKind::InvalidValue | ErrorKind::TooManyValues, _) if !value.is_empty() => {
+            unsupported(&format!("{flag}={value}"))
+        }
+        _ => error.to_string().trim_start_matches("error: ").lines().next().unwrap_or_default().to_owned(),
     }
+}
+
+fn unsupported(flag: &str) -> String {
+    let advice = match flag {
+        "--hold" | "-H" => "use `orlop queue hold`",
+        "--input" | "-i" => "write `exec <FILE` in the script",
+        "--reservation" => "remove it, because a job uses the reservations of its queue by itself",
+        "--prefer" => "use --constraint",
+        _ => "remove it",
+    };
+    format!("{flag} is not supported; {advice}")
 }
 
 /// Splits a line into words, up to a comment. Returns `None` if a quotation mark is not closed.

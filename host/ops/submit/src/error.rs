@@ -45,6 +45,26 @@ pub enum Error {
         "--gpus is the job's total, and {gpus} cannot be divided among {nodes} nodes; use --gpus-per-node"
     )]
     UnevenGpus { gpus: u32, nodes: u32 },
+    #[error("the variable {name}: {reason}")]
+    Variable { name: String, reason: String },
+    #[error("{0}")]
+    CommandLine(String),
+    #[error(
+        "the queue {queue} has no {kind} {name}; it has: {}. An administrator can add one to its spec.{field}",
+        if known.is_empty() { "none".to_owned() } else { known.join(", ") }
+    )]
+    UnknownName { queue: String, kind: &'static str, name: String, known: Vec<String>, field: &'static str },
+    #[error("{option}: the cluster has no node {name}")]
+    UnknownNode { option: &'static str, name: String },
+    #[error("--nodelist: the node {name} is excluded, or lacks the GPU type or a feature")]
+    UnsuitableNode { name: String },
+    #[error(
+        "--exclusive and --mem=0 need equal nodes that are large enough, and the cluster has fewer than {count}"
+    )]
+    NoWholeNodes { count: usize },
+    /// The caller sets [`Context::nodes`](crate::Context::nodes), and plans the job again.
+    #[error("the job depends on the cluster's nodes, which were not read")]
+    NeedsNodes { selectors: Vec<String> },
     #[error("{0}")]
     Conflict(&'static str),
 }

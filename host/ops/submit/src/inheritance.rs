@@ -12,10 +12,12 @@ use std::ffi::{OsStr, OsString};
 const LOGIN: &str = "HOME USER LOGNAME SHLVL PWD OLDPWD _ HOSTNAME DISPLAY XAUTHORITY KUBECONFIG KRB5CCNAME \
     SSH_* DBUS_* XDG_RUNTIME_DIR XDG_SESSION_*";
 /// The node or the launcher sets these, and the submitter's would describe an enclosing job.
-const JOB: &str = "SLURM* ORLOP_* KUBERNETES_* JOB_COMPLETION_INDEX LOCALDOMAIN MASTER_ADDR PET_MASTER_ADDR \
-    NODE_RANK PET_NODE_RANK CUDA_VISIBLE_DEVICES NVIDIA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES \
+const JOB: &str = "SLURM* ORLOP_* KUBERNETES_* JOB_COMPLETION_INDEX LOCALDOMAIN \
+    CUDA_VISIBLE_DEVICES NVIDIA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES \
     BASH_FUNC_cd%% BASH_FUNC_pushd%% BASH_FUNC__orlop_* BASH_FUNC_command_not_found_handle%%";
-/// Slurm sets neither, so the job's values are only defaults.
+/// These describe a job with a `--launch` mode. Other jobs inherit them like any variable.
+const LAUNCH: &str = "MASTER_ADDR NODE_RANK WORLD_SIZE PET_*";
+/// A `--launch` mode sets these only if the submitter has not.
 const DEFAULTS: &str = "OMP_NUM_THREADS MASTER_PORT";
 const LISTS: &str = "PATH LD_LIBRARY_PATH LIBRARY_PATH PYTHONPATH MODULEPATH";
 const FILES: &str = "BASH_ENV CUDA_HOME JAVA_HOME PYTHONHOME SHELL SSL_CERT_FILE SSL_CERT_DIR CURL_CA_BUNDLE \
@@ -43,21 +45,19 @@ impl Plan {
     pub fn environment(&self, submitter: &BTreeMap<OsString, OsString>) -> String {
         let get = |name: &str| submitter.get(OsStr::new(name));
         let own = environment::variables(self);
-        let is_nested = get("ORLOP_JOB").is_some();
-        let has_copies =
-            self.options.launch == Some(Launch::PerTask) || self.allocation.nodes > 1 && !self.has_workers();
+        let is_in_launch = get("ORLOP_LAUNCH").is_some();
+        let has_copies = self.launch() != Launch::Once;
         let module_program = get("LMOD_CMD").or(get("MODULES_CMD")).or(get("MODULESHOME"));
 
         let mut text = "version 1\n".to_owned();
         for (raw_name, value) in submitter {
             let name = &*raw_name.to_string_lossy();
             let is_stale = match name {
-                "RANK" | "LOCAL_RANK" => is_nested || has_copies,
-                "OMP_NUM_THREADS" => is_nested && Some(value) == get("SLURM_CPUS_PER_TASK"),
+                "RANK" | "LOCAL_RANK" => is_in_launch || has_copies,
+                _ if is_in(DEFAULTS, name) => is_in_launch,
+                _ if is_in(LAUNCH, name) => is_in_launch || self.options.launch.is_some(),
                 "BASH_ENV" => value.as_encoded_bytes().starts_with(b"/orlop/"),
-                _ => {
-                    is_in(LOGIN, name) || is_in(JOB, name) || own.contains_key(name) && !is_in(DEFAULTS, name)
-                }
+                _ => is_in(LOGIN, name) || is_in(JOB, name) || own.contains_key(name),
             };
             if is_stale || self.exports.contains_key(name) {
                 continue;

@@ -11,19 +11,24 @@ use std::collections::BTreeMap;
 /// The main process of an interactive job.
 pub(crate) const IDLE: &str = "trap 'exit 0' TERM; while :; do sleep 3600 & wait; done";
 
-/// The commands of Slurm that every job has.
-pub(crate) const COMMANDS: [&str; 3] = ["srun", "scontrol", "squeue"];
-/// These only say that they are missing.
-const MISSING_COMMANDS: &str = "sbatch salloc sacct sbcast scancel sinfo sstat sgather";
+/// The commands of Slurm that a script finds even if it replaces its PATH. `commands/main.sh` says what each does.
+pub(crate) const COMMANDS: [&str; 8] =
+    ["srun", "sbatch", "scancel", "scontrol", "squeue", "salloc", "sbcast", "sinfo"];
+/// These are only on the job's own PATH.
+const RARE_COMMANDS: &str =
+    "sacct sacctmgr sattach scrontab sdiag sgather sprio sreport sshare sstat strigger";
 
 /// The program that stands for all of them.
-const PROGRAM: [&str; 9] = [
+const PROGRAM: [&str; 12] = [
     include_str!("commands/abort.sh"),
     include_str!("commands/directory.sh"),
     include_str!("commands/queries.sh"),
+    include_str!("commands/signals.sh"),
+    include_str!("commands/control.sh"),
     include_str!("commands/options.sh"),
     include_str!("commands/placement.sh"),
     include_str!("commands/lines.sh"),
+    include_str!("commands/task_environment.sh"),
     include_str!("commands/tasks.sh"),
     include_str!("commands/srun.sh"),
     include_str!("commands/main.sh"),
@@ -44,7 +49,7 @@ pub(crate) fn files(plan: &Plan) -> BTreeMap<&'static str, String> {
         launcher += &compact(include_str!("launcher/shell.sh"));
     }
     files.insert("launcher", launcher);
-    files.insert("commands", format!("#!/bin/sh\n{}", compact(&PROGRAM.concat())));
+    files.insert("commands", format!("#!/bin/sh\n{}{}", client_settings(plan), compact(&PROGRAM.concat())));
     files.insert("bashrc", compact(include_str!("launcher/bashrc.sh")));
     files.insert("shrc", compact(include_str!("launcher/shrc.sh")));
 
@@ -66,6 +71,21 @@ fn settings(plan: &Plan) -> String {
         ranges.join(" "),
         plan.context.umask,
         quote(&plan.directory.to_string_lossy()),
+    )
+}
+
+/// What `commands/control.sh` needs to reach the cluster as the submitter.
+fn client_settings(plan: &Plan) -> String {
+    let credentials = &plan.context.credentials;
+    let files: Vec<_> = credentials.files.iter().map(|file| file.to_string_lossy()).collect();
+
+    format!(
+        "_job_kubeconfig={} _job_context={} _job_namespace={} _job_queue={} _job_image={}\n",
+        quote(&files.join(":")),
+        quote(&credentials.context),
+        quote(&plan.context.namespace),
+        quote(&plan.queue.name),
+        quote(&plan.image),
     )
 }
 
@@ -108,10 +128,12 @@ fn batch(plan: &Plan, script: &Script) -> String {
 
     if let Some(signal) = options.signal {
         text += &compact(include_str!("launcher/signal.sh"));
-        text += &format!(
-            "send_warning {} {} {} {} &\n",
-            signal.name, signal.number, signal.seconds, signal.is_script_only
-        );
+        let target = match plan.launch() {
+            _ if signal.is_script_only => "batch",
+            Launch::Once => "steps",
+            Launch::PerNode | Launch::PerTask => "handlers",
+        };
+        text += &format!("send_warning {} {} {} {target} &\n", signal.name, signal.number, signal.seconds);
     }
 
     if plan.has_workers() {
@@ -136,17 +158,26 @@ fn fence(plan: &Plan) -> String {
 }
 
 fn provide_commands(plan: &Plan) -> String {
-    let copies = match plan.options.launch {
-        Some(Launch::Once) => 1,
-        Some(Launch::PerTask) => plan.allocation.tasks,
-        Some(Launch::PerNode) | None => plan.allocation.nodes,
+    let copies = match plan.launch() {
+        Launch::Once => 1,
+        Launch::PerNode => plan.allocation.nodes,
+        Launch::PerTask => plan.allocation.tasks,
     };
 
     let limit = plan.time_limit.map(|limit| limit.0.div_ceil(1000).to_string()).unwrap_or_default();
     let path = plan.script.as_ref().and_then(|script| script.path.as_ref());
-    let is_shell = if plan.script.is_none() { "1" } else { "" };
+    let flag = |is_set: bool| if is_set { "1" } else { "" };
+    let settings = format!(
+        "_job_copies={copies} _job_limit={limit} _job_is_shell={} _job_may_requeue={} _job_cpus_per_task={} \
+         _job_step_gpus={}",
+        flag(plan.script.is_none()),
+        flag(!plan.options.no_requeue),
+        plan.options.job.cpus_per_task.unwrap_or(1),
+        plan.allocation.requested_gpus_per_node,
+    );
+
     format!(
-        "{}provide_commands '_job_copies={copies} _job_limit={limit} _job_is_shell={is_shell}' {} {} {MISSING_COMMANDS}\n",
+        "{}provide_commands '{settings}' {} {} {RARE_COMMANDS}\n",
         compact(include_str!("launcher/commands.sh")),
         quote(&path.map_or("(null)".into(), |path| path.to_string_lossy())),
         COMMANDS.join(" ")
@@ -158,11 +189,7 @@ fn start_script(plan: &Plan, script: &Script) -> String {
     if interpreter.is_empty() {
         interpreter.push("\"$(command -v bash || echo /bin/sh)\"".to_owned());
     }
-    let mode = match plan.options.launch {
-        Some(Launch::Once) => "once",
-        Some(Launch::PerTask) => "per-task",
-        Some(Launch::PerNode) | None => "per-node",
-    };
+    let mode = plan.launch().name();
 
     let guard = if plan.has_workers() { "[ $_node != 0 ] || " } else { "" };
     let arguments: Vec<_> = plan.arguments.iter().map(|argument| quote(argument)).collect();

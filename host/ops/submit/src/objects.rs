@@ -1,6 +1,7 @@
 //! Renders a plan as Kubernetes objects.
 
-use crate::{Plan, environment, launcher, project_claim, values};
+use crate::placement::HOSTNAME_LABEL;
+use crate::{Plan, environment, launcher, project_claim};
 use orlop_batch::{
     After, DEPENDENCIES_ANNOTATION, Dependency, END_TIME_ANNOTATION, GANG_SIZE_ANNOTATION, QUEUE_LABEL,
     REQUEUES_LEFT_ANNOTATION, RESTART_COUNT_ANNOTATION, TIME_LIMIT_ANNOTATION,
@@ -16,6 +17,8 @@ pub const ID_LABEL: &str = "submit.orlop.dev/id";
 pub const ARRAY_ANNOTATION: &str = "submit.orlop.dev/array";
 /// Starts a shell, or the command that is appended, in the pod of [`Plan::shell`].
 pub const SHELL_COMMAND: [&str; 2] = LAUNCHER;
+/// Signals the processes of one pod. Append `steps`, `batch` or `full`, and the signal.
+pub const SIGNAL_COMMAND: [&str; 2] = ["/orlop/job/commands", "signal_node"];
 /// The client of a shell keeps the Job's `activeDeadlineSeconds` this far in the future. If the client dies, the Job
 /// therefore fails and is deleted, whether it waits or runs.
 pub const SHELL_LEASE: Duration = Duration::from_secs(60);
@@ -25,7 +28,9 @@ const LAUNCHER: [&str; 2] = ["/bin/sh", "/orlop/job/launcher"];
 const MAX_REQUEUES: u32 = 5;
 const SERVICE: &str = "orlop-jobs";
 const SERVICE_LABEL: &str = "submit.orlop.dev/service";
-const GPU_RESOURCE: &str = "nvidia.com/gpu";
+/// With these annotations, a node provides `sbatch`, hides the other CPUs, and runs what the image's tag names now.
+const NODE_FEATURES: [&str; 3] =
+    ["orlop.dev/mount-client", "orlop.dev/confine-cpus", "orlop.dev/refresh-images"];
 
 impl Plan {
     /// Returns the headless Service that gives DNS names to the pods of a job with several nodes.
@@ -103,6 +108,10 @@ impl Plan {
     fn pod_template(&self) -> Value {
         let labels = json!({ID_LABEL: self.context.id.to_string()});
         let mut metadata = json!({"labels": labels, "annotations": {END_TIME_ANNOTATION: ""}});
+        for feature in NODE_FEATURES {
+            metadata["annotations"][feature] = json!("true");
+        }
+
         let mut files = Vec::new();
         for (name, text) in launcher::files(self) {
             let annotation = format!("submit.orlop.dev/{name}");
@@ -131,15 +140,17 @@ impl Plan {
             "containers": [self.container()],
             "volumes": volumes,
         });
-        if let Some(labels) = self.options.job.constraint.as_deref().and_then(values::node_labels) {
-            spec["nodeSelector"] = labels.into_iter().collect();
+        self.placement.constrain(&mut spec);
+
+        let own_nodes = (self.allocation.nodes > 1)
+            .then(|| json!({"topologyKey": HOSTNAME_LABEL, "labelSelector": {"matchLabels": labels}}));
+        let apart: Vec<_> = own_nodes.into_iter().chain(self.placement.exclusivity()).collect();
+        if !apart.is_empty() {
+            spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
+                json!(apart);
         }
 
         if self.allocation.nodes > 1 {
-            let term =
-                json!({"topologyKey": "kubernetes.io/hostname", "labelSelector": {"matchLabels": labels}});
-            spec["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"] =
-                json!([term]);
             spec["subdomain"] = json!(SERVICE);
             spec["dnsConfig"] =
                 json!({"searches": [format!("{SERVICE}.{}.svc.cluster.local", self.context.namespace)]});
@@ -154,8 +165,7 @@ impl Plan {
             resources["memory"] = json!(format!("{size}Mi"));
         }
         if self.allocation.gpus_per_node > 0 {
-            let name = self.options.job.gpu_resource.as_deref().unwrap_or(GPU_RESOURCE);
-            resources[name] = json!(self.allocation.gpus_per_node.to_string());
+            resources[&self.placement.gpu_resource] = json!(self.allocation.gpus_per_node.to_string());
         }
 
         let restart_count = format!("metadata.annotations['{RESTART_COUNT_ANNOTATION}']");

@@ -29,8 +29,14 @@ impl Pattern {
     pub(crate) fn check_shared(&self, context: &Context, directory: &Path) -> Result<(), Error> {
         let user = context.user.as_deref().unwrap_or("%u");
         let path = context.resolve(directory, &self.text.replace("%u", user));
-        if context.home.is_none() || context.is_shared(&path) || path == Path::new("/dev/null") {
+        if context.is_shared(&path) || path == Path::new("/dev/null") {
             return Ok(());
+        }
+        if context.home.is_none() {
+            return Err(Error::Conflict(
+                "the job cannot write an output file, because this namespace has no home directory; remove --output \
+                 and --error, and use `kubectl logs`",
+            ));
         }
         Err(context.not_shared(path, "write the output to one of them"))
     }
@@ -64,7 +70,7 @@ impl FromStr for Pattern {
                 "n" | "t" => &padded("$SLURM_NODEID"),
                 "j" | "J" => &padded("$SLURM_JOB_ID"),
                 "A" => &padded("${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}"),
-                "a" => &padded("${SLURM_ARRAY_TASK_ID:-0}"),
+                "a" => &padded("${SLURM_ARRAY_TASK_ID:-4294967294}"),
                 _ => return Err(EXPECTED),
             };
             pattern.word += &format!("{}\"{value}\"", quote(literal));

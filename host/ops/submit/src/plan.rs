@@ -4,6 +4,7 @@ use crate::allocation::Allocation;
 use crate::array::Array;
 use crate::context::Queue;
 use crate::options::{Launch, OpenMode};
+use crate::placement::Placement;
 use crate::{BatchOptions, Context, Error, JobOptions, Script, directives, environment};
 use orlop_batch::{Dependency, Span};
 use std::collections::BTreeMap;
@@ -21,8 +22,8 @@ const SHELL_TIME_LIMIT: Span = Span(8 * 3_600_000);
 pub struct Plan {
     /// The name of the Job.
     pub name: String,
-    /// What the user requested and does not get.
-    pub warnings: Vec<String>,
+    /// What the user may not expect. The job is the same as under Slurm.
+    pub notes: Vec<String>,
     /// The Jobs that must finish first. The caller replaces job IDs with names.
     pub dependencies: Vec<Dependency>,
     /// The names of those Jobs, which the caller adds. A dependency on a deleted one names its QueuedJob.
@@ -35,6 +36,7 @@ pub struct Plan {
     pub(crate) image: String,
     pub(crate) time_limit: Option<Span>,
     pub(crate) allocation: Allocation,
+    pub(crate) placement: Placement,
     pub(crate) directory: PathBuf,
     pub(crate) exports: BTreeMap<String, String>,
     /// `None` for a shell.
@@ -43,7 +45,7 @@ pub struct Plan {
 }
 
 impl Plan {
-    /// Plans a script. `flags` override its `#SBATCH` lines.
+    /// Plans a script. `flags` override the `SBATCH_*` variables, which override its `#SBATCH` lines.
     ///
     /// # Errors
     /// A line is invalid, options conflict, or the queue does not accept the job.
@@ -53,21 +55,19 @@ impl Plan {
         script: Script,
         arguments: Vec<String>,
     ) -> Result<Self, Error> {
-        let mut warnings = flags.warnings(&context).into_iter().map(str::to_owned).collect();
-        let options = flags.or(directives::read(&script.text, &context, &mut warnings)?);
+        let mut notes = Vec::new();
+        let directives = directives::read(&script.text, &mut notes)?;
+        let options =
+            flags.overriding(directives::read_variables(&context.variables)?.overriding(directives));
+        if !options.ignore_pbs {
+            directives::refuse_foreign(&script.text)?;
+        }
 
-        let mut plan = Self { warnings, arguments, ..Self::new(context, options, &script.name)? };
-        plan.choose_launch(&script)?;
+        let mut plan = Self { notes, arguments, ..Self::new(context, options, &script.name)? };
+        plan.check_nodes()?;
         plan.check_size(&script)?;
         plan.check_files()?;
-
-        if plan.context.working_directory(None).is_err() {
-            plan.warnings.push("the job cannot see the current directory, its SLURM_SUBMIT_DIR".to_owned());
-        }
-        plan.warn_about_input_variables();
-        if plan.options.signal.is_some() && plan.time_limit.is_none() {
-            plan.warnings.push("--signal has no effect without a time limit; add --time".to_owned());
-        }
+        plan.add_notes();
 
         Ok(Self { script: Some(script), ..plan })
     }
@@ -78,17 +78,17 @@ impl Plan {
     /// Options conflict, or the queue does not accept the job.
     pub fn shell(context: Context, job: JobOptions, has_command: bool) -> Result<Self, Error> {
         let mut options = BatchOptions { job, ..BatchOptions::default() };
-        let mut warnings: Vec<_> = options.warnings(&context).into_iter().map(str::to_owned).collect();
+        let mut notes = Vec::new();
 
         // The user sees where a shell is before any command runs.
         if !has_command && options.job.chdir.is_none() && context.working_directory(None).is_err() {
-            warnings.push("the job cannot see the current directory, so it starts in your home".to_owned());
+            notes.push("the job cannot see the current directory, so it starts in your home".to_owned());
             options.job.chdir = Some("~".to_owned());
         }
         let plan = Self::new(context, options, "shell")?;
 
         // Without a limit of its own, the queue would take the shell's lease for one.
-        Ok(Self { warnings, time_limit: plan.time_limit.or(Some(SHELL_TIME_LIMIT)), ..plan })
+        Ok(Self { notes, time_limit: plan.time_limit.or(Some(SHELL_TIME_LIMIT)), ..plan })
     }
 
     /// Keeps the job from truncating its output files, and returns those whose names are known now. It returns none if
@@ -108,35 +108,53 @@ impl Plan {
         self.context.shared_directories()
     }
 
-    /// `sbatch` takes options from these.
-    fn warn_about_input_variables(&mut self) {
-        let names = self.context.variables.keys().map(String::as_str);
-        let names: Vec<_> = names.filter(|name| name.starts_with("SBATCH_")).collect();
-        if !names.is_empty() {
-            self.warnings.push(format!("{}: ignored; use flags or #SBATCH lines", names.join(", ")));
+    /// Whether the submitter waits until the job has finished.
+    #[must_use]
+    pub const fn waits(&self) -> bool {
+        self.options.wait
+    }
+
+    /// Returns the line that reports the submission. `sbatch` prints the job's ID, which scripts take for a number.
+    #[must_use]
+    pub fn confirmation(&self) -> Option<String> {
+        let job =
+            if self.context.enclosing.is_some() { self.context.id.to_string() } else { self.name.clone() };
+        match self.options.parsable {
+            true => Some(job),
+            false => (!self.options.quiet).then(|| format!("Submitted batch job {job}")),
         }
     }
 
-    fn choose_launch(&mut self, script: &Script) -> Result<(), Error> {
-        if self.allocation.nodes == 1 {
-            self.options.launch = self.options.launch.or(script.launch()).or(Some(Launch::PerNode));
-            return Ok(());
-        }
-        if self.options.array.is_some() {
+    fn add_notes(&mut self) {
+        let options = &self.options;
+        let is_set = |entry: &String| {
+            entry.contains('=')
+                || environment::is_keyword(entry)
+                || self.context.variables.contains_key(entry)
+        };
+        let wants_mail =
+            options.site.mail_type.as_ref().is_some_and(|kinds| !kinds.eq_ignore_ascii_case("NONE"));
+
+        let notes = [
+            (
+                self.context.working_directory(None).is_err(),
+                "the job cannot see the current directory, its SLURM_SUBMIT_DIR",
+            ),
+            (
+                options.signal.is_some() && self.time_limit.is_none(),
+                "the job has no time limit, so --signal is never due; add --time",
+            ),
+            (!options.job.export.iter().all(is_set), "--export names a variable that is not set"),
+            (wants_mail, "this cluster sends no mail"),
+        ];
+        self.notes.extend(notes.into_iter().filter(|(applies, _)| *applies).map(|(_, note)| note.to_owned()));
+    }
+
+    fn check_nodes(&self) -> Result<(), Error> {
+        if self.allocation.nodes > 1 && self.options.array.is_some() {
             return Err(Error::Conflict(
                 "a task of an array has one node; submit a job for each task instead",
             ));
-        }
-
-        if self.options.launch.is_none() {
-            let launch = script.launch();
-            let warning = match launch {
-                Some(Launch::Once) => None,
-                Some(_) => Some("a copy of the script runs on each node, unlike under Slurm; see --launch"),
-                None => Some("the script runs only on the first node, as under Slurm; see --launch"),
-            };
-            self.warnings.extend(warning.map(str::to_owned));
-            self.options.launch = launch.or(Some(Launch::Once));
         }
         if self.has_workers() && self.context.home.is_none() {
             return Err(Error::Conflict(
@@ -162,17 +180,20 @@ impl Plan {
 
     fn new(context: Context, mut options: BatchOptions, default_name: &str) -> Result<Self, Error> {
         let queue = context.queue(options.job.queue.as_deref())?;
-        let image = options.job.image.clone().or_else(|| queue.default_image.clone());
+        let enclosing_image = context.enclosing.as_ref().map(|job| &job.image);
+        let image = options.job.image.as_ref().or(enclosing_image).or(queue.default_image.as_ref()).cloned();
+        let (allocation, placement) = allocate(&context, &options, &queue)?;
         let job_name = options.job.job_name.get_or_insert_with(|| default_name.to_owned());
 
         Ok(Self {
             name: format!("{}-{}", name_prefix(job_name), context.id),
-            warnings: Vec::new(),
+            notes: Vec::new(),
             dependencies: options.dependency.take().unwrap_or_default().into(),
             predecessors: Vec::new(),
             image: image.ok_or_else(|| Error::NoImage { queue: queue.name.clone() })?,
             time_limit: queue.time_limit(options.job.time)?,
-            allocation: Allocation::new(&options)?,
+            allocation,
+            placement,
             directory: context.working_directory(options.job.chdir.as_deref())?,
             exports: environment::exports(&options.job.export, &context),
             environment_file: None,
@@ -190,8 +211,34 @@ impl Plan {
 
     /// Whether the job has nodes that only wait for `srun` or `mpirun`.
     pub(crate) fn has_workers(&self) -> bool {
-        self.allocation.nodes > 1 && self.options.launch == Some(Launch::Once)
+        self.allocation.nodes > 1 && self.launch() == Launch::Once
     }
+
+    pub(crate) fn launch(&self) -> Launch {
+        self.options.launch.unwrap_or(Launch::Once)
+    }
+}
+
+fn allocate(
+    context: &Context,
+    options: &BatchOptions,
+    queue: &Queue,
+) -> Result<(Allocation, Placement), Error> {
+    let job = &options.job;
+    let mut allocation = Allocation::new(options)?;
+    let mut placement = Placement::new(job, queue)?;
+    if !job.names_nodes() && !job.fills_nodes() {
+        return Ok((allocation, placement));
+    }
+
+    let nodes =
+        context.nodes.as_ref().ok_or_else(|| Error::NeedsNodes { selectors: placement.selectors() })?;
+    placement.select_by_name(job, nodes)?;
+    if job.fills_nodes() {
+        let size = placement.select_size(&allocation, nodes)?;
+        allocation.fill(job, size);
+    }
+    Ok((allocation, placement))
 }
 
 /// Converts any text to the start of a DNS label.

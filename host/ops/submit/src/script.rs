@@ -1,7 +1,6 @@
-//! Reads a batch script: its interpreter, and the default of `--launch`.
+//! Reads a batch script, and finds its interpreter.
 
 use crate::Error;
-use crate::options::Launch;
 use std::path::PathBuf;
 
 /// The size of the largest script. The annotations of a pod can have twice as much.
@@ -52,23 +51,6 @@ impl Script {
             _ => words,
         }
     }
-
-    fn calls(&self, command: &str) -> bool {
-        self.text.lines().any(|line| calls(line, command))
-    }
-
-    /// Returns how a script on several nodes is meant to run, if it shows that.
-    pub(crate) fn launch(&self) -> Option<Launch> {
-        if ["srun", "mpirun", "mpiexec"].iter().any(|command| self.calls(command)) {
-            return Some(Launch::Once);
-        }
-
-        let joins_others = self.calls("torchrun") && !self.text.contains("--standalone");
-        let ranks = ["$NODE_RANK", "${NODE_RANK", "$SLURM_NODEID", "${SLURM_NODEID"];
-        let mut code = self.text.lines().filter(|line| !line.trim_start().starts_with('#'));
-        let reads_rank = code.any(|line| ranks.iter().any(|reference| line.contains(reference)));
-        (joins_others || reads_rank).then_some(Launch::PerNode)
-    }
 }
 
 /// Converts CRLF and CR. Within a command, CR can be data.
@@ -87,15 +69,4 @@ fn unix_lines(text: &str) -> Result<String, Error> {
         Some(index) => Err(Error::CarriageReturn { line: index + 1 }),
         None => Ok(text),
     }
-}
-
-/// Guesses whether a line of shell code runs a command.
-fn calls(line: &str, command: &str) -> bool {
-    let code = line.split_once(" #").map_or(line, |(code, _)| code).trim_start();
-    let runs = |statement: &str| {
-        let words = statement.split([' ', '\t', '"', '\'', '=', ')']);
-        let mut words = words.take_while(|word| !matches!(*word, "echo" | "printf" | "which" | "type"));
-        words.any(|word| word.rsplit('/').next() == Some(command))
-    };
-    !code.starts_with('#') && code.split([';', '|', '&', '(', '`']).any(runs)
 }

@@ -1,8 +1,8 @@
 //! Parses the values of options, in Slurm's syntax.
 
 use crate::error::Expected;
-use orlop_apimachinery::names;
 use orlop_batch::{Dependency, DependencyError, Span};
+use std::fmt;
 
 pub(crate) const MAX_NODES: u32 = 1024;
 
@@ -70,43 +70,41 @@ pub(crate) fn nodes(text: &str) -> Result<u32, Expected> {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Gpus {
     pub(crate) count: u32,
-    pub(crate) has_type: bool,
+    pub(crate) gpu_type: Option<String>,
+}
+
+impl fmt::Display for Gpus {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.gpu_type {
+            Some(name) => write!(f, "{name}:{}", self.count),
+            None => write!(f, "{}", self.count),
+        }
+    }
 }
 
 /// `[TYPE:]COUNT`
 pub(crate) fn gpus(text: &str) -> Result<Gpus, Expected> {
-    let count = text.rsplit_once(':').map_or(text, |(_, count)| count);
-    let count = count.parse().map_err(|_| Expected("a number of GPUs, such as 2"))?;
-    Ok(Gpus { count, has_type: text.contains(':') })
+    const EXPECTED: Expected = Expected("a number of GPUs of one type, such as 2 or a100:2");
+
+    let (gpu_type, count) = text.split_once(':').map_or((None, text), |(name, count)| (Some(name), count));
+    Ok(Gpus { count: count.parse().map_err(|_| EXPECTED)?, gpu_type: gpu_type.map(str::to_owned) })
 }
 
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Gres {
-    pub(crate) gpus: Option<Gpus>,
-    pub(crate) has_others: bool,
-}
+/// `gpu[:TYPE][:COUNT]`, or `none`.
+pub(crate) fn gres(text: &str) -> Result<Gpus, Expected> {
+    const EXPECTED: Expected =
+        Expected("gpu:COUNT or gpu:TYPE:COUNT; other generic resources are not supported");
 
-/// `NAME[:TYPE][:COUNT],…`
-pub(crate) fn gres(text: &str) -> Result<Gres, Expected> {
-    let mut gres = Gres::default();
-    for entry in text.split(',') {
-        let requested = match entry.split_once([':', '=']).unwrap_or((entry, "1")) {
-            ("none", _) => Gpus::default(),
-            ("gpu", rest) if !rest.contains(':') && rest.contains(char::is_alphabetic) => {
-                Gpus { count: 1, has_type: true }
-            }
-            ("gpu", rest) => gpus(rest)?,
-            _ => {
-                gres.has_others = true;
-                continue;
-            }
-        };
-
-        let total = gres.gpus.get_or_insert_default();
-        total.count = total.count.saturating_add(requested.count);
-        total.has_type |= requested.has_type;
+    let entry = text.strip_prefix("gres/").or(text.strip_prefix("gres:")).unwrap_or(text);
+    match entry.split_once([':', '=']).unwrap_or((entry, "1")) {
+        _ if entry.contains(',') => Err(EXPECTED),
+        ("none" | "", _) => Ok(Gpus::default()),
+        ("gpu", name) if !name.contains(':') && name.contains(char::is_alphabetic) => {
+            Ok(Gpus { count: 1, gpu_type: Some(name.to_owned()) })
+        }
+        ("gpu", rest) => gpus(rest),
+        _ => Err(EXPECTED),
     }
-    Ok(gres)
 }
 
 /// A warning before the time limit.
@@ -158,12 +156,4 @@ pub(crate) fn dependencies(text: &str) -> Result<Box<[Dependency]>, DependencyEr
         _ if text.contains(':') => Dependency::parse_list(text).map(Into::into),
         _ => Dependency::parse_list(&format!("afterany:{}", text.replace(',', ":"))).map(Into::into),
     }
-}
-
-/// Parses `LABEL=VALUE,…`. The features of a Slurm cluster give `None`.
-pub(crate) fn node_labels(text: &str) -> Option<Vec<(&str, &str)>> {
-    let is_valid = |(key, value): &(&str, &str)| {
-        names::qualified_name(key).is_empty() && names::label_value(value).is_empty()
-    };
-    text.split([',', '&']).map(|label| label.split_once('=').filter(is_valid)).collect()
 }

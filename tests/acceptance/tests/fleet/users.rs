@@ -75,7 +75,7 @@ impl Jobs {
 
         let submit = |arguments: &[&str]| {
             let mut command = hosts.command(hosts.path(program));
-            command.args(["queue", "submit", "--parsable", "--mem=64M"]);
+            command.args(["queue", "submit", "--parsable", "--export=NONE", "--mem=64M"]);
             command.arg("--constraint=kubernetes.io/hostname=node-2");
             succeed(command.args(arguments)).map(|name| name.trim().to_owned())
         };

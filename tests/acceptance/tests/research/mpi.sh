@@ -9,7 +9,7 @@ import os
 from mpi4py import MPI
 
 total = MPI.COMM_WORLD.allreduce(int(os.environ["TERM_OF_SUM"]))
-nodes = MPI.COMM_WORLD.gather(os.environ["SLURMD_NODENAME"])
+nodes = MPI.COMM_WORLD.gather(os.environ["ORLOP_NODE_NAME"])
 if nodes:
     print(f"uid {os.getuid()}, sum {total}, nodes", *sorted(nodes))
 '

@@ -17,10 +17,13 @@ END
 install -d -o 2001 -g 2001 -m 700 /srv/home/ann
 install -o 2001 -g 2001 torch.sh train.py mpi.sh /srv/home/ann
 orlop queue add-user ann --uid 2001 --gid 2001
+chmod 755 /srv
+install -o 2001 ann.kubeconfig /srv/home/ann/kubeconfig
 cd /srv/home/ann
 
 submit() {
-    on w1 env -C /srv/home/ann KUBECONFIG=/srv/work/ann.kubeconfig timeout 1200 orlop queue submit "$@" && return
+    on w1 env -C /srv/home/ann -i PATH=/srv/bin:/usr/bin KUBECONFIG=/srv/home/ann/kubeconfig \
+        setpriv --reuid 2001 --regid 2001 --clear-groups timeout 1200 orlop queue submit "$@" && return
     { kubectl -n ann get queuedjobs,pods,events; tail -n 40 ./*.out; } >&2
     return 1
 }
@@ -35,6 +38,14 @@ test -z "$(find . -name '.orlop-*')"
 sed 's/^mpirun/srun --mpi=pmix/; s/mpi.out/srun.out/' mpi.sh >srun.sh
 submit srun.sh --wait
 prints 'uid 2001, sum 42, nodes m1 w1' cat srun.out
+
+# A job with one of the node's CPUs can bind its rank to that one.
+for _ in 1 2; do
+    submit --nodelist m1 --output bound.out --open-mode append --wait --wrap 'mpirun nproc; sleep 5' &
+    jobs+=($!)
+done
+for job in "${jobs[@]}"; do wait "$job"; done
+prints '^1.1.$' cat bound.out
 
 submit --nodes 2 --launch per-task --output ranks.out --wait --wrap 'echo "$RANK/$WORLD_SIZE"'
 prints '^0/2.1/2.$' sort ranks.out

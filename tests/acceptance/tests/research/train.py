@@ -16,5 +16,5 @@ for _ in range(20):
     (model(torch.ones(1)) - dist.get_rank()).square().sum().backward()
     optimizer.step()
 
-print(f"{os.environ['SLURMD_NODENAME']}: uid {os.getuid()}, weight {model.module.weight.item():.2f}")
+print(f"{os.environ['ORLOP_NODE_NAME']}: uid {os.getuid()}, weight {model.module.weight.item():.2f}")
 dist.destroy_process_group()

@@ -1,4 +1,4 @@
-# Each node has two CPUs. Names of nodes and IDs of jobs differ, so the cases do not print them.
+# Each node has two CPUs, and the first two have four GPUs. Names of nodes and IDs of jobs differ, so the cases do not print them.
 
 same 'directory, arguments and umask' <<'END'
 script a.sh 'echo "$PWD $SLURM_SUBMIT_DIR $# $1 $2 $(umask) $(id -u)"; srun sh -c umask'
@@ -170,7 +170,7 @@ script a.sh '#SBATCH -N2 -n3 -J name -t 2-3:30 -o a.out' \
     'scontrol show job $SLURM_JOB_ID | tr " " "\n" | grep -E "^(JobName|JobState|Partition|TimeLimit|NumNodes|NumTasks|WorkDir)=" | sort' \
     'squeue -h -j $SLURM_JOB_ID -o %l; squeue -h -j $SLURM_JOB_ID -o %L | sed -E "s/:(2[5-9]|30):..$//"' \
     'squeue -h -j $SLURM_JOB_ID -o %e | tr 0-9 N' \
-    'scontrol show job 99999 2>/dev/null || echo unknown; sstat -j $SLURM_JOB_ID &>/dev/null || true; echo done'
+    'scontrol show job 99999 2>/dev/null || echo unknown; sacct -j $SLURM_JOB_ID 2>/dev/null | wc -l; echo done'
 job a.sh
 END
 
@@ -222,10 +222,135 @@ finish "$id"
 END
 done
 
-differs 'Options after the script' <<'END'
+same 'options after the script' <<'END'
+script a.sh 'echo "$*"'
+job -o a.out a.sh -e 10 -t 4 --epochs 3
+END
+
+same 'the names of all variables' <<'END'
+# Orlop has no slurm.conf and no protocol between srun and its tasks. Its check of `cd` is in BASH_ENV.
+skipped='ORLOP_|BASH_|SLURM_(CONF|WORKING_CLUSTER|SRUN_COMM|LAUNCH_NODE|STEP_LAUNCHER|JOB_CPUS_PER_NODE_PACK|CPU_BIND|UMASK|DISTRIBUTION)|SRUN_DEBUG|SLURMD_TRES'
+script names.sh "compgen -e | grep -Ev '^($skipped)' | xargs"
+script a.sh 'bash names.sh; srun bash names.sh | uniq'
+number=0
+for options in '' '-N2 -c2 --gres=gpu:2 -A lab --mem=1G' '-n2 -N1 --gpus-per-task=1' '-N1 -G2 --cpus-per-gpu=1' '-a 3 --ntasks-per-node=2'; do
+    job -o $((number += 1)).out $options a.sh
+done
+END
+
+same 'a program that divides its data by WORLD_SIZE' <<'END'
+script rows.sh 'echo $((1000 / ${WORLD_SIZE:-1})) rows'
+job -n2 --wrap 'bash rows.sh; srun true; bash rows.sh; srun -n1 bash rows.sh'
+END
+
+same 'a script counts its GPUs and CPUs' <<'END'
+script count.sh 'for list in "$CUDA_VISIBLE_DEVICES" "$SLURM_JOB_GPUS" "$SLURM_STEP_GPUS"; do echo -n "$(echo $list | tr , " " | wc -w) "; done' \
+    'echo $SLURM_GPUS_ON_NODE $SLURM_CPUS_ON_NODE $(nproc)'
+job -o all.out --gres=gpu:4 --wrap 'bash count.sh; srun bash count.sh; srun --gres=none bash count.sh'
+job -o tasks.out -N1 -n2 --gpus-per-task=2 --wrap 'bash count.sh; srun bash count.sh; srun env | grep ^CUDA_VISIBLE | sort'
+job -o whole.out --exclusive --gres=gpu:1 --wrap 'bash count.sh; echo $SLURM_TASKS_PER_NODE; srun env | grep ^CUDA_VISIBLE'
+END
+
+same 'GPU types, features and names of nodes' <<'END'
+script a.sh 'srun sh -c "echo \${ORLOP_NODE_NAME:-\$SLURMD_NODENAME}"'
+for options in --gres=gpu:a100:1 --gpus=t4:1 '-C t4' '-C ib&a100' '-N2 -C a100|t4' "-G1 -x $A100_NODE" "-G1 -x $T4_NODE" \
+    "-w $CPU_NODE,$T4_NODE" --gres=gpu:v100:1 '-C fast' '-x missing' '-w missing' '-p missing'; do
+    true >nodes
+    echo $(job -o nodes $options a.sh) $(sed "s/$A100_NODE/a100/; s/$T4_NODE/t4/; s/$CPU_NODE/cpu/" nodes | sort)
+done
+END
+
+same 'an exclusive job has its node alone' <<'END'
+id=$(submit -o /dev/null --exclusive -w "$CPU_NODE" --wrap 'touch began; sleep 8; echo first >>order.out')
+until [ -e began ]; do sleep 0.2; done
+job -o /dev/null -w "$CPU_NODE" --wrap 'echo second >>order.out'
+END
+
+same 'variables of steps without ALL' <<'END'
+script a.sh 'export OWN=1; show="echo \$OWN.\$SEED.\$SLURM_PROCID"' \
+    'srun /bin/sh -c "$show"; srun --export=OWN,SEED=8 /bin/sh -c "$show"; srun --export=ALL /bin/sh -c "$show"'
+job -o none.out --export=NONE a.sh
+job -o named.out --export=SEED=7 a.sh
+VARIABLES='SBATCH_OUTPUT=variable.out SBATCH_EXPORT=ALL,SEED=9' job a.sh
+END
+
+for options in -N1 -N2 --array=1-2; do
+    OPTIONS=$options same "a job requeues itself with $options" <<'END'
+script a.sh "#SBATCH $OPTIONS -o /dev/null" 'state=epochs$SLURM_ARRAY_TASK_ID.out' \
+    'trap "scontrol requeue $SLURM_JOB_ID; exit 0" USR1' 'echo "attempt ${SLURM_RESTART_COUNT:-0}" >>$state' \
+    '[ $(wc -l <$state) = 3 ] || { scancel --batch --signal=USR1 ${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}${SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID}; sleep 60 & wait; }'
+id=$(submit a.sh)
+job -o report.out --dependency "afterok:$id" --wrap 'cat epochs* | wc -l'
+END
+done
+
+same 'a job requeues itself at its time limit' <<'END'
+script a.sh '#SBATCH -t 1 -o /dev/null' 'trap "echo saved >>a.out; scontrol requeue $SLURM_JOB_ID; exit" TERM' \
+    '[ -e a.out ] || { sleep 600 & wait; }' 'echo resumed >>a.out'
+job a.sh
+END
+
+same 'a job must not be requeued' <<'END'
+job --no-requeue -e /dev/null --wrap 'scontrol requeue $SLURM_JOB_ID; echo $?'
+END
+
+same 'a job submits itself and others' <<'END'
+script a.sh '#SBATCH -o /dev/null' 'export LINK=$((LINK + 1)); echo "link $LINK: $*" >>chain.out' \
+    '[ $LINK = 3 ] && touch done || sbatch --dependency=afterok:$SLURM_JOB_ID "$0" "$@"'
+job a.sh -n 2
+until [ -e done ]; do sleep 0.2; done
+script b.sh 'greet() { echo hello; }; export -f greet' 'sbatch -n2 -W -o inner.out --wrap "bash -c greet; exit 3" | tr -s 0-9 N; echo ${PIPESTATUS[0]}' \
+    'id=$(sbatch --parsable -o /dev/null --wrap "sleep 60; touch late.out"); scancel $id; sleep 3; scancel $id; echo $?'
+job -o b.out b.sh
+END
+
+same 'scancel signals the steps, the script or both' <<'END'
+script child.sh 'trap "echo $1 >>got" USR1; echo >>ready; until [ -e stop ]; do sleep 0.2 & wait; done'
+script a.sh 'trap "echo script >>got" USR1; bash child.sh child & srun bash child.sh task &' \
+    'until [ "$(cat ready 2>/dev/null | wc -l)" = $((SLURM_NNODES + 1)) ]; do sleep 0.2; done' \
+    'scancel $1 -s USR1 $SLURM_JOB_ID; sleep 3; touch stop; wait; wait; sort got | xargs; rm got ready stop'
+for nodes in 1 2; do
+    for option in '' -b -f; do job -N$nodes -o "$nodes$option.out" -e /dev/null a.sh $option; done
+done
+END
+
+same 'a job cancels itself' <<'END'
+job -o /dev/null --wrap 'scancel $SLURM_JOB_ID; sleep 2; touch continued.out'
+END
+
+same 'the warning signal goes to the steps' <<'END'
+script a.sh '#SBATCH -t 2 --signal=USR1@100' 'trap "echo script" USR1' \
+    'srun bash -c "trap \"echo task; exit\" USR1; while :; do sleep 1 & wait; done"'
+job -e /dev/null a.sh
+END
+
+same 'a user cannot evict running jobs' <<'END'
+id=$(submit -N3 -c2 -o /dev/null --wrap 'echo started >>a.out; sleep 15; echo ended >>a.out')
+until [ -e a.out ]; do sleep 0.2; done
+submit_urgent >/dev/null || true
+finish "$id"
+END
+
+same 'a reservation leaves the idle node to a job that fits' <<'END'
+running=$(submit -N2 -c2 -t 240 -o /dev/null --wrap 'touch began; sleep 250')
+until [ -e began ]; do sleep 0.2; done
+waiting=$(submit -N2 -c2 -t 240 -o /dev/null --wrap 'touch early.out')
+until expected_start "$waiting" >/dev/null; do sleep 0.5; done
+job -c2 -t 480 -o /dev/null --wrap true
+
+# The user's last jobs were short, and this one has outlasted them.
+sleep 90
+minutes=$((($(date -d "$(expected_start "$waiting")" +%s) - $(date +%s)) / 60))
+[ $minutes -gt 120 ] && echo 'starts in hours'
+cancel "$waiting"
+cancel "$running"
+finish "$running"
+END
+
+differs 'A long option of `submit`, such as `--time`, after the script' <<'END'
 script a.sh 'echo "$*" >arguments'
-job -o /dev/null a.sh -t 4 >/dev/null
-[ -n "$(<arguments)" ] && echo 'go to the script' || echo 'apply to the job'
+job -o /dev/null a.sh --time 4 >/dev/null
+[ -n "$(<arguments)" ] && echo 'goes to the script' || echo 'applies to the job'
 END
 
 differs 'Submitting from a directory that the job lacks' <<'END'
@@ -244,12 +369,19 @@ printf '#!/bin/sh -u\ncd $(cat path); true\n' >c.sh
 } | uniq
 END
 
-differs 'The job calls `sbatch`' <<'END'
-script a.sh 'sbatch -o /dev/null --wrap true'
-job -o /dev/null a.sh
+differs 'The job calls a command such as `scontrol update`' <<'END'
+job -o /dev/null --wrap 'scontrol update JobId=$SLURM_JOB_ID Comment=a; true'
 END
 
-differs 'An option such as `--begin` or `--nodelist`' <<'END'
+differs 'The script reads the output of a query such as `sinfo`' <<'END'
+job -o /dev/null --wrap 'sinfo | wc -l'
+END
+
+differs 'An `sbatch` in the job fails' <<'END'
+job -o /dev/null --wrap 'sbatch missing.sh; true'
+END
+
+differs 'An option such as `--begin` or `--nice`' <<'END'
 script a.sh '#SBATCH --begin=now' true
 job -o /dev/null a.sh
 END

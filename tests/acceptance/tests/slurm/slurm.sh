@@ -1,15 +1,21 @@
-# Starts a Slurm with two nodes on this host, and defines what the cases do on it.
+# Starts a Slurm with three nodes on this host, and defines what the cases do on it.
 
 state=/var/lib/slurm
 SLURM_CONF=/etc/slurm/slurm.conf
-mkdir -p /etc/slurm $state/{state,n0,n1}
+mkdir -p /etc/slurm $state/{state,n0,n1,n2}
 echo 'ann:x:2001:2001::/srv/home/ann:/bin/bash' >>/etc/passwd
 echo 'ann:x:2001:' >>/etc/group
-echo '127.0.0.1 n0 n1' >>/etc/hosts
+echo '127.0.0.1 n0 n1 n2' >>/etc/hosts
 
 (umask 077 && head -c 128 /dev/urandom >$state/key)
 munged --force --key-file=$state/key --socket=$state/munge --pid-file=$state/munge.pid --log-file=$state/munge.log \
     --seed-file=$state/seed
+
+for gpu in 0 1 2 3; do mknod $state/gpu$gpu c 1 3; done
+cat >/etc/slurm/gres.conf <<END
+NodeName=n0 Name=gpu Type=a100 File=$state/gpu[0-3] Flags=nvidia_gpu_env
+NodeName=n1 Name=gpu Type=t4 File=$state/gpu[0-3] Flags=nvidia_gpu_env
+END
 
 cat >$SLURM_CONF <<END
 ClusterName=reference
@@ -25,19 +31,23 @@ SlurmctldLogFile=$state/ctl.log
 SlurmdLogFile=$state/%n.log
 MailProg=/bin/true
 ProctrackType=proctrack/linuxproc
-TaskPlugin=task/none
+TaskPlugin=task/affinity
+GresTypes=gpu
 SelectType=select/cons_tres
 SelectTypeParameters=CR_CPU
 SlurmdParameters=config_overrides
-SchedulerParameters=sched_interval=1,bf_interval=1,batch_sched_delay=0
-NodeName=n0 NodeAddr=127.0.0.1 Port=17000 CPUs=2 RealMemory=4000
-NodeName=n1 NodeAddr=127.0.0.1 Port=17001 CPUs=2 RealMemory=4000
-PartitionName=lab Nodes=n0,n1 Default=YES State=UP
+SchedulerParameters=sched_interval=1,bf_interval=1,batch_sched_delay=0,bf_busy_nodes
+NodeName=n0 NodeAddr=127.0.0.1 Port=17000 CPUs=2 RealMemory=4000 Gres=gpu:a100:4 Features=ib,a100
+NodeName=n1 NodeAddr=127.0.0.1 Port=17001 CPUs=2 RealMemory=4000 Gres=gpu:t4:4 Features=ib,t4
+NodeName=n2 NodeAddr=127.0.0.1 Port=17002 CPUs=2 RealMemory=4000
+PartitionName=lab Nodes=n0,n1,n2 Default=YES State=UP
 END
 slurmctld -c
 # The nodes lack /srv/login, as jobs on Orlop do.
-unshare --mount sh -ec 'mount -t tmpfs -o ro empty /srv/login; slurmd -N n0; slurmd -N n1'
-eventually prints '^idle.idle.$' sinfo -hNo %t >/dev/null
+unshare --mount sh -ec 'mount -t tmpfs -o ro empty /srv/login; slurmd -N n0; slurmd -N n1; slurmd -N n2'
+eventually prints '^idle.idle.idle.$' sinfo -hNo %t >/dev/null
+
+A100_NODE=n0 T4_NODE=n1 CPU_NODE=n2
 
 submit() { login sbatch --parsable "$@"; }
 
@@ -51,6 +61,11 @@ finish() {
 }
 
 cancel() { scancel "$1"; }
+
+# submit_urgent: a job for all nodes, with the highest priority that a user can ask for.
+submit_urgent() { submit --priority=TOP -N3 -c2 -o /dev/null --wrap true; }
+
+expected_start() { squeue --noheader --start --jobs "$1" --format %S | grep T; }
 
 # lose NODE
 lose() {

@@ -10,7 +10,8 @@ use orlop_batch::{BATCH_QUEUES, QUEUE_USAGES, QUEUED_JOBS, QueueUsage, UsageReco
 use orlop_client::{ApiClient, ApiError, HttpsClient, ResourceRef};
 use orlop_dashboard::queues::{Job, QueueTree};
 use orlop_kubeconfig::Kubeconfigs;
-use orlop_responses::queues::{ClusterCapacity, OwnUsage};
+use orlop_responses::queues::{ClusterCapacity, OwnUsage, QueueNode};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
@@ -120,6 +121,14 @@ impl Api {
 
     pub(super) async fn capacity(&self) -> Result<ClusterCapacity> {
         self.dashboard("queue-capacity").await.context("cannot read the free capacity")
+    }
+
+    /// Returns all nodes, and whether each matches one of the label selectors. The namespace is a valid name.
+    pub(super) async fn nodes(&self, namespace: &str, selectors: &[String]) -> Result<Vec<QueueNode>> {
+        let selectors = selectors.join("|");
+        let selectors = utf8_percent_encode(&selectors, NON_ALPHANUMERIC);
+        let route = format!("queue-nodes?namespace={namespace}&selectors={selectors}");
+        self.dashboard(&route).await.context("cannot read the names and sizes of the nodes")
     }
 
     async fn dashboard<T: DeserializeOwned>(&self, route: &str) -> Result<T> {

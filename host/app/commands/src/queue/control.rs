@@ -12,7 +12,7 @@ use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::json::pointer::{flag, items, list, text};
 use orlop_apimachinery::{Gvk, Gvr};
-use orlop_batch::{JOB_LABEL, JobPhase, Owner, QUEUED_JOBS};
+use orlop_batch::{JOB_LABEL, JobPhase, Outcome, Owner, QUEUED_JOBS};
 use orlop_client::{ApiClient, DeleteOptions, PatchType, Propagation, ResourceRef, WriteOptions};
 use orlop_dashboard::queues::Job;
 use serde_json::{Value, json};
@@ -47,10 +47,17 @@ pub(super) enum Change {
     Cancel { is_confirmed: bool },
 }
 
-/// A job has ended or was cancelled, and its QueuedJob does not show that yet.
+/// There is nothing to cancel.
 #[derive(Debug, thiserror::Error)]
-#[error("it has no owner and no pods left")]
-struct NothingLeft;
+pub(super) enum HasEnded {
+    #[error("it has already finished ({0:?}), so nothing was deleted")]
+    Job(Outcome),
+    #[error("it has already finished")]
+    Task,
+    /// The job has ended or was cancelled, and its QueuedJob does not show that yet.
+    #[error("it has no owner and no pods left")]
+    NothingLeft,
+}
 
 /// Changes nothing unless every argument names a job. After that, a failure for one job does not stop the others.
 pub(super) async fn run(args: &JobsArgs, change: Change) -> Result<()> {
@@ -91,7 +98,7 @@ pub(super) async fn run_cancel(args: &CancelArgs) -> Result<()> {
     let mut report = Report::default();
     for job in &jobs {
         match cancel(&api, job, args.yes).await {
-            Err(error) if error.is::<NothingLeft>() => {}
+            Err(error) if error.is::<HasEnded>() => {}
             result => report.add(job, "cancel", result)?,
         }
     }
@@ -135,10 +142,10 @@ async fn set_hold(api: &Api, job: &Job, hold: bool) -> Result<String> {
     Ok(outcome.to_owned())
 }
 
-async fn cancel(api: &Api, job: &Job, is_confirmed: bool) -> Result<String> {
+pub(super) async fn cancel(api: &Api, job: &Job, is_confirmed: bool) -> Result<String> {
     // Its pods hold its output, and their label may by now belong to a new group of the same name.
     if let Some(outcome) = job.status.outcome {
-        bail!("it has already finished ({outcome:?}), so nothing was deleted");
+        bail!(HasEnded::Job(outcome));
     }
 
     let mut deleted = Vec::new();
@@ -156,7 +163,7 @@ async fn cancel(api: &Api, job: &Job, is_confirmed: bool) -> Result<String> {
     if deleted.is_empty() || job.status.owner.kind == "PodGroup" {
         let pods = delete_pods(api, job).await?;
         deleted.push(match list(&pods, "/items") {
-            [] if deleted.is_empty() => bail!(NothingLeft),
+            [] if deleted.is_empty() => bail!(HasEnded::NothingLeft),
             [only] => format!("Pod/{}", text(only, "/metadata/name")),
             all => format!("{} pods", all.len()),
         });

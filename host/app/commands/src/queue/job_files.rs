@@ -4,7 +4,7 @@
 //! commands remove these files, once the API shows that their Job has ended.
 
 use super::api::Api;
-use super::submitter::{HOME_ANNOTATION, JOBS, NAMESPACES, PODS, condition, pods_of, report};
+use super::submitter::{HOME_ANNOTATION, JOBS, NAMESPACES, PODS, Submitter, condition, pods_of};
 use anyhow::{Context, Result, ensure};
 use nix::unistd::geteuid;
 use orlop_apimachinery::json::pointer::{items, text};
@@ -55,29 +55,22 @@ pub(super) async fn remove_ended(api: &Api, namespace: &str, job: Option<&str>) 
     .await;
 }
 
-/// Writes the submitter's environment for a job, or warns that the job will lack it.
+/// Writes the submitter's environment for a job, unless the job is to have only some variables.
 ///
 /// Keep the result until the Job exists: it is a lock that keeps other commands from removing the file.
-pub(super) async fn inherit(api: &Api, namespace: &str, plan: &mut Plan) -> Option<File> {
+pub(super) async fn inherit(submitter: &Submitter, plan: &mut Plan) -> Result<Option<File>> {
     if !plan.exports_all() {
-        return None;
+        return Ok(None);
     }
 
-    let written = JobFiles::open(api, namespace).await.and_then(|files| {
-        let contents = plan.environment(&std::env::vars_os().collect());
-        let failed = || format!("it cannot be stored in {}", files.directory.display());
-        files.create_directory(plan).with_context(failed)?;
-        let lock = files.write(&plan.name, &contents).with_context(failed)?;
-        plan.environment_file = Some(files.environment(&plan.name));
-        Ok(Some(lock))
-    });
-    written.unwrap_or_else(|error| {
-        report(&format!(
-            "warning: of your environment, the job gets only the variables that --export names, because {error:#}; \
-             everyone who can read the Job sees their values"
-        ));
-        None
-    })
+    let files = JobFiles::open(&submitter.api, &submitter.namespace).await?;
+    let contents = plan.environment(&submitter.variables);
+    let failed = || format!("it cannot be stored in {}", files.directory.display());
+    files.create_directory(plan).with_context(failed)?;
+    let lock = files.write(&plan.name, &contents).with_context(failed)?;
+
+    plan.environment_file = Some(files.environment(&plan.name));
+    Ok(Some(lock))
 }
 
 impl<'a> JobFiles<'a> {

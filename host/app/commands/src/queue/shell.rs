@@ -4,8 +4,8 @@ mod session;
 mod waiting;
 
 use super::Scope;
-use super::submitter::{JOBS, PODS, Submitter, condition, is_transient, report, warn};
-use anyhow::{Context, Result};
+use super::submitter::{JOBS, PODS, Submitter, condition, is_transient, missing_environment, report, warn};
+use anyhow::{Context, Result, ensure};
 use nix::sys::signal::Signal;
 use orlop_apimachinery::json::pointer::items;
 use orlop_batch::reason;
@@ -33,16 +33,24 @@ pub(crate) struct ShellArgs {
 
 pub(super) async fn run(args: &ShellArgs) -> Result<()> {
     let submitter = Submitter::connect(&args.scope).await?;
-    let mut plan = Plan::shell(submitter.context().await?, args.options.clone(), !args.command.is_empty())?;
-    warn(&plan.warnings);
+    let mut plan = submitter
+        .plan(|context| Plan::shell(context, args.options.clone(), !args.command.is_empty()))
+        .await?;
 
     // The handlers are installed before the Job is created, so that it is always deleted.
     let mut hangup = signal(SignalKind::hangup())?;
     let mut interrupt = signal(SignalKind::interrupt())?;
     let mut terminate = signal(SignalKind::terminate())?;
 
+    // The user of a shell reads this before any command runs.
+    let without_environment = |error: anyhow::Error| {
+        ensure!(args.command.is_empty(), missing_environment(&error));
+        report(&format!("note: the shell gets only the variables that --export names, because {error:#}"));
+        Ok(())
+    };
+    let mut warnings = submitter.create_job(&mut plan, without_environment).await?.warnings;
+
     // The API server warns that the lease counts the time in the queue, which is its purpose.
-    let mut warnings = submitter.create_job(&mut plan).await?.warnings;
     warnings.retain(|warning| !warning.contains("activeDeadlineSeconds"));
     warn(&warnings);
     report(&format!("Submitted {}. Press Ctrl-C to stop waiting.", plan.name));

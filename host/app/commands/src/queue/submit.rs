@@ -1,12 +1,15 @@
 //! `orlop queue submit`
 
+pub(super) mod arguments;
 mod dependency;
 mod trailing;
 
 use super::Scope;
-use super::submitter::{JOBS, PODS, Submitter, condition, is_transient, pods_of, report, warn};
+use super::submitter::{
+    JOBS, PODS, Submitter, condition, is_transient, missing_environment, pods_of, report, warn,
+};
 use crate::terminal;
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use orlop_apimachinery::json::pointer::{number, text};
 use orlop_apimachinery::{Gvr, Reason};
 use orlop_client::{ApiClient, WriteOptions};
@@ -31,20 +34,14 @@ pub(crate) struct SubmitArgs {
     trailing: TrailingOptions,
     /// Script to run; flags override its #SBATCH lines [default: standard input]
     script: Option<PathBuf>,
-    /// Arguments of the script; write `--` before the first one that starts with a dash
-    #[arg(value_name = "ARGUMENT", allow_negative_numbers = true)]
+    /// Arguments of the script; write `--` before them if one is a long option of this command
+    #[arg(value_name = "ARGUMENT")]
     arguments: Vec<String>,
     /// Run this shell command instead of a script
     #[arg(long, value_name = "COMMAND", conflicts_with = "script")]
     wrap: Option<String>,
     #[command(flatten)]
     options: BatchOptions,
-    /// Print only the name of the Job, for use in --dependency
-    #[arg(long)]
-    parsable: bool,
-    /// Wait until the job has finished, and exit with its exit code
-    #[arg(long, short = 'W')]
-    wait: bool,
     /// Print the objects as YAML, without creating them
     #[arg(long)]
     dry_run: bool,
@@ -53,23 +50,16 @@ pub(crate) struct SubmitArgs {
 }
 
 pub(super) async fn run(args: &SubmitArgs) -> Result<()> {
-    let script = read_script(args)?;
+    let script = read_script(args.wrap.as_deref(), args.script.as_deref())?;
     ensure!(
         !args.dry_run || !args.options.has_format_as_output(),
         "here -o names the job's output file; --dry-run always prints YAML"
     );
     let submitter = Submitter::connect(&args.scope).await?;
-    let mut plan =
-        Plan::batch(submitter.context().await?, args.options.clone(), script, args.arguments.clone())?;
+    let mut plan = plan(&submitter, &args.options, &script, &args.arguments).await?;
     protect_files(&args.trailing, &mut plan)?;
     if let Some(note) = args.trailing.note() {
         report(&format!("note: {note}"));
-    }
-    warn(&plan.warnings);
-    for dependency in &mut plan.dependencies {
-        let found = dependency::find(&submitter, &dependency.job).await.context("--dependency")?;
-        dependency.job = found.name;
-        plan.predecessors.push(found.job);
     }
 
     if args.dry_run {
@@ -81,22 +71,55 @@ pub(super) async fn run(args: &SubmitArgs) -> Result<()> {
         return terminal::print(&documents.join("---\n"));
     }
 
-    if let Some(service) = plan.service() {
-        ensure_service(&submitter, &service).await.context("cannot give the job's nodes DNS names")?;
-    }
-    warn(&submitter.create_job(&mut plan).await?.warnings);
-    let prefix = if args.parsable { "" } else { "Submitted batch job " };
-    terminal::print(&format!("{prefix}{}\n", plan.name))?;
+    create(&submitter, &mut plan).await?;
+    finish(&submitter, &plan).await
+}
 
-    if args.wait {
-        let code = wait(&submitter, &plan.name).await;
+pub(super) async fn plan(
+    submitter: &Submitter,
+    options: &BatchOptions,
+    script: &Script,
+    arguments: &[String],
+) -> Result<Plan> {
+    let make = |context| Plan::batch(context, options.clone(), script.clone(), arguments.to_vec());
+    let mut plan = submitter.plan(make).await?;
+
+    for dependency in &mut plan.dependencies {
+        let found = dependency::find(submitter, &dependency.job).await.context("--dependency")?;
+        dependency.job = found.name;
+        plan.predecessors.push(found.job);
+    }
+    Ok(plan)
+}
+
+pub(super) async fn create(submitter: &Submitter, plan: &mut Plan) -> Result<()> {
+    if let Some(service) = plan.service() {
+        ensure_service(submitter, &service).await.context("cannot give the job's nodes DNS names")?;
+    }
+
+    let created = submitter.create_job(plan, |error| bail!(missing_environment(&error))).await?;
+    warn(&created.warnings);
+    Ok(())
+}
+
+/// Reports the submission. With `--wait`, it exits with the job's code.
+pub(super) async fn finish(submitter: &Submitter, plan: &Plan) -> Result<()> {
+    if let Some(line) = plan.confirmation() {
+        terminal::print(&format!(
+            "{line}
+"
+        ))?;
+    }
+
+    if plan.waits() {
+        let code = wait(submitter, &plan.name).await;
         submitter.remove_files(&plan.name).await;
         std::process::exit(code?);
     }
     Ok(())
 }
 
-/// An `-o` or `-e` that was meant for the script can name its input.
+/// An `--output` or `--error` that was meant for the script can name its input.
 fn protect_files(trailing: &TrailingOptions, plan: &mut Plan) -> Result<()> {
     let output = trailing.has("output");
     let error = trailing.has("error");
@@ -115,8 +138,8 @@ fn protect_files(trailing: &TrailingOptions, plan: &mut Plan) -> Result<()> {
     Ok(())
 }
 
-fn read_script(args: &SubmitArgs) -> Result<Script> {
-    if let Some(command) = &args.wrap {
+pub(super) fn read_script(wrap: Option<&str>, script: Option<&Path>) -> Result<Script> {
+    if let Some(command) = wrap {
         return Ok(Script::new("wrap", command.as_bytes())?);
     }
 
@@ -125,9 +148,9 @@ fn read_script(args: &SubmitArgs) -> Result<Script> {
         source.take(MAX_SCRIPT_BYTES as u64 + 1).read_to_end(&mut bytes)?;
         Ok(Script::new(name, &bytes)?)
     };
-    let Some(path) = args.script.as_deref().filter(|path| *path != Path::new("-")) else {
-        ensure!(args.script.is_some() || !stdin().is_terminal(), "name a script, or pass --wrap COMMAND");
-        return read("stdin", &mut stdin()).context("cannot read a script from standard input");
+    let Some(path) = script.filter(|path| *path != Path::new("-")) else {
+        ensure!(script.is_some() || !stdin().is_terminal(), "name a script, or pass --wrap COMMAND");
+        return read("sbatch", &mut stdin()).context("cannot read a script from standard input");
     };
 
     let failed = || format!("cannot read the script {}", path.display());

@@ -12,8 +12,11 @@ use orlop_apimachinery::Gvr;
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_batch::QUEUE_LABEL;
 use orlop_client::{ApiClient, ApiError, ResourceRef};
-use orlop_submit::{Context, JOB_IDS, PROJECTS_ANNOTATION, Plan};
+use orlop_kubeconfig::Kubeconfigs;
+use orlop_submit::{Context, Credentials, Enclosing, Error, JOB_IDS, PROJECTS_ANNOTATION, Plan};
 use serde_json::Value;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -31,6 +34,10 @@ pub(super) struct Submitter {
     /// For streams and the headers of responses.
     pub(super) kube: kube::Client,
     pub(super) namespace: String,
+    pub(super) kubeconfigs: Kubeconfigs,
+    /// The environment that the job inherits.
+    pub(super) variables: BTreeMap<OsString, OsString>,
+    pub(super) enclosing: Option<Enclosing>,
 }
 
 /// A Job that the API server has accepted.
@@ -41,10 +48,36 @@ pub(super) struct Created {
 impl Submitter {
     pub(super) async fn connect(scope: &Scope) -> Result<Self> {
         let (api, namespace) = scope.connect(Effect::Change).await?;
-        Ok(Self { api, kube: scope.api.kubeconfigs(Effect::Change).await?.kube_client().await?, namespace })
+        let kubeconfigs = scope.api.kubeconfigs(Effect::Change).await?;
+        let kube = kubeconfigs.kube_client().await?;
+        Ok(Self {
+            api,
+            kube,
+            namespace,
+            kubeconfigs,
+            variables: std::env::vars_os().collect(),
+            enclosing: None,
+        })
     }
 
-    pub(super) async fn context(&self) -> Result<Context> {
+    /// Calls `make` with what it needs to know about the cluster and this host.
+    pub(super) async fn plan(&self, make: impl Fn(Context) -> Result<Plan, Error>) -> Result<Plan> {
+        let context = self.context().await?;
+        let plan = match make(context.clone()) {
+            Err(Error::NeedsNodes { selectors }) => {
+                let nodes = self.api.nodes(&self.namespace, &selectors).await?;
+                make(Context { nodes: Some(nodes), ..context })?
+            }
+            result => result?,
+        };
+
+        for note in &plan.notes {
+            report(&format!("note: {note}"));
+        }
+        Ok(plan)
+    }
+
+    async fn context(&self) -> Result<Context> {
         let name = &self.namespace;
         let namespace =
             self.api.0.query(ResourceRef::new(&NAMESPACES, "", name), &[]).await.with_context(|| {
@@ -61,8 +94,9 @@ impl Submitter {
         let projects = annotation(PROJECTS_ANNOTATION).unwrap_or_default().split_terminator(',');
 
         let tree = self.api.tree().await?;
-        let variables = std::env::vars_os()
-            .filter_map(|(name, value)| name.into_string().ok().zip(value.into_string().ok()));
+        let variables = self.variables.iter();
+        let variables = variables
+            .filter_map(|(name, value)| Some((name.to_str()?.to_owned(), value.to_str()?.to_owned())));
         let context = Context {
             id: rand::random_range(JOB_IDS),
             namespace: name.clone(),
@@ -74,9 +108,31 @@ impl Submitter {
             directory: PathBuf::new(),
             variables: variables.collect(),
             umask: current_umask(),
+            host: nix::unistd::gethostname()?.to_string_lossy().into_owned(),
+            credentials: Credentials::default(),
+            enclosing: self.enclosing.clone(),
+            nodes: None,
         };
-        warn(directories::warning(&context).as_slice());
-        Ok(Context { directory: current_directory(&context)?, ..context })
+
+        // The mounts of an enclosing job are those of the new one.
+        if self.enclosing.is_none() {
+            warn(directories::warning(&context).as_slice());
+        }
+        let directory = std::env::current_dir().context("cannot read the current directory")?;
+        Ok(Context {
+            directory: path_in_job(&context, directory),
+            credentials: self.credentials(&context)?,
+            ..context
+        })
+    }
+
+    /// The context is named, so that the job keeps its cluster if the user selects another.
+    fn credentials(&self, context: &Context) -> Result<Credentials> {
+        let files = self.kubeconfigs.files().into_iter().map(Path::canonicalize);
+        Ok(Credentials {
+            files: files.flatten().map(|file| path_in_job(context, file)).collect(),
+            context: self.kubeconfigs.read()?.current_context.unwrap_or_default(),
+        })
     }
 
     pub(super) fn at<'a>(&'a self, gvr: &'a Gvr, name: &'a str) -> ResourceRef<'a> {
@@ -98,9 +154,15 @@ impl Submitter {
         Ok(serde_json::from_value(list["items"].take())?)
     }
 
-    /// Stores the environment, and creates the Job.
-    pub(super) async fn create_job(&self, plan: &mut Plan) -> Result<Created> {
-        let lock = job_files::inherit(&self.api, &self.namespace, plan).await;
+    /// Stores the environment, and creates the Job. If the former fails, `without_environment` decides.
+    pub(super) async fn create_job(
+        &self,
+        plan: &mut Plan,
+        without_environment: impl FnOnce(anyhow::Error) -> Result<()>,
+    ) -> Result<Created> {
+        let lock = job_files::inherit(self, plan)
+            .await
+            .or_else(|error| without_environment(error).map(|()| None))?;
         let created = self.post_job(plan).await;
         drop(lock);
 
@@ -138,10 +200,9 @@ impl Submitter {
 }
 
 /// On this host, a shared directory can be a link to another place, which the job does not have.
-fn current_directory(context: &Context) -> Result<PathBuf> {
-    let directory = std::env::current_dir().context("cannot read the current directory")?;
+fn path_in_job(context: &Context, path: PathBuf) -> PathBuf {
     let within = |shared: &Path, resolved: PathBuf| {
-        Some(shared.iter().chain(directory.strip_prefix(resolved).ok()?).collect())
+        Some(shared.iter().chain(path.strip_prefix(resolved).ok()?).collect())
     };
 
     // Resolving a path completely would block on a dead file server, so the user's own come last.
@@ -149,7 +210,15 @@ fn current_directory(context: &Context) -> Result<PathBuf> {
     let found = context.shared_directories().find_map(|shared| within(shared, mounts.resolve(shared)));
     let mut own = context.home.iter().chain(&context.projects);
     let found = found.or_else(|| own.find_map(|shared| within(shared, shared.canonicalize().ok()?)));
-    Ok(found.unwrap_or(directory))
+    found.unwrap_or(path)
+}
+
+/// Says why a job is refused that would run without its submitter's variables.
+pub(super) fn missing_environment(cause: &anyhow::Error) -> String {
+    format!(
+        "the job cannot inherit your environment, because {cause:#}; pass --export=NONE, or name the variables that it \
+         needs in --export, whose values everyone who can read the Job then sees"
+    )
 }
 
 /// The mask can be read only by replacing it.

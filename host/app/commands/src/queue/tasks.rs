@@ -2,6 +2,7 @@
 
 use super::api::Api;
 use super::cell;
+use super::control::HasEnded;
 use super::submitter::{JOBS, PODS, pods_of};
 use crate::terminal::{self, Block};
 use anyhow::{Context, Result, ensure};
@@ -38,7 +39,7 @@ pub(super) struct Task {
     pub(super) state: State,
     exit_code: Option<i64>,
     node: Option<String>,
-    pod: Option<String>,
+    pub(super) pod: Option<String>,
     reason: Option<String>,
 }
 
@@ -180,7 +181,7 @@ pub(super) async fn cancel(api: &Api, job: &Job, number: u32) -> Result<()> {
         let has_ended = ["completedIndexes", "failedIndexes"]
             .iter()
             .any(|it| indexes(&object["status"][it]).contains(&index));
-        ensure!(!has_ended && job.status.outcome.is_none(), "it has already finished");
+        ensure!(!has_ended && job.status.outcome.is_none(), HasEnded::Task);
 
         let mut cancelled = indexes(&object["metadata"]["annotations"][CANCELLED_INDEXES_ANNOTATION]);
         cancelled.insert(index);

@@ -12,20 +12,20 @@ use orlop_responses::queues::ClusterCapacity;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
-static CLASSES: Gvr = Gvr::new("resource.k8s.io", "v1", "deviceclasses");
-const PLACED_PODS: &str = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
+pub(super) static NODES: Gvr = Gvr::new("", "v1", "nodes");
+pub(super) static PODS: Gvr = Gvr::new("", "v1", "pods");
+pub(super) static CLASSES: Gvr = Gvr::new("resource.k8s.io", "v1", "deviceclasses");
+pub(super) const PLACED_PODS: &str = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
 
 /// One resource of one node, in thousandths.
 #[derive(Default)]
-struct Amount {
-    total: i64,
-    free: i64,
+pub(super) struct Amount {
+    pub(super) total: i64,
+    pub(super) free: i64,
 }
 
 /// By node and resource name. The empty node name has the devices that several nodes can use.
-struct Nodes(BTreeMap<String, BTreeMap<String, Amount>>);
+pub(super) struct Nodes(BTreeMap<String, BTreeMap<String, Amount>>);
 
 pub(crate) async fn read(client: Arc<dyn ApiClient>) -> Result<ClusterCapacity, Status> {
     // A cluster that does not use the batch queue does not reveal its size.
@@ -33,7 +33,8 @@ pub(crate) async fn read(client: Arc<dyn ApiClient>) -> Result<ClusterCapacity, 
         return Ok(ClusterCapacity::default());
     }
 
-    let nodes = list(&*client, &NODES, "", "").await?;
+    let mut nodes = list(&*client, &NODES, "", "").await?;
+    nodes.retain(|node| is_available(node));
     let pods = list(&*client, &PODS, "", PLACED_PODS).await?;
     let classes = list(&*client, &CLASSES, "", "").await?;
     let snapshot = match classes.is_empty() {
@@ -50,7 +51,7 @@ pub(crate) async fn read(client: Arc<dyn ApiClient>) -> Result<ClusterCapacity, 
     tokio::task::spawn_blocking(count).await.map_err(internal)
 }
 
-fn is_available(node: &Object) -> bool {
+pub(super) fn is_available(node: &Object) -> bool {
     let conditions = node.value_at("status.conditions");
     node.value_at("spec.unschedulable") != true
         && items(&conditions, "")
@@ -66,9 +67,9 @@ fn resource_name(class: &Object) -> String {
 }
 
 impl Nodes {
-    fn new(nodes: &[Arc<Object>]) -> Self {
+    pub(super) fn new(nodes: &[Arc<Object>]) -> Self {
         let mut all = BTreeMap::from([(String::new(), BTreeMap::new())]);
-        for node in nodes.iter().filter(|node| is_available(node)) {
+        for node in nodes {
             let amounts = all.entry(node.name().to_owned()).or_default();
             for (name, quantity) in resources::list(Some(&node.value_at("status.allocatable"))) {
                 let total = quantity.milli_value();
@@ -80,7 +81,7 @@ impl Nodes {
         Self(all)
     }
 
-    fn subtract_requests(&mut self, pods: &[Arc<Object>]) {
+    pub(super) fn subtract_requests(&mut self, pods: &[Arc<Object>]) {
         for pod in pods {
             let spec = pod.value_at("spec");
             let Some(node) = self.0.get_mut(text(&spec, "/nodeName")) else { continue };
@@ -93,7 +94,7 @@ impl Nodes {
         }
     }
 
-    fn add_devices(&mut self, devices: &[Device], classes: &[Arc<Object>]) {
+    pub(super) fn add_devices(&mut self, devices: &[Device], classes: &[Arc<Object>]) {
         let names: BTreeMap<&str, String> =
             classes.iter().map(|class| (class.name(), resource_name(class))).collect();
         for device in devices {
@@ -109,6 +110,10 @@ impl Nodes {
                 }
             }
         }
+    }
+
+    pub(super) fn of(&self, node: &str) -> impl Iterator<Item = (&String, &Amount)> {
+        self.0.get(node).into_iter().flatten()
     }
 
     fn sum(self) -> ClusterCapacity {
@@ -157,7 +162,7 @@ mod tests {
                 },
             );
 
-        let mut nodes = Nodes::new(&nodes);
+        let mut nodes = Nodes::new(&Vec::from_iter(nodes.into_iter().filter(|node| is_available(node))));
         nodes.subtract_requests(&pods);
         nodes.add_devices(&devices, &[class]);
 

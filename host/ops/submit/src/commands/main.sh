@@ -3,9 +3,13 @@
 . /orlop/run/job
 
 case ${0##*/} in
-    srun | scontrol | squeue) ${0##*/} "$@" ;;
+    srun | sbatch | scancel | scontrol | squeue) ${0##*/} "$@" ;;
     *.running) run_tasks ;;
     commands) "$@" ;;
-    sbatch | salloc) missing 127 ${0##*/} 'submit jobs beforehand with --dependency' ;;
-    *) missing 127 ${0##*/} 'use `orlop queue` outside the job' ;;
+    # These fail on a Slurm without accounting too.
+    sacct | sreport | sshare | sstat) missing 1 ${0##*/} 'use `orlop queue` outside the job' ;;
+    sdiag | sinfo | sprio) unanswered ${0##*/} 'use `orlop queue` outside the job' ;;
+    salloc) unsupported salloc 'use sbatch' ;;
+    sbcast | sgather) unsupported ${0##*/} 'copy the file with srun' ;;
+    *) unsupported ${0##*/} 'remove it' ;;
 esac

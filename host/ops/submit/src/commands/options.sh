@@ -7,7 +7,8 @@ need_number() {
 # Sets _argument0, _argument1 and so on to the program and its arguments, and _arguments to their number.
 read_options() {
     _ntasks=$SLURM_NTASKS _nnodes= _per_node= _cpus_per_task=$SRUN_CPUS_PER_TASK _relative=0 _required=
-    _gpus_per_task=$SLURM_GPUS_PER_TASK _gpus_per_node=0 _step_gpus= _mpi=
+    _gpus_per_task=${SLURM_GPUS_PER_TASK##*:} _gpus_per_node=0 _step_gpus= _default_gpus=$_job_step_gpus
+    _mpi=$SLURM_MPI_TYPE _wait=0 _binding=$SLURM_CPU_BIND _export=${SRUN_EXPORT_ENV:-${SLURM_EXPORT_ENV:-ALL}}
     _exact= _overlap= _label=$SLURM_LABELIO _kill=${SLURM_KILL_BAD_EXIT#0} _output= _error= _is_buffered=1
 
     while [ $# -gt 0 ]; do
@@ -27,6 +28,7 @@ read_options() {
         read_value
     done
 
+    read_exports
     case $_error in '' | "$_output") _error= _is_merged=1 ;; *) _is_merged= ;; esac
     [ $# -gt 0 ] || abort 'srun needs a program'
     if ! command -v "$1" >/dev/null && [ -f "./$1" ]; then _value=./$1; shift; set -- "$_value" "$@"; fi
@@ -45,6 +47,8 @@ read_flag() {
         --exact | --exclusive) _exact=1 ;;
         --overlap) _overlap=1 ;;
         -u | --unbuffered) _is_buffered= ;;
+        # Open MPI chooses its options for srun by this version.
+        -V | --version) echo 'slurm 22.05.8 (Orlop)'; exit ;;
         -v | --verbose | -Q | --quiet) ;;
         *) return 1 ;;
     esac
@@ -59,30 +63,36 @@ read_value() {
         -r=* | --relative=*) need_number; _relative=$_value ;;
         -w=* | --nodelist=*) _required=$_value ;;
 
-        --gres=none) _gpus_per_task= ;;
-        --gres=gpu:* | --gpus-per-node=*) _value=${_value##*:}; need_number; _gpus_per_node=$_value _gpus_per_task= ;;
-        -G=* | --gpus=*) _value=${_value##*:}; need_number; _step_gpus=$_value _gpus_per_task= ;;
+        --gres=none) _gpus_per_task= _default_gpus=0 ;;
+        --gres=gpu:* | --gpus-per-node=*) _value=${_value##*:}; need_number; _gpus_per_node=$_value _gpus_per_task= _default_gpus=0 ;;
+        -G=* | --gpus=*) _value=${_value##*:}; need_number; _step_gpus=$_value _gpus_per_task= _default_gpus=0 ;;
         --gpus-per-task=*) _value=${_value##*:}; need_number; _gpus_per_task=$_value ;;
 
         -o=* | --output=*) _output=$_value ;;
         -e=* | --error=*) _error=$_value ;;
         -D=* | --chdir=*) cd "$_value" || abort "srun cannot enter $_value" ;;
-        --export=ALL | --export=ALL,*) export_defaults "${_value#ALL}," ;;
+        -i=none | --input=none) exec </dev/null ;;
+        --export=*) _export=$_value ;;
+        --cpu[-_]bind=*) _binding=$_value ;;
+        -W=* | --wait=*) need_number; _wait=$_value ;;
         --mpi=*) _mpi=$_value ;;
 
-        -m=block* | --distribution=block* | -W=0 | --wait=0 | --jobid="$SLURM_JOB_ID" | --gpu-bind=none) ;;
-        --cpu[-_]bind=* | --mem[-_]bind=* | --hint=* | --threads-per-core=* | --mem=* | --mem-per-[cg]pu=*) ;;
+        -m=block* | --distribution=block* | --jobid="$SLURM_JOB_ID" | --gpu-bind=none) ;;
+        --mem[-_]bind=* | --hint=* | --threads-per-core=* | --mem=* | --mem-per-[cg]pu=*) ;;
         -J=* | --job-name=* | -p=* | --partition=* | -A=* | --account=* | -q=* | --qos=*) ;;
-        -W=* | --wait=*) _kill=1 ;;
         *) abort "srun $_option is not supported in this form; remove it" ;;
     esac
 }
 
-# export_defaults ,NAME=VALUE,…,: as in Slurm, the caller's values take precedence.
-export_defaults() {
-    _rest=${1#,}
+# Applies the values in _export. Without ALL, it sets _exported to the names that the tasks keep.
+read_exports() {
+    case ,$_export, in *,[Aa][Ll][Ll],*) _exported= ;; *) _exported=NONE ;; esac
+
+    _rest=$_export,
     while [ -n "$_rest" ]; do
         _value=${_rest%%,*} _rest=${_rest#*,}
-        case $_value in *=*) env | grep -q "^${_value%%=*}=" || export "$_value" ;; esac
+        _exported=${_exported:+$_exported,${_value%%=*}}
+        # As in Slurm, the caller's values take precedence with ALL.
+        case $_value in *=*) [ -z "$_exported" ] && env | grep -q "^${_value%%=*}=" || export "$_value" ;; esac
     done
 }

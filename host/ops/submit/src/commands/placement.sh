@@ -53,7 +53,7 @@ find_slots() {
     done
 }
 
-# Sets _layout to NODE:TASKS:GPUS for each node. The first nodes get the tasks that cannot be divided evenly.
+# Sets _layout to NODE:TASKS:CPUS:GPUS for each node, with lists of slots. The first nodes get the tasks that cannot be divided evenly.
 place() {
     _layout= _claims= _placed=0
     for _node in $_candidates; do
@@ -61,15 +61,24 @@ place() {
         _wanted=$((_count * _cpus_per_task)) _earlier=$_claims
         [ -n "$_exact" ] || [ $_wanted -gt $_job_cpus ] || _wanted=$_job_cpus
 
-        if find_slots cpu-$_node $_job_cpus $_wanted &&
+        if find_slots cpu-$_node $_job_cpus $_wanted && _cpus=$_slots &&
             find_slots gpu-$_node $_job_gpus $((_count * ${_gpus_per_task:-0} + _gpus_per_node)); then
-            _layout="$_layout $_node:$_count:$_slots" _placed=$((_placed + 1))
+            # Steps that ask for no GPUs share those that the job has asked for.
+            [ -n "$_slots" ] || [ $_default_gpus = 0 ] || _slots=$(seq -s, 0 $((_default_gpus - 1)))
+            _layout="$_layout $_node:$_count:$_cpus:$_slots" _placed=$((_placed + 1))
             [ $_placed -lt $_nnodes ] || return 0
         else
             _claims=$_earlier
         fi
     done
     return 1
+}
+
+# read_part PART: sets the variables for one entry of _layout.
+read_part() {
+    _node=${1%%:*} _count=${1#*:} _devices=${1##*:}
+    _cpus=${_count#*:} _count=${_count%%:*}
+    _cpus=${_cpus%:*}
 }
 
 # Waits until the step has its slots, and sets _step to its number.
@@ -82,7 +91,8 @@ allocate() {
         exit 1
     fi
 
-    _shares=$_overlap
+    _shares=$_overlap _binds=1
+    case $_overlap,$_binding in 1,* | *,no | *,none*) _binds= ;; esac
     while :; do
         until ln -s /proc/$$/exe /orlop/run/lock 2>/dev/null; do
             sleep 0.1

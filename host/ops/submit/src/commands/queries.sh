@@ -37,7 +37,7 @@ show_job() {
     _task=${SLURM_ARRAY_TASK_ID:+"ArrayJobId=$SLURM_ARRAY_JOB_ID ArrayTaskId=$SLURM_ARRAY_TASK_ID "}
     printf '%s\n' "JobId=$SLURM_JOB_ID ${_task}JobName=$SLURM_JOB_NAME"
     printf '   %s\n' "UserId=$SLURM_JOB_USER($(id -u)) GroupId=$(id -gn 2>/dev/null)($(id -g))" "JobState=RUNNING Reason=None" \
-        "Restarts=${SLURM_RESTART_COUNT:-0}" \
+        "Requeue=${_job_may_requeue:-0} Restarts=${SLURM_RESTART_COUNT:-0}" \
         "RunTime=$(duration $_used padded) TimeLimit=$(duration "$_limit" padded) TimeMin=N/A" \
         "StartTime=$(timestamp $_job_start) EndTime=$(timestamp "$_end" Unknown) Deadline=N/A" \
         "Partition=$SLURM_JOB_PARTITION" "NodeList=$_job_hosts" "BatchHost=${_job_hosts%%[.,]*}" \
@@ -58,6 +58,7 @@ scontrol() {
 
     case $_words in
         *\[*) ;;
+        'requeue '*) if is_own_job "${_words##*[ =]}" && [ $# = 2 ]; then requeue; return; fi ;;
         'show hostname' | 'show hostnames' | 'show hostname '* | 'show hostnames '*)
             echo "${3:-$SLURM_JOB_NODELIST}" | tr , '\n' | cut -d. -f1
             return
@@ -69,11 +70,16 @@ scontrol() {
             fi
             ;;
     esac
-    missing 1 "scontrol $_words" 'it has only `show job $SLURM_JOB_ID` and `show hostnames $SLURM_JOB_NODELIST`'
+
+    _advice='it has only `show job` and `requeue` for $SLURM_JOB_ID, and `show hostnames $SLURM_JOB_NODELIST`'
+    case $_words in
+        'show '* | ping | version | -V | --version | 'listpids'* | 'pidinfo '*) unanswered "scontrol $_words" "$_advice" ;;
+        *) unsupported "scontrol $_words" "$_advice" ;;
+    esac
 }
 
 refuse_query() {
-    missing 1 'this form of squeue' 'it needs `-j $SLURM_JOB_ID`, and -o with %L, %l, %e, %S, %M, %i, %j or %T'
+    unanswered 'this form of squeue' 'it needs `-j $SLURM_JOB_ID`, and -o with %L, %l, %e, %S, %M, %i, %j or %T'
 }
 
 # add_column FIELD [.]WIDTH SUFFIX

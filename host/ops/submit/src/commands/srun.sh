@@ -1,13 +1,13 @@
 # srun: starts a step. Other nodes get their part through the mailbox that workers.sh serves.
 
 # The variables that tasks.sh needs.
-_passed='_arguments _directory _workdir _first _count _devices _gpus_per_task _label _kill'
-_passed="$_passed _output _error _is_merged _is_buffered"
+_passed='_arguments _directory _workdir _first _count _cpus _cpus_per_task _binds _devices _gpus_per_task'
+_passed="$_passed _label _kill _exported _output _error _is_merged _is_buffered"
 
 export_step() {
     _names= _counts= _previous= _repeats=0
-    for _part in $_layout ::; do
-        _node=${_part%%:*} _count=${_part#*:} && _count=${_count%:*}
+    for _part in $_layout :::; do
+        read_part $_part
         if [ "$_count" != "$_previous" ] && [ $_repeats -gt 0 ]; then
             _counts=${_counts:+$_counts,}$_previous
             [ $_repeats = 1 ] || _counts="$_counts(x$_repeats)"
@@ -46,11 +46,20 @@ exec_mpirun() {
 
     _hostfile=/orlop/run/hostfile-$_step
     for _part in $_layout; do
-        _count=${_part#*:}
-        echo "$(host_of ${_part%%:*}) slots=${_count%:*}"
+        read_part $_part
+        echo "$(host_of $_node) slots=$_count"
     done >$_hostfile
 
+    # Open MPI 4 reads OMPI_MCA_*, and Open MPI 5 PRTE_MCA_*. It would otherwise call srun, which a step cannot.
+    for _name in ras plm ess; do export OMPI_MCA_$_name=^slurm PRTE_MCA_$_name=^slurm; done
+    export OMPI_MCA_plm_rsh_agent=/orlop/job/agent PRTE_MCA_plm_ssh_agent=/orlop/job/agent
     export OMPI_MCA_orte_default_hostfile=$_hostfile PRTE_MCA_prte_default_hostfile=$_hostfile
+    export OMPI_MCA_hwloc_base_binding_policy=none PRTE_MCA_hwloc_default_binding_policy=none
+    # Open MPI warns if it finds no shell for the user.
+    [ -x "$SHELL" ] || export SHELL=/bin/sh
+
+    [ -z "$_exported" ] || abort 'srun needs --export=ALL for an MPI program'
+    mark forwarder
     exec_program mpirun -n $_ntasks /bin/sh -c '
         export SLURM_PROCID=${OMPI_COMM_WORLD_RANK:-$PMI_RANK} SLURM_LOCALID=${OMPI_COMM_WORLD_LOCAL_RANK:-$PMI_RANK}
         exec "$@"' srun
@@ -58,9 +67,9 @@ exec_mpirun() {
 
 # write_request NODE: writes the script that runs the tasks of one node. That node sets the variables that describe it.
 write_request() {
-    unset HOSTNAME JOB_COMPLETION_INDEX SLURMD_NODENAME ORLOP_NODE_NAME
+    unset HOSTNAME JOB_COMPLETION_INDEX SLURMD_NODENAME SLURM_TOPOLOGY_ADDR ORLOP_NODE_NAME
     unset NVIDIA_VISIBLE_DEVICES CUDA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES
-    [ "$NODE_RANK" != 0 ] || export NODE_RANK=$1 PET_NODE_RANK=$1
+    [ "$ORLOP_LAUNCH:$NODE_RANK" != once:0 ] || export NODE_RANK=$1 PET_NODE_RANK=$1
     export $_passed
 
     {
@@ -109,10 +118,17 @@ wait_for_parts() {
     exit $_code
 }
 
-# When the job is stopped, each node signals its own tasks.
+# When the job is stopped, each node signals its own tasks. Only this node knows of a requeue.
 forward() {
-    [ -e /orlop/run/stopping ] || echo $1 >>"$_directory/signals"
+    [ -e /orlop/run/stopping ] && [ ! -e /orlop/run/requeue ] || echo $1 >>"$_directory/signals"
     _signalled=1
+}
+
+# Implements --wait.
+kill_stragglers() {
+    until [ -e "$_directory/ended" ] || [ ! -d "$_directory" ]; do sleep 1; done
+    while [ -d "$_directory" ] && [ $((_wait -= 1)) -ge 0 ]; do sleep 1; done
+    echo KILL >>"$_directory/signals"
 }
 
 start_parts() {
@@ -123,7 +139,7 @@ start_parts() {
 
     _parts= _first=0 SLURM_NODEID=0
     for _part in $_layout; do
-        _node=${_part%%:*} _devices=${_part##*:} _count=${_part#*:} && _count=${_count%:*}
+        read_part $_part
         (write_request $_node)
         if [ $_node = 0 ]; then
             mv "$_directory/0" "$_directory/0.running"
@@ -133,14 +149,16 @@ start_parts() {
         fi
         _parts="$_parts $!" _first=$((_first + _count)) SLURM_NODEID=$((SLURM_NODEID + 1))
     done
+    if [ $_wait != 0 ]; then kill_stragglers >/dev/null 2>&1 & fi
     wait_for_parts $_parts
 }
 
 srun() {
+    read_options "$@"
     [ -z "$SLURM_STEP_ID" ] || abort 'a task of srun cannot call srun'
     [ $_job_copies = 1 ] || abort 'srun needs a script that runs only once; submit it with --launch=once'
 
-    read_options "$@"
+    mark step
     allocate
     export_step
     [ $_ntasks -gt 1 ] && has_line_buffering || _is_buffered=
@@ -148,9 +166,11 @@ srun() {
     if uses_mpi "$@"; then exec_mpirun; fi
 
     # A single task on this node needs no supervision.
-    [ "${_layout%:*}$_label" = ' 0:1' ] || start_parts
-    _first=0 _devices=${_layout##*:}
+    [ "${_layout%%:*}:$_ntasks$_label" = ' 0:1' ] || start_parts
+    _first=0
+    read_part $_layout
     enter_task 0
     redirect
+    mark task
     exec_program
 }

@@ -40,30 +40,6 @@ redirect() {
     esac
 }
 
-# exec_program PREFIX...: the program does not inherit the step's own variables.
-exec_program() {
-    _index=0
-    while [ $_index -lt $_arguments ]; do
-        eval "set -- \"\$@\" \"\$_argument$_index\"; unset _argument$_index"
-        _index=$((_index + 1))
-    done
-    unset $_passed
-
-    # dash has dropped exported functions, and other names that it cannot assign.
-    grep -qs ^unassignable /orlop/run/environment || exec "$@"
-    . /orlop/job/inherit
-    exec_inheriting unassignable '' "$@"
-}
-
-# enter_task LOCALID: sets the variables of one task.
-enter_task() {
-    export SLURM_LOCALID=$1 SLURM_PROCID=$((_first + $1))
-    if [ "${_gpus_per_task:-0}" -gt 0 ]; then
-        _devices=$(echo $_devices | cut -d, -f$(($1 * _gpus_per_task + 1))-$((($1 + 1) * _gpus_per_task)))
-    fi
-    [ -z "$_devices" ] || export CUDA_VISIBLE_DEVICES=$_devices
-}
-
 start_task() {
     enter_task $1
     # No other task writes to this file, and two pipes would reorder its output and errors.
@@ -74,6 +50,7 @@ start_task() {
     [ -z "$_label" ] || _label=$(printf "%${#_last}d: " $SLURM_PROCID)
     [ -z "$_label$_is_buffered" ] || buffer_lines /orlop/run/lines-$SLURM_STEP_ID-task.$1 "$_label"
 
+    mark task
     # In a session of its own, signals reach its children too.
     exec_program $(command -v setsid)
 }
@@ -95,6 +72,7 @@ supervise_tasks() {
             _exit=$?
             [ $_exit = 0 ] || echo "srun: $SLURMD_NODENAME: a task has exited with code $_exit" >&2
             _code=$((_exit > _code ? _exit : _code))
+            true >"$_directory/ended"
             [ $_exit = 0 ] || [ -z "$_kill" ] || { echo TERM >>"$_signals"; _kill=; }
         done
     done

@@ -1,4 +1,4 @@
-# agent HOST COMMAND...: Open MPI calls this instead of ssh. workers.sh runs the command.
+# agent HOST COMMAND...: the mpirun that srun has started calls this instead of ssh. workers.sh runs the command.
 
 _host=${1%%.*}
 shift
@@ -9,7 +9,8 @@ esac
 _request=$(mktemp "$ORLOP_MAILBOX/${_host##*-}.XXXXXX") || exit 255
 
 # As under Slurm, all ranks get the script's environment, apart from what describes this node.
-unset HOSTNAME JOB_COMPLETION_INDEX NODE_RANK PET_NODE_RANK SLURM_NODEID SLURM_PROCID SLURMD_NODENAME ORLOP_NODE_NAME
+unset HOSTNAME JOB_COMPLETION_INDEX SLURM_NODEID SLURM_PROCID SLURMD_NODENAME SLURM_TOPOLOGY_ADDR ORLOP_NODE_NAME
+[ -z "$ORLOP_LAUNCH" ] || unset NODE_RANK PET_NODE_RANK
 unset CUDA_VISIBLE_DEVICES NVIDIA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES
 { export -p; printf '%s\n' "$*"; } >"$_request" && mv "$_request" "$_request.request" || exit 255
 

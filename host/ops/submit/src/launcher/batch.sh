@@ -44,6 +44,7 @@ finish() {
     trap '' TERM USR2 PIPE
     [ ! -s /orlop/run/missing ] ||
         log "warning: the script called what this job lacks: $(sort -u /orlop/run/missing | head | paste -sd,)"
+    [ ! -s /orlop/run/requeue ] || _stopping=1
     exec >/dev/null 2>&1
     [ -z "$_stopping" ] || true >/orlop/run/stopping
 
@@ -52,23 +53,32 @@ finish() {
     while signal_all 0; do
         sleep 0.1
         [ -n "$_stopping" ] || [ $((_ticks += 1)) -lt 50 ] || signal_all KILL
-        # The grace period ends after 30 s.
-        [ -z "$_mailbox" ] || [ $(date +%s) -lt $_deadline ] || remove_mailbox
+        # The grace period ends after 30 s. Nothing else ends that of a job that has requeued itself.
+        [ $(date +%s) -ge $_deadline ] || continue
+        remove_mailbox
+        [ $(date +%s) -lt $((_deadline + 3)) ] || signal_all KILL
     done
     remove_mailbox
     wait
     [ -z "$_attempt" ] || rm -f "$_attempt" "$_attempt.stop"
 
     check_memory
-    [ -s /orlop/run/error ] || exit $_code
-    cat /orlop/run/error >/dev/termination-log
-    exit $((_code ? _code : 1))
+    for _message in /orlop/run/error /orlop/run/requeue; do
+        [ -s $_message ] || continue
+        cat $_message >/dev/termination-log
+        exit $((_code ? _code : 1))
+    done
+    exit $_code
 }
 
 # A stopped script has not completed its work, whatever its own exit code is.
 stop() {
     _stopping=1
-    log "$ORLOP_JOB was stopped on $ORLOP_NODE_NAME at $(date); see \`orlop queue explain $ORLOP_JOB\`"
+    if [ -s /orlop/run/requeue ]; then
+        log "$ORLOP_JOB was requeued at $(date)"
+    else
+        log "$ORLOP_JOB was stopped on $ORLOP_NODE_NAME at $(date); see \`orlop queue explain $ORLOP_JOB\`"
+    fi
     exit 143
 }
 
@@ -97,11 +107,8 @@ copy_output() {
 # start_script MODE INTERPRETER ARGUMENT...
 start_script() {
     _mode=$1
-    if ! _program=$(PATH=$_path; command -v "$2" || command -v "${2##*/}"); then
-        [ "${2##*/}" = bash ] || fail "the image has no $2; change the script's first line, or --image"
-        log 'the image has no bash, so the script runs in /bin/sh'
-        _program=/bin/sh
-    fi
+    _program=$(PATH=$_path; command -v "$2" || command -v "${2##*/}") ||
+        fail "the image has no $2; change the script's first line, or --image"
     shift 2
 
     if [ "${_program##*/}" != sh ]; then
@@ -128,15 +135,21 @@ start_script() {
         tasks_before $((_node + 1))
         while [ $SLURM_PROCID -lt $_count ]; do
             export RANK=$SLURM_PROCID LOCAL_RANK=$SLURM_LOCALID
-            exec_inheriting '*' "$_prefix" "$@" &
+            exec_script "$@" &
             _scripts="$_scripts $!" SLURM_PROCID=$((SLURM_PROCID + 1)) SLURM_LOCALID=$((SLURM_LOCALID + 1))
         done
     else
-        # Many programs take RANK as a sign that they are one of several processes.
-        [ $_mode = once ] || [ $SLURM_NNODES = 1 ] || export RANK=$_node
-        exec_inheriting '*' "$_prefix" "$@" &
+        [ $_mode = once ] || export RANK=$_node
+        exec_script "$@" &
         _scripts=$!
     fi
+    echo $_scripts >/orlop/run/scripts
+}
+
+exec_script() {
+    read -r SLURM_TASK_PID _rest </proc/self/stat
+    export SLURM_TASK_PID
+    exec_inheriting '*' "$_prefix" "$@"
 }
 
 # Exits as soon as one copy of the script fails, because the others may wait for it forever.

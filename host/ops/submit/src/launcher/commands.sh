@@ -1,14 +1,24 @@
 # Provides Slurm's commands, and `module`.
 
+# Prints the numbers of the job's CPUs, if the node has confined it to them.
+list_cpus() {
+    set --
+    for _range in $(sed -n 's/^Cpus_allowed_list://p' /proc/self/status | tr , ' '); do
+        set -- "$@" $(seq ${_range%-*} ${_range#*-})
+    done
+    [ $# != $SLURM_CPUS_ON_NODE ] || echo "$*" | tr ' ' ,
+}
+
 # provide_commands SETTINGS SCRIPT NAME...
 provide_commands() {
     # An interactive job runs the launcher for each session.
-    if mkdir /orlop/run/bin /orlop/run/slots 2>/dev/null; then
+    if mkdir /orlop/run/bin /orlop/run/slots /orlop/run/roles 2>/dev/null; then
         echo 0 >/orlop/run/steps
         printf '   %s\n' "Command=$2" "WorkDir=$PWD" ${_out:+"StdErr=${_err:-$_out}" "StdOut=$_out"} >/orlop/run/paths
         echo "$1 _job_start=$(date +%s) _job_nodes=$SLURM_NNODES _job_hosts=$_hosts _job_tasks=$_tasks" \
-            "_job_cpus=$SLURM_CPUS_ON_NODE _job_cpus_per_task=$SLURM_CPUS_PER_TASK _job_gpus=${SLURM_GPUS_ON_NODE:-0}" \
-            >/orlop/run/job
+            "_job_cpus=$SLURM_CPUS_ON_NODE _job_cpu_list=$(list_cpus) _job_node=$_node" \
+            "_job_gpus=${SLURM_GPUS_ON_NODE:-0} _job_devices=${SLURM_GPUS_ON_NODE:+$CUDA_VISIBLE_DEVICES}" >/orlop/run/job
+        (unset CUDA_VISIBLE_DEVICES PWD $(list_variables SLURM); export -p) >/orlop/run/pod-environment
     fi
     shift 2
 

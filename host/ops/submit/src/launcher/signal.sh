@@ -1,4 +1,5 @@
-# send_warning NAME NUMBER SECONDS SCRIPT_ONLY: sends a signal before the time limit, and again if that is extended.
+# send_warning NAME NUMBER SECONDS batch|steps|handlers: sends a signal before the time limit, and again if that is
+# extended.
 send_warning() {
     if [ $1 = INT ] && ! env --default-signal=INT true 2>/dev/null; then
         log 'the script ignores SIGINT, because the image has no GNU env; use another --signal'
@@ -9,23 +10,27 @@ send_warning() {
         read -r _end </orlop/time/end
         [ -n "$_end" ] && [ "$_end" != "$_warned" ] && [ $(($(date +%s) + $3)) -ge "$_end" ] || continue
 
-        _targets=$_scripts
-        $4 || _targets=$(handlers $1 $2 2>/dev/null)
-        [ -n "$_targets" ] || continue
-
-        log "sending SIG$1 before the time limit"
-        kill -$2 $_targets 2>/dev/null
+        if [ $4 = handlers ]; then
+            _targets=$(handlers $1 $2 2>/dev/null)
+            [ -n "$_targets" ] || continue
+            log "sending SIG$1 before the time limit"
+            kill -$2 $_targets 2>/dev/null
+        else
+            case $_node:$4 in
+                0:batch) log "sending SIG$1 to the script before the time limit" ;;
+                0:steps) log "sending SIG$1 to the tasks of srun before the time limit; the script gets it only with B:" ;;
+            esac
+            /orlop/job/commands signal_node $4 $2
+        fi
         _warned=$_end
     done
 }
 
-# handlers NAME NUMBER: prints the processes that handle a signal. It would kill the others.
+# handlers NAME NUMBER: prints the processes that handle a signal, for copies of a script. It would kill the others.
 handlers() {
     for _process in /proc/[0-9]*; do
         [ $_process != /proc/1 ] || continue
         catches $_process $2 || continue
-        # srun would pass it on to its tasks a second time.
-        [ "$(cat $_process/comm)" != srun ] || continue
 
         # Shells catch SIGINT without a trap. With a trap for EXIT, bash catches all fatal signals, even SIGVTALRM (26),
         # only to clean up and exit. The script then shows whether it has a handler; bash keeps it open as 255.

@@ -76,7 +76,7 @@ fn an_interactive_shell_has_the_functions_of_a_script() {
 fn squeue_has_slurms_formats() {
     let job = r#"SLURM_JOB_ID=7 _job_start=1000
         date() { if [ $1 = +%s ]; then echo 1065; else command date "$@"; fi; }
-        missing() { echo refused; exit; }"#;
+        unanswered() { echo refused; exit; }"#;
     let queries = include_str!("../commands/queries.sh").replace("/orlop/time/end", "/dev/null");
 
     for (limit, arguments, expected) in [

@@ -1,9 +1,6 @@
 # The script runs on the first node. The others run the commands that srun and agent.sh write to the shared home.
 
 export ORLOP_MAILBOX="$HOME/.orlop-$ORLOP_JOB-$_restarts"
-# Open MPI warns if it finds no shell for the user.
-export SHELL="${SHELL:-/bin/bash}"
-[ -x "$SHELL" ] || SHELL=/bin/sh
 
 serve_requests() {
     while :; do
@@ -17,8 +14,8 @@ serve_requests() {
                 trap : TERM
                 /bin/sh "$_request.running"
                 _code=$?
-                # Without a code, the script does not continue while the job is failing.
-                check_memory && [ ! -s /orlop/run/error ] || exit
+                # Without a code, the script does not continue while the job is failing or being requeued.
+                check_memory && [ ! -s /orlop/run/error ] && [ ! -s /orlop/run/requeue ] || exit
                 echo $_code 2>/dev/null >"$_request.code" || [ ! -d "$ORLOP_MAILBOX" ] || abort "cannot write to $HOME"
             } &
         done
