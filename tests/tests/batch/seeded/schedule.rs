@@ -169,7 +169,11 @@ fn random_workload(rng: &mut StdRng, index: usize) -> Workload {
             workload.program.image_is_missing = true;
             workload.queue_suffix = TIMEOUT_QUEUE;
         }
-        11 => workload.queue_suffix = "-missing",
+        11 => {
+            workload.queue_suffix = "-missing";
+            // A queue that does not exist allows no PriorityClass.
+            workload.urgent = false;
+        }
         12 => workload.time_limit_seconds = MAX_TIME_LIMIT_SECONDS + 1,
         13 => workload.gpus = 3,
         _ => {}

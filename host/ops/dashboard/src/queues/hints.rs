@@ -106,6 +106,7 @@ fn while_active(job: &Job, tree: &QueueTree) -> Option<String> {
         "Budget" => "It can start when the budget is renewed or raised, or when running jobs end early enough. A shorter time \
              limit or smaller requests need less of it. `orlop queue tree` shows the budgets.".to_owned(),
         "QueueLimit" => "It can start when other jobs of the queue end, or the queue's limit is raised.".to_owned(),
+        "UserLimit" => "It can start when other jobs of its user end, or the queue's `userLimit` is raised.".to_owned(),
         "AdvanceReservation" => format!(
             "It can start after the reservation, or before it if its `{TIME_LIMIT_ANNOTATION}` ends in time. `kubectl \
              get advancereservations` lists them."

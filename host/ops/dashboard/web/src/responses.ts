@@ -238,6 +238,23 @@ export type Fit = { nodes: number, feasible: number, largeEnough: number | null,
 closest: Array<CloseNode>, };
 
 /**
+ * A GPU model.
+ */
+export type GpuType = {
+/**
+ * The labels of the nodes whose GPUs are of this model.
+ */
+nodeSelector: { [key in string]: string },
+/**
+ * The extended resource of these GPUs. The default is [`GPU_RESOURCE`].
+ */
+resource?: string,
+/**
+ * The DeviceClass that selects these GPUs, instead of `resource`.
+ */
+deviceClass?: string, };
+
+/**
  * A claim's use of a device.
  */
 export type Holder = {
@@ -452,6 +469,15 @@ series: Array<Series>, };
  * Amounts by resource name, in cores, bytes and units.
  */
 export type NodeAllocation = { allocatable?: { [key in string]: number }, requests?: { [key in string]: number }, limits?: { [key in string]: number }, };
+
+/**
+ * A property of some nodes, such as a fast network.
+ */
+export type NodeFeature = {
+/**
+ * The labels of the nodes that have it.
+ */
+nodeSelector: { [key in string]: string }, };
 
 /**
  * The filter and score results of a profile's plugins for some nodes.
@@ -700,6 +726,10 @@ guaranteed: { [key in string]: JsonValue },
  */
 limit: { [key in string]: JsonValue },
 /**
+ * The most that each user may use at a time.
+ */
+userLimit?: { [key in string]: JsonValue },
+/**
  * The time limit of a job that has none. The default is the parent's, and then the maximum.
  */
 defaultTimeLimit: Span | null,
@@ -724,7 +754,11 @@ startTimeout?: Span,
  */
 retention?: Span,
 /**
- * The PriorityClasses that jobs may name. The default is the parent's, and then all but the system classes.
+ * How long a job runs before another job can evict it. The default is the parent's.
+ */
+minRunTime?: Span,
+/**
+ * The PriorityClasses that jobs may name. The default is the parent's, and then none.
  */
 priorityClasses?: Array<string>,
 /**
@@ -738,7 +772,15 @@ homes?: Homes,
 /**
  * The directories of the nodes that the jobs of its users have, at the same paths. The default is the parent's.
  */
-fileSystems?: Array<string>, };
+fileSystems?: Array<string>,
+/**
+ * The GPU models that jobs can request, by name. It also has those of its ancestors.
+ */
+gpuTypes?: { [key in string]: GpuType },
+/**
+ * The node features that jobs can request, by name. It also has those of its ancestors.
+ */
+features?: { [key in string]: NodeFeature }, };
 
 /**
  * The counts include the queue's descendants.

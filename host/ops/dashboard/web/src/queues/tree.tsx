@@ -20,6 +20,20 @@ function Share({ name, queue: { spec, status } }: { name: string; queue: Queue }
 const budgetText = ({ hours, resource, period, perUser }: Budget) =>
   `${number(hours)} ${resourceTitle(resource)} hours per ${perUser ? "user and " : ""}${period.toLowerCase()}`;
 
+/** The status does not say how much of a GPU type is in use, so its limit has no meter. */
+const isGpuType = (name: string) => name.startsWith("gpu:");
+
+const limitText = ([name, value]: [string, number]) => `at most ${amountText(name, value)} ${resourceTitle(name)}`;
+
+const otherLimits = ({ spec }: Queue) => [
+  ...Object.entries(amounts(spec.limit))
+    .filter(([name]) => isGpuType(name))
+    .map(limitText),
+  ...Object.entries(amounts(spec.userLimit)).map((entry) => `${limitText(entry)} per user`),
+  spec.maxTimeLimit && `at most ${spec.maxTimeLimit} per job`,
+  ...spec.budgets.map(budgetText),
+];
+
 export function Tree({ view }: { view: View }) {
   const { queues, queueCount } = view.data;
   const [isComplete, setComplete] = useState(false);
@@ -35,15 +49,17 @@ export function Tree({ view }: { view: View }) {
     spec.guaranteed,
     spec.limit,
   ]);
-  const mentioned = new Set(lists.flatMap((list) => Object.keys(list).filter((name) => list[name] !== undefined)));
+  const mentioned = new Set(
+    lists.flatMap((list) => Object.keys(list).filter((name) => list[name] !== undefined && !isGpuType(name))),
+  );
   const names = [...new Set([...resourceNames().filter((name) => mentioned.has(name)), ...[...mentioned].sort()])];
   const heads = ["Queue", "State", "Running", "Waiting", ...names.map(resourceTitle), "Other limits"];
   return (
     <Card title="Queues" side={<span class="muted">allocated / limit</span>}>
       <Table label="Queues" heads={heads} class="hierarchy">
         {shown.map((queue) => {
-          const { name, depth, state, spec, status } = queue;
-          const limits = [spec.maxTimeLimit && `at most ${spec.maxTimeLimit} per job`, ...spec.budgets.map(budgetText)];
+          const { name, depth, state, status } = queue;
+          const limits = otherLimits(queue);
           return (
             <tr key={name}>
               <th scope="row" style={{ "--depth": Math.min(8, depth - queues[0].depth) }}>

@@ -5,7 +5,7 @@ use crate::input::InputError;
 use crate::queues::object;
 use crate::span::{Millis, Span};
 use crate::workload::ContextObject;
-use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES, QueueSpec};
+use orlop_batch::{ADVANCE_RESERVATIONS, BATCH_QUEUES, GPU_TYPE_PREFIX, QueueSpec};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 use std::num::NonZeroU16;
@@ -27,7 +27,13 @@ impl TryFrom<Map<String, Value>> for Queue {
         let invalid = |problem: &dyn std::fmt::Display| InputError::new(format!("queue {name:?}: {problem}"));
         let spec = QueueSpec::deserialize(&queue.object["spec"]).map_err(|error| invalid(&error))?;
         let budgeted = spec.budgets.iter().map(|budget| (budget.resource.clone(), 1.into())).collect();
-        for quantities in [spec.guaranteed, spec.limit, budgeted] {
+
+        // The scheduler checks the GPU types that the limits name.
+        let limits = [spec.limit, spec.user_limit].map(|mut limit| {
+            limit.retain(|resource, _| !resource.starts_with(GPU_TYPE_PREFIX));
+            limit
+        });
+        for quantities in [spec.guaranteed, budgeted].into_iter().chain(limits) {
             Resources::<Amount>::deserialize(Value::Object(quantities)).map_err(|error| invalid(&error))?;
         }
         if spec.weight == Some(0) || spec.budgets.iter().any(|budget| budget.hours < 0.0) {
