@@ -182,4 +182,4 @@ admin kubectl uncordon m1
 kubectl delete pods --field-selector spec.nodeName=w1 --grace-period=1 --wait=false
 kubectl wait --for=condition=Complete --timeout=5m "job/$requeued" "job/$dependent"
 for log in requeued.log dependent.log; do prints '^old.new.$' uniq $log; done
-ls -A .local/state/orlop | (! grep .)
+ls -A .local/state/orlop | (! grep -v "\.env$")

@@ -228,26 +228,27 @@ job -o a.out a.sh -e 10 -t 4 --epochs 3
 END
 
 same 'the names of all variables' <<'END'
-# Orlop has no slurm.conf and no protocol between srun and its tasks. Its check of `cd` is in BASH_ENV.
-skipped='ORLOP_|BASH_|SLURM_(CONF|WORKING_CLUSTER|SRUN_COMM|LAUNCH_NODE|STEP_LAUNCHER|JOB_CPUS_PER_NODE_PACK|CPU_BIND|UMASK|DISTRIBUTION)|SRUN_DEBUG|SLURMD_TRES'
+# Orlop has no slurm.conf and no protocol between srun and its tasks. Its check of `cd` is in BASH_ENV. The image's
+# modules set MANPATH, and the node sets NVIDIA_VISIBLE_DEVICES.
+skipped='ORLOP_|BASH_|.*MANPATH|NVIDIA_|SLURM_(CONF|WORKING_CLUSTER|SRUN_COMM|LAUNCH_NODE|STEP_LAUNCHER|JOB_CPUS_PER_NODE_PACK|CPU_BIND|UMASK|DISTRIBUTION)|SRUN_DEBUG|SLURMD_TRES'
 script names.sh "compgen -e | grep -Ev '^($skipped)' | xargs"
 script a.sh 'bash names.sh; srun bash names.sh | uniq'
 number=0
-for options in '' '-N2 -c2 --gres=gpu:2 -A lab --mem=1G' '-n2 -N1 --gpus-per-task=1' '-N1 -G2 --cpus-per-gpu=1' '-a 3 --ntasks-per-node=2'; do
+for options in '' '-N2 -c2 --gres=gpu:2 -A lab --mem=1G' '--ntasks=2 -N1 --gpus-per-task=1' '-N1 -G2 --cpus-per-gpu=1' '-a 3 --ntasks-per-node=2'; do
     job -o $((number += 1)).out $options a.sh
 done
 END
 
 same 'a program that divides its data by WORLD_SIZE' <<'END'
 script rows.sh 'echo $((1000 / ${WORLD_SIZE:-1})) rows'
-job -n2 --wrap 'bash rows.sh; srun true; bash rows.sh; srun -n1 bash rows.sh'
+job --ntasks=2 --wrap 'bash rows.sh; srun true; bash rows.sh; srun -n1 bash rows.sh'
 END
 
 same 'a script counts its GPUs and CPUs' <<'END'
 script count.sh 'for list in "$CUDA_VISIBLE_DEVICES" "$SLURM_JOB_GPUS" "$SLURM_STEP_GPUS"; do echo -n "$(echo $list | tr , " " | wc -w) "; done' \
     'echo $SLURM_GPUS_ON_NODE $SLURM_CPUS_ON_NODE $(nproc)'
 job -o all.out --gres=gpu:4 --wrap 'bash count.sh; srun bash count.sh; srun --gres=none bash count.sh'
-job -o tasks.out -N1 -n2 --gpus-per-task=2 --wrap 'bash count.sh; srun bash count.sh; srun env | grep ^CUDA_VISIBLE | sort'
+job -o tasks.out -N1 --ntasks=2 --gpus-per-task=2 --wrap 'bash count.sh; srun bash count.sh; srun env | grep ^CUDA_VISIBLE | sort'
 job -o whole.out --exclusive --gres=gpu:1 --wrap 'bash count.sh; echo $SLURM_TASKS_PER_NODE; srun env | grep ^CUDA_VISIBLE'
 END
 
@@ -255,7 +256,7 @@ same 'GPU types, features and names of nodes' <<'END'
 script a.sh 'srun sh -c "echo \${ORLOP_NODE_NAME:-\$SLURMD_NODENAME}"'
 for options in --gres=gpu:a100:1 --gpus=t4:1 '-C t4' '-C ib&a100' '-N2 -C a100|t4' "-G1 -x $A100_NODE" "-G1 -x $T4_NODE" \
     "-w $CPU_NODE,$T4_NODE" --gres=gpu:v100:1 '-C fast' '-x missing' '-w missing' '-p missing'; do
-    true >nodes
+    install -o 2001 /dev/null nodes
     echo $(job -o nodes $options a.sh) $(sed "s/$A100_NODE/a100/; s/$T4_NODE/t4/; s/$CPU_NODE/cpu/" nodes | sort)
 done
 END
@@ -299,7 +300,8 @@ script a.sh '#SBATCH -o /dev/null' 'export LINK=$((LINK + 1)); echo "link $LINK:
     '[ $LINK = 3 ] && touch done || sbatch --dependency=afterok:$SLURM_JOB_ID "$0" "$@"'
 job a.sh -n 2
 until [ -e done ]; do sleep 0.2; done
-script b.sh 'greet() { echo hello; }; export -f greet' 'sbatch -n2 -W -o inner.out --wrap "bash -c greet; exit 3" | tr -s 0-9 N; echo ${PIPESTATUS[0]}' \
+script inner.sh 'greet; exit 3'
+script b.sh 'greet() { echo hello; }; export -f greet' 'sbatch -n2 -W -o inner.out inner.sh 2>/dev/null | tr -s 0-9 N; echo ${PIPESTATUS[0]}' \
     'id=$(sbatch --parsable -o /dev/null --wrap "sleep 60; touch late.out"); scancel $id; sleep 3; scancel $id; echo $?'
 job -o b.out b.sh
 END
@@ -331,20 +333,32 @@ submit_urgent >/dev/null || true
 finish "$id"
 END
 
-same 'a reservation leaves the idle node to a job that fits' <<'END'
-running=$(submit -N2 -c2 -t 240 -o /dev/null --wrap 'touch began; sleep 250')
+same 'the expected start after short jobs' <<'END'
+running=$(submit -N3 -c2 -t 240 -o /dev/null --wrap 'touch began; sleep 250')
 until [ -e began ]; do sleep 0.2; done
-waiting=$(submit -N2 -c2 -t 240 -o /dev/null --wrap 'touch early.out')
-until expected_start "$waiting" >/dev/null; do sleep 0.5; done
-job -c2 -t 480 -o /dev/null --wrap true
+waiting=$(submit -c2 -t 240 -o /dev/null --wrap true)
 
-# The user's last jobs were short, and this one has outlasted them.
+# The user's last jobs were short, and this one outlasts them.
 sleep 90
 minutes=$((($(date -d "$(expected_start "$waiting")" +%s) - $(date +%s)) / 60))
 [ $minutes -gt 120 ] && echo 'starts in hours'
 cancel "$waiting"
 cancel "$running"
 finish "$running"
+END
+
+differs 'A long job fits on the only idle node, and an earlier job waits for the busy ones' <<'END'
+running=$(submit -N2 -c2 -t 240 -o /dev/null --wrap 'touch began; sleep 250')
+until [ -e began ]; do sleep 0.2; done
+waiting=$(submit -N2 -c2 -t 240 -o /dev/null --wrap true)
+until expected_start "$waiting" >/dev/null; do sleep 0.5; done
+
+long=$(submit -c2 -t 480 -o /dev/null --wrap 'touch started')
+sleep 20
+[ -e started ] && echo starts || echo waits
+cancel "$waiting"
+cancel "$running"
+finish "$long" >/dev/null
 END
 
 differs 'A long option of `submit`, such as `--time`, after the script' <<'END'

@@ -36,7 +36,7 @@ GresTypes=gpu
 SelectType=select/cons_tres
 SelectTypeParameters=CR_CPU
 SlurmdParameters=config_overrides
-SchedulerParameters=sched_interval=1,bf_interval=1,batch_sched_delay=0,bf_busy_nodes
+SchedulerParameters=sched_interval=1,bf_interval=1,batch_sched_delay=0
 NodeName=n0 NodeAddr=127.0.0.1 Port=17000 CPUs=2 RealMemory=4000 Gres=gpu:a100:4 Features=ib,a100
 NodeName=n1 NodeAddr=127.0.0.1 Port=17001 CPUs=2 RealMemory=4000 Gres=gpu:t4:4 Features=ib,t4
 NodeName=n2 NodeAddr=127.0.0.1 Port=17002 CPUs=2 RealMemory=4000

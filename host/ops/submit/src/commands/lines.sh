@@ -19,8 +19,11 @@ copy_lines() {
 # buffer_lines NAME [LABEL]: sends this process's output through the pipes NAME.out and NAME.err.
 buffer_lines() {
     mkfifo $1.out $1.err || exit
-    copy_lines $1.out "$2" &
-    copy_lines $1.err "$2" >&2 &
+    # As children of a task, these would get its signals, and keep it from waiting for all of its own children.
+    (
+        copy_lines $1.out "$2" &
+        copy_lines $1.err "$2" >&2 &
+    )
     exec >$1.out 2>$1.err
 }
 

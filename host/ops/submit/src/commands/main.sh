@@ -1,6 +1,7 @@
 # Chooses what to do by the name under which this file runs. The launcher has written the job's settings.
 
-. /orlop/run/job
+# A signal can come from another pod before that.
+[ ! -e /orlop/run/job ] || . /orlop/run/job
 
 case ${0##*/} in
     srun | sbatch | scancel | scontrol | squeue) ${0##*/} "$@" ;;

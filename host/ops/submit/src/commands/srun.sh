@@ -102,7 +102,7 @@ relay() {
     read -r _code <"$_request.code"
     rm -f "$_request".*
     exec >&- 2>&-
-    wait
+    until await_lines /orlop/run/lines-$_step-node-$1; do :; done
     exit "$_code"
 }
 

@@ -77,3 +77,4 @@ fi
 export TMPDIR="${TMPDIR:-/tmp}"
 umask $_umask
 cd "$_directory" || fail "cannot enter $_directory on $ORLOP_NODE_NAME; check --chdir"
+unset OLDPWD

@@ -110,7 +110,9 @@ async fn in_queue(submitter: &Submitter, pod: &Value) -> Result<Progress> {
         return Ok(Progress::default());
     }
 
-    let position = status.position.map(|position| format!(" at position {position}")).unwrap_or_default();
+    let position =
+        status.position.map(|position| format!(", at position {position} among the jobs of all queues"));
+    let position = position.unwrap_or_default();
     let message = format!("{:?} in the queue {}{position}. {}", status.phase, status.queue, status.message);
     Ok(Progress {
         expected_start: status.expected_start_time,
