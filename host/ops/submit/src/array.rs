@@ -15,6 +15,8 @@ const DEFAULT_PARALLELISM: u32 = 1000;
 pub struct Array {
     /// Ascending.
     pub(crate) ranges: Vec<Range>,
+    /// The step that the user has written, if the array is one range. Otherwise it is 1.
+    pub(crate) step: u32,
     throttle: u32,
 }
 
@@ -78,7 +80,7 @@ impl FromIterator<u32> for Array {
                 _ => ranges.push(Range { first: id, last: id, step: 1 }),
             }
         }
-        Self { ranges, throttle: DEFAULT_PARALLELISM }
+        Self { ranges, step: 1, throttle: DEFAULT_PARALLELISM }
     }
 }
 
@@ -101,6 +103,7 @@ impl FromStr for Array {
             }
         }
 
-        Ok(Self { throttle, ..Self::from_iter(ids) })
+        let step = Range::parse(list.trim_matches(['[', ']'])).map_or(1, |range| range.step);
+        Ok(Self { step, throttle, ..Self::from_iter(ids) })
     }
 }

@@ -20,11 +20,12 @@ pub(crate) type Labels = BTreeMap<String, String>;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Constraint {
     alternatives: Vec<Vec<String>>,
+    pub(crate) text: String,
 }
 
 impl Default for Constraint {
     fn default() -> Self {
-        Self { alternatives: vec![Vec::new()] }
+        Self { alternatives: vec![Vec::new()], text: String::new() }
     }
 }
 
@@ -36,7 +37,7 @@ impl FromStr for Constraint {
             return Ok(Self::default());
         }
         let alternatives = (text.len() <= MAX_BYTES).then(|| parse(text)).flatten();
-        Ok(Self { alternatives: alternatives.ok_or(EXPECTED)? })
+        Ok(Self { alternatives: alternatives.ok_or(EXPECTED)?, text: text.to_owned() })
     }
 }
 

@@ -135,6 +135,6 @@ fn describe_job(plan: &Plan, variables: &mut Variables) {
         variables.set("SLURM_ARRAY_TASK_COUNT", array.count());
         variables.set_some("SLURM_ARRAY_TASK_MIN", array.ranges.first().map(|range| range.first));
         variables.set_some("SLURM_ARRAY_TASK_MAX", array.ranges.last().map(|range| range.last));
-        variables.set("SLURM_ARRAY_TASK_STEP", if let [only] = array.ranges[..] { only.step } else { 1 });
+        variables.set("SLURM_ARRAY_TASK_STEP", array.step);
     }
 }

@@ -5,7 +5,7 @@
 
 use crate::options::{Launch, OpenMode};
 use crate::pattern::Pattern;
-use crate::{Plan, Script};
+use crate::{Plan, Script, description};
 use std::collections::BTreeMap;
 
 /// The main process of an interactive job.
@@ -19,7 +19,7 @@ const RARE_COMMANDS: &str =
     "sacct sacctmgr sattach scrontab sdiag sgather sprio sreport sshare sstat strigger";
 
 /// The program that stands for all of them.
-const PROGRAM: [&str; 12] = [
+const PROGRAM: [&str; 13] = [
     include_str!("commands/abort.sh"),
     include_str!("commands/directory.sh"),
     include_str!("commands/queries.sh"),
@@ -30,6 +30,7 @@ const PROGRAM: [&str; 12] = [
     include_str!("commands/lines.sh"),
     include_str!("commands/task_environment.sh"),
     include_str!("commands/tasks.sh"),
+    include_str!("commands/mpi.sh"),
     include_str!("commands/srun.sh"),
     include_str!("commands/main.sh"),
 ];
@@ -42,14 +43,16 @@ pub(crate) fn files(plan: &Plan) -> BTreeMap<&'static str, String> {
 
     if let Some(script) = &plan.script {
         launcher += &batch(plan, script);
-        files.insert("script", script.text.clone());
+        // Scripts test for this name to learn that they are a copy.
+        files.insert("slurm_script", script.text.clone());
     } else {
         launcher += &read_environment(plan);
         launcher += &provide_commands(plan);
         launcher += &compact(include_str!("launcher/shell.sh"));
     }
     files.insert("launcher", launcher);
-    files.insert("commands", format!("#!/bin/sh\n{}{}", client_settings(plan), compact(&PROGRAM.concat())));
+    files.insert("commands", format!("#!/bin/sh\n{}{}", quoted_settings(plan), compact(&PROGRAM.concat())));
+    files.insert("description", description::lines(plan));
     files.insert("bashrc", compact(include_str!("launcher/bashrc.sh")));
     files.insert("shrc", compact(include_str!("launcher/shrc.sh")));
 
@@ -74,18 +77,19 @@ fn settings(plan: &Plan) -> String {
     )
 }
 
-/// What `commands/control.sh` needs to reach the cluster as the submitter.
-fn client_settings(plan: &Plan) -> String {
+/// The settings that can contain any text. With most of them, `commands/control.sh` reaches the cluster as the submitter.
+fn quoted_settings(plan: &Plan) -> String {
     let credentials = &plan.context.credentials;
     let files: Vec<_> = credentials.files.iter().map(|file| file.to_string_lossy()).collect();
 
     format!(
-        "_job_kubeconfig={} _job_context={} _job_namespace={} _job_queue={} _job_image={}\n",
+        "_job_kubeconfig={} _job_context={} _job_namespace={} _job_queue={} _job_image={} _job_gpu_type={}\n",
         quote(&files.join(":")),
         quote(&credentials.context),
         quote(&plan.context.namespace),
         quote(&plan.queue.name),
         quote(&plan.image),
+        quote(plan.options.job.gpu_type().ok().flatten().unwrap_or_default()),
     )
 }
 
@@ -165,7 +169,6 @@ fn provide_commands(plan: &Plan) -> String {
     };
 
     let limit = plan.time_limit.map(|limit| limit.0.div_ceil(1000).to_string()).unwrap_or_default();
-    let path = plan.script.as_ref().and_then(|script| script.path.as_ref());
     let flag = |is_set: bool| if is_set { "1" } else { "" };
     let settings = format!(
         "_job_copies={copies} _job_limit={limit} _job_is_shell={} _job_may_requeue={} _job_cpus_per_task={} \
@@ -177,9 +180,8 @@ fn provide_commands(plan: &Plan) -> String {
     );
 
     format!(
-        "{}provide_commands '{settings}' {} {} {RARE_COMMANDS}\n",
+        "{}provide_commands '{settings}' {} {RARE_COMMANDS}\n",
         compact(include_str!("launcher/commands.sh")),
-        quote(&path.map_or("(null)".into(), |path| path.to_string_lossy())),
         COMMANDS.join(" ")
     )
 }
@@ -194,7 +196,7 @@ fn start_script(plan: &Plan, script: &Script) -> String {
     let guard = if plan.has_workers() { "[ $_node != 0 ] || " } else { "" };
     let arguments: Vec<_> = plan.arguments.iter().map(|argument| quote(argument)).collect();
     format!(
-        "{guard}start_script {mode} {} /orlop/job/script {}\n",
+        "{guard}start_script {mode} {} /orlop/job/slurm_script {}\n",
         interpreter.join(" "),
         arguments.join(" ")
     )
@@ -202,11 +204,13 @@ fn start_script(plan: &Plan, script: &Script) -> String {
 
 /// Returns the arguments FILE and TRUNCATE of `copy_output`.
 fn output_file(pattern: &Pattern, mode: Option<OpenMode>) -> String {
-    // A file with the job's ID exists only if the job was requeued, and its earlier output is then worth keeping.
-    let truncate = match mode.map_or(pattern.is_per_job, |mode| mode == OpenMode::Append) {
-        true => "0",
-        false if pattern.is_per_node => "1",
-        false => "$((_node == 0))",
+    // As on a Slurm with JobFileAppend, the output of an earlier attempt is kept unless the user says otherwise.
+    let is_first_writer = if pattern.is_per_node { "1" } else { "_node == 0" };
+    let truncate = match mode {
+        Some(OpenMode::Append) => "0".to_owned(),
+        Some(OpenMode::Truncate) => format!("$(({is_first_writer}))"),
+        None if pattern.is_per_job => "0".to_owned(),
+        None => format!("$(({is_first_writer} && _restarts == 0))"),
     };
     format!("{} {truncate}", pattern.word)
 }

@@ -10,6 +10,7 @@ mod allocation;
 mod array;
 mod constraint;
 mod context;
+mod description;
 mod directives;
 mod directories;
 mod environment;

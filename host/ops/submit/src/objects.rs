@@ -114,7 +114,7 @@ impl Plan {
 
         let mut files = Vec::new();
         for (name, text) in launcher::files(self) {
-            let annotation = format!("submit.orlop.dev/{name}");
+            let annotation = format!("submit.orlop.dev/{}", name.trim_start_matches("slurm_"));
             files.push(annotation_file(name, &annotation));
             metadata["annotations"][annotation] = json!(text);
         }

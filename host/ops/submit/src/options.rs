@@ -107,7 +107,8 @@ pub struct BatchOptions {
     /// File for standard error [default: the output file]
     #[arg(long, short, value_name = "PATTERN")]
     pub(crate) error: Option<Pattern>,
-    /// How to open existing output files [default: `append` if the name has the job's ID, otherwise `truncate`]
+    /// How to open existing output files [default: `append` after a requeue or if the name has the job's ID, otherwise
+    /// `truncate`]
     #[arg(long, value_name = "MODE")]
     pub(crate) open_mode: Option<OpenMode>,
     /// Fail instead of running the script again after an eviction or the loss of a node

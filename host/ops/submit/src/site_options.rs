@@ -23,9 +23,9 @@ pub(crate) struct SiteOptions {
     /// Needs accounting
     #[arg(long, hide = true)]
     wckey: Option<String>,
-    /// Needs accounting
+    /// Appears in `scontrol show job`
     #[arg(long, hide = true)]
-    comment: Option<String>,
+    pub(crate) comment: Option<String>,
     /// Needs accounting
     #[arg(long, hide = true)]
     acctg_freq: Option<String>,
@@ -81,6 +81,7 @@ impl SiteOptions {
     pub(crate) fn or(self, earlier: Self) -> Self {
         Self {
             account: self.account.or(earlier.account),
+            comment: self.comment.or(earlier.comment),
             mail_type: self.mail_type.or(earlier.mail_type),
             ..Self::default()
         }

@@ -110,7 +110,7 @@ fn a_line_that_slurm_takes_for_a_comment_is_named() {
         plan.notes
     );
     assert_eq!(plan.allocation.cpus_per_node, 2);
-    assert!(!launcher::files(&plan)["script"].contains('\r'));
+    assert!(!launcher::files(&plan)["slurm_script"].contains('\r'));
 }
 
 #[test]
@@ -347,7 +347,7 @@ fn user_text_is_never_expanded() {
     let plan = plan(r#"--export A=$(B)$$ -o "it's $(echo a) %x-%3a-%%""#).unwrap();
     assert_eq!(plan.name, "train-1-7");
     assert_eq!(container(&plan)["env"][2], json!({"name": "A", "value": "$$(B)$$$$"}));
-    assert!(launcher::files(&plan)["launcher"].contains("/script '$(A)$$'\n"));
+    assert!(launcher::files(&plan)["launcher"].contains("/slurm_script '$(A)$$'\n"));
 
     let print = format!(
         "SLURM_JOB_NAME='* $x' SLURM_ARRAY_TASK_ID=8; printf %s {}",
@@ -380,7 +380,7 @@ fn the_words_of_a_script_do_not_change_its_pod() {
     assert_eq!(plain, pod("sbatch a\nsrun b; type module; module load c; cd /scratch $SLURM_SUBMIT_DIR"));
 
     // The cluster stores this for each task.
-    assert!(plain.len() < 48 << 10, "{} bytes", plain.len());
+    assert!(plain.len() < 52 << 10, "{} bytes", plain.len());
 }
 
 #[test]
@@ -402,12 +402,27 @@ fn a_job_has_only_the_variables_that_slurm_sets_for_its_options() {
             "CPUS_ON_NODE=4 CPUS_PER_GPU=2 GPUS=a100:2 GPUS_ON_NODE=2 JOB_CPUS_PER_NODE=4 TASKS_PER_NODE=4",
         ),
         ("--export=NONE", "EXPORT_ENV=NONE"),
+        ("-a 1,5,9", "ARRAY_JOB_ID=7 ARRAY_TASK_COUNT=3 ARRAY_TASK_MAX=9 ARRAY_TASK_MIN=1 ARRAY_TASK_STEP=1"),
     ] {
         let variables = environment::variables(&plan(directives).unwrap());
         let changed = variables.iter().filter(|(name, value)| plain.get(*name) != Some(value));
         let changed: Vec<_> =
             changed.map(|(name, value)| format!("{name}={value}").replace("SLURM_", "")).collect();
         assert_eq!(changed.join(" "), expected, "{directives}");
+    }
+}
+
+#[test]
+fn scontrol_shows_the_command_line_and_the_resources() {
+    let script =
+        Script::new("a.sh", b"#SBATCH --gres=gpu:a100:2 --mem=2G -c2").unwrap().with_path("/a.sh".into());
+    let plan =
+        Plan::batch(context(), BatchOptions::default(), script, vec!["-e".into(), "10".into()]).unwrap();
+
+    let description = &launcher::files(&plan)["description"];
+    for field in ["Command=/a.sh -e 10\n", "MinCPUsNode=2 MinMemoryNode=2G ", "TresPerNode=gres:gpu:a100:2\n"]
+    {
+        assert!(description.contains(field), "{description}");
     }
 }
 

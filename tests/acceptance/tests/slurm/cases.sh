@@ -174,6 +174,18 @@ script a.sh '#SBATCH -N2 -n3 -J name -t 2-3:30 -o a.out' \
 job a.sh
 END
 
+same 'a job finds its command line and resources' <<'END'
+script a.sh '#SBATCH --gres=gpu:t4:2 --mem=300M -A lab -o a.out' 'basename "$0"; scontrol show job $SLURM_JOB_ID | grep Command=' \
+    'scontrol -d show job $SLURM_JOB_ID | tr " " "\n" | grep -E "^(Account|MinMemoryNode|TresPerNode|GRES)=" | sort' \
+    'scontrol show hostnames 10.0.0.1,a.b.c'
+job a.sh -e 10
+END
+
+same 'a requeued job truncates its output on request' <<'END'
+job -o a.out -e /dev/null --open-mode=truncate \
+    --wrap 'echo "attempt ${SLURM_RESTART_COUNT:-0}"; [ -n "$SLURM_RESTART_COUNT" ] || { scontrol requeue $SLURM_JOB_ID; sleep 60; }'
+END
+
 same 'srun asks for more than the job has' <<'END'
 job --wrap 'srun -n9 true; echo $?; srun -N2 true; echo $?'
 END

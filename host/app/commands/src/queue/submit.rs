@@ -85,7 +85,8 @@ pub(super) async fn plan(
     let mut plan = submitter.plan(make).await?;
 
     for dependency in &mut plan.dependencies {
-        let found = dependency::find(submitter, &dependency.job).await.context("--dependency")?;
+        let found = dependency::find(submitter, &dependency.job).await;
+        let found = found.context("--dependency, which takes whole jobs and not the tasks of an array")?;
         dependency.job = found.name;
         plan.predecessors.push(found.job);
     }

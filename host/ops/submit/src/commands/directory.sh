@@ -1,9 +1,9 @@
 # check_directory PATH [SCRIPT LINE]: fails the job at a `cd` whose failure the script ignores, or that has no path.
 check_directory() {
-    _script=${2:-/orlop/job/script} _line=${2:+$3}
+    _script=${2:-/orlop/job/slurm_script} _line=${2:+$3}
 
     # The scripts of the image were written for what the job sees.
-    if [ "$_script" != /orlop/job/script ] && [ -f "$_script" ] && [ ! -O "$_script" ]; then
+    if [ "$_script" != /orlop/job/slurm_script ] && [ -f "$_script" ] && [ ! -O "$_script" ]; then
         [ "$(stat -Lc %d -- "$(dirname -- "$_script")")" != "$(stat -c %d /)" ] || exit 0
     fi
 

@@ -6,10 +6,11 @@ need_number() {
 
 # Sets _argument0, _argument1 and so on to the program and its arguments, and _arguments to their number.
 read_options() {
-    _ntasks=$SLURM_NTASKS _nnodes= _per_node= _cpus_per_task=$SRUN_CPUS_PER_TASK _relative=0 _required=
+    _ntasks=${SLURM_NTASKS:-$SLURM_NPROCS} _nnodes= _per_node= _cpus_per_task=$SRUN_CPUS_PER_TASK _relative=0 _required=
     _gpus_per_task=${SLURM_GPUS_PER_TASK##*:} _gpus_per_node=0 _step_gpus= _default_gpus=$_job_step_gpus
     _mpi=$SLURM_MPI_TYPE _wait=0 _binding=$SLURM_CPU_BIND _export=${SRUN_EXPORT_ENV:-${SLURM_EXPORT_ENV:-ALL}}
     _exact= _overlap= _label=$SLURM_LABELIO _kill=${SLURM_KILL_BAD_EXIT#0} _output= _error= _is_buffered=1
+    read_input_variables
 
     while [ $# -gt 0 ]; do
         _option=$1 _value= _has_value=1
@@ -40,6 +41,34 @@ read_options() {
     done
 }
 
+# A script can also set srun's options through these variables.
+read_input_variables() {
+    [ "${SLURM_JOB_NUM_NODES:-$_job_nodes}" = $_job_nodes ] || set -- "--nodes=$SLURM_JOB_NUM_NODES"
+    for _name in DISTRIBUTION:distribution GRES:gres STEP_GRES:gres GPU_BIND:gpu-bind WAIT:wait EXACT:exact \
+        EXCLUSIVE:exclusive OVERLAP:overlap OVERCOMMIT:overcommit UNBUFFEREDIO:unbuffered STDINMODE:input \
+        STDOUTMODE:output STDERRMODE:error REMOTE_CWD:chdir WORKING_DIR:chdir TIMELIMIT:time PROLOG:prolog \
+        EPILOG:epilog TASK_PROLOG:task-prolog TASK_EPILOG:task-epilog NTASKS_PER_GPU:ntasks-per-gpu; do
+        eval "_value=\$SLURM_${_name%:*}"
+        [ -z "$_value" ] || set -- "$@" "--${_name#*:}=$_value"
+    done
+
+    for _option; do
+        _value=${_option#*=} _option=${_option%%=*}
+        read_flag || read_value
+    done
+}
+
+# Leaves the number of [TYPE:]COUNT in _value. A step cannot choose among the GPUs of its job.
+need_gpus() {
+    case $_value in *:*)
+        [ "${_value%:*}" = "$_job_gpu_type" ] || abort "srun $_option names a GPU type that the job has not asked for"
+        _value=${_value##*:}
+        ;;
+    esac
+    need_number
+    _gpus_per_task= _default_gpus=0
+}
+
 read_flag() {
     case $_option in
         -l | --label) _label=1 ;;
@@ -64,13 +93,16 @@ read_value() {
         -w=* | --nodelist=*) _required=$_value ;;
 
         --gres=none) _gpus_per_task= _default_gpus=0 ;;
-        --gres=gpu:* | --gpus-per-node=*) _value=${_value##*:}; need_number; _gpus_per_node=$_value _gpus_per_task= _default_gpus=0 ;;
-        -G=* | --gpus=*) _value=${_value##*:}; need_number; _step_gpus=$_value _gpus_per_task= _default_gpus=0 ;;
-        --gpus-per-task=*) _value=${_value##*:}; need_number; _gpus_per_task=$_value ;;
+        --gres=gpu) _value=1; need_gpus; _gpus_per_node=1 ;;
+        --gres=gpu:* | --gpus-per-node=*) _value=${_value#gpu:}; need_gpus; _gpus_per_node=$_value ;;
+        -G=* | --gpus=*) need_gpus; _step_gpus=$_value ;;
+        --gpus-per-task=*) need_gpus; _gpus_per_task=$_value ;;
 
+        -o=none | --output=none) _output=/dev/null ;;
+        -e=none | --error=none) _error=/dev/null ;;
         -o=* | --output=*) _output=$_value ;;
         -e=* | --error=*) _error=$_value ;;
-        -D=* | --chdir=*) cd "$_value" || abort "srun cannot enter $_value" ;;
+        -D=* | --chdir=*) cd "$_value" || abort "srun cannot enter $_value"; unset OLDPWD ;;
         -i=none | --input=none) exec </dev/null ;;
         --export=*) _export=$_value ;;
         --cpu[-_]bind=*) _binding=$_value ;;

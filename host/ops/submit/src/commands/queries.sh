@@ -32,25 +32,33 @@ timestamp() {
     if [ -n "$1" ]; then date -d @$1 "+$_style"; else echo $2; fi
 }
 
+# The job numbers its CPUs and GPUs from 0 on each node.
+show_details() {
+    _cpus=0-$((_job_cpus - 1)) _gpus=0-$((_job_gpus - 1)) _gres=gpu:${_job_gpu_type:+$_job_gpu_type:}$_job_gpus
+    _gres="$_gres(IDX:${_gpus%-0})"
+    [ $_job_gpus != 0 ] || _gres=
+    echo "     Nodes=$_job_hosts CPU_IDs=${_cpus%-0} Mem=${SLURM_MEM_PER_NODE:-0} GRES=$_gres"
+}
+
 show_job() {
     read_times
     _task=${SLURM_ARRAY_TASK_ID:+"ArrayJobId=$SLURM_ARRAY_JOB_ID ArrayTaskId=$SLURM_ARRAY_TASK_ID "}
     printf '%s\n' "JobId=$SLURM_JOB_ID ${_task}JobName=$SLURM_JOB_NAME"
     printf '   %s\n' "UserId=$SLURM_JOB_USER($(id -u)) GroupId=$(id -gn 2>/dev/null)($(id -g))" "JobState=RUNNING Reason=None" \
-        "Requeue=${_job_may_requeue:-0} Restarts=${SLURM_RESTART_COUNT:-0}" \
+        "Requeue=${_job_may_requeue:-0} Restarts=${SLURM_RESTART_COUNT:-0} BatchFlag=$((1 - ${_job_is_shell:-0})) ExitCode=0:0" \
         "RunTime=$(duration $_used padded) TimeLimit=$(duration "$_limit" padded) TimeMin=N/A" \
         "StartTime=$(timestamp $_job_start) EndTime=$(timestamp "$_end" Unknown) Deadline=N/A" \
-        "Partition=$SLURM_JOB_PARTITION" "NodeList=$_job_hosts" "BatchHost=${_job_hosts%%[.,]*}" \
-        "NumNodes=$_job_nodes NumCPUs=$((_job_nodes * _job_cpus)) NumTasks=$_job_tasks CPUs/Task=$_job_cpus_per_task"
-    cat /orlop/run/paths
+        "Partition=$SLURM_JOB_PARTITION" "NodeList=$_job_hosts" "BatchHost=${_job_hosts%%[.,]*}"
+    [ -z "$_has_details" ] || show_details
+    cat /orlop/job/description /orlop/run/paths
     echo
 }
 
 scontrol() {
-    _words= _is_one_line=
+    _words= _is_one_line= _has_details=
     for _value; do
         case $_value in
-            -d | -dd | --details) ;;
+            -d | -dd | --details) _has_details=1 ;;
             -o | --oneliner) _is_one_line=1 ;;
             *) _words=${_words:+$_words }$_value ;;
         esac
@@ -60,7 +68,7 @@ scontrol() {
         *\[*) ;;
         'requeue '*) if is_own_job "${_words##*[ =]}" && [ $# = 2 ]; then requeue; return; fi ;;
         'show hostname' | 'show hostnames' | 'show hostname '* | 'show hostnames '*)
-            echo "${3:-$SLURM_JOB_NODELIST}" | tr , '\n' | cut -d. -f1
+            echo "${3:-$SLURM_JOB_NODELIST}" | tr , '\n' | sed 's/\.orlop-jobs\..*//'
             return
             ;;
         'show job' | 'show job'[\ =]* | 'show jobid'[\ =]*)

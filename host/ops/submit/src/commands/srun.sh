@@ -27,44 +27,6 @@ host_of() {
     echo "$_job_hosts" | cut -d, -f$(($1 + 1))
 }
 
-# The ranks of an MPI program find each other only if its own launcher starts them.
-uses_mpi() {
-    [ $_ntasks -gt 1 ] && [ "$_mpi" != none ] || return 1
-    [ -z "$_mpi" ] || return 0
-    grep -qsi mpi_init "$(command -v "$_argument0")" && return
-
-    for _value; do
-        case $_value in *.py) grep -qs '^\(from\|import\) mpi4py' "$_value" && return ;; esac
-    done
-    return 1
-}
-
-exec_mpirun() {
-    command -v mpirun >/dev/null || abort "srun needs mpirun for the MPI program $_argument0; otherwise pass --mpi=none"
-    [ -z "$_label$_output$_error${_gpus_per_task#0}" ] ||
-        abort 'srun cannot use --label, %t or --gpus-per-task with an MPI program'
-
-    _hostfile=/orlop/run/hostfile-$_step
-    for _part in $_layout; do
-        read_part $_part
-        echo "$(host_of $_node) slots=$_count"
-    done >$_hostfile
-
-    # Open MPI 4 reads OMPI_MCA_*, and Open MPI 5 PRTE_MCA_*. It would otherwise call srun, which a step cannot.
-    for _name in ras plm ess; do export OMPI_MCA_$_name=^slurm PRTE_MCA_$_name=^slurm; done
-    export OMPI_MCA_plm_rsh_agent=/orlop/job/agent PRTE_MCA_plm_ssh_agent=/orlop/job/agent
-    export OMPI_MCA_orte_default_hostfile=$_hostfile PRTE_MCA_prte_default_hostfile=$_hostfile
-    export OMPI_MCA_hwloc_base_binding_policy=none PRTE_MCA_hwloc_default_binding_policy=none
-    # Open MPI warns if it finds no shell for the user.
-    [ -x "$SHELL" ] || export SHELL=/bin/sh
-
-    [ -z "$_exported" ] || abort 'srun needs --export=ALL for an MPI program'
-    mark forwarder
-    exec_program mpirun -n $_ntasks /bin/sh -c '
-        export SLURM_PROCID=${OMPI_COMM_WORLD_RANK:-$PMI_RANK} SLURM_LOCALID=${OMPI_COMM_WORLD_LOCAL_RANK:-$PMI_RANK}
-        exec "$@"' srun
-}
-
 # write_request NODE: writes the script that runs the tasks of one node. That node sets the variables that describe it.
 write_request() {
     unset HOSTNAME JOB_COMPLETION_INDEX SLURMD_NODENAME SLURM_TOPOLOGY_ADDR ORLOP_NODE_NAME
@@ -163,7 +125,7 @@ srun() {
     export_step
     [ $_ntasks -gt 1 ] && has_line_buffering || _is_buffered=
     redirect shared
-    if uses_mpi "$@"; then exec_mpirun; fi
+    if uses_mpi; then exec_mpirun; fi
 
     # A single task on this node needs no supervision.
     [ "${_layout%%:*}:$_ntasks$_label" = ' 0:1' ] || start_parts

@@ -80,6 +80,7 @@ supervise_tasks() {
 
 run_tasks() {
     cd "$_workdir" || abort "srun cannot enter $_workdir on $ORLOP_NODE_NAME; use a directory that the nodes share"
+    unset OLDPWD
 
     # Only the tasks react to a signal.
     trap : HUP INT TERM USR1 USR2

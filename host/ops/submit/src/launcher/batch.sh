@@ -90,8 +90,7 @@ trap 'fail "$(cat /orlop/run/error)"' USR2
 copy_output() {
     mkdir -p -- "$(dirname -- "$2")" && true >>"$2" || fail "cannot write to $2; check --output and --error"
     case $2 in /*) eval "_$1=\$2" ;; *) eval "_$1=\$PWD/\$2" ;; esac
-    # The output of an earlier attempt is kept.
-    [ $3 = 0 ] || [ $_restarts != 0 ] || true >"$2"
+    [ $3 = 0 ] || true >"$2"
 
     # BusyBox's tee does not report errors in writing, so cat writes the file.
     mkfifo /orlop/run/$1 /orlop/run/$1.copy || exit
@@ -118,7 +117,7 @@ start_script() {
         set -- bash "$@"
     else
         _options=
-        while [ "$1" != /orlop/job/script ]; do
+        while [ "$1" != /orlop/job/slurm_script ]; do
             case $1 in - | --) ;; *) _options="$_options $1" ;; esac
             shift
         done

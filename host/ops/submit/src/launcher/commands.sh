@@ -9,18 +9,18 @@ list_cpus() {
     [ $# != $SLURM_CPUS_ON_NODE ] || echo "$*" | tr ' ' ,
 }
 
-# provide_commands SETTINGS SCRIPT NAME...
+# provide_commands SETTINGS NAME...
 provide_commands() {
     # An interactive job runs the launcher for each session.
     if mkdir /orlop/run/bin /orlop/run/slots /orlop/run/roles 2>/dev/null; then
         echo 0 >/orlop/run/steps
-        printf '   %s\n' "Command=$2" "WorkDir=$PWD" ${_out:+"StdErr=${_err:-$_out}" "StdOut=$_out"} >/orlop/run/paths
+        printf '   %s\n' "WorkDir=$PWD" ${_out:+"StdErr=${_err:-$_out}" StdIn=/dev/null "StdOut=$_out"} >/orlop/run/paths
         echo "$1 _job_start=$(date +%s) _job_nodes=$SLURM_NNODES _job_hosts=$_hosts _job_tasks=$_tasks" \
             "_job_cpus=$SLURM_CPUS_ON_NODE _job_cpu_list=$(list_cpus) _job_node=$_node" \
             "_job_gpus=${SLURM_GPUS_ON_NODE:-0} _job_devices=${SLURM_GPUS_ON_NODE:+$CUDA_VISIBLE_DEVICES}" >/orlop/run/job
         (unset CUDA_VISIBLE_DEVICES PWD $(list_variables SLURM); export -p) >/orlop/run/pod-environment
     fi
-    shift 2
+    shift
 
     for _name; do ln -sf /orlop/job/commands /orlop/run/bin/$_name; done
     PATH=/orlop/run/bin:$PATH

@@ -38,7 +38,7 @@ handlers() {
             */bash | */dash | */sh)
                 if [ $1 = INT ] || catches $_process 26; then
                     _source=$_process/fd/255
-                    [ -f $_source ] || _source=/orlop/job/script
+                    [ -f $_source ] || _source=/orlop/job/slurm_script
                     grep -Eqi "trap.*($1| $2)" $_source || continue
                 fi
                 ;;

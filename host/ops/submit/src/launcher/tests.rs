@@ -73,6 +73,25 @@ fn an_interactive_shell_has_the_functions_of_a_script() {
 }
 
 #[test]
+fn srun_obeys_or_refuses_its_options_and_variables() {
+    let job = "_job_nodes=2 _job_gpu_type=t4 _job_step_gpus=4; abort() { echo refused; exit; }";
+    let options = include_str!("../commands/options.sh");
+
+    for (variables, arguments, expected) in [
+        ("", "--gres=gpu:t4:2 -o none", "/2//dev/null\n"),
+        ("", "--gres=gpu", "/1/\n"),
+        ("SLURM_JOB_NUM_NODES=1 SLURM_STDOUTMODE=a", "", "1/0/a\n"),
+        ("SLURM_JOB_NUM_NODES=1", "-N2", "2/0/\n"),
+        ("", "--gres=gpu:a100:1", "refused\n"),
+        ("SLURM_DISTRIBUTION=cyclic", "", "refused\n"),
+    ] {
+        let call =
+            format!("{variables}\nread_options {arguments} true; echo $_nnodes/$_gpus_per_node/$_output");
+        assert_eq!(run("sh", &format!("{job}\n{options}\n{call}")), expected, "{variables} {arguments}");
+    }
+}
+
+#[test]
 fn squeue_has_slurms_formats() {
     let job = r#"SLURM_JOB_ID=7 _job_start=1000
         date() { if [ $1 = +%s ]; then echo 1065; else command date "$@"; fi; }
