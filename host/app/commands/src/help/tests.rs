@@ -139,7 +139,9 @@ fn every_leaf_command_has_an_example_that_parses() {
         let calls: Vec<_> = calls.collect();
         assert!(!calls.is_empty() && calls.iter().all(|call| call.starts_with(name)), "{name}: {calls:?}");
         for call in calls {
-            let matches = command().try_get_matches_from(call.split_whitespace());
+            let line = call.split_whitespace().map(Into::into).collect();
+            let line = crate::queue::separate_arguments(&command(), line);
+            let matches = line.and_then(|line| command().try_get_matches_from(line));
             let args = matches.and_then(|matches| Args::from_arg_matches(&matches));
             assert!(args.is_ok(), "{call}: {}", args.unwrap_err());
         }
