@@ -45,14 +45,14 @@ echo '#!/usr/bin/env python3' >train.py
 ann PATH=$home/venv/bin:/missing CONDA_PREFIX=base SEED=7 "${submit[@]}" train.py
 prints '^venv base 7.$' cat out
 
-# What describes the login, the host or an enclosing job does not arrive.
+# What describes the login or the host does not arrive. As under Slurm, the options of an enclosing job do.
 echo 'echo "$SEED/$OMP_NUM_THREADS/$TMPDIR/$DISPLAY/$SLURM_NTASKS/$JAVA_HOME/$LOADEDMODULES/$RANK"' >show.sh
 login=(SEED=7 TMPDIR=/run/user/2001 DISPLAY=:0 JAVA_HOME=/missing LMOD_CMD=/missing LOADEDMODULES=gcc)
 login+=(PATH=/missing SLURM_NTASKS=9 SLURM_CPUS_PER_TASK=4 OMP_NUM_THREADS=4 RANK=8)
 ann "${login[@]}" "${submit[@]}" show.sh
-prints '^orlop: not inherited.*JAVA_HOME.*TMPDIR.7/4//tmp/////8.$' cat out
+prints '^orlop: not inherited.*JAVA_HOME.*TMPDIR.7/4//tmp//9///8.$' cat out
 ann "${login[@]}" ORLOP_LAUNCH=per-node "${submit[@]}" --export ALL,SEED=8,DISPLAY show.sh
-prints 'TMPDIR.8///tmp/:0////.$' cat out
+prints 'TMPDIR.8///tmp/:0/9///.$' cat out
 ann "${login[@]}" "${submit[@]}" --export RANK,UNSET show.sh
 prints '^///tmp/////8.$' cat out
 ann "${login[@]}" "${submit[@]}" --export NONE show.sh

@@ -11,8 +11,11 @@ use std::ffi::{OsStr, OsString};
 // In these lists, a `*` matches any ending.
 const LOGIN: &str = "HOME USER LOGNAME SHLVL PWD OLDPWD _ HOSTNAME DISPLAY XAUTHORITY KUBECONFIG KRB5CCNAME \
     SSH_* DBUS_* XDG_RUNTIME_DIR XDG_SESSION_*";
-/// The node or the launcher sets these, and the submitter's would describe an enclosing job.
-const JOB: &str = "SLURM* ORLOP_* KUBERNETES_* JOB_COMPLETION_INDEX LOCALDOMAIN \
+/// The node, the launcher or `srun` sets these. Like Slurm, a job inherits the other variables of an enclosing job.
+const JOB: &str = "SLURM_JOB_ID SLURM_JOBID SLURM_JOB_USER SLURM_JOB_UID SLURM_JOB_GID SLURM_JOB_NODELIST \
+    SLURM_NODELIST SLURM_NODEID SLURM_NODE_ALIASES SLURM_PROCID SLURM_LOCALID SLURM_GTIDS SLURM_TASK_PID SLURMD_* \
+    SLURM_TOPOLOGY_* SLURM_RESTART_COUNT SLURM_JOB_GPUS SLURM_GPUS_ON_NODE SLURM_STEP* \
+    ORLOP_* KUBERNETES_* JOB_COMPLETION_INDEX LOCALDOMAIN \
     CUDA_VISIBLE_DEVICES NVIDIA_VISIBLE_DEVICES ROCR_VISIBLE_DEVICES \
     BASH_FUNC_cd%% BASH_FUNC_pushd%% BASH_FUNC__orlop_* BASH_FUNC_command_not_found_handle%%";
 /// These describe a job with a `--launch` mode. Other jobs inherit them like any variable.
@@ -56,10 +59,17 @@ impl Plan {
                 "RANK" | "LOCAL_RANK" => is_in_launch || has_copies,
                 _ if is_in(DEFAULTS, name) => is_in_launch,
                 _ if is_in(LAUNCH, name) => is_in_launch || self.options.launch.is_some(),
+                "SLURM_ARRAY_TASK_ID" => self.options.array.is_some(),
                 "BASH_ENV" => value.as_encoded_bytes().starts_with(b"/orlop/"),
                 _ => is_in(LOGIN, name) || is_in(JOB, name) || own.contains_key(name),
             };
             if is_stale || self.exports.contains_key(name) {
+                continue;
+            }
+
+            // Slurm resets this one.
+            if name == "SLURM_CPUS_PER_TASK" {
+                text += &assignment(raw_name, "1".as_ref());
                 continue;
             }
 

@@ -40,8 +40,8 @@ submit srun.sh --wait
 prints 'uid 2001, sum 42, nodes m1 w1' cat srun.out
 
 # A step with one rank, and ranks behind a wrapper, which have the variables of tasks.
-echo 'from mpi4py import MPI; import os; print(MPI.COMM_WORLD.size, os.environ["SLURM_NODEID"])' >size.py
-submit --nodes 2 --output sizes.out --wait --wrap 'srun -n1 python size.py; srun env python size.py | sort'
+echo 'from mpi4py import MPI; import os; print(MPI.COMM_WORLD.size, os.environ["SLURM_NODEID"])' >size
+submit --nodes 2 --output sizes.out --wait --wrap 'srun -n1 python size; srun env python size | sort'
 prints '^1 0.2 0.2 1.$' cat sizes.out
 
 # A job with one of the node's CPUs can bind its rank to that one.

@@ -318,6 +318,12 @@ script b.sh 'greet() { echo hello; }; export -f greet' 'sbatch -n2 -W -o inner.o
 job -o b.out b.sh
 END
 
+same 'a job inherits the variables of the job that submitted it' <<'END'
+script next.sh '#SBATCH -o next.out' 'echo $SLURM_ARRAY_TASK_ID $SLURM_NTASKS $SLURM_CPUS_PER_TASK $SLURM_CPUS_ON_NODE $SLURM_JOB_NAME' \
+    'trap "echo signalled" USR1; scancel -b -s USR1 $SLURM_JOB_ID; sleep 2'
+job --array=7 --ntasks=1 -c2 -o /dev/null --wrap 'sbatch --wait next.sh'
+END
+
 same 'scancel signals the steps, the script or both' <<'END'
 script child.sh 'trap "echo $1 >>got" USR1; echo >>ready; until [ -e stop ]; do sleep 0.2 & wait; done'
 script a.sh 'trap "echo script >>got" USR1; bash child.sh child & srun bash child.sh task &' \

@@ -54,10 +54,10 @@ scancel() {
     _others= _has_own=
     for _job in $_jobs; do
         # As in Slurm, the ID of an array stands for all its tasks, although the last task has it too.
-        if [ $_job = "$SLURM_ARRAY_JOB_ID" ] || ! is_own_job $_job; then
+        if [ $_job = "$_job_array" ] || ! is_own_job $_job; then
             _others="$_others $_job"
         else
-            _has_own=1 _own=${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}${SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID}
+            _has_own=1 _own=${_job_array:-$_job_id}${_job_task:+_$_job_task}
         fi
     done
 
@@ -75,7 +75,7 @@ scancel() {
     [ -z "$_is_local" ] || signal_node $_target $_signal
 
     # The node stops a cancelled job a moment later. The script must not continue until then.
-    case $_signal:$_has_own:"$_jobs " in :1:* | ::*" ${SLURM_ARRAY_JOB_ID:-none} "*)
+    case $_signal:$_has_own:"$_jobs " in :1:* | ::*" ${_job_array:-none} "*)
         until [ -e /orlop/run/stopping ]; do sleep 0.2; done
         ;;
     esac
@@ -85,7 +85,7 @@ scancel() {
 # launcher is killed if the script uses up the grace period.
 requeue() {
     if [ -z "$_job_may_requeue" ] || [ -n "$_job_is_shell" ]; then
-        echo "Requested operation is presently disabled for job $SLURM_JOB_ID" >&2
+        echo "Requested operation is presently disabled for job $_job_id" >&2
         exit 1
     fi
 

@@ -1,4 +1,5 @@
 # Chooses what to do by the name under which this file runs. The launcher has written the job's settings.
+# They identify the job, because the script can have inherited the variables of the job that submitted it.
 
 # A signal can come from another pod before that.
 [ ! -e /orlop/run/job ] || . /orlop/run/job

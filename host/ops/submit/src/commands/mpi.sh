@@ -10,20 +10,19 @@ uses_mpi() {
     _index=0
     while [ $_index -lt $_arguments ]; do
         eval "_value=\$_argument$_index"
-        case $_value in
-            -*) ;;
-            *.py) grep -qs '^\(from\|import\) mpi4py' "$_value" && return ;;
-            *) is_mpi_program "$(command -v -- "$_value")" && return ;;
-        esac
+        is_mpi_program "$(command -v -- "$_value" || echo "$_value")" && return
         _index=$((_index + 1))
     done
     return 1
 }
 
-# is_mpi_program FILE: on some file systems, large data files are executable too.
+# is_mpi_program FILE: an argument can also be a large data file, of which this reads only the start.
 is_mpi_program() {
-    [ -f "$1" ] && [ -x "$1" ] || return 1
-    case $(head -c 4 "$1" | tr -d '\0') in ?ELF) grep -qsi mpi_init "$1" ;; *) return 1 ;; esac
+    [ -f "$1" ] && [ -r "$1" ] || return 1
+    case $(head -c 4 <"$1" | tr -d '\0') in
+        ?ELF) grep -qi mpi_init <"$1" ;;
+        *) head -c 1000000 <"$1" | grep -q '^\(from\|import\) mpi4py' ;;
+    esac
 }
 
 exec_mpirun() {

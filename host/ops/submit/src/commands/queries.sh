@@ -1,7 +1,7 @@
 # scontrol and squeue. They answer only about this job, in Slurm's formats.
 
 is_own_job() {
-    [ "$1" = "$SLURM_JOB_ID" ] || [ "$1" = "${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID" ]
+    [ "$1" = "$_job_id" ] || [ "$1" = "${_job_array}_$_job_task" ]
 }
 
 # Sets _used, _left and _limit in seconds, and _end. The last three are empty without a time limit.
@@ -42,8 +42,8 @@ show_details() {
 
 show_job() {
     read_times
-    _task=${SLURM_ARRAY_TASK_ID:+"ArrayJobId=$SLURM_ARRAY_JOB_ID ArrayTaskId=$SLURM_ARRAY_TASK_ID "}
-    printf '%s\n' "JobId=$SLURM_JOB_ID ${_task}JobName=$SLURM_JOB_NAME"
+    _task=${_job_task:+"ArrayJobId=$_job_array ArrayTaskId=$_job_task "}
+    printf '%s\n' "JobId=$_job_id ${_task}JobName=$SLURM_JOB_NAME"
     printf '   %s\n' "UserId=$SLURM_JOB_USER($(id -u)) GroupId=$(id -gn 2>/dev/null)($(id -g))" "JobState=RUNNING Reason=None" \
         "Requeue=${_job_may_requeue:-0} Restarts=${SLURM_RESTART_COUNT:-0} BatchFlag=$((1 - ${_job_is_shell:-0})) ExitCode=0:0" \
         "RunTime=$(duration $_used padded) TimeLimit=$(duration "$_limit" padded) TimeMin=N/A" \
@@ -98,8 +98,8 @@ add_column() {
         M | timeused) _title=TIME _value=$(duration $_used) ;;
         e | endtime) _title=END_TIME _value=$(timestamp "$_end" NONE) ;;
         S | starttime) _title=START_TIME _value=$(timestamp $_job_start) ;;
-        i) _title=JOBID _value=${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID}${SLURM_ARRAY_TASK_ID:+_$SLURM_ARRAY_TASK_ID} ;;
-        jobid) _title=JOBID _value=$SLURM_JOB_ID ;;
+        i) _title=JOBID _value=${_job_array:-$_job_id}${_job_task:+_$_job_task} ;;
+        jobid) _title=JOBID _value=$_job_id ;;
         j | name) _title=NAME _value=$SLURM_JOB_NAME ;;
         T | state) _title=STATE _value=RUNNING ;;
         *) refuse_query ;;

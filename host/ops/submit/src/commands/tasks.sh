@@ -10,12 +10,12 @@ expand() {
         _file=$_file${_rest%%\%*} _rest=${_rest#*%}
         case $_rest in
             t*) _file=$_file$SLURM_PROCID ;;
-            j*) _file=$_file$SLURM_JOB_ID ;;
-            J*) _file=$_file$SLURM_JOB_ID.$SLURM_STEP_ID ;;
+            j*) _file=$_file$_job_id ;;
+            J*) _file=$_file$_job_id.$SLURM_STEP_ID ;;
             s*) _file=$_file$SLURM_STEP_ID ;;
             x*) _file=$_file$SLURM_JOB_NAME ;;
-            A*) _file=$_file${SLURM_ARRAY_JOB_ID:-$SLURM_JOB_ID} ;;
-            a*) _file=$_file${SLURM_ARRAY_TASK_ID:-0} ;;
+            A*) _file=$_file${_job_array:-$_job_id} ;;
+            a*) _file=$_file${_job_task:-0} ;;
             *) abort "srun can expand only %t, %j, %J, %s, %x, %A and %a in $1" ;;
         esac
         _rest=${_rest#?}

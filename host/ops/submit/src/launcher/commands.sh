@@ -17,6 +17,7 @@ provide_commands() {
         printf '   %s\n' "WorkDir=$PWD" ${_out:+"StdErr=${_err:-$_out}" StdIn=/dev/null "StdOut=$_out"} >/orlop/run/paths
         echo "$1 _job_start=$(date +%s) _job_nodes=$SLURM_NNODES _job_hosts=$_hosts _job_tasks=$_tasks" \
             "_job_cpus=$SLURM_CPUS_ON_NODE _job_cpu_list=$(list_cpus) _job_node=$_node" \
+            "_job_id=$SLURM_JOB_ID _job_array=$SLURM_ARRAY_JOB_ID _job_task=$SLURM_ARRAY_TASK_ID" \
             "_job_gpus=${SLURM_GPUS_ON_NODE:-0} _job_devices=${SLURM_GPUS_ON_NODE:+$CUDA_VISIBLE_DEVICES}" >/orlop/run/job
         (unset CUDA_VISIBLE_DEVICES PWD $(list_variables SLURM); export -p) >/orlop/run/pod-environment
     fi

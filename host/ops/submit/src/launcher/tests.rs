@@ -93,7 +93,7 @@ fn srun_obeys_or_refuses_its_options_and_variables() {
 
 #[test]
 fn squeue_has_slurms_formats() {
-    let job = r#"SLURM_JOB_ID=7 _job_start=1000
+    let job = r#"_job_id=7 _job_start=1000
         date() { if [ $1 = +%s ]; then echo 1065; else command date "$@"; fi; }
         unanswered() { echo refused; exit; }"#;
     let queries = include_str!("../commands/queries.sh").replace("/orlop/time/end", "/dev/null");
