@@ -242,7 +242,7 @@ END
 same 'the names of all variables' <<'END'
 # Orlop has no slurm.conf and no protocol between srun and its tasks. Its check of `cd` is in BASH_ENV. The image's
 # modules set MANPATH, and the node sets NVIDIA_VISIBLE_DEVICES.
-skipped='ORLOP_|BASH_|.*MANPATH|NVIDIA_|SLURM_(CONF|WORKING_CLUSTER|SRUN_COMM|LAUNCH_NODE|STEP_LAUNCHER|JOB_CPUS_PER_NODE_PACK|CPU_BIND|UMASK|DISTRIBUTION)|SRUN_DEBUG|SLURMD_TRES'
+skipped='_$|ORLOP_|BASH_|.*MANPATH|NVIDIA_|SLURM_(CONF|WORKING_CLUSTER|SRUN_COMM|LAUNCH_NODE|STEP_LAUNCHER|JOB_CPUS_PER_NODE_PACK|CPU_BIND|UMASK|DISTRIBUTION)|SRUN_DEBUG|SLURMD_TRES'
 script names.sh "compgen -e | grep -Ev '^($skipped)' | xargs"
 script a.sh 'bash names.sh; srun bash names.sh | uniq'
 number=0

@@ -47,7 +47,7 @@ submit() {
 
 finish() {
     local outcome
-    until outcome=$(orlop queue explain -n ann "$1" -o json 2>/dev/null | grep -Po '"outcome": "\K\w+'); do sleep 0.5; done
+    until outcome=$(orlop queue explain -n ann "$1" -o json 2>/dev/null | grep -Po '"outcome": "\K\w+'); do sleep 1.5; done
     case $outcome in
         Succeeded) echo succeeded ;;
         TimedOut) echo 'timed out' ;;
