@@ -365,7 +365,7 @@ cancel "$running"
 finish "$running"
 END
 
-differs 'A long job fits on the only idle node, and an earlier job waits for the busy ones' <<'END'
+same 'a long job fits on the only idle node, and an earlier job waits for the busy ones' <<'END'
 running=$(submit -N2 -c2 -t 240 -o /dev/null --wrap 'touch began; sleep 250')
 until [ -e began ]; do sleep 0.2; done
 waiting=$(submit -N2 -c2 -t 240 -o /dev/null --wrap true)
