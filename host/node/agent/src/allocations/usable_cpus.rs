@@ -7,7 +7,7 @@ use orlop_container::cgroups::{Cgroups, Version};
 use std::collections::BTreeSet;
 use std::path::Path;
 
-/// Reads the CPUs anew each time, because an administrator can change them while the node runs.
+/// Reads the CPUs again each time, because an administrator can change them while the node runs.
 pub(crate) struct UsableCpus {
     cgroups: Option<Cgroups>,
     /// The cgroup that contains all pods.

@@ -20,7 +20,11 @@ fn limited(name: &str, cpus: &str) -> Value {
 }
 
 fn cpuset(c: &Cluster, name: &str) -> CpuSet {
-    c.runtime.config_of(&c.runtime.running(name)[0]).resources.cpuset_cpus.parse().unwrap_or_default()
+    let config = c.runtime.config_of(&c.runtime.running(name)[0]);
+    match config.resources.cpuset_cpus.as_str() {
+        "" => CpuSet::default(),
+        list => list.parse().unwrap(),
+    }
 }
 
 async fn start_confined(c: &Cluster, name: &str, spec: Value) -> CpuSet {
