@@ -30,7 +30,7 @@ fn job(name: &str, queue: &str, time_limit: &str) -> String {
 #[test]
 fn gangs_take_turns_are_reclaimed_and_are_charged_across_a_crash() -> Result<()> {
     let mut c = Cluster::start()?;
-    c.apply(&std::fs::read_to_string(repository().join("examples/batch/queues.yaml"))?)?;
+    c.apply(&std::fs::read_to_string(repository().join("docs/examples/batch/queues.yaml"))?)?;
     let gpus =
         r#"{"status": {"capacity": {"example.com/gpu": "3"}, "allocatable": {"example.com/gpu": "3"}}}"#;
     c.kubectl(&["patch", "node", "node-1", "--subresource=status", "--type=merge", "-p", gpus])?;

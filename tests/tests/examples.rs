@@ -1,4 +1,4 @@
-//! Each plugin in `examples/plugins` builds, passes its golden tests, and works in a cluster.
+//! Each plugin in `plugins/examples/rust-raw` builds, passes its golden tests, and works in a cluster.
 
 mod admission;
 mod scheduling;
@@ -31,7 +31,7 @@ fn works(arguments: &[&str]) -> Result<String> {
 /// Builds an example, and returns the path of its module. It shares its dependencies with the built-in plugins, so this
 /// takes seconds.
 fn built(name: &str) -> Result<PathBuf> {
-    let directory = format!("examples/plugins/{name}");
+    let directory = format!("plugins/examples/rust-raw/{name}");
     works(&["build", &directory])?;
     Ok(repository().canonicalize()?.join(directory).join(format!("target/orlop/{name}.wasm")))
 }
@@ -39,7 +39,7 @@ fn built(name: &str) -> Result<PathBuf> {
 /// Builds an example, and applies its `rbac.yaml` and its module.
 fn apply(c: &Cluster, name: &str, config: Option<&str>) -> Result<()> {
     let module = built(name)?;
-    let rbac = repository().join("examples/plugins").join(name).join("rbac.yaml");
+    let rbac = repository().join("plugins/examples/rust-raw").join(name).join("rbac.yaml");
     if rbac.is_file() {
         c.apply(&fs::read_to_string(rbac)?)?;
     }
@@ -60,7 +60,7 @@ fn apply(c: &Cluster, name: &str, config: Option<&str>) -> Result<()> {
 fn the_controllers_survive_faults() -> Result<()> {
     for name in ["copies", "website-controller"] {
         built(name)?;
-        let report = works(&["test", "--faults", &format!("examples/plugins/{name}")])?;
+        let report = works(&["test", "--faults", &format!("plugins/examples/rust-raw/{name}")])?;
         ensure!(!report.contains(", 0 faults injected"), "{name}: {report}");
     }
     Ok(())
@@ -69,17 +69,17 @@ fn the_controllers_survive_faults() -> Result<()> {
 #[test]
 fn every_example_builds_and_passes_its_golden_tests() -> Result<()> {
     let mut names = Vec::new();
-    for entry in fs::read_dir(repository().join("examples/plugins"))? {
+    for entry in fs::read_dir(repository().join("plugins/examples/rust-raw"))? {
         let entry = entry?;
         if entry.path().join("manifest.json").is_file() {
             names.push(entry.file_name().to_string_lossy().into_owned());
         }
     }
     ensure!(names.len() >= 6, "there are only {names:?}");
-    let readme = fs::read_to_string(repository().join("examples/plugins/README.md"))?;
+    let readme = fs::read_to_string(repository().join("plugins/examples/rust-raw/README.md"))?;
     for name in names {
         built(&name)?;
-        let said = works(&["test", &format!("examples/plugins/{name}")])?;
+        let said = works(&["test", &format!("plugins/examples/rust-raw/{name}")])?;
         ensure!(said.contains("passed, 0 failed"), "{name}: {said}");
         ensure!(readme.contains(&format!("[{name}]({name})")), "README.md does not tell of {name}");
     }

@@ -13,7 +13,7 @@ fn node_load_and_rebalancer_pass_their_golden_tests() -> Result<()> {
         let mut command = Command::new(binary()?);
         command
             .args(["plugin", "test"])
-            .arg(repository().join("plugins/scheduler/src").join(name.replace('-', "_")));
+            .arg(repository().join("plugins/builtin/scheduler/src").join(name.replace('-', "_")));
         let out = capture(command.arg("--module").arg(modules.join(format!("{name}.wasm"))))?;
         ensure!(out.success && out.stdout.contains("passed, 0 failed"), "{name}: {out:?}");
     }

@@ -21,7 +21,7 @@ impl Scenario {
     }
 
     fn example(name: &str) -> Result<Self> {
-        Self::new(&fs::read_to_string(repository().join("examples/scenarios").join(name))?)
+        Self::new(&fs::read_to_string(repository().join("docs/examples/scenarios").join(name))?)
     }
 
     fn try_run(&self, line: &str) -> Result<Output> {
@@ -197,7 +197,7 @@ workloads:
 
 #[test]
 fn the_same_seed_gives_the_same_bytes_with_any_number_of_threads() -> Result<()> {
-    let text = fs::read_to_string(repository().join("examples/scenarios/gpu-lab.yaml"))?;
+    let text = fs::read_to_string(repository().join("docs/examples/scenarios/gpu-lab.yaml"))?;
     let scenario =
         Scenario::new(&text.replace("duration: 7d", "duration: 12h").replace("count: 6", "count: 2"))?;
     let outputs = |line: &str| {
@@ -275,7 +275,7 @@ fn a_plugin_that_crashes_stops_the_simulation() -> Result<()> {
 #[test]
 fn gpu_packing_passes_its_golden_tests() -> Result<()> {
     let mut command = Command::new(binary()?);
-    command.args(["plugin", "test"]).arg(repository().join("plugins/scheduler/src/gpu_packing"));
+    command.args(["plugin", "test"]).arg(repository().join("plugins/builtin/scheduler/src/gpu_packing"));
     let out = capture(
         command.arg("--module").arg(artifact("ORLOP_PLUGINS", "orlop/plugins")?.join("gpu-packing.wasm")),
     )?;
@@ -327,7 +327,7 @@ fn gpu_packing_never_overcommits_a_device_and_beats_best_fit() -> Result<()> {
 
 #[test]
 fn node_load_reduces_overload_in_its_example() -> Result<()> {
-    let text = fs::read_to_string(repository().join("examples/scenarios/uneven-load.yaml"))?;
+    let text = fs::read_to_string(repository().join("docs/examples/scenarios/uneven-load.yaml"))?;
     let [baseline, node_load] = Scenario::new(&text.replace("duration: 2d", "duration: 12h"))?.runs("")?;
     ensure!(
         number(&node_load, "/overloaded") < number(&baseline, "/overloaded") * 0.8,

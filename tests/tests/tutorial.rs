@@ -204,8 +204,8 @@ fn every_tutorial_is_tested_and_quotes_are_in_an_example() -> Result<()> {
     let known: BTreeSet<String> = TUTORIALS.iter().map(|name| format!("{name}.md")).collect();
     ensure!(there == known, "in {DIRECTORY} there are {there:?}, tested are {known:?}");
     let mut sources = Vec::new();
-    let examples = |group: &str| fs::read_dir(repository().join("examples").join(group));
-    for example in examples("plugins")?.chain(examples("handlers")?) {
+    let examples = |group: &str| fs::read_dir(repository().join("plugins/examples").join(group));
+    for example in examples("rust-raw")?.chain(examples("handlers")?) {
         let directory = example?.path();
         for part in [directory.clone(), directory.join("src"), directory.join("tests")] {
             for file in fs::read_dir(part).into_iter().flatten() {

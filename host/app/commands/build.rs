@@ -1,11 +1,12 @@
-//! Embeds the plugins in `catalog/` and their golden tests as text.
+//! Embeds the plugins in `plugins/catalog` and their golden tests as text.
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let catalog = Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("../../../catalog").canonicalize()?;
+    let catalog =
+        Path::new(&env::var("CARGO_MANIFEST_DIR")?).join("../../../plugins/catalog").canonicalize()?;
     println!("cargo::rerun-if-changed={}", catalog.display());
 
     let mut entries = String::new();

@@ -18,12 +18,12 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let kinds = ["scheduler", "controller", "admission", "cloud", "planner", "extensions", "handler"]
         .map(|kind| (wit.join(kind), format!("{kind}/")));
     table(&mut out, "WIT", &kinds)?;
-    table(&mut out, "EXAMPLES", &examples(&here.join("../../../examples"))?)?;
-    table(&mut out, "REPLACED_EXAMPLES", &replaced_examples(&here.join("../../../catalog")))?;
+    table(&mut out, "EXAMPLES", &examples(&here.join("../../../plugins/examples"))?)?;
+    table(&mut out, "REPLACED_EXAMPLES", &replaced_examples(&here.join("../../../plugins/catalog")))?;
     let made = PathBuf::from(env::var("OUT_DIR")?);
     table(&mut out, "SDK", &sdk(&here.join("../../.."), &made.join("sdk"))?)?;
     fs::write(made.join("embedded.rs"), out)?;
-    fs::write(made.join("sdks.rs"), interpreted_sdks(&here.join("../../../sdk"))?)?;
+    fs::write(made.join("sdks.rs"), interpreted_sdks(&here.join("../../../plugins/sdk"))?)?;
     let adapter = here.join("src/golang/adapter.wat");
     println!("cargo::rerun-if-changed={}", adapter.display());
     fs::write(made.join("golang-adapter.wasm"), wat::parse_file(adapter)?)?;
@@ -40,7 +40,7 @@ fn interpreted_sdks(all: &Path) -> Result<String, Box<dyn std::error::Error>> {
     Ok(out)
 }
 
-/// Lists the files of the projects `examples/GROUP/NAME`.
+/// Lists the files of the projects `plugins/examples/GROUP/NAME`.
 fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let mut parts = Vec::new();
     for group in entries(all)?.iter().filter(|group| group.is_dir()) {
@@ -95,9 +95,11 @@ fn sdk(root: &Path, made: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     let workspace = fs::read_to_string(root.join("Cargo.toml"))?;
     println!("cargo::rerun-if-changed={}", root.join("Cargo.toml").display());
     let mut directories = vec![(made.to_owned(), String::new())];
-    for (from, to) in
-        [("plugins/sdk", ""), ("host/api/machinery", "apimachinery/"), ("plugins/handlers", "handlers/")]
-    {
+    for (from, to) in [
+        ("plugins/sdk/rust-raw", ""),
+        ("host/shared/machinery", "apimachinery/"),
+        ("plugins/sdk/rust", "handlers/"),
+    ] {
         println!("cargo::rerun-if-changed={}", root.join(from).display());
         let manifest = fs::read_to_string(root.join(from).join("Cargo.toml"))?
             .replace("[lints]\nworkspace = true\n\n", "");
@@ -106,8 +108,8 @@ fn sdk(root: &Path, made: &Path) -> io::Result<Vec<(PathBuf, String)>> {
             let inherited = key.and_then(|key| workspace.lines().find(|line| line.starts_with(&key)));
             inherited
                 .unwrap_or(line)
-                .replace("host/api/machinery", "apimachinery")
-                .replace("plugins/sdk", "..")
+                .replace("host/shared/machinery", "apimachinery")
+                .replace("plugins/sdk/rust-raw", "..")
                 + "\n"
         });
         fs::create_dir_all(made.join(to))?;

@@ -1,6 +1,6 @@
 //! The SDK's bindings, which are written once per change of an interface and not once per build.
 //!
-//! `tools/bindings` makes them; beside them lies a digest of the interfaces that they were made of.
+//! `host/tools/bindings` makes them; beside them lies a digest of the interfaces that they were made of.
 
 use crate::shell::{cargo, root, run, step, target};
 use anyhow::{Context, Result, ensure};
@@ -9,7 +9,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 fn sdk() -> PathBuf {
-    root().join("plugins/sdk/src")
+    root().join("plugins/sdk/rust-raw/src")
 }
 
 fn noted() -> PathBuf {
@@ -20,7 +20,7 @@ fn noted() -> PathBuf {
 pub(crate) fn write() -> Result<()> {
     step("writing the SDK's bindings");
     let mut command = cargo();
-    command.args(["run", "--manifest-path", "tools/bindings/Cargo.toml", "--target-dir"]);
+    command.args(["run", "--manifest-path", "host/tools/bindings/Cargo.toml", "--target-dir"]);
     run(command
         .arg(target().join("bindings"))
         .arg("--")

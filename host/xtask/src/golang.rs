@@ -30,7 +30,7 @@ pub(crate) fn fix() -> Result<()> {
 }
 
 fn sdk() -> PathBuf {
-    root().join("sdk/go")
+    root().join("plugins/sdk/go")
 }
 
 fn sources() -> Result<Vec<PathBuf>> {

@@ -17,7 +17,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Each interpreter, and its directory in `sdk/`.
+/// Each interpreter, and its directory in `plugins/sdk`.
 const ALL: [(&str, &str); 2] = [("javascript", "typescript"), ("python", "python")];
 /// The directories of an SDK that its build script reads.
 const INPUTS: [&str; 2] = ["orlop", "toolchain/interpreter"];
@@ -34,7 +34,7 @@ impl Interpreters {
         let interpreters =
             Self { directory: std::path::absolute(artifacts::directory().join("interpreters"))? };
         for (name, sdk) in ALL {
-            interpreters.build_one(name, &root().join("sdk").join(sdk))?;
+            interpreters.build_one(name, &root().join("plugins/sdk").join(sdk))?;
         }
         Ok(interpreters)
     }

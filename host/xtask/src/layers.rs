@@ -2,24 +2,24 @@
 
 /// The crates by directory, lowest layer first. A crate may depend only on crates of lower layers.
 const LAYERS: &[&[&str]] = &[
-    &["host/api/machinery", "host/node/netfilter"],
+    &["host/shared/machinery", "host/node/netfilter"],
     &[
         "host/lib/config-schema",
-        "host/lib/cron",
+        "host/shared/cron",
         "host/lib/durable",
-        "host/lib/job-conditions",
-        "host/lib/pod-security",
+        "host/shared/job-conditions",
+        "host/shared/pod-security",
         "host/lib/polling",
         "host/lib/preflight",
         "host/lib/quota",
         "host/lib/serving",
         "host/lib/telemetry",
         "host/lib/tunnel",
-        "host/lib/yaml",
+        "host/shared/yaml",
     ],
     &[
         "host/api/batch",
-        "host/api/cel",
+        "host/shared/cel",
         "host/api/queries",
         "host/api/retention",
         "host/lib/grpc",
@@ -27,7 +27,7 @@ const LAYERS: &[&[&str]] = &[
         "host/lib/record",
         "host/lib/spdy",
     ],
-    &["host/api/devices", "host/api/responses", "host/trust/pki"],
+    &["host/shared/devices", "host/api/responses", "host/trust/pki"],
     &["host/api/client", "host/api/registry", "host/storage/store", "runtime/container", "runtime/plugin"],
     &["host/api/cacher", "host/app/kubeconfig", "host/ops/submit"],
     &["host/api/auth"],
@@ -82,9 +82,9 @@ const GROUPS: &[(&str, &[&str])] = &[
 ];
 
 /// Pure types and rules, which every group and every plugin may use.
-const MACHINERY: &str = "host/api/machinery";
+const MACHINERY: &str = "host/shared/machinery";
 /// The pure rules of device allocation, which plugins may use too.
-const DEVICES: &str = "host/api/devices";
+const DEVICES: &str = "host/shared/devices";
 
 /// Reports a crate of `host/` that has no layer, because its dependencies could not be checked.
 pub(crate) fn unlisted(directory: &str) -> Option<String> {
@@ -124,11 +124,11 @@ mod tests {
     #[test]
     fn dependencies_point_down() {
         assert_eq!(violation("host/api/server", "host/api/rest"), None);
-        assert_eq!(violation("plugins/sdk", MACHINERY), None);
+        assert_eq!(violation("plugins/sdk/rust-raw", MACHINERY), None);
         assert!(violation("host/api/auth", "host/api/rest").is_some());
         assert!(violation("host/node/dns", "host/node/proxy").is_some());
         assert!(violation("host/node/agent", "host/storage/store").is_some());
-        assert!(violation("plugins/sdk", "host/api/client").is_some());
+        assert!(violation("plugins/sdk/rust-raw", "host/api/client").is_some());
     }
 
     #[test]

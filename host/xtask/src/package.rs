@@ -1,5 +1,5 @@
 //! `package`: assembles one file tree, and packs it as a Debian package, an RPM and a tarball. Its static files are in
-//! `packaging/`. The same binary, commit and tools give the same bytes.
+//! `host/packaging`. The same binary, commit and tools give the same bytes.
 
 use crate::architecture::Architecture;
 use crate::artifacts;
@@ -219,10 +219,10 @@ fn gather(arch: Architecture, tree: &Path) -> Result<()> {
         write(&tree.join(format!("lib/systemd/system/orlop-{role}.service")), &unit)?;
     }
     for (from, to) in [
-        ("packaging/install.sh", "install.sh"),
-        ("packaging/orlop-supervisor.service", "lib/systemd/system/orlop-supervisor.service"),
-        ("packaging/orlop.env", "share/orlop/orlop.env"),
-        ("packaging/remove.sh", "share/orlop/remove.sh"),
+        ("host/packaging/install.sh", "install.sh"),
+        ("host/packaging/orlop-supervisor.service", "lib/systemd/system/orlop-supervisor.service"),
+        ("host/packaging/orlop.env", "share/orlop/orlop.env"),
+        ("host/packaging/remove.sh", "share/orlop/remove.sh"),
     ] {
         copy(&root().join(from), &tree.join(to))?;
     }
@@ -272,7 +272,7 @@ fn debian(packing: &Packing, tree: &Path, deb: &Path) -> Result<PathBuf> {
     let Packing { arch, level, epoch, out, .. } = packing;
     let libc = packing.required_libc()?;
 
-    copy(&root().join("packaging/debian"), &deb.join("DEBIAN"))?;
+    copy(&root().join("host/packaging/debian"), &deb.join("DEBIAN"))?;
     copy(&tree.join("share/orlop/orlop.env"), &deb.join("etc/orlop/orlop.env"))?;
     fs::create_dir(deb.join("etc/orlop/policies"))?;
     fs::remove_file(tree.join("install.sh"))?;
@@ -335,8 +335,8 @@ fn newest_libc(text: &str) -> Option<String> {
 }
 
 fn template(name: &str) -> Result<String> {
-    fs::read_to_string(root().join("packaging").join(name))
-        .with_context(|| format!("cannot read packaging/{name}"))
+    fs::read_to_string(root().join("host/packaging").join(name))
+        .with_context(|| format!("cannot read host/packaging/{name}"))
 }
 
 pub(crate) fn write(file: &Path, text: &str) -> Result<()> {

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 /// The cargo argument that selects the workspace.
-pub(crate) const WORKSPACE: &str = "--manifest-path=plugins/rego/Cargo.toml";
+pub(crate) const WORKSPACE: &str = "--manifest-path=plugins/interpreters/rego/Cargo.toml";
 
 /// Writes `rego.wasm` for the tests, and `rego.zst` for the binary.
 pub(crate) fn build() -> Result<()> {

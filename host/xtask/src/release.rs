@@ -32,18 +32,18 @@ const TOOLS: [(&str, &str); 5] = [
 
 /// The directories that the packages or the binary contain with all their files.
 const SHIPPED_DIRECTORIES: [&str; 13] = [
-    "catalog",
     "docs",
-    "host/api/machinery/src",
+    "host/shared/machinery/src",
     "host/ops/plugin-tools/templates",
-    "packaging/debian",
-    "packaging/helm",
-    "plugins/handlers/src",
-    "plugins/sdk/src",
+    "host/packaging/debian",
+    "host/packaging/helm",
+    "plugins/catalog",
+    "plugins/sdk/rust/src",
+    "plugins/sdk/rust-raw/src",
     "policies",
-    "sdk/go",
-    "sdk/python",
-    "sdk/typescript",
+    "plugins/sdk/go",
+    "plugins/sdk/python",
+    "plugins/sdk/typescript",
     "wit",
 ];
 

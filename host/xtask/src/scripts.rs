@@ -1,6 +1,6 @@
 //! Formats, lints and type-checks the Python and TypeScript of the SDKs, the templates, the catalog and the examples.
 //!
-//! The tools' versions and settings are in `sdk/`.
+//! The tools' versions and settings are in `plugins/sdk`.
 
 use crate::shell::{git, output, root, run, step, target};
 use crate::{prerequisites, tools};
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 const DIRECTORIES: [&str; 5] =
-    ["sdk", "tests/versus", "host/ops/plugin-tools/templates", "catalog", "examples"];
+    ["plugins/sdk", "tests/versus", "host/ops/plugin-tools/templates", "plugins/catalog", "plugins/examples"];
 const PYTHON: &[&str] = &["py"];
 const TYPESCRIPT: &[&str] = &["ts", "js", "mjs"];
 
@@ -22,7 +22,7 @@ pub(crate) fn check() -> Result<()> {
     run(prettier()?.arg("--check"))?;
     run(&mut node_tool("tsc"))?;
 
-    run(mypy(&root().join("catalog")).arg("."))?;
+    run(mypy(&root().join("plugins/catalog")).arg("."))?;
 
     // Each project has a module named `plugin`, so they cannot be checked together.
     run(mypy(&sdk()).args(["python", "conformance"]))?;
@@ -41,7 +41,7 @@ pub(crate) fn fix() -> Result<()> {
 }
 
 fn sdk() -> PathBuf {
-    root().join("sdk")
+    root().join("plugins/sdk")
 }
 
 fn python_tools() -> PathBuf {

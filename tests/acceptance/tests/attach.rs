@@ -22,8 +22,8 @@ fn example(name: &str) -> Result<String> {
     }
 
     let root = repository().canonicalize()?;
-    let handler = root.join("examples/handlers").join(name);
-    let project = if handler.exists() { handler } else { root.join("examples/plugins").join(name) };
+    let handler = root.join("plugins/examples/handlers").join(name);
+    let project = if handler.exists() { handler } else { root.join("plugins/examples/rust-raw").join(name) };
     succeed(Command::new(binary()?).args(["plugin", "build"]).arg(&project).current_dir(root))?;
     Ok(format!("{}/target/orlop/{name}.wasm", project.display()))
 }

@@ -1,4 +1,4 @@
-//! The plugins in `examples/handlers` and the catalog's `reloader` on three masters, with PowerDNS, Pebble,
+//! The plugins in `plugins/examples/handlers` and the catalog's `reloader` on three masters, with PowerDNS, Pebble,
 //! docker-registry and cosign. The checks are shell scripts, because they are the commands that a user would type.
 
 use anyhow::{Context, Result, ensure};

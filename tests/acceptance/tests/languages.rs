@@ -42,7 +42,7 @@ fn built(directory: &Path, name: &str, tools: Option<&Toolchain>) -> Result<Path
 
 /// The directory of the examples.
 fn examples() -> Result<PathBuf> {
-    Ok(repository().canonicalize()?.join("examples/languages"))
+    Ok(repository().canonicalize()?.join("plugins/examples/languages"))
 }
 
 /// Creates a directory from a template and returns its name.

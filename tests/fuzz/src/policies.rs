@@ -1,9 +1,9 @@
 //! The objects and annotations in the files of a Rego plugin, which the build and the interpreter both read.
 
-#[path = "../../../plugins/rego/src/program.rs"]
+#[path = "../../../plugins/interpreters/rego/src/program.rs"]
 #[expect(dead_code, reason = "only the parsers are fuzzed")]
 mod program;
-#[path = "../../../plugins/rego/src/source.rs"]
+#[path = "../../../plugins/interpreters/rego/src/source.rs"]
 #[expect(dead_code, reason = "only the parsers are fuzzed")]
 mod source;
 

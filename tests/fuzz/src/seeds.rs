@@ -19,7 +19,7 @@ fn repository() -> PathBuf {
 pub fn manifests() -> Result<Vec<Vec<u8>>> {
     let mut manifests = Vec::new();
     for kind in ["scheduler", "controllers", "admission", "clouds", "planners"] {
-        for plugin in fs::read_dir(repository().join("plugins").join(kind))? {
+        for plugin in fs::read_dir(repository().join("plugins/builtin").join(kind))? {
             let file = plugin?.path().join("manifest.json");
             if file.exists() {
                 manifests.push(fs::read(&file).with_context(|| file.display().to_string())?);

@@ -18,7 +18,7 @@ pub fn seeds() -> Result<Vec<Vec<u8>>> {
         include_bytes!("../../../host/ops/simulator/testdata/jobs.swf.xz"),
         include_bytes!("../../../host/ops/simulator/testdata/sacct.txt"),
         include_bytes!("../../../host/ops/simulator/testdata/format-1/history.json"),
-        include_bytes!("../../../examples/scenarios/gpu-lab.yaml"),
+        include_bytes!("../../../docs/examples/scenarios/gpu-lab.yaml"),
     ];
     Ok(files.map(<[u8]>::to_vec).into())
 }

@@ -19,7 +19,10 @@ fn make<P: BatchPlugin + Send>(args: &[u8]) -> Result<Box<dyn BatchPlugin + Send
 
 macro_rules! builtin {
     ($directory:literal, $plugin:ty) => {
-        (include_str!(concat!("../../../plugins/", $directory, "/manifest.json")), make::<$plugin> as Make)
+        (
+            include_str!(concat!("../../../plugins/builtin/", $directory, "/manifest.json")),
+            make::<$plugin> as Make,
+        )
     };
 }
 

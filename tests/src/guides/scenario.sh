@@ -146,7 +146,7 @@ main() {
     mkdir -p base/etc base/usr bin plugin-cache work/docs
     install -d -m 700 "$PLUGIN_CACHE"
     cp -r "$REPOSITORY/docs/examples" work/docs
-    cp -r "$REPOSITORY/examples/prometheus" "$REPOSITORY/examples/batch" work
+    cp -r "$REPOSITORY/docs/examples/prometheus" "$REPOSITORY/docs/examples/batch" work
     cp "$IMAGE" work/busybox.tar
     printf '#!/bin/sh\nexec env %s %s "$@"\n' "$KUBECTL_SETTINGS" "$(command -v kubectl)" >bin/kubectl
     chmod +x bin/kubectl

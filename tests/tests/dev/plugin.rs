@@ -110,7 +110,10 @@ fn plugins_follow_their_sources() -> Result<()> {
     ensure!(!admits_pods(&c)?, "the last revision does not run");
 
     // Back to the first code, together with a CRD that the running revision denies.
-    fs::copy(repository().join("examples/plugins/website-controller/crd.yaml"), project.file("crd.yaml"))?;
+    fs::copy(
+        repository().join("plugins/examples/rust-raw/website-controller/crd.yaml"),
+        project.file("crd.yaml"),
+    )?;
     project.save(&policy("Gate", ALLOW))?;
     wait_for_output(&c, "applied crd.yaml")?;
     ensure!(admits_pods(&c)?);

@@ -28,7 +28,9 @@ fn shows(c: &Cluster, page: &str) -> Result<()> {
 #[test]
 fn a_website_becomes_a_page_that_is_served() -> Result<()> {
     let c = Cluster::start()?;
-    c.apply(&fs::read_to_string(repository().join("examples/plugins/website-controller/crd.yaml"))?)?;
+    c.apply(&fs::read_to_string(
+        repository().join("plugins/examples/rust-raw/website-controller/crd.yaml"),
+    )?)?;
     wait_for_crds(|args| c.kubectl(args))?;
     apply(&c, "website-controller", None)?;
     let refused = c.try_apply(&website("hello", 11))?;

@@ -93,7 +93,7 @@ fn the_rust_guide_passes() -> Result<()> {
 fn test_built_in(input: &Path) -> Result<String> {
     let name = input.file_stem().context("the input has no name")?;
     let directory = name.to_string_lossy().replace('-', "_");
-    let source = repository().join("plugins/controllers/src").join(directory).join("manifest.json");
+    let source = repository().join("plugins/builtin/controllers/src").join(directory).join("manifest.json");
     let mut manifest: Value = serde_json::from_slice(&fs::read(source)?)?;
     manifest["controller"].as_object_mut().context("not a controller")?.remove("serviceAccount");
 

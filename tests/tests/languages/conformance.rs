@@ -1,4 +1,4 @@
-//! Runs `sdk/conformance` with each SDK, as an author would: `orlop plugin new`, `build` and `test`.
+//! Runs `plugins/sdk/conformance` with each SDK, as an author would: `orlop plugin new`, `build` and `test`.
 
 use super::KINDS;
 use anyhow::{Context, Result, ensure};
@@ -30,7 +30,7 @@ fn new(language: &str, kind: &str) -> Result<Project> {
 
 /// Copies the contents of a directory of the suite into a project.
 fn add(project: &Project, part: &str) -> Result<()> {
-    let from = repository().join("sdk/conformance").join(part).join(".");
+    let from = repository().join("plugins/sdk/conformance").join(part).join(".");
     succeed(Command::new("cp").arg("-RL").arg(from).arg(project.dir())).map(drop)
 }
 

@@ -1,4 +1,4 @@
-//! A real Prometheus with the files in `examples/prometheus`, and the built-in history.
+//! A real Prometheus with the files in `docs/examples/prometheus`, and the built-in history.
 
 use crate::telemetry::pod;
 use anyhow::{Context, Result, ensure};
@@ -39,7 +39,7 @@ const ASKED: [&str; 22] = [
 ];
 
 fn prometheus(c: &Cluster) -> Result<Running> {
-    let (examples, directory) = (repository().join("examples/prometheus"), c.dir().join("prometheus"));
+    let (examples, directory) = (repository().join("docs/examples/prometheus"), c.dir().join("prometheus"));
     fs::create_dir(&directory)?;
     c.apply(&fs::read_to_string(examples.join("access.yaml"))?)?;
     for (file, key) in [("token", "{.data.token}"), ("ca.crt", r"{.data.ca\.crt}")] {

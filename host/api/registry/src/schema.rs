@@ -1,4 +1,4 @@
-//! The schemas of the built-in types, from the data files that `tools/schemagen` writes.
+//! The schemas of the built-in types, from the data files that `host/tools/schemagen` writes.
 
 use orlop_apimachinery::schema::{LoadError, SchemaSet};
 use std::sync::LazyLock;
@@ -16,7 +16,7 @@ const STRUCTURE: &[&str] = data!("schema":
     "discovery_v1" "events_v1" "flowcontrol_v1" "meta_v1" "metrics_v1beta1" "networking_v1" "node_v1" "orlop.dev_v1" "policy_v1" "rbac_v1"
     "resource_v1" "scheduling_v1" "scheduling_v1alpha2" "scheduling_v1beta1" "storage_v1");
 
-/// Descriptions of types and fields, one file per group and version. `tools/schemagen` documents the format.
+/// Descriptions of types and fields, one file per group and version. `host/tools/schemagen` documents the format.
 pub const DOCS: &[&str] = data!("docs":
     "admissionregistration_v1" "apiextensions_v1" "apiregistration_v1" "apps_v1" "authentication_v1"
     "authorization_v1" "autoscaling_v1" "autoscaling_v2" "batch_v1" "certificates_v1" "coordination_v1" "core_v1"

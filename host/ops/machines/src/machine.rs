@@ -10,8 +10,8 @@ use sha2::{Digest, Sha256};
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-const LIBRARY: &str = concat!(include_str!("../../../../packaging/remove.sh"), include_str!("machine.sh"));
-const UNIT: &str = include_str!("../../../../packaging/orlop.service");
+const LIBRARY: &str = concat!(include_str!("../../../packaging/remove.sh"), include_str!("machine.sh"));
+const UNIT: &str = include_str!("../../../packaging/orlop.service");
 const KEEP: &str = include_str!("keep.sh");
 
 /// What a data directory contains.

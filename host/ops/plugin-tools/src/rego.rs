@@ -1,6 +1,6 @@
 //! Rego plugins: Rego files, Gatekeeper's ConstraintTemplates and Constraints, and the test suites of its tool gator.
 //!
-//! This module validates the files, and adds the program of the interpreter in `plugins/rego` to them. Only that
+//! This module validates the files, and adds the program of the interpreter in `plugins/interpreters/rego` to them. Only that
 //! interpreter parses and evaluates Rego, in the sandbox.
 
 mod annotation;
@@ -8,11 +8,11 @@ mod constraint;
 mod files;
 mod generated;
 mod policies;
-#[path = "../../../../plugins/rego/src/program.rs"]
+#[path = "../../../../plugins/interpreters/rego/src/program.rs"]
 mod program;
 mod resources;
 mod schema;
-#[path = "../../../../plugins/rego/src/source.rs"]
+#[path = "../../../../plugins/interpreters/rego/src/source.rs"]
 mod source;
 pub mod suite;
 mod template;

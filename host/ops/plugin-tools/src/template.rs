@@ -285,10 +285,11 @@ impl New {
             ("{{kind}}", kind.to_owned()),
         ];
         if language.starts_with("rust") {
-            let sdk = self.sdk.as_deref().unwrap_or(Path::new("sdk"));
+            let (sdk, handlers) = match &self.sdk {
+                Some(all) => (all.join("rust-raw"), all.join("rust")),
+                None => ("sdk".into(), "sdk/handlers".into()),
+            };
             words.push(("{{sdk}}", sdk.to_string_lossy().into_owned()));
-            let handlers =
-                if self.sdk.is_some() { sdk.with_file_name("handlers") } else { sdk.join("handlers") };
             words.push(("{{handlers}}", handlers.to_string_lossy().into_owned()));
         }
         let fill = |text: &str| words.iter().fold(text.to_owned(), |t, (from, to)| t.replace(from, to));
@@ -378,7 +379,7 @@ fn camel(name: &str) -> String {
 #[must_use]
 pub fn find_sdk(from: &Path) -> Option<PathBuf> {
     let candidates = from.ancestors().map(|dir| dir.join("plugins/sdk"));
-    candidates.into_iter().find(|sdk| sdk.join("Cargo.toml").is_file())
+    candidates.into_iter().find(|sdk| sdk.join("rust-raw/Cargo.toml").is_file())
 }
 
 #[cfg(test)]

@@ -6,7 +6,7 @@ use anyhow::{Context, Result, ensure};
 use std::fs;
 use std::path::Path;
 
-const MANIFEST: &str = "packaging/helm/orlop/Chart.yaml";
+const MANIFEST: &str = "host/packaging/helm/orlop/Chart.yaml";
 
 /// The chart's `appVersion` is the tag of its image, so it must be this release's.
 pub(super) fn check_version() -> Result<()> {
@@ -22,7 +22,7 @@ pub(super) fn check_version() -> Result<()> {
 /// The archive is the same for every architecture.
 pub(super) fn write_archive(packing: &Packing, out: &Path) -> Result<()> {
     let mut tar = packing.tar(&out.join(format!("orlop-{VERSION}.tgz")));
-    run(tar.args(["-I", "gzip -n9", "--mode", MODE, "orlop"]).current_dir(root().join("packaging/helm")))
+    run(tar.args(["-I", "gzip -n9", "--mode", MODE, "orlop"]).current_dir(root().join("host/packaging/helm")))
 }
 
 #[cfg(test)]

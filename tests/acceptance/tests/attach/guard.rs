@@ -140,7 +140,7 @@ fn check_delegation(c: &Cluster) -> Result<()> {
         &[("orlop.dev", "plugins", "get,patch"), ("orlop.dev", "pluginchunks", "get,create,patch")],
     )?;
     grant(c, "team", "shop", &[("", "secrets,events", "*"), ("secrets.example.org", "*", "*")])?;
-    c.apply(&std::fs::read_to_string(repository().join("examples/handlers/passwords/crd.yaml"))?)?;
+    c.apply(&std::fs::read_to_string(repository().join("plugins/examples/handlers/passwords/crd.yaml"))?)?;
 
     let module = example("passwords")?;
     c.plugin(&format!("apply --namespaces shop {module}"), 1, "Refused")?;

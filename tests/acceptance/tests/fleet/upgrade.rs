@@ -180,7 +180,7 @@ spec: {enabled: false, source: {inline: AGFzbQ==}, strandedFinalizers: {example.
     hosts.kubectl("delete plugin newer").map(drop)
 }
 
-/// Packages the binary `$1` as version `$2`, with the scripts and the unit from `$0`, the `packaging` directory.
+/// Packages the binary `$1` as version `$2`, with the scripts and the unit from `$0`, the `host/packaging` directory.
 const PACK: &str = r#"
 mkdir -p $1.d/DEBIAN $1.d/usr/bin $1.d/usr/lib/systemd/system $1.d/etc/orlop/policies && cd $1.d
 ln ../$1 usr/bin/orlop && cp "$0"/debian/* DEBIAN/ && cp "$0/orlop.env" etc/orlop/
@@ -201,7 +201,7 @@ fn the_package_runs_a_supervisor_as_the_manual_says() -> Result<()> {
     )?;
     hosts.orlop("cluster apply", 0)?;
     succeed(
-        hosts.command("sh").args(["-ec", PACK]).arg(repository().join("packaging")).args(["orlop", OWN]),
+        hosts.command("sh").args(["-ec", PACK]).arg(repository().join("host/packaging")).args(["orlop", OWN]),
     )?;
     let token = hosts.on(0, "orlop token create --master")?;
     let token = token.trim();
@@ -228,7 +228,11 @@ fn a_machine_with_the_package_gets_packages() -> Result<()> {
     let old = previous_release(&hosts)?;
     for (name, version) in [("orlop", OWN), ("previous", &old)] {
         succeed(
-            hosts.command("sh").args(["-ec", PACK]).arg(repository().join("packaging")).args([name, version]),
+            hosts
+                .command("sh")
+                .args(["-ec", PACK])
+                .arg(repository().join("host/packaging"))
+                .args([name, version]),
         )?;
     }
     hosts.write("program: previous.deb\nmasters: [{name: only, address: @0, user: root, flags: [--runtime=runc, '@DISK', '@CACHE']}]")?;

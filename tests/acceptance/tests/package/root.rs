@@ -38,7 +38,7 @@ impl Root {
         let image = artifact("ORLOP_TEST_IMAGE", "orlop/busybox.tar")?;
         let mut make = Command::new("unshare");
         make.args(["--mount", "sh", "-ec", MAKE, "make"]).arg(&image).args(
-            ["docs/examples/web.yaml", "examples/scenarios/node-outage.yaml"]
+            ["docs/examples/web.yaml", "docs/examples/scenarios/node-outage.yaml"]
                 .map(|file| repository().join(file)),
         );
         let xtask = image.ancestors().nth(2).context("the target folder")?.join("debug/orlop-xtask");

@@ -32,7 +32,7 @@ pub(super) fn example_names() -> Vec<PossibleValue> {
 pub(super) fn new(args: NewArgs) -> Result<Verdict> {
     let sdk = match args.sdk {
         Some(sdk) => {
-            if !sdk.join("Cargo.toml").is_file() {
+            if !sdk.join("rust-raw/Cargo.toml").is_file() {
                 bail!("--sdk {}: no SDK found; use plugins/sdk in a clone of the repository", sdk.display());
             }
             Some(sdk)

@@ -1,4 +1,4 @@
-//! `orlop plugin catalog`: lists, installs and copies the plugins in `catalog/`, which `build.rs` embeds.
+//! `orlop plugin catalog`: lists, installs and copies the plugins in `plugins/catalog`, which `build.rs` embeds.
 
 use super::api::plugins;
 use super::{ApplyArgs, Output, Verdict, apply, block_on, registry, show};

@@ -193,7 +193,7 @@ fn controller_and_scheduler_settings_that_match_nothing_are_found() {
 #[test]
 fn primaries_children_reads_and_crds_are_checked() {
     let mut manifest = orlop_plugin::manifest_of(&orlop_plugin_fixtures::controller::widgets("a")).unwrap();
-    let website = include_bytes!("../../../../../examples/plugins/website-controller/crd.yaml");
+    let website = include_bytes!("../../../../../plugins/examples/rust-raw/website-controller/crd.yaml");
     manifest.custom_resource_definitions.push(orlop_yaml::from_slice(website).unwrap());
     assert_eq!(unknown(&manifest), [""; 0]);
 

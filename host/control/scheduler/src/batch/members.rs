@@ -21,7 +21,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
 
-/// Set by the Job controller, in `plugins/controllers/src/job/attempt.rs`.
+/// Set by the Job controller, in `plugins/builtin/controllers/src/job/attempt.rs`.
 const REQUEUE_TIME_ANNOTATION: &str = "orlop.dev/requeue-time";
 
 /// Returns when a pod got its node.

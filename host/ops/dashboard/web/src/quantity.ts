@@ -35,7 +35,7 @@ function merged(combine: (a: number, b: number) => number, lists: Amounts[]) {
 
 export const sum = (...lists: Amounts[]) => merged((a, b) => a + b, lists);
 
-/** The same rule as `pod_requests` and `pod_limits` in `host/api/machinery`. */
+/** The same rule as `pod_requests` and `pod_limits` in `host/shared/machinery`. */
 export function podAmounts(spec: Json, field: "requests" | "limits") {
   const of = (owner: Json) => amounts(owner.resources?.[field]);
   let [sidecars, peak]: Amounts[] = [{}, {}];

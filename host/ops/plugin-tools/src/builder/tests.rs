@@ -156,7 +156,7 @@ fn a_module_is_stale_if_contents_differ_and_survives_a_failed_build() {
 fn a_generated_manifest_carries_the_valid_crds_of_its_project() {
     let parent = tempfile::tempdir().unwrap();
     let project = interpreted(parent.path(), "one");
-    let crd = include_str!("../../../../../examples/plugins/website-controller/crd.yaml");
+    let crd = include_str!("../../../../../plugins/examples/rust-raw/website-controller/crd.yaml");
     fs::write(project.directory.join("crd.yaml"), crd).unwrap();
     assert_eq!(build(&project).unwrap().custom_resource_definitions.len(), 1);
 

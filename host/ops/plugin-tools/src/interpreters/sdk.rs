@@ -13,7 +13,7 @@ const INPUTS: [&str; 2] = ["orlop/", "toolchain/interpreter/"];
 const COMMAND: [&str; 2] = ["sh", "toolchain/interpreter/build.sh"];
 const ARTIFACT: &str = "target/interpreter.wasm";
 
-/// Returns the files in `sdk/python` or `sdk/typescript`, by relative path. Rego has none.
+/// Returns the files in `plugins/sdk/python` or `plugins/sdk/typescript`, by relative path. Rego has none.
 #[must_use]
 pub const fn sdk_files(language: Language) -> &'static [(&'static str, &'static [u8])] {
     match language {

@@ -7,7 +7,7 @@ const SWF: &str = include_str!("../../testdata/jobs.swf");
 const SACCT: &str = include_str!("../../testdata/sacct.txt");
 const PODS: &str = include_str!("../../testdata/pods.csv");
 const NODES: &str = include_str!("../../testdata/nodes.csv");
-const SCENARIO: &str = include_str!("../../../../../examples/scenarios/gpu-lab.yaml");
+const SCENARIO: &str = include_str!("../../../../../docs/examples/scenarios/gpu-lab.yaml");
 const GIB: i64 = 1 << 30;
 
 fn read(bytes: impl AsRef<[u8]>, nodes: Option<&str>) -> Result<Workload, InputError> {
@@ -376,7 +376,7 @@ fn traces_keep_their_accounts_users_and_time_limits_for_a_planner() {
 
 #[test]
 fn the_queues_of_a_scenario_are_checked() {
-    let scenario = include_str!("../../../../../examples/scenarios/batch-queue.yaml");
+    let scenario = include_str!("../../../../../docs/examples/scenarios/batch-queue.yaml");
     let workload = read(scenario, None).unwrap();
     assert!(submissions(&workload).contains(&("vision", "grace", Some(8 * HOUR))));
     for (right, wrong, words) in [

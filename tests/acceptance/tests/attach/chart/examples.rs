@@ -32,7 +32,9 @@ pub(super) fn decide_as_on_orlop(r: &mut Release) -> Result<()> {
 }
 
 fn controllers(user: &User) -> Result<Value> {
-    user.apply(&fs::read_to_string(repository().join("examples/plugins/website-controller/crd.yaml"))?)?;
+    user.apply(&fs::read_to_string(
+        repository().join("plugins/examples/rust-raw/website-controller/crd.yaml"),
+    )?)?;
     for name in ["copies", "website-controller", "passwords"] {
         install(user, name, &json!({}))?;
     }

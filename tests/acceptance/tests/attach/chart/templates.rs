@@ -10,7 +10,7 @@ use std::process::Command;
 fn render(helm: Helm) -> Result<Command> {
     let mut command = Command::new(helm.program()?);
     command.args(["template", "orlop", "--namespace=plugins", "--kube-version=1.34.0"]);
-    command.arg(repository().join("packaging/helm/orlop"));
+    command.arg(repository().join("host/packaging/helm/orlop"));
     Ok(command)
 }
 

@@ -71,9 +71,10 @@ fn the_built_in_planner_passes_its_golden_tests() {
     let workbench = workbench();
     let (_, wasm) = built_in().iter().find(|(name, _)| *name == "batch-planner").unwrap();
     let planner = workbench.load(wasm).unwrap();
-    for test in
-        golden::load(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../plugins/planners/batch/tests"))
-            .unwrap()
+    for test in golden::load(
+        &Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../plugins/builtin/planners/batch/tests"),
+    )
+    .unwrap()
     {
         assert_eq!(
             Some(test.run(&workbench, &planner).unwrap()),
