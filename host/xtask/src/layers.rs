@@ -2,7 +2,7 @@
 
 /// The crates by directory, lowest layer first. A crate may depend only on crates of lower layers.
 const LAYERS: &[&[&str]] = &[
-    &["host/shared/machinery", "host/node/netfilter"],
+    &["host/node/netfilter", "host/shared/address-ranges", "host/shared/machinery"],
     &[
         "host/lib/config-schema",
         "host/shared/cron",
@@ -71,6 +71,7 @@ const LAYERS: &[&[&str]] = &[
 
 /// The groups of `host/`, each with the other groups that its crates may depend on.
 const GROUPS: &[(&str, &[&str])] = &[
+    (SHARED, &[]),
     ("lib", &[]),
     ("storage", &["lib", "api", "trust"]),
     ("api", &["lib", "storage", "trust"]),
@@ -81,10 +82,8 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("app", &["lib", "storage", "api", "trust", "control", "node", "ops"]),
 ];
 
-/// Pure types and rules, which every group and every plugin may use.
-const MACHINERY: &str = "host/shared/machinery";
-/// The pure rules of device allocation, which plugins may use too.
-const DEVICES: &str = "host/shared/devices";
+/// The group of pure types and rules, which every other group and every plugin may use.
+const SHARED: &str = "shared";
 
 /// Reports a crate of `host/` that has no layer, because its dependencies could not be checked.
 pub(crate) fn unlisted(directory: &str) -> Option<String> {
@@ -94,17 +93,20 @@ pub(crate) fn unlisted(directory: &str) -> Option<String> {
 
 /// Reports a dependency that points the wrong way. Both directories are relative to the workspace.
 pub(crate) fn violation(from: &str, to: &str) -> Option<String> {
-    if to == MACHINERY {
-        return None;
+    let is_shared = group(to).is_some_and(|(name, _)| *name == SHARED);
+    match (from.starts_with("plugins/"), to.starts_with("plugins/")) {
+        (true, false) if !is_shared => return Some(format!("{from}: a plugin may not depend on {to}")),
+        (false, true) if layer(from).is_some() => {
+            return Some(format!("{from}: may not depend on {to}; move what both need to host/{SHARED}"));
+        }
+        _ => {}
     }
-    if from.starts_with("plugins/") && layer(to).is_some() && !to.starts_with("host/lib/") && to != DEVICES {
-        return Some(format!("{from}: a plugin may not depend on {to}"));
-    }
+
     if layer(to)? >= layer(from)? {
         return Some(format!("{from}: may not depend on {to}, which is not in a lower layer"));
     }
     let ((own, allowed), (other, _)) = (group(from)?, group(to)?);
-    (own != other && !allowed.contains(other))
+    (own != other && !is_shared && !allowed.contains(other))
         .then(|| format!("{from}: may not depend on {to}, because host/{own} does not use host/{other}"))
 }
 
@@ -124,11 +126,14 @@ mod tests {
     #[test]
     fn dependencies_point_down() {
         assert_eq!(violation("host/api/server", "host/api/rest"), None);
-        assert_eq!(violation("plugins/sdk/rust-raw", MACHINERY), None);
+        assert_eq!(violation("plugins/sdk/rust-raw", "host/shared/machinery"), None);
         assert!(violation("host/api/auth", "host/api/rest").is_some());
         assert!(violation("host/node/dns", "host/node/proxy").is_some());
         assert!(violation("host/node/agent", "host/storage/store").is_some());
         assert!(violation("plugins/sdk/rust-raw", "host/api/client").is_some());
+        assert!(violation("plugins/builtin/controllers", "host/lib/durable").is_some());
+        assert!(violation("host/control/scheduler", "plugins/sdk/rust-raw").is_some());
+        assert!(violation("host/shared/cel", "host/lib/durable").is_some());
     }
 
     #[test]

@@ -60,11 +60,11 @@ use crate::placement::{Placer, State};
 
 use jiff::Timestamp;
 
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_batch::{
     ADVANCE_RESERVATIONS, BATCH_QUEUES, JobPhase, JobStatus, QUEUE_USAGES, QUEUED_JOBS, reason,
 };
-use orlop_sdk::planner::Time;
 use planning::Planning;
 use state::Jobs;
 use std::sync::Arc;

@@ -9,8 +9,8 @@ mod timeline;
 use crate::span::{HOUR, Millis, SECOND, to_seconds};
 use crate::workload::{End, Job, Workload, gpus};
 use fragmentation::Shapes;
+use orlop_apimachinery::protocol::gpu;
 use orlop_scheduler::resources::Amounts;
-use orlop_sdk::scheduler::gpu;
 pub(crate) use outcome::{
     Jobs, NamespaceOutcome, Outcome, Placement, Point, ResourceOutcome, SizeOutcome, Waits,
 };

@@ -2,10 +2,10 @@
 
 use crate::span::{MAX_TIME, Millis, from_seconds, to_seconds};
 use orlop_apimachinery::json::text;
+use orlop_apimachinery::protocol::gpu;
 use orlop_batch::Submission;
 pub(crate) use orlop_history::objects::ContextObject;
 use orlop_scheduler::resources::{Amounts, pod_requests};
-use orlop_sdk::scheduler::gpu;
 use serde_json::{Map, Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;

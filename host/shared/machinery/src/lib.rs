@@ -19,6 +19,7 @@ pub mod node_labels;
 pub mod node_network;
 pub mod object;
 pub mod patch;
+pub mod protocol;
 pub mod quantity;
 pub mod raw;
 pub mod resources;

@@ -2,15 +2,10 @@
 //!
 //! `wit/planner/planner.wit` describes the state that a planner sees and the steps that it can take.
 
-mod amounts;
-mod cluster;
 mod driver;
-mod protocol;
 
-pub use amounts::Amounts;
-pub use cluster::Cluster;
 pub use driver::{Driver, Host};
-pub use protocol::*;
+pub use orlop_apimachinery::protocol::planner::*;
 
 /// Decides which groups start, which get a reservation, and which are evicted.
 pub trait Planner: Sized + 'static {

@@ -1,8 +1,8 @@
 //! Compares the passes of a shadow with those of the planner in use.
 
+use orlop_apimachinery::protocol::planner::{GroupId, Step};
 use orlop_plugin_set::comparison::{Comparison, Example};
 use orlop_scheduler::planner::PassRecord;
-use orlop_sdk::planner::{GroupId, Step};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

@@ -7,8 +7,8 @@ use super::queues::{Block, Queues};
 use super::quotas::Quotas;
 use super::workload::Workload;
 use crate::action::Key;
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobPhase, Submission, reason};
-use orlop_sdk::planner::Time;
 
 /// See the module.
 #[derive(Default)]

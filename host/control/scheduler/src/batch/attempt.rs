@@ -6,8 +6,8 @@ use super::bound::LOST_MESSAGE;
 use super::effects::{Effects, Timer};
 use super::queues::{Block, Queues};
 use crate::action::Key;
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobPhase, JobStatus, reason};
-use orlop_sdk::planner::Time;
 use std::sync::Arc;
 
 /// The longest pause after a failed start.

@@ -16,9 +16,9 @@ use crate::action::Publication;
 use crate::placement::{Placer, State};
 use crate::pod::Uid;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::condition::{TERMINATION_OVERDUE, TIME_LIMIT_EXCEEDED};
 use orlop_batch::{END_TIME_ANNOTATION, reason};
-use orlop_sdk::planner::Time;
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
 

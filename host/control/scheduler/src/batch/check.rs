@@ -2,7 +2,7 @@
 
 use super::search::evaluate_pod;
 use super::what_if::{Impossible, Trial, WhatIf};
-use orlop_sdk::planner::{GroupId, UNQUEUED_PODS};
+use orlop_apimachinery::protocol::planner::{GroupId, UNQUEUED_PODS};
 use std::collections::HashSet;
 use std::time::Instant;
 

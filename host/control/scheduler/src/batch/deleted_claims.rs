@@ -6,9 +6,9 @@ use super::resources::Resources;
 use crate::devices::ByResource;
 use crate::placement::Placer;
 use crate::pod::Uid;
+use orlop_apimachinery::protocol::planner::Amounts;
 use orlop_apimachinery::{Object, Quantity};
 use orlop_batch::JOB_LABEL;
-use orlop_sdk::planner::Amounts;
 
 /// Returns an equal part of the devices of a pod's job, if the pod has claims.
 fn stored_devices(jobs: &JobTable, placer: &Placer, pod: &Object) -> Option<ByResource> {

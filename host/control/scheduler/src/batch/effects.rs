@@ -5,7 +5,7 @@ use super::ledger::{AccountKey, Ledger};
 use super::status::Outbox;
 use crate::action::Key;
 use crate::pod::Uid;
-use orlop_sdk::planner::{Amounts, GroupId, Time};
+use orlop_apimachinery::protocol::planner::{Amounts, GroupId, Time};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 

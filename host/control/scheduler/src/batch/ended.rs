@@ -9,8 +9,8 @@ use crate::action::Key;
 use crate::pod::Uid;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, number, text};
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JOB_LABEL, Outcome, REQUEUED_REASON, reason};
-use orlop_sdk::planner::Time;
 use serde_json::Value;
 use std::collections::HashMap;
 

@@ -4,7 +4,7 @@ use super::groups::Groups;
 use super::ledger::{AccountKey, Ledger};
 use super::queues::Queues;
 use super::resources::Resources;
-use orlop_sdk::planner::{Changes, DAY, GroupId, Time};
+use orlop_apimachinery::protocol::planner::{Changes, DAY, GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The maximum number of groups, and of accounts, in one request.

@@ -14,7 +14,7 @@ use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, list, text};
-use orlop_sdk::planner::{Amounts, Capacity, Changes};
+use orlop_apimachinery::protocol::planner::{Amounts, Capacity, Changes};
 use serde_json::Value;
 use std::collections::BTreeMap;
 

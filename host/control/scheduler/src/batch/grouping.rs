@@ -10,7 +10,7 @@ use super::member::Member;
 use super::{NEVER, SECOND};
 use crate::action::Key;
 use crate::pod::Uid;
-use orlop_sdk::planner::{Amounts, GroupId, Time};
+use orlop_apimachinery::protocol::planner::{Amounts, GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a gang runs without the pods that it has lost, while their replacements wait.

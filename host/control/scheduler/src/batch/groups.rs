@@ -11,9 +11,9 @@ use super::status::Outbox;
 use super::{NEVER, SECOND, UNKNOWN};
 use crate::action::{Key, MAX_GRACE_SECONDS, Termination};
 use crate::pod::Uid;
+use orlop_apimachinery::protocol::planner;
+use orlop_apimachinery::protocol::planner::{Amounts, GroupId, State, Status, Time};
 use orlop_batch::Submission;
-use orlop_sdk::planner;
-use orlop_sdk::planner::{Amounts, GroupId, State, Status, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

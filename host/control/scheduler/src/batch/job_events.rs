@@ -10,8 +10,8 @@ use super::summary::Summary;
 use super::workload::{Workload, restart_count, transition_time};
 use crate::action::Key;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::protocol::planner::{HOUR, Time};
 use orlop_batch::{JobPhase, JobStatus, Outcome, QueuedJob, Submission};
-use orlop_sdk::planner::{HOUR, Time};
 use std::sync::Arc;
 
 /// A Job that finished unobserved gets a QueuedJob within this time. Later, it may have had one that was deleted.

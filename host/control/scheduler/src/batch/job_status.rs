@@ -13,10 +13,10 @@ use crate::action::Key;
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
 use orlop_apimachinery::json::text;
+use orlop_apimachinery::protocol::planner::{Amounts, CANNOT_FIT, Time, UNQUEUED_PODS};
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::resources::ResourceList;
 use orlop_batch::{JobPhase, JobStatus, Outcome, Quantities, reason};
-use orlop_sdk::planner::{Amounts, CANNOT_FIT, Time, UNQUEUED_PODS};
 use std::collections::BTreeSet;
 
 /// What the status of a QueuedJob is computed from.

@@ -8,8 +8,8 @@ use super::records::Records;
 use super::summary::Summary;
 use super::workload::{Workload, transition_time};
 use crate::action::Key;
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobSpec, MAX_GANG_SIZE, Submission};
-use orlop_sdk::planner::Time;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 

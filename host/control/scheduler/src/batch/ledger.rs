@@ -8,8 +8,8 @@ use super::{millis, span};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, civil::Date};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::protocol::planner::{self, Amounts, DAY, HOUR, Time};
 use orlop_batch::{QueueUsage, UsageDay, UsageRecord, unit};
-use orlop_sdk::planner::{self, Amounts, DAY, HOUR, Time};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 

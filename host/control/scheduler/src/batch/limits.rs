@@ -14,7 +14,7 @@ use crate::devices::WHOLE;
 use crate::placement::Placer;
 use crate::pod::Uid;
 use crate::table::Slot;
-use orlop_sdk::planner::{CANNOT_FIT, GroupId, Time};
+use orlop_apimachinery::protocol::planner::{CANNOT_FIT, GroupId, Time};
 use std::collections::HashMap;
 use std::sync::Arc;
 

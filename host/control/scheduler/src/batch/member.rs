@@ -10,8 +10,8 @@ use super::startup::NotStarted;
 use super::summary::Summary;
 use crate::action::Key;
 use crate::pod::Uid;
+use orlop_apimachinery::protocol::planner::{Amounts, GroupId, Time};
 use orlop_batch::Submission;
-use orlop_sdk::planner::{Amounts, GroupId, Time};
 use std::sync::Arc;
 
 /// A queued pod.

@@ -11,11 +11,11 @@ use crate::class::bit;
 use crate::framework::planner::{PassRecord, Planner, Role};
 use crate::framework::{EventSet, PluginError};
 use crate::placement::Placer;
-use orlop_devices::Selectors;
-use orlop_sdk::planner::{
+use orlop_apimachinery::protocol::planner::{
     Answer, Capacity, Changes, MAX_QUESTIONS, MAX_STATUSES, Plan, PreferredDevices, Request, Response,
     Status, Step, Time, Window,
 };
+use orlop_devices::Selectors;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 

@@ -4,8 +4,8 @@ use super::search::Domains;
 use super::state::Jobs;
 use crate::framework::planner::{PassRecord, Planner, Role};
 use crate::placement::Placer;
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_devices::Selectors;
-use orlop_sdk::planner::Time;
 use std::time::{Duration, Instant};
 
 const NO_PLANNER: &str = "No planner plugin is active. `orlop plugin list` shows the plugins.";

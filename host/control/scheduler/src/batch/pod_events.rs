@@ -9,8 +9,8 @@ use super::{Stop, millis};
 use crate::action::Termination;
 use crate::placement::Placer;
 use crate::pod::Uid;
+use orlop_apimachinery::protocol::planner::{Amounts, GroupId, Time};
 use orlop_batch::{JobPhase, Outcome};
-use orlop_sdk::planner::{Amounts, GroupId, Time};
 use std::sync::Arc;
 
 impl Jobs {

@@ -5,11 +5,11 @@ use super::limits::Limit;
 use super::resources::Resources;
 use super::{SECOND, millis, span};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::protocol::planner::{self, Amounts, Time};
 use orlop_batch::{
     BatchQueue, DEFAULT_RETENTION, GPU_TYPE_PREFIX, GpuType, JobPhase, Period, QueueSpec, QueueStatus, Span,
     Submission, reason,
 };
-use orlop_sdk::planner::{self, Amounts, Time};
 use std::collections::BTreeMap;
 use std::ops::RangeFrom;
 

@@ -10,11 +10,11 @@ use super::groups::Groups;
 use super::jobs::{Job, JobTable};
 use super::queues::Block;
 use crate::action::Key;
+use orlop_apimachinery::protocol::planner::{CANNOT_FIT, Time, UNQUEUED_PODS};
 use orlop_apimachinery::quantity::Quantity;
 use orlop_apimachinery::resources::ResourceList;
 use orlop_apimachinery::{Object, resources};
 use orlop_batch::{JobPhase, reason};
-use orlop_sdk::planner::{CANNOT_FIT, Time, UNQUEUED_PODS};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 

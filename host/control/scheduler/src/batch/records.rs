@@ -3,8 +3,8 @@
 use super::millis;
 use super::queues::Queues;
 use crate::action::Key;
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{DEFAULT_RETENTION, JobSpec, JobStatus, Outcome, QueuedJob};
-use orlop_sdk::planner::Time;
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 

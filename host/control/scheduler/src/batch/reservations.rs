@@ -5,9 +5,9 @@ use crate::class::put_bit;
 use crate::pod::Uid;
 use crate::table::{NodeTable, Slot};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::protocol::planner::{GroupId, Time};
 use orlop_apimachinery::selector::Selector;
 use orlop_batch::AdvanceReservation;
-use orlop_sdk::planner::{GroupId, Time};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The capacity that is kept for a waiting group.

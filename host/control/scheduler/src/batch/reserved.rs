@@ -14,7 +14,7 @@ use crate::placement::Evaluator;
 use crate::pod::Uid;
 use crate::profile::Row;
 use crate::table::{PodChange, Slot};
-use orlop_sdk::planner::Time;
+use orlop_apimachinery::protocol::planner::Time;
 use std::collections::BTreeSet;
 use std::time::Instant;
 

@@ -7,9 +7,9 @@
 use crate::devices::{ByResource, WHOLE};
 use crate::resources::amount;
 use crate::table::{Footprint, NodeTable, Slot};
+use orlop_apimachinery::protocol::planner::{Amounts, Budget, Capacity, Changes};
 use orlop_apimachinery::quantity::{Format, Quantity};
 use orlop_batch::{Hours, Quantities};
-use orlop_sdk::planner::{Amounts, Budget, Capacity, Changes};
 use std::collections::BTreeMap;
 
 const FIXED: [&str; 4] = ["cpu", "memory", "ephemeral-storage", "pods"];

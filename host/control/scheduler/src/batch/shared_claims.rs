@@ -11,8 +11,8 @@ use crate::action::Key;
 use crate::devices::ClaimId;
 use crate::placement::Placer;
 use crate::pod::Uid;
+use orlop_apimachinery::protocol::planner::Amounts;
 use orlop_batch::Submission;
-use orlop_sdk::planner::Amounts;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// A claim in a queue.

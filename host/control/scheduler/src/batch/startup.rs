@@ -10,8 +10,8 @@ use super::queues::Block;
 use super::{parse_time, span};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, text};
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobPhase, reason};
-use orlop_sdk::planner::Time;
 use serde_json::Value;
 use std::sync::Arc;
 

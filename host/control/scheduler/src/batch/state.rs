@@ -26,7 +26,7 @@ use super::shared_claims::SharedClaims;
 use super::{BatchKind, UNKNOWN};
 use crate::action::Key;
 use orlop_apimachinery::Object;
-use orlop_sdk::planner::{GroupId, Time};
+use orlop_apimachinery::protocol::planner::{GroupId, Time};
 use std::sync::Arc;
 
 /// See the module.

@@ -13,8 +13,8 @@ use crate::action::{Key, Publication};
 use crate::placement::Placer;
 use crate::pod::Uid;
 use jiff::Timestamp;
+use orlop_apimachinery::protocol::planner::{Amounts, Time};
 use orlop_batch::{JobPhase, QueueStatus, reason};
-use orlop_sdk::planner::{Amounts, Time};
 use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 

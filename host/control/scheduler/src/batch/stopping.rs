@@ -9,8 +9,8 @@ use super::{Batch, SECOND};
 use crate::action::{Action, MAX_GRACE_SECONDS, Termination};
 use crate::placement::{Binder, Placer};
 use crate::pod::Uid;
+use orlop_apimachinery::protocol::planner::GroupId;
 use orlop_batch::Span;
-use orlop_sdk::planner::GroupId;
 use std::sync::Arc;
 use std::time::Instant;
 

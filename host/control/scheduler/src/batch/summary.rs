@@ -4,8 +4,8 @@ use super::ended::EndedPod;
 use super::resources::Resources;
 use super::status::{MAX_NODES, timestamp};
 use super::workload::Workload;
+use orlop_apimachinery::protocol::planner::{Amounts, HOUR, Time};
 use orlop_batch::{Hours, JobStatus, Outcome, Quantities};
-use orlop_sdk::planner::{Amounts, HOUR, Time};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 

@@ -9,8 +9,8 @@ use crate::framework::planner::{Planner, Role};
 use crate::placement::{Binder, Placer};
 use crate::pod::Uid;
 use orlop_apimachinery::Object;
+use orlop_apimachinery::protocol::planner::{Plan, Request, Response, Step};
 use orlop_batch::{JOB_LABEL, SUBMISSION_ANNOTATION, Span, Submission, reason};
-use orlop_sdk::planner::{Plan, Request, Response, Step};
 use serde_json::json;
 use std::time::{Duration, Instant};
 

@@ -8,12 +8,12 @@ use super::queues::Block;
 use super::status::timestamp;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{flag, items, list, number, text};
+use orlop_apimachinery::protocol::planner::Time;
 use orlop_apimachinery::resources::{ResourceList, pod_limits, pod_requests};
 use orlop_batch::condition::{
     DEPENDENCIES_MET, PODS_REJECTED, PODS_WITHHELD, QuotaShortage, TIME_LIMIT_EXCEEDED,
 };
 use orlop_batch::{Outcome, PodCounts, RESTART_COUNT_ANNOTATION, Span, Submission, TIME_LIMIT_ANNOTATION};
-use orlop_sdk::planner::Time;
 use serde_json::{Value, json};
 
 /// Returns the condition of this type if it is true.

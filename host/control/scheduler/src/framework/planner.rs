@@ -1,7 +1,7 @@
 //! The interface to planner plugins. It hides how they run.
 
 use super::PluginError;
-use orlop_sdk::planner::{GroupId, Status, Step, Time};
+use orlop_apimachinery::protocol::planner::{GroupId, Status, Step, Time};
 use std::collections::BTreeMap;
 
 /// What a planner's plans are used for.

@@ -9,10 +9,10 @@ pub(crate) use scene::{Pass, Scene};
 
 use super::{InputError, failure};
 use crate::workbench::Workbench;
+use orlop_apimachinery::protocol::planner::{GroupId, Status, Step, Time};
 use orlop_batch::Span;
 use orlop_plugin::Compiled;
 use orlop_scheduler::planner::PassRecord;
-use orlop_sdk::planner::{GroupId, Status, Step, Time};
 use serde_json::{Value, json};
 
 pub(super) fn run(

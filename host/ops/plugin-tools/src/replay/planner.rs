@@ -4,11 +4,13 @@
 //! of that pass is skipped, and a new instance begins the next pass with the full recorded state, as it would after a
 //! restart in a cluster.
 
+use orlop_apimachinery::protocol::planner::{
+    Changes, Cluster, Group, GroupId, Question, Request, Response, Step, Time,
+};
 use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{PluginError, Slot};
 use orlop_plugin_set::monitor::reconciled;
 use orlop_plugin_set::record::{Call, Failure, Outcome};
-use orlop_sdk::planner::{Changes, Cluster, Group, GroupId, Question, Request, Response, Step, Time};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;

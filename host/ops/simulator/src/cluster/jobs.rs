@@ -10,9 +10,9 @@ use crate::meter::{Disruption, Holding};
 use crate::span::{Millis, SECOND};
 use crate::workload::{End, GPU, Job};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::protocol::gpu;
 use orlop_batch::{JOB_LABEL, SUBMISSION_ANNOTATION, Submission};
 use orlop_scheduler::pod::Uid;
-use orlop_sdk::scheduler::gpu;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

@@ -2,7 +2,7 @@
 
 use super::Placed;
 use crate::batch::planning::PassLimit;
-use orlop_sdk::planner::GroupId;
+use orlop_apimachinery::protocol::planner::GroupId;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 

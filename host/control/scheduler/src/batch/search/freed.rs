@@ -4,7 +4,7 @@
 
 use crate::batch::resources::scarcest;
 use crate::table::Slot;
-use orlop_sdk::planner::Amounts;
+use orlop_apimachinery::protocol::planner::Amounts;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// See the module.

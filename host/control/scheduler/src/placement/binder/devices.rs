@@ -3,9 +3,9 @@
 use super::{Record, ask, with_hook};
 use crate::framework::{Hooks, Placement, PluginError, SchedulerPlugin};
 use crate::placement::Placer;
+use orlop_apimachinery::protocol::devices::{MAX_OFFERED, OfferedDevice};
 use orlop_devices::Selector;
 use orlop_devices::api::{Device, DeviceCapacity};
-use orlop_sdk::scheduler::{MAX_OFFERED, OfferedDevice};
 use serde::Deserialize;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;

@@ -1,6 +1,11 @@
-//! The requests and responses that `wit/planner/planner.wit` describes. The host uses the same types.
+//! The requests and responses that `wit/planner/planner.wit` describes.
 
-use super::Amounts;
+mod amounts;
+mod cluster;
+
+pub use amounts::Amounts;
+pub use cluster::Cluster;
+
 use serde::{Deserialize, Serialize};
 
 /// Milliseconds since 1970-01-01T00:00:00Z, or a duration in milliseconds.

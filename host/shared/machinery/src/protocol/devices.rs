@@ -1,6 +1,6 @@
 //! The types of the hooks `offer-devices` and `score-devices`.
 
-use orlop_apimachinery::Quantity;
+use crate::Quantity;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
