@@ -1,7 +1,7 @@
 //! The plugins of `orlop plugin catalog`, as the binary contains them.
 
 use anyhow::{Context, Result, ensure};
-use orlop_tests::author::{Project, configure, plugin_cache};
+use orlop_tests::author::{configure, plugin_cache};
 use orlop_tests::{Cluster, capture, eventually, repository, succeed};
 use serde_json::Value;
 use std::fs;
@@ -20,16 +20,6 @@ fn names() -> Result<Vec<String>> {
         serde_json::from_str(&succeed(&mut plugin(&repository(), &["catalog", "-o", "json"])?)?)?;
     let items = list["items"].as_array().context("the catalog is not a list")?;
     Ok(items.iter().filter_map(|item| item["name"].as_str().map(str::to_owned)).collect())
-}
-
-#[test]
-fn the_examples_that_the_catalog_replaces_still_build_and_pass_their_tests() -> Result<()> {
-    for example in ["config-restart", "js-time-to-live", "python-image-policy"] {
-        let project = Project::example(example)?;
-        project.plugin(&["build"])?;
-        project.plugin(&["test"])?;
-    }
-    Ok(())
 }
 
 #[test]

@@ -19,7 +19,6 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         .map(|kind| (wit.join(kind), format!("{kind}/")));
     table(&mut out, "WIT", &kinds)?;
     table(&mut out, "EXAMPLES", &examples(&here.join("../../../plugins/examples"))?)?;
-    table(&mut out, "REPLACED_EXAMPLES", &replaced_examples(&here.join("../../../plugins/catalog")))?;
     let made = PathBuf::from(env::var("OUT_DIR")?);
     table(&mut out, "SDK", &sdk(&here.join("../../.."), &made.join("sdk"))?)?;
     fs::write(made.join("embedded.rs"), out)?;
@@ -61,24 +60,6 @@ fn examples(all: &Path) -> io::Result<Vec<(PathBuf, String)>> {
     }
     parts.sort();
     Ok(parts)
-}
-
-/// Lists the files of the catalog's plugins under the names of the examples of 0.3.0 that they replace.
-fn replaced_examples(catalog: &Path) -> Vec<(PathBuf, String)> {
-    println!("cargo::rerun-if-changed={}", catalog.display());
-
-    let names = [
-        ("config-restart", "reloader"),
-        ("js-time-to-live", "janitor"),
-        ("python-image-policy", "allowed-registries"),
-    ];
-    let parts = names.into_iter().flat_map(|(example, plugin)| {
-        [
-            (catalog.join(format!("{plugin}.py")), format!("{example}/plugin.py")),
-            (catalog.join("tests").join(plugin), format!("{example}/tests/")),
-        ]
-    });
-    parts.collect()
 }
 
 /// Whether an example can be built outside this repository. One in Rust gets the build files of a template.

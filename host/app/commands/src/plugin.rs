@@ -64,8 +64,8 @@ pub(crate) enum PluginCommand {
     },
     /// Upgrade a project to the SDK of this release
     ///
-    /// In Go, Rust and C, this replaces the project's copy of the SDK and its interfaces. A Python, TypeScript or
-    /// JavaScript project loses its copy, and uses Orlop's interpreter. The previous files are kept in `.orlop-backup`.
+    /// In Go, Rust and C, this replaces the project's copy of the SDK and its interfaces. The previous files are kept
+    /// in `.orlop-backup`. Projects in other languages have no copy, and need no upgrade.
     Upgrade {
         /// Project directory
         #[arg(default_value = ".")]

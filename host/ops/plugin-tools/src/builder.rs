@@ -1,14 +1,14 @@
 //! `orlop plugin build`: runs the language's build commands, then completes and checks the module.
 
-mod interpreter;
 mod manifest;
 mod program;
+mod random;
 
 use crate::golang;
 use crate::languages::SourceError;
 use crate::project::{CRD_FILE, Project, ProjectError, Requirement};
 use crate::sections::{self, SectionError};
-use crate::sources::Snapshot;
+use crate::sources::{Snapshot, TooManyFiles};
 use crate::workbench::Workbench;
 use orlop_durable::{PUBLIC, write_unsynced};
 use orlop_plugin::{Manifest, PluginError};
@@ -76,18 +76,17 @@ pub enum BuildError {
         "the manifest embedded in the module differs from manifest.json; do a clean build, or remove one of the two"
     )]
     OtherManifest,
-    /// A file in `interpreter.inputs` cannot be read.
-    #[error("cannot read {}, which is in `interpreter.inputs` of orlop-plugin.json", .path.display())]
-    Input {
-        /// The file or directory.
-        path: PathBuf,
-        /// The cause.
-        #[source]
-        source: io::Error,
-    },
-    /// The interpreter has nothing to run.
-    #[error("the program {0} is empty")]
-    EmptyProgram(String),
+    /// This source file calls `Math.random`, whose seed would be part of the module.
+    #[error(
+        "{} calls Math.random(), which would repeat the same numbers in every instance of the plugin; add and import \
+         random.js as described under \"Random numbers\" in the manual's page \"Languages\", or, if the file is not part \
+         of the plugin, list it under `ignore` in orlop-plugin.json",
+        .0.display()
+    )]
+    FixedRandom(PathBuf),
+    /// The sources cannot be searched for `Math.random`.
+    #[error(transparent)]
+    TooManyFiles(#[from] TooManyFiles),
     /// The program or its declarations are invalid. Holds the plugin's own message.
     #[error("{0}")]
     Program(String),
@@ -121,7 +120,7 @@ fn expand(word: &str) -> String {
     word.replace("{target}", &std::env::var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".to_owned()))
 }
 
-fn check_requirements(project: &Project, requires: &[Requirement]) -> Result<(), BuildError> {
+fn check_requirements(project: &Project) -> Result<(), BuildError> {
     let lack = |required: &Requirement| {
         let mut command = Command::new("sh");
         command.args(["-c", &required.shell]).current_dir(&project.directory).stdin(Stdio::null());
@@ -135,24 +134,11 @@ fn check_requirements(project: &Project, requires: &[Requirement]) -> Result<(),
             _ => Some(required.install.clone()),
         }
     };
-    let missing: Vec<String> = requires.iter().filter_map(lack).collect();
+    let missing: Vec<String> = project.plan.requires.iter().filter_map(lack).collect();
     if missing.is_empty() {
         return Ok(());
     }
     Err(BuildError::Missing { language: project.plan.language.clone(), missing })
-}
-
-/// Whether a QuickJS project calls `Math.random` without the template's `random.js`. Its seed is then part of the module.
-#[must_use]
-pub fn has_fixed_random(project: &Project) -> bool {
-    let is_quickjs = project.plan.build.iter().flatten().any(|word| word.contains("componentize-qjs"));
-    if !is_quickjs || project.directory.join("random.js").exists() {
-        return false;
-    }
-
-    let files = fs::read_dir(&project.directory).into_iter().flatten().flatten().map(|entry| entry.path());
-    let mut sources = files.filter(|path| path.extension().is_some_and(|extension| extension == "js"));
-    sources.any(|path| fs::read_to_string(path).is_ok_and(|source| source.contains("Math.random")))
 }
 
 /// The settings of a build.
@@ -160,7 +146,7 @@ pub fn has_fixed_random(project: &Project) -> bool {
 pub struct Options<'a> {
     /// Runs a module that generates its manifest.
     pub workbench: &'a Workbench,
-    /// The user's cache of interpreters. If it is absent or unusable, the project has its own.
+    /// The user's cache of interpreters. If it is absent or unusable, they are built each time.
     pub interpreters: Option<&'a Path>,
     /// The user's cache of packages that plugins depend on.
     pub dependencies: Option<&'a Path>,
@@ -180,7 +166,7 @@ pub fn build(project: &Project, options: Options<'_>) -> Result<(), BuildError> 
     check(project)?;
     let output = project.output();
     fs::create_dir_all(&output).map_err(inaccessible(&output))?;
-    let _lock = lock(&output.join("lock"), "this project")?;
+    let _lock = lock(&output.join("lock"))?;
 
     // The sources are read first, so that an edit during the build makes it stale.
     let sources = options.records_sources.then(|| sources_digest(project)).flatten();
@@ -214,7 +200,7 @@ pub fn module(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildE
 pub fn save(project: &Project, wasm: &[u8]) -> Result<(), BuildError> {
     let output = project.output();
     fs::create_dir_all(&output).map_err(inaccessible(&output))?;
-    let _lock = lock(&output.join("lock"), "this project")?;
+    let _lock = lock(&output.join("lock"))?;
 
     write(&output.join("manifest.json"), &sections::manifest(wasm)?.unwrap_or_default())?;
     write(&project.module(), wasm)
@@ -222,7 +208,8 @@ pub fn save(project: &Project, wasm: &[u8]) -> Result<(), BuildError> {
 
 fn check(project: &Project) -> Result<(), BuildError> {
     check_manifest(project)?;
-    check_requirements(project, &project.plan.requires)?;
+    random::check(project)?;
+    check_requirements(project)?;
 
     for (path, name) in project.misnamed_files() {
         eprintln!(
@@ -243,7 +230,7 @@ fn check(project: &Project) -> Result<(), BuildError> {
 #[must_use]
 pub fn is_current(project: &Project) -> bool {
     let Ok(built) = fs::read_to_string(sources_file(project)) else { return false };
-    project.module().is_file() && sources_digest(project) == Some(built)
+    project.module().is_file() && sources_digest(project) == Some(built) && random::check(project).is_ok()
 }
 
 fn sources_file(project: &Project) -> PathBuf {
@@ -257,21 +244,13 @@ fn sources_digest(project: &Project) -> Option<String> {
 }
 
 fn assemble(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildError> {
-    let plan = &project.plan;
-    let artifact = run(project, &plan.build, &plan.artifact)?;
-
-    let wasm = match &plan.interpreter {
-        Some(_) if artifact.is_empty() => return Err(BuildError::EmptyProgram(plan.artifact.clone())),
-        Some(interpreter) => {
-            let code = interpreter::get_or_build(project, interpreter, options.interpreters)?;
-            sections::with_source(complete(project, code)?, &artifact)
-        }
-        // The empty section ends the code, which is then not compiled again once the manifest follows it.
-        None if project.manifest.is_none() => sections::with_source(complete(project, artifact)?, &[]),
-        None => complete(project, artifact)?,
-    };
+    run_commands(project)?;
+    let artifact = project.directory.join(expand(&project.plan.artifact));
+    let wasm = complete(project, fs::read(&artifact).map_err(inaccessible(&artifact))?)?;
 
     let Some(written) = &project.manifest else {
+        // The empty section ends the code, which is then not compiled again once the manifest follows it.
+        let wasm = sections::with_source(wasm, &[]);
         let generated = manifest::generate(project, options.workbench, &wasm)?;
         return Ok(sections::with_manifest(wasm, generated.to_string().as_bytes()));
     };
@@ -282,16 +261,8 @@ fn assemble(project: &Project, options: Options<'_>) -> Result<Vec<u8>, BuildErr
     }
 }
 
-/// Runs commands in the project directory, and returns the file that they produce.
-fn run(project: &Project, commands: &[Vec<String>], artifact: &str) -> Result<Vec<u8>, BuildError> {
-    run_commands(project, commands)?;
-
-    let artifact = project.directory.join(expand(artifact));
-    fs::read(&artifact).map_err(inaccessible(&artifact))
-}
-
-fn run_commands(project: &Project, commands: &[Vec<String>]) -> Result<(), BuildError> {
-    for words in commands {
+fn run_commands(project: &Project) -> Result<(), BuildError> {
+    for words in &project.plan.build {
         let words: Vec<String> = words.iter().map(|word| expand(word)).collect();
         let Some((program, arguments)) = words.split_first() else { continue };
         let shown = words.join(" ");
@@ -319,11 +290,11 @@ fn complete(project: &Project, mut wasm: Vec<u8>) -> Result<Vec<u8>, BuildError>
     Ok(golang::componentize(wasm)?)
 }
 
-/// Waits for other builds of `subject`, unless the file system has no locks.
-fn lock(path: &Path, subject: &str) -> Result<File, BuildError> {
+/// Waits for other builds of the project, unless the file system has no locks.
+fn lock(path: &Path) -> Result<File, BuildError> {
     let file = File::create(path).map_err(inaccessible(path))?;
     if let Err(TryLockError::WouldBlock) = file.try_lock() {
-        eprintln!("waiting for another build of {subject}");
+        eprintln!("waiting for another build of this project");
         file.lock().map_err(inaccessible(path))?;
     }
     Ok(file)

@@ -1,6 +1,6 @@
 //! The interpreters on the user's host: those in the binary, and those that were built from the SDK sources in it.
 
-pub(crate) mod cache;
+mod cache;
 mod sdk;
 
 pub use orlop_plugin_set::interpreter::{Language, Packed};

@@ -6,12 +6,11 @@
 //! - `manifestName`: the name in a generated manifest, if it is not `name`
 //! - `language`: a display name
 //! - `main`: the Python, TypeScript or JavaScript file that defines the plugin. Such a project has a generated manifest,
-//!   and no `artifact`, `interpreter` or `world`
+//!   and no `artifact` or `world`
 //! - `requires`: the required tools, each with `shell`, a command that succeeds if the tool is installed, and
 //!   `install`, the instructions to show otherwise
 //! - `build`: commands, each a list of arguments, that run in the project directory
-//! - `artifact`: the component or core module that the commands produce, or the program for the `interpreter`
-//! - `interpreter`: see [`Interpreter`]
+//! - `artifact`: the component or core module that the commands produce
 //! - `manifest`: `generated` if the module describes itself
 //! - `world`: the world in `wit/` that a core module implements, if it is not the manifest's
 //! - `ignore`: files and directories whose changes do not make `orlop dev` build again
@@ -100,6 +99,14 @@ pub enum ProjectError {
         #[source]
         source: serde_json::Error,
     },
+    /// This `orlop-plugin.json` has the key `interpreter`.
+    #[error(
+        "{} has the key `interpreter`, but a project can no longer build its own interpreter; to use Orlop's, delete \
+         the directories orlop, toolchain and wit, remove `interpreter`, `artifact` and the `build` command that uses \
+         toolchain, and set `main` to the source file, such as \"main\": \"plugin.py\"",
+        .0.display()
+    )]
+    OwnInterpreter(PathBuf),
     /// The manifest is invalid.
     #[error("invalid manifest {}", .path.display())]
     Manifest {
@@ -133,21 +140,6 @@ pub struct Requirement {
     pub shell: String,
     /// Installation instructions.
     pub install: String,
-}
-
-/// A module that runs the project's program. It is built once, and shared by projects with the same inputs and commands.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Interpreter {
-    /// The tools that are required if it is not cached.
-    #[serde(default)]
-    pub requires: Vec<Requirement>,
-    /// The files and directories that the commands read.
-    pub inputs: Vec<PathBuf>,
-    /// The build commands.
-    pub build: Vec<Vec<String>>,
-    /// The module that the commands produce.
-    pub artifact: String,
 }
 
 /// Where a project's manifest comes from.
@@ -186,8 +178,6 @@ pub struct BuildPlan {
     /// Whether the project consists of [Gatekeeper policies](crate::rego), and has no commands or artifact.
     #[serde(default)]
     pub rego: bool,
-    /// The module that interprets the artifact.
-    pub interpreter: Option<Interpreter>,
     /// Where the manifest comes from.
     #[serde(default)]
     pub manifest: ManifestOrigin,
@@ -261,6 +251,10 @@ impl BuildPlan {
     pub(crate) fn load(directory: &Path) -> Result<Self, ProjectError> {
         let path = directory.join(PLAN_FILE);
         let text = fs::read(&path).map_err(|source| ProjectError::Io { path: path.clone(), source })?;
+        if json_file::parse::<Value>(&text).is_ok_and(|plan| !plan["interpreter"].is_null()) {
+            return Err(ProjectError::OwnInterpreter(path));
+        }
+
         json_file::parse(&text)
             .and_then(Self::checked)
             .map_err(|source| ProjectError::Malformed { path, source })
@@ -273,8 +267,8 @@ impl BuildPlan {
             let has_product = self.rego || !self.artifact.is_empty();
             return if has_product { Ok(self) } else { Err(Error::missing_field("artifact")) };
         };
-        if self.rego || !self.artifact.is_empty() || self.interpreter.is_some() || self.world.is_some() {
-            return Err(Error::custom("`main` excludes `artifact`, `interpreter`, `rego` and `world`"));
+        if self.rego || !self.artifact.is_empty() || self.world.is_some() {
+            return Err(Error::custom("`main` excludes `artifact`, `rego` and `world`"));
         }
         if language_of(Path::new(main)).is_none() {
             return Err(Error::custom("`main` must be a .py, .ts, .js or .rego file"));

@@ -160,6 +160,11 @@ impl Snapshot {
         self.difference(earlier, |a, b| a.stamp == b.stamp || (a.digest.is_some() && a.digest == b.digest))
     }
 
+    /// Returns the relative paths of the files, in order.
+    pub(crate) fn paths(&self) -> impl Iterator<Item = &PathBuf> {
+        self.0.keys()
+    }
+
     /// Returns a digest of the names and contents of all files.
     pub(crate) fn digest(&self) -> Digest {
         let lines = self.0.iter().map(|(path, version)| match version.digest {
@@ -185,7 +190,6 @@ fn excluded_files(project: &Path, excluded: &[PathBuf]) -> BTreeSet<FileId> {
         if !plan.build.is_empty() {
             relative.push(plan.artifact.into());
         }
-        relative.extend(plan.interpreter.map(|interpreter| interpreter.artifact.into()));
         relative.extend(plan.ignore);
     }
 

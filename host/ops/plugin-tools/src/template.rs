@@ -87,7 +87,7 @@ pub enum Origin {
         /// The kind of plugin.
         kind: Kind,
     },
-    /// One of [`examples`] or [`replaced_examples`].
+    /// One of [`examples`].
     Example(String),
 }
 
@@ -126,12 +126,6 @@ pub fn languages() -> BTreeMap<&'static str, BTreeSet<&'static str>> {
 #[must_use]
 pub fn examples() -> BTreeSet<&'static str> {
     EXAMPLES.iter().filter_map(|(path, _)| path.split('/').next()).collect()
-}
-
-/// Returns the names of earlier examples, which stand for plugins of the catalog.
-#[must_use]
-pub fn replaced_examples() -> BTreeSet<&'static str> {
-    REPLACED_EXAMPLES.iter().filter_map(|(path, _)| path.split('/').next()).collect()
 }
 
 impl New {
@@ -246,10 +240,8 @@ impl New {
     }
 
     fn example(&self, name: &str) -> Result<Files, TemplateError> {
-        let mut files: Files = below(EXAMPLES, name)
-            .chain(below(REPLACED_EXAMPLES, name))
-            .map(|(path, bytes)| (path.to_owned(), bytes.to_vec()))
-            .collect();
+        let mut files: Files =
+            below(EXAMPLES, name).map(|(path, bytes)| (path.to_owned(), bytes.to_vec())).collect();
         if let Some((language, _)) = INTERPRETED.iter().find(|(_, main)| files.contains_key(*main)) {
             files = self.fill(language, "all").into_iter().chain(files).collect();
         }
@@ -565,9 +557,7 @@ mod tests {
     fn every_example_becomes_a_project_outside_the_repository() {
         let parent = tempfile::tempdir().unwrap();
         assert!(examples().contains("go-tenants") && examples().contains("gang"));
-        for example in
-            examples().into_iter().chain(["config-restart", "js-time-to-live", "python-image-policy"])
-        {
+        for example in examples() {
             let name = format!("my-{example}");
             let origin = Origin::Example(example.to_owned());
             let (directory, _) = New { origin, ..new(&name, "", Kind::Cloud, parent.path()) }.make().unwrap();

@@ -16,7 +16,7 @@ use orlop_plugin_tools::golden::{self, difference};
 use orlop_plugin_tools::host::HOST;
 use orlop_plugin_tools::project::{PLAN_FILE, Project};
 use orlop_plugin_tools::replay;
-use orlop_plugin_tools::template::{New, Origin, examples, find_sdk, replaced_examples};
+use orlop_plugin_tools::template::{New, Origin, examples, find_sdk};
 use orlop_plugin_tools::workbench::{Host, Workbench};
 use orlop_roles::{embedded, user_cache};
 use orlop_simulator::Modules;
@@ -25,8 +25,7 @@ use std::io::{Write, stdout};
 use std::path::{Path, PathBuf};
 
 pub(super) fn example_names() -> Vec<PossibleValue> {
-    let replaced = replaced_examples().into_iter().map(|name| PossibleValue::new(name).hide(true));
-    examples().into_iter().map(PossibleValue::new).chain(replaced).collect()
+    examples().into_iter().map(PossibleValue::new).collect()
 }
 
 pub(super) fn new(args: NewArgs) -> Result<Verdict> {

@@ -65,13 +65,6 @@ pub(super) fn build(
     workbench: &Workbench,
     records_sources: bool,
 ) -> Result<Vec<u8>, BuildError> {
-    if builder::has_fixed_random(project) {
-        eprintln!(
-            "warning: Math.random() repeats the same numbers in every instance of this plugin; add random.js \
-             as described under \"Random numbers\" in the manual's page \"Projects of earlier releases\""
-        );
-    }
-
     let interpreters = user_cache::interpreters();
     let dependencies = user_cache::dependencies();
     let options = Options {

@@ -32,7 +32,6 @@ pub(super) fn upgrade(directory: &Path) -> Result<Verdict> {
     for change in upgraded.changes {
         match change {
             Change::Replaced(name) => writeln!(stdout(), "replaced {name}")?,
-            Change::Removed(name) => writeln!(stdout(), "removed {name}")?,
             Change::World { from, to } => {
                 writeln!(
                     stdout(),
@@ -44,8 +43,5 @@ pub(super) fn upgrade(directory: &Path) -> Result<Verdict> {
 
     writeln!(stdout(), "\nThe previous files, with any edits of yours, are in {}.", backup.display())?;
     writeln!(stdout(), "\nNext:\n  orlop plugin test {}", directory.display())?;
-    if upgraded.is_converted {
-        writeln!(stdout(), "  orlop plugin types {}    # for your editor", directory.display())?;
-    }
     Ok(Verdict::Success)
 }

@@ -13,15 +13,12 @@ pub(super) fn assemble(
     options: Options<'_>,
 ) -> Result<Vec<u8>, BuildError> {
     let plan = &project.plan;
-    let has_build_settings = !plan.build.is_empty()
-        || !plan.artifact.is_empty()
-        || plan.interpreter.is_some()
-        || plan.world.is_some();
+    let has_build_settings = !plan.build.is_empty() || !plan.artifact.is_empty() || plan.world.is_some();
     if plan.rego && has_build_settings {
         return Err(RegoError::BuildSettings.into());
     }
 
-    run_commands(project, &plan.build)?;
+    run_commands(project)?;
     let files = source.files(options.dependencies)?;
 
     let mut wasm = options.workbench.interpreters(options.interpreters).get(source.language)?;

@@ -4,18 +4,12 @@ use crate::host::HOST;
 const MANIFEST: &str = r#"{"manifestVersion": 1, "name": "t", "kind": "controller",
     "world": "orlop:controller/controller@1.0.0", "controller": {"name": "t", "start": ["tick"]}}"#;
 
-/// Builds a project with the cache of interpreters beside it, and returns the module's manifest.
+/// Builds a project, and returns the module's manifest.
 fn build(project: &Project) -> Result<Manifest, BuildError> {
     let workbench = Workbench::deterministic(HOST, None).unwrap();
-    let cache = project.directory.with_file_name("cache");
     super::build(
         project,
-        Options {
-            workbench: &workbench,
-            interpreters: Some(&cache),
-            dependencies: None,
-            records_sources: true,
-        },
+        Options { workbench: &workbench, interpreters: None, dependencies: None, records_sources: true },
     )?;
     Ok(orlop_plugin::manifest_of(&fs::read(project.module()).unwrap())?)
 }
@@ -81,81 +75,62 @@ fn a_project_saved_with_byte_order_marks_builds() {
     assert!(error.contains("manifest.json") && error.contains("save the file as UTF-8"), "{error}");
 }
 
-const PROGRAM: &str = concat!(
-    r#"{"manifestVersion": 1, "kind": "controller", "world": "orlop:controller/controller@1.0.0", "#,
-    r#""controller": {"start": ["tick"]}}"#,
-);
+const DESCRIPTION: &str = r#"{"manifestVersion": 1, "kind": "controller",
+    "world": "orlop:controller/controller@1.0.0", "controller": {"start": ["tick"]}}"#;
 
-/// Creates a project whose interpreter needs the file `tool` in `parent`, and adds a line to it for each build.
-fn interpreted(parent: &Path, name: &str) -> Project {
-    let plan = serde_json::json!({
-        "name": name, "language": "text", "manifest": "generated", "artifact": "program",
-        "interpreter": {
-            "requires": [{ "shell": "test -e ../tool", "install": "install the tool" }],
-            "inputs": ["sdk"],
-            "build": [["sh", "-c", "echo >> ../tool && cp sdk/code made.wasm"]],
-            "artifact": "made.wasm",
-        },
-    });
-    let directory = parent.join(name);
-    fs::create_dir_all(directory.join("sdk")).unwrap();
-    fs::write(directory.join("orlop-plugin.json"), plan.to_string()).unwrap();
-    fs::write(directory.join("sdk/code"), orlop_plugin_fixtures::interpreter::code("")).unwrap();
-    fs::write(directory.join("program"), PROGRAM).unwrap();
-    fs::write(parent.join("tool"), "").unwrap();
-    Project::load(&directory).unwrap()
+/// Returns a module that describes itself with a manifest or an error. Both have the text [`DESCRIPTION`].
+fn describing(result: Result<(), ()>) -> Vec<u8> {
+    let text = format!(
+        r#"(module
+            (memory (export "memory") 1)
+            (data (i32.const 16) {DESCRIPTION:?})
+            (func (export "orlop:extensions/description@1.0.0#describe") (result i32)
+                (i32.store8 (i32.const 0) (i32.const {is_error}))
+                (i32.store (i32.const 4) (i32.const 16))
+                (i32.store (i32.const 8) (i32.const {length}))
+                (i32.const 0)))"#,
+        is_error = u8::from(result.is_err()),
+        length = DESCRIPTION.len(),
+    );
+    wat::parse_str(text).unwrap()
 }
 
-#[test]
-fn projects_share_an_interpreter_until_its_inputs_change() {
-    let parent = tempfile::tempdir().unwrap();
-    let projects = ["one", "two"].map(|name| interpreted(parent.path(), name));
-    std::thread::scope(|scope| {
-        for project in &projects {
-            scope.spawn(|| assert_eq!(build(project).unwrap().name, project.plan.name));
-        }
-    });
-    assert_eq!(fs::read(parent.path().join("tool")).unwrap(), b"\n");
+/// Creates a project with a generated manifest, whose only source is `made.wasm`.
+fn generated(directory: &Path) -> Project {
+    let wit = "package orlop:extensions@1.0.0;
+        interface description { describe: func() -> result<string, string>; }
+        world described { export description; }";
+    let plan = r#"{"name": "t", "manifest": "generated", "world": "described", "artifact": "made.wasm"}"#;
 
-    fs::remove_file(parent.path().join("tool")).unwrap();
-    build(&projects[0]).unwrap();
-    fs::write(projects[0].directory.join("sdk/new"), "").unwrap();
-    assert!(matches!(build(&projects[0]), Err(BuildError::Missing { .. })));
-}
-
-#[test]
-fn an_unusable_cache_is_replaced_by_one_in_the_project() {
-    let parent = tempfile::tempdir().unwrap();
-    let project = interpreted(parent.path(), "one");
-    fs::write(parent.path().join("cache"), "").unwrap();
-
-    assert_eq!(build(&project).unwrap(), build(&project).unwrap());
-    assert_eq!(fs::read(parent.path().join("tool")).unwrap(), b"\n");
+    fs::create_dir(directory.join("wit")).unwrap();
+    fs::write(directory.join("wit/described.wit"), wit).unwrap();
+    fs::write(directory.join("orlop-plugin.json"), plan).unwrap();
+    fs::write(directory.join("made.wasm"), describing(Ok(()))).unwrap();
+    Project::load(directory).unwrap()
 }
 
 #[test]
 fn a_module_is_stale_if_contents_differ_and_survives_a_failed_build() {
-    let parent = tempfile::tempdir().unwrap();
-    let project = interpreted(parent.path(), "one");
+    let directory = tempfile::tempdir().unwrap();
+    let project = generated(directory.path());
     assert!(!is_current(&project));
-    build(&project).unwrap();
+    assert_eq!(build(&project).unwrap().name, "t");
 
-    let path = project.directory.join("program");
+    let path = project.directory.join("made.wasm");
     let modified = path.metadata().unwrap().modified().unwrap();
-    let broken = PROGRAM.replacen('{', "!", 1);
-    fs::write(&path, &broken).unwrap();
+    fs::write(&path, describing(Err(()))).unwrap();
     File::open(&path).unwrap().set_modified(modified).unwrap();
-    assert_eq!(build(&project).unwrap_err().to_string(), broken);
+    assert_eq!(build(&project).unwrap_err().to_string(), DESCRIPTION);
     assert!(!is_current(&project));
 
-    fs::write(&path, PROGRAM).unwrap();
+    fs::write(&path, describing(Ok(()))).unwrap();
     assert!(is_current(&project));
 }
 
 #[test]
 fn a_generated_manifest_carries_the_valid_crds_of_its_project() {
-    let parent = tempfile::tempdir().unwrap();
-    let project = interpreted(parent.path(), "one");
+    let directory = tempfile::tempdir().unwrap();
+    let project = generated(directory.path());
     let crd = include_str!("../../../../../plugins/examples/rust-raw/website-controller/crd.yaml");
     fs::write(project.directory.join("crd.yaml"), crd).unwrap();
     assert_eq!(build(&project).unwrap().custom_resource_definitions.len(), 1);
@@ -166,4 +141,33 @@ fn a_generated_manifest_carries_the_valid_crds_of_its_project() {
 
     fs::write(project.directory.join("manifest.json"), MANIFEST).unwrap();
     assert!(matches!(Project::load(&project.directory), Err(ProjectError::UnusedManifest(_))));
+}
+
+#[test]
+fn quickjs_may_call_math_random_only_if_its_replacement_is_imported() {
+    let directory = tempfile::tempdir().unwrap();
+    let plan = r#"{"name": "t", "build": [["true", "componentize-qjs"]], "artifact": "made.wasm", "ignore": ["tool.js"]}"#;
+    let project = project(directory.path(), plan);
+    let save = |name: &str, contents: &[u8]| {
+        let path = directory.path().join(name);
+        fs::create_dir_all(path.parent().unwrap()).unwrap();
+        fs::write(path, contents).unwrap();
+    };
+    let caller = || match build(&project) {
+        Err(BuildError::FixedRandom(path)) => Some(path),
+        other => other.map(|_| None).unwrap(),
+    };
+
+    save("made.wasm", &wat::parse_str("(module)").unwrap());
+    save("tool.js", b"Math.random()");
+    save("node_modules/tool/index.js", b"Math.random()");
+    assert_eq!(caller(), None);
+
+    save("lib/token.js", b"Math.random()");
+    assert_eq!(caller(), Some(directory.path().join("lib/token.js")));
+    save("random.js", b"import random from 'wasi:random/random@0.2.0'; Math.random = () => {};");
+    assert_eq!(caller(), Some(directory.path().join("lib/token.js")));
+
+    save("plugin.js", b"import './random.js';");
+    assert_eq!(caller(), None);
 }

@@ -1,6 +1,6 @@
 //! A directory of interpreters.
 //!
-//! - `KEY.wasm` is a module, under the digest of its inputs and commands. Most interpreters are not reproducible, so
+//! - `KEY.wasm` is a module, under the digest of its sources. Most interpreters are not reproducible, so
 //!   reusing the same bytes is also what keeps their native code cached. `KEY.lock` is locked during its build.
 //! - `DIGEST.chunks` holds the chunks of the module with that digest: [`CHUNKS_HEADER`], then the length and the data of
 //!   each.
@@ -8,8 +8,6 @@
 use orlop_plugin::{Digest, ModuleParts};
 use orlop_plugin_set::chunks::Chunk;
 use orlop_plugin_set::interpreter::Packed;
-use serde_json::json;
-use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
@@ -24,32 +22,23 @@ const CHUNKS: &str = "chunks";
 const LOCK: &str = "lock";
 const CHUNKS_HEADER: &[u8] = b"orlop:chunks/1\n";
 
-/// Returns the key of a module. `inputs` has the hexadecimal digest of each file, by relative path.
-pub(crate) fn key(inputs: &BTreeMap<String, String>, commands: &[Vec<String>], artifact: &str) -> Digest {
-    Digest::of(json!([inputs, commands, artifact]).to_string().as_bytes())
-}
-
 #[derive(Clone, Debug)]
-pub(crate) struct Cache {
+pub(super) struct Cache {
     directory: PathBuf,
 }
 
 impl Cache {
-    pub(crate) const fn new(directory: PathBuf) -> Self {
+    pub(super) const fn new(directory: PathBuf) -> Self {
         Self { directory }
     }
 
-    pub(crate) fn directory(&self) -> &Path {
-        &self.directory
-    }
-
     /// Returns a module unless it is truncated.
-    pub(crate) fn module(&self, key: Digest) -> Option<Vec<u8>> {
+    pub(super) fn module(&self, key: Digest) -> Option<Vec<u8>> {
         read_and_touch(&self.path(key, MODULE)).filter(|wasm| ModuleParts::split(wasm).is_ok())
     }
 
     /// Waits for other builds of a module, unless the file system has no locks.
-    pub(crate) fn lock(&self, key: Digest) -> io::Result<File> {
+    pub(super) fn lock(&self, key: Digest) -> io::Result<File> {
         self.create()?;
         let file = File::create(self.path(key, LOCK))?;
         if let Err(TryLockError::WouldBlock) = file.try_lock() {
@@ -59,7 +48,7 @@ impl Cache {
         Ok(file)
     }
 
-    pub(crate) fn put_module(&self, key: Digest, wasm: &[u8]) -> io::Result<()> {
+    pub(super) fn put_module(&self, key: Digest, wasm: &[u8]) -> io::Result<()> {
         orlop_durable::write(self.path(key, MODULE), wasm, orlop_durable::PRIVATE)?;
         self.trim(MODULE);
         Ok(())

@@ -1,6 +1,6 @@
 //! Builds an interpreter from the sources of its SDK, which every binary embeds.
 
-use super::{InterpreterError, Language, cache};
+use super::{InterpreterError, Language};
 use orlop_plugin::Digest;
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Instant;
@@ -50,10 +50,9 @@ impl Recipe {
         Self::ALL.into_iter().find(|recipe| recipe.language == language)
     }
 
-    /// A project with a copy of the same SDK has the same key.
     pub(super) fn cache_key(self) -> Digest {
-        let inputs = self.inputs().map(|(path, content)| (path.to_owned(), Digest::of(content).hex()));
-        cache::key(&inputs.collect(), &[COMMAND.map(str::to_owned).into()], ARTIFACT)
+        let lines = self.inputs().map(|(path, content)| format!("{path} {}\n", Digest::of(content)));
+        Digest::of(lines.collect::<String>().as_bytes())
     }
 
     pub(super) fn build(self) -> Result<Vec<u8>, InterpreterError> {

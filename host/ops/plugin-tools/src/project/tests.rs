@@ -89,17 +89,31 @@ fn a_directory_with_a_second_plugin_is_refused() {
 
 #[test]
 fn the_main_file_of_a_project_stands_for_it() {
-    let earlier = r#"{"name": "p", "language": "Python", "artifact": "a", "manifest": "generated"}"#;
-    for (plan, file) in [(r#"{"name": "p", "main": "rule.py"}"#, "rule.py"), (earlier, "plugin.py")] {
+    let built = r#"{"name": "p", "language": "Python", "artifact": "a", "manifest": "generated"}"#;
+    for (plan, file) in [(r#"{"name": "p", "main": "rule.py"}"#, "rule.py"), (built, "plugin.py")] {
         let (_parent, directory) = directory(&[(PLAN_FILE, plan), (file, PLUGIN), ("other.py", PLUGIN)]);
         let project = Project::load(&directory.join(file)).unwrap();
         assert_eq!(project.plan.name, "p");
-        assert_eq!(project.source.is_some(), plan != earlier);
+        assert_eq!(project.source.is_some(), plan != built);
         assert_eq!(Project::load(&directory.join("other.py")).unwrap().plan.name, "other");
     }
 
     let (_parent, directory) = directory(&[(PLAN_FILE, r#"{"name": "p", "main": "a.py", "artifact": "a"}"#)]);
     assert!(matches!(Project::load(&directory), Err(ProjectError::Malformed { .. })));
+}
+
+#[test]
+fn a_project_that_builds_its_own_interpreter_is_refused() {
+    let plan = r#"{"name": "p", "artifact": "a", "manifest": "generated", "interpreter": {"inputs": []}}"#;
+    let (_parent, directory) = directory(&[(PLAN_FILE, plan), ("plugin.py", PLUGIN)]);
+
+    for path in [directory.clone(), directory.join("plugin.py")] {
+        let error = Project::load(&path).unwrap_err();
+        assert!(
+            matches!(&error, ProjectError::OwnInterpreter(file) if *file == directory.join(PLAN_FILE)),
+            "{error}"
+        );
+    }
 }
 
 #[test]

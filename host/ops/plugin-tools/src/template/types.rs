@@ -5,7 +5,7 @@
 
 use crate::interpreters::{Language, sdk_files};
 use crate::languages::language_of;
-use crate::project::BuildPlan;
+use crate::project::{BuildPlan, PLAN_FILE, ProjectError};
 use orlop_durable::{PUBLIC, write_unsynced};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -27,8 +27,8 @@ pub enum TypesError {
         .0.display()
     )]
     NoSource(PathBuf),
-    #[error("{} is a project with its own copy of the SDK; convert it with `orlop plugin upgrade`", .0.display())]
-    OwnCopy(PathBuf),
+    #[error(transparent)]
+    Project(#[from] ProjectError),
     #[error("{} exists and was not written by `orlop plugin types`; rename it", .0.display())]
     Occupied(PathBuf),
     #[error("cannot access {}", .path.display())]
@@ -51,10 +51,8 @@ pub struct Written {
 pub fn write(path: &Path) -> Result<Written, TypesError> {
     let is_directory = path.metadata().map_err(inaccessible(path))?.is_dir();
     let directory = if is_directory { path } else { path.parent().unwrap_or(path) };
-    let plan = BuildPlan::load(directory).unwrap_or_default();
-    if plan.interpreter.is_some() {
-        return Err(TypesError::OwnCopy(path.to_owned()));
-    }
+    let plan =
+        if directory.join(PLAN_FILE).exists() { BuildPlan::load(directory)? } else { BuildPlan::default() };
 
     let mut sources = if is_directory { entries(path)? } else { vec![path.to_owned()] };
     sources.extend(plan.main.map(PathBuf::from));

@@ -1,10 +1,9 @@
-//! `orlop plugin upgrade`: replaces a project's copy of the SDK, or removes it if Orlop's interpreter includes the SDK.
+//! `orlop plugin upgrade`: replaces a project's copy of the SDK.
 //!
 //! An edited copy cannot be told from that of another release, so everything that is replaced is kept in a backup.
 //! The file that identifies what to do is changed last, so that another run completes an interrupted one.
 
 mod backup;
-mod conversion;
 #[cfg(test)]
 mod tests;
 
@@ -41,11 +40,6 @@ pub enum UpgradeError {
     NoCopy(PathBuf),
     #[error("cannot tell the kind of plugin, because {} lacks its interface; restore that directory", .0.display())]
     UnknownKind(PathBuf),
-    #[error(
-        "cannot convert {}, because {reason}; undo that change, or keep the project, which builds as it is",
-        .path.display()
-    )]
-    Customized { path: PathBuf, reason: &'static str },
     #[error("cannot access {}; fix the cause, and repeat the command", .path.display())]
     Io { path: PathBuf, source: io::Error },
 }
@@ -55,8 +49,6 @@ pub enum UpgradeError {
 pub enum Change {
     /// It has this release's contents.
     Replaced(String),
-    /// It is in the backup only.
-    Removed(String),
     /// The plugin implements another version of its interface, so its source may have to change.
     World {
         /// The previous world.
@@ -73,8 +65,6 @@ pub struct Upgraded {
     pub changes: Vec<Change>,
     /// The directory with the previous files.
     pub backup: Option<PathBuf>,
-    /// Whether the project has lost its copy of the SDK, which its editor has used.
-    pub is_converted: bool,
 }
 
 /// Upgrades the project at a path.
@@ -88,13 +78,8 @@ pub fn upgrade(path: &Path) -> Result<Upgraded, UpgradeError> {
     }
 
     let mut backup = Backup::new(&project.directory);
-    let is_converted = project.plan.interpreter.is_some();
-    let changes = if is_converted {
-        conversion::convert(&project, &mut backup)?
-    } else {
-        refresh(&project, &mut backup)?
-    };
-    Ok(Upgraded { changes, backup: backup.into_directory(), is_converted })
+    let changes = refresh(&project, &mut backup)?;
+    Ok(Upgraded { changes, backup: backup.into_directory() })
 }
 
 fn refresh(project: &Project, backup: &mut Backup) -> Result<Vec<Change>, UpgradeError> {

@@ -32,16 +32,15 @@ impl Backup {
         self.numbers().into_iter().rev().map(move |number| backups.join(number.to_string()))
     }
 
-    /// Moves an entry to the backup, and returns whether it existed.
-    pub(super) fn remove(&mut self, name: &str) -> Result<bool, UpgradeError> {
+    /// Moves an entry to the backup, if it exists.
+    pub(super) fn remove(&mut self, name: &str) -> Result<(), UpgradeError> {
         let path = self.project.join(name);
         match path.symlink_metadata() {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             found => found.map_err(inaccessible(&path))?,
         };
 
-        orlop_durable::rename(&path, self.directory()?.join(name)).map_err(inaccessible(&path))?;
-        Ok(true)
+        orlop_durable::rename(&path, self.directory()?.join(name)).map_err(inaccessible(&path))
     }
 
     /// Replaces an entry with files, whose paths start with its name.

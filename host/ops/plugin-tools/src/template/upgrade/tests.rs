@@ -1,7 +1,4 @@
 use super::*;
-use crate::project::PLAN_FILE;
-use crate::template::write;
-use serde_json::json;
 use tempfile::TempDir;
 
 fn new(language: &str, kind: Kind) -> (TempDir, PathBuf) {
@@ -14,19 +11,6 @@ fn new(language: &str, kind: Kind) -> (TempDir, PathBuf) {
 
 fn read(path: PathBuf) -> String {
     fs::read_to_string(path).unwrap()
-}
-
-fn with_toolchain(build: Value) -> (TempDir, PathBuf) {
-    let (parent, directory) = new("python", Kind::Admission);
-    let plan = json!({
-        "name": "a", "manifestName": "b", "language": "Python", "manifest": "generated", "ignore": ["notes"],
-        "requires": [{ "shell": "command -v python3", "install": "" }],
-        "interpreter": { "inputs": [], "build": [["sh", "toolchain/interpreter/build.sh"]], "artifact": "i" },
-        "build": build, "artifact": "target/program.zip",
-    });
-    fs::write(directory.join(PLAN_FILE), plan.to_string()).unwrap();
-    write(&directory.join("orlop/kinds.py"), b"edited").unwrap();
-    (parent, directory)
 }
 
 #[test]
@@ -85,31 +69,4 @@ fn a_written_manifest_gets_the_version_of_the_world() {
     let changes = upgrade(&directory).unwrap().changes;
     assert!(matches!(changes[..], [Change::Replaced(_), Change::World { .. }]), "{changes:?}");
     assert_eq!(read(directory.join(MANIFEST)), current);
-}
-
-#[test]
-fn a_conversion_keeps_settings_and_commands() {
-    let (_parent, directory) =
-        with_toolchain(json!([["python3", "generate.py"], ["python3", "toolchain/pack.py"]]));
-    let before = Project::load(&directory).unwrap().plan;
-
-    let backup = upgrade(&directory).unwrap().backup.unwrap();
-    assert_eq!(read(backup.join("orlop/kinds.py")), "edited");
-    assert!(read(backup.join(PLAN_FILE)).contains("pack.py") && !directory.join("orlop").exists());
-
-    let plan = Project::load(&directory).unwrap().plan;
-    assert_eq!(plan.main.as_deref(), Some("plugin.py"));
-    assert_eq!(plan.build, [["python3", "generate.py"]]);
-    assert_eq!(
-        (plan.manifest_name, plan.ignore, plan.requires),
-        (before.manifest_name, before.ignore, before.requires)
-    );
-    assert_eq!(upgrade(&directory).unwrap().changes, []);
-}
-
-#[test]
-fn a_project_with_another_build_is_not_changed() {
-    let (_parent, directory) = with_toolchain(json!([["python3", "toolchain/pack.py"], ["zip", "more"]]));
-    assert!(matches!(upgrade(&directory), Err(UpgradeError::Customized { .. })));
-    assert!(directory.join("orlop").exists() && !directory.join(".orlop-backup").exists());
 }
