@@ -85,7 +85,7 @@ pub struct Guard {
 impl Default for Guard {
     fn default() -> Self {
         Self {
-            world: "orlop:scheduler/scheduler@1.0.0",
+            world: "orlop:scheduler/scheduler@2.0.0",
             imports: "",
             init: INIT_OK,
             sync: "(i32.const 256)",
@@ -120,25 +120,25 @@ impl Guard {
                     (i32.add (i32.const 1) (call $recurse (i32.add (local.get 0) (i32.const 1)))))
                 (func (export "orlop:types/lifecycle@1.0.0#init") (param i32 i32) (result i32) {init})
                 (func (export "orlop:types/lifecycle@1.0.0#self-test") (result i32) (i32.const 32))
-                (func (export "orlop:scheduler/plugin@1.0.0#sync")
+                (func (export "orlop:scheduler/plugin@2.0.0#sync")
                     (param i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32 i32) (result i32)
                     {sync})
-                (func (export "orlop:scheduler/plugin@1.0.0#prepare") (param i32 i32 i32) (result i32)
+                (func (export "orlop:scheduler/plugin@2.0.0#prepare") (param i32 i32 i32) (result i32)
                     (i32.const 512))
-                (func (export "orlop:scheduler/plugin@1.0.0#release") (param i32))
-                (func (export "orlop:scheduler/plugin@1.0.0#filter") (param i32 i32 i32) (result i32) {filter})
-                (func (export "orlop:scheduler/plugin@1.0.0#score") (param i32 i32 i32) (result i32) unreachable)
-                (func (export "orlop:scheduler/plugin@1.0.0#score-raw") (param i32 i32 i32) (result i32) unreachable)
-                (func (export "orlop:scheduler/plugin@1.0.0#normalize")
+                (func (export "orlop:scheduler/plugin@2.0.0#release") (param i32))
+                (func (export "orlop:scheduler/plugin@2.0.0#filter") (param i32 i32 i32) (result i32) {filter})
+                (func (export "orlop:scheduler/plugin@2.0.0#score") (param i32 i32 i32) (result i32) unreachable)
+                (func (export "orlop:scheduler/plugin@2.0.0#score-raw") (param i32 i32 i32) (result i32) unreachable)
+                (func (export "orlop:scheduler/plugin@2.0.0#normalize")
                     (param i32 i32 i32 i32 i32) (result i32) unreachable)
-                (func (export "orlop:scheduler/plugin@1.0.0#explain") (param i32 i32 i32) (result i32)
+                (func (export "orlop:scheduler/plugin@2.0.0#explain") (param i32 i32 i32) (result i32)
                     (i32.store (i32.const 1032) (i32.const 2048))
                     (i32.store (i32.const 1036) (i32.add (local.get 2) (i32.const 1)))
                     (i32.const 1024))
             )"#
         );
         let mut module = wat::parse_str(&text)?;
-        embed(&mut module, "wit/scheduler-1", "scheduler")?;
+        embed(&mut module, "wit/scheduler", "scheduler")?;
         let manifest = format!(
             r#"{{"manifestVersion": 1, "name": "Guard", "kind": "scheduler", "world": "{world}",
                 "limits": {{"memoryBytes": 16777216}},
@@ -149,7 +149,7 @@ impl Guard {
     }
 }
 
-/// A plugin `Writer` for version 2 of the world, which requests a ConfigMap before a pod is bound. `permissions` goes
+/// A plugin `Writer` that requests a ConfigMap before a pod is bound. `permissions` goes
 /// into its manifest.
 ///
 /// # Errors
@@ -166,7 +166,7 @@ pub fn writer(permissions: &str) -> Result<Vec<u8>> {
     placer("Writer", "pre-bind", permissions, &text, &[("pre-bind", "(i32.const 64)")])
 }
 
-/// A plugin `Pair` for version 2 of the world, which makes the first of every two pods wait for the second.
+/// A plugin `Pair` that makes the first of every two pods wait for the second.
 ///
 /// # Errors
 /// Fails if the WIT cannot be read.

@@ -181,13 +181,13 @@ fn misbehaving_plugins_are_refused_or_contained() -> Result<()> {
         ("half a file", cut, "not a"),
         (
             "built for a newer version",
-            Guard { world: "orlop:scheduler/scheduler@1.7.0", ..Guard::default() }.build()?,
-            "this host serves orlop:scheduler/scheduler@1.0",
+            Guard { world: "orlop:scheduler/scheduler@2.7.0", ..Guard::default() }.build()?,
+            "this host serves orlop:scheduler/scheduler@2.0",
         ),
         (
             "built for another world",
-            Guard { world: "orlop:admission/admission@1.0.0", ..Guard::default() }.build()?,
-            "orlop:scheduler/scheduler@1.0",
+            Guard { world: "orlop:admission/admission@2.0.0", ..Guard::default() }.build()?,
+            "orlop:scheduler/scheduler@2.0",
         ),
         ("wants a clock", Guard { imports: importing, ..Guard::default() }.build()?, "the plugin imports"),
         ("says no", load(INIT_ERROR)?, "init failed: no!!"),

@@ -1,9 +1,9 @@
 //! Bindings of `orlop:admission`.
 
-mod released;
+mod recorded;
 
 use crate::error::PluginError;
-use crate::instance::{Plugin, Slot, Store, World};
+use crate::instance::{Slot, Store, World};
 use crate::manifest::admission::Phase;
 use crate::manifest::{Kind, Manifest};
 use crate::observer::ObservedCall;
@@ -16,19 +16,13 @@ mod bindings {
 }
 
 pub use bindings::exports::orlop::admission::plugin::{Message, Outcome, Request, Verdict};
-pub use released::audit_annotation;
+pub use recorded::audit_annotation;
 
 /// The maximum number of requests in one call.
 pub const MAX_BATCH: usize = 64;
 
 /// World of admission plugins.
-pub struct AdmissionWorld(Exports);
-
-/// The module's exports decide, because the Rust SDK exports version 2 for a manifest that names version 1.
-enum Exports {
-    V1(released::bindings::Admission),
-    V2(bindings::Admission),
-}
+pub struct AdmissionWorld(bindings::Admission);
 
 impl World for AdmissionWorld {
     const KIND: Kind = Kind::Admission;
@@ -38,10 +32,7 @@ impl World for AdmissionWorld {
         instance: &wasmtime::component::Instance,
         _manifest: &Manifest,
     ) -> wasmtime::Result<Self> {
-        if instance.get_export_index(&mut *store, None, "orlop:admission/plugin@1.0.0").is_some() {
-            return released::bindings::Admission::new(store, instance).map(Exports::V1).map(Self);
-        }
-        bindings::Admission::new(store, instance).map(Exports::V2).map(Self)
+        bindings::Admission::new(store, instance).map(Self)
     }
 }
 
@@ -109,41 +100,20 @@ impl Slot<AdmissionWorld> {
         }
 
         let requests = without_reserved_key(requests);
-        let plugin = self.plugin().clone();
         self.call(
-            |world, store| world.call(store, &plugin, phase, &requests),
+            |world, store| world.call(store, phase, &requests),
             |verdicts| checked(verdicts, phase, requests.len()),
         )
     }
 }
 
 impl AdmissionWorld {
-    fn call(
-        &self,
-        store: &mut Store,
-        plugin: &Plugin<Self>,
-        phase: Phase,
-        requests: &[Request],
-    ) -> wasmtime::Result<Vec<Verdict>> {
-        let guest = match &self.0 {
-            Exports::V1(world) => world.orlop_admission_plugin(),
-            Exports::V2(world) if phase == Phase::Mutate => {
-                return world.orlop_admission_plugin().call_mutate(store, requests);
-            }
-            Exports::V2(world) => return world.orlop_admission_plugin().call_validate(store, requests),
-        };
-
-        let requests: Vec<_> = requests.iter().map(released::request).collect();
-        let verdicts = match phase {
-            Phase::Mutate => guest.call_mutate(store, &requests)?,
-            Phase::Validate => guest.call_validate(store, &requests)?,
-        };
-        for problem in verdicts.iter().filter_map(released::ignored) {
-            plugin.report_ignored(problem);
+    fn call(&self, store: &mut Store, phase: Phase, requests: &[Request]) -> wasmtime::Result<Vec<Verdict>> {
+        let guest = self.0.orlop_admission_plugin();
+        match phase {
+            Phase::Mutate => guest.call_mutate(store, requests),
+            Phase::Validate => guest.call_validate(store, requests),
         }
-
-        let has_queries = plugin.manifest().queries.is_some();
-        Ok(verdicts.into_iter().map(|verdict| released::verdict(verdict, has_queries)).collect())
     }
 }
 

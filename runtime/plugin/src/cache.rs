@@ -103,9 +103,6 @@ impl Cache {
             let name = name.to_string_lossy();
             if old && (name.ends_with(".new") || name.starts_with(LOCK)) {
                 let _ = fs::remove_file(&path);
-            } else if path.extension().is_some_and(|e| e == "sha256") {
-                // Left over from version 0.1.0.
-                let _ = fs::remove_file(&path);
             } else if path.extension().is_some_and(|e| e == "cwasm") {
                 files.push((modified, meta.len(), path));
             }
@@ -186,9 +183,8 @@ mod tests {
         let parent = tempfile::tempdir().unwrap();
         let cache = Cache::open(&parent.path().join("compiled"), "test".to_owned()).unwrap();
         let digest = Digest::of(b"one").hex();
-        let own =
-            [format!("lock-{digest}"), format!(".{digest}-test.cwasm.1.new"), format!("{digest}-0.sha256")];
-        let foreign = ["lock-picking", "notes.new", "debian-12.sha256", "tmp-results"].map(String::from);
+        let own = [format!("lock-{digest}"), format!(".{digest}-test.cwasm.1.new")];
+        let foreign = ["lock-picking", "notes.new", "debian-12.cwasm", "tmp-results"].map(String::from);
         for name in own.iter().chain(&foreign) {
             let file = File::create(cache.directory.join(name)).unwrap();
             file.set_modified(std::time::SystemTime::UNIX_EPOCH).unwrap();

@@ -62,13 +62,10 @@ struct Call {
     max_sleep: Duration,
 }
 
-/// The outcome of waiting for a timer.
+/// A call would sleep for longer than `limit` in total.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Sleep {
-    /// The thread was blocked for this long.
-    Done(Duration),
-    /// The call would have slept for longer than `limit`, so it did not sleep.
-    Skipped { wanted: Duration, limit: Duration },
+pub(crate) struct SleepTooLong {
+    pub(crate) limit: Duration,
 }
 
 /// The clocks of one instance.
@@ -199,23 +196,24 @@ impl Clocks {
     }
 
     /// Sleeps if the call then has slept for no longer than its deadline. A plugin can thus occupy its thread for about
-    /// as long by sleeping as by computing. A handler's sleep is a step instead.
-    pub(crate) fn sleep(&mut self, wanted: Duration) -> Sleep {
+    /// as long by sleeping as by computing. A handler's sleep is a step instead. Returns for how long the thread was
+    /// blocked.
+    pub(crate) fn sleep(&mut self, wanted: Duration) -> Result<Duration, SleepTooLong> {
         let limit = self.call.max_sleep;
         if wanted > limit.saturating_sub(self.call.slept) {
-            return Sleep::Skipped { wanted, limit };
+            return Err(SleepTooLong { limit });
         }
 
         if self.is_simulated() {
             self.advance(wanted, Duration::ZERO);
-            return Sleep::Done(Duration::ZERO);
+            return Ok(Duration::ZERO);
         }
 
         let begun = Instant::now();
         std::thread::sleep(wanted);
         let waited = begun.elapsed();
         self.advance(wanted, waited);
-        Sleep::Done(waited)
+        Ok(waited)
     }
 
     /// Advances the clocks to the end of a sleep, also if the host has waited for only a part of it.
@@ -253,13 +251,13 @@ mod tests {
         clocks.set_time(Some(1000));
         clocks.begin_call(3 * SECOND);
 
-        assert_eq!(clocks.sleep(2 * SECOND), Sleep::Done(Duration::ZERO));
-        assert_eq!(clocks.sleep(2 * SECOND), Sleep::Skipped { wanted: 2 * SECOND, limit: 3 * SECOND });
+        assert_eq!(clocks.sleep(2 * SECOND), Ok(Duration::ZERO));
+        assert_eq!(clocks.sleep(2 * SECOND), Err(SleepTooLong { limit: 3 * SECOND }));
         assert_eq!((clocks.wall(), clocks.monotonic()), (3 * SECOND, 2 * SECOND));
         assert_eq!(clocks.time_read(), Some(1000));
 
         clocks.begin_call(3 * SECOND);
-        assert_eq!(clocks.sleep(2 * SECOND), Sleep::Done(Duration::ZERO));
+        assert_eq!(clocks.sleep(2 * SECOND), Ok(Duration::ZERO));
         assert_eq!(clocks.time_read(), None);
     }
 

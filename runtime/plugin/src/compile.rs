@@ -5,6 +5,7 @@ use crate::images::MemoryImages;
 use crate::interpreter::Interpreter;
 use crate::loaded::SharedCode;
 use crate::manifest::{self, Kind, Manifest};
+use crate::retired::{AdmissionExports, Retired};
 use crate::runtime::Runtime;
 use crate::source::ModuleParts;
 use crate::wasi;
@@ -85,6 +86,8 @@ pub struct Inspection {
     pub manifest: Manifest,
     /// Names of all imports, sorted.
     pub imports: Vec<String>,
+    /// Set if this release no longer runs the module.
+    pub retired: Option<Retired>,
 }
 
 /// A plugin's code, compiled for one engine. Cheap to clone.
@@ -119,16 +122,18 @@ impl Compiled {
     }
 }
 
-/// Reads a plugin without compiling or running it.
+/// Reads a plugin without compiling or running it. A retired module can be read too.
 ///
 /// # Errors
 /// Fails if the bytes are not WebAssembly, lack a valid manifest, or have an unsupported import.
 pub fn inspect(wasm: &[u8]) -> Result<Inspection, PluginError> {
-    let (is_component, manifest, mut imports) = read(wasm)?;
+    let Declarations { manifest, mut imports, retired } = read(wasm)?;
     imports.sort();
     imports.dedup();
     check_imports(&imports, manifest.kind)?;
-    Ok(Inspection { digest: Digest::of(wasm), size: wasm.len(), is_component, manifest, imports })
+
+    let is_component = wasmparser::Parser::is_component(wasm);
+    Ok(Inspection { digest: Digest::of(wasm), size: wasm.len(), is_component, manifest, imports, retired })
 }
 
 /// Reads only the manifest. This skips the digest, which is the slowest part of [`inspect`].
@@ -136,17 +141,25 @@ pub fn inspect(wasm: &[u8]) -> Result<Inspection, PluginError> {
 /// # Errors
 /// See [`inspect`].
 pub fn manifest_of(wasm: &[u8]) -> Result<Manifest, PluginError> {
-    let (_, manifest, imports) = read(wasm)?;
+    let Declarations { manifest, imports, .. } = read(wasm)?;
     check_imports(&imports, manifest.kind)?;
     Ok(manifest)
 }
 
-/// Returns whether the bytes are a component, the manifest, and the names of all imports.
-fn read(wasm: &[u8]) -> Result<(bool, Manifest, Vec<String>), PluginError> {
+/// What a module says about itself.
+pub(crate) struct Declarations {
+    manifest: Manifest,
+    imports: Vec<String>,
+    pub(crate) retired: Option<Retired>,
+}
+
+pub(crate) fn read(wasm: &[u8]) -> Result<Declarations, PluginError> {
     let outline = outline(wasm)?;
     ModuleParts::split(wasm)?;
-    let section = outline.manifest.ok_or(manifest::ManifestError::Missing)?;
-    Ok((wasmparser::Parser::is_component(wasm), Manifest::parse(section)?, outline.imports))
+
+    let manifest = Manifest::parse(outline.manifest.ok_or(manifest::ManifestError::Missing)?)?;
+    let retired = Retired::of(&manifest, outline.admission);
+    Ok(Declarations { manifest, imports: outline.imports, retired })
 }
 
 pub(crate) fn check_size(bytes: usize) -> Result<(), PluginError> {
@@ -163,7 +176,7 @@ impl Runtime {
     /// milliseconds and several seconds, in this process or in a child, so call this on a blocking thread.
     ///
     /// # Errors
-    /// See [`inspect`]. Also fails if the code is invalid.
+    /// See [`inspect`]. Also fails if the module is [retired](crate::retired()), or if its code is invalid.
     pub fn compile(&self, wasm: &[u8]) -> Result<Compiled, PluginError> {
         self.compile_known(wasm, Digest::of(wasm))
     }
@@ -174,7 +187,12 @@ impl Runtime {
     /// # Errors
     /// See [`Self::compile`].
     pub fn compile_known(&self, wasm: &[u8], digest: Digest) -> Result<Compiled, PluginError> {
-        let manifest = manifest_of(wasm)?;
+        let Declarations { manifest, imports, retired } = read(wasm)?;
+        if let Some(retired) = retired {
+            return Err(retired.into());
+        }
+        check_imports(&imports, manifest.kind)?;
+
         let ModuleParts { code, source } = ModuleParts::split(wasm)?;
         let code_digest = if source.is_some() { Digest::of(code) } else { digest };
         let code = self.shared_code(manifest.kind, &code_digest, || Ok(code.into()))?;
@@ -262,6 +280,7 @@ pub(crate) fn chain(error: &wasmtime::Error) -> String {
 pub(crate) struct Outline<'a> {
     pub(crate) manifest: Option<&'a [u8]>,
     pub(crate) imports: Vec<String>,
+    pub(crate) admission: AdmissionExports,
 }
 
 pub(crate) fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
@@ -302,6 +321,17 @@ pub(crate) fn outline(wasm: &[u8]) -> Result<Outline<'_>, PluginError> {
                 for import in imports {
                     let ComponentExternName { name, .. } = import.map_err(|e| malformed(e.to_string()))?.name;
                     outline.imports.push(name.to_owned());
+                }
+            }
+            Payload::ExportSection(exports) if depth == 1 => {
+                for export in exports {
+                    outline.admission.add(export.map_err(|e| malformed(e.to_string()))?.name);
+                }
+            }
+            Payload::ComponentExportSection(exports) if depth == 1 => {
+                for export in exports {
+                    let ComponentExternName { name, .. } = export.map_err(|e| malformed(e.to_string()))?.name;
+                    outline.admission.add(name);
                 }
             }
             // Globals use memory that no instance limit accounts for.

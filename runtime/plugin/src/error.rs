@@ -1,6 +1,7 @@
 //! Errors from loading or calling a plugin.
 
 use crate::manifest::ManifestError;
+use crate::retired::Retired;
 use std::time::Duration;
 
 /// A plugin failure. No failure harms the host. Users read these messages in the status of a `Plugin` object.
@@ -69,6 +70,9 @@ pub enum PluginError {
         /// The mismatch.
         message: String,
     },
+    /// This release no longer runs modules of this form. Not retryable: the author must rebuild the plugin.
+    #[error(transparent)]
+    Retired(#[from] Retired),
     /// The bytes are not a loadable WebAssembly module or component. Not retryable.
     #[error("not a loadable WebAssembly plugin: {message}")]
     Malformed {
@@ -105,6 +109,7 @@ impl PluginError {
             Self::PlanFailed { .. } => "PlanFailed",
             Self::Undecided { .. } => "Undecided",
             Self::Incompatible { .. } => "Incompatible",
+            Self::Retired(_) => Retired::REASON,
             Self::Malformed { .. } => "Malformed",
             Self::Manifest(_) => "BadManifest",
             Self::Refused { .. } => "Refused",

@@ -134,13 +134,6 @@ impl HostState {
         }
     }
 
-    /// See [`Observer::ignored`].
-    pub(crate) fn report_ignored(&self, message: &str) {
-        if let Some(observer) = &self.observer {
-            observer.ignored(&self.plugin, message);
-        }
-    }
-
     /// Bytes of linear memory that the instance holds.
     #[must_use]
     pub const fn memory_bytes(&self) -> usize {

@@ -7,6 +7,7 @@ use crate::compile::{Compiled, Digest, check_imports, check_size, malformed, man
 use crate::error::PluginError;
 use crate::loaded::SharedCode;
 use crate::manifest::{Kind, Manifest};
+use crate::retired::{AdmissionExports, Retired};
 use crate::runtime::Runtime;
 use crate::source::ModuleParts;
 use parking_lot::Mutex;
@@ -20,6 +21,7 @@ const HEADER: &[u8] = b"\0asm\x01\0\0\0";
 pub struct Interpreter {
     kind: Kind,
     size: usize,
+    admission: AdmissionExports,
     /// The state of SHA-256 after the code.
     hash: Context,
     code: Mutex<Code>,
@@ -44,7 +46,8 @@ impl Interpreter {
 
         let mut hash = Context::new(&SHA256);
         hash.update(&code);
-        Ok(Self { kind, size: code.len(), hash, code: Mutex::new(Code::Bytes(code)) })
+        let admission = outline.admission;
+        Ok(Self { kind, size: code.len(), admission, hash, code: Mutex::new(Code::Bytes(code)) })
     }
 
     fn compile(&self, runtime: &Runtime) -> Result<SharedCode, PluginError> {
@@ -101,6 +104,12 @@ impl InterpretedModule {
     pub fn manifest(&self) -> &Manifest {
         &self.manifest
     }
+
+    /// Like [`retired`](crate::retired()) for the whole module.
+    #[must_use]
+    pub fn retired(&self) -> Option<Retired> {
+        Retired::of(&self.manifest, self.interpreter.admission)
+    }
 }
 
 impl Runtime {
@@ -109,6 +118,10 @@ impl Runtime {
     /// # Errors
     /// See [`Self::compile`].
     pub fn compile_interpreted(&self, module: &InterpretedModule) -> Result<Compiled, PluginError> {
+        if let Some(retired) = module.retired() {
+            return Err(retired.into());
+        }
+
         Ok(Compiled {
             digest: module.digest,
             manifest: module.manifest.clone(),

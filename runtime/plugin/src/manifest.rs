@@ -14,6 +14,7 @@ pub mod scheduler;
 
 use crate::limits::Limits;
 use crate::nearest::hinted;
+use crate::retired;
 pub use admission::AdmissionManifest;
 pub use cloud::CloudManifest;
 pub use controller::ControllerManifest;
@@ -100,13 +101,9 @@ impl Kind {
     #[must_use]
     pub const fn worlds(self) -> &'static [&'static str] {
         match self {
-            Self::Scheduler => &[
-                "orlop:scheduler/scheduler@1.0.0",
-                "orlop:scheduler/scheduler@2.0.0",
-                "orlop:scheduler/scheduler-full@2.0.0",
-            ],
+            Self::Scheduler => &["orlop:scheduler/scheduler@2.0.0", "orlop:scheduler/scheduler-full@2.0.0"],
             Self::Controller => &["orlop:controller/controller@1.0.0", "orlop:handler/controller@1.0.0"],
-            Self::Admission => &["orlop:admission/admission@1.0.0", "orlop:admission/admission@2.0.0"],
+            Self::Admission => &["orlop:admission/admission@2.0.0"],
             Self::Cloud => &["orlop:cloud/cloud@1.0.0"],
             Self::Planner => &["orlop:planner/planner@1.0.0"],
         }
@@ -131,7 +128,7 @@ impl fmt::Display for Kind {
     }
 }
 
-/// A versioned world name, such as `orlop:admission/admission@1.0.0`.
+/// A versioned world name, such as `orlop:admission/admission@2.0.0`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WorldRef {
     /// Package and world, such as `orlop:admission/admission`.
@@ -177,7 +174,7 @@ pub struct Manifest {
     pub description: String,
     /// Determines which of the sections below is present. A planner has none.
     pub kind: Kind,
-    /// The world that it was built for, such as `orlop:admission/admission@1.0.0`.
+    /// The world that it was built for, such as `orlop:admission/admission@2.0.0`.
     pub world: String,
     /// Schema of the configuration; without one, only an empty configuration is accepted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -340,7 +337,7 @@ impl Manifest {
         }
         check_text("version", &self.version)?;
         check_text("description", &self.description)?;
-        let major = self.check_world()?;
+        self.check_world()?;
         if self.config_schema.as_ref().is_some_and(|s| !s.is_object()) {
             return Err(field("configSchema", "must be an object"));
         }
@@ -363,19 +360,21 @@ impl Manifest {
             }
         }
         extensions::check(self)?;
-        self.check_kind(major)
+        self.check_kind()
     }
 
-    /// Validates the world and returns its major version.
-    fn check_world(&self) -> Result<u64, ManifestError> {
+    /// A retired world is valid, so that the manifest of a stored module stays readable.
+    fn check_world(&self) -> Result<(), ManifestError> {
         let worlds = self.kind.worlds();
         let wrong = || ManifestError::World { found: cut(&self.world), served: worlds.join(", ") };
         let found = WorldRef::parse(&self.world).ok_or_else(wrong)?;
-        let served = worlds.iter().filter_map(|world| WorldRef::parse(world)).any(|w| w.serves(&found));
-        if served { Ok(found.version.0) } else { Err(wrong()) }
+
+        let known = worlds.iter().chain(retired::worlds(self.kind));
+        let is_known = known.filter_map(|world| WorldRef::parse(world)).any(|world| world.serves(&found));
+        if is_known { Ok(()) } else { Err(wrong()) }
     }
 
-    fn check_kind(&self, major: u64) -> Result<(), ManifestError> {
+    fn check_kind(&self) -> Result<(), ManifestError> {
         for (kind, present) in [
             (Kind::Scheduler, self.scheduler.is_some()),
             (Kind::Controller, self.controller.is_some()),
@@ -388,7 +387,7 @@ impl Manifest {
             }
         }
         if let Some(section) = &self.scheduler {
-            section.check(major)?;
+            section.check()?;
         }
         if let Some(section) = &self.controller {
             section.check()?;

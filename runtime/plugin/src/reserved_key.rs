@@ -1,7 +1,8 @@
 //! Keeps [`RESERVED_KEY`] out of the JSON that plugins receive.
 //!
-//! A plugin built with the SDK of 0.2.0 or earlier reads an object with that key as `null`, or overflows its stack. The
-//! API server rejects the key, but older releases stored it. Plugins see it with `_` in place of its `$`.
+//! If a dependency of a Rust plugin enables serde_json's feature `raw_value`, the plugin reads an object with that key as
+//! `null`, or overflows its stack. Orlop's API server rejects the key in new writes, but stored objects can have it, and
+//! so can those of a Kubernetes cluster under `orlop attach`. Plugins see it with `_` in place of its `$`.
 
 use memchr::memmem::Finder;
 use orlop_apimachinery::raw::RESERVED_KEY;

@@ -6,7 +6,7 @@ use crate::random::Seed;
 use orlop_apimachinery::raw;
 use serde::Deserialize;
 
-/// The fields of a controller's request, or of an admission request's attributes, that determine what WASI returns.
+/// The fields of a handler's request, or of an admission request's attributes, that determine what WASI returns.
 #[derive(Default, Deserialize)]
 pub(crate) struct Round {
     /// Milliseconds since the Unix epoch.

@@ -177,7 +177,7 @@ fn store(cache: &Cache, engine: &Engine, digest: &Digest, code: &[u8]) -> Option
 }
 
 /// The WebAssembly proposals that plugins may use. Each one is compiler and runtime code that a plugin can reach, so
-/// the list does not follow wasmtime's defaults. Removing one would break released plugins.
+/// the list does not follow wasmtime's defaults. Removing one would break the plugins that use it.
 const PROPOSALS: WasmFeatures = WasmFeatures::WASM2
     .difference(WasmFeatures::GC_TYPES)
     .union(WasmFeatures::COMPONENT_MODEL)

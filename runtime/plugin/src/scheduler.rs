@@ -1,8 +1,8 @@
-//! Bindings of `orlop:scheduler`, major versions 1 and 2, behind one API.
+//! Bindings of `orlop:scheduler`.
 //!
-//! Both versions are called through [`Instance<SchedulerWorld>`] in terms of 2.0; functions that 1.0 lacks are never
-//! called on it. Results are validated as far as possible without the node table: lengths, ranges, class numbers,
-//! reserved bits and codes. An invalid result is a [`PluginError::BadOutput`] and discards the instance.
+//! A plugin is called through [`Instance<SchedulerWorld>`]. Results are validated as far as possible without the node
+//! table: lengths, ranges, class numbers, reserved bits and codes. An invalid result is a [`PluginError::BadOutput`] and
+//! discards the instance.
 //!
 //! A scheduler instance holds a mirror and prepared classes, so it is never replaced implicitly. After a failure, the
 //! caller creates a new [`Instance`] and resends all state.
@@ -20,10 +20,10 @@ pub use calls::prepared;
 pub use evaluations::{Evaluation, Failure, Lookup};
 pub use placing::bind;
 pub use world::SchedulerWorld;
-pub use world::v2::exports::orlop::scheduler::objects::Change;
-pub use world::v2::exports::orlop::scheduler::placing::{Decision, Placement, Verdict};
-pub use world::v2::exports::orlop::scheduler::plugin::{
+pub use world::bindings::exports::orlop::scheduler::objects::Change;
+pub use world::bindings::exports::orlop::scheduler::placing::{Decision, Placement, Verdict};
+pub use world::bindings::exports::orlop::scheduler::plugin::{
     Delta, Dictionary, Explanation, ListColumn, Prepared, Reason, S64Column, Synced, U32Column,
 };
-pub use world::v2::exports::orlop::scheduler::preemption::Pods;
-pub use world::v2::exports::orlop::scheduler::rebalancing::{Limits as RebalanceLimits, Proposal};
+pub use world::bindings::exports::orlop::scheduler::preemption::Pods;
+pub use world::bindings::exports::orlop::scheduler::rebalancing::{Limits as RebalanceLimits, Proposal};

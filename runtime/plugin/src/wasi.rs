@@ -7,7 +7,7 @@
 //! otherwise end the call. This covers every interface of every 0.2.x without a copy of its definition; see
 //! `docs/internals/rationale/wasi.md`.
 
-use crate::clocks::{ClockMode, Clocks, MONOTONIC_RESOLUTION, Sleep};
+use crate::clocks::{ClockMode, Clocks, MONOTONIC_RESOLUTION, SleepTooLong};
 use crate::instance::HostState;
 use crate::random::Random;
 use std::fmt;
@@ -36,7 +36,7 @@ struct Handle;
 pub(crate) enum Stop {
     /// The plugin exits.
     Exit(String),
-    /// The plugin called a function that is not available.
+    /// The plugin called a function that is not available, or exceeded a limit of one.
     Denied(String),
 }
 
@@ -55,12 +55,11 @@ pub(crate) struct Wasi {
     pub(crate) random: Random,
     pub(crate) clocks: Clocks,
     lines: [Vec<u8>; 2],
-    has_skipped_sleep: bool,
 }
 
 impl Wasi {
     pub(crate) fn new(random: Random, mode: ClockMode) -> Self {
-        Self { random, clocks: Clocks::new(mode), lines: [Vec::new(), Vec::new()], has_skipped_sleep: false }
+        Self { random, clocks: Clocks::new(mode), lines: [Vec::new(), Vec::new()] }
     }
 
     fn draw(&mut self) -> Result<[u8; 32], Stop> {
@@ -137,27 +136,25 @@ fn poll(state: &mut HostState, pollables: &[u32]) -> Result<Vec<Val>, Stop> {
     if state.run.is_some() {
         state.suspend(shortest)?;
     } else {
-        block(state, shortest);
+        block(state, shortest)?;
     }
 
     let ready = (0_u32..).zip(remaining).filter(|(_, remaining)| *remaining == shortest);
     Ok(ready.map(|(position, _)| Val::U32(position)).collect())
 }
 
-/// A sleep that is too long is reported and skipped. It is not a failure, because released plugins have such sleeps.
-fn block(state: &mut HostState, wanted: Duration) {
-    let Some(wasi) = state.wasi.as_mut() else { return };
-    match wasi.clocks.sleep(wanted) {
-        Sleep::Done(blocked) => state.exclude_wait(blocked),
-        Sleep::Skipped { wanted, limit } => {
-            if !std::mem::replace(&mut wasi.has_skipped_sleep, true) {
-                state.report_ignored(&format!(
-                    "ignored: a sleep of {wanted:.0?}, because a call can sleep for {limit:.0?} in total; \
-                     return instead, and requeue in a controller"
-                ));
-            }
-        }
-    }
+/// Blocks the thread. A sleep that is too long fails the call at once.
+fn block(state: &mut HostState, wanted: Duration) -> Result<(), Stop> {
+    let Some(wasi) = state.wasi.as_mut() else { return Ok(()) };
+    let blocked = wasi.clocks.sleep(wanted).map_err(|SleepTooLong { limit }| {
+        Stop::Denied(format!(
+            "a sleep of {wanted:.0?}, because a call can sleep for {limit:.0?} in total; return instead, and \
+             requeue in a controller"
+        ))
+    })?;
+
+    state.exclude_wait(blocked);
+    Ok(())
 }
 
 fn said(state: &mut HostState, stream: u32, line: &str) {

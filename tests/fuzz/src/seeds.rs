@@ -18,16 +18,22 @@ fn repository() -> PathBuf {
 /// If they cannot be read.
 pub fn manifests() -> Result<Vec<Vec<u8>>> {
     let mut manifests = Vec::new();
-    for kind in ["scheduler", "controllers", "admission", "clouds", "planners"] {
-        for plugin in fs::read_dir(repository().join("plugins/builtin").join(kind))? {
-            let file = plugin?.path().join("manifest.json");
-            if file.exists() {
-                manifests.push(fs::read(&file).with_context(|| file.display().to_string())?);
-            }
-        }
-    }
+    add_manifests(&repository().join("plugins/builtin"), &mut manifests)?;
     manifests.sort();
     Ok(manifests)
+}
+
+/// A plugin of a bundle has its manifest in `src/NAME`, and any other plugin beside its `Cargo.toml`.
+fn add_manifests(directory: &Path, manifests: &mut Vec<Vec<u8>>) -> Result<()> {
+    for entry in fs::read_dir(directory).with_context(|| directory.display().to_string())? {
+        let path = entry?.path();
+        if path.is_dir() {
+            add_manifests(&path, manifests)?;
+        } else if path.ends_with("manifest.json") {
+            manifests.push(fs::read(&path).with_context(|| path.display().to_string())?);
+        }
+    }
+    Ok(())
 }
 
 /// Pairs of a `configSchema` and a configuration.

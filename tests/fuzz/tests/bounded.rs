@@ -1,7 +1,7 @@
 //! A fixed set of cases for every target. For longer runs, see `docs/internals/contributing.md`.
 
 use anyhow::Result;
-use orlop_fuzz::{Until, run, targets};
+use orlop_fuzz::{Until, run, seeds, targets};
 
 fn bounded(name: &str, cases: u64) -> Result<()> {
     let target = targets::ALL.iter().find(|t| t.name == name);
@@ -12,6 +12,19 @@ fn bounded(name: &str, cases: u64) -> Result<()> {
 #[test]
 fn manifests() -> Result<()> {
     bounded("manifest", 4_000)
+}
+
+#[test]
+fn the_manifests_of_bundles_and_of_single_plugins_are_seeds() -> Result<()> {
+    let mut names = Vec::new();
+    for manifest in seeds::manifests()? {
+        names.push(orlop_plugin::Manifest::parse(&manifest)?.name);
+    }
+
+    for name in ["NodeName", "NamespaceLifecycle", "replicaset-controller", "DynamicResources"] {
+        anyhow::ensure!(names.iter().any(|found| found == name), "{name} is not in {names:?}");
+    }
+    Ok(())
 }
 
 #[test]

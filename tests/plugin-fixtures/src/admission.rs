@@ -1,13 +1,17 @@
 //! Admission plugins, both well-behaved and misbehaving.
+//!
+//! A verdict has 20 bytes: the case of its outcome (allow, deny, ask or fail, from 0), the address and length of the
+//! outcome's value, and the address and length of its messages.
 
 use crate::{module, world};
+use serde_json::Value;
 
 /// Allows every request.
 pub const ALLOW: &str = "
     (local $i i32)
     (block $done (loop $next
         (br_if $done (i32.ge_u (local.get $i) (local.get $len)))
-        (i32.store8 (i32.add (i32.const 8192) (i32.mul (local.get $i) (i32.const 28))) (i32.const 1))
+        (i32.store8 (i32.add (i32.const 8192) (i32.mul (local.get $i) (i32.const 20))) (i32.const 0))
         (local.set $i (i32.add (local.get $i) (i32.const 1)))
         (br $next)))
     (i32.store (i32.const 64) (i32.const 8192))
@@ -22,7 +26,7 @@ pub const LATE: &str = "
         (br_if $more (i64.ne (local.tee $n (i64.sub (local.get $n) (i64.const 1))) (i64.const 0))))
     (block $done (loop $next
         (br_if $done (i32.ge_u (local.get $i) (local.get $len)))
-        (i32.store8 (i32.add (i32.const 8192) (i32.mul (local.get $i) (i32.const 28))) (i32.const 1))
+        (i32.store8 (i32.add (i32.const 8192) (i32.mul (local.get $i) (i32.const 20))) (i32.const 0))
         (local.set $i (i32.add (local.get $i) (i32.const 1)))
         (br $next)))
     (i32.store (i32.const 64) (i32.const 8192))
@@ -31,7 +35,12 @@ pub const LATE: &str = "
 
 /// Denies every request, without a message.
 pub const DENY: &str = "
-    (memory.fill (i32.const 8192) (i32.const 0) (i32.const 4096))
+    (local $i i32)
+    (block $done (loop $next
+        (br_if $done (i32.ge_u (local.get $i) (local.get $len)))
+        (i32.store8 (i32.add (i32.const 8192) (i32.mul (local.get $i) (i32.const 20))) (i32.const 1))
+        (local.set $i (i32.add (local.get $i) (i32.const 1)))
+        (br $next)))
     (i32.store (i32.const 64) (i32.const 8192))
     (i32.store (i32.const 68) (local.get $len))
     (i32.const 64)";
@@ -69,13 +78,12 @@ pub const BAD: &[(&str, &str, &str)] = &[
         "(local $i i32)
          (drop (memory.grow (i32.const 64)))
          (loop $next
-            (i32.store (i32.add (i32.const 131072) (i32.mul (local.get $i) (i32.const 8))) (i32.const 0))
-            (i32.store (i32.add (i32.const 131076) (i32.mul (local.get $i) (i32.const 8))) (i32.const 1000000))
+            (i32.store (i32.add (i32.const 131076) (i32.mul (local.get $i) (i32.const 20))) (i32.const 3000000))
+            (i32.store (i32.add (i32.const 131080) (i32.mul (local.get $i) (i32.const 20))) (i32.const 1000000))
             (local.set $i (i32.add (local.get $i) (i32.const 1)))
             (br_if $next (i32.lt_u (local.get $i) (i32.const 100000))))
-         (i32.store8 (i32.const 8192) (i32.const 1))
-         (i32.store (i32.const 8212) (i32.const 131072))
-         (i32.store (i32.const 8216) (i32.const 100000))
+         (i32.store (i32.const 8204) (i32.const 131072))
+         (i32.store (i32.const 8208) (i32.const 100000))
          (i32.store (i32.const 64) (i32.const 8192))
          (i32.store (i32.const 68) (i32.const 1))
          (i32.const 64)",
@@ -87,7 +95,7 @@ pub const BAD: &[(&str, &str, &str)] = &[
 pub fn manifest(name: &str) -> String {
     format!(
         r#"{{"manifestVersion": 1, "name": "{name}", "kind": "admission",
-            "world": "orlop:admission/admission@1.0.0",
+            "world": "orlop:admission/admission@2.0.0",
             "limits": {{"memoryBytes": 16777216, "deadlineMilliseconds": 100}},
             "admission": {{"phases": ["mutate"],
                 "rules": [{{"operations": ["CREATE"], "apiGroups": [""], "resources": ["pods"]}}]}}}}"#
@@ -139,15 +147,16 @@ pub fn with_phases(manifest: &str, imports: &str, init: &str, mutate: &str, vali
                 (i32.add (i32.const 1) (call $recurse (i32.add (local.get 0) (i32.const 1)))))
             (func (export "orlop:types/lifecycle@1.0.0#init") (param i32 i32) (result i32) {init})
             (func (export "orlop:types/lifecycle@1.0.0#self-test") (result i32) (i32.const 32))
-            (func (export "orlop:admission/plugin@1.0.0#mutate") (param $ptr i32) (param $len i32) (result i32) {mutate})
-            (func (export "orlop:admission/plugin@1.0.0#validate") (param $ptr i32) (param $len i32) (result i32) {validate})
+            (func (export "orlop:admission/plugin@2.0.0#mutate") (param $ptr i32) (param $len i32) (result i32) {mutate})
+            (func (export "orlop:admission/plugin@2.0.0#validate") (param $ptr i32) (param $len i32) (result i32) {validate})
         )"#
     );
-    module(&text, &world("admission-1", "admission"), manifest)
+    module(&text, &world("admission", "admission"), manifest)
 }
 
-/// A plugin for one request at a time. It returns the `status` of the first pair whose text occurs in the request's
-/// attributes or object. It allows the request if that status is empty, or if no text occurs.
+/// A plugin for one request at a time. It decides by the `status` of the first pair whose text occurs in the request's
+/// attributes or object. It allows the request if that status is empty, or if no text occurs. As in a recording,
+/// `{"queries": [...]}` asks and `{"error": "..."}` fails. Any other status denies.
 pub fn scripted(manifest: &str, script: &[(&str, &str)]) -> Vec<u8> {
     const DATA: usize = 1024;
     const CONTAINS: &str = "
@@ -171,21 +180,31 @@ pub fn scripted(manifest: &str, script: &[(&str, &str)]) -> Vec<u8> {
         let arguments = format!("(i32.const {}) (i32.const {})", DATA + data.len(), text.len());
         data.push_str(text);
 
+        let (case, value) = outcome(status);
         body.push_str(&format!(
             "(if (i32.or (call $contains (i32.add (local.get $ptr) (i32.const 64)) {arguments})
                          (call $contains (i32.add (local.get $ptr) (i32.const 88)) {arguments}))
-                (then (i32.store8 (i32.const 8192) (i32.const {}))
-                      (i32.store (i32.const 8204) (i32.const {}))
-                      (i32.store (i32.const 8208) (i32.const {}))
+                (then (i32.store8 (i32.const 8192) (i32.const {case}))
+                      (i32.store (i32.const 8196) (i32.const {}))
+                      (i32.store (i32.const 8200) (i32.const {}))
                       (return (i32.const 64))))",
-            u8::from(status.is_empty()),
             DATA + data.len(),
-            status.len()
+            value.len()
         ));
-        data.push_str(status);
+        data.push_str(&value);
     }
     body.push_str("unreachable");
 
     let definitions = format!("(data (i32.const {DATA}) {data:?}) {CONTAINS}");
     with_phases(manifest, &definitions, "(i32.const 32)", &body, &body)
+}
+
+/// Returns the case and the value of the outcome that a script's status stands for.
+fn outcome(status: &str) -> (u8, String) {
+    let parsed: Value = serde_json::from_str(status).unwrap_or_default();
+    match (parsed.get("queries"), parsed["error"].as_str()) {
+        (_, Some(error)) => (3, error.to_owned()),
+        (Some(queries), None) => (2, queries.to_string()),
+        (None, None) => (u8::from(!status.is_empty()), status.to_owned()),
+    }
 }

@@ -49,14 +49,14 @@ pub fn command(manifest: &str, body: &str) -> Vec<u8> {
                 (if (i32.eqz (global.get $started)) (then unreachable))
                 (i32.const 32))
             (func (export "orlop:types/lifecycle@1.0.0#self-test") (result i32) (i32.const 32))
-            (func (export "orlop:admission/plugin@1.0.0#mutate") (param $ptr i32) (param $len i32) (result i32)
+            (func (export "orlop:admission/plugin@2.0.0#mutate") (param $ptr i32) (param $len i32) (result i32)
                 {body}
-                (i32.store8 (i32.const 8192) (i32.const 1))
+                (memory.fill (i32.const 8192) (i32.const 0) (i32.const 20))
                 (i32.store (i32.const 64) (i32.const 8192))
                 (i32.store (i32.const 68) (i32.const 1))
                 (i32.const 64))
-            (func (export "orlop:admission/plugin@1.0.0#validate") (param i32 i32) (result i32) unreachable)
+            (func (export "orlop:admission/plugin@2.0.0#validate") (param i32 i32) (result i32) unreachable)
         )"#
     );
-    module(&text, &world("admission-1", "admission"), manifest)
+    module(&text, &world("admission", "admission"), manifest)
 }

@@ -1,8 +1,9 @@
 //! An interpreter for controllers and admission plugins, whose programs are lines of text.
 //!
 //! The first line is the manifest. Each call logs its input, and returns the next of the other lines, in a cycle. For
-//! admission, a line is a patch if it begins with `[`, and otherwise the status of a denial. A program that begins with
-//! `!` is a syntax error. In the format `orlop:files/1`, the program is in the place of the dependencies.
+//! admission, a line is a patch if it begins with `[`, `{"queries":[...]}` asks, `{"error":"..."}` fails, and any other
+//! line is the status of a denial. A program that begins with `!` is a syntax error. In the format `orlop:files/1`, the
+//! program is in the place of the dependencies.
 
 use crate::{repository, section};
 use wit_component::{StringEncoding, embed_component_metadata};
@@ -11,7 +12,7 @@ use wit_parser::Resolve;
 const WORLD: &str = "package test:interpreter;
     world lines {
         include orlop:controller/controller@1.0.0;
-        include orlop:admission/admission@1.0.0;
+        include orlop:admission/admission@2.0.0;
         import orlop:extensions/metrics@1.0.0;
         export orlop:extensions/interpreter@1.0.0;
         export orlop:extensions/description@1.0.0;
@@ -40,6 +41,7 @@ pub fn code(first: &str) -> Vec<u8> {
             (import "orlop:extensions/metrics@1.0.0" "observe" (func $observe (param i32 i32 i32 i32 f64)))
             (memory (export "memory") 4)
             (data (i32.const 128) "calls\00\00\00" "\80\00\00\00\04\00\00\00" "\80\00\00\00\04\00\00\00")
+            (data (i32.const 160) "{{\22querie" "{{\22error\22")
             (global $free (mut i32) (i32.const 65536))
             (global $second (mut i32) (i32.const 1024))
             (global $next (mut i32) (i32.const 1024))
@@ -57,6 +59,13 @@ pub fn code(first: &str) -> Vec<u8> {
                 (i32.store offset=4 (local.get $to) (i32.sub (local.get $end) (global.get $next)))
                 (global.set $next (i32.add (local.get $end) (i32.const 1)))
                 (if (i32.eqz (i32.load8_u (global.get $next))) (then (global.set $next (global.get $second)))))
+            ;; If the verdict's value begins with the 8 bytes at $prefix, sets its case, and removes the first $head
+            ;; bytes of the value and 12 bytes in all.
+            (func $unwrap (param $prefix i32) (param $head i32) (param $case i32)
+                (if (i64.ne (i64.load (i32.load (i32.const 260))) (i64.load (local.get $prefix))) (then (return)))
+                (i32.store8 (i32.const 256) (local.get $case))
+                (i32.store (i32.const 260) (i32.add (i32.load (i32.const 260)) (local.get $head)))
+                (i32.store (i32.const 264) (i32.sub (i32.load (i32.const 264)) (i32.const 12))))
             (func (export "orlop:extensions/interpreter@1.0.0#load") (param i32 i32) (result i32)
                 (memory.copy (i32.const 1024) (local.get 0) (local.get 1))
                 (if (i32.eq (i32.load8_u (i32.const 1024)) (i32.const 111)) (then
@@ -74,19 +83,21 @@ pub fn code(first: &str) -> Vec<u8> {
                 (call $log (i32.const 2) (local.get 0) (local.get 1))
                 (call $line (i32.const 68))
                 (i32.const 64))
-            (func (export "orlop:admission/plugin@1.0.0#mutate") (export "orlop:admission/plugin@1.0.0#validate")
+            (func (export "orlop:admission/plugin@2.0.0#mutate") (export "orlop:admission/plugin@2.0.0#validate")
                 (param i32 i32) (result i32)
                 (call $log (i32.const 2) (i32.load offset=88 (local.get 0)) (i32.load offset=92 (local.get 0)))
-                (memory.fill (i32.const 256) (i32.const 0) (i32.const 28))
-                (i32.store8 (i32.const 256) (i32.eq (i32.load8_u (global.get $next)) (i32.const 91)))
-                (call $line (select (i32.const 260) (i32.const 268) (i32.load8_u (i32.const 256))))
+                (memory.fill (i32.const 256) (i32.const 0) (i32.const 20))
+                (i32.store8 (i32.const 256) (i32.ne (i32.load8_u (global.get $next)) (i32.const 91)))
+                (call $line (i32.const 260))
+                (call $unwrap (i32.const 160) (i32.const 11) (i32.const 2))
+                (call $unwrap (i32.const 168) (i32.const 10) (i32.const 3))
                 (i32.store (i32.const 96) (i32.const 256))
                 (i32.store (i32.const 100) (i32.const 1))
                 (i32.const 96)))"#
     );
 
     let mut resolve = Resolve::default();
-    for file in ["types/types", "controller/controller", "admission-1/admission", "extensions/extensions"] {
+    for file in ["types/types", "controller/controller", "admission/admission", "extensions/extensions"] {
         resolve.push_file(repository().join(format!("wit/{file}.wit"))).unwrap();
     }
     let package = resolve.push_str("lines.wit", WORLD).unwrap();

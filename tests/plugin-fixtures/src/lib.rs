@@ -10,6 +10,7 @@ pub mod command;
 pub mod controller;
 pub mod interpreter;
 pub mod planner;
+pub mod retired;
 pub mod rule;
 pub mod scheduler;
 

@@ -50,7 +50,7 @@ impl Project {
 /// An admission plugin for pods and CRDs that needs a configuration, logs it, and reads Namespaces.
 fn policy(name: &str, mutate: &str) -> Vec<u8> {
     let manifest = json!({
-        "manifestVersion": 1, "name": name, "kind": "admission", "world": "orlop:admission/admission@1.0.0",
+        "manifestVersion": 1, "name": name, "kind": "admission", "world": "orlop:admission/admission@2.0.0",
         "configSchema": {"type": "object", "required": ["text"]},
         "admission": {
             "phases": ["mutate"],

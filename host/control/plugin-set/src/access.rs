@@ -349,7 +349,7 @@ mod tests {
 
     fn manifest() -> Manifest {
         let manifest = json!({
-            "manifestVersion": 1, "name": "m", "kind": "admission", "world": "orlop:admission/admission@1.0.0",
+            "manifestVersion": 1, "name": "m", "kind": "admission", "world": "orlop:admission/admission@2.0.0",
             "admission": {
                 "phases": ["validate"],
                 "rules": [{ "operations": ["CREATE"], "apiGroups": [""], "resources": ["pods"] }],

@@ -18,7 +18,7 @@ pub use convert::convert_error;
 use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta, with_proposal};
 use evaluations::{Hook, Rule};
 use orlop_plugin::scheduler::{SchedulerWorld, bind, prepared};
-use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError, WorldRef};
+use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError};
 use orlop_plugin_set::{health, ignored};
 use orlop_scheduler::framework::{
     Binder, Call, Cost, Delta, Descriptor, Details, Explanation, ObjectChange, PluginError, Prepared, Reason,
@@ -146,8 +146,7 @@ impl WasmPlugin {
         let section = serde_json::to_value(&manifest.scheduler).map_err(|e| refused(e.to_string()))?;
         let descriptor =
             Descriptor::from_manifest(&manifest.name, &section).map_err(|e| refused(e.to_string()))?;
-        let major = WorldRef::parse(&manifest.world).map_or(0, |world| world.version.0);
-        let silent = SkipCache::new(if supervisor.remembers() { major } else { 0 });
+        let silent = SkipCache::new(supervisor.remembers());
         let failure = "the plugin has not been started".to_owned();
         Ok(Self {
             descriptor,

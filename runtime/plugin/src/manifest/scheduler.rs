@@ -59,11 +59,8 @@ pub struct Watch {
 /// The maximum number of entries in `watches`.
 const MAX_WATCHES: usize = 32;
 
-/// Hooks of 1.0.
-const HOOKS_1: [&str; 2] = ["filter", "score"];
-
-/// Hooks of 2.0.
-const HOOKS_2: [&str; 14] = [
+/// The valid entries of `hooks`.
+const HOOKS: [&str; 14] = [
     "filter",
     "score",
     "overlay",
@@ -81,16 +78,14 @@ const HOOKS_2: [&str; 14] = [
 ];
 
 impl SchedulerManifest {
-    /// Validates the section. `major` is the major version of the world.
-    pub(super) fn check(&self, major: u64) -> Result<(), ManifestError> {
+    /// Validates the section.
+    pub(super) fn check(&self) -> Result<(), ManifestError> {
         check_texts("scheduler.hooks", &self.hooks)?;
-        let hooks: &[&str] = if major == 1 { &HOOKS_1 } else { &HOOKS_2 };
         for (i, hook) in self.hooks.iter().enumerate() {
             let path = || format!("scheduler.hooks[{i}]");
-            if !hooks.contains(&hook.as_str()) {
-                let near = did_you_mean(hook, hooks.iter().copied());
-                let message =
-                    format!("\"{hook}\" is not one of {} (world version {major}){near}", hooks.join(", "));
+            if !HOOKS.contains(&hook.as_str()) {
+                let near = did_you_mean(hook, HOOKS.iter().copied());
+                let message = format!("\"{hook}\" is not one of {}{near}", HOOKS.join(", "));
                 return Err(field(path(), message));
             }
             if self.hooks.iter().take(i).any(|other| other == hook) {
@@ -101,9 +96,6 @@ impl SchedulerManifest {
         check_texts("scheduler.podFields", &self.pod_fields)?;
         check_texts("scheduler.placedPodFields", &self.placed_pod_fields)?;
         self.check_watches()?;
-        if major == 1 {
-            self.check_version_1()?;
-        }
         if !["", "none", "default", "reverse", "custom", "wholeSet"].contains(&self.normalize.as_str()) {
             return Err(field("scheduler.normalize", "must be none, default, reverse, custom or wholeSet"));
         }
@@ -131,26 +123,6 @@ impl SchedulerManifest {
             check_texts(&at("fields"), &watch.fields)?;
             if watch.api_version.is_empty() || watch.resource.is_empty() {
                 return Err(field(at("*"), "apiVersion and resource must not be empty"));
-            }
-        }
-        Ok(())
-    }
-
-    /// Rejects features that require version 2.0.
-    fn check_version_1(&self) -> Result<(), ManifestError> {
-        for (path, used) in [
-            ("scheduler.placedPodFields", !self.placed_pod_fields.is_empty()),
-            ("scheduler.watches", !self.watches.is_empty()),
-            ("scheduler.normalize: wholeSet", self.normalize == "wholeSet"),
-            ("scheduler.columns: node.pods", self.columns.iter().any(|column| column == "node.pods")),
-            ("scheduler.columns: usage.*", self.columns.iter().any(|column| column.starts_with("usage."))),
-            (
-                "scheduler.columns: node.declared-features",
-                self.columns.iter().any(|column| column == "node.declared-features"),
-            ),
-        ] {
-            if used {
-                return Err(field(path, "needs world version 2"));
             }
         }
         Ok(())

@@ -1,10 +1,10 @@
 //! The calls of `plugin`, `overlay`, `objects` and `queue`.
 
 use super::check;
-use super::world::{PluginExports, SchedulerWorld, v1};
-use super::{Change, Delta, Explanation, Prepared, Reason, Synced};
+use super::world::SchedulerWorld;
+use super::{Change, Delta, Explanation, Prepared, Synced};
 use crate::error::PluginError;
-use crate::instance::{Instance, Store};
+use crate::instance::Instance;
 use crate::reserved_key;
 
 /// Bits of [`Prepared::flags`].
@@ -24,16 +24,13 @@ pub mod prepared {
     /// The two skip flags remain valid until the class becomes stale.
     pub const UNTIL_STALE: u32 = 1 << 6;
 
-    pub(super) const KNOWN_1: u32 = (1 << 4) - 1;
-    pub(super) const KNOWN_2: u32 = (1 << 7) - 1;
+    pub(in crate::scheduler) const KNOWN: u32 = (1 << 7) - 1;
 }
 
 /// The error for calling an interface that the plugin does not export. The adapters never do that.
 pub(super) fn missing(interface: &str) -> wasmtime::Error {
     wasmtime::Error::msg(format!("the plugin does not export orlop:scheduler/{interface}@2"))
 }
-
-type Answer<T> = wasmtime::Result<T>;
 
 /// Renames the reserved key in the dictionaries, whose entries include the JSON of placed pods.
 fn without_reserved_key<R>(delta: &Delta<'_>, call: impl FnOnce(&Delta<'_>) -> R) -> R {
@@ -56,79 +53,10 @@ fn without_reserved_key<R>(delta: &Delta<'_>, call: impl FnOnce(&Delta<'_>) -> R
 }
 
 impl SchedulerWorld {
-    fn call_sync(&self, store: &mut Store, delta: &Delta<'_>) -> Answer<Synced> {
-        let guest = match &self.plugin {
-            PluginExports::V2(guest) => return guest.call_sync(store, delta.clone()),
-            PluginExports::V1(guest) => guest,
-        };
-        use v1::exports::orlop::scheduler::plugin as old;
-        let dictionaries: Vec<_> = delta
-            .dictionaries
-            .iter()
-            .map(|d| old::Dictionary { dictionary: d.dictionary, first: d.first, entries: d.entries })
-            .collect();
-        let s64 = delta.s64_columns.iter().map(|c| old::S64Column { column: c.column, values: c.values });
-        let u32s = delta.u32_columns.iter().map(|c| old::U32Column { column: c.column, values: c.values });
-        let lists = delta.list_columns.iter().map(|c| old::ListColumn {
-            column: c.column,
-            offsets: c.offsets,
-            values: c.values,
-        });
-        let delta = old::Delta {
-            full: delta.full,
-            slots: delta.slots,
-            rows: delta.rows,
-            live: delta.live,
-            dictionaries: &dictionaries,
-            s64_columns: &s64.collect::<Vec<_>>(),
-            u32_columns: &u32s.collect::<Vec<_>>(),
-            list_columns: &lists.collect::<Vec<_>>(),
-        };
-        let old::Synced { checksum, stale } = guest.call_sync(store, delta)?;
-        // In 1.0, the value 1 means what the single entry 0 means in 2.0. Other values are mapped to an invalid class.
-        let stale = match stale {
-            0 => Vec::new(),
-            1 => vec![0],
-            reserved => return Err(wasmtime::Error::msg(format!("stale has the reserved value {reserved}"))),
-        };
-        Ok(Synced { checksum, stale })
-    }
-
-    fn call_prepare(&self, store: &mut Store, class: u32, pod: &[u8]) -> Answer<Result<Prepared, String>> {
-        match &self.plugin {
-            PluginExports::V2(guest) => guest.call_prepare(store, class, pod),
-            PluginExports::V1(guest) => {
-                let answer = guest.call_prepare(store, class, pod)?;
-                Ok(answer.map(|p| Prepared { flags: p.flags, message: p.message }))
-            }
-        }
-    }
-
-    fn call_explain(&self, store: &mut Store, class: u32, rows: &[u32]) -> Answer<Explanation> {
-        match &self.plugin {
-            PluginExports::V2(guest) => guest.call_explain(store, class, rows),
-            PluginExports::V1(guest) => {
-                let answer = guest.call_explain(store, class, rows)?;
-                let reasons = answer.reasons.into_iter().map(|r| Reason { text: r.text, code: r.code });
-                Ok(Explanation { reasons: reasons.collect(), offsets: answer.offsets, refs: answer.refs })
-            }
-        }
-    }
-
     /// Returns the number of results expected for `rows`.
     const fn expected_len(&self, rows: &[u32]) -> usize {
         if rows.is_empty() { self.slots } else { rows.len() }
     }
-}
-
-/// Calls the same function on either major version.
-macro_rules! either {
-    ($world:expr, $call:ident($($argument:expr),*)) => {
-        match &$world.plugin {
-            PluginExports::V1(guest) => guest.$call($($argument),*),
-            PluginExports::V2(guest) => guest.$call($($argument),*),
-        }
-    };
 }
 
 /// Every method fails like [`Instance::call`], and with [`PluginError::BadOutput`] if the result violates the
@@ -140,7 +68,7 @@ impl Instance<SchedulerWorld> {
     /// See above.
     pub fn sync(&mut self, delta: &Delta<'_>) -> Result<Synced, PluginError> {
         let synced = self.call_checked(
-            |world, store| without_reserved_key(delta, |delta| world.call_sync(store, delta)),
+            |world, store| without_reserved_key(delta, |delta| world.plugin.call_sync(store, delta.clone())),
             |world, Synced { checksum, stale }| {
                 Ok(Synced { checksum, stale: check::stale(stale, &world.classes)? })
             },
@@ -156,16 +84,10 @@ impl Instance<SchedulerWorld> {
     pub fn prepare(&mut self, class: u32, pod: &[u8]) -> Result<Result<Prepared, String>, PluginError> {
         let pod = &reserved_key::rename(pod);
         let answer = self.call_checked(
-            |world, store| world.call_prepare(store, class, pod),
-            |world, answer| {
-                let known = match &world.plugin {
-                    PluginExports::V1(_) => prepared::KNOWN_1,
-                    PluginExports::V2(_) => prepared::KNOWN_2,
-                };
-                match answer {
-                    Ok(prepared) => check::prepared(prepared, known).map(Ok),
-                    Err(message) => Ok(Err(check::truncate_message(message))),
-                }
+            |world, store| world.plugin.call_prepare(store, class, pod),
+            |_, answer| match answer {
+                Ok(prepared) => check::prepared(prepared).map(Ok),
+                Err(message) => Ok(Err(check::truncate_message(message))),
             },
         )?;
         self.world_mut().classes.insert(class);
@@ -178,7 +100,7 @@ impl Instance<SchedulerWorld> {
     /// See above.
     pub fn release(&mut self, class: u32) -> Result<(), PluginError> {
         self.world_mut().classes.remove(&class);
-        self.call(|world, store| either!(world, call_release(store, class)))
+        self.call(|world, store| world.plugin.call_release(store, class))
     }
 
     /// Returns which rows fit. Empty `rows` means all slots. Bits beyond the last row are clear.
@@ -187,7 +109,7 @@ impl Instance<SchedulerWorld> {
     /// See above.
     pub fn filter(&mut self, class: u32, rows: &[u32]) -> Result<Vec<u64>, PluginError> {
         self.call_checked(
-            |world, store| either!(world, call_filter(store, class, rows)),
+            |world, store| world.plugin.call_filter(store, class, rows),
             |world, answer| check::bits(answer, world.expected_len(rows)),
         )
     }
@@ -198,7 +120,7 @@ impl Instance<SchedulerWorld> {
     /// See above.
     pub fn score(&mut self, class: u32, rows: &[u32]) -> Result<Vec<u8>, PluginError> {
         self.call_checked(
-            |world, store| either!(world, call_score(store, class, rows)),
+            |world, store| world.plugin.call_score(store, class, rows),
             |world, answer| check::scores(answer, world.expected_len(rows)),
         )
     }
@@ -209,7 +131,7 @@ impl Instance<SchedulerWorld> {
     /// See above.
     pub fn score_raw(&mut self, class: u32, rows: &[u32]) -> Result<Vec<i64>, PluginError> {
         self.call_checked(
-            |world, store| either!(world, call_score_raw(store, class, rows)),
+            |world, store| world.plugin.call_score_raw(store, class, rows),
             |world, answer| check::scores(answer, world.expected_len(rows)),
         )
     }
@@ -220,7 +142,7 @@ impl Instance<SchedulerWorld> {
     /// See above.
     pub fn normalize(&mut self, class: u32, feasible: &[u64], raw: &[i64]) -> Result<Vec<u8>, PluginError> {
         self.call_checked(
-            |world, store| either!(world, call_normalize(store, class, feasible, raw)),
+            |world, store| world.plugin.call_normalize(store, class, feasible, raw),
             |world, answer| check::scores(answer, world.slots),
         )
     }
@@ -231,7 +153,7 @@ impl Instance<SchedulerWorld> {
     /// See above.
     pub fn explain(&mut self, class: u32, rows: &[u32]) -> Result<Explanation, PluginError> {
         self.call_checked(
-            |world, store| world.call_explain(store, class, rows),
+            |world, store| world.plugin.call_explain(store, class, rows),
             |_, answer| check::explanation(answer, rows.len()),
         )
     }

@@ -69,11 +69,11 @@ pub(super) fn stale(classes: Vec<u32>, prepared: &HashSet<u32>) -> Result<Vec<u3
     }
 }
 
-/// Checks the result of `prepare`. Only `known` flags may be set.
-pub(super) fn prepared(answer: Prepared, known: u32) -> Result<Prepared, PluginError> {
-    use super::calls::prepared::{REJECTED, UNRESOLVABLE};
+/// Checks the result of `prepare`. Only known flags may be set.
+pub(super) fn prepared(answer: Prepared) -> Result<Prepared, PluginError> {
+    use super::calls::prepared::{KNOWN, REJECTED, UNRESOLVABLE};
     let Prepared { flags, message } = answer;
-    if flags & !known != 0 {
+    if flags & !KNOWN != 0 {
         return bad(format!("reserved flags are set: {flags:#x}"));
     }
     if flags & REJECTED == 0 && (flags & UNRESOLVABLE != 0 || !message.is_empty()) {

@@ -1,7 +1,7 @@
 //! The calls of `devices`.
 
 use super::calls::missing;
-use super::world::{SchedulerWorld, v2::exports::orlop::scheduler};
+use super::world::{SchedulerWorld, bindings::exports::orlop::scheduler};
 use crate::error::PluginError;
 use crate::instance::Instance;
 use crate::reserved_key;

@@ -2,7 +2,7 @@
 
 use super::calls::missing;
 use super::check;
-use super::world::{SchedulerWorld, v2::exports::orlop::scheduler};
+use super::world::{SchedulerWorld, bindings::exports::orlop::scheduler};
 use super::{Decision, Placement, Pods, Verdict};
 use crate::error::PluginError;
 use crate::instance::Instance;

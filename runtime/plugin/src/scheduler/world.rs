@@ -1,23 +1,14 @@
-//! The exports of a scheduler plugin: `plugin` in either major version, and the optional interfaces of 2.0.
+//! The exports of a scheduler plugin: `plugin`, and the optional interfaces.
 
 use super::Evaluation;
 use crate::compile::chain;
 use crate::error::PluginError;
 use crate::instance::{HostState, Store, World, exported};
-use crate::manifest::{Kind, Manifest, WorldRef};
+use crate::manifest::{Kind, Manifest};
 use std::collections::HashSet;
 use wasmtime::component::{InstancePre, TypedFunc};
 
-pub(super) mod v1 {
-    #![allow(missing_docs, unreachable_pub, dead_code, reason = "generated")]
-    wasmtime::component::bindgen!({
-        path: "../../wit/scheduler-1",
-        world: "scheduler",
-        ownership: Borrowing { duplicate_if_necessary: false },
-    });
-}
-
-pub(super) mod v2 {
+pub(super) mod bindings {
     #![allow(missing_docs, unreachable_pub, dead_code, reason = "generated")]
     wasmtime::component::bindgen!({
         path: "../../wit/scheduler",
@@ -26,28 +17,20 @@ pub(super) mod v2 {
     });
 }
 
-use v1::exports::orlop::scheduler::plugin as plugin_v1;
-use v2::exports::orlop::scheduler::{
+use bindings::exports::orlop::scheduler::{
     devices, objects, overlay, placing, plugin, preemption, queue, rebalancing,
 };
 
-const PLUGIN_1: &str = "orlop:scheduler/plugin@1.0.0";
-const PLUGIN_2: &str = "orlop:scheduler/plugin@2.0.0";
+const PLUGIN: &str = "orlop:scheduler/plugin@2.0.0";
 
 pub(super) const READS: &str = "orlop:extensions/reads@1.0.0";
 pub(super) const EVALUATIONS: &str = "orlop:extensions/evaluations@1.0.0";
 
 type ReadPaths = TypedFunc<(u32,), (Vec<Vec<String>>,)>;
 
-/// The mandatory `plugin` interface, in the plugin's major version.
-pub(super) enum PluginExports {
-    V1(plugin_v1::Guest),
-    V2(plugin::Guest),
-}
-
-/// The world of scheduler plugins of all supported major versions.
+/// The world of scheduler plugins.
 pub struct SchedulerWorld {
-    pub(super) plugin: PluginExports,
+    pub(super) plugin: plugin::Guest,
     pub(super) overlay: Option<overlay::Guest>,
     pub(super) objects: Option<objects::Guest>,
     pub(super) queue: Option<queue::Guest>,
@@ -104,18 +87,14 @@ impl World for SchedulerWorld {
     const KIND: Kind = Kind::Scheduler;
 
     fn check(pre: &InstancePre<HostState>, manifest: &Manifest) -> Result<(), PluginError> {
-        let major = WorldRef::parse(&manifest.world).map_or(0, |world| world.version.0);
-        let wanted = if major == 1 { PLUGIN_1 } else { PLUGIN_2 };
-        if !exports(pre, wanted) {
+        if !exports(pre, PLUGIN) {
             let message = format!(
-                "the manifest names world {}, but the plugin does not export {wanted}",
+                "the manifest names world {}, but the plugin does not export {PLUGIN}",
                 manifest.world
             );
             return Err(incompatible(message));
         }
-        if major == 1 {
-            return plugin_v1::GuestIndices::new(pre).map(drop).map_err(|e| incompatible(chain(&e)));
-        }
+
         plugin::GuestIndices::new(pre).map_err(|e| incompatible(chain(&e)))?;
         for (interface, present, wanted_by) in optional(pre, manifest) {
             if let (Err(error), Some(by)) = (present, wanted_by) {
@@ -144,11 +123,7 @@ impl World for SchedulerWorld {
             };
         }
         let pre = instance.instance_pre(&*store);
-        let plugin = if exports(&pre, PLUGIN_2) {
-            PluginExports::V2(plugin::GuestIndices::new(&pre)?.load(&mut *store, instance)?)
-        } else {
-            PluginExports::V1(plugin_v1::GuestIndices::new(&pre)?.load(&mut *store, instance)?)
-        };
+        let plugin = plugin::GuestIndices::new(&pre)?.load(&mut *store, instance)?;
         Ok(Self {
             plugin,
             overlay: find!(pre, overlay),

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::io::Read;
 use std::sync::Arc;
 
-fn frozen(name: &str) -> Vec<u8> {
+pub(crate) fn frozen(name: &str) -> Vec<u8> {
     let path = format!("{}/../../tests/fixtures/frozen/{name}.wasm.gz", env!("CARGO_MANIFEST_DIR"));
     let mut wasm = Vec::new();
     GzDecoder::new(std::fs::File::open(path).unwrap()).read_to_end(&mut wasm).unwrap();

@@ -7,5 +7,6 @@ mod frozen;
 mod manifest;
 mod misbehaviour;
 mod reloads;
+mod retired;
 mod scheduler;
 mod wasi;

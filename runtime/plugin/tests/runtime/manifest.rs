@@ -78,16 +78,16 @@ fn scheduler(world: &str, section: Value) -> String {
 }
 
 #[test]
-fn each_scheduler_major_version_has_its_own_features() {
+fn the_world_and_the_section_of_a_scheduler_plugin_are_checked() {
     let small = || json!({"hooks": ["filter", "score"], "columns": ["node.labels"]});
-    for world in ["scheduler@1.0.0", "scheduler@1.0.3", "scheduler@2.0.0", "scheduler-full@2.0.1"] {
+    for world in ["scheduler@2.0.0", "scheduler@2.0.3", "scheduler-full@2.0.1"] {
         assert_eq!(scheduler(world, small()), "", "{world}");
     }
     for world in
         ["scheduler@0.9.0", "scheduler@1.1.0", "scheduler@2.1.0", "scheduler@3.0.0", "scheduler-full@1.0.0"]
     {
         let message = scheduler(world, small());
-        assert!(message.contains("scheduler@1.0.0, orlop:scheduler/scheduler@2.0.0"), "{world}: {message}");
+        assert!(message.contains("this host serves orlop:scheduler/scheduler@2.0.0, "), "{world}: {message}");
     }
     let watch = || json!({"apiVersion": "v1", "resource": "configmaps", "namespace": "kube-system", "fields": ["data"]});
     let all = json!({
@@ -96,57 +96,31 @@ fn each_scheduler_major_version_has_its_own_features() {
         "columns": ["node.pods"], "placedPodFields": ["metadata.labels"], "watches": [watch()],
     });
     assert_eq!(scheduler("scheduler-full@2.0.0", all), "");
-    for (section, old, new) in [
-        (json!({"hooks": ["permit"]}), "scheduler.hooks[0]: \"permit\" is not one of filter, score", ""),
-        (
-            json!({"hooks": [], "placedPodFields": ["spec"]}),
-            "scheduler.placedPodFields: needs world version 2",
-            "",
-        ),
-        (json!({"hooks": [], "watches": [watch()]}), "scheduler.watches: needs world version 2", ""),
-        (json!({"hooks": [], "columns": ["node.pods"]}), "node.pods: needs world version 2", ""),
-        (
-            json!({"hooks": ["nonesuch"]}),
-            "\"nonesuch\" is not one of",
-            "\"nonesuch\" is not one of filter, score, overlay",
-        ),
-        (
-            json!({"hooks": ["filter", "filter"]}),
-            "is listed twice",
-            "scheduler.hooks[1]: \"filter\" is listed twice",
-        ),
+    for (section, expected) in [
+        (json!({"hooks": ["nonesuch"]}), "\"nonesuch\" is not one of filter, score, overlay"),
+        (json!({"hooks": ["filter", "filter"]}), "scheduler.hooks[1]: \"filter\" is listed twice"),
         (
             json!({"hooks": [], "watches": [{"apiVersion": "", "resource": "x"}]}),
-            "must not be empty",
             "scheduler.watches[0].*: apiVersion and resource must not be empty",
         ),
-        (json!({"hooks": [], "watches": [{"resource": "x"}]}), "missing field", "missing field `apiVersion`"),
-        (
-            json!({"hooks": [], "watches": vec![watch(); 33]}),
-            "more than 32",
-            "scheduler.watches: has 33 items, more than 32",
-        ),
-        (json!({"hooks": [], "normalize": "best"}), "scheduler.normalize", "scheduler.normalize: must be"),
+        (json!({"hooks": [], "watches": [{"resource": "x"}]}), "missing field `apiVersion`"),
+        (json!({"hooks": [], "watches": vec![watch(); 33]}), "scheduler.watches: has 33 items, more than 32"),
+        (json!({"hooks": [], "normalize": "best"}), "scheduler.normalize: must be"),
     ] {
-        for (world, expected) in [("scheduler@1.0.0", old), ("scheduler@2.0.0", new)] {
-            let message = scheduler(world, section.clone());
-            assert!(
-                message.contains(expected) && message.is_empty() == expected.is_empty(),
-                "{world}: {message:?}"
-            );
-        }
+        let message = scheduler("scheduler@2.0.0", section);
+        assert!(message.contains(expected), "{message:?}");
     }
 }
 
 #[test]
 fn hosts_serve_older_minors_of_the_same_major() {
-    let host = WorldRef::parse("orlop:admission/admission@1.2.0").unwrap();
+    let host = WorldRef::parse("orlop:admission/admission@2.2.0").unwrap();
     for (plugin, served) in [
-        ("orlop:admission/admission@1.0.0", true),
-        ("orlop:admission/admission@1.2.9", true),
-        ("orlop:admission/admission@1.3.0", false),
-        ("orlop:admission/admission@2.0.0", false),
-        ("orlop:scheduler/scheduler@1.0.0", false),
+        ("orlop:admission/admission@2.0.0", true),
+        ("orlop:admission/admission@2.2.9", true),
+        ("orlop:admission/admission@2.3.0", false),
+        ("orlop:admission/admission@3.0.0", false),
+        ("orlop:scheduler/scheduler@2.0.0", false),
     ] {
         assert_eq!(host.serves(&WorldRef::parse(plugin).unwrap()), served, "{plugin}");
     }

@@ -106,10 +106,10 @@ fn invalid_modules_are_rejected_with_a_reason() {
     let imports = compile(&admission::importing("Wasi", "other:clocks/wall-clock@0.2.0"));
     assert!(imports.contains("the plugin imports \"other:clocks/wall-clock@0.2.0\""), "{imports}");
 
-    let newer = admission::manifest("New").replace("admission@1.0.0", "admission@1.7.0");
+    let newer = admission::manifest("New").replace("admission@2.0.0", "admission@2.7.0");
     let newer = compile(&admission::build(&newer, "", "(i32.const 32)", admission::ALLOW));
     assert!(
-        newer.contains("built for world orlop:admission/admission@1.7.0, but this host serves"),
+        newer.contains("built for world orlop:admission/admission@2.7.0, but this host serves"),
         "{newer}"
     );
     let other = admission::manifest("Other").replace("\"kind\": \"admission\"", "\"kind\": \"scheduler\"");
@@ -246,7 +246,7 @@ fn compile_with(extra: &str) -> Result<Compiled, PluginError> {
 }
 
 #[test]
-fn the_proposals_of_released_plugins_are_enabled() {
+fn the_documented_proposals_are_enabled() {
     for extra in [
         "(func (result v128) (v128.const i64x2 0 0))",
         "(func (result i32 i32) (i32.extend8_s (i32.const 0)) (i32.trunc_sat_f32_s (f32.const 0)))",

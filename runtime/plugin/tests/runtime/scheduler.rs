@@ -2,6 +2,7 @@
 
 use orlop_plugin::scheduler::{Change, Delta, Placement, Pods, SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError, PluginOptions, Runtime, RuntimeOptions};
+use orlop_plugin_fixtures::admission;
 use orlop_plugin_fixtures::scheduler::{OPTIONAL, build, list, manifest, parts, words};
 use std::time::{Duration, Instant};
 
@@ -264,10 +265,13 @@ fn a_hook_without_its_interface_is_refused_when_it_is_linked() {
     assert!(text.contains("which needs the interface orlop:scheduler/rebalancing@2"), "{text}");
     // Interfaces that no hook needs are ignored, whether or not they are exported.
     assert_eq!(refused(r#"{"hooks": ["filter"]}"#, &[]), None);
-    let first = manifest(r#"{"hooks": ["filter"]}"#).replace("scheduler-full@2.0.0", "scheduler@1.0.0");
-    let text = link(&build(&first, &[], &[])).err().unwrap().to_string();
-    assert!(
-        text.contains("names world orlop:scheduler/scheduler@1.0.0, but the plugin does not export"),
-        "{text}"
-    );
+}
+
+#[test]
+fn a_module_of_another_kind_is_refused_with_the_missing_export() {
+    let manifest = manifest(r#"{"hooks": ["filter"]}"#);
+    let wasm = admission::build(&manifest, "", "(i32.const 32)", admission::ALLOW);
+
+    let text = link(&wasm).err().unwrap().to_string();
+    assert!(text.contains("but the plugin does not export orlop:scheduler/plugin@2.0.0"), "{text}");
 }

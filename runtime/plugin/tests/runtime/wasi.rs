@@ -189,15 +189,18 @@ fn a_sleep_within_the_deadline_takes_its_time() {
 }
 
 #[test]
-fn a_longer_sleep_is_skipped_and_reported_once() {
-    let hour = Duration::from_secs(3600);
-    let (mut slot, log) = open(&manifest(), &sleep(hour), false);
-    draw(&mut slot, &log);
-    assert!(parse_time(&draw(&mut slot, &log)) < hour);
+fn a_longer_sleep_fails_the_call() {
+    for is_test in [false, true] {
+        let (mut slot, log) = open(&manifest(), &sleep(Duration::from_secs(3600)), is_test);
+        let error = slot.mutate(&[request()]).unwrap_err();
 
-    let lines = log.0.lock().unwrap();
-    let expected = "ignored: a sleep of 3600s, because a call can sleep for 10s in total";
-    assert!(matches!(&lines[..], [(1, line)] if line.starts_with(expected)), "{lines:?}");
+        assert_eq!(
+            error.to_string(),
+            "denied: a sleep of 3600s, because a call can sleep for 10s in total; return instead, and requeue in \
+             a controller"
+        );
+        assert_eq!(*log.0.lock().unwrap(), [], "the code after the sleep has run");
+    }
 }
 
 #[test]

@@ -194,7 +194,7 @@ fn install_rule(
     mut spec: Value,
 ) -> Result<()> {
     let manifest = json!({
-        "manifestVersion": 1, "name": name, "kind": "admission", "world": "orlop:admission/admission@1.0.0",
+        "manifestVersion": 1, "name": name, "kind": "admission", "world": "orlop:admission/admission@2.0.0",
         "admission": {"phases": [phase], "rules": [rule]},
     });
     spec["source"]["inline"] =

@@ -55,7 +55,7 @@ fn check_streams(c: &Cluster, tenant: &User) -> Result<()> {
     // This plugin logs and denies every new ConfigMap.
     let rule = json!({"operations": ["CREATE"], "apiGroups": [""], "resources": ["configmaps"]});
     let manifest = json!({
-        "manifestVersion": 1, "name": "echo", "kind": "admission", "world": "orlop:admission/admission@1.0.0",
+        "manifestVersion": 1, "name": "echo", "kind": "admission", "world": "orlop:admission/admission@2.0.0",
         "admission": {"phases": ["validate"], "rules": [rule]},
     });
     let program = format!("{manifest}\n{}", json!({"code": 422, "message": "denied"}));

@@ -103,7 +103,7 @@ fn roll_out(c: &Cluster) -> Result<()> {
 fn source(message: &str) -> Value {
     let rule = json!({"operations": ["CREATE"], "apiGroups": [""], "resources": ["configmaps"]});
     let manifest = json!({
-        "manifestVersion": 1, "name": "Policy", "kind": "admission", "world": "orlop:admission/admission@1.0.0",
+        "manifestVersion": 1, "name": "Policy", "kind": "admission", "world": "orlop:admission/admission@2.0.0",
         "admission": {"phases": ["validate"], "rules": [rule]},
     });
     let denial = json!({"code": 403, "message": message});

@@ -29,6 +29,10 @@ pub(super) fn checked(file: &Path, bytes: Vec<u8>) -> Result<(Vec<u8>, Inspectio
     let wasm = unpack(bytes).map_err(|e| anyhow!(e).context(file.display().to_string()))?;
     let inspection =
         orlop_plugin::inspect(&wasm).with_context(|| format!("cannot load {}", file.display()))?;
+    if let Some(retired) = inspection.retired {
+        return Err(retired).with_context(|| format!("cannot load {}", file.display()));
+    }
+
     sections::check(&inspection.manifest).with_context(|| format!("cannot load {}", file.display()))?;
     let schema = inspection.manifest.config_schema.as_ref();
     schema

@@ -154,16 +154,16 @@ async fn a_shadow_validates_the_object_with_its_own_patch() {
     manifest["admission"]["phases"] = json!(["mutate", "validate"]);
     let patch = r#"[{"op":"add","path":"/metadata/labels","value":{"team":"nobody"}}]"#;
     let data = format!("(data (i32.const 1024) {patch:?})");
-    let verdict = |allowed: &str, patch: usize| {
+    let verdict = |is_denied: &str, patch: usize| {
         format!(
-            "(i32.store8 (i32.const 8192) {allowed})
+            "(i32.store8 (i32.const 8192) {is_denied})
              (i32.store (i32.const 8196) (i32.const 1024)) (i32.store (i32.const 8200) (i32.const {patch}))
              (i32.store (i32.const 64) (i32.const 8192)) (i32.store (i32.const 68) (i32.const 1)) (i32.const 64)"
         )
     };
     // The object has 27 bytes without the label.
-    let has_label = "(i32.gt_u (i32.load offset=68 (local.get $ptr)) (i32.const 40))";
-    let (mutate, validate) = (verdict("(i32.const 1)", patch.len()), verdict(has_label, 0));
+    let lacks_label = "(i32.le_u (i32.load offset=68 (local.get $ptr)) (i32.const 40))";
+    let (mutate, validate) = (verdict("(i32.const 0)", patch.len()), verdict(lacks_label, 0));
     let wasm = admission::with_phases(&manifest.to_string(), &data, "(i32.const 32)", &mutate, &validate);
     let candidate = fixture.propose("mine", &wasm, json!({ "shadow": {}, "paused": true })).await;
 

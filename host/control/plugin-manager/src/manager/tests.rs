@@ -252,7 +252,7 @@ async fn a_refused_revision_leaves_the_previous_one_active() {
     let cluster = Cluster::start(used_api()).await;
     cluster.until("good", "Active").await;
     let before = cluster.active("good").unwrap().digest();
-    let other = admission::manifest("Good").replace("admission@1.0.0", "admission@9.0.0");
+    let other = admission::manifest("Good").replace("admission@2.0.0", "admission@9.0.0");
     for (wasm, words) in [
         (b"junk".to_vec(), "not a loadable WebAssembly plugin"),
         (

@@ -9,7 +9,7 @@ fn manifest_of(kind: &str, section: &Value, permissions: &Value) -> Manifest {
     let world = match kind {
         "scheduler" => "orlop:scheduler/scheduler@2.0.0",
         "controller" => "orlop:controller/controller@1.0.0",
-        _ => "orlop:admission/admission@1.0.0",
+        _ => "orlop:admission/admission@2.0.0",
     };
     let manifest = json!({
         "manifestVersion": 1, "name": "m", "kind": kind, "world": world, "permissions": permissions, kind: section,

@@ -12,8 +12,7 @@ const MAX_KNOWN: usize = 64;
 /// The skip cache of one instance.
 #[derive(Debug)]
 pub(super) struct SkipCache {
-    /// Whether the plugin's interface version makes that guarantee.
-    promised: bool,
+    is_enabled: bool,
     /// The results, keyed by the plugin's projection of the pod.
     known: HashMap<Box<[u8]>, Prepared>,
     /// The classes that were answered from the cache.
@@ -21,9 +20,9 @@ pub(super) struct SkipCache {
 }
 
 impl SkipCache {
-    /// Creates the cache for a plugin with this major interface version.
-    pub(super) fn new(major: u64) -> Self {
-        Self { promised: major >= 2, known: HashMap::new(), cached_classes: HashSet::new() }
+    /// Creates an empty cache, which stays empty unless it is enabled.
+    pub(super) fn new(is_enabled: bool) -> Self {
+        Self { is_enabled, known: HashMap::new(), cached_classes: HashSet::new() }
     }
 
     /// Resets the cache for a new instance.
@@ -47,7 +46,7 @@ impl SkipCache {
     /// Must be called with every result of `prepare`.
     pub(super) fn learn(&mut self, pod: &[u8], answer: &Prepared) {
         let Prepared { skip_filter, skip_score, until_stale, reads_objects, rejected, .. } = answer;
-        let is_silent = self.promised && *skip_filter && *skip_score;
+        let is_silent = self.is_enabled && *skip_filter && *skip_score;
         if !is_silent || *until_stale || *reads_objects || rejected.is_some() {
             return;
         }
@@ -73,7 +72,7 @@ mod tests {
 
     #[test]
     fn permanent_skips_are_cached() {
-        let mut silent = SkipCache::new(2);
+        let mut silent = SkipCache::new(true);
         assert_eq!(silent.answer(1, b"{}"), None);
         silent.learn(b"{}", &skip());
         assert_eq!(silent.answer(2, b"{}"), Some(skip()));
@@ -90,22 +89,22 @@ mod tests {
             Prepared { skip_score: false, ..skip() },
             Prepared { skip_filter: false, ..skip() },
         ] {
-            let mut silent = SkipCache::new(2);
+            let mut silent = SkipCache::new(true);
             silent.learn(b"{}", &answer);
             assert_eq!(silent.answer(2, b"{}"), None);
         }
     }
 
     #[test]
-    fn version_1_plugins_are_not_cached() {
-        let mut silent = SkipCache::new(1);
+    fn a_disabled_cache_stays_empty() {
+        let mut silent = SkipCache::new(false);
         silent.learn(b"{}", &skip());
         assert_eq!(silent.answer(2, b"{}"), None);
     }
 
     #[test]
     fn it_does_not_grow_with_the_number_of_pods() {
-        let mut silent = SkipCache::new(2);
+        let mut silent = SkipCache::new(true);
         for pod in 0..1_000_u32 {
             silent.learn(&pod.to_le_bytes(), &skip());
         }

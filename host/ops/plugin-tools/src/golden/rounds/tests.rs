@@ -50,7 +50,7 @@ const ADMISSION: &str = "
 manifestVersion: 1
 name: digests
 kind: admission
-world: orlop:admission/admission@1.0.0
+world: orlop:admission/admission@2.0.0
 queries: {images: true, endpoints: [dns]}
 admission: {phases: [mutate], rules: [{operations: [CREATE], apiGroups: [''], resources: [pods]}]}
 ";
