@@ -22,19 +22,25 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     let made = PathBuf::from(env::var("OUT_DIR")?);
     table(&mut out, "SDK", &sdk(&here.join("../../.."), &made.join("sdk"))?)?;
     fs::write(made.join("embedded.rs"), out)?;
-    fs::write(made.join("sdks.rs"), interpreted_sdks(&here.join("../../../plugins/sdk"))?)?;
+    fs::write(made.join("interpreters.rs"), interpreters(&here.join("../../../plugins"))?)?;
     let adapter = here.join("src/golang/adapter.wat");
     println!("cargo::rerun-if-changed={}", adapter.display());
     fs::write(made.join("golang-adapter.wasm"), wat::parse_file(adapter)?)?;
     Ok(())
 }
 
-/// Returns the tables of the SDKs that are part of an interpreter.
-fn interpreted_sdks(all: &Path) -> Result<String, Box<dyn std::error::Error>> {
+/// Returns a table for each interpreter, with the files of its SDK, and its own in `interpreter/`.
+fn interpreters(plugins: &Path) -> Result<String, Box<dyn std::error::Error>> {
     let mut out = String::new();
-    for language in ["python", "typescript"] {
-        println!("cargo::rerun-if-changed={}", all.join(language).display());
-        table(&mut out, &language.to_uppercase(), &[(all.join(language), String::new())])?;
+    for (name, sdk) in [("python", "python"), ("javascript", "typescript")] {
+        let parts = [
+            (plugins.join("sdk").join(sdk), String::new()),
+            (plugins.join("interpreters").join(name), "interpreter/".to_owned()),
+        ];
+        for (directory, _) in &parts {
+            println!("cargo::rerun-if-changed={}", directory.display());
+        }
+        table(&mut out, &name.to_uppercase(), &parts)?;
     }
     Ok(out)
 }

@@ -17,10 +17,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// Each interpreter, and its directory in `plugins/sdk`.
+/// Each interpreter in `plugins/interpreters`, and its SDK in `plugins/sdk`.
 const ALL: [(&str, &str); 2] = [("javascript", "typescript"), ("python", "python")];
-/// The directories of an SDK that its build script reads.
-const INPUTS: [&str; 2] = ["orlop", "toolchain/interpreter"];
 
 /// The built interpreters.
 pub(crate) struct Interpreters {
@@ -43,18 +41,17 @@ impl Interpreters {
         let file = |extension| self.directory.join(name).with_extension(extension);
         let work = file("work");
         remove_directory(&work)?;
-        for input in INPUTS {
-            copy(&sdk.join(input), &work.join(input))?;
-        }
+        copy(&sdk.join("orlop"), &work.join("orlop"))?;
+        copy(&root().join("plugins/interpreters").join(name), &work.join("interpreter"))?;
 
         let sources = digest(&work)?;
         if !file("wasm").is_file() || fs::read_to_string(file("sources")).ok().as_ref() != Some(&sources) {
             step(&format!("building the {name} interpreter"));
             // An interruption must not leave the digest of other sources beside the module.
             write_if_changed(&file("sources"), b"")?;
-            run(Command::new("sh").arg("toolchain/interpreter/build.sh").current_dir(&work))?;
+            run(Command::new("sh").arg("interpreter/build.sh").current_dir(&work))?;
             fs::rename(work.join("target/interpreter.wasm"), file("wasm"))
-                .with_context(|| format!("the build script of {} wrote no interpreter", sdk.display()))?;
+                .with_context(|| format!("the build script of {name} wrote no interpreter"))?;
             write_if_changed(&file("sources"), sources.as_bytes())?;
         }
 

@@ -31,13 +31,16 @@ const TOOLS: [(&str, &str); 5] = [
 ];
 
 /// The directories that the packages or the binary contain with all their files.
-const SHIPPED_DIRECTORIES: [&str; 13] = [
+const SHIPPED_DIRECTORIES: [&str; 16] = [
     "docs",
     "host/shared/machinery/src",
     "host/ops/plugin-tools/templates",
     "host/packaging/debian",
     "host/packaging/helm",
     "plugins/catalog",
+    "plugins/interpreters/javascript",
+    "plugins/interpreters/python",
+    "plugins/interpreters/wit",
     "plugins/sdk/rust/src",
     "plugins/sdk/rust-raw/src",
     "policies",

@@ -1,4 +1,4 @@
-//! Formats, lints and type-checks the Python and TypeScript of the SDKs, the templates, the catalog and the examples.
+//! Formats, lints and type-checks the Python and TypeScript of the SDKs, interpreters, templates, catalog and examples.
 //!
 //! The tools' versions and settings are in `plugins/sdk`.
 
@@ -9,8 +9,14 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-const DIRECTORIES: [&str; 5] =
-    ["plugins/sdk", "tests/versus", "host/ops/plugin-tools/templates", "plugins/catalog", "plugins/examples"];
+const DIRECTORIES: [&str; 6] = [
+    "plugins/sdk",
+    "plugins/interpreters",
+    "tests/versus",
+    "host/ops/plugin-tools/templates",
+    "plugins/catalog",
+    "plugins/examples",
+];
 const PYTHON: &[&str] = &["py"];
 const TYPESCRIPT: &[&str] = &["ts", "js", "mjs"];
 
@@ -25,7 +31,7 @@ pub(crate) fn check() -> Result<()> {
     run(mypy(&root().join("plugins/catalog")).arg("."))?;
 
     // Each project has a module named `plugin`, so they cannot be checked together.
-    run(mypy(&sdk()).args(["python", "conformance"]))?;
+    run(mypy(&sdk()).args(["python", "../interpreters/python", "conformance"]))?;
     for file in sources(PYTHON)?.iter().filter(|file| file.ends_with("plugin.py") && !file.starts_with(sdk()))
     {
         run(mypy(&file.with_file_name("")).arg(file))?;

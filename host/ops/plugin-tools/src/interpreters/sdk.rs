@@ -1,4 +1,4 @@
-//! Builds an interpreter from the sources of its SDK, which every binary embeds.
+//! Builds an interpreter from its sources and those of its SDK, which every binary embeds.
 
 use super::{InterpreterError, Language};
 use orlop_plugin::Digest;
@@ -6,19 +6,20 @@ use std::process::{Command, ExitStatus, Stdio};
 use std::time::Instant;
 use std::{fs, io};
 
-include!(concat!(env!("OUT_DIR"), "/sdks.rs"));
+include!(concat!(env!("OUT_DIR"), "/interpreters.rs"));
 
-/// The directories of an SDK that [`COMMAND`] reads.
-const INPUTS: [&str; 2] = ["orlop/", "toolchain/interpreter/"];
-const COMMAND: [&str; 2] = ["sh", "toolchain/interpreter/build.sh"];
+/// The directories of [`sdk_files`] that [`COMMAND`] reads.
+const INPUTS: [&str; 2] = ["orlop/", "interpreter/"];
+const COMMAND: [&str; 2] = ["sh", "interpreter/build.sh"];
 const ARTIFACT: &str = "target/interpreter.wasm";
 
-/// Returns the files in `plugins/sdk/python` or `plugins/sdk/typescript`, by relative path. Rego has none.
+/// Returns the files in `plugins/sdk/python` or `plugins/sdk/typescript`, by relative path, and those of the
+/// language's directory in `plugins/interpreters` below `interpreter/`. Rego has none.
 #[must_use]
 pub const fn sdk_files(language: Language) -> &'static [(&'static str, &'static [u8])] {
     match language {
         Language::Python => PYTHON,
-        Language::JavaScript => TYPESCRIPT,
+        Language::JavaScript => JAVASCRIPT,
         Language::Rego => &[],
     }
 }

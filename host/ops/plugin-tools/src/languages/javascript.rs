@@ -10,8 +10,8 @@ use std::path::Path;
 use std::process::{Command, ExitStatus, Stdio};
 
 const BUNDLER: &str = concat!(
-    include_str!("../../../../../plugins/sdk/typescript/toolchain/interpreter/licences.mjs"),
-    include_str!("../../../../../plugins/sdk/typescript/toolchain/bundle.mjs"),
+    include_str!("../../../../../plugins/interpreters/javascript/licences.mjs"),
+    include_str!("../../../../../plugins/interpreters/javascript/bundle.mjs"),
 );
 
 /// The name of the SDK, and of the directory with its types.

@@ -1,6 +1,6 @@
 // Prints a CommonJS module with the npm packages that a plugin imports, or nothing if it imports none.
 //
-// Orlop runs this in the plugin's directory, after the text of `interpreter/licences.mjs`. The argument is the main
+// Orlop runs this in the plugin's directory, after the text of `licences.mjs`. The argument is the main
 // file. The module's default export has the exports of each specifier.
 
 import { build } from "esbuild";

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds target/interpreter.wasm. `orlop plugin build` runs this once, and shares the result between projects.
+# Builds target/interpreter.wasm. Run it in plugins/sdk/python, or in a copy of that directory.
 set -eu
 
 PATH="$PWD/.venv/bin:$PATH"
