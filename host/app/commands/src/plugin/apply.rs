@@ -2,7 +2,6 @@
 
 use super::api::{condition, field, get, items, namespaces, plugins, until};
 use super::cluster::{self, RECHECK_TIMEOUT, TIMEOUT, Written, object_name, wait, write};
-use super::promotion::{self, Pause};
 use super::rbac::{self, Revisions};
 use super::spec::{ApplySettings, Confinement, ModuleLocation, ResolvedSource, config, signature};
 use super::{
@@ -37,10 +36,10 @@ pub(super) async fn apply_module(args: ApplyArgs, wasm: Vec<u8>, found: Inspecti
     let place = match (&args.at, image) {
         (Some(path), _) => ModuleLocation::File(path.clone()),
         (None, Some(reference)) => ModuleLocation::Image(reference.to_owned()),
-        (None, None) => ModuleLocation::Program,
+        (None, None) => ModuleLocation::Cluster,
     };
     if args.dry_run.is_some()
-        && matches!(place, ModuleLocation::Program)
+        && matches!(place, ModuleLocation::Cluster)
         && let Some(parts) = program::split(&wasm)?
     {
         check_disclosure(&parts.files)?;
@@ -72,6 +71,7 @@ fn settings(args: &ApplyArgs, found: &Inspection) -> Result<ApplySettings> {
         )?,
         config: args.config.as_deref().map(config).transpose()?,
         signature: args.signature.as_deref().map(signature).transpose()?.or(signed),
+        shadow: args.shadow,
         finalizers: args.finalizers,
         audit: args.audit,
         endpoints: args.endpoints.to_change()?,
@@ -116,9 +116,6 @@ fn print(args: &ApplyArgs, module: Module, mut settings: ApplySettings) -> Resul
             "note: unless a profile enables it, run `orlop plugin enable {name}` after you apply this object"
         );
     }
-    if args.shadow {
-        settings.pause = Pause::Digest;
-    }
 
     located.fit_kubernetes(&wasm)?;
     dry_run::print(&name, &found, &located, &settings, args.output)
@@ -138,25 +135,15 @@ async fn install(args: &ApplyArgs, module: Module, mut settings: ApplySettings) 
 
     let client = plugins.clone().into_client();
     let current = plugins.get_opt(&name).await?;
-    if located.interpreter.is_some() && !upload::supports_programs(&plugins, current.as_ref()).await? {
-        eprintln!(
-            "note: a master runs release 0.3.0 or earlier, so the object holds a module instead of source files"
-        );
-        located = ModuleLocation::Inline.locate(&wasm)?;
-    }
     if attached::is_attached(&client).await? {
         located.fit_kubernetes(&wasm)?;
     }
 
-    if args.shadow {
-        settings.pause = promotion::pause(&plugins, current.as_ref()).await?;
-    }
     let confined = match &settings.confinement {
         Confinement::Keep => current.as_ref().and_then(namespaces),
         Confinement::Remove => None,
         Confinement::Set(all) => Some(all.iter().map(String::as_str).collect()),
     };
-    let is_confined = confined.is_some();
     if args.grant {
         let has_audit =
             settings.audit.enables(current.as_ref().is_some_and(|it| it.data["spec"]["audit"].is_object()));
@@ -169,9 +156,6 @@ async fn install(args: &ApplyArgs, module: Module, mut settings: ApplySettings) 
             permissions::requested(&client, args.roles.select(needs)?, confined.as_deref()).await?;
     }
 
-    if is_confined || settings.audit.enables(false) || !located.chunks.is_empty() {
-        upload::ensure_one_version(client.clone()).await?;
-    }
     let uploaded = upload::upload(client.clone(), &located.chunks).await?;
     if uploaded > 0 {
         println!("uploaded {uploaded} of the module's {} chunks", located.chunks.len());

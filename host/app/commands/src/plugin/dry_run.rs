@@ -60,7 +60,7 @@ pub(super) fn print(
 /// `enabled` and `revision` are left out, because a sync of the unchanged file would end a rollback.
 fn state_empty_fields(spec: &mut Value) {
     let mut empty = vec![("grants", json!([])), ("endpoints", json!([])), ("signature", json!(""))];
-    // The pause of a module ends with its digest, and release 0.3.0, which can run a module, refuses this field.
+    // The pause of a module ends with its digest, so only a program needs the field.
     if spec["source"]["program"].is_object() {
         empty.push(("shadowDigest", json!("")));
     }

@@ -209,11 +209,6 @@ pub(super) async fn edit_and_wait(
     for remark in own().filter(|remark| remark.reason == RemarkReason::NotCalled) {
         eprintln!("warning: {}", remark.message);
     }
-
-    // Releases up to 0.3.0 report only the message.
-    if remarks.is_empty() && field(&observed, "/status/conditions/0/reason") == "PartlyInForce" {
-        eprintln!("warning: {message}");
-    }
     Ok(Verdict::Success)
 }
 

@@ -1,56 +1,20 @@
 //! `orlop plugin promote`, and the pause of `apply --shadow` that it ends. Neither changes a user's `spec.rollout`.
 
-use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, REVISION_MANAGER, field, get, items, number, plugins, until};
+use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, REVISION_MANAGER, field, get, number, plugins, until};
 use super::cluster::{is_in_rollout, is_update_pending, settle, wait};
 use super::{PromoteArgs, Verdict};
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{Api, DynamicObject, ListParams, Patch, PatchParams, ResourceExt};
+use kube::api::{Api, DynamicObject, Patch, PatchParams, ResourceExt};
 use orlop_plugin_set::object::ROLLOUT_IMPOSSIBLE;
 use orlop_plugin_set::object::controls::{self, PROMOTED};
 use serde_json::{Value, json};
 use std::time::Duration;
 
-/// How a new revision is kept in shadow.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Pause {
-    #[default]
-    None,
-    /// With `spec.shadowDigest`.
-    Digest,
-    /// With [`legacy_rollout`], for masters that do not know that field.
-    Legacy,
-}
-
-/// Whether the masters know `spec.shadowDigest` and promotions.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Support {
-    /// Or no master has reported yet.
-    All,
-    Partial,
-    Missing,
-}
-
-impl Support {
-    pub(super) fn of<'a>(plugins: impl IntoIterator<Item = &'a DynamicObject>) -> Self {
-        let reports = plugins.into_iter().flat_map(|plugin| items(plugin, "/status/masters"));
-        let (new, old): (Vec<_>, Vec<_>) = reports.partition(|report| report["revisionControls"] == true);
-        match (new.is_empty(), old.is_empty()) {
-            (_, true) => Self::All,
-            (false, false) => Self::Partial,
-            (true, false) => Self::Missing,
-        }
-    }
-}
-
-/// What `apply --shadow` of releases up to 0.3.0 writes to `spec.rollout`.
-pub(super) fn legacy_rollout() -> Value {
-    json!({ "shadow": {}, "paused": true })
-}
-
-/// Whether `spec.rollout` is a pause that this command has written, and not the user's setting.
-fn has_legacy_pause(plugin: &DynamicObject) -> bool {
+/// Whether `spec.rollout` is not the user's setting, but a pause that `apply --shadow` has stored there instead of in
+/// `spec.shadowDigest`. A Plugin keeps such a pause across upgrades, until it is promoted.
+fn has_shadow_pause_in_rollout(plugin: &DynamicObject) -> bool {
     let mut ours = plugin.managed_fields().iter().filter(|it| it.manager.as_deref() == Some(FIELD_MANAGER));
-    plugin.data["spec"]["rollout"] == legacy_rollout()
+    plugin.data["spec"]["rollout"] == json!({ "shadow": {}, "paused": true })
         && ours
             .any(|it| it.fields_v1.as_ref().is_some_and(|fields| !fields.0["f:spec"]["f:rollout"].is_null()))
 }
@@ -61,30 +25,6 @@ pub(super) fn is_paused(plugin: &Value, digest: &str) -> bool {
     let is_impossible = status["conditions"][0]["reason"] == ROLLOUT_IMPOSSIBLE;
     let is_cancelled = plugin["spec"]["revision"].as_u64().is_some_and(|pinned| pinned > 0);
     plugin["spec"]["shadowDigest"] == digest && status["state"] != "Active" && !is_cancelled && !is_impossible
-}
-
-/// Chooses the form of `--shadow`. A master that does not know `spec.shadowDigest` refuses the spec, and activates nothing.
-pub(super) async fn pause(plugins: &Api<DynamicObject>, current: Option<&DynamicObject>) -> Result<Pause> {
-    let support = match current.filter(|plugin| !items(plugin, "/status/masters").is_empty()) {
-        Some(plugin) => Support::of([plugin]),
-        None => match plugins.list(&ListParams::default()).await {
-            Err(kube::Error::Api(status)) if status.code == 403 => Support::All,
-            all => Support::of(&all.context("cannot list the cluster's plugins")?),
-        },
-    };
-
-    let has_rollout = current.is_some_and(|plugin| {
-        let rollout = &plugin.data["spec"]["rollout"];
-        !rollout.is_null() && *rollout != legacy_rollout()
-    });
-    match (support, has_rollout) {
-        (Support::All, _) | (Support::Partial, true) => Ok(Pause::Digest),
-        (_, false) => Ok(Pause::Legacy),
-        (Support::Missing, true) => bail!(
-            "the cluster runs release 0.3.0 or earlier, where --shadow would overwrite spec.rollout; upgrade it, or set \
-             `shadow` and `paused` in spec.rollout with kubectl and apply without --shadow"
-        ),
-    }
 }
 
 pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
@@ -108,7 +48,7 @@ pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
     ensure!(
         until(&plugins, name, limit, has_ended).await?.is_some(),
         "timed out after {timeout:?}: the cluster has not promoted plugin.orlop.dev/{name}; see `orlop plugin status \
-         {name}`, and finish the upgrade if the leader runs release 0.3.0"
+         {name}`"
     );
 
     // Two revisions of the same module differ only in their number, which a new revision gets after a short delay.
@@ -131,7 +71,7 @@ async fn write(plugins: &Api<DynamicObject>, seen: &DynamicObject) -> Result<i64
             "plugin.orlop.dev/{name} has just been changed, and was not promoted; see `orlop plugin status {name}`"
         );
 
-        match plugins.patch(&name, &parameters, &Patch::Merge(patch(&plugin)?)).await {
+        match plugins.patch(&name, &parameters, &Patch::Merge(patch(&plugin))).await {
             Err(kube::Error::Api(status)) if status.code == 409 => {}
             written => {
                 let written = written.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?;
@@ -142,7 +82,7 @@ async fn write(plugins: &Api<DynamicObject>, seen: &DynamicObject) -> Result<i64
     bail!("cannot write plugin.orlop.dev/{name}: too many conflicting updates")
 }
 
-fn patch(plugin: &DynamicObject) -> Result<Value> {
+fn patch(plugin: &DynamicObject) -> Value {
     let spec = &plugin.data["spec"];
     let mut patch = json!({ "metadata": { "resourceVersion": plugin.metadata.resource_version } });
     let mut generation = plugin.metadata.generation.unwrap_or(0);
@@ -151,47 +91,39 @@ fn patch(plugin: &DynamicObject) -> Result<Value> {
         generation += 1;
     }
 
-    if has_legacy_pause(plugin) {
+    if has_shadow_pause_in_rollout(plugin) {
         patch["spec"]["rollout"] = Value::Null;
     } else if !spec["rollout"].is_null() {
-        ensure!(
-            Support::of([plugin]) != Support::Missing,
-            "the cluster runs release 0.3.0 or earlier, which promotes a revision only if spec.rollout is removed; \
-             upgrade it, or remove the field with kubectl and restore it afterwards"
-        );
         let promotion = controls::promotion(&plugin.uid().unwrap_or_default(), generation);
         patch["metadata"]["annotations"] = json!({ PROMOTED: promotion });
     }
-    Ok(patch)
+    patch
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn promoted(spec: Value, manager: &str, is_supported: bool) -> Result<Value> {
+    fn promoted(spec: Value, manager: &str) -> Value {
         let owner = json!({ "manager": manager, "fieldsV1": { "f:spec": { "f:rollout": {} } } });
         let metadata = json!({ "uid": "u", "generation": 4, "managedFields": [owner] });
-        let status = json!({ "masters": [{ "revisionControls": is_supported }] });
-        patch(&serde_json::from_value(json!({ "metadata": metadata, "spec": spec, "status": status }))?)
+        patch(&serde_json::from_value(json!({ "metadata": metadata, "spec": spec })).unwrap())
     }
 
     #[test]
     fn a_promotion_keeps_the_rollout_of_the_user() {
-        let patch = promoted(json!({ "rollout": legacy_rollout() }), "kubectl", true).unwrap();
+        let patch = promoted(json!({ "rollout": { "shadow": {}, "paused": true } }), "kubectl");
         assert_eq!((patch.get("spec"), &patch["metadata"]["annotations"][PROMOTED]), (None, &json!("u/4")));
 
-        let patch =
-            promoted(json!({ "rollout": { "canary": {} }, "shadowDigest": "d" }), "kubectl", true).unwrap();
+        let patch = promoted(json!({ "rollout": { "canary": {} }, "shadowDigest": "d" }), "kubectl");
         assert_eq!(patch["spec"], json!({ "shadowDigest": null }));
         assert_eq!(patch["metadata"]["annotations"][PROMOTED], "u/5");
     }
 
     #[test]
-    fn release_0_3_0_can_only_end_the_pause_that_a_command_has_written() {
-        let spec = json!({ "rollout": legacy_rollout() });
-        assert_eq!(promoted(spec.clone(), FIELD_MANAGER, false).unwrap()["spec"], json!({ "rollout": null }));
-        assert!(promoted(spec, "kubectl", false).is_err());
+    fn a_promotion_removes_a_pause_that_the_command_has_stored_in_the_rollout() {
+        let patch = promoted(json!({ "rollout": { "shadow": {}, "paused": true } }), FIELD_MANAGER);
+        assert_eq!(patch["spec"], json!({ "rollout": null }));
     }
 
     #[test]

@@ -2,7 +2,6 @@
 
 use super::api::{client, condition, field, get, namespaces, number, plugins, until};
 use super::attached::{NOT_ATTACHED, is_attached};
-use super::promotion::Support;
 use super::{ClusterFlags, Verdict, audit, cluster, format_error, permissions, registry, show};
 use anyhow::{Context, Result, bail, ensure};
 use kube::api::{Api, DynamicObject, ResourceExt};
@@ -13,7 +12,7 @@ use orlop_attach::identity::grants_group;
 use orlop_attach::installation::DiscoverError;
 use orlop_kubeconfig::api_client;
 use orlop_plugin::{Manifest, manifest_of};
-use orlop_plugin_set::object::{FORBIDDEN, PluginSpec, ROLES_BOUND, unpack_text};
+use orlop_plugin_set::object::{PluginSpec, ROLES_BOUND, unpack_text};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::Write;
@@ -123,10 +122,6 @@ pub(super) async fn wait_until_noticed(
 
 /// Whether a replica has reported that the RBAC objects are insufficient.
 pub(super) fn is_lacking(plugin: &DynamicObject) -> bool {
-    // Releases up to 0.3.0 do not tell these apart from other missing permissions.
-    if Support::of([plugin]) == Support::Missing {
-        return condition(plugin, "Ready").is_some_and(|ready| ready["reason"] == FORBIDDEN);
-    }
     condition(plugin, ROLES_BOUND).is_some()
 }
 

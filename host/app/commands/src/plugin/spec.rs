@@ -4,7 +4,7 @@
 //! user did not specify are kept: limits, grants, the rollout and the configuration. Fields that belong to the previous
 //! version (its digest, signature, source, pause, promotion and pinned revision) are never kept.
 
-use super::promotion::{self, Pause};
+use super::promotion;
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -38,10 +38,9 @@ pub(super) const DEV_PROJECT: &str = "orlop.dev/dev-project";
 /// Where the masters find the module.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ModuleLocation {
-    /// As source files in the object if the module is a program that fits there, and otherwise `Inline`.
-    Program,
-    /// Embedded in the object, or in PluginChunks if it is too large for that.
-    Inline,
+    /// In the object: as source files if the module is a program that fits there, and otherwise embedded. A module that
+    /// is too large for that is in PluginChunks.
+    Cluster,
     /// In this file on each master.
     File(String),
     /// In a registry.
@@ -109,8 +108,7 @@ impl ModuleLocation {
         let elsewhere =
             |source| ResolvedSource { source, module: None, chunks: Vec::new(), interpreter: None };
         Ok(match self {
-            Self::Program => ResolvedSource::from_program(wasm)?.map_or_else(|| in_cluster(wasm), Ok)?,
-            Self::Inline => in_cluster(wasm)?,
+            Self::Cluster => ResolvedSource::from_program(wasm)?.map_or_else(|| in_cluster(wasm), Ok)?,
             Self::File(path) if !Path::new(&path).is_absolute() => {
                 bail!("--at {path}: expected the absolute path of the file on the masters")
             }
@@ -155,7 +153,8 @@ pub(super) struct ApplySettings {
     pub(super) confinement: Confinement,
     pub(super) config: Option<Value>,
     pub(super) signature: Option<String>,
-    pub(super) pause: Pause,
+    /// Whether the module stays in shadow until it is promoted.
+    pub(super) shadow: bool,
     pub(super) finalizers: Option<super::finalizers::FinalizerAction>,
     pub(super) audit: super::audit_flags::AuditFlags,
     pub(super) endpoints: super::endpoints::Change,
@@ -165,8 +164,8 @@ pub(super) struct ApplySettings {
     pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
     /// The value of [`DEV_PROJECT`], which is never kept.
     pub(super) dev_project: Option<String>,
-    /// Whether a later `kubectl apply` removes these settings. It must not for a module, because scripts for earlier
-    /// releases follow that with a partial object.
+    /// Whether a later `kubectl apply` removes these settings. It must not for a module, because a script may follow
+    /// that with a partial object.
     pub(super) records_last_applied: bool,
 }
 
@@ -184,7 +183,7 @@ pub(super) fn revise(
 ) {
     let digest = found.digest.to_string();
     let previous_namespaces = object["spec"]["namespaces"].clone();
-    let is_paused = settings.pause == Pause::Digest || promotion::is_paused(object, &digest);
+    let is_paused = settings.shadow || promotion::is_paused(object, &digest);
 
     let annotations = &mut object["metadata"]["annotations"];
     if let Some(annotations) = annotations.as_object_mut() {
@@ -230,9 +229,7 @@ pub(super) fn revise(
     }
     settings.endpoints.apply(spec);
     settings.audit.apply(spec);
-    if settings.pause == Pause::Legacy {
-        spec["rollout"] = promotion::legacy_rollout();
-    } else if is_paused {
+    if is_paused {
         spec["shadowDigest"] = digest.into();
     }
 
@@ -327,7 +324,7 @@ mod tests {
 
     fn module() -> Vec<u8> {
         let manifest = json!({
-            "manifestVersion": 1, "name": "Quota", "kind": "admission", "world": "orlop:admission/admission@1.0.0",
+            "manifestVersion": 1, "name": "Quota", "kind": "admission", "world": "orlop:admission/admission@2.0.0",
             "admission": {
                 "phases": ["validate"],
                 "rules": [{ "operations": ["CREATE"], "apiGroups": [""], "resources": ["pods"] }],
@@ -353,7 +350,7 @@ mod tests {
     #[test]
     fn the_object_has_the_source_and_digest_of_the_module() {
         let mut object = new();
-        let inline = applied(&mut object, ModuleLocation::Inline, &ApplySettings::default());
+        let inline = applied(&mut object, ModuleLocation::Cluster, &ApplySettings::default());
         assert_eq!(unpack_text(&inline.source.inline.unwrap()).unwrap(), module());
         // `kubectl describe` prints the spec in full, so the module must not be in it.
         assert!(object["spec"].to_string().len() < 300, "{object}");
@@ -380,7 +377,7 @@ mod tests {
             },
         });
         let mut object = old.clone();
-        let spec = applied(&mut object, ModuleLocation::Inline, &ApplySettings::default());
+        let spec = applied(&mut object, ModuleLocation::Cluster, &ApplySettings::default());
         assert_eq!(object["metadata"]["annotations"]["team"], "a");
         for stays in ["config", "rollout", "limits", "failurePolicy"] {
             assert_eq!(object["spec"][stays], old["spec"][stays], "{stays}");
@@ -394,7 +391,7 @@ mod tests {
         let settings = ApplySettings {
             config: Some(config.clone()),
             signature,
-            pause: Pause::Digest,
+            shadow: true,
             ..ApplySettings::default()
         };
         let spec = applied(&mut object, ModuleLocation::File("/a".into()), &settings);
@@ -462,7 +459,7 @@ mod tests {
         })
         .take(MAX_INLINE)
         .collect();
-        let located = ModuleLocation::Inline.locate(&noise).unwrap();
+        let located = in_cluster(&noise).unwrap();
         assert_eq!((located.chunks.len(), located.module), (2, None));
         assert_eq!(located.source["chunks"][1], located.chunks[1].name);
         assert!(ModuleLocation::File("/a".into()).locate(&noise).is_ok());

@@ -55,12 +55,8 @@ impl Cluster {
     }
 
     fn project_of(&self, plugin: &DynamicObject) -> Option<&Path> {
-        // Releases up to 0.3.0 wrote no annotation.
-        let file = PathBuf::from(field(plugin, "/spec/source/file"));
-        self.projects().find(|project| {
-            plugin.annotations().get(DEV_PROJECT) == Some(&project_id(project))
-                || file.starts_with(self.modules_of(project))
-        })
+        let id = plugin.annotations().get(DEV_PROJECT)?;
+        self.projects().find(|project| project_id(project) == *id)
     }
 }
 
