@@ -15,6 +15,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use crate::cri::LinuxContainerResources;
+use orlop_polling::Backoff;
+
 use crate::error::RuntimeError;
 
 /// Smallest `cpu.shares`.
@@ -416,7 +418,7 @@ impl Cgroups {
     /// `DeadlineExceeded` if its processes do not exit, or `Io`.
     pub fn remove(&self, path: &str) -> Result<(), RuntimeError> {
         let deadline = Instant::now() + REMOVAL_TIMEOUT;
-        let mut pause = Duration::from_micros(500);
+        let mut backoff = Backoff::new(Duration::from_micros(500), Duration::from_millis(50));
         loop {
             let mut busy = None;
             for directory in self.all_directories(path)? {
@@ -435,8 +437,7 @@ impl Cgroups {
                 )));
             }
             self.kill(path);
-            std::thread::sleep(pause);
-            pause = (pause * 2).min(Duration::from_millis(50));
+            std::thread::sleep(backoff.next_delay());
         }
     }
 

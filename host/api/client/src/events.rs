@@ -12,6 +12,7 @@ mod throttle;
 
 use crate::api::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use crate::write::Reference;
+use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use correlator::{Correlator, Entry};
 use futures::stream::FuturesUnordered;
@@ -29,8 +30,9 @@ use tokio::time::Instant;
 
 static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
-/// Maximum number of attempts per Event while the API server is unreachable, and the longest pause between two.
-const MAX_ATTEMPTS: u32 = 12;
+/// Maximum number of attempts per Event while the API server is unreachable, and the pauses between them.
+const MAX_ATTEMPTS: usize = 12;
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const MAX_PAUSE: Duration = Duration::from_secs(10);
 /// Maximum message length in bytes.
 const MAX_MESSAGE_LENGTH: usize = 1024;
@@ -203,7 +205,8 @@ impl Writer {
     }
 
     async fn write(&self, occurrence: Occurrence, entry: Entry) {
-        for attempt in 0..MAX_ATTEMPTS {
+        let pauses = ExponentialBuilder::new().with_min_delay(FIRST_PAUSE).with_max_delay(MAX_PAUSE);
+        for pause in pauses.with_max_times(MAX_ATTEMPTS).build() {
             let error = match self.send(&occurrence, &entry).await {
                 Ok(()) => return,
                 Err(error) => error,
@@ -212,7 +215,6 @@ impl Writer {
             match &error {
                 ApiError::Transport { .. } => {
                     tracing::debug!(source, reason, %error, "cannot reach the API server to write an event, retrying");
-                    let pause = Duration::from_millis(250 << attempt).min(MAX_PAUSE);
                     tokio::time::sleep(pause).await;
                 }
                 // The namespace is terminating or deleted, so nobody would read the event.

@@ -14,6 +14,7 @@
 mod metrics;
 
 use metrics::QueueMetrics;
+use orlop_polling::backoff;
 use parking_lot::Mutex;
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashMap, VecDeque};
@@ -318,9 +319,8 @@ impl<K: Clone + Eq + Hash> State<K> {
     fn penalty(&mut self, key: &K) -> Duration {
         self.metrics.as_ref().inspect(|metrics| metrics.retries.inc());
         let failures = self.failures.entry(key.clone()).or_insert(0);
-        let factor = 1u32.checked_shl((*failures).min(31)).unwrap_or(u32::MAX);
+        let own = backoff::delay(self.limits.base, self.limits.max, *failures);
         *failures = failures.saturating_add(1);
-        let own = self.limits.base.checked_mul(factor).map_or(self.limits.max, |d| d.min(self.limits.max));
         let now = Instant::now();
         let fresh = now.duration_since(self.refilled).as_secs_f64() * self.limits.per_second;
         self.refilled = now;

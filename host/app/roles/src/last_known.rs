@@ -28,6 +28,7 @@ use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
     WatchEvent, WatchOptions, WatchStream, WriteOptions,
 };
+use orlop_polling::Backoff;
 use recorder::{blocking, record};
 use std::io;
 use std::path::Path;
@@ -138,10 +139,9 @@ impl LastKnown {
         let has_reached_master = self.has_reached_master.clone();
         let expiry = async move {
             let _in_use = collection;
-            let mut backoff = MIN_BACKOFF;
+            let mut backoff = Backoff::jittered(MIN_BACKOFF, MAX_BACKOFF);
             while inner.watch(&gvr, &options).await.is_err_and(|error| is_outage(&error)) {
-                tokio::time::sleep(backoff.mul_f64(rand::random_range(0.5..1.0))).await;
-                backoff = (backoff * 2).min(MAX_BACKOFF);
+                tokio::time::sleep(backoff.next_delay()).await;
             }
 
             has_reached_master.store(true, Ordering::Relaxed);

@@ -12,6 +12,7 @@ pub mod priority_classes;
 use super::master::Master;
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_polling::Backoff;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -92,11 +93,10 @@ pub(super) fn start(master: &Master<'_>) {
 }
 
 async fn run_until_done(client: Arc<dyn ApiClient>) {
-    let mut delay = RETRY_INTERVAL;
+    let mut backoff = Backoff::new(RETRY_INTERVAL, 30 * RETRY_INTERVAL);
     while let Err(error) = run(&*client).await {
         tracing::warn!(%error, "cannot migrate the cluster's objects, retrying");
-        tokio::time::sleep(delay).await;
-        delay = (2 * delay).min(30 * RETRY_INTERVAL);
+        tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 

@@ -7,6 +7,7 @@ use orlop_apimachinery::node_network::TUNNEL_PATH;
 use orlop_client::https::ServerAddress;
 use orlop_network::Mode;
 use orlop_pki::NodeKeys;
+use orlop_polling::backoff;
 use std::collections::BTreeMap;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -16,8 +17,8 @@ use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
-/// The delay between attempts doubles this many times from a quarter of a second.
-const MAX_DOUBLINGS: u32 = 5;
+const FIRST_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_BACKOFF: Duration = Duration::from_secs(8);
 /// The number of consecutive failures that is logged. Fewer are normal while a master restarts.
 const WARN_AFTER: u32 = 4;
 
@@ -90,7 +91,7 @@ async fn keep(
             }
         }
         let pause =
-            Duration::from_millis(250 << failures.min(MAX_DOUBLINGS)).mul_f64(rand::random_range(0.5..1.0));
+            backoff::delay(FIRST_BACKOFF, MAX_BACKOFF, failures).mul_f64(rand::random_range(0.5..1.0));
         tokio::select! {
             () = tokio::time::sleep(pause) => {}
             // This master may have returned.

@@ -15,6 +15,7 @@ use crate::api::{Api, GROUPS, NAMESPACES, PLUGINS, SYSTEM};
 use crate::provider::{Cloud, Incomplete, Provider};
 use crate::run::Options;
 use crate::session::IsLeader;
+use backon::{BackoffBuilder, ExponentialBuilder};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::write::Reference;
 use orlop_client::{EventRecorder, EventSource, Occurrence, RateLimits, ResourceRef, WorkQueue};
@@ -104,8 +105,13 @@ pub(crate) async fn run(
 
 /// Returns the backoff after `times` consecutive unfinished attempts.
 fn pause(times: u32, failed: bool) -> Duration {
-    let (first, factor, longest) = if failed { (2.0, 2.0_f64, 300.0) } else { (1.0, 1.3, 15.0) };
-    Duration::from_secs_f64((first * factor.powf(f64::from(times))).min(longest))
+    let (first, factor, longest) = if failed { (2, 2.0, 300) } else { (1, 1.3, 15) };
+    let longest = Duration::from_secs(longest);
+
+    let pauses = ExponentialBuilder::new().with_min_delay(Duration::from_secs(first)).with_factor(factor);
+    let mut growing =
+        pauses.without_max_times().without_max_delay().build().take_while(|pause| *pause < longest);
+    growing.nth(times as usize).unwrap_or(longest)
 }
 
 impl Loops {

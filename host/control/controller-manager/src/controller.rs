@@ -18,7 +18,7 @@ use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, EventRecorder, EventSource, Fence, Leader, WorkQueue};
-use orlop_polling::TokenBucket;
+use orlop_polling::{TokenBucket, backoff};
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeSet, HashSet};
@@ -41,7 +41,8 @@ const REQUEST: usize = 4 << 20;
 const THROTTLE_AFTER_FAILURES: u32 = 3;
 /// The number of consecutive failures of a key after which a conflict is reported like any other failure.
 pub(crate) const MAX_SILENT_CONFLICTS: u32 = 5;
-/// The maximum pause between two calls of a failing plugin.
+/// The first and the maximum pause between two calls of a failing plugin.
+const FIRST_PAUSE: Duration = Duration::from_millis(100);
 const MAX_PAUSE: Duration = Duration::from_secs(30);
 
 /// A key whose inputs exceed this many bytes gets a cooldown, so that its next reconcile and its writes cover several
@@ -414,8 +415,8 @@ impl Controller {
             s.last_failure = failure.to_string();
         });
         if in_a_row > THROTTLE_AFTER_FAILURES && self.spec.plugin.is_broken() {
-            let doubled = 1u32 << (in_a_row - THROTTLE_AFTER_FAILURES).min(16);
-            tokio::time::sleep((Duration::from_millis(100) * doubled).min(MAX_PAUSE)).await;
+            tokio::time::sleep(backoff::delay(FIRST_PAUSE, MAX_PAUSE, in_a_row - THROTTLE_AFTER_FAILURES))
+                .await;
         }
     }
 

@@ -7,6 +7,7 @@
 use crate::cache::{API_SERVICES, CRDS, Caches, Shared, Subscription};
 use crate::controller::Controller;
 use crate::framework::{Clients, ControllerSpec};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::future::BoxFuture;
 use orlop_client::{ApiClient, ApiResource, Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 use parking_lot::Mutex;
@@ -327,12 +328,14 @@ async fn definitions(
     }
     let caches = caches.clone();
     tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
-        let mut delay = DISCOVERY_INTERVAL;
+        // kube-apiserver updates discovery some time after it has reported a change, so a change is followed by rechecks.
+        let after_change = ExponentialBuilder::new().with_min_delay(RETRY).with_factor(3.0).with_max_times(4);
+        let mut rechecks = after_change.with_max_times(0).build();
         loop {
-            match tokio::time::timeout(delay, defined.notified()).await {
-                // kube-apiserver updates discovery some time after it has reported the change.
-                Ok(()) => delay = RETRY,
-                Err(_) if delay < DISCOVERY_INTERVAL => delay = (delay * 3).min(DISCOVERY_INTERVAL),
+            let recheck = rechecks.next();
+            match tokio::time::timeout(recheck.unwrap_or(DISCOVERY_INTERVAL), defined.notified()).await {
+                Ok(()) => rechecks = after_change.build(),
+                Err(_) if recheck.is_some() => {}
                 Err(_) => caches.stop_unused(),
             }
             caches.serve(discover(client.as_ref()).await);

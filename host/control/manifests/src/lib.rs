@@ -16,6 +16,7 @@ mod sync;
 
 use directory::{Contents, Versions};
 use orlop_client::ApiClient;
+use orlop_polling::Backoff;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,7 +33,7 @@ pub async fn run(client: Arc<dyn ApiClient>, master: String, directory: PathBuf)
     let mut versions = Versions::default();
     let mut last = sync::Outcome::default();
     let mut due = None;
-    let mut backoff = POLL_INTERVAL;
+    let mut backoff = Backoff::new(POLL_INTERVAL, MAX_RETRY_INTERVAL);
 
     loop {
         let path = directory.clone();
@@ -43,7 +44,7 @@ pub async fn run(client: Arc<dyn ApiClient>, master: String, directory: PathBuf)
             seen = Arc::new(contents);
             last.applied = None;
             due = Some(Instant::now());
-            backoff = POLL_INTERVAL;
+            backoff.reset();
         } else if due.is_some_and(|due| due <= Instant::now()) {
             let outcome = sync::sync(&*client, &master, &seen, &mut versions, last.applied.take()).await;
             for error in outcome.errors.iter().filter(|error| !last.errors.contains(error)) {
@@ -55,8 +56,7 @@ pub async fn run(client: Arc<dyn ApiClient>, master: String, directory: PathBuf)
 
             // Kept objects are checked again, because the user may annotate or delete them.
             let is_done = outcome.errors.is_empty() && outcome.kept.is_empty();
-            due = (!is_done).then(|| Instant::now() + backoff);
-            backoff = (backoff * 2).min(MAX_RETRY_INTERVAL);
+            due = (!is_done).then(|| Instant::now() + backoff.next_delay());
             last = outcome;
         }
 

@@ -11,6 +11,7 @@
 use super::latency::Latency;
 use orlop_plugin::PluginError;
 use orlop_plugin::manifest::admission::Phase;
+use orlop_polling::backoff;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -87,7 +88,7 @@ pub struct Health {
 struct State {
     recent: Vec<Instant>,
     until: Instant,
-    backoff: Duration,
+    failed_probes: u32,
     probing: bool,
     /// Whether the breaker opened since the last check. A successful probe does not reset this.
     tripped: bool,
@@ -109,7 +110,7 @@ impl Health {
         let state = State {
             recent: Vec::new(),
             until: Instant::now(),
-            backoff: FIRST_BACKOFF,
+            failed_probes: 0,
             probing: false,
             tripped: false,
             broken: None,
@@ -140,7 +141,7 @@ impl Health {
             return false;
         }
         state.probing = true;
-        state.until = now + state.backoff;
+        state.until = now + backoff::delay(FIRST_BACKOFF, MAX_BACKOFF, state.failed_probes);
         true
     }
 
@@ -162,7 +163,7 @@ impl Health {
         }
         let mut state = self.state.lock();
         state.recent.clear();
-        state.backoff = FIRST_BACKOFF;
+        state.failed_probes = 0;
         state.probing = false;
         self.set_open(&mut state, false);
         drop(state);
@@ -207,10 +208,10 @@ impl Health {
             state.recent.push(now);
             if state.probing {
                 state.probing = false;
-                state.backoff = (state.backoff * 2).min(MAX_BACKOFF);
-                state.until = now + state.backoff;
+                state.failed_probes = state.failed_probes.saturating_add(1);
+                state.until = now + backoff::delay(FIRST_BACKOFF, MAX_BACKOFF, state.failed_probes);
             } else if state.recent.len() >= FAILURES && !state.report.open {
-                state.until = now + state.backoff;
+                state.until = now + backoff::delay(FIRST_BACKOFF, MAX_BACKOFF, state.failed_probes);
                 state.tripped = true;
                 self.set_open(&mut state, true);
             }

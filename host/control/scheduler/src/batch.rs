@@ -65,6 +65,7 @@ use orlop_apimachinery::{Gvr, Object};
 use orlop_batch::{
     ADVANCE_RESERVATIONS, BATCH_QUEUES, JobPhase, JobStatus, QUEUE_USAGES, QUEUED_JOBS, reason,
 };
+use orlop_polling::backoff;
 use planning::Planning;
 use state::Jobs;
 use std::sync::Arc;
@@ -79,6 +80,12 @@ const SECOND: Time = 1000;
 static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
 static PODS: Gvr = Gvr::new("", "v1", "pods");
 static RESOURCE_QUOTAS: Gvr = Gvr::new("", "v1", "resourcequotas");
+
+/// Returns one second, doubled for each of the earlier `retries`, and at most `max`.
+fn retry_delay(retries: u32, max: Time) -> Time {
+    let delay = backoff::delay(Duration::from_secs(1), Duration::from_millis(max.unsigned_abs()), retries);
+    delay.as_millis().try_into().unwrap_or(max)
+}
 
 /// The kinds of objects that the batch queue reads, in the order in which a new leader must receive them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -13,6 +13,7 @@
 //! The queue reads no clock: each call passes the time.
 
 use crate::pod::Uid;
+use orlop_polling::backoff;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -45,8 +46,7 @@ impl Backoff {
     /// Returns the backoff after `attempts` failures.
     #[must_use]
     pub fn after(&self, attempts: u32) -> Duration {
-        let doubled = self.initial.saturating_mul(1 << attempts.saturating_sub(1).min(20));
-        doubled.min(self.max)
+        backoff::delay(self.initial, self.max, attempts.saturating_sub(1))
     }
 }
 

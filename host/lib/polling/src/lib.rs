@@ -1,8 +1,10 @@
-//! Timers and rate limits for loops.
+//! Timers, rate limits and backoff for loops.
 #![forbid(unsafe_code)]
 
+pub mod backoff;
 mod bucket;
 
+pub use backoff::Backoff;
 pub use bucket::TokenBucket;
 
 use std::sync::LazyLock;

@@ -15,6 +15,7 @@ use orlop_container::cri::{AuthConfig, Image, ImageSpec};
 use orlop_container::image::credentials::Keyring;
 use orlop_container::image::reference::{ImageName, is_digest};
 use orlop_container::{Runtime, RuntimeError};
+use orlop_polling::Backoff;
 use pull_record::Credential;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -120,13 +121,13 @@ impl ImagePuller {
         }
         event(Severity::Normal, "Pulling", format!("Pulling image {name:?}"));
         let begun = Instant::now();
-        let (mut pulling, mut pause) = (Box::pin(self.pull(pod, uid, &spec)), Duration::from_secs(3));
+        let mut pulling = Box::pin(self.pull(pod, uid, &spec));
+        // Progress is reported less and less often, because a pod's events are rate-limited.
+        let mut reports = Backoff::new(Duration::from_secs(3), Duration::from_secs(300));
         let pulled = loop {
-            if let Ok(pulled) = tokio::time::timeout(pause, &mut pulling).await {
+            if let Ok(pulled) = tokio::time::timeout(reports.next_delay(), &mut pulling).await {
                 break pulled;
             }
-            // Back off, because a pod's events are rate-limited.
-            pause = (pause * 2).min(Duration::from_secs(300));
             let far = match self.runtime.pull_progress(&spec) {
                 Some(p) => format!("{:.1} of {:.1} MB", p.current as f64 / 1e6, p.total as f64 / 1e6),
                 None => "still in progress".to_owned(),

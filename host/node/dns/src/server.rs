@@ -10,6 +10,7 @@ use crate::standby::Standby;
 use crate::wire::{Edns, Name, Query, Record, UDP_SIZE, reply};
 use nix::sys::socket::{self, AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, sockopt};
 use orlop_apimachinery::ErrorChain;
+use orlop_polling::Backoff;
 use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, SocketAddrV4};
@@ -218,18 +219,18 @@ impl Server {
 
     /// Binds both sockets, retrying until it succeeds.
     async fn listen(at: SocketAddrV4) -> Sockets {
-        let mut pause = PAUSE;
+        let mut backoff = Backoff::new(PAUSE, MAX_BACKOFF);
         loop {
             let error = match Sockets::bind(at) {
                 Ok(sockets) => return sockets,
                 Err(error) => error,
             };
+            let pause = backoff.next_delay();
             // The address is on the bridge, which a newly joined node does not have yet.
             if error.kind() != io::ErrorKind::AddrNotAvailable && pause < MAX_BACKOFF {
                 tracing::warn!(address = %at, error = %ErrorChain(&error), "cannot listen for DNS queries yet; retrying");
             }
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
         }
     }
 

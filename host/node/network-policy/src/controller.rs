@@ -8,6 +8,7 @@ use crate::watches::Watches;
 use orlop_apimachinery::ErrorChain;
 use orlop_client::ApiClient;
 use orlop_netfilter::{Family, Guard, Guarded, NetfilterError, OwnedRules, mark_connections};
+use orlop_polling::Backoff;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,7 +21,8 @@ const DEBOUNCE: Duration = Duration::from_millis(20);
 /// How often to check whether another tool has removed rules.
 const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
-/// The maximum backoff between attempts to write the rules.
+/// The first and the maximum backoff between attempts to write the rules.
+const FIRST_BACKOFF: Duration = Duration::from_millis(200);
 const MAX_BACKOFF: Duration = Duration::from_secs(30);
 
 /// Enforces the NetworkPolicies for the pods of one node.
@@ -132,7 +134,7 @@ async fn work(shared: &Shared, watches: &mut Watches) {
         guard: Guard::new(family, ruleset::ADMITTED, NODE_MARK),
         is_unguarded: false,
     };
-    let mut failures = 0u32;
+    let mut backoff = Backoff::new(FIRST_BACKOFF, MAX_BACKOFF);
     // Outside the loop, so that a stream of changes cannot postpone the check.
     let mut check = tokio::time::interval_at(Instant::now() + CHECK_INTERVAL, CHECK_INTERVAL);
     check.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -143,7 +145,7 @@ async fn work(shared: &Shared, watches: &mut Watches) {
         shared.is_complete.send_replace(shared.state.lock().is_complete);
         match result {
             Ok(()) => {
-                failures = 0;
+                backoff.reset();
                 // Under constant changes, spend at most half of the time syncing.
                 tokio::time::sleep(started.elapsed().min(Duration::from_secs(1))).await;
             }
@@ -151,9 +153,7 @@ async fn work(shared: &Shared, watches: &mut Watches) {
                 tracing::error!(error = %ErrorChain(&error), "failed to apply network policy rules; retrying");
                 // An update also fails if another tool has removed or replaced the rules.
                 applied.has_lapsed |= std::mem::take(&mut applied.is_known);
-                let pause = Duration::from_millis(200).saturating_mul(1 << failures.min(8)).min(MAX_BACKOFF);
-                failures = failures.saturating_add(1);
-                tokio::time::sleep(pause).await;
+                tokio::time::sleep(backoff.next_delay()).await;
                 continue;
             }
         }

@@ -14,6 +14,7 @@ use crate::{Attachment, Config, HostPort, Ipv4Net, NetworkError, checkpoint, io,
 use backend::Backend;
 use orlop_apimachinery::ErrorChain;
 use orlop_netfilter::{AddressMapping, Family, NetfilterError, OwnedRules, UdpTargets, delete_stale_flows};
+use orlop_polling::Backoff;
 use rtnetlink::Handle;
 use rtnetlink::packet_core::NetlinkMessage;
 use rtnetlink::packet_route::RouteNetlinkMessage;
@@ -59,8 +60,8 @@ pub(crate) struct Worker {
     owned: Vec<(AddressMapping, OwnedRules)>,
     /// Whether the rules of all leases, and the jumps to them, have been written.
     written: bool,
-    /// The number of consecutive failures to write the rules.
-    failures: u32,
+    /// After failures to write the rules.
+    backoff: Backoff,
     /// When to check the rules next.
     next_check: Instant,
     /// Whether IP forwarding could be enabled.
@@ -139,7 +140,7 @@ impl Worker {
             backend,
             owned,
             written: false,
-            failures: 0,
+            backoff: Backoff::new(Duration::from_secs(1), MAX_BACKOFF),
             next_check: Instant::now(),
             forwards,
             released: Vec::new(),
@@ -242,9 +243,8 @@ impl Worker {
     /// failures.
     async fn write_rules(&mut self) -> Result<(), NetfilterError> {
         let all = !std::mem::replace(&mut self.written, false);
-        let pause = Duration::from_secs(1).saturating_mul(1 << self.failures.min(5)).min(MAX_BACKOFF);
+        let pause = self.backoff.next_delay();
         let due = std::mem::replace(&mut self.next_check, Instant::now() + pause);
-        self.failures = self.failures.saturating_add(1);
         let networks = Networks {
             bridge: &self.config.bridge,
             tunnel: match self.config.mode {
@@ -275,7 +275,7 @@ impl Worker {
             }
         }
         self.written = true;
-        self.failures = 0;
+        self.backoff.reset();
         // A stream of changes must not postpone the check of the jumps.
         self.next_check = if all { Instant::now() + self.config.check } else { due };
         let mut targets = UdpTargets::default();

@@ -18,7 +18,7 @@ use orlop_client::{
     ServiceInformers, ServiceSubscriber,
 };
 use orlop_netfilter::NetfilterError;
-use orlop_polling::TokenBucket;
+use orlop_polling::{Backoff, TokenBucket};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::borrow::Cow;
@@ -437,7 +437,7 @@ impl Proxy {
         );
         let mut full_at = Instant::now();
         let mut canary_at = Instant::now() + self.config.canary;
-        let mut failures = 0u32;
+        let mut backoff = Backoff::new(Duration::from_millis(400), Duration::from_millis(25_600));
         let mut pending = true;
         let mut budget = TokenBucket::new(BURST);
         let mut own_endpoints = self.config.own_endpoints.clone();
@@ -464,7 +464,7 @@ impl Proxy {
                 Ok(()) => {
                     self.shared.health.done();
                     METRICS.synced(started.elapsed());
-                    failures = 0;
+                    backoff.reset();
                     pending = false;
                     if full {
                         full_at = Instant::now() + self.config.full_sync;
@@ -477,10 +477,8 @@ impl Proxy {
                 Err(error) => {
                     tracing::error!(error = %ErrorChain(&error), "failed to apply the Service rules; retrying");
                     METRICS.failed(self.config.mode);
-                    failures += 1;
                     pending = true;
-                    let pause = Duration::from_millis(200).saturating_mul(1 << failures.min(7));
-                    tokio::time::sleep(pause).await;
+                    tokio::time::sleep(backoff.next_delay()).await;
                 }
             }
         }

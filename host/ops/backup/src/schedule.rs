@@ -9,6 +9,7 @@ use jiff::Timestamp;
 use orlop_apimachinery::{ErrorChain, Gvr, Reason};
 use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
 use orlop_cron::Schedule;
+use orlop_polling::Backoff;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -42,7 +43,8 @@ pub struct Plan {
 impl Plan {
     /// Takes backups while `is_responsible` returns true, and reports each in the [`STATUS`] ConfigMap. Never returns.
     pub async fn run(&self, source: &dyn Source, api: &dyn ApiClient, is_responsible: impl Fn() -> bool) {
-        let (mut due, mut pause) = (Timestamp::MIN, POLL_INTERVAL);
+        let mut due = Timestamp::MIN;
+        let mut backoff = Backoff::new(POLL_INTERVAL, MAX_PAUSE);
         let mut is_announced = false;
         let mut known_revocation = None;
         let mut extra = ExtraBackup::default();
@@ -68,7 +70,10 @@ impl Plan {
             }
 
             match self.take_if_due(source, api, &mut extra).await {
-                Ok(next) => (due, pause) = (next, POLL_INTERVAL),
+                Ok(next) => {
+                    due = next;
+                    backoff.reset();
+                }
                 Err(error) => {
                     let error = ErrorChain(&error).to_string();
                     tracing::error!(error, "the scheduled backup failed; retrying");
@@ -76,8 +81,7 @@ impl Plan {
                     let status =
                         json!({"place": self.location.to_string(), "error": error, "lastFailure": now});
                     update_status(api, status).await;
-                    tokio::time::sleep(pause).await;
-                    pause = MAX_PAUSE.min(2 * pause);
+                    tokio::time::sleep(backoff.next_delay()).await;
                 }
             }
         }

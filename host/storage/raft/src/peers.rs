@@ -9,6 +9,7 @@ use crate::transport::{
 };
 use crate::types::{LogId, MemberId, Node, StoredMembership, TypeConfig};
 use crate::wire::{Lease, PeerRequest, PeerResponse, Purpose};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use futures::future::select_all;
 use openraft::error::{Fatal, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable};
@@ -282,7 +283,7 @@ impl RaftNetwork<TypeConfig> for Client {
     }
 
     fn backoff(&self) -> Backoff {
-        let doubled = |last: &Duration| Some((*last * 2).min(MAX_BACKOFF));
-        Backoff::new(std::iter::successors(Some(BACKOFF), doubled))
+        let delays = ExponentialBuilder::new().with_min_delay(BACKOFF).with_max_delay(MAX_BACKOFF);
+        Backoff::new(delays.without_max_times().build())
     }
 }

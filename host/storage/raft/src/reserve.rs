@@ -2,6 +2,7 @@
 //! file and keeps working.
 
 use nix::fcntl::{FallocateFlags, fallocate};
+use orlop_polling::backoff;
 use parking_lot::Mutex;
 use std::fs::OpenOptions;
 use std::io;
@@ -33,8 +34,8 @@ pub(crate) fn free_bytes(directory: &Path) -> Option<u64> {
 /// See the module.
 pub(crate) struct Reserve {
     path: PathBuf,
-    /// The time of the last release, and the wait after it. The lock is held while the file changes.
-    released_at: Mutex<Option<(Instant, Duration)>>,
+    /// The time of the last release, and the number of releases before it. The lock is held while the file changes.
+    released_at: Mutex<Option<(Instant, u32)>>,
 }
 
 impl Reserve {
@@ -51,12 +52,13 @@ impl Reserve {
     pub(crate) fn release(&self, bytes: u64) {
         let mut released_at = self.released_at.lock();
         let held = self.bytes();
-        if bytes == 0 || held == 0 || released_at.is_some_and(|(at, wait)| at.elapsed() < wait) {
+        let wait = |earlier| backoff::delay(RELEASE_INTERVAL, MAX_RELEASE_INTERVAL, earlier);
+        if bytes == 0 || held == 0 || released_at.is_some_and(|(at, earlier)| at.elapsed() < wait(earlier)) {
             return;
         }
 
-        let wait = released_at.map_or(RELEASE_INTERVAL, |(_, wait)| (wait * 2).min(MAX_RELEASE_INTERVAL));
-        *released_at = Some((Instant::now(), wait));
+        let earlier = released_at.map_or(0, |(_, earlier)| earlier.saturating_add(1));
+        *released_at = Some((Instant::now(), earlier));
 
         let left = held.saturating_sub(bytes);
         match self.shrink_to(left) {

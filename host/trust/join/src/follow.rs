@@ -4,6 +4,7 @@
 //! than may choose a CA. The new CAs are fetched from the masters.
 
 use crate::trust::{NAME, NAMESPACE};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::{Gvr, Object};
@@ -24,8 +25,9 @@ pub const TRUST_PATH: &str = "/orlop/v1/trust";
 const ANNOTATION: &str = "orlop.dev/certificates";
 /// How often the masters are polled when no change is signalled.
 const PERIOD: Duration = Duration::from_secs(3600);
-/// Number of retries while a master has not seen a change yet. The delay starts at 100 ms and doubles.
-const MAX_RETRIES: u32 = 10;
+/// The retries while a master has not seen a change yet.
+const RETRIES: ExponentialBuilder =
+    ExponentialBuilder::new().with_min_delay(Duration::from_millis(100)).with_max_times(10);
 
 /// The certificates of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -88,7 +90,7 @@ pub async fn follow(client: HttpsClient, keys: Arc<NodeKeys>, cancel: Cancellati
     let work = async {
         loop {
             let is_signed = matches!(tokio::time::timeout(PERIOD, signs.changed()).await, Ok(Ok(())));
-            for attempt in 0..MAX_RETRIES {
+            for pause in RETRIES.build() {
                 let (said, own) = (*signs.borrow_and_update(), keys.trust().generation);
                 if is_signed && said == own {
                     break;
@@ -104,7 +106,7 @@ pub async fn follow(client: HttpsClient, keys: Arc<NodeKeys>, cancel: Cancellati
                         break;
                     }
                 }
-                tokio::time::sleep(Duration::from_millis(100 << attempt)).await;
+                tokio::time::sleep(pause).await;
             }
         }
     };

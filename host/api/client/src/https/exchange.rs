@@ -15,6 +15,7 @@ use http::{HeaderValue, Method, Response, header};
 use http_body_util::{BodyExt, Full};
 use hyper::body::{Body, Incoming};
 use orlop_apimachinery::{ErrorChain, Status};
+use orlop_polling::Backoff;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, timeout};
@@ -143,14 +144,13 @@ impl Shared {
         F: Future<Output = Result<T, Failure>> + Send,
     {
         let begun = Instant::now();
-        let mut longest = FIRST_PAUSE;
+        let mut backoff = Backoff::jittered(FIRST_PAUSE, MAX_PAUSE);
         loop {
             let failure = match attempt().await {
                 Ok(response) => return Ok(response),
                 Err(failure) => failure,
             };
-            let pause = longest.mul_f64(rand::random_range(0.5..1.0));
-            longest = MAX_PAUSE.min(longest * 2);
+            let pause = backoff.next_delay();
             let transport = |message| ApiError::Transport { message };
             let (error, pause) = match failure {
                 Failure::Unreachable { message, is_final } => {

@@ -7,12 +7,13 @@
 //! to return.
 
 use super::ServerAddress;
+use orlop_polling::backoff;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a server is avoided after its first failure. Doubles with each further failure.
 const INITIAL_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_DOUBLINGS: u32 = 6;
+const MAX_BACKOFF: Duration = Duration::from_secs(64);
 /// The doublings with which the backoff of an unhealthy server starts.
 const UNHEALTHY_DOUBLINGS: u32 = 3;
 /// Maximum number of masters that are remembered after the cluster stops reporting them.
@@ -98,7 +99,7 @@ impl Servers {
 
     pub(super) fn failed(&mut self, address: &ServerAddress) {
         if let Some(server) = self.0.iter_mut().find(|s| s.address == *address) {
-            let rest = INITIAL_BACKOFF.saturating_mul(1 << server.failures.min(MAX_DOUBLINGS));
+            let rest = backoff::delay(INITIAL_BACKOFF, MAX_BACKOFF, server.failures);
             server.failures += 1;
             server.rests_until = Some(Instant::now() + rest.mul_f64(rand::random_range(0.75..1.25)));
         }

@@ -7,11 +7,14 @@ use super::{Key, Phase, Writer, key_of};
 use crate::api::{ApiClient, ApiError, ListOptions, WatchEvent, WatchOptions, WatchStream};
 use futures::StreamExt;
 use orlop_apimachinery::{Gvr, Object, Reason};
+use orlop_polling::Backoff;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_millis(25_600);
 /// The retry interval for a resource that is not served.
 const NOT_SERVED_RETRY: Duration = Duration::from_secs(1);
 /// Maximum gap between the initial events of a watch-list. A server without watch-list support never signals their end.
@@ -42,6 +45,8 @@ pub(super) struct Reflector {
     watch_list: bool,
     empty_watches: u32,
     backoff: Backoff,
+    /// Whether there was a backoff since the last progress.
+    is_retrying: bool,
 }
 
 /// The initial objects received so far.
@@ -56,7 +61,7 @@ impl Reflector {
         writer: Writer,
     ) -> Self {
         let watch_list = client.prefers_watch_list();
-        let backoff = Backoff { step: 0 };
+        let backoff = Backoff::jittered(FIRST_BACKOFF, MAX_BACKOFF);
         Self {
             client,
             gvr,
@@ -69,6 +74,7 @@ impl Reflector {
             watch_list,
             empty_watches: 0,
             backoff,
+            is_retrying: false,
         }
     }
 
@@ -94,7 +100,7 @@ impl Reflector {
             let pause = match ended {
                 // Servers end watches periodically. Back off only if watches keep ending without delivering anything.
                 Ok(()) if self.empty_watches == 0 => continue,
-                Ok(()) => self.backoff.next(),
+                Ok(()) => self.back_off(),
                 Err(error) if error.is_not_found() => {
                     if !was_absent {
                         tracing::info!(gvk = %self.gvr, "informer is waiting for the resource to be served");
@@ -122,12 +128,12 @@ impl Reflector {
         if !may_resume || self.empty_watches >= MAX_EMPTY_WATCHES {
             self.revision = None;
         }
-        if error.is(Reason::Expired) || self.backoff.step == 0 {
+        if error.is(Reason::Expired) || !self.is_retrying {
             tracing::debug!(gvk = %self.gvr, %error, "informer lost its watch, resuming");
         } else {
             tracing::warn!(gvk = %self.gvr, %error, "informer lost its watch, retrying");
         }
-        self.backoff.next()
+        self.back_off()
     }
 
     /// Lists the objects if necessary, then processes one watch.
@@ -226,27 +232,16 @@ impl Reflector {
         }
     }
 
+    fn back_off(&mut self) -> Duration {
+        self.is_retrying = true;
+        self.backoff.next_delay()
+    }
+
     fn progress(&mut self, revision: u64) {
         self.revision = Some(revision);
         self.empty_watches = 0;
-        self.backoff.step = 0;
+        self.backoff.reset();
+        self.is_retrying = false;
         self.writer.advance(revision);
-    }
-}
-
-struct Backoff {
-    step: u32,
-}
-
-impl Backoff {
-    const FIRST: Duration = Duration::from_millis(100);
-    const MAX_STEP: u32 = 8;
-
-    /// Returns a delay from 100 ms to 25.6 s. Half of it is random, so that clients that lost the same server do not
-    /// retry together.
-    fn next(&mut self) -> Duration {
-        let whole = Self::FIRST.saturating_mul(1 << self.step);
-        self.step = (self.step + 1).min(Self::MAX_STEP);
-        whole.mul_f64(rand::random_range(0.5..1.0))
     }
 }

@@ -18,6 +18,7 @@ use orlop_admission::target::Target;
 use orlop_apimachinery::{ErrorChain, Selector, Status, UserInfo};
 use orlop_cacher::cache::{Filter, Scope, WatchCache};
 use orlop_cacher::selectors::FieldFilter;
+use orlop_polling::backoff;
 use orlop_registry::apiregistration::{GROUP, RESOURCE, local_condition};
 use orlop_registry::{Row, at, find, set_condition};
 use orlop_rest::controller::ControllerContext;
@@ -47,7 +48,8 @@ struct Probed {
     remote: Arc<Remote>,
     found: Availability,
     next: Instant,
-    pause: Duration,
+    /// The number of consecutive probes that failed.
+    failures: u32,
 }
 
 /// Runs until the server is cancelled.
@@ -102,23 +104,24 @@ async fn check_local(ctx: &ControllerContext, cx: &RequestCx, row: &Row, remotes
 async fn check(aggregation: &Aggregation, remote: Arc<Remote>, before: Option<Probed>) -> Probed {
     let now = Instant::now();
     if let Err(found) = check_service(&aggregation.cache, &remote) {
-        return Probed { remote, found, next: now, pause: CHECK_INTERVAL };
+        return Probed { remote, found, next: now, failures: 0 };
     }
-    let pause = match before.filter(|before| before.remote.has_same_spec(&remote)) {
+    let failures = match before.filter(|before| before.remote.has_same_spec(&remote)) {
         Some(before) if before.next > now => return before,
-        Some(before) => before.pause,
-        None => CHECK_INTERVAL,
+        Some(before) => before.failures,
+        None => 0,
     };
     match probe(aggregation, &remote).await {
         Ok(()) => {
             let message = "all checks passed".to_owned();
             let found = Availability { status: "True", reason: "Passed", message };
-            Probed { remote, found, next: Instant::now() + PROBE_INTERVAL, pause: CHECK_INTERVAL }
+            Probed { remote, found, next: Instant::now() + PROBE_INTERVAL, failures: 0 }
         }
         Err(error) => {
             let message = ErrorChain(&error).to_string();
             let found = Availability { status: "False", reason: "FailedDiscoveryCheck", message };
-            Probed { remote, found, next: Instant::now() + pause, pause: (pause * 2).min(PROBE_INTERVAL) }
+            let next = Instant::now() + backoff::delay(CHECK_INTERVAL, PROBE_INTERVAL, failures);
+            Probed { remote, found, next, failures: failures.saturating_add(1) }
         }
     }
 }

@@ -17,6 +17,7 @@ use crate::inputs::{GatherError, PendingKey};
 use crate::keys::Key;
 use crate::plan::{Failure, Plan};
 use orlop_apimachinery::Object;
+use orlop_polling::backoff;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -333,7 +334,7 @@ impl<'a> Attempt<'a> {
             Err(error) => {
                 self.report(&error);
                 let first = if self.transcript.has_sent { OUTBOUND_BACKOFF } else { BACKOFF };
-                let backoff = (first * (1 << self.history.attempt.min(16))).min(MAX_BACKOFF);
+                let backoff = backoff::delay(first, MAX_BACKOFF, self.history.attempt);
                 self.history.attempt = self.history.attempt.saturating_add(1);
                 Some(self.after.map_or(backoff, |after| after.max(first).min(backoff)))
             }

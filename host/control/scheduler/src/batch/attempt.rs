@@ -1,10 +1,10 @@
 //! A job's attempt to run: why the last one ended, and when the next may begin.
 
-use super::SECOND;
 use super::admission::waiting;
 use super::bound::LOST_MESSAGE;
 use super::effects::{Effects, Timer};
 use super::queues::{Block, Queues};
+use super::{SECOND, retry_delay};
 use crate::action::Key;
 use orlop_apimachinery::protocol::planner::Time;
 use orlop_batch::{JobPhase, JobStatus, reason};
@@ -101,7 +101,7 @@ impl Attempt {
             return false;
         }
 
-        let until = now + (SECOND << self.failed_starts.min(6)).min(MAX_BACKOFF);
+        let until = now + retry_delay(self.failed_starts, MAX_BACKOFF);
         self.failed_starts += 1;
         self.backoff = Some((until, message));
         effects.timers.insert((until, Timer::Job(key.clone())));

@@ -1,12 +1,12 @@
 //! One pass: sends the changes to a planner, answers its questions, and validates its plan.
 
-use super::SECOND;
 use super::gpu_types::GpuTypes;
 use super::limits::LimitUse;
 use super::planning::{Budget, Planning};
 use super::reservations::Reservation;
 use super::state::Jobs;
 use super::what_if::{Impossible, Trial, WhatIf};
+use super::{SECOND, retry_delay};
 use crate::class::bit;
 use crate::framework::planner::{PassRecord, Planner, Role};
 use crate::framework::{EventSet, PluginError};
@@ -186,7 +186,7 @@ impl Planning {
                 // A pass that ran into its deadline must not be followed by the next at once.
                 let spent = self.limit.zip(began).map(|(limit, began)| (limit.clock)() - began);
                 let spent: Time = spent.unwrap_or_default().as_millis().try_into().unwrap_or(0);
-                installed.retry_at = time + spent + (SECOND << installed.failures.min(6)).min(MAX_BACKOFF);
+                installed.retry_at = time + spent + retry_delay(installed.failures, MAX_BACKOFF);
                 installed.failures += 1;
                 jobs.effects.feeds[role as usize].reset();
             }

@@ -3,12 +3,12 @@
 //! The API server alone enforces quotas. A Job reports a rejected pod, and is told here when to try again. A gang that is
 //! incomplete, and a job that cannot start, give up their waiting pods until then.
 
-use super::SECOND;
 use super::admission::Admission;
 use super::effects::{Effects, Timer};
 use super::groups::Groups;
 use super::jobs::{Job, JobTable};
 use super::queues::Block;
+use super::{SECOND, retry_delay};
 use crate::action::Key;
 use orlop_apimachinery::protocol::planner::{CANNOT_FIT, Time, UNQUEUED_PODS};
 use orlop_apimachinery::quantity::Quantity;
@@ -24,6 +24,7 @@ const REVIEW_DELAY: Time = SECOND / 2;
 const CLAIM_TIME: Time = 2 * SECOND;
 /// How long a stalled job leaves its share to others before the planner examines it again.
 const YIELD_TIME: Time = 120 * SECOND;
+const MAX_BACKOFF: Time = 32 * SECOND;
 /// The planner's reasons that the end of other jobs does not resolve.
 const STALLED: [&str; 5] = [CANNOT_FIT, "AdvanceReservation", "Budget", "QueuePaused", UNQUEUED_PODS];
 
@@ -277,7 +278,7 @@ impl Review {
         }
 
         // The demand is only a lower bound, so an attempt can fail again.
-        let retry_at = state.attempted + (SECOND << state.attempts.min(5));
+        let retry_at = state.attempted + retry_delay(state.attempts, MAX_BACKOFF);
         if shortage.is_none() && retry_at <= now {
             add(&mut self.claimed, &demand);
             self.is_contended |= state.yielded.is_none();

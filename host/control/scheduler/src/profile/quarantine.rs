@@ -1,6 +1,7 @@
 //! Pod classes on which a plugin failed. The plugin is not called about them again until a back-off has passed.
 
 use crate::framework::PluginError;
+use orlop_polling::backoff;
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
 use std::time::{Duration, Instant};
@@ -13,7 +14,7 @@ const RETENTION: Duration = Duration::from_secs(300);
 
 /// The delay after `failures` consecutive failures: 1 s, doubling up to [`MAX_BACKOFF`].
 pub(super) fn backoff(failures: u32) -> Duration {
-    Duration::from_secs(1 << failures.saturating_sub(1).min(6)).min(MAX_BACKOFF)
+    backoff::delay(Duration::from_secs(1), MAX_BACKOFF, failures.saturating_sub(1))
 }
 
 struct Entry {

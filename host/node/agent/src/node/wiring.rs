@@ -47,6 +47,7 @@ use crate::usage::{self, Usage};
 use crate::volumes::in_use::monitor::Monitor;
 use crate::volumes::{VolumeSet, in_use, local_path};
 use crate::{host_facts, logs, static_pods};
+use backon::{BackoffBuilder, ExponentialBuilder};
 use orlop_apimachinery::{ErrorChain, Gvr};
 use orlop_client::{Informer, ListOptions};
 use std::sync::Arc;
@@ -56,7 +57,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 /// How often a failed listing of the runtime is retried at startup.
-const MAX_RECOVERY_RETRIES: u32 = 5;
+const MAX_RECOVERY_RETRIES: usize = 5;
 
 /// Starts the agent. All tasks are spawned on `tasks` and end with `cancel`.
 pub(super) async fn start(
@@ -376,14 +377,14 @@ async fn prepare_directories(config: &Arc<NodeConfig>) -> Result<(), NodeError> 
 
 /// Loads the pods that the runtime already has, retrying while the runtime starts.
 async fn recover(pods: &mut Pods, cancel: &CancellationToken) -> Result<(), NodeError> {
-    let mut retries = 0;
+    let pauses = ExponentialBuilder::new().with_min_delay(Duration::from_millis(400));
+    let mut pauses = pauses.with_max_times(MAX_RECOVERY_RETRIES).build();
     while let Err(error) = pods.recover().await {
-        if retries == MAX_RECOVERY_RETRIES || cancel.is_cancelled() {
+        let Some(pause) = pauses.next().filter(|_| !cancel.is_cancelled()) else {
             return Err(NodeError::Runtime(error));
-        }
-        retries += 1;
+        };
         tracing::warn!(error = %ErrorChain(&error), "cannot list the runtime's pods yet, retrying");
-        tokio::time::sleep(Duration::from_millis(200 << retries)).await;
+        tokio::time::sleep(pause).await;
     }
     Ok(())
 }

@@ -7,32 +7,33 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_polling::Backoff;
 use serde_json::json;
 use std::time::Duration;
 
 static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 const NAMESPACE: &str = "kube-node-lease";
+const FIRST_BACKOFF: Duration = Duration::from_millis(400);
+const MAX_BACKOFF: Duration = Duration::from_millis(6400);
 
 impl Reporter {
     /// Renews the Lease periodically while the node is registered.
     pub(super) async fn run_lease_loop(&self) {
         let mut uid = self.uid.subscribe();
         let period = self.config.lease_duration / 4;
-        let mut failures: u32 = 0;
+        let mut backoff = Backoff::jittered(FIRST_BACKOFF, MAX_BACKOFF.min(period));
         while uid.wait_for(|uid| !uid.is_empty()).await.is_ok() {
             let pause = match tokio::time::timeout(period, self.renew_lease()).await {
                 Ok(Ok(())) => {
-                    failures = 0;
+                    backoff.reset();
                     // Add jitter, so that nodes that started together drift apart.
                     period.mul_f64(rand::random_range(1.0..1.04))
                 }
                 failed => {
-                    failures = failures.saturating_add(1);
                     if let Ok(Err(error)) = failed {
                         tracing::debug!(node = self.config.node_name, %error, "the lease could not be renewed");
                     }
-                    let pause = Duration::from_millis(200 << failures.min(5));
-                    pause.min(period).mul_f64(rand::random_range(0.5..1.0))
+                    backoff.next_delay()
                 }
             };
             tokio::time::sleep(pause).await;

@@ -10,6 +10,7 @@ use crate::config::NodeConfig;
 use crate::devices::Devices;
 use crate::events::{Recorder, Severity, Subject};
 use crate::host_facts::{self, Capacity};
+use crate::pod::backoff::signed_delay;
 use crate::quantity::Resources;
 use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
@@ -21,6 +22,7 @@ use orlop_apimachinery::node_labels::WARNINGS;
 use orlop_apimachinery::node_network::BEHIND_NAT;
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_container::Runtime;
+use orlop_polling::backoff;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,6 +32,9 @@ use tokio_util::sync::CancellationToken;
 
 /// An unchanged status is written this often: `nodeStatusReportFrequency`.
 const REPORT_INTERVAL: SignedDuration = SignedDuration::from_secs(300);
+const FIRST_RESEND: SignedDuration = SignedDuration::from_secs(10);
+const FIRST_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_millis(12_800);
 /// How often a node that is not ready polls the runtime's status.
 const READY_POLL: Duration = Duration::from_millis(200);
 /// The maximum delay between attempts to register. It is short because a user is waiting for the node.
@@ -69,28 +74,28 @@ fn own_labels(config: &NodeConfig) -> BTreeMap<String, String> {
 struct Sent {
     status: core::NodeStatus,
     at: Timestamp,
-    /// The delay before the same status is sent again, if the API server stored a different one.
-    pause: SignedDuration,
+    /// How often the same status was sent before, because the API server stored a different one.
+    resends: u32,
 }
 
 impl Sent {
-    /// Decides whether to send `wanted` when the object has `stored`. If so, returns the delay before the next resend.
-    fn pause(
+    /// Decides whether to send `wanted` when the object has `stored`. If so, returns the new number of resends.
+    fn due(
         last: Option<&Self>,
         stored: &core::NodeStatus,
         wanted: &core::NodeStatus,
         now: Timestamp,
-    ) -> Option<SignedDuration> {
-        const FIRST: SignedDuration = SignedDuration::from_secs(10);
-        let Some(last) = last else { return Some(FIRST) };
+    ) -> Option<u32> {
+        let Some(last) = last else { return Some(0) };
         let since = now.duration_since(last.at);
         if differs(&last.status, wanted) {
-            return Some(FIRST);
+            return Some(0);
         }
         if differs(stored, wanted) {
-            return (since >= last.pause).then(|| (last.pause * 2).min(REPORT_INTERVAL));
+            let pause = signed_delay(FIRST_RESEND, REPORT_INTERVAL, last.resends);
+            return (since >= pause).then(|| last.resends.saturating_add(1));
         }
-        (since > REPORT_INTERVAL).then_some(FIRST)
+        (since > REPORT_INTERVAL).then_some(0)
     }
 }
 
@@ -178,7 +183,7 @@ impl Reporter {
                     }
                     last = None;
                     let longest = if began { period } else { MAX_REGISTER_DELAY.min(period) };
-                    let pause = Duration::from_millis(100 << failures.min(7)).min(longest);
+                    let pause = backoff::delay(FIRST_BACKOFF, MAX_BACKOFF.min(longest), failures);
                     // Add jitter, so that nodes that lost the same API server do not all reconnect at once.
                     pause.mul_f64(rand::random_range(0.5..1.0))
                 }
@@ -280,14 +285,14 @@ impl Reporter {
         last: &mut Option<Sent>,
     ) -> Result<(), ApiError> {
         let status = node_status(inputs, Some(before));
-        let Some(pause) = Sent::pause(last.as_ref(), before, &status, inputs.now) else { return Ok(()) };
+        let Some(resends) = Sent::due(last.as_ref(), before, &status, inputs.now) else { return Ok(()) };
         let mut patch = json!({"status": status});
         patch["status"]["capacity"] = difference(before.capacity.as_ref(), status.capacity.as_ref());
         patch["status"]["allocatable"] = difference(before.allocatable.as_ref(), status.allocatable.as_ref());
         let at_status = ResourceRef::new(&NODES, "", &self.config.node_name).subresource("status");
         let body = Bytes::from(patch.to_string());
         self.client.patch(at_status, PatchType::StrategicMerge, body, &WriteOptions::default()).await?;
-        *last = Some(Sent { status, at: inputs.now, pause });
+        *last = Some(Sent { status, at: inputs.now, resends });
         Ok(())
     }
 
@@ -391,14 +396,14 @@ mod tests {
         let (mut last, mut at) = (None, Vec::new());
         for second in (0..1500).step_by(10) {
             let now = Timestamp::from_second(second).unwrap();
-            if let Some(pause) = Sent::pause(last.as_ref(), &stored, &wanted, now) {
+            if let Some(resends) = Sent::due(last.as_ref(), &stored, &wanted, now) {
                 at.push(second);
-                last = Some(Sent { status: wanted.clone(), at: now, pause });
+                last = Some(Sent { status: wanted.clone(), at: now, resends });
             }
         }
         assert_eq!(at, [0, 10, 30, 70, 150, 310, 610, 910, 1210]);
         let now = Timestamp::from_second(1220).unwrap();
         let changed = status_of(&[], 1, Some(&wanted), 1220);
-        assert!(Sent::pause(last.as_ref(), &stored, &changed, now).is_some(), "another one is sent at once");
+        assert!(Sent::due(last.as_ref(), &stored, &changed, now).is_some(), "another one is sent at once");
     }
 }

@@ -4,6 +4,7 @@
 //! when an event comes more than twice the maximum after the last one.
 
 use jiff::{SignedDuration, Timestamp};
+use orlop_polling::backoff;
 
 /// First delay.
 pub(crate) const INITIAL: SignedDuration = SignedDuration::from_secs(10);
@@ -12,13 +13,19 @@ pub(crate) const MAX: SignedDuration = SignedDuration::from_secs(300);
 
 /// Returns the delay after this many consecutive failures: 10 s, doubling up to 300 s.
 pub(crate) fn repeated(failures: u32) -> SignedDuration {
-    (INITIAL * (1_i32 << failures.saturating_sub(1).min(5))).min(MAX)
+    signed_delay(INITIAL, MAX, failures.saturating_sub(1))
+}
+
+/// [`backoff::delay`] for the durations that are added to timestamps.
+pub(crate) fn signed_delay(first: SignedDuration, max: SignedDuration, retries: u32) -> SignedDuration {
+    backoff::delay(first.unsigned_abs(), max.unsigned_abs(), retries).try_into().unwrap_or(max)
 }
 
 /// Back-off of one key.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct BackOff {
-    entry: Option<(SignedDuration, Timestamp)>,
+    /// The number of retries, and the time of the last one.
+    entry: Option<(u32, Timestamp)>,
 }
 
 impl BackOff {
@@ -28,32 +35,29 @@ impl BackOff {
         if restarts == 0 {
             return Self::default();
         }
-        Self { entry: Some((repeated(restarts), last)) }
+        Self { entry: Some((restarts, last)) }
     }
 
-    fn live(&self, event: Timestamp) -> Option<(SignedDuration, Timestamp)> {
+    fn live(&self, event: Timestamp) -> Option<(u32, Timestamp)> {
         self.entry.filter(|(_, updated)| event.duration_since(*updated) <= MAX * 2)
     }
 
     /// Returns the earliest time for a retry after `event`, or `None` if it may happen now.
     pub(crate) fn until(&self, event: Timestamp, now: Timestamp) -> Option<Timestamp> {
-        let (delay, _) = self.live(event)?;
-        let until = event.saturating_add(delay).unwrap_or(event);
+        let (retries, _) = self.live(event)?;
+        let until = event.saturating_add(repeated(retries)).unwrap_or(event);
         (until > now).then_some(until)
     }
 
     /// Records that the retry after `event` happens now.
     pub(crate) fn next(&mut self, event: Timestamp, now: Timestamp) {
-        let delay = match self.live(event) {
-            Some((delay, _)) => (delay * 2).min(MAX),
-            None => INITIAL,
-        };
-        self.entry = Some((delay, now));
+        let retries = self.live(event).map_or(0, |(retries, _)| retries);
+        self.entry = Some((retries.saturating_add(1), now));
     }
 
     /// The current delay; zero before the first retry.
     pub(crate) fn delay(&self) -> SignedDuration {
-        self.entry.map_or(SignedDuration::ZERO, |(delay, _)| delay)
+        self.entry.map_or(SignedDuration::ZERO, |(retries, _)| repeated(retries))
     }
 }
 

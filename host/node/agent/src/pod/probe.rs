@@ -4,6 +4,7 @@
 //!
 //! Source: `pkg/kubelet/prober`.
 
+use super::backoff::signed_delay;
 use super::model::{FailedProbe, PodModel, Role};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{Container, Probe};
@@ -157,7 +158,8 @@ impl ProbeState {
         let cheap = probe.exec.is_none();
         if !ok && self.kind == ProbeKind::Readiness && !ready && cheap && self.early < 12 {
             self.early += 1;
-            let soon = SignedDuration::from_millis((25_i64 << self.early.min(6)).min(1000));
+            let soon =
+                signed_delay(SignedDuration::from_millis(25), SignedDuration::from_secs(1), self.early);
             if soon < every {
                 self.next = now.saturating_add(soon).unwrap_or(now);
                 if self.early > 1 {

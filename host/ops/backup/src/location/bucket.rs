@@ -3,6 +3,7 @@
 mod listing;
 
 use crate::archive::MAX_BYTES;
+use backon::{ExponentialBuilder, Retryable};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use md5::{Digest, Md5};
@@ -27,7 +28,7 @@ const MAX_UPLOAD_BYTES: u64 = 5 << 30;
 const MAX_RESPONSE_BYTES: usize = 8 << 20;
 const MAX_PAGES: usize = 1000;
 /// S3 expects clients to repeat a request after a server error.
-const MAX_ATTEMPTS: u32 = 5;
+const MAX_RETRIES: usize = 4;
 
 pub(super) struct Bucket {
     bucket: rusty_s3::Bucket,
@@ -123,16 +124,12 @@ fn hint(status: StatusCode, code: &str) -> &'static str {
 
 /// Repeats an operation after transient errors, with exponential back-off.
 async fn retry<T, F: Future<Output = Result<T>>>(operation: impl Fn() -> F) -> Result<T> {
-    for attempt in 1..MAX_ATTEMPTS {
-        match operation().await {
-            Err(error) if error.is_transient() => {
-                tracing::debug!(attempt, %error, "an S3 request failed and will be retried");
-            }
-            result => return result,
-        }
-        tokio::time::sleep(Duration::from_millis(rand::random_range(100..200u64) << attempt)).await;
-    }
-    operation().await
+    let pauses = ExponentialBuilder::new().with_min_delay(Duration::from_millis(200)).with_jitter();
+    operation
+        .retry(pauses.with_max_times(MAX_RETRIES))
+        .when(S3Error::is_transient)
+        .notify(|error, _| tracing::debug!(%error, "an S3 request failed and will be retried"))
+        .await
 }
 
 async fn next_chunk(response: &mut Response) -> Result<Option<impl AsRef<[u8]> + use<>>, S3Error> {

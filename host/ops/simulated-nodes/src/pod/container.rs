@@ -7,11 +7,12 @@ use orlop_apimachinery::duration::GoDuration;
 use orlop_apimachinery::json::{flag, items, number, text};
 use orlop_batch::QUEUE_LABEL;
 use orlop_client::Occurrence;
+use orlop_polling::backoff;
 use serde_json::{Value, json};
 use std::time::Duration;
 
-const INITIAL_BACKOFF_SECONDS: i64 = 10;
-const MAX_BACKOFF_SECONDS: i64 = 300;
+const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
+const MAX_BACKOFF: Duration = Duration::from_secs(300);
 const EXIT_BY_SIGTERM: u8 = 143;
 const HOOK_ANNOTATIONS: [&str; 2] = ["helm.sh/hook", "argocd.argoproj.io/hook"];
 
@@ -191,10 +192,12 @@ impl<'a> Container<'a> {
         let last_run =
             self.status["state"].get("terminated").unwrap_or(&self.status["lastState"]["terminated"]);
         let finished = parse_time(&last_run["finishedAt"])?;
-        let ran_long = finished - parse_time(&last_run["startedAt"])? > 2 * MAX_BACKOFF_SECONDS;
+        let ran_long =
+            finished - parse_time(&last_run["startedAt"])? > 2 * MAX_BACKOFF.as_secs().cast_signed();
 
         let restarts = number(&self.status["restartCount"]);
-        let seconds = (INITIAL_BACKOFF_SECONDS << (restarts - 1).clamp(0, 8)).min(MAX_BACKOFF_SECONDS);
+        let delay = backoff::delay(INITIAL_BACKOFF, MAX_BACKOFF, u32::try_from(restarts - 1).unwrap_or(0));
+        let seconds = delay.as_secs().cast_signed();
         if restarts == 0 || ran_long || self.is_outdated() || finished + seconds <= now {
             return None;
         }
@@ -202,7 +205,7 @@ impl<'a> Container<'a> {
         let [pod, namespace, uid] = ["name", "namespace", "uid"].map(|key| text(&self.pod["metadata"][key]));
         let pod = format!("{pod}_{namespace}({uid})");
         let name = self.name();
-        let delay = GoDuration::from(Duration::from_secs(seconds.unsigned_abs()));
+        let delay = GoDuration::from(delay);
         let message = format!("back-off {delay} restarting failed container={name} pod={pod}");
         if self.wait("CrashLoopBackOff", Some(&message)) {
             self.record(warning(

@@ -8,14 +8,16 @@ use crate::{ADMINS, Supervisor, SupervisorError, random, revocations};
 use jiff::Timestamp;
 use orlop_apimachinery::ErrorChain;
 use orlop_keys::wire::CredentialsRequest;
+use orlop_polling::backoff;
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
 /// The number of failures after which further attempts are delayed.
 const FREE_ATTEMPTS: u32 = 5;
-/// The initial delay. It doubles up to about half an hour.
+/// The initial delay, which doubles with each further failure.
 const FIRST_WAIT: Duration = Duration::from_secs(30);
+const MAX_WAIT: Duration = Duration::from_mins(32);
 const FORGET_AFTER: Duration = Duration::from_secs(3600);
 
 /// An HTTP status and the message for the client.
@@ -44,7 +46,9 @@ struct Failures(HashMap<String, (u32, Instant)>);
 impl Failures {
     fn must_wait(&self, who: &str, now: Instant) -> bool {
         let Some((count, last)) = self.0.get(who) else { return false };
-        count.checked_sub(FREE_ATTEMPTS).is_some_and(|more| now < *last + FIRST_WAIT * (1 << more.min(6)))
+        count
+            .checked_sub(FREE_ATTEMPTS)
+            .is_some_and(|more| now < *last + backoff::delay(FIRST_WAIT, MAX_WAIT, more))
     }
 
     fn add(&mut self, who: &str, now: Instant) {

@@ -3,6 +3,7 @@
 use super::DialError;
 use crate::state::chain;
 use crate::types::MemberId;
+use orlop_polling::Backoff;
 use parking_lot::Mutex;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ struct State {
     announced: Option<String>,
     /// Which address to try next: the announced one first, then alternating after each failure.
     try_listed: bool,
-    rest: Duration,
+    backoff: Backoff,
     until: Option<Instant>,
     /// When data was last received from the member.
     seen: Option<Instant>,
@@ -46,7 +47,7 @@ impl PeerState {
             listed: address.to_owned(),
             announced: None,
             try_listed: false,
-            rest: INITIAL_BACKOFF,
+            backoff: Backoff::new(INITIAL_BACKOFF, MAX_BACKOFF),
             until: None,
             seen: None,
             last_error: None,
@@ -81,7 +82,7 @@ impl PeerState {
         state.announced = Some(address).filter(|a| !a.is_empty() && *a != state.listed).map(str::to_owned);
         state.try_listed = false;
         state.until = None;
-        state.rest = INITIAL_BACKOFF;
+        state.backoff.reset();
         state.seen = Some(Instant::now());
     }
 
@@ -104,7 +105,7 @@ impl PeerState {
     pub(crate) fn reached(&self) {
         let mut state = self.state.lock();
         state.until = None;
-        state.rest = INITIAL_BACKOFF;
+        state.backoff.reset();
         state.seen = Some(Instant::now());
         state.refused = false;
         if state.last_error.take().is_some() {
@@ -120,8 +121,7 @@ impl PeerState {
             return;
         }
 
-        state.until = Some(Instant::now() + state.rest);
-        state.rest = (state.rest * 2).min(MAX_BACKOFF);
+        state.until = Some(Instant::now() + state.backoff.next_delay());
         state.try_listed = !state.try_listed;
         state.refused = matches!(error, DialError::Refused(_));
         let error = chain(error);

@@ -10,6 +10,7 @@ use orlop_plugin_set::names::Names;
 use orlop_plugin_set::object::{
     CHUNK_MISSING, FORBIDDEN, FetchError, NOT_SERVED, PluginSpec, STRANDED_FINALIZERS, StageError,
 };
+use orlop_polling::backoff;
 use std::mem::take;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -286,5 +287,5 @@ fn delay(error: &StageError, tries: u32) -> Duration {
         StageError::Fetch(FetchError::Interpreter(InterpreterError::Missing(_))) => FIRST_RETRY,
         _ => LAST_RETRY,
     };
-    (FIRST_RETRY * 2u32.pow(tries.min(10))).min(limit)
+    backoff::delay(FIRST_RETRY, limit, tries)
 }

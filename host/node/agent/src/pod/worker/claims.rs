@@ -3,13 +3,14 @@
 use super::{Worker, after};
 use crate::dra::error::DraError;
 use crate::dra::references::has_claims;
+use crate::pod::backoff::signed_delay;
 use crate::pod::model::Claims;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::PodStatus;
 use orlop_apimachinery::ErrorChain;
 
-/// The delay between retries doubles from one second this many times.
-const MAX_DOUBLINGS: u32 = 4;
+const FIRST_BACKOFF: SignedDuration = SignedDuration::from_secs(1);
+const MAX_BACKOFF: SignedDuration = SignedDuration::from_secs(16);
 
 impl Worker {
     /// Notices that the pod has claims, or had some before the agent started.
@@ -47,9 +48,9 @@ impl Worker {
     }
 
     fn next_claim_retry(&mut self, now: Timestamp) -> Timestamp {
-        let seconds = 1 << self.claim_failures;
-        self.claim_failures = (self.claim_failures + 1).min(MAX_DOUBLINGS);
-        after(now, seconds)
+        let delay = signed_delay(FIRST_BACKOFF, MAX_BACKOFF, self.claim_failures);
+        self.claim_failures = self.claim_failures.saturating_add(1);
+        after(now, delay.as_secs())
     }
 
     pub(super) fn retry_claims(&mut self, now: Timestamp) {

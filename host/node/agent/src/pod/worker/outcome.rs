@@ -194,8 +194,12 @@ impl Worker {
         }
 
         // As upstream: half a second, doubling up to two minutes. A change of a missing object ends the wait at once.
-        self.volume_tries = (self.volume_tries + 1).min(8);
-        let wait = SignedDuration::from_millis((500_i64 << self.volume_tries).min(122_000));
+        self.volume_tries = self.volume_tries.saturating_add(1);
+        let wait = backoff::signed_delay(
+            SignedDuration::from_millis(500),
+            SignedDuration::from_secs(122),
+            self.volume_tries,
+        );
         self.model.volumes = Volumes::Failed { retry_at: now.saturating_add(wait).unwrap_or(now) };
     }
 

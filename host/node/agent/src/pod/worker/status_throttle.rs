@@ -4,6 +4,7 @@
 //! A status is not accepted if the request fails, or if the stored status differs from the one sent. Without back-off,
 //! both would repeat endlessly, because the pod still differs from its object.
 
+use crate::pod::backoff::signed_delay;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
@@ -76,11 +77,8 @@ impl StatusThrottle {
     pub(super) fn on_rejected(&mut self, patch: &Value, permanent: bool, now: Timestamp) -> bool {
         let tries = self.rejection.as_ref().map_or(0, |r| r.tries);
         let is_first = self.rejection.as_ref().is_none_or(|r| !r.permanent) && permanent;
-        let pause = (INITIAL_DELAY * (1_i32 << tries.min(9))).min(if permanent {
-            MAX_REJECTED_DELAY
-        } else {
-            MAX_UNAVAILABLE_DELAY
-        });
+        let max = if permanent { MAX_REJECTED_DELAY } else { MAX_UNAVAILABLE_DELAY };
+        let pause = signed_delay(INITIAL_DELAY, max, tries);
         let (patch, until) = (without_timestamps(patch), after(now, pause));
         self.rejection = Some(Rejection { patch, tries: tries.saturating_add(1), at: now, until, permanent });
         is_first
