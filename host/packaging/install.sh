@@ -14,6 +14,8 @@ install_all() {
     cd "$(dirname "$0")"
     [ -f bin/orlop ] || fail "run the install.sh of an unpacked tarball"
     bin/orlop --version || fail "this program does not run on this machine"
+    . share/orlop/remove.sh
+    check_upgrade bin/orlop || fail "nothing was installed"
     remove_files
     mkdir -p $own /etc/orlop/policies
     find bin lib share -type f >$own/files

@@ -24,6 +24,12 @@ mv %{buildroot}/usr/share/zsh/vendor-completions %{buildroot}/usr/share/zsh/site
 install -m 600 "%{tree}/share/orlop/orlop.env" %{buildroot}/etc/orlop/
 
 %post
+. /usr/share/orlop/remove.sh
+if ! check_upgrade /usr/bin/orlop; then
+    echo "The previous version of Orlop keeps running. Correct the above before this host restarts," >&2
+    echo "and then run: sudo systemctl daemon-reload && sudo systemctl try-restart 'orlop-*'" >&2
+    exit 1
+fi
 if [ -d /run/systemd/system ]; then
     systemctl daemon-reload
     systemctl try-restart orlop-server.service orlop-agent.service orlop-supervisor.service

@@ -1,4 +1,4 @@
-# Functions for removing both the Debian package and the tarball.
+# Functions for upgrading and removing the packages and the tarball.
 
 # Prints the services' data directory. The settings file has systemd's syntax, so it cannot be sourced.
 data_dir() {
@@ -8,6 +8,12 @@ data_dir() {
     [ -n "$said" ] || said=$(grep -hs '' /etc/orlop/config.yaml /etc/orlop/config.yaml.d/*.y*ml | tr -d "\"'\r" |
         sed -n 's/^data-dir: *\([^ ]*\).*/\1/p' | tail -n 1)
     echo "${said:-/var/lib/orlop}"
+}
+
+# Fails with the reasons if a node is running that the binary $1 must not replace.
+check_upgrade() {
+    [ -d /run/systemd/system ] && systemctl is-active --quiet orlop-server.service orlop-agent.service || return 0
+    "$1" cluster fits --data-dir "$(data_dir)" >/dev/null
 }
 
 # Stops the node and its pods, and keeps objects, keys, images and volumes. $1 is the binary.

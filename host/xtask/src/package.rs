@@ -286,7 +286,7 @@ fn debian(packing: &Packing, tree: &Path, deb: &Path) -> Result<PathBuf> {
         .replace("@SIZE@", &installed_size(deb)?.to_string());
     write(&deb.join("DEBIAN/control"), &control)?;
     // The scripts must contain their functions, because they also run after the package's files are removed.
-    for script in ["prerm", "postrm"] {
+    for script in ["postinst", "prerm", "postrm"] {
         write(
             &deb.join("DEBIAN").join(script),
             &template(&format!("debian/{script}"))?.replace("#REMOVE#", &template("remove.sh")?),

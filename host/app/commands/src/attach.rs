@@ -4,8 +4,10 @@ mod observe;
 mod permissions;
 mod uninstall;
 
+use crate::{block_on, upgrade};
 use anyhow::Result;
 use orlop_attach::installation::DEFAULT_NAMESPACE;
+use orlop_kubeconfig::ClusterFlags;
 use orlop_roles::flags::attach::{self, Feature, features, namespace};
 use std::process::ExitCode;
 
@@ -19,6 +21,9 @@ pub(crate) enum AttachCommand {
     Permissions(permissions::Args),
     /// Remove what Orlop has installed in a cluster, leaving workloads running
     Uninstall(uninstall::Args),
+    /// Fail if this binary would not run the cluster's plugins (used internally, by the Helm chart)
+    #[command(hide = true)]
+    Fits(ClusterFlags),
 }
 
 pub(crate) fn run(command: AttachCommand) -> ExitCode {
@@ -27,6 +32,10 @@ pub(crate) fn run(command: AttachCommand) -> ExitCode {
         AttachCommand::Run(args) => exit_code(orlop_roles::attach::run(&args)),
         AttachCommand::Permissions(args) => exit_code(permissions::print(&args)),
         AttachCommand::Uninstall(args) => uninstall::run(args),
+        AttachCommand::Fits(cluster) => exit_code(block_on(async {
+            let client = cluster.kubeconfigs().https_client().await?;
+            upgrade::plugins::ensure_none_in_use(&upgrade::plugins::findings(&client, None).await?)
+        })),
     }
 }
 

@@ -1,12 +1,12 @@
 //! `orlop cluster`: manages all hosts of a cluster over SSH.
 
-use super::{ApiAccess, Args, Directories, Effect, Output, block_on, terminal};
+use super::{ApiAccess, Args, Directories, Effect, Output, block_on, terminal, upgrade};
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
 use orlop_keys::wire::Change::RevokeUser;
 use orlop_machines::api::Query;
-use orlop_machines::version::{Version, check_directory};
 use orlop_machines::{File, Options};
+use orlop_roles::directories::Layout;
 use orlop_roles::flags::duration::duration;
 use std::io::{IsTerminal, Read};
 use std::path::PathBuf;
@@ -35,10 +35,10 @@ enum ClusterCommand {
     /// Process a request from `apply` or `upgrade` on standard input (used internally, on a master)
     #[command(hide = true)]
     Ask(ApiAccess),
-    /// Print the routes that NetworkPolicies close under this binary, as JSON (used internally, on a master)
+    /// Print what an upgrade to this binary changes, as JSON (used internally, on a master)
     #[command(hide = true)]
     Warnings(ApiAccess),
-    /// Print this binary's version if it is compatible with the data directory (used internally)
+    /// Print this binary's version if it can replace the one that runs on this host (used internally)
     #[command(hide = true)]
     Fits(Directories),
 }
@@ -155,18 +155,14 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
             })
         }
         ClusterCommand::Warnings(api) => api.run(Effect::Read, async |client| {
-            let of_defaults = super::upgrade::defaults::warnings(&client).await?;
-            let closed = super::doctor::closed_routes::find(std::sync::Arc::new(client)).await?;
-            let lines = closed.iter().map(|(name, route)| {
-                format!("{name}: {}.\n  To keep it open, {}", route.cause(), route.remedy())
-            });
-            println!("{}", lines.chain(of_defaults).collect::<serde_json::Value>());
+            let modules = Layout::existing(api.data_dir())?.plugin_modules();
+            let of_plugins = upgrade::plugins::findings(&client, Some(&modules)).await?;
+
+            let mut warnings: Vec<_> = of_plugins.iter().map(ToString::to_string).collect();
+            warnings.extend(upgrade::defaults::warnings(&client).await?);
+            println!("{}", serde_json::Value::from(warnings));
             Ok(())
         }),
-        ClusterCommand::Fits(directories) => {
-            check_directory(&directories.data_dir, Version::own())?;
-            println!("{}", Version::own());
-            Ok(())
-        }
+        ClusterCommand::Fits(directories) => upgrade::fits::run(&directories.data_dir),
     }
 }

@@ -1,9 +1,10 @@
 //! `orlop doctor`: diagnoses problems and suggests fixes.
 
-pub(super) mod closed_routes;
+mod closed_routes;
 mod ingress_ports;
 mod probe;
 pub(super) mod refused_routes;
+mod upgrade;
 
 use super::cluster::read_only_options;
 use super::config::ConfigError;
@@ -154,6 +155,10 @@ async fn of_this_host(args: &DoctorArgs) -> Result<Report> {
         && !is_dev
         && let Ok(client) = kubeconfigs.https_client().await
     {
+        let is_own_master = kubeconfigs.source() == Source::DataDirectory;
+        let layout = Layout::existing(args.api.data_dir()).ok().filter(|_| is_own_master);
+        upgrade::examine(&client, layout.map(|it| it.plugin_modules()).as_deref(), &mut report).await;
+
         ingress_ports::examine(&client, &mut report).await;
         let client = std::sync::Arc::new(client);
         closed_routes::examine(client.clone(), &mut report).await;

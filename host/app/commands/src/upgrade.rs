@@ -1,6 +1,9 @@
 //! `orlop upgrade`: installs another version on each host in turn.
 
 pub(super) mod defaults;
+pub(super) mod fits;
+pub(super) mod plugins;
+mod settings;
 
 use super::block_on;
 use super::cluster::MachinesArgs;

@@ -9,6 +9,7 @@
 //! - [`chunk_collector`]: deletes the unused parts of large modules
 //! - [`finalizers`]: what a plugin leaves in the cluster
 //! - [`acceptance`]: the status of policy and profile objects
+//! - [`upgrade_check`]: the stored modules that this release would refuse
 //! - [`cloud`]: the adapter for cloud plugins
 //!
 //! The set is in [`orlop_plugin_set`]. The other adapters are [`orlop_admission_adapter`], [`orlop_scheduler_adapter`]
@@ -27,6 +28,7 @@ pub mod finalizers;
 mod manager;
 mod modules;
 mod system;
+pub mod upgrade_check;
 
 pub use environment::{Environment, Leases, PrerequisiteError, Prerequisites, Revision};
 pub use manager::PluginManager;

@@ -205,6 +205,13 @@ impl State {
     }
 }
 
+/// Returns a module of a store that another process may be using, and changes nothing in it.
+pub(crate) fn peek(directory: &Path, digest: &str) -> Option<Vec<u8>> {
+    let store = ModuleStore { directory: Some(directory.to_owned()), ..ModuleStore::default() };
+    let module = File::open(store.path(digest)?).and_then(read_module).ok()?;
+    (Digest::of(&module).to_string() == digest).then_some(module)
+}
+
 fn name_of(path: &Path) -> &str {
     path.file_name().and_then(|name| name.to_str()).unwrap_or_default()
 }

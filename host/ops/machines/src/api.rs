@@ -4,7 +4,6 @@
 //! Queries and responses are exchanged between different releases: only add to them, and never change them.
 
 mod drain;
-mod newer_plugins;
 
 use crate::version::Version;
 use bytes::Bytes;
@@ -76,8 +75,6 @@ pub enum Query {
     Forget { node: String },
     /// Records machines, or forgets those with `None`, and sets the labels of their Nodes.
     Record(BTreeMap<String, Option<Record>>),
-    /// Names the Plugins that 0.3.0 cannot run, with their fields.
-    NewerPlugins,
 }
 
 /// How `apply` reached a machine, and which labels it set.
@@ -281,7 +278,6 @@ pub async fn answer(client: &HttpsClient, query: Query) -> Result<Value> {
     let delete = async |at| found(client.delete(at, &DeleteOptions::default()).await);
     match &query {
         Query::View => return Ok(serde_json::to_value(view(client).await?)?),
-        Query::NewerPlugins => return Ok(newer_plugins::find(client).await?.into()),
         Query::Token { master } => return Ok(token(client, *master).await?.into()),
         Query::Ready { node, since, version } => {
             return wait(async || ready(client, node, *since, *version).await).await;

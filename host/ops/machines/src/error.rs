@@ -54,8 +54,6 @@ pub enum Error {
     Request(#[source] serde_json::Error),
     #[error("invalid response from {master}")]
     Response { master: String, source: serde_json::Error },
-    #[error("the Orlop release on {master} is too old for this command; run `orlop upgrade` first")]
-    TooOld { master: String },
     #[error("cannot read the binary {}", path.display())]
     ReadBinary { path: PathBuf, source: io::Error },
     #[error("{} is neither a Linux binary nor a Debian package; for a tarball, use its bin/orlop", .0.display())]
@@ -126,11 +124,6 @@ impl Error {
         }
     }
 
-    /// Returns whether the remote binary is too old to have a subcommand. It reports that only as text.
-    pub(crate) fn is_unknown_subcommand(&self) -> bool {
-        self.script_printed("unrecognized subcommand")
-    }
-
     /// Returns whether `stage_previous` in `machine.sh` found nothing to roll back to.
     pub(crate) fn is_no_previous_version(&self) -> bool {
         self.script_printed("no earlier version is kept")
@@ -177,8 +170,6 @@ pub enum UpgradeError {
     NotRunning,
     #[error("its binary belongs to the package manager; pass a Debian package with --to")]
     NeedsPackage,
-    #[error("that binary is too old to check whether it can read the data")]
-    TooOld,
     #[error("that binary is not Orlop")]
     NotOrlop,
     #[error(
@@ -186,12 +177,6 @@ pub enum UpgradeError {
          all to one version first, and go one release at a time"
     )]
     Skew { oldest: String, from: Version, newest: String, to: Version },
-    #[error(
-        "{to} cannot run these plugins: {}; delete them, or follow \"Before you roll back to {to}\" in the manual's \
-         page \"Upgrading\"",
-        plugins.join(", ")
-    )]
-    NewerPlugins { to: Version, plugins: Vec<String> },
     #[error("no machine has kept an earlier version than it runs; pass one with --to")]
     NoPreviousVersion,
 }

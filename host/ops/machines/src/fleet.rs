@@ -97,17 +97,8 @@ impl<'a> Fleet<'a> {
 
     /// Runs a query on the first master that responds.
     pub(crate) async fn query<T: DeserializeOwned>(&self, query: &Query) -> Result<T> {
-        self.ask("newest", query).await
-    }
-
-    /// As [`Self::query`], but with the installed binary even if another one is staged.
-    pub(crate) async fn query_installed<T: DeserializeOwned>(&self, query: &Query) -> Result<T> {
-        self.ask("$program", query).await
-    }
-
-    async fn ask<T: DeserializeOwned>(&self, binary: &str, query: &Query) -> Result<T> {
         let query = quote(&serde_json::to_string(query).map_err(Error::Request)?);
-        self.on_any_master(&format!("printf %s {query} | {binary} cluster ask --data-dir \"$data\"")).await
+        self.on_any_master(&format!("printf %s {query} | newest cluster ask --data-dir \"$data\"")).await
     }
 
     /// Returns what the staged binary has to say about the running cluster.
@@ -131,9 +122,6 @@ impl<'a> Fleet<'a> {
                     self.preferred_master.set(at);
                     return serde_json::from_str(&answer)
                         .map_err(|source| Error::Response { master: master.name().to_owned(), source });
-                }
-                Err(error) if error.is_unknown_subcommand() => {
-                    failure.get_or_insert(Error::TooOld { master: master.name().to_owned() });
                 }
                 Err(error) => {
                     _ = failure.get_or_insert(error.during(Stage::Querying(master.name().to_owned())))

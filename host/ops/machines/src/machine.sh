@@ -107,7 +107,7 @@ stage_previous() {
 
 unstage() { rm -f $own/part $own/next $own/next.deb && { rmdir $own 2>/dev/null || true; }; }
 
-# Prints the version and digest of the staged binary. Fails if it is incompatible with the data.
+# Prints the version and digest of the staged binary. Fails if it cannot use the data, the settings or the plugins.
 inspect() { $own/next cluster fits --data-dir "$data" && digest $own/next; }
 
 # Installs the staged binary on a machine that has none.

@@ -101,13 +101,9 @@ async fn stage<'a>(
     let running = machine.run("running_digest").await?;
     let output = match program {
         Some(program) if program.digest == running => return Ok(None),
-        Some(program) => machine.stage(program, "inspect").await,
-        None => machine.run("stage_previous\ninspect").await,
+        Some(program) => machine.stage(program, "inspect").await?,
+        None => machine.run("stage_previous\ninspect").await?,
     };
-    let output = output.map_err(|error| match error.is_unknown_subcommand() {
-        true => UpgradeError::TooOld.into(),
-        false => error,
-    })?;
     let (to, digest) = output.split_once('\n').ok_or(UpgradeError::NotOrlop)?;
     let (from, to) = facts.version.zip(Version::parse(to)).ok_or(UpgradeError::NotOrlop)?;
     Ok((digest != running).then_some(Staged { machine, from, to }))
@@ -132,23 +128,6 @@ fn check_skew(view: &View, moves: &[(&str, Version)]) -> Result<()> {
     Ok(())
 }
 
-/// Fails if a master is to return to a release that cannot run some of the cluster's plugins. An admission plugin among
-/// them would reject all its requests.
-async fn check_plugins(fleet: &Fleet<'_>, staged: &[Staged<'_>]) -> Result<()> {
-    let loses_programs = |one: &&Staged<'_>| {
-        one.machine.wanted.is_master && one.to < Version::V0_4 && Version::V0_4 <= one.from
-    };
-    let Some(master) = staged.iter().find(loses_programs) else { return Ok(()) };
-
-    let plugins = fleet.query_installed(&Query::NewerPlugins).await;
-    let plugins: Vec<String> = plugins.map_err(|error| error.during(Stage::ReadingCluster))?;
-    if plugins.is_empty() {
-        Ok(())
-    } else {
-        Err(UpgradeError::NewerPlugins { to: master.to, plugins }.into())
-    }
-}
-
 async fn execute(
     fleet: &Fleet<'_>,
     chosen: &[(&Machine<'_>, Facts)],
@@ -168,7 +147,6 @@ async fn execute(
     };
     let view = fleet.view().await.map_err(|error| error.during(Stage::ReadingCluster))?;
     check_skew(&view, &staged.iter().map(|one| (one.machine.name(), one.to)).collect::<Vec<_>>())?;
-    check_plugins(fleet, &staged).await?;
 
     // Masters must never be older than workers, so they go first in an upgrade and last in a rollback. The leader is
     // the last master, so leadership moves only once.
@@ -186,8 +164,6 @@ async fn execute(
     if staged.iter().any(|one| one.to >= one.from) {
         match fleet.warnings().await {
             Ok(warnings) => warnings.iter().for_each(|warning| print_line!("Warning: {warning}")),
-            // The binary changes nothing that this is about.
-            Err(Error::TooOld { .. }) => {}
             Err(error) => {
                 print_line!("Warning: cannot check what the upgrade changes: {}", ErrorChain(&error))
             }

@@ -15,7 +15,7 @@ const FILE: &str = "version.json";
 pub struct Version([u32; 3]);
 
 impl Version {
-    /// The first release that runs a Plugin's source files, and that records the volumes in use.
+    /// The first release that records the volumes in use.
     pub const V0_4: Self = Self([0, 4, 0]);
     /// The first release whose nodes keep deleted volumes, and report their orphans.
     pub const V0_5: Self = Self([0, 5, 0]);

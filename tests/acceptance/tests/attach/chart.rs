@@ -7,9 +7,11 @@ mod release;
 mod templates;
 
 use anyhow::{Context, Result, ensure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use orlop_tests::attach::{Cluster, NAMESPACE, Parts};
-use orlop_tests::eventually;
 use orlop_tests::kubernetes::{JSON, NODE};
+use orlop_tests::{eventually, repository};
 use release::{Helm, Release};
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -53,9 +55,38 @@ fn the_chart_runs_the_examples_and_loses_no_pod() -> Result<()> {
     Ok(())
 }
 
-fn install(r: &mut Release) -> Result<()> {
+#[test]
+fn a_new_image_is_refused_while_a_plugin_has_a_retired_module() -> Result<()> {
+    let r = Release::prepare(Cluster::start(Parts::Scheduler)?)?;
+    create_namespace(&r)?;
+    r.deploy(Helm::V4, &[])?;
+    r.tag_image("next")?;
+
+    let module = std::fs::read(repository().join("tests/fixtures/frozen/node-name.wasm.gz"))?;
+    let spec = json!({"kind": "scheduler", "source": {"inline": STANDARD.encode(module)}});
+    let plugin =
+        json!({"apiVersion": "orlop.dev/v1", "kind": "Plugin", "metadata": {"name": "old"}, "spec": spec});
+    r.create("/apis/orlop.dev/v1/plugins", &plugin)?;
+
+    let images = || r.kubectl(&["get", "deployment", "--namespace", NAMESPACE, "-o", "jsonpath={..image}"]);
+    let before = images()?;
+    ensure!(r.deploy(Helm::V4, &["--set=image.tag=next"]).is_err() && images()? == before);
+    let log = r.kubectl(&["logs", "--namespace", NAMESPACE, "job/orlop-upgrade-check"])?;
+    ensure!(log.contains("plugin old") && log.contains("built for orlop:scheduler@1"), "{log}");
+
+    r.kubectl(&["patch", "plugin", "old", "--type=merge", r#"--patch={"spec": {"enabled": false}}"#])?;
+    r.deploy(Helm::V3, &["--set=image.tag=next"])?;
+    ensure!(images()? == "localhost/orlop:next");
+    Ok(())
+}
+
+fn create_namespace(r: &Release) -> Result<()> {
     let labels = json!({"pod-security.kubernetes.io/enforce": "restricted"});
-    r.create("/api/v1/namespaces", &json!({"metadata": {"name": NAMESPACE, "labels": labels}}))?;
+    r.create("/api/v1/namespaces", &json!({"metadata": {"name": NAMESPACE, "labels": labels}})).map(drop)
+}
+
+fn install(r: &mut Release) -> Result<()> {
+    create_namespace(r)?;
     r.deploy(Helm::V4, &[])?;
     ensure!(r.replicas()?.len() == 2);
 

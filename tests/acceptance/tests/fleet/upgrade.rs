@@ -3,9 +3,11 @@
 use crate::fleet::hosts::Hosts;
 use crate::fleet::load::under_load;
 use crate::fleet::tenants;
-use crate::fleet::users::{Jobs, check_plugins, install_plugins};
+use crate::fleet::users::{
+    Jobs, check_plugins, install_plugins, install_retired_plugin, replace_retired_plugin,
+};
 use anyhow::{Context, Result, ensure};
-use orlop_tests::{eventually, repository, succeed};
+use orlop_tests::{capture, eventually, repository, succeed};
 use std::process::Command;
 
 const OWN: &str = env!("CARGO_PKG_VERSION");
@@ -99,6 +101,7 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     hosts.says("upgrade --to broken --only worker-1", 1, &format!("it is running {old} again"))?;
     hosts.says("upgrade --to orlop --only node-1 --dry-run", 0, &format!("node-1: {old} -> {OWN}"))?;
     hosts.says("upgrade --to orlop --dry-run", 0, "namespace blog gets the annotation")?;
+    check_retired_plugin_blocks_upgrade(&hosts)?;
     ensure!(versions(&hosts)? == [&*old; 5].join(" "));
 
     let tally = under_load(&hosts, hosts.lan.address(9), || {
@@ -120,9 +123,6 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
         hosts.on(2, r#"sed -i.kept 's/"dataFormat":[0-9]*/"dataFormat":99/' /var/lib/orlop/version.json"#)?;
         hosts.says("upgrade --rollback", 1, "has written format 99")?;
         hosts.on(2, "cd /var/lib/orlop; mv version.json.kept version.json")?;
-        if old == "0.3.0" {
-            check_newer_plugin_blocks_rollback(&hosts)?;
-        }
         let said =
             hosts.says("upgrade --rollback --drain", 0, &format!("5 of 5 machines were brought to {old}"))?;
         ensure!(said.find("worker-2 (") < said.find("node-1 ("), "workers go back first");
@@ -166,25 +166,26 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     Ok(())
 }
 
-/// Creates a Plugin with a field that 0.3.0 lacks, and deletes it again.
-fn check_newer_plugin_blocks_rollback(hosts: &Hosts) -> Result<()> {
-    let plugin = "
-apiVersion: orlop.dev/v1
-kind: Plugin
-metadata: {name: newer}
-spec: {enabled: false, source: {inline: AGFzbQ==}, strandedFinalizers: {example.org/old: Remove}}";
-    std::fs::write(hosts.path("newer.yaml"), plugin)?;
-    hosts.kubectl("apply -f newer.yaml")?;
+fn check_retired_plugin_blocks_upgrade(hosts: &Hosts) -> Result<()> {
+    install_retired_plugin(hosts)?;
+    let finding = "plugin node-name, revision 2: the module was built for orlop:scheduler@1";
 
-    hosts.says("upgrade --rollback --dry-run", 1, "newer (spec.strandedFinalizers)")?;
-    hosts.kubectl("delete plugin newer").map(drop)
+    for program in ["orlop", "previous"] {
+        let output = capture(hosts.command(hosts.path(program)).args(["upgrade", "--to", "orlop"]))?;
+        let has_steps = output.stderr.contains(finding) && output.stderr.contains("orlop plugin upgrade");
+        ensure!(!output.success && has_steps, "{program}: {}", output.stderr);
+    }
+    hosts.says("doctor", 1, finding)?;
+
+    replace_retired_plugin(hosts)?;
+    hosts.says("upgrade --to orlop --dry-run", 0, "cannot be activated again").map(drop)
 }
 
 /// Packages the binary `$1` as version `$2`, with the scripts and the unit from `$0`, the `host/packaging` directory.
 const PACK: &str = r#"
 mkdir -p $1.d/DEBIAN $1.d/usr/bin $1.d/usr/lib/systemd/system $1.d/etc/orlop/policies && cd $1.d
 ln ../$1 usr/bin/orlop && cp "$0"/debian/* DEBIAN/ && cp "$0/orlop.env" etc/orlop/
-sed -i "/^#REMOVE#/r $0/remove.sh" DEBIAN/prerm DEBIAN/postrm && chmod 755 DEBIAN DEBIAN/p*
+sed -i "/^#REMOVE#/r $0/remove.sh" DEBIAN/postinst DEBIAN/prerm DEBIAN/postrm && chmod 755 DEBIAN DEBIAN/p*
 sed -i "/^Depends/d; s/@VERSION@/$2/; s/@ARCHITECTURE@/all/; s/@SIZE@/1/" DEBIAN/control
 for role in server:agent agent:server; do
     sed "s/@ROLE@/${role%:*}/; s/@OTHER@/${role#*:}/; s/@FLAGS@//" "$0/orlop.service" >usr/lib/systemd/system/orlop-${role%:*}.service
@@ -250,8 +251,15 @@ fn a_machine_with_the_package_gets_packages() -> Result<()> {
     has(OWN)?;
     hosts.orlop("upgrade --rollback", 0)?;
     has(&old)?;
-    hosts.on(0, &format!("dpkg -i {}", hosts.path("orlop.deb").display()))?;
+
+    // The package is unpacked, but the previous release keeps running until it no longer needs the retired module.
+    install_retired_plugin(&hosts)?;
+    let output = hosts.on(0, &format!("! dpkg -i {} 2>&1", hosts.path("orlop.deb").display()))?;
+    ensure!(output.contains("plugin node-name") && versions(&hosts)? == old, "{output}");
+    replace_retired_plugin(&hosts)?;
+    hosts.on(0, "dpkg --configure orlop")?;
     has(OWN)?;
+
     hosts.orlop("cluster down --yes", 0)?;
     hosts
         .on(

@@ -2,9 +2,10 @@
 
 use crate::fleet::hosts::Hosts;
 use anyhow::{Result, ensure};
-use orlop_tests::{capture, eventually, succeed};
-use std::fs;
+use flate2::read::GzDecoder;
+use orlop_tests::{capture, eventually, repository, succeed};
 use std::process::Command;
+use std::{fs, io};
 
 const QUEUE: &str = "
 apiVersion: orlop.dev/v1
@@ -34,6 +35,18 @@ pub(crate) fn install_plugins(hosts: &Hosts) -> Result<()> {
         succeed(hosts.command(hosts.path("previous")).args(["plugin", "apply", "--grant", &module]))?;
     }
     Ok(())
+}
+
+/// Replaces the built-in plugin `node-name` by a module for `orlop:scheduler@1`, which only the previous release runs.
+pub(crate) fn install_retired_plugin(hosts: &Hosts) -> Result<()> {
+    let frozen = fs::File::open(repository().join("tests/fixtures/frozen/node-name.wasm.gz"))?;
+    io::copy(&mut GzDecoder::new(frozen), &mut fs::File::create(hosts.path("node-name.wasm"))?)?;
+    succeed(hosts.command(hosts.path("previous")).args(["plugin", "apply", "node-name.wasm"])).map(drop)
+}
+
+/// Returns to the built-in plugin. The retired module stays in the history.
+pub(crate) fn replace_retired_plugin(hosts: &Hosts) -> Result<()> {
+    succeed(hosts.command(hosts.path("previous")).args(["plugin", "rollback", "node-name"])).map(drop)
 }
 
 /// Checks that the handler writes a new `value`, and that each master enforces the policy.

@@ -1,6 +1,7 @@
 //! Names what the defaults of this release change in a cluster that still runs the previous one.
 
 mod apparmor;
+mod cel;
 mod ingress;
 mod plugins;
 mod queues;
@@ -18,13 +19,15 @@ use orlop_machines::version::Version;
 static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 static CLASSES: Gvr = Gvr::new("storage.k8s.io", "v1", "storageclasses");
 
+/// Whether a node still runs the previous release.
+pub(crate) async fn is_before_upgrade(client: &HttpsClient) -> Result<bool> {
+    let nodes = nodes(client, None).await?;
+    Ok(nodes.iter().any(|node| node.version.is_some_and(|version| version < Version::V0_5)))
+}
+
 /// Returns one warning for each change, with the setting that keeps today's behaviour.
 pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
-    if nodes(client, None)
-        .await?
-        .iter()
-        .all(|node| node.version.is_none_or(|version| version >= Version::V0_5))
-    {
+    if !is_before_upgrade(client).await? {
         return Ok(Vec::new());
     }
 
@@ -49,6 +52,7 @@ pub(crate) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     warnings.extend(tenants::warnings(client).await?);
     warnings.extend(ingress::warnings(client).await?);
     warnings.extend(apparmor::warnings(client).await?);
+    warnings.extend(cel::warnings(client).await?);
     warnings.extend(plugins::warnings(client).await?);
     warnings.extend(queues::warnings(client).await?);
     warnings.extend(roles::warnings(client).await?);

@@ -17,6 +17,10 @@ namespace: {{ .Release.Namespace | quote }}
 labels: {{- include "orlop.labels" . | nindent 2 }}
 {{- end }}
 
+{{- define "orlop.image" -}}
+{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}{{ with .Values.image.digest }}@{{ . }}{{ end }}
+{{- end }}
+
 {{/* The argument of --enable. */}}
 {{- define "orlop.features" -}}
 {{- $enabled := list }}

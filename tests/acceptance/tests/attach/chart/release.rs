@@ -65,6 +65,12 @@ impl Release {
         self.wait_until_ready()
     }
 
+    /// Gives the release's image a second tag.
+    pub(super) fn tag_image(&self, tag: &str) -> Result<()> {
+        let [from, to] = [VERSION, tag].map(|tag| format!("localhost/orlop:{tag}"));
+        self.kubelet.ctr(&["images", "tag", &from, &to])
+    }
+
     pub(super) fn replicas(&self) -> Result<Vec<Value>> {
         self.list(&format!("/api/v1/namespaces/{NAMESPACE}/pods"))
     }
