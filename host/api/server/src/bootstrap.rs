@@ -36,7 +36,10 @@ pub(crate) async fn run(
 ) -> Result<(), Status> {
     let cx = RequestCx::new(Arc::new(UserInfo::master("system:apiserver")), "kube-apiserver");
     for name in NAMESPACES {
-        let body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+        let mut body = json!({"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}});
+        if name == "kube-system" && !config.system_annotations.is_empty() {
+            body["metadata"]["annotations"] = json!(config.system_annotations);
+        }
         ensure(ctx, &cx, row("", "v1", "namespaces")?, "", name, body, false).await?;
     }
     rbac::run(ctx, &cx).await?;
@@ -75,36 +78,6 @@ pub(crate) async fn run(
     tracker.spawn(trust::follow(ctx.clone(), config.clone(), authenticator.clone()));
     trust::publish(ctx, config, authenticator, &cx).await?;
     tracker.spawn(dns::run(client, config.cluster_dns, ctx.cancel.clone()));
-    normalize_templates(ctx).await
-}
-
-/// Release 0.1.0 stored zero values as they were written. A Deployment finds its ReplicaSet by comparing templates, so
-/// the templates of both are normalized before any controller starts.
-async fn normalize_templates(ctx: &ControllerContext) -> Result<(), Status> {
-    for resource in ["replicasets", "deployments"] {
-        let row = row("apps", "v1", resource)?;
-        for entry in ctx.cache.require(row)?.all() {
-            let object = entry.object();
-            let mut value = object.to_value();
-            let stored = value["spec"]["template"].clone();
-            orlop_admission::metadata::of(&mut value)?.remove("resourceVersion");
-            orlop_admission::schema::canonicalize(row, &mut value);
-            let target =
-                Target { row, namespace: object.namespace(), name: object.name(), subresource: None };
-            // A server whose disk is full must still start.
-            if value["spec"]["template"] != stored
-                && let Err(status) =
-                    ctx.writer.transactions.put_raw(&target, &value, object.meta().resource_version).await
-            {
-                tracing::warn!(
-                    resource,
-                    name = object.name(),
-                    error = status.message,
-                    "failed to normalize a pod template, retrying at the next start"
-                );
-            }
-        }
-    }
     Ok(())
 }
 

@@ -81,6 +81,8 @@ pub struct Config {
     /// The information that joining nodes need besides the CA. It is published in `kube-public/cluster-info`, which
     /// anyone can read.
     pub cluster_info: BTreeMap<String, String>,
+    /// The annotations with which a new cluster's namespace `kube-system` is created.
+    pub system_annotations: BTreeMap<String, String>,
     /// Further DNS names and IP addresses in the serving certificate. Nodes get no certificate for them.
     pub aliases: Vec<String>,
 }
@@ -115,6 +117,7 @@ impl Default for Config {
             max_body: 3 * 1024 * 1024,
             origin: Origin::default(),
             cluster_info: BTreeMap::new(),
+            system_annotations: BTreeMap::new(),
             aliases: Vec::new(),
         }
     }

@@ -33,9 +33,9 @@ mod pipeline;
 mod plugin_streams;
 mod proxy;
 mod render;
-mod repair;
 mod request;
 mod response;
+mod rewrite;
 mod routes;
 mod server;
 mod simulated;
@@ -59,6 +59,7 @@ pub use orlop_cacher::storage::{cluster_info_key, stored_object};
 pub use orlop_rest::builtin::pods::standalone::{PodValidationError, validate_pod};
 pub use orlop_rest::builtin::services::allocator::ServiceNetwork;
 pub use pages::{PageRequest, Pages};
+pub use rewrite::Rewrite;
 pub use server::{ApiServer, Parts, StartError};
 
 #[cfg(test)]

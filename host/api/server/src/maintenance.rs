@@ -25,7 +25,6 @@ pub(crate) async fn run(
     let mut expiry = interval(Duration::from_secs(60));
     expiry.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut last = cache.revision();
-    let mut is_repaired = false;
     loop {
         tokio::select! {
             () = cancel.cancelled() => return,
@@ -43,7 +42,6 @@ pub(crate) async fn run(
                 let cachers = cache.cachers();
                 let _ = tokio::task::spawn_blocking(move || cachers.iter().for_each(|s| s.sweep())).await;
                 expire(&cache, &*store, &config).await;
-                is_repaired = is_repaired || crate::repair::base64(&cache, &*store).await;
             }
         }
     }

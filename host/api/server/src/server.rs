@@ -19,6 +19,7 @@ use crate::pages::{Dashboard, Pages};
 use crate::pipeline::Pipeline;
 use crate::plugin_streams::PluginStreamHandler;
 use crate::proxy::Proxy;
+use crate::rewrite::{self, Rewrite};
 use crate::routes::Routes;
 use crate::tunnels::Tunnels;
 use crate::usage::ResourceMetrics;
@@ -28,7 +29,7 @@ use orlop_admission::chain::AdmissionChain;
 use orlop_admission::conversion::Converter;
 use orlop_admission::tasks::Tasks;
 use orlop_admission::webhook_client::Dialer;
-use orlop_apimachinery::{Status, UserInfo};
+use orlop_apimachinery::{Gvr, Status, UserInfo};
 use orlop_auth::authn::{
     AuthenticationError, Authenticator, FrontProxies, Remote, StaticTokens, TokenFileError, follow_issuers,
 };
@@ -114,6 +115,7 @@ pub struct Parts {
 pub struct ApiServer {
     pub(crate) config: Arc<Config>,
     pub(crate) cache: Arc<WatchCache>,
+    store: Arc<dyn Store>,
     admission: Arc<AdmissionChain>,
     /// The entry point for HTTPS clients.
     pub(crate) pipeline: Arc<Pipeline>,
@@ -309,16 +311,17 @@ impl ApiServer {
         let loopback =
             Arc::new(Loopback { cache: cache.clone(), authorizer, auditor, rest, watches, aggregation });
 
-        let server = Self { config, cache, admission, pipeline, loopback, tasks };
-        server.load(&*store).await?;
-        server.start_controllers(store).await?;
+        let server = Self { config, cache, store, admission, pipeline, loopback, tasks };
+        server.load().await?;
+        server.start_controllers().await?;
         let reload = maintenance::policies(policies, server.config.policy_file.clone());
         server.tasks.tracker.spawn(server.tasks.cancel.clone().run_until_cancelled_owned(reload));
         Ok(server)
     }
 
     /// Loads the cache, repairs the allocations of Services, and starts to follow the store.
-    async fn load(&self, store: &dyn Store) -> Result<(), StartError> {
+    async fn load(&self) -> Result<(), StartError> {
+        let store = &*self.store;
         let (cache, Tasks { tracker, cancel }) = (&self.cache, &self.tasks);
         let claims = allocator::StoredClaims::read(store).await.map_err(StartError::Store)?;
         let from = cache.load().await.map_err(StartError::Store)?;
@@ -337,7 +340,7 @@ impl ApiServer {
     }
 
     /// Creates the objects that every cluster has, and starts the server's own controllers.
-    async fn start_controllers(&self, store: Arc<dyn Store>) -> Result<(), StartError> {
+    async fn start_controllers(&self) -> Result<(), StartError> {
         let (config, Tasks { tracker, cancel }) = (&self.config, &self.tasks);
         let Pipeline { authenticator, aggregation, fairness, .. } = &*self.pipeline;
         let writer = self.loopback.rest.writer.clone();
@@ -357,7 +360,12 @@ impl ApiServer {
 
         let controllers: Vec<futures::future::BoxFuture<'static, ()>> = vec![
             Box::pin(masters.keep(cancel.clone())),
-            Box::pin(maintenance::run(self.cache.clone(), store, config.clone(), cancel.clone())),
+            Box::pin(maintenance::run(
+                self.cache.clone(),
+                self.store.clone(),
+                config.clone(),
+                cancel.clone(),
+            )),
             Box::pin(secrets::label_used(ctx.clone(), authenticator.clone())),
             Box::pin(follow_issuers(authenticator.clone(), cancel.clone())),
             Box::pin(aggregation::run(ctx.clone(), aggregation.clone())),
@@ -454,6 +462,15 @@ impl ApiServer {
     #[must_use]
     pub fn loopback(&self, user: UserInfo) -> Arc<dyn ApiClient> {
         self.loopback.client(user)
+    }
+
+    /// Applies `change` to each stored object of a built-in resource, without admission, validation or a new generation.
+    /// Returns once the cache has the results.
+    ///
+    /// # Errors
+    /// If the store is unavailable or full, or an object of the resource cannot be read.
+    pub async fn rewrite(&self, resource: &Gvr, change: Rewrite) -> Result<(), Status> {
+        rewrite::all(&self.cache, &*self.store, resource, change).await
     }
 
     /// Returns the latest revision that is visible in the cache.

@@ -2,6 +2,7 @@
 
 use super::Tasks;
 use super::dns::ClusterDns;
+use super::migrations;
 use super::plugin_host::Clients;
 use super::settings::ClusterSettings;
 use super::storage::Storage;
@@ -43,6 +44,7 @@ pub(super) async fn start(options: Options<'_>, storage: &Storage, tasks: &Tasks
             .chain(store_id)
             .chain(config.cluster_info)
             .collect(),
+        system_annotations: migrations::of_new_cluster(),
         ..config
     };
 
@@ -62,7 +64,10 @@ pub(super) async fn start(options: Options<'_>, storage: &Storage, tasks: &Tasks
         tracker: tasks.tracker.clone(),
         cancel: tasks.cancel.clone(),
     };
-    Ok(Arc::new(ApiServer::start(config, parts).await?))
+    let api = ApiServer::start(config, parts).await?;
+
+    migrations::run_before_controllers(&api).await;
+    Ok(Arc::new(api))
 }
 
 /// Returns in-process clients for a plugin host.

@@ -230,7 +230,7 @@ async fn start_services(
     settings.policies.start_reporting(&master);
     taints::of_master(&master);
     runtime_class::start(&master);
-    migrations::start(&master);
+    migrations::start(api, tasks);
 
     slow_start::start(&plane);
     let reporter = Reporter::start(&plane, revision);

@@ -1,19 +1,31 @@
-//! Numbered migrations, which keep existing workloads running when a default changes.
+//! Numbered migrations, which bring the objects of an earlier release up to date.
 //!
-//! A migration reads the cluster and returns ordinary settings, which the operator can see and remove. `orlop upgrade`
-//! prints them beforehand, and the first master of the new release writes them. The number of the last migration is
-//! recorded on the namespace `kube-system`, which cannot be deleted, so a removed setting does not return.
+//! Some keep existing workloads running when a default changes. They read the cluster and return ordinary settings, which
+//! the operator can see and remove, and which `orlop upgrade` prints beforehand. The others repair what an earlier
+//! release has stored.
+//!
+//! The number of the last migration is recorded on the namespace `kube-system`, which cannot be deleted. So a removed
+//! setting does not return, and a restored backup gets the migrations that it lacks. A new cluster is created with the
+//! latest number.
 
+mod canonical_base64;
 mod cloud_credentials;
+mod dns_target_port;
 mod ingress_hosts;
+mod metrics_objects;
 pub mod pod_security;
+mod pod_templates;
 pub mod priority_classes;
+#[cfg(test)]
+mod tests;
 
-use super::master::Master;
-use orlop_apimachinery::{Gvr, UserInfo};
+use super::Tasks;
+use orlop_apimachinery::{Gvr, Object, UserInfo};
+use orlop_apiserver::ApiServer;
 use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
 use orlop_polling::Backoff;
 use serde_json::{Value, json};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,18 +33,36 @@ static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 const LAST_MIGRATION: &str = "orlop.dev/migrations";
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
-/// The migrations, in the order in which they run. A released one keeps its number.
+/// The migrations, in the order in which they run. A number never changes once a release has it. A migration may be
+/// interrupted, or run on several masters at once, so it must be idempotent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Migration {
     PodSecurity = 1,
     IngressHosts = 2,
     CloudCredentials = 3,
     PriorityClasses = 4,
+    PodTemplates = 5,
+    CanonicalBase64 = 6,
+    MetricsObjects = 7,
+    DnsTargetPort = 8,
 }
 
 impl Migration {
-    const ALL: [Self; 4] =
-        [Self::PodSecurity, Self::IngressHosts, Self::CloudCredentials, Self::PriorityClasses];
+    const ALL: [Self; 8] = [
+        Self::PodSecurity,
+        Self::IngressHosts,
+        Self::CloudCredentials,
+        Self::PriorityClasses,
+        Self::PodTemplates,
+        Self::CanonicalBase64,
+        Self::MetricsObjects,
+        Self::DnsTargetPort,
+    ];
+
+    /// Whether controllers would do harm before it has run.
+    const fn precedes_controllers(self) -> bool {
+        matches!(self, Self::PodTemplates)
+    }
 
     async fn settings(self, client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
         match self {
@@ -40,7 +70,28 @@ impl Migration {
             Self::IngressHosts => ingress_hosts::settings(client).await,
             Self::CloudCredentials => cloud_credentials::settings(client).await,
             Self::PriorityClasses => priority_classes::settings(client).await,
+            Self::PodTemplates | Self::CanonicalBase64 | Self::MetricsObjects | Self::DnsTargetPort => {
+                Ok(Vec::new())
+            }
         }
+    }
+
+    async fn run(self, api: &ApiServer) -> Result<(), ApiError> {
+        let client = &*client(api);
+        match self {
+            Self::PodSecurity | Self::IngressHosts | Self::CloudCredentials | Self::PriorityClasses => {
+                write_all(client, &self.settings(client).await?).await
+            }
+            Self::PodTemplates => pod_templates::normalize(api).await,
+            Self::CanonicalBase64 => canonical_base64::rewrite(api).await,
+            Self::MetricsObjects => metrics_objects::remove(client).await,
+            Self::DnsTargetPort => dns_target_port::correct(client).await,
+        }
+    }
+
+    /// Returns the annotations that record this migration as the last one.
+    fn record(self) -> BTreeMap<String, String> {
+        [(LAST_MIGRATION.to_owned(), (self as u32).to_string())].into()
     }
 }
 
@@ -87,45 +138,78 @@ pub async fn preview(client: &dyn ApiClient) -> Result<Vec<Setting>, ApiError> {
     Ok(settings)
 }
 
-pub(super) fn start(master: &Master<'_>) {
-    let client = master.api.loopback(UserInfo::master("system:apiserver"));
-    master.tasks.spawn(run_until_done(client));
+fn client(api: &ApiServer) -> Arc<dyn ApiClient> {
+    api.loopback(UserInfo::master("system:apiserver"))
 }
 
-async fn run_until_done(client: Arc<dyn ApiClient>) {
+/// Returns the annotations of `kube-system` in a cluster that needs no migration.
+pub(super) fn of_new_cluster() -> BTreeMap<String, String> {
+    let [.., latest] = Migration::ALL;
+    latest.record()
+}
+
+/// Runs the pending migrations that must precede the controllers. [`start`] repeats and records them.
+pub(super) async fn run_before_controllers(api: &ApiServer) {
+    let run = async {
+        for migration in pending(&*client(api)).await? {
+            if migration.precedes_controllers() {
+                migration.run(api).await?;
+            }
+        }
+        Ok::<_, ApiError>(())
+    };
+
+    // A master whose disk is full must still start.
+    if let Err(error) = run.await {
+        tracing::warn!(%error, "cannot migrate the cluster's objects before the start, retrying later");
+    }
+}
+
+/// Runs the pending migrations in the background. The admission plugins must be installed.
+pub(super) fn start(api: &Arc<ApiServer>, tasks: &Tasks) {
+    tasks.spawn(run_until_done(api.clone()));
+}
+
+async fn run_until_done(api: Arc<ApiServer>) {
     let mut backoff = Backoff::new(RETRY_INTERVAL, 30 * RETRY_INTERVAL);
-    while let Err(error) = run(&*client).await {
+    while let Err(error) = run(&api).await {
         tracing::warn!(%error, "cannot migrate the cluster's objects, retrying");
         tokio::time::sleep(backoff.next_delay()).await;
     }
 }
 
-async fn run(client: &dyn ApiClient) -> Result<(), ApiError> {
-    let pending = pending(client).await?;
-    let Some(last) = pending.last() else { return Ok(()) };
+async fn run(api: &ApiServer) -> Result<(), ApiError> {
+    let client = client(api);
 
-    // An object that cannot be written yet does not keep the others waiting.
+    // A migration that fails does not keep the later ones waiting, but the record cannot pass it.
     let mut result = Ok(());
-    for migration in &pending {
-        match migration.settings(client).await {
-            Ok(settings) => {
-                for setting in settings {
-                    result = result.and(write(client, &setting).await);
-                }
-            }
-            Err(error) => result = Err(error),
+    let mut last = None;
+    for migration in pending(&*client).await? {
+        result = result.and(migration.run(api).await);
+        if result.is_ok() {
+            last = Some(migration);
         }
     }
-    result?;
 
-    let record = json!({"metadata": {"annotations": {LAST_MIGRATION: (*last as u32).to_string()}}});
-    merge(client, kube_system(), &record).await
+    if let Some(last) = last {
+        merge(&*client, kube_system(), &json!({"metadata": {"annotations": last.record()}})).await?;
+    }
+    result
 }
 
-/// Fails only if another attempt may succeed.
-async fn write(client: &dyn ApiClient, setting: &Setting) -> Result<(), ApiError> {
-    let Setting { resource, namespace, name, patch, description } = setting;
-    match merge(client, ResourceRef::new(resource, namespace, name), patch).await {
+/// An object that cannot be written yet does not keep the others waiting.
+async fn write_all(client: &dyn ApiClient, settings: &[Setting]) -> Result<(), ApiError> {
+    let mut result = Ok(());
+    for Setting { resource, namespace, name, patch, description } in settings {
+        let written = merge(client, ResourceRef::new(resource, namespace, name), patch).await;
+        result = result.and(report(written, description));
+    }
+    result
+}
+
+/// Logs the result of a write. Fails only if another attempt may succeed.
+fn report(written: Result<(), ApiError>, description: &str) -> Result<(), ApiError> {
+    match written {
         Ok(()) => tracing::info!(description, "a migration has changed an object"),
         Err(error) if is_refusal(&error) => {
             tracing::error!(%error, description, "a migration was refused; make its change by hand")
@@ -135,21 +219,16 @@ async fn write(client: &dyn ApiClient, setting: &Setting) -> Result<(), ApiError
     Ok(())
 }
 
+/// Returns `None` if the object does not exist.
+async fn find(client: &dyn ApiClient, at: ResourceRef<'_>) -> Result<Option<Arc<Object>>, ApiError> {
+    match client.get(at).await {
+        Ok(object) => Ok(Some(object)),
+        Err(error) if error.is_not_found() => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
 /// Whether the API server has decided against a request, as opposed to failing.
 fn is_refusal(error: &ApiError) -> bool {
     matches!(error, ApiError::Status(status) if matches!(status.code, 400 | 403 | 404 | 422))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_migration_runs_once() {
-        assert_eq!(after(None), Migration::ALL);
-        assert_eq!(after(Some("1")), Migration::ALL[1..]);
-        for record in [&Migration::ALL.len().to_string(), "99", "", "two"] {
-            assert_eq!(after(Some(record)), [], "{record}");
-        }
-    }
 }

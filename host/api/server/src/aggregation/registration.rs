@@ -92,7 +92,7 @@ async fn settle(ctx: &ControllerContext, cx: &RequestCx, row: &Row, is_start: bo
         let label = object.label(LABEL).unwrap_or_default();
         let known = wanted.remove(object.name());
         let is_managed = label == ALWAYS || (label == ON_START && is_start);
-        if !(is_managed || is_legacy_metrics(&entry)) || object.is_being_deleted() {
+        if !is_managed || object.is_being_deleted() {
             continue;
         }
         match known {
@@ -113,18 +113,6 @@ async fn settle(ctx: &ControllerContext, cx: &RequestCx, row: &Row, is_start: bo
         }
     }
     Ok(())
-}
-
-/// Whether this is the APIService that release 0.1.0 creates for [`METRICS`], and no user has taken it over.
-fn is_legacy_metrics(entry: &Entry) -> bool {
-    let object = entry.object();
-    if object.name().strip_prefix("v1beta1.") != Some(METRICS) {
-        return false;
-    }
-    let service = object.to_value();
-    let mut managers = service["metadata"]["managedFields"].as_array().into_iter().flatten();
-    service["spec"]["service"].is_null()
-        && managers.any(|entry| entry["manager"] == MANAGER && entry["subresource"].is_null())
 }
 
 async fn remove(ctx: &ControllerContext, cx: &RequestCx, row: &Row, entry: &Entry) -> Result<(), Status> {

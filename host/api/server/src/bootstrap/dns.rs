@@ -52,21 +52,16 @@ fn service(at: SocketAddr) -> Value {
             "ports": [port("dns", "UDP"), port("dns-tcp", "TCP")],
         },
     });
-    adoptable(service, at)
+    adoptable(service)
 }
 
 /// Returns the Service with the changes that let a chart or manifest take it over. Metadata that a user has set is
 /// kept.
-fn adoptable(mut service: Value, at: SocketAddr) -> Value {
+fn adoptable(mut service: Value) -> Value {
     for (part, key, value) in ADOPTION {
         if service["metadata"][part][key].is_null() {
             service["metadata"][part][key] = value.into();
         }
-    }
-    // Release 0.1.0 wrote the nodes' port here.
-    let ports = service.pointer_mut("/spec/ports").and_then(Value::as_array_mut);
-    for port in ports.into_iter().flatten().filter(|port| port["targetPort"] == at.port()) {
-        port["targetPort"] = 53.into();
     }
     // Server-side apply would report conflicts with every field that the creation made ours.
     let managers = service.pointer_mut("/metadata/managedFields").and_then(Value::as_array_mut);
@@ -127,9 +122,8 @@ impl ClusterDns {
 
     /// Makes the built-in Service [`adoptable`]. An update that changes fields makes them ours, so it may take two.
     async fn offer(&self, mut service: Value) -> Result<(), ApiError> {
-        let Some(at) = self.at else { return Ok(()) };
         for _ in 0..2 {
-            let wanted = adoptable(service.clone(), at);
+            let wanted = adoptable(service.clone());
             if wanted == service {
                 break;
             }

@@ -16,7 +16,6 @@ use orlop_apimachinery::{Reason, Status};
 use orlop_auth::authz::{GROUP, Rule, missing};
 use orlop_registry::Row;
 use orlop_rest::controller::ControllerContext;
-use orlop_rest::delete::DeleteRequest;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -25,8 +24,6 @@ const FILE: &str = include_str!("../../../../../policies/rbac.yaml");
 const CONTROLLER_ROLES: &str = include_str!("../../../../../policies/controller-roles.yaml");
 const LABEL: &str = "kubernetes.io/bootstrapping";
 const AUTOUPDATE: &str = "rbac.authorization.kubernetes.io/autoupdate";
-/// Release 0.1.0 created this ClusterRole, whose name belongs to the manifests of metrics-server and kube-prometheus.
-const FORMER_METRICS_READER: &str = "system:aggregated-metrics-reader";
 /// The number of concurrent writes. They share the store's disk flushes.
 const WORKERS: usize = 32;
 
@@ -144,40 +141,7 @@ pub(super) async fn run(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), S
             "cannot remove the permissions that release 0.4.0 granted; restart this master to try again"
         );
     }
-    if let Err(status) = remove_former_metrics_reader(ctx, cx).await {
-        tracing::warn!(
-            name = FORMER_METRICS_READER,
-            error = status.message,
-            "cannot remove an obsolete ClusterRole"
-        );
-    }
     Ok(())
-}
-
-/// Deletes [`FORMER_METRICS_READER`], unless a user has changed it or a binding refers to it.
-async fn remove_former_metrics_reader(ctx: &ControllerContext, cx: &RequestCx) -> Result<(), Status> {
-    let roles = row(GROUP, "v1", "clusterroles")?;
-    let target = Target { row: roles, namespace: "", name: FORMER_METRICS_READER, subresource: None };
-    let Some(entry) = ctx.cache.require(roles)?.get(&target.key()) else { return Ok(()) };
-    let object = entry.object();
-    let role = object.to_value();
-    let mut managers = role["metadata"]["managedFields"].as_array().into_iter().flatten();
-    if object.label(LABEL).is_none() || managers.any(|entry| entry["manager"] != "kube-apiserver") {
-        return Ok(());
-    }
-    for resource in ["clusterrolebindings", "rolebindings"] {
-        for binding in ctx.cache.require(row(GROUP, "v1", resource)?)?.all() {
-            if binding.object().to_value()["roleRef"]["name"] == FORMER_METRICS_READER {
-                return Ok(());
-            }
-        }
-    }
-    let request =
-        DeleteRequest { resource_version: Some(object.meta().resource_version), ..DeleteRequest::default() };
-    match ctx.writer.delete(cx, &target, &request).await {
-        Err(status) if !matches!(status.code, 404 | 409) => Err(status),
-        _ => Ok(()),
-    }
 }
 
 /// Returns the object with the missing parts of `desired` added, or `None` if it is complete or has opted out of

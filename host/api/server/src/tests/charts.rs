@@ -15,9 +15,7 @@ fn the_apiservice_for_metrics_is_left_to_a_chart() {
         let path = format!("{API_SERVICES}/v1beta1.metrics.k8s.io");
         let mut service = json!({"metadata": {"name": "v1beta1.metrics.k8s.io"}, "spec": {
             "group": "metrics.k8s.io", "version": "v1beta1", "groupPriorityMinimum": 100, "versionPriority": 100}});
-        // As a master of release 0.1.0 creates it.
-        f.post(&format!("{API_SERVICES}?fieldManager=kube-aggregator"), &service).await.ok();
-        until(&f, &path, 404).await;
+        f.get(&path).await.refused(404);
         let nodes = "/apis/metrics.k8s.io/v1beta1/nodes";
         f.get(nodes).await.ok();
 
@@ -26,25 +24,6 @@ fn the_apiservice_for_metrics_is_left_to_a_chart() {
         until(&f, nodes, 503).await;
         f.delete(&path, None).await.ok();
         until(&f, nodes, 200).await;
-    });
-}
-
-#[test]
-fn the_former_metrics_role_is_removed_unless_it_is_bound() {
-    run(async {
-        let f = start().await;
-        let name = "system:aggregated-metrics-reader";
-        let role =
-            json!({"metadata": {"name": name, "labels": {"kubernetes.io/bootstrapping": "rbac-defaults"}}});
-        f.post(&format!("{RBAC}/clusterroles?fieldManager=kube-apiserver"), &role).await.ok();
-        let binding = json!({"metadata": {"name": "top"}, "roleRef": {"kind": "ClusterRole", "name": name}});
-        f.post(&format!("{RBAC}/clusterrolebindings"), &binding).await.ok();
-        let path = format!("{RBAC}/clusterroles/{name}");
-        f.second().await;
-        f.get(&path).await.ok();
-        f.delete(&format!("{RBAC}/clusterrolebindings/top"), None).await.ok();
-        f.second().await;
-        until(&f, &path, 404).await;
     });
 }
 
@@ -70,7 +49,7 @@ fn helm_adopts_the_dns_service_also_of_an_upgraded_cluster() {
         former["spec"]["selector"].take();
         for (at, name) in ["dns", "dns-tcp"].into_iter().enumerate() {
             former["spec"]["ports"][at]["name"] = name.into();
-            former["spec"]["ports"][at]["targetPort"] = 10053.into();
+            former["spec"]["ports"][at]["targetPort"] = 53.into();
         }
         f.put(&format!("{KUBE_DNS}?fieldManager=kube-apiserver"), &former).await.ok();
         let apply = format!("{KUBE_DNS}?fieldManager=helm&dryRun=All");

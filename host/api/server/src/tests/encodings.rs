@@ -149,7 +149,7 @@ fn base64_is_stored_in_its_canonical_form() {
 }
 
 #[test]
-fn what_earlier_releases_stored_is_served_and_repaired() {
+fn what_earlier_releases_stored_is_served() {
     run(async {
         let f = start().await;
         let metadata =
@@ -164,10 +164,5 @@ fn what_earlier_releases_stored_is_served_and_repaired() {
             f.store.txn(Txn::of([Op::Put { key, value: stored::encode(&object).unwrap() }])).await.unwrap();
         }
         assert!(is_served_as_protobuf(&f, MAPS).await);
-
-        let _restarted = f.second().await;
-        let mut events =
-            f.watch(&format!("{MAPS}?watch=true&fieldSelector=metadata.name=wrapped"), &[]).await;
-        while events.next().await.unwrap()["object"]["binaryData"]["a"] != "YWJjZA==" {}
     });
 }

@@ -10,7 +10,8 @@ use crate::settings::ClusterSettings;
 use crate::storage::{self, Storage};
 use crate::store::Ports;
 use crate::store_health::Reporter;
-use crate::{api_server, certificates, cloud, dashboard, embedded, plugin_host, telemetry, user_cache};
+use crate::{api_server, certificates, cloud, dashboard, embedded, migrations};
+use crate::{plugin_host, telemetry, user_cache};
 use anyhow::{Context, Result};
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_apiserver::{ApiServer, Config, TokenIssuers};
@@ -74,6 +75,7 @@ pub(super) async fn start(
         cloud::start(&plane, backend.election(NAME));
     }
     certificates::publish(&plane, &pki);
+    migrations::start(&api, tasks);
     let reporting = report_problems(policies, layout.data().to_owned());
     tasks.spawn(reporting);
 

@@ -102,7 +102,8 @@ impl StoredClaims {
         Ok(Self(there))
     }
 
-    /// Creates the missing keys of every Service and removes orphaned keys. Older releases did not write these keys.
+    /// Creates the missing keys of every Service and removes orphaned keys. An administrator can create and delete
+    /// IPAddresses through the API.
     ///
     /// `services` must have been read after the keys, or the keys of a new Service would be taken for orphans.
     pub async fn repair(self, store: &dyn Store, services: &[Value]) -> Result<(), StoreError> {
