@@ -37,7 +37,9 @@ fn resource(gvr: &Gvr) -> Value {
 
 fn request_of(request: &AdmissionRequest, form: Form<'_>, row: &Row, namespace: &str) -> Value {
     let user = &request.user;
-    json!({
+    let user = json!({"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra});
+
+    without_empty_fields(json!({
         "kind": kind(&form.kind()),
         "resource": resource(&row.gvr),
         "subResource": request.subresource,
@@ -47,10 +49,23 @@ fn request_of(request: &AdmissionRequest, form: Form<'_>, row: &Row, namespace: 
         "name": request.name,
         "namespace": namespace,
         "operation": request.operation.as_str(),
-        "userInfo": {"username": user.name, "uid": user.uid, "groups": user.groups, "extra": user.extra},
+        "userInfo": without_empty_fields(user),
         "dryRun": request.dry_run,
         "options": request.options,
-    })
+    }))
+}
+
+/// Kubernetes encodes an `AdmissionRequest` with `omitempty`, so selecting an empty field is an error.
+fn without_empty_fields(mut object: Value) -> Value {
+    if let Value::Object(fields) = &mut object {
+        fields.retain(|_, value| match value {
+            Value::String(text) => !text.is_empty(),
+            Value::Array(items) => !items.is_empty(),
+            Value::Object(entries) => !entries.is_empty(),
+            Value::Null | Value::Bool(_) | Value::Number(_) => true,
+        });
+    }
+    object
 }
 
 impl Evaluator {

@@ -31,20 +31,20 @@ fn request() -> Decl {
         Decl::object("kubernetes.GroupVersionResource", fields)
     };
     let user = [
-        ("username", text().omitting_empty()),
-        ("uid", text().omitting_empty()),
-        ("groups", Decl::list(text()).omitting_empty()),
-        ("extra", Decl::map(Decl::list(text())).omitting_empty()),
+        ("username", text()),
+        ("uid", text()),
+        ("groups", Decl::list(text())),
+        ("extra", Decl::map(Decl::list(text()))),
     ];
     let fields = [
         ("kind", kind()),
         ("resource", resource()),
-        ("subResource", text().omitting_empty()),
+        ("subResource", text()),
         ("requestKind", kind()),
         ("requestResource", resource()),
-        ("requestSubResource", text().omitting_empty()),
-        ("name", text().omitting_empty()),
-        ("namespace", text().omitting_empty()),
+        ("requestSubResource", text()),
+        ("name", text()),
+        ("namespace", text()),
         ("operation", text()),
         ("userInfo", Decl::object("kubernetes.UserInfo", user)),
         ("dryRun", Decl::plain(Type::Bool)),

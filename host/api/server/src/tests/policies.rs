@@ -300,16 +300,29 @@ fn a_policy_sees_the_same_fields_as_in_kubernetes() {
     });
 }
 
-/// Kubernetes fails on such an expression, but policies written for Orlop 0.3.0 rely on it.
 #[test]
-fn an_empty_field_of_the_request_can_be_selected() {
+fn selecting_an_empty_field_of_the_request_is_an_error() {
     run(async {
         let f = start().await;
-        let spec = json!({"matchConstraints": rules("", "configmaps"),
-            "validations": [{"expression": "request.subResource != ''", "message": "no subresource"}]});
-        check(&f, "p", spec, json!({"validationActions": ["Deny"]})).await;
-        let refused = f.post(MAPS, &config_map("a", json!({}), "1")).await.refused(422);
-        assert!(refused.ends_with("no subresource"), "{refused}");
+        for (field, optional) in [
+            ("subResource", "request.?subResource.orValue('') == ''"),
+            ("requestSubResource", "request.?requestSubResource.orValue('') == ''"),
+            ("namespace", "request.?namespace.orValue('') == ''"),
+            ("userInfo.uid", "request.userInfo.?uid.orValue('') == ''"),
+            ("userInfo.extra", "!('scope' in request.userInfo.?extra.orValue({}))"),
+        ] {
+            let key = field.rsplit('.').next().unwrap();
+            let name = key.to_lowercase();
+            let spec = json!({"matchConstraints": rules("rbac.authorization.k8s.io", "clusterroles"),
+                "matchConditions": [{"name": "own", "expression": format!("request.name == '{name}'")}],
+                "validations": [{"expression": optional}, {"expression": format!("size(request.{field}) == 0")}]});
+            check(&f, &name, spec, json!({"validationActions": ["Deny"]})).await;
+
+            let role = json!({"metadata": {"name": name}});
+            let refused = f.post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await.refused(422);
+            let expected = format!("'size(request.{field}) == 0' resulted in error: no such key: {key}");
+            assert!(refused.ends_with(&expected), "{refused}");
+        }
     });
 }
 
