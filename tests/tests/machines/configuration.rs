@@ -141,27 +141,44 @@ fn check_rejects_what_the_start_rejects_and_changes_nothing() -> Result<()> {
 }
 
 #[test]
-fn a_node_that_has_run_starts_with_what_0_2_0_accepted() -> Result<()> {
-    let mut m = Machines::start(1, 0)?;
-    m.kill(0)?;
-
+fn an_upgrade_finds_the_settings_with_which_a_node_would_not_start() -> Result<()> {
+    let mut m = Machines::new(1, 0)?;
     let file = m.dir().join("config.yaml");
-    fs::write(&file, "insecure-registry: http://nas:5000\nleader-elect-lease-duration: 5s")?;
     let config = format!("--config={}", file.display());
-    m.spawn(0, "server", &["--node-ip", "0.0.0.0", "--log=verbose", &config, "--plugin-cache", &cache()?])?;
+    fs::write(&file, "")?;
+    m.serving = vec![config.clone()];
+    m.bootstrap()?;
 
-    for problem in ["without a scheme", "must be longer", "not the address of a host", "is not a level"] {
-        doctor::reports(|args| m.orlop(0, args), "node-settings", problem)?;
+    // Only a later version than the one that has run checks the settings.
+    let stamp = m.data(0).join("version.json");
+    fs::write(&stamp, fs::read_to_string(&stamp)?.replace(env!("CARGO_PKG_VERSION"), "0.4.0"))?;
+    let fits = m.orlop(0, &["cluster", "fits"])?;
+    ensure!(fits.success, "{fits:?}");
+
+    let settings = [
+        ("backup-to: nas:/backups", "not a local path"),
+        ("insecure-registry: http://nas:5000", "without a scheme"),
+        ("leader-elect-lease-duration: 5s", "must be longer"),
+        ("leader-elect-lease-duration: 2 minutes", "such as 90s"),
+        ("log: warning", "is not a level"),
+        ("log: info,orlop::roles=debug", "matches nothing"),
+        ("container-runtime-endpoint: runc", "unknown key"),
+    ];
+    for (setting, problem) in settings {
+        fs::write(&file, setting)?;
+        let fits = m.orlop(0, &["cluster", "fits"])?;
+        let is_named = fits.stderr.contains(problem) && fits.stderr.contains("would not start");
+        ensure!(!fits.success && is_named, "{setting}: {fits:?}");
     }
-    m.wait_for(0, &["node", "master-1"], "{.status.addresses[0].address}", &m.address(0).to_string())?;
 
-    let check = m.orlop(0, &["check", &config])?;
-    ensure!(!check.success && check.stdout.contains("without a scheme"), "{check:?}");
+    m.kill(0)?;
+    for (setting, problem) in settings.into_iter().chain([("node-ip: 0.0.0.0", "not the address of a host")])
+    {
+        fs::write(&file, setting)?;
+        let start = m.orlop(0, &["server", &config])?;
+        ensure!(!start.success && start.stderr.contains(problem), "{setting}: {start:?}");
+    }
     Ok(())
-}
-
-fn cache() -> Result<String> {
-    Ok(orlop_tests::plugin_cache()?.to_string_lossy().into_owned())
 }
 
 #[test]

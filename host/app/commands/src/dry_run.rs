@@ -1,4 +1,4 @@
-//! Starts the node with `--dry-run`, as its service would start it, for `orlop check` and `orlop doctor`.
+//! Starts the node with `--dry-run`, as its service would start it, for `orlop check`, `orlop doctor` and upgrades.
 //!
 //! The service also takes flags and variables from `orlop.env`, so the dry run is a process of its own.
 
@@ -31,6 +31,21 @@ pub(super) fn environment_file(config: &ConfigArgs) -> PathBuf {
     config.file().with_file_name("orlop.env")
 }
 
+/// Returns the variables of the service.
+pub(super) fn environment(config: &ConfigArgs) -> Result<BTreeMap<String, String>, DryRunError> {
+    let file = environment_file(config);
+    match std::fs::read_to_string(&file) {
+        Ok(text) => Ok(variables(&text)),
+        Err(problem) if problem.kind() == ErrorKind::NotFound => Ok(BTreeMap::new()),
+        Err(problem) => Err(DryRunError::Read { file, problem }),
+    }
+}
+
+/// Returns the flags that the service takes from its environment.
+pub(super) fn flags(environment: &BTreeMap<String, String>) -> Vec<String> {
+    words(environment.get("ORLOP_FLAGS").map_or("", String::as_str))
+}
+
 /// Validates the settings of the node in `data`. Returns the warnings about settings that do not stop its start.
 pub(super) fn run(config: &ConfigArgs, parsed: &Parsed, data: &Path) -> Result<Vec<String>, DryRunError> {
     if !nix::unistd::geteuid().is_root() {
@@ -38,12 +53,8 @@ pub(super) fn run(config: &ConfigArgs, parsed: &Parsed, data: &Path) -> Result<V
     }
 
     let file = environment_file(config);
-    let environment = match std::fs::read_to_string(&file) {
-        Ok(text) => variables(&text),
-        Err(problem) if problem.kind() == ErrorKind::NotFound => BTreeMap::new(),
-        Err(problem) => return Err(DryRunError::Read { file, problem }),
-    };
-    let flags = words(environment.get("ORLOP_FLAGS").map_or("", String::as_str));
+    let environment = environment(config)?;
+    let flags = flags(&environment);
 
     let data = match environment.get(DATA_DIR_VARIABLE) {
         Some(of_service) if data == Path::new(DEFAULT_DATA_DIR) => Path::new(of_service),
@@ -66,7 +77,11 @@ pub(super) fn run(config: &ConfigArgs, parsed: &Parsed, data: &Path) -> Result<V
     if let Some(file) = &config.config {
         node.env(orlop_roles::flags::CONFIG_VARIABLE, file);
     }
+    validate(node)
+}
 
+/// Runs a node's command that has `--dry-run`. Returns its warnings.
+pub(super) fn validate(mut node: Command) -> Result<Vec<String>, DryRunError> {
     let output = node.output().map_err(DryRunError::Spawn)?;
     if output.status.success() {
         let stdout = String::from_utf8_lossy(&output.stdout);

@@ -12,10 +12,8 @@ mod tests;
 
 use super::Args;
 use super::config::{self, ConfigError};
-use clap::error::ErrorKind;
 use clap::{Command, CommandFactory, FromArgMatches};
 use orlop_roles::flags::path::require_local;
-use orlop_roles::released_settings;
 
 /// Headings in display order, each with its flags. A name that ends in `*` is a prefix. The first match wins.
 type Headings = &'static [(&'static str, &'static [&'static str])];
@@ -117,52 +115,13 @@ pub(crate) fn command() -> Command {
 /// # Errors
 /// Fails if the configuration file is unreadable or invalid.
 pub(crate) fn parse() -> Result<Args, ConfigError> {
-    let error = match parse_with(command()) {
-        Ok(args) => return Ok(args),
-        Err(error) => error,
-    };
-    if let Some(args) = parse_as_released(&error) {
-        return Ok(args);
-    }
-
-    match error {
-        ParseError::Flags(error) => error.exit(),
-        ParseError::Config(error) => Err(error),
-    }
-}
-
-enum ParseError {
-    Flags(clap::Error),
-    Config(ConfigError),
-}
-
-fn parse_with(mut command: Command) -> Result<Args, ParseError> {
+    let mut command = command();
     let line = leading_flags::move_to_subcommand(&command, crate::secret_args::original());
-    let line = crate::queue::separate_arguments(&command, line).map_err(ParseError::Flags)?;
-    let line = config::complete(&mut command, line).map_err(ParseError::Config)?;
-    let args = command.try_get_matches_from_mut(line).map_err(ParseError::Flags)?;
-    Args::from_arg_matches(&args).map_err(|error| ParseError::Flags(error.format(&mut command)))
-}
+    let line = crate::queue::separate_arguments(&command, line).unwrap_or_else(|error| error.exit());
+    let line = config::complete(&mut command, line)?;
 
-/// Lets a node or a supervisor that has run before start with a value that 0.2.0 accepted, and makes `error` a warning.
-fn parse_as_released(error: &ParseError) -> Option<Args> {
-    let problem = match error {
-        ParseError::Flags(error) if error.kind() == ErrorKind::ValueValidation => {
-            config::reason(&error.render().to_string())
-        }
-        ParseError::Config(error @ ConfigError::Invalid { .. }) => error.to_string(),
-        _ => return None,
-    };
-
-    let command = Args::command().mut_subcommands(|role| role.mut_args(released_settings::accept_any_text));
-    let mut args = parse_with(command).ok()?;
-    let is_tolerated = match &mut args.command {
-        super::Command::Server(server) => released_settings::tolerate(&mut server.node, problem),
-        super::Command::Agent(agent) => released_settings::tolerate(&mut agent.node, problem),
-        super::Command::Supervisor(supervisor) => supervisor.tolerate(&problem),
-        _ => false,
-    };
-    is_tolerated.then_some(args)
+    let matches = command.try_get_matches_from_mut(line).unwrap_or_else(|error| error.exit());
+    Ok(Args::from_arg_matches(&matches).unwrap_or_else(|error| error.format(&mut command).exit()))
 }
 
 /// `path` is the command's name without `orlop`, such as `token create`.

@@ -130,17 +130,6 @@ enum UserCommand {
     },
 }
 
-impl SupervisorArgs {
-    /// Warns of an invalid setting and returns `true`, if this supervisor has run before.
-    pub(crate) fn tolerate(&self, problem: &str) -> bool {
-        let has_run = self.data_dir.join("cluster.json").exists();
-        if has_run {
-            eprintln!("warning: {problem}");
-        }
-        has_run
-    }
-}
-
 impl IssuerArgs {
     fn read(self) -> Result<Option<Issuer>> {
         let (Some(url), Some(client_id)) = (self.oidc_issuer_url, self.oidc_client_id) else {
@@ -219,10 +208,7 @@ fn logins(data: &Path, json: bool) -> Result<()> {
 }
 
 fn serve(args: SupervisorArgs) -> Result<()> {
-    match orlop_roles::log::init(&args.log) {
-        Err(error) if args.tolerate(&error.to_string()) => orlop_roles::log::init(DEFAULT_LOG_FILTER)?,
-        started => started?,
-    }
+    orlop_roles::log::init(&args.log)?;
     ensure!(args.server.is_some() || args.token.is_none(), "--token requires --server https://MASTER:6443");
     ensure!(
         (600..=86_400).contains(&args.credential_ttl.as_secs()),

@@ -146,9 +146,6 @@ pub struct NodeArgs {
     /// Log filter, such as `info` or `info,orlop_scheduler=debug`
     #[arg(long, value_name = "FILTER", env = "ORLOP_LOG", default_value = crate::log::DEFAULT_FILTER)]
     pub(crate) log: String,
-    /// The invalid settings with which this node starts anyway; see [`crate::released_settings`].
-    #[arg(skip)]
-    pub warnings: Vec<String>,
 }
 
 #[derive(clap::Args, Clone, Debug)]

@@ -38,7 +38,6 @@ mod plugin_host;
 mod pod_network;
 mod policy_files;
 pub mod rejoin;
-pub mod released_settings;
 pub mod requirements;
 mod role_label;
 mod runtime;

@@ -9,56 +9,36 @@ use tracing_subscriber::fmt::writer::BoxMakeWriter;
 
 pub(crate) const DEFAULT_FILTER: &str = "info,openraft=off,fjall=warn,lsm_tree=warn";
 
-/// The log targets of 0.2.1 that have moved, with their current names.
-const RELEASED_TARGETS: [(&str, &str); 4] = [
-    ("orlop::roles", "orlop_roles"),
-    ("orlop::image_service", "orlop_roles::image_service"),
-    ("orlop::cli::backup", "orlop_roles::flags::backup"),
-    ("orlop::cli::client", "orlop_kubeconfig"),
-];
-
-/// The log target of the plugin manager, which in 0.3.0 included the crates of [`PLUGIN_CRATES`].
-const PLUGIN_MANAGER: &str = "orlop_plugin_manager";
-
-/// Those crates, each with the module that it was.
-const PLUGIN_CRATES: [(&str, &str); 4] = [
-    ("orlop_plugin_set", ""),
-    ("orlop_admission_adapter", "::admission"),
-    ("orlop_controller_adapter", "::controller"),
-    ("orlop_scheduler_adapter", "::scheduler"),
+/// The prefixes of targets that look valid, but match nothing.
+const UNUSED_TARGETS: [&str; 4] = [
+    "orlop::",
+    "orlop_plugin_manager::admission",
+    "orlop_plugin_manager::controller",
+    "orlop_plugin_manager::scheduler",
 ];
 
 /// Parses a filter such as `info,orlop_scheduler=debug`.
-pub(crate) fn filter(text: &str) -> Result<EnvFilter> {
-    // `warning` is syslog's name for the level, and earlier releases start with it.
-    let directives = || {
-        let all = text.split(',').map(str::trim).filter(|directive| !directive.is_empty());
-        all.map(|directive| if directive.eq_ignore_ascii_case("warning") { "warn" } else { directive })
-    };
+pub fn filter(text: &str) -> Result<EnvFilter> {
+    let directives: Vec<&str> =
+        text.split(',').map(str::trim).filter(|directive| !directive.is_empty()).collect();
 
     // Any unknown word is a valid target, and without a default level everything else is not logged.
-    let has_default = directives().any(|directive| directive.parse::<LevelFilter>().is_ok());
-    if !has_default && let Some(other) = directives().find(|directive| !directive.starts_with("orlop")) {
+    let has_default = directives.iter().any(|directive| directive.parse::<LevelFilter>().is_ok());
+    if !has_default && let Some(other) = directives.iter().find(|directive| !directive.starts_with("orlop")) {
         bail!(
             "--log: `{other}` is not a level; begin the filter with off, error, warn, info, debug or trace"
         );
     }
 
-    // A later directive for the same target wins, so one that the user wrote replaces a derived one.
-    let mut all: Vec<String> = directives().flat_map(for_plugin_crates).collect();
-    all.extend(directives().map(str::to_owned));
-    let filter = all.join(",");
-    let filter = RELEASED_TARGETS.iter().fold(filter, |filter, (old, new)| filter.replace(old, new));
-    EnvFilter::try_new(filter).map_err(|e| anyhow!("--log `{text}`: {e}"))
-}
+    let is_unused = |directive: &&&str| UNUSED_TARGETS.iter().any(|prefix| directive.starts_with(prefix));
+    if let Some(unused) = directives.iter().find(is_unused) {
+        bail!(
+            "--log: `{unused}` matches nothing; use a target that the log shows, such as orlop_roles or \
+             orlop_admission_adapter"
+        );
+    }
 
-/// Repeats a directive for the plugin manager for each of the [`PLUGIN_CRATES`] that it selects.
-fn for_plugin_crates(directive: &str) -> impl Iterator<Item = String> {
-    PLUGIN_CRATES.iter().filter_map(move |(name, module)| {
-        let rest = directive.strip_prefix(PLUGIN_MANAGER)?;
-        let rest = if rest.starts_with("::") { rest.strip_prefix(module)? } else { rest };
-        Some(format!("{name}{rest}"))
-    })
+    EnvFilter::try_new(directives.join(",")).map_err(|e| anyhow!("--log `{text}`: {e}"))
 }
 
 /// Starts logging with a [`filter`].
@@ -91,23 +71,20 @@ mod tests {
 
     #[test]
     fn a_misspelled_level_is_not_taken_for_a_target() {
-        for text in ["warnings", "verbose,orlop_scheduler=debug", "level=info", "info,orlop=warning"] {
+        for text in ["warning", "verbose,orlop_scheduler=debug", "level=info", "info,orlop=warning"] {
             assert!(filter(text).is_err(), "{text}");
         }
         for text in ["", "WARN", "off,openraft=debug", "orlop_scheduler=debug", "hyper,info"] {
             assert!(filter(text).is_ok(), "{text}");
         }
-        assert_eq!(filter("Warning").unwrap().to_string(), "warn");
     }
 
     #[test]
-    fn released_targets_select_the_same_modules() {
-        assert_eq!(filter("orlop::roles::dns=debug").unwrap().to_string(), "orlop_roles::dns=debug");
-
-        let whole = filter("orlop_plugin_manager=debug,orlop_plugin_set=off").unwrap().to_string();
-        assert!(whole.contains("orlop_scheduler_adapter=debug") && whole.contains("orlop_plugin_set=off"));
-
-        let part = filter("orlop_plugin_manager::admission::worker=trace").unwrap().to_string();
-        assert!(part.contains("orlop_admission_adapter::worker=trace") && !part.contains("scheduler"));
+    fn a_target_that_matches_nothing_is_named() {
+        for directive in ["orlop::roles::dns=debug", "orlop_plugin_manager::admission::worker=trace"] {
+            let error = filter(&format!("info,{directive}")).unwrap_err().to_string();
+            assert!(error.contains(&format!("`{directive}` matches nothing")), "{error}");
+        }
+        assert!(filter("info,orlop=debug,orlop_plugin_manager::manager=trace").is_ok());
     }
 }

@@ -15,9 +15,7 @@ use std::time::Duration;
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Runs a master.
-pub fn server(mut args: Box<ServerArgs>) -> Result<()> {
-    crate::released_settings::repair_master(&mut args);
-
+pub fn server(args: Box<ServerArgs>) -> Result<()> {
     let mut ports = vec![("--listen".to_owned(), args.listen.port())];
     ports.extend((!args.store.etcd.is_given()).then(|| ("--peer-port".to_owned(), args.peer_port)));
     let run =
@@ -26,8 +24,7 @@ pub fn server(mut args: Box<ServerArgs>) -> Result<()> {
 }
 
 /// Runs a worker.
-pub fn agent(mut args: Box<AgentArgs>) -> Result<()> {
-    crate::released_settings::repair_node(&mut args.node);
+pub fn agent(args: Box<AgentArgs>) -> Result<()> {
     let run = Run { is_behind_nat: args.behind_nat, ..Run::default() };
     restart_if_needed(noted(&args.node, run, || super::agent::run(&args)))
 }

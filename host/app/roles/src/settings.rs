@@ -15,10 +15,12 @@ use orlop_network::Mode;
 use orlop_node::{ManifestUrl, NodeConfig, SysctlAllowlist};
 use orlop_record::Record;
 use serde::{Deserialize, Serialize};
+use std::fmt::Display;
 use std::fs::DirBuilder;
 use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::str::FromStr;
 
 /// The settings that all nodes of a cluster share. The first master takes them from its flags, the other nodes get them
 /// from a master, and each node records them in `cluster.json`.
@@ -44,7 +46,7 @@ pub(super) struct ClusterSettings {
     /// The masters that a worker connects to, as `https://HOST:PORT`; empty on masters.
     #[serde(default)]
     pub(super) masters: Vec<String>,
-    /// Those of `masters` that the cluster no longer lists. They are in both lists so that release 0.1 tries them, too.
+    /// Those of `masters` that the cluster no longer lists. `orlop doctor` reports them only if no master responds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) former_masters: Vec<String>,
 }
@@ -94,25 +96,23 @@ impl ClusterSettings {
     /// Parses the settings in the ConfigMap `kube-public/cluster-info`.
     ///
     /// # Errors
-    /// If a required setting is missing or invalid.
+    /// If a required setting is missing, or any setting is invalid.
     pub(super) fn from_cluster_info(info: &serde_json::Value) -> Result<Self> {
-        fn setting<T: std::str::FromStr<Err: std::fmt::Display>>(
-            info: &serde_json::Value,
-            key: &str,
-        ) -> Result<T> {
-            let text = info["data"][key]
-                .as_str()
-                .with_context(|| format!("the cluster does not publish its {key}"))?;
-            text.parse().map_err(|error| anyhow!("the cluster publishes an invalid {key}: {error}"))
+        fn optional<T: FromStr<Err: Display>>(info: &serde_json::Value, key: &str) -> Result<Option<T>> {
+            let parsed = info["data"][key].as_str().map(str::parse::<T>).transpose();
+            parsed.map_err(|error| anyhow!("the cluster publishes an invalid {key}: {error}"))
         }
+        fn required<T: FromStr<Err: Display>>(info: &serde_json::Value, key: &str) -> Result<T> {
+            optional(info, key)?.with_context(|| format!("the cluster does not publish its {key}"))
+        }
+
         Ok(Self {
-            service_cidr: setting(info, "service-cidr")?,
-            cluster_cidr: setting(info, "cluster-cidr")?,
-            network: setting(info, "network")?,
-            // Older masters do not publish these.
-            cluster_dns: setting(info, "cluster-dns").ok(),
-            cluster_domain: setting(info, "cluster-domain").ok(),
-            virtual_ip: setting(info, "virtual-ip").ok(),
+            service_cidr: required(info, "service-cidr")?,
+            cluster_cidr: required(info, "cluster-cidr")?,
+            network: required(info, "network")?,
+            cluster_dns: optional(info, "cluster-dns")?,
+            cluster_domain: optional(info, "cluster-domain")?,
+            virtual_ip: optional(info, "virtual-ip")?,
             masters: Vec::new(),
             former_masters: Vec::new(),
         })
@@ -209,7 +209,6 @@ impl NodeSettings {
         }
 
         let mut config = node_config(args, &name, ip, &layout)?;
-        args.warnings.iter().for_each(|warning| config.warn(warning));
         if let Err(error) = orlop_node::fstab::ensure_mounted(layout.data()) {
             config.warn(&format!("the data directory may be an older copy: {error}"));
         }

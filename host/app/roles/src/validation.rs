@@ -39,7 +39,7 @@ pub(super) fn flags(args: &ServerArgs) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn leader_election(args: &ServerArgs) -> Result<()> {
+fn leader_election(args: &ServerArgs) -> Result<()> {
     // Otherwise two masters lead at once, or the leader cannot keep its lease.
     ensure!(
         args.leader_elect_lease_duration > args.leader_elect_renew_deadline

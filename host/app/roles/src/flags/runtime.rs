@@ -13,7 +13,7 @@ use std::path::PathBuf;
 pub(crate) struct RuntimeArgs {
     /// Container runtime: `runc`, `crun`, or the CRI socket of containerd or CRI-O as `unix:///PATH` [default: the
     /// runtime used last, or else a responding socket, or else runc, or else crun]
-    #[arg(long, alias = "container-runtime-endpoint")]
+    #[arg(long)]
     pub(crate) runtime: Option<Driver>,
     /// Use CNI plugins instead of the built-in pod network; the node is NotReady until one is configured
     #[arg(long)]
