@@ -10,7 +10,7 @@ pub const ANNOTATION: &str = "orlop.dev/ingress-status";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct IngressStatus {
-    /// The `kubeletVersion` of the writer. An older release leaves the annotation behind after a rollback.
+    /// The `kubeletVersion` of the writer. Release 0.4.0 ignores a status in which it differs from the Node's.
     pub version: String,
     /// The ports on which it serves its routes.
     pub ready: BTreeSet<u16>,
@@ -27,11 +27,12 @@ pub struct IngressStatus {
 }
 
 impl IngressStatus {
-    /// Parses the annotation of a node that runs `kubelet_version`. Returns `None` unless that version has written it.
+    /// Parses the annotation of a node that runs `kubelet_version`. It stays valid through a restart or an upgrade, until
+    /// the next report, but not if a kubelet has taken over the node.
     #[must_use]
     pub fn parse(annotation: Option<&str>, kubelet_version: Option<&str>) -> Option<Self> {
-        let status: Self = serde_json::from_str(annotation?).ok()?;
-        (status.version == kubelet_version?).then_some(status)
+        kubelet_version.filter(|version| version.contains("+orlop"))?;
+        serde_json::from_str(annotation?).ok()
     }
 
     /// Returns the ports that a pod in `namespace` cannot have.

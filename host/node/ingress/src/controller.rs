@@ -306,23 +306,6 @@ impl Controller<'_> {
         service.map(|service| service.to_value()).unwrap_or_default()
     }
 
-    /// Publishes what follows from the statuses of the selected `nodes`, whose routes are in `table`.
-    fn collect_statuses(&self, nodes: &[Arc<Object>], table: &Table, findings: &mut Findings) {
-        let own_version = self.own_node.get().map(|node| own_node::version(&node));
-        let candidate = |node| {
-            // An earlier release reports nothing, and is taken to listen while it is Ready.
-            let assumed = || {
-                let is_silent = own_version.as_ref().is_some_and(|own| *own != own_node::version(node));
-                let ready = table.ports.keys().copied().filter(|_| is_silent).collect();
-                IngressStatus { ready, ..IngressStatus::default() }
-            };
-            let status = own_node::status_of(node).unwrap_or_else(assumed);
-            Some(Candidate { name: Object::name(node), address: ready_at(node)?, status })
-        };
-        let candidates: Vec<_> = nodes.iter().map(Arc::as_ref).filter_map(candidate).collect();
-        findings.front(&self.front(), &candidates);
-    }
-
     /// Returns whether nothing is left to write.
     async fn report(&mut self, findings: Findings) -> bool {
         let Some(reporter) = self.reporter.as_mut().filter(|_| self.secrets.are_known()) else {
@@ -384,7 +367,8 @@ impl Controller<'_> {
             .build(&self.watches);
         }
         if class.is_some() && self.reporter.is_some() {
-            self.collect_statuses(&nodes, &table, &mut findings);
+            let candidates: Vec<_> = nodes.iter().filter_map(|node| Candidate::of(node)).collect();
+            findings.front(&self.front(), &candidates);
         }
         if let Some(policies) = shared.served.policies.get() {
             let served = findings.backends.iter().filter(|_| serves);

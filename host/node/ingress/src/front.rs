@@ -1,7 +1,10 @@
 //! The endpoints of the Service in front of the nodes: for each port, the nodes whose ingress is ready on it.
 
+use crate::own_node::status_of;
 use crate::settings::LOAD_BALANCER_SERVICE;
+use crate::watches::ready_at;
 use crate::{items, port, text};
+use orlop_apimachinery::Object;
 use orlop_client::ServiceCaches;
 use orlop_client::ingress_status::IngressStatus;
 use serde_json::{Value, json};
@@ -16,6 +19,13 @@ pub(crate) struct Candidate<'a> {
     pub(crate) name: &'a str,
     pub(crate) address: IpAddr,
     pub(crate) status: IngressStatus,
+}
+
+impl<'a> Candidate<'a> {
+    /// Returns `None` unless the node is Ready and has reported a status.
+    pub(crate) fn of(node: &'a Object) -> Option<Self> {
+        Some(Self { name: node.name(), address: ready_at(node)?, status: status_of(node)? })
+    }
 }
 
 fn target_ports(service: &Value) -> impl Iterator<Item = (&str, u16)> {
@@ -112,6 +122,30 @@ mod tests {
         check(&[("a", &[80, 443], &[]), ("b", &[80, 443], &[]), ("c", &[], &[])], &["80,443: ab"]);
         check(&[("a", &[80], &[]), ("b", &[80], &[])], &["80: ab", "443: "]);
         check(&[("a", &[80, 443], &[]), ("b", &[80], &[])], &["80: ab", "443: a"]);
+    }
+
+    #[test]
+    fn a_node_keeps_its_endpoint_between_its_restart_and_its_first_report() {
+        let endpoints = |running: &str, reported: Option<&str>| {
+            let status = reported.map(|version| json!({"version": version, "ready": [80]}).to_string());
+            let annotations = status.map(|status| json!({"orlop.dev/ingress-status": status}));
+            let node = json!({"apiVersion": "v1", "kind": "Node",
+                "metadata": {"name": "a", "annotations": annotations.unwrap_or_else(|| json!({}))},
+                "status": {"nodeInfo": {"kubeletVersion": running},
+                    "conditions": [{"type": "Ready", "status": "True"}],
+                    "addresses": [{"type": "InternalIP", "address": "192.0.2.1"}]}});
+            let node = Object::from_value(&node).unwrap();
+
+            let service = json!({"spec": {"ports": [{"name": "http", "targetPort": 80}]}});
+            items(&slices(&service, Candidate::of(&node).as_slice())[0].2).count()
+        };
+
+        let (old, new) = ("v1.36.0+orlop-0.4.0", "v1.36.0+orlop-0.5.0");
+        assert_eq!(endpoints(new, Some(new)), 1, "a restart");
+        assert_eq!(endpoints(new, Some(old)), 1, "an upgrade");
+        assert_eq!(endpoints(old, Some(new)), 1, "a rollback");
+        assert_eq!(endpoints(new, None), 0, "a node without an ingress");
+        assert_eq!(endpoints("v1.36.0", Some(new)), 0, "a kubelet");
     }
 
     #[test]

@@ -48,7 +48,7 @@ fn pod_ports(pod: &Object) -> Vec<PodPort> {
         .collect()
 }
 
-pub(crate) fn version(node: &Object) -> String {
+fn version(node: &Object) -> String {
     text(&node.value_at("status.nodeInfo.kubeletVersion")).to_owned()
 }
 

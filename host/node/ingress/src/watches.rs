@@ -3,7 +3,7 @@
 use crate::hosts::uses::RoutingObjects;
 use crate::hosts::{ALLOWED_HOSTS, CLAIMED_HOSTS};
 use crate::items;
-use crate::own_node::{status_of, version};
+use crate::own_node::status_of;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
 use std::net::IpAddr;
@@ -160,8 +160,7 @@ impl Watches {
 
         if self.nodes.is_none() && self.namespaces.is_some() {
             let facts = |node: &Option<Arc<Object>>| {
-                node.as_ref()
-                    .map(|node| (node.meta().labels.clone(), ready_at(node), version(node), status_of(node)))
+                node.as_ref().map(|node| (node.meta().labels.clone(), ready_at(node), status_of(node)))
             };
             self.nodes = Some(
                 watcher.watch_with(&NODES, "", node, move |delta| facts(&delta.old) != facts(&delta.new)),
