@@ -250,9 +250,7 @@ pub(crate) fn plugin_cache() -> PathBuf {
 /// Compiles the built-in plugins among a build's `artifacts` into `cache`.
 pub(crate) fn compile_plugins(binary: &Path, artifacts: &Path, cache: &Path) -> Result<()> {
     step("compiling the plugins to native code");
-    // Up to 0.3.0, no plugins shared their code.
-    let code = Some(artifacts.join(modules::CODE)).filter(|code| code.is_dir());
-    for entry in fs::read_dir(code.unwrap_or_else(|| artifacts.join("plugins")))? {
+    for entry in fs::read_dir(artifacts.join(modules::CODE))? {
         run(Command::new(binary).arg("compile-plugin").arg(cache).stdin(fs::File::open(entry?.path())?))?;
     }
     Ok(())

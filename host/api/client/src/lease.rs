@@ -31,7 +31,7 @@ pub mod apiserver {
     pub const LABEL: &str = "apiserver.kubernetes.io/identity";
     /// The annotation with the master's IP address.
     pub const ADDRESS: &str = "orlop.dev/address";
-    /// The annotation with the master's node name. Releases up to 0.2.0 do not set it.
+    /// The annotation with the master's node name.
     pub const NODE_NAME: &str = "orlop.dev/node-name";
     /// The annotation that a master sets when it stops.
     pub const LEAVING: &str = "orlop.dev/leaving";

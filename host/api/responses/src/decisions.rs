@@ -10,7 +10,7 @@ use serde::{Deserialize, Deserializer, Serialize};
 #[cfg_attr(test, derive(ts_rs::TS))]
 #[serde(rename_all = "camelCase")]
 pub struct PodDecisions {
-    /// The pod's UID. Older masters send none.
+    /// The pod's UID.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uid: Option<String>,
     /// Whether the master that runs the scheduler has responded.

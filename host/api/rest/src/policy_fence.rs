@@ -3,8 +3,6 @@
 //! A status update that reports a change of the admission plugins also writes a *fence*, a key without a value. Every other
 //! write is conditional on its master having seen those updates when admission began. If the condition fails, the master
 //! catches up and handles the request again.
-//!
-//! Masters of release 0.3.0 neither move the fences nor check them, but apply these transactions like any other.
 
 use crate::hooks::{Reserved, TypeHooks};
 use crate::transaction::Claims;

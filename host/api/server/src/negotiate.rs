@@ -79,7 +79,7 @@ pub(crate) fn clauses(header: &str) -> Vec<Clause<'_>> {
 }
 
 /// Whether a `User-Agent` product is Orlop itself. It reads objects as they are stored, which saves encoding them for each
-/// node, and version 0.1.0 does not expect nulls.
+/// node.
 pub(crate) fn is_orlop(agent: &str) -> bool {
     matches!(agent, "orlop" | "orlop-agent" | "orlop-server" | "orlop-supervisor" | "orlop-doctor")
 }

@@ -98,7 +98,7 @@ impl ApiAccess {
         }
     }
 
-    /// Released versions sent changes to this host's master, so a script may still expect that.
+    /// On a master, a user may expect a change to go to that master's cluster, whatever the kubeconfig selects.
     async fn check_same_cluster(&self, of_user: &Kubeconfigs) -> Result<()> {
         // A user who cannot read the master's kubeconfig cannot mean it.
         let Ok(master) = self.cluster.of_data_directory(self.data_dir()).config().await else {

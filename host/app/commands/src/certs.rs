@@ -269,9 +269,7 @@ fn table(listing: &Listing) -> String {
     for machine in &listing.machines {
         let name = &machine.name;
         let Some(report) = &machine.report else {
-            rows.push(
-                [name, "-", "-", "-", "not reported: an older release, or another agent"].map(str::to_owned),
-            );
+            rows.push([name, "-", "-", "-", "not reported yet, or not an Orlop node"].map(str::to_owned));
             continue;
         };
         let lags =

@@ -24,7 +24,7 @@ const MAX_FILE_SIZE: u64 = 1 << 20;
 const ROLES: [&str; 2] = ["server", "agent"];
 /// The settings that other commands also take, because they act on the same node.
 const SHARED: [&str; 2] = ["data-dir", "runtime"];
-/// The service units pass this flag, also to older releases. It is their default and not a user's choice.
+/// The service units pass this flag. It is their default and not a user's choice.
 pub(super) const PACKAGED_POLICIES: &str = "--policies=/etc/orlop/policies";
 
 #[derive(Debug, thiserror::Error)]

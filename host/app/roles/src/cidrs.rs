@@ -1,7 +1,4 @@
 //! The cluster's pod and Service CIDRs: one IPv4 CIDR each, optionally followed by a comma and an IPv6 CIDR.
-//!
-//! A value compares by its networks but displays and serializes as the text it was parsed from. Earlier releases compare
-//! their flags with `cluster.json` as text, so normalizing it would stop them from starting after a rollback.
 
 use ipnet::{Ipv4Net, Ipv6Net};
 use orlop_apiserver::ServiceNetwork;
@@ -28,11 +25,17 @@ fn split(text: &str) -> (&str, Option<&str>) {
     text.split_once(',').map_or((text, None), |(ipv4, ipv6)| (ipv4, Some(ipv6)))
 }
 
+fn join(f: &mut fmt::Formatter<'_>, ipv4: Ipv4Net, ipv6: Option<Ipv6Net>) -> fmt::Result {
+    match ipv6 {
+        Some(ipv6) => write!(f, "{ipv4},{ipv6}"),
+        None => write!(f, "{ipv4}"),
+    }
+}
+
 /// The value of `--cluster-cidr`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct PodCidrs {
-    text: String,
     pub(crate) ipv4: Ipv4Net,
     ipv6: Option<(Ipv6Net, Embedding)>,
 }
@@ -46,13 +49,19 @@ impl PodCidrs {
 
 impl From<Ipv4Net> for PodCidrs {
     fn from(ipv4: Ipv4Net) -> Self {
-        Self { text: ipv4.to_string(), ipv4, ipv6: None }
+        Self { ipv4, ipv6: None }
     }
 }
 
 impl Default for PodCidrs {
     fn default() -> Self {
         Ipv4Net::new_assert(Ipv4Addr::new(10, 244, 0, 0), 16).into()
+    }
+}
+
+impl fmt::Display for PodCidrs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        join(f, self.ipv4, self.ipv6.map(|(network, _)| network))
     }
 }
 
@@ -65,15 +74,14 @@ impl FromStr for PodCidrs {
             let network = text.parse().ok().as_ref().map(Ipv6Net::trunc);
             network.zip(Embedding::within(text)).ok_or_else(|| CidrsError::PodsIpv6(text.to_owned()))
         };
-        Ok(Self { text: text.to_owned(), ipv4: parse_cidr(ipv4)?, ipv6: ipv6.map(parse_ipv6).transpose()? })
+        Ok(Self { ipv4: parse_cidr(ipv4)?, ipv6: ipv6.map(parse_ipv6).transpose()? })
     }
 }
 
 /// The value of `--service-cidr`.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "String", into = "String")]
 pub(crate) struct ServiceCidrs {
-    text: String,
     ipv4: (Ipv4Net, ServiceNetwork),
     ipv6: Option<(Ipv6Net, ServiceNetwork)>,
 }
@@ -102,7 +110,13 @@ impl ServiceCidrs {
 impl Default for ServiceCidrs {
     fn default() -> Self {
         let network = Ipv4Net::new_assert(Ipv4Addr::new(10, 96, 0, 0), 16);
-        Self { text: network.to_string(), ipv4: (network, ServiceNetwork::DEFAULT), ipv6: None }
+        Self { ipv4: (network, ServiceNetwork::DEFAULT), ipv6: None }
+    }
+}
+
+impl fmt::Display for ServiceCidrs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        join(f, self.ipv4.0, self.ipv6())
     }
 }
 
@@ -117,25 +131,18 @@ impl FromStr for ServiceCidrs {
             network.zip(ServiceNetwork::parse(text)).ok_or_else(|| CidrsError::ServicesIpv6(text.to_owned()))
         };
         Ok(Self {
-            text: text.to_owned(),
             ipv4: ipv4.ok_or_else(|| CidrsError::ServicesIpv4(first.to_owned()))?,
             ipv6: second.map(parse_ipv6).transpose()?,
         })
     }
 }
 
-/// Implements the conversions from and to text, and the comparison by networks.
+/// Implements the conversions from and to text.
 macro_rules! text_conversions {
     ($($type:ty),*) => {$(
-        impl fmt::Display for $type {
-            fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-                f.write_str(&self.text)
-            }
-        }
-
         impl From<$type> for String {
             fn from(cidrs: $type) -> Self {
-                cidrs.text
+                cidrs.to_string()
             }
         }
 
@@ -146,14 +153,6 @@ macro_rules! text_conversions {
                 text.parse()
             }
         }
-
-        impl PartialEq for $type {
-            fn eq(&self, other: &Self) -> bool {
-                self.ipv4 == other.ipv4 && self.ipv6 == other.ipv6
-            }
-        }
-
-        impl Eq for $type {}
     )*};
 }
 
@@ -164,11 +163,11 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_compare_by_network_and_keep_their_text() {
+    fn values_are_normalized() {
         let pods: PodCidrs = "10.244.0.1/16,FD00:244::/56".parse().unwrap();
         assert_eq!(pods, "10.244.0.0/16,fd00:244::/56".parse().unwrap());
         assert_ne!(pods, PodCidrs::default());
-        assert_eq!(serde_json::json!(pods), "10.244.0.1/16,FD00:244::/56");
+        assert_eq!(serde_json::json!(pods), "10.244.0.0/16,fd00:244::/56");
         assert_eq!(ServiceCidrs::default(), "10.96.0.0/16".parse().unwrap());
         let services: ServiceCidrs = "10.96.0.0/30,fd00:96::/112".parse().unwrap();
         assert_eq!((services.routable_ipv4(), services.ipv6()), (None, "fd00:96::/112".parse().ok()));

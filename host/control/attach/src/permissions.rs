@@ -4,7 +4,7 @@ mod rbac;
 mod steps;
 
 pub use rbac::{diagnostics_roles, rbac_objects};
-pub use steps::{manage_grants, observe, optional, run};
+pub use steps::{manage_grants, observe, run};
 
 use futures::{StreamExt, TryStreamExt, stream};
 use orlop_apimachinery::Gvr;

@@ -98,11 +98,6 @@ impl PolicyController {
             () = work(&self.shared, &mut watches) => {}
         }
         watches.end().await;
-
-        let family = self.shared.state.lock().rules.mapping.family();
-        if let Err(error) = ruleset::detach_ingress(family).await {
-            tracing::warn!(error = %ErrorChain(&error), "failed to remove the policy rule for the ingress");
-        }
     }
 
     /// Removes all NetworkPolicy rules. Idempotent.

@@ -64,7 +64,7 @@ fn labels() -> Labels {
 /// How the ingress can connect to an endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// From the node's address, with [`NODE_MARK`]. This is preferred, because nodes of earlier releases know no other way.
+    /// From the node's address, with [`NODE_MARK`]. This is preferred.
     AsNode,
     /// Only with [`orlop_netfilter::ingress::MARK`], which gives it its own address.
     AsPod,

@@ -74,13 +74,6 @@ pub(crate) async fn clean_up(family: Family) -> Result<(), NetfilterError> {
     owned(family).clean_up(&[TABLE], |_, chain| chain == ROOT || chain.starts_with(PREFIX)).await
 }
 
-/// Removes the jump that only a running ingress needs. After a rollback, it would keep an earlier release from deleting
-/// the chains.
-pub(crate) async fn detach_ingress(family: Family) -> Result<(), NetfilterError> {
-    static JUMP: Owner = Owner { canary: OWNER.canary, jumps: &[FROM_INGRESS], non_empty: &[] };
-    OwnedRules::new(&JUMP, family).clean_up(&[], |_, _| false).await
-}
-
 /// Derives a chain name from `text` by hashing, because the kernel limits the length of names.
 pub(crate) fn chain_name(text: &str) -> Box<str> {
     let digest = Sha256::digest(text.as_bytes());

@@ -13,9 +13,6 @@ pub enum BackupError {
     /// The master failed the request, or did not respond.
     #[error("cannot export the cluster's data")]
     Api(#[from] orlop_client::ApiError),
-    /// The master's release has no backup endpoint.
-    #[error("this master's release does not support backups; upgrade it")]
-    Unsupported,
     /// The master's response is not valid JSON of the expected shape.
     #[error("invalid response from the master")]
     Response(#[source] serde_json::Error),

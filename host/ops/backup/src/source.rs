@@ -66,10 +66,8 @@ impl Source for HttpsClient {
     }
 
     async fn request(&self, request: &Value) -> Result<Value, BackupError> {
-        match self.raw(http::Method::POST, PATH, request.to_string().into()).await {
-            Err(error) if error.is_not_found() => return Err(BackupError::Unsupported),
-            response => serde_json::from_slice(&response?).map_err(BackupError::Response),
-        }
+        let response = self.raw(http::Method::POST, PATH, request.to_string().into()).await?;
+        serde_json::from_slice(&response).map_err(BackupError::Response)
     }
 }
 

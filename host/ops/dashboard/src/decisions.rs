@@ -191,8 +191,8 @@ impl Query<'_> {
         recorded: &mut Vec<RecordedDecision>,
     ) {
         while let Some(mut theirs) = others.next().await {
-            // The pod may have been replaced by another with the same name. Older masters send no UID.
-            if theirs.uid.as_deref().is_some_and(|uid| uid != self.question.uid) {
+            // The pod may have been replaced by another with the same name.
+            if theirs.uid.as_ref() != Some(&self.question.uid) {
                 continue;
             }
             for decision in theirs.recorded.drain(..) {

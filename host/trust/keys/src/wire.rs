@@ -45,7 +45,7 @@ pub struct Machine {
     pub name: String,
     /// Whether it is a master.
     pub master: bool,
-    /// `None` if the node has never reported, because it runs an earlier release or Kubernetes' kubelet.
+    /// `None` if the node has never reported, for example because it runs Kubernetes' kubelet.
     pub report: Option<Report>,
 }
 

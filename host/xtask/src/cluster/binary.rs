@@ -12,15 +12,6 @@ pub(super) fn build(profile: Profile) -> Result<PathBuf> {
     artifacts::build(profile)?;
     let binary = path::absolute(artifacts::binary(profile))?;
     select(&binary, &link()?)?;
-
-    // The quick start of 0.3.0 puts `target/release` first on the `PATH`.
-    let release = artifacts::binary(Profile::Release);
-    if matches!(profile, Profile::Dev) && release.exists() {
-        eprintln!(
-            "note: {} is another build; take its directory off your PATH to use this one",
-            release.display()
-        );
-    }
     Ok(binary)
 }
 
@@ -36,9 +27,8 @@ pub(super) const fn describe(profile: Profile) -> &'static str {
 
 /// Returns a binary that can remove the cluster, and builds one only if there is none.
 pub(super) fn for_reset() -> Result<PathBuf> {
-    // The `up` of 0.3.0 made no link, and ran the release binary.
-    let candidates = [link()?, artifacts::binary(Profile::Release), artifacts::binary(Profile::Dev)];
-    candidates.into_iter().find(|binary| binary.is_file()).map_or_else(|| build(Profile::Dev), Ok)
+    let link = link()?;
+    if link.is_file() { Ok(link) } else { build(Profile::Dev) }
 }
 
 fn link() -> Result<PathBuf> {
@@ -60,14 +50,13 @@ mod tests {
     use crate::cluster::tests::{in_namespaces, sh};
 
     #[test]
-    fn the_path_of_the_old_quick_start_finds_the_selected_build() {
+    fn the_path_finds_the_selected_build() {
         in_namespaces(|| {
             let link = Path::new("/run/tools/bin/orlop");
             for name in ["debug", "release"] {
                 sh(&format!("mkdir -p /run/{name}; cd /run/{name}; echo echo {name} >orlop; chmod +x orlop"));
                 select(&Path::new("/run").join(name).join("orlop"), link).unwrap();
 
-                assert_eq!(sh("PATH=/run/release:/run/tools/bin orlop").trim(), name);
                 assert_eq!(sh("PATH=/run/tools/bin orlop").trim(), name);
             }
         });

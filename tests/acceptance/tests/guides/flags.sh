@@ -19,10 +19,10 @@ orlop backup create /mnt/backups --key backup.key
 kubectl delete configmap saved
 stop
 cp /mnt/backups/*.enc orlop-CLUSTER-TIME.tar.zst.enc
-for name in backups#open-a-backup-without-orlop backups#backups-from-earlier-releases; do
-    block $name >commands
-    timeout 300 script -qec 'bash -eo pipefail commands' /dev/null <backup.key
-done
+block backups#open-a-backup-without-orlop >commands
+timeout 300 script -qec 'bash -eo pipefail commands' /dev/null <backup.key
+timeout 300 script -qec 'age -d -o plain.tar.zst orlop-CLUSTER-TIME.tar.zst.enc' /dev/null <backup.key
+orlop backup restore plain.tar.zst
 test -s store.snap
 
 # The master starts although neither the issuer nor the collector responds.

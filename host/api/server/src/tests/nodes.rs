@@ -3,7 +3,7 @@
 use super::*;
 
 const NODES: &str = "/api/v1/nodes";
-const AGENT: [(&str, &str); 1] = [("user-agent", "orlop-agent/0.1.0")];
+const AGENT: [(&str, &str); 1] = [("user-agent", "orlop-agent/0.5.0")];
 
 /// Creates the nodes `n1`, which is [`Caller::Node`], and `n2`, each with a pod of the same name. Private fields
 /// contain `private`.
@@ -157,7 +157,7 @@ fn an_orlop_node_must_present_its_own_serving_certificate() {
             "{}",
             kubelet.text
         );
-        let version = json!({"status": {"nodeInfo": {"kubeletVersion": "v1.36.0+orlop-0.1.0"}}});
+        let version = json!({"status": {"nodeInfo": {"kubeletVersion": "v1.36.0+orlop-0.4.0"}}});
         for node in ["n1", "n2"] {
             f.patch(&format!("{NODES}/{node}/status"), "merge-patch+json", &version).await.ok();
         }
@@ -166,7 +166,7 @@ fn an_orlop_node_must_present_its_own_serving_certificate() {
         assert!(refused.code >= 500 && refused.text.contains("certificate"), "{}", refused.text);
 
         for (version, code) in
-            [(json!("v1.36.0"), 403), (Value::Null, 403), (json!("v1.36.0+orlop-0.2.0"), 200)]
+            [(json!("v1.36.0"), 403), (Value::Null, 403), (json!("v1.36.0+orlop-0.5.0"), 200)]
         {
             let patch = json!({"status": {"nodeInfo": {"kubeletVersion": version}}}).to_string();
             let headers = [("content-type", "application/merge-patch+json")];

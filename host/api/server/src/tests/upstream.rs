@@ -27,9 +27,9 @@ fn unset_fields_are_shown_and_list_items_have_no_kind() {
         }
         assert_eq!(f.put(&format!("{events}/e"), &read).await.ok(), read, "sending it back changes nothing");
 
-        // Nodes of version 0.1.0 still get the stored form.
+        // Nodes get the stored form.
         let stored =
-            f.call(Caller::Admin, "GET", events, &[("user-agent", "orlop-agent/0.1.0")], "").await.ok();
+            f.call(Caller::Admin, "GET", events, &[("user-agent", "orlop-agent/0.5.0")], "").await.ok();
         assert_eq!(
             (&stored["items"][0]["kind"], stored["items"][0].get("eventTime")),
             (&json!("Event"), None)

@@ -43,7 +43,6 @@ pub(super) fn print(args: &Args) -> Result<()> {
         permissions::rbac_objects("orlop-observe", &permissions::observe(), &subject)
     } else {
         let mut rules = permissions::run(super::features(&args.enable), &args.namespace);
-        rules.extend(permissions::optional());
         if args.manage_grants {
             rules.extend(permissions::manage_grants());
         }

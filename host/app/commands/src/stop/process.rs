@@ -19,8 +19,8 @@ use tokio::net::UnixStream;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// Asks the node to stop its pods, and waits until its process has exited. A node that is still starting, or runs
-/// release 0.3 or earlier, leaves its containers running.
+/// Asks the node to stop its pods, and waits until its process has exited. A node that is still starting leaves
+/// its containers running.
 pub(super) async fn stop(layout: &Layout, termination: Termination) -> Result<()> {
     let stop_service = connect(&layout.stop_socket()).await?;
     let pid = match &stop_service {

@@ -49,13 +49,6 @@ pub fn run(features: Features, namespace: &str) -> Vec<Rule> {
     rules
 }
 
-/// Returns what `orlop attach run` can start without, because the roles of release 0.3.0 lack it. A rollback then lasts until a
-/// user ends it.
-#[must_use]
-pub fn optional() -> Vec<Rule> {
-    table(&[(ORLOP, &["plugins"], &["patch"])])
-}
-
 /// Returns what the host needs to write the RBAC objects of plugins itself. It can then grant itself anything.
 #[must_use]
 pub fn manage_grants() -> Vec<Rule> {
@@ -93,7 +86,7 @@ fn installation(namespace: &str) -> Vec<Rule> {
 fn plugin_manager() -> Vec<Rule> {
     table(&[
         (ORLOP, &["plugins", "pluginrevisions"], &["get", "list", "watch", "create", "delete"]),
-        (ORLOP, &["plugins/status", "pluginrevisions/status"], &["patch"]),
+        (ORLOP, &["plugins", "plugins/status", "pluginrevisions/status"], &["patch"]),
         (ORLOP, &["plugins/finalizers", "pluginpolicies/status"], &["update"]),
         (ORLOP, &["pluginchunks"], &["get", "list", "create", "patch", "delete"]),
         (ORLOP, &["pluginpolicies"], WATCH),

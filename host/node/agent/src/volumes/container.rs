@@ -220,7 +220,7 @@ impl Pin {
             None => subpath::bind(&self.volume, &self.sub, &self.target)?,
         }
 
-        // Unmounting the copy, as an earlier release does after a rollback, must not affect the original.
+        // Unmounting the copy must not affect the original.
         if self.propagation != MountPropagation::Bidirectional {
             layout::set_propagation(&self.target, MsFlags::MS_SLAVE | MsFlags::MS_REC)?;
         }

@@ -2,8 +2,7 @@
 //!
 //! Other nodes or a kubelet may use the same kubelet directory, so nothing there is removed because it is unknown. The
 //! pod's directory in the data directory has a symlink [`RECORD`] to what the pod owns there, and a symlink for each kind
-//! of volume. Release 0.1 had directories in place of the latter: its pods keep them, and it can use the symlinks after a
-//! rollback.
+//! of volume. Release 0.1 had directories in place of the latter, and its pods keep them.
 //!
 //! A volume whose files are elsewhere is bind-mounted at its place. All calls block.
 

@@ -78,7 +78,7 @@ pub(super) async fn provide(cx: &Context<'_>, path: &Path) -> Result<(), SetupEr
     let node = &cx.set.config.node_name;
     if volume.label(CREATE_ON) == Some(node) {
         let is_limited = create(&cx.set.config, path, volume).await?;
-        // API servers of 0.1 deny this, which must not keep the pod from starting; `run` tries again.
+        // A failure must not keep the pod from starting; `run` tries again.
         if let Err(error) = mark_created(cx.set.client.as_ref(), volume, is_limited).await {
             tracing::debug!(volume = volume.name(), %error, "cannot record yet that the directory exists");
         }

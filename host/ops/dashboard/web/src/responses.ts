@@ -567,7 +567,7 @@ allocated: boolean, };
  */
 export type PodDecisions = {
 /**
- * The pod's UID. Older masters send none.
+ * The pod's UID.
  */
 uid?: string | null,
 /**

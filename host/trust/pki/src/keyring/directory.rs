@@ -1,7 +1,7 @@
 //! The keyring on disk.
 //!
 //! Until its first change, the keyring consists of `ca.crt`, `ca.key` and similar files, which the operator may supply.
-//! After that it is stored in [`FILE`], and the PEM files are derived from it for other tools and for earlier releases.
+//! After that it is stored in [`FILE`], and the PEM files are derived from it for other tools.
 
 use super::{Key, Keyring, Kind, Slot};
 use crate::PkiError;
