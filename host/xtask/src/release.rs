@@ -242,9 +242,9 @@ mod tests {
 
     #[test]
     fn the_notes_are_one_section_of_the_changelog() {
-        let changelog = "# Changelog\n\n## 0.2.10\n\n## 0.2.1\n\nNew.\n\n### Fixes\n\n## 0.2.0\n\nOld.\n";
-        assert_eq!(notes(changelog, "0.2.1").unwrap(), "New.\n\n### Fixes\n");
-        assert_eq!(notes(changelog, "0.2.10"), None);
-        assert_eq!(notes(changelog, "0.3.0"), None);
+        let changelog = "# Changelog\n\n## 1.2.10\n\n## 1.2.1\n\nNew.\n\n### Fixes\n\n## 1.2.0\n\nOld.\n";
+        assert_eq!(notes(changelog, "1.2.1").unwrap(), "New.\n\n### Fixes\n");
+        assert_eq!(notes(changelog, "1.2.10"), None);
+        assert_eq!(notes(changelog, "1.3.0"), None);
     }
 }

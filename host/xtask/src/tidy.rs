@@ -95,8 +95,8 @@ mod tests {
 
     #[test]
     fn new_changes_need_a_new_version() {
-        assert_eq!(version_violation("# Changelog\n## 0.2.0\n## 0.1.0\n", "0.2.0"), None);
-        assert!(version_violation("## Unreleased\n## 0.1.0\n", "0.1.0").is_some());
-        assert!(version_violation("## 0.1.0\n## 0.1.0\n", "0.1.0").is_some());
+        assert_eq!(version_violation("# Changelog\n## 1.2.0\n## 1.1.0\n", "1.2.0"), None);
+        assert!(version_violation("## Unreleased\n## 1.1.0\n", "1.1.0").is_some());
+        assert!(version_violation("## 1.1.0\n## 1.1.0\n", "1.1.0").is_some());
     }
 }

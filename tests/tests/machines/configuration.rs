@@ -167,7 +167,7 @@ fn an_upgrade_finds_the_settings_with_which_a_node_would_not_start() -> Result<(
     for (setting, problem) in settings {
         fs::write(&file, setting)?;
         let fits = m.orlop(0, &["cluster", "fits"])?;
-        let is_named = fits.stderr.contains(problem) && fits.stderr.contains("would not start");
+        let is_named = fits.stderr.contains(problem) && fits.stderr.contains("rejects the settings");
         ensure!(!fits.success && is_named, "{setting}: {fits:?}");
     }
 

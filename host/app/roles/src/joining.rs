@@ -224,8 +224,8 @@ mod tests {
 
     #[test]
     fn versions_may_be_one_release_apart() {
-        assert_eq!(version_conflict("0.1.0", "v1.36.0+orlop.0.2.3"), None);
-        assert!(version_conflict("0.1.0", "v1.36.0+orlop-0.3.0").unwrap().contains("0.3"));
-        assert!(version_conflict("0.1.0", "v1.36.0").is_some());
+        assert_eq!(version_conflict("0.5.0", "v1.36.0+orlop.0.6.3"), None);
+        assert!(version_conflict("0.5.0", "v1.36.0+orlop-0.7.0").unwrap().contains("0.7"));
+        assert!(version_conflict("0.5.0", "v1.36.0").is_some());
     }
 }

@@ -150,7 +150,7 @@ mod tests {
         for version in ["v1.31.0-eks-a737599", "v1.34.1+k3s1", "v1.33.5-gke.1080000", "v2.0.0"] {
             assert!(check_version(version).is_ok(), "{version}");
         }
-        for version in ["v1.30.14", "v1.9.0", "unknown", "v1.36.0+orlop.0.3.0"] {
+        for version in ["v1.30.14", "v1.9.0", "unknown", "v1.36.0+orlop.0.5.0"] {
             assert!(check_version(version).is_err(), "{version}");
         }
     }

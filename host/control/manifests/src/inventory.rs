@@ -2,7 +2,7 @@
 //!
 //! | Key | Value |
 //! |---|---|
-//! | `objects.MASTER` | The [`ObjectId`]s in the directory. Release 0.2 prunes whatever else it finds here, so kept objects are left out |
+//! | `objects.MASTER` | The [`ObjectId`]s in the directory. Kept objects are left out |
 //! | `sources.MASTER` | These and the kept objects, grouped by [`Source`] |
 //! | `errors.MASTER`, `kept.MASTER` | One message on each line |
 

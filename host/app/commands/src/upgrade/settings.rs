@@ -76,7 +76,7 @@ fn ensure_none(role: &str, problems: &[(String, String)]) -> Result<()> {
     };
 
     let lines: String = problems.iter().map(line).collect();
-    ensure!(problems.is_empty(), "the {role} would not start with version {}:{lines}", Version::own());
+    ensure!(problems.is_empty(), "version {} rejects the settings of this {role}:{lines}", Version::own());
     Ok(())
 }
 
