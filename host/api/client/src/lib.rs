@@ -14,6 +14,7 @@ pub mod informer;
 pub mod ingress_status;
 pub mod lease;
 mod metrics;
+mod name;
 pub mod plugin_streams;
 pub mod transfer;
 pub mod workqueue;
@@ -27,6 +28,7 @@ pub use events::{EventRecorder, EventSource, Occurrence, RecorderOptions};
 pub use https::{HttpsClient, HttpsConfig, ServerAddress};
 pub use informer::{Cache, Delta, IndexFn, Informer, ServiceCaches, ServiceInformers, ServiceSubscriber};
 pub use lease::{Fence, Leader, LeaderConfig, LeaderElector, Leadership};
+pub use name::{InvalidName, check_name};
 pub use workqueue::{RateLimits, WorkQueue};
 
 /// The header in which a master tells a node the UID of the pod that a request for logs, exec, attach or port-forward is

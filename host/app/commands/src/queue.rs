@@ -18,11 +18,11 @@ mod tasks;
 mod tree;
 mod usage;
 
-use super::why::check_name;
 use super::{ApiAccess, Effect, block_on, terminal};
 use anyhow::Result;
 use api::Api;
 use control::Change;
+use orlop_client::check_name;
 pub(crate) use submit::arguments::separate as separate_arguments;
 
 #[derive(clap::Subcommand, Debug)]

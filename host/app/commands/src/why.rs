@@ -6,11 +6,11 @@ mod text;
 
 use super::server_kind::is_kubernetes;
 use super::{ApiAccess, Effect, Output, block_on, terminal};
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
 use orlop_apimachinery::Reason;
-use orlop_client::{ApiError, HttpsClient};
+use orlop_client::{ApiError, HttpsClient, check_name};
 use orlop_responses::explanation::Explanation;
 use serde::Deserialize;
 use serde_json::Value;
@@ -65,18 +65,6 @@ fn pod_name(argument: &str) -> Result<&str> {
     };
     check_name("pod", name)?;
     Ok(name)
-}
-
-pub(super) fn check_name(kind: &str, name: &str) -> Result<()> {
-    let is_alphanumeric = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit();
-    ensure!(
-        name.len() <= 253
-            && name.starts_with(is_alphanumeric)
-            && name.chars().all(|c| is_alphanumeric(c) || "-.".contains(c)),
-        "invalid {kind} name {name:?}: use at most 253 lowercase letters, digits, `-` and `.`, starting with a letter \
-         or digit"
-    );
-    Ok(())
 }
 
 async fn fetch(client: &HttpsClient, namespace: &str, name: &str) -> Result<Value> {
