@@ -15,7 +15,6 @@ pub(crate) struct Output {
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
-    #[value(alias = "table")]
     Text,
     Json,
     Yaml,
@@ -24,7 +23,7 @@ pub(crate) enum Format {
 impl Output {
     pub(crate) const TEXT: Self = Self { format: Format::Text };
 
-    /// Applies the released flag `--json`.
+    /// Applies the flag `--json`.
     pub(crate) const fn or_json(self, json: bool) -> Self {
         if json { Self { format: Format::Json } } else { self }
     }

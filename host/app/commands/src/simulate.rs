@@ -109,7 +109,6 @@ impl From<InputFormat> for Format {
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
 enum OutputFormat {
-    #[value(alias = "text")]
     Table,
     Json,
     Yaml,

@@ -24,7 +24,6 @@ pub(crate) struct ListArgs {
 
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 enum Format {
-    #[value(alias = "text")]
     Table,
     Json,
     Yaml,

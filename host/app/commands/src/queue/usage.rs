@@ -44,7 +44,6 @@ pub(crate) struct UsageArgs {
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug)]
 enum Format {
-    #[value(alias = "table")]
     Text,
     Json,
     Yaml,
