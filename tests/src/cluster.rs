@@ -2,7 +2,7 @@
 
 mod cases;
 mod dev;
-pub(crate) mod released;
+pub(crate) mod stored_data;
 
 pub use cases::Case;
 
@@ -120,7 +120,7 @@ impl Cluster {
         copy_policies(dir.path())?;
         fs::create_dir(dir.path().join("manifests"))?;
         if let Some(archive) = options.data {
-            released::unpack(archive, dir.path())?;
+            stored_data::unpack(archive, dir.path())?;
         }
         let netns = NetNs::new()?;
         let mut cluster = Self {

@@ -113,7 +113,7 @@ impl Machines {
     /// # Errors
     /// If it cannot be unpacked.
     pub fn unpack_worker(&self, at: u8, archive: &str) -> Result<()> {
-        crate::cluster::released::unpack_worker(archive, &self.data(at))
+        crate::cluster::stored_data::unpack_worker(archive, &self.data(at))
     }
 
     /// Starts the first master with its current data directory.

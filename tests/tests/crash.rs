@@ -1,6 +1,6 @@
 //! What survives when containers, sandboxes or Orlop itself are killed.
 
-mod released;
+mod stored_data;
 
 use anyhow::{Context, Result, ensure};
 use orlop_tests::{Cluster, eventually};

@@ -1,4 +1,4 @@
-//! Unpacks the data directory of a released version.
+//! Unpacks the data directory of an earlier release.
 
 use super::repository;
 use crate::succeed;
