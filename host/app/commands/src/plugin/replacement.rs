@@ -3,10 +3,10 @@
 use super::api::{condition, field, is_built_in};
 use super::{attached, show};
 use anyhow::Result;
-use kube::api::Api;
+use kube::api::{Api, ResourceExt};
 use kube::core::DynamicObject;
 use orlop_plugin::Manifest;
-use orlop_plugin_set::replacement::{Builtin, NAME_CONFLICT, NameConflict, REPLACES_BUILTIN};
+use orlop_plugin_set::replacement::{Builtin, NameConflict, REPLACES_BUILTIN};
 use orlop_roles::embedded;
 
 /// Returns why the cluster would refuse a module in the object `name`. Writing it would leave the object of the built-in
@@ -19,7 +19,6 @@ pub(super) async fn conflict(
     let Some(conflict) = conflict_with_binary(name, manifest) else { return Ok(None) };
 
     let is_refused = match plugins.get_opt(name).await? {
-        Some(plugin) if is_update(&plugin, manifest) => false,
         Some(plugin) if is_built_in(&plugin) => true,
         // With `orlop attach`, only the cluster knows which built-in plugins it has.
         _ => !attached::is_attached(&plugins.clone().into_client()).await?,
@@ -32,20 +31,15 @@ pub(super) fn conflict_with_binary(name: &str, manifest: &Manifest) -> Option<Na
     Builtin::find(embedded::get().plugins, name)?.check(manifest).err()
 }
 
-/// Whether the object already runs this plugin. The status of a disabled plugin has no kind.
-fn is_update(plugin: &DynamicObject, manifest: &Manifest) -> bool {
-    field(plugin, "/status/plugin") == manifest.name
-        && ["", manifest.kind.as_str()].contains(&field(plugin, "/status/kind").as_str())
-}
-
 /// Returns which built-in plugin the object replaces, as the predicate of a sentence.
 pub(super) fn describe(plugin: &DynamicObject) -> Option<String> {
     condition(plugin, REPLACES_BUILTIN)?["message"].as_str().map(show::printable)
 }
 
-/// Whether the object of a built-in plugin runs a module that is not a replacement for it.
+/// Whether the object of a built-in plugin holds a module that is not a replacement for it.
 pub(super) fn has_conflict(plugin: &DynamicObject) -> bool {
-    condition(plugin, REPLACES_BUILTIN).is_some_and(|replaces| replaces["reason"] == NAME_CONFLICT)
+    let builtin = Builtin::find(embedded::get().plugins, &plugin.name_any());
+    builtin.is_some_and(|builtin| builtin.name != field(plugin, "/status/plugin"))
 }
 
 /// Returns the object names and the manifest names of the built-in plugins.
