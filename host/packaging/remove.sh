@@ -10,9 +10,10 @@ data_dir() {
     echo "${said:-/var/lib/orlop}"
 }
 
-# Fails with the reasons if a node is running that the binary $1 must not replace.
+# Fails with the reasons if a service is running that the binary $1 must not replace.
 check_upgrade() {
-    [ -d /run/systemd/system ] && systemctl is-active --quiet orlop-server.service orlop-agent.service || return 0
+    [ -d /run/systemd/system ] || return 0
+    systemctl is-active --quiet orlop-server.service orlop-agent.service orlop-supervisor.service || return 0
     "$1" cluster fits --data-dir "$(data_dir)" >/dev/null
 }
 

@@ -8,7 +8,8 @@ use crate::modules;
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{ApiClient, ApiError, ListOptions};
 use orlop_plugin::{Digest, Retired};
-use orlop_plugin_set::object::{Builtins, Module, PLUGINS, PluginSpec, Source, unpack_text};
+use orlop_plugin_set::names;
+use orlop_plugin_set::object::{Builtins, Module, PLUGINS, PluginSpec, Source, StageError, unpack_text};
 use orlop_plugin_set::replacement::{Builtin, NameConflict};
 use serde::Deserialize;
 use std::error::Error;
@@ -33,6 +34,8 @@ pub struct Finding {
 pub enum Problem {
     Retired(Retired),
     NameConflict(NameConflict),
+    /// The Plugin is named like the module of another one.
+    NameTaken(StageError),
     /// The module may have either problem.
     Unreadable(Box<dyn Error + Send + Sync>),
 }
@@ -62,6 +65,7 @@ impl fmt::Display for Finding {
                 ": the module would turn off the built-in plugin of that name. It is not in use, and cannot be \
                  activated again after the upgrade"
             ),
+            Problem::NameTaken(error) => write!(f, ": {error}"),
             Problem::Unreadable(error) => write!(
                 f,
                 ": cannot check whether the new release runs its module: {}.\n  Make the module available, or \
@@ -121,8 +125,19 @@ impl UpgradeCheck<'_> {
         let mut findings = Vec::new();
         for plugin in &plugins {
             findings.extend(self.of_plugin(plugin, &owned_revisions(plugin, &revisions)).await);
+            findings.extend(self.of_name(plugin, &plugins));
         }
         Ok(findings)
+    }
+
+    fn of_name(&self, plugin: &Object, all: &[Arc<Object>]) -> Option<Finding> {
+        let error = names::check_stored(self.builtins, plugin.name(), all.iter().map(Arc::as_ref)).err()?;
+        Some(Finding {
+            plugin: plugin.name().to_owned(),
+            revision: None,
+            is_in_use: PluginSpec::of(plugin).ok().is_none_or(|spec| spec.is_enabled()),
+            problem: Problem::NameTaken(error),
+        })
     }
 
     async fn of_plugin(&self, plugin: &Object, revisions: &[Revision]) -> Vec<Finding> {
@@ -203,7 +218,7 @@ impl UpgradeCheck<'_> {
 
     fn check(&self, plugin: &Object, module: &Module) -> Option<Problem> {
         // A module that is invalid is refused by the running release too.
-        if let Ok(Some(retired)) = orlop_plugin::retired(module.bytes()?) {
+        if let Ok(Some(retired)) = module.retired() {
             return Some(Problem::Retired(retired));
         }
 
