@@ -360,7 +360,7 @@ fn undecodable(gvk: &Gvk, error: &DecodeError, body: &[u8]) -> Status {
 }
 
 fn unrecognized(gvk: &Gvk, why: &str, body: &[u8]) -> Status {
-    let hex: String = body.iter().take(30).map(|b| format!("{b:02x}")).collect();
+    let hex = hex::encode(&body[..body.len().min(30)]);
     let more = if body.len() > 30 { " ..." } else { "" };
     Status::bad_request(format!(
         "the object provided is unrecognized (must be of type {}): {why} ({hex}{more})",

@@ -10,7 +10,6 @@ mod legacy;
 
 use age::secrecy::SecretString;
 use age::{DecryptError, Decryptor, Encryptor, scrypt};
-use std::fmt::Write as _;
 use std::io::{self, BufReader, Cursor, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 
@@ -112,11 +111,7 @@ impl Secret {
             return String::from_utf8_lossy(&self.0).into_owned().into();
         }
         let bytes: Vec<u8> = self.0.iter().copied().filter(|byte| !byte.is_ascii_whitespace()).collect();
-        let mut hex = String::with_capacity(64);
-        for byte in ring::digest::digest(&ring::digest::SHA256, &bytes).as_ref() {
-            let _ = write!(hex, "{byte:02x}");
-        }
-        hex.into()
+        hex::encode(ring::digest::digest(&ring::digest::SHA256, &bytes)).into()
     }
 
     /// Returns whether this looks like the output of `age-keygen -y`.

@@ -28,7 +28,7 @@ impl ClusterId {
 
 impl fmt::Display for ClusterId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&hex::encode(self.0))
     }
 }
 
@@ -47,11 +47,7 @@ impl FromStr for ClusterId {
     type Err = InvalidClusterId;
 
     fn from_str(text: &str) -> Result<Self, InvalidClusterId> {
-        if text.len() != 32 || !text.bytes().all(|b| b.is_ascii_hexdigit()) {
-            return Err(InvalidClusterId);
-        }
-        let number = u128::from_str_radix(text, 16).map_err(|_| InvalidClusterId)?;
-        Ok(Self(number.to_be_bytes()))
+        hex::FromHex::from_hex(text).map(Self).map_err(|_| InvalidClusterId)
     }
 }
 
