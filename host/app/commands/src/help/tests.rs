@@ -30,7 +30,7 @@ pub(super) fn examples_of(name: &str) -> Option<&'static str> {
 }
 
 #[test]
-fn nothing_that_was_released_has_disappeared() {
+fn the_command_line_of_the_previous_release_still_works() {
     let mut current = BTreeSet::new();
     for (name, command) in all_commands() {
         current.extend(command.get_all_aliases().map(|alias| format!("{name} alias={alias}")));
@@ -52,9 +52,8 @@ fn nothing_that_was_released_has_disappeared() {
         }
         current.insert(name);
     }
-    let released =
-        include_str!("../../testdata/released-cli.txt").lines().filter(|line| !line.starts_with('#'));
-    let missing: Vec<_> = released.filter(|line| !current.contains(*line)).collect();
+    let previous = include_str!("../../testdata/cli-0.4.0.txt").lines().filter(|line| !line.starts_with('#'));
+    let missing: Vec<_> = previous.filter(|line| !current.contains(*line)).collect();
     assert!(missing.is_empty(), "scripts and service units depend on these: {missing:#?}");
 }
 
@@ -99,6 +98,19 @@ fn every_command_follows_the_conventions_of_kubectl() {
         let has_formats = ["json", "yaml"].iter().all(|name| formats.iter().any(|it| it.get_name() == *name));
         let is_exempt = command.has_subcommands() || WITHOUT_FORMATS.split(", ").any(|it| it == name);
         assert!(has_formats || is_exempt, "`{name}` must take -o json and -o yaml");
+    }
+}
+
+#[test]
+fn a_format_has_only_its_documented_name() {
+    for (line, documented, other) in [
+        ("queue list", "text", "table"),
+        ("queue usage", "text", "table"),
+        ("plugin list", "table", "text"),
+        ("simulate a.yaml", "table", "text"),
+    ] {
+        let parse = |format| command().try_get_matches_from(format!("orlop {line} -o {format}").split(' '));
+        assert!(parse(documented).is_ok() && parse(other).is_err(), "{line}");
     }
 }
 
