@@ -128,7 +128,7 @@ async fn only_a_replacement_may_have_the_name_of_a_builtin_plugin() {
 #[tokio::test]
 async fn a_plugin_may_not_be_named_like_the_module_of_another() {
     let api = cluster(json!({"source": inline(&current("Door"))}), json!({}), &[]);
-    let status = json!({"name": "door", "kind": "admission", "activeRevision": 1});
+    let status = json!({"plugin": "door", "kind": "admission", "activeRevision": 1});
     let spec = json!({"source": inline(&current("door"))});
     api.put(&PLUGINS, json!({"metadata": {"name": "window"}, "spec": spec, "status": status})).unwrap();
 
