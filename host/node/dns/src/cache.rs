@@ -1,7 +1,9 @@
 //! A cache of the responses of upstream name servers.
 
 use crate::exchange::Question;
-use crate::wire::{Code, Message, Record, flag, kind};
+use hickory_proto::op::{Message, ResponseCode};
+use hickory_proto::rr::{RData, Record};
+use hickory_proto::serialize::binary::BinEncodable;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Instant;
@@ -34,17 +36,17 @@ pub(crate) struct ResponseCache {
 
 /// Returns for how many seconds a response may be cached.
 fn cache_ttl(answer: &Message) -> u32 {
-    let cache_ttl = match Code::of(answer.flags) {
-        _ if answer.flags & flag::TRUNCATED != 0 => None,
-        Code::NoError if !answer.answers.is_empty() => answer.answers.iter().map(|record| record.ttl).min(),
+    let cache_ttl = match answer.response_code {
+        _ if answer.truncation => None,
+        ResponseCode::NoError if !answer.answers.is_empty() => {
+            answer.answers.iter().map(|record| record.ttl).min()
+        }
         // RFC 2308: the last field of the SOA record is the TTL of negative responses.
-        Code::NoError | Code::NameError => {
-            let authority = answer.authority.iter().find(|record| record.kind == kind::SOA);
-            let holds = |record: &Record| {
-                let minimum = record.data.last_chunk::<4>().map(|bytes| u32::from_be_bytes(*bytes))?;
-                Some(minimum.min(record.ttl))
-            };
-            authority.and_then(holds)
+        ResponseCode::NoError | ResponseCode::NXDomain => {
+            answer.authorities.iter().find_map(|record| match &record.data {
+                RData::SOA(soa) => Some(soa.minimum.min(record.ttl)),
+                _ => None,
+            })
         }
         _ => None,
     };
@@ -53,8 +55,8 @@ fn cache_ttl(answer: &Message) -> u32 {
 
 /// Estimates the memory of a response, including its table entry.
 fn size(answer: &Message) -> usize {
-    let all = [&answer.answers, &answer.authority, &answer.additional].into_iter().flatten();
-    let records = all.map(|record| size_of::<Record>() + record.name.wire().len() + record.data.len());
+    let data = |record: &Record| BinEncodable::to_bytes(&record.data).map_or(0, |bytes| bytes.len());
+    let records = answer.all_sections().map(|record| size_of::<Record>() + record.name.len() + data(record));
     512 + records.sum::<usize>()
 }
 
@@ -86,44 +88,52 @@ impl ResponseCache {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::{IN, Name};
+    use crate::names;
+    use hickory_proto::op::OpCode;
+    use hickory_proto::rr::rdata::{A, SOA};
+    use hickory_proto::rr::{Name, RecordType};
 
     fn name(text: &str) -> Name {
-        Name::parse(text).unwrap()
+        names::parse(text).unwrap()
     }
 
     fn address(ttl: u32) -> Record {
-        Record { name: name("org"), kind: kind::A, class: IN, ttl, data: [192, 0, 2, 1].into() }
+        Record::from_rdata(name("org"), ttl, RData::A(A::new(192, 0, 2, 1)))
     }
 
-    fn answer(code: Code, answers: Vec<Record>, authority: Vec<Record>) -> Message {
-        let question = (name("org"), kind::A, IN);
-        Message { id: 1, flags: code as u16, question, answers, authority, additional: Vec::new() }
+    fn answer(code: ResponseCode, answers: Vec<Record>, authority: Vec<Record>) -> Message {
+        let mut answer = Message::error_msg(1, OpCode::Query, code);
+        answer.add_answers(answers).add_authorities(authority);
+        answer
     }
 
     #[test]
     fn responses_are_cached_for_their_ttl() {
         let soa = |minimum: u32, ttl| {
-            let data = [name("ns.org").wire(), &[0; 16], &minimum.to_be_bytes()].concat().into();
-            Record { name: name("org"), kind: kind::SOA, class: IN, ttl, data }
+            let data = SOA::new(name("ns.org"), name("admin.org"), 0, 0, 0, 0, minimum);
+            Record::from_rdata(name("org"), ttl, RData::SOA(data))
         };
-        assert_eq!(cache_ttl(&answer(Code::NoError, vec![address(60), address(7)], vec![])), 7);
-        assert_eq!(cache_ttl(&answer(Code::NoError, vec![address(60)], vec![])), MAX_TTL);
-        assert_eq!(cache_ttl(&answer(Code::NameError, vec![], vec![soa(9, 60)])), 9);
-        assert_eq!(cache_ttl(&answer(Code::NoError, vec![], vec![soa(60, 8)])), 8);
-        assert_eq!(cache_ttl(&answer(Code::NameError, vec![], vec![])), 0);
-        assert_eq!(cache_ttl(&answer(Code::ServerFailure, vec![], vec![soa(9, 60)])), 0);
-        let mut part = answer(Code::NoError, vec![address(60)], vec![]);
-        part.flags |= flag::TRUNCATED;
+        assert_eq!(cache_ttl(&answer(ResponseCode::NoError, vec![address(60), address(7)], vec![])), 7);
+        assert_eq!(cache_ttl(&answer(ResponseCode::NoError, vec![address(60)], vec![])), MAX_TTL);
+        assert_eq!(cache_ttl(&answer(ResponseCode::NXDomain, vec![], vec![soa(9, 60)])), 9);
+        assert_eq!(cache_ttl(&answer(ResponseCode::NoError, vec![], vec![soa(60, 8)])), 8);
+        assert_eq!(cache_ttl(&answer(ResponseCode::NXDomain, vec![], vec![])), 0);
+        assert_eq!(cache_ttl(&answer(ResponseCode::ServFail, vec![], vec![soa(9, 60)])), 0);
+        let mut part = answer(ResponseCode::NoError, vec![address(60)], vec![]);
+        part.metadata.truncation = true;
         assert_eq!(cache_ttl(&part), 0);
     }
 
     #[test]
     fn the_cache_size_is_limited() {
         let mut answers = ResponseCache::default();
-        let large = Arc::new(answer(Code::NoError, vec![address(60); 1000], vec![]));
-        let question =
-            |n: usize| Question { name: name(&format!("{n}.org")), kind: 1, unchecked: false, dnssec: None };
+        let large = Arc::new(answer(ResponseCode::NoError, vec![address(60); 1000], vec![]));
+        let question = |n: usize| Question {
+            name: name(&format!("{n}.org")),
+            kind: RecordType::A,
+            unchecked: false,
+            dnssec: None,
+        };
         for n in [0, 0].into_iter().chain(1..1000) {
             answers.keep(&question(n), &large);
         }

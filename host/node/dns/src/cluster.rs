@@ -2,8 +2,11 @@
 
 use crate::model::{self, Service};
 use crate::records::{Owner, Records};
-use crate::wire::{Code, IN, Name, Query, Record, Reply, flag, kind};
+use crate::wire::{Query, Reply};
 use crate::zone::{Found, TTL, Zone};
+use hickory_proto::op::ResponseCode;
+use hickory_proto::rr::rdata::CNAME;
+use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
 use orlop_apimachinery::Object;
 use orlop_client::Delta;
 use parking_lot::RwLock;
@@ -13,6 +16,8 @@ use tokio::sync::watch;
 
 /// The maximum length of a CNAME chain that is followed.
 const MAX_ALIASES: usize = 8;
+/// The zone transfers IXFR and AXFR, and the obsolete MAILB and MAILA.
+const REFUSED_TYPES: std::ops::RangeInclusive<u16> = 251..=254;
 
 /// The result of resolving a query locally.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -126,14 +131,14 @@ impl Cluster {
     }
 
     /// Looks up a name. Returns an error code if the records are not known yet.
-    fn find(&self, name: &Name, kind: u16) -> Result<Option<Found>, Code> {
+    fn find(&self, name: &Name, kind: RecordType) -> Result<Option<Found>, ResponseCode> {
         let state = self.state.read();
         let known = if state.complete { Some(&state.records) } else { state.remembered.as_ref() };
         match known {
             Some(records) => Ok(self.zone.find(records, name, kind)),
             // Whether a name is in our zone does not depend on the Services.
             None => match self.zone.find(&Records::default(), name, kind) {
-                Some(_) => Err(Code::ServerFailure),
+                Some(_) => Err(ResponseCode::ServFail),
                 None => Ok(None),
             },
         }
@@ -141,19 +146,19 @@ impl Cluster {
 
     /// Resolves a query as far as the cluster's records allow.
     pub(crate) fn answer(&self, query: &Query) -> Step {
-        if query.edns.is_some_and(|edns| edns.version != 0) {
+        if query.edns.as_ref().is_some_and(|edns| edns.version() != 0) {
             return Step::Done(Reply::default());
         }
-        if query.class != IN || (kind::AXFR - 1..kind::ANY).contains(&query.kind) {
-            return Step::Done(Reply::failed(Code::Refused));
+        if query.class != DNSClass::IN || REFUSED_TYPES.contains(&query.kind.into()) {
+            return Step::Done(Reply::failed(ResponseCode::Refused));
         }
         let mut aliases: Vec<Record> = Vec::new();
         let mut name = query.name.clone();
         loop {
             let found = match self.find(&name, query.kind) {
                 Ok(Some(found)) => found,
-                Ok(None) if query.flags & flag::RECURSION_DESIRED == 0 && aliases.is_empty() => {
-                    return Step::Done(Reply::failed(Code::Refused));
+                Ok(None) if !query.metadata.recursion_desired && aliases.is_empty() => {
+                    return Step::Done(Reply::failed(ResponseCode::Refused));
                 }
                 Ok(None) => return Step::Ask { aliases, name },
                 Err(code) => return Step::Done(Reply::failed(code)),
@@ -169,16 +174,15 @@ impl Cluster {
                 }
                 Found::NoData => reply.authority.push(self.zone.authority(&name)),
                 Found::NoName => {
-                    reply.code = Code::NameError;
+                    reply.code = ResponseCode::NXDomain;
                     reply.authority.push(self.zone.authority(&name));
                 }
                 Found::Alias(target) => {
-                    let data = target.wire().into();
-                    reply.answers.push(Record { name, kind: kind::CNAME, class: IN, ttl: TTL, data });
+                    reply.answers.push(Record::from_rdata(name, TTL, RData::CNAME(CNAME(target.clone()))));
                     if reply.answers.len() > MAX_ALIASES {
-                        return Step::Done(Reply::failed(Code::ServerFailure));
+                        return Step::Done(Reply::failed(ResponseCode::ServFail));
                     }
-                    if query.kind != kind::CNAME && query.kind != kind::ANY {
+                    if query.kind != RecordType::CNAME && query.kind != RecordType::ANY {
                         (name, aliases) = (target, reply.answers);
                         continue;
                     }

@@ -1,6 +1,8 @@
 //! One query to one name server: by UDP, and by TCP if the response is truncated or damaged.
 
-use crate::wire::{Code, Message, Name, flag, kind, question};
+use crate::wire::{self, is_answer};
+use hickory_proto::op::{Message, MessageType, Metadata, OpCode, Query, ResponseCode};
+use hickory_proto::rr::{Name, RecordType};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
@@ -25,41 +27,42 @@ pub(crate) enum Mode {
 pub(crate) struct Question {
     /// Lowercase.
     pub(crate) name: Name,
-    pub(crate) kind: u16,
+    pub(crate) kind: RecordType,
     /// The CD flag, which disables DNSSEC validation.
     pub(crate) unchecked: bool,
     /// The DO flag, which requests DNSSEC records. `None` if the client does not use EDNS.
     pub(crate) dnssec: Option<bool>,
 }
 
-/// Returns the response code if a message's header is that of a response to the query `id`.
-fn response_code(message: &[u8], id: u16) -> Option<Code> {
-    let [id_high, id_low, flags_high, flags_low] = *message.first_chunk::<4>()?;
-    let flags = u16::from_be_bytes([flags_high, flags_low]);
-    (u16::from_be_bytes([id_high, id_low]) == id && flags & flag::RESPONSE != 0).then_some(Code::of(flags))
-}
-
 impl Question {
-    fn bytes(&self, id: u16, is_plain: bool) -> Vec<u8> {
-        let mut flags = flag::RECURSION_DESIRED;
-        if !is_plain {
-            flags |= flag::AUTHENTIC;
-        }
-        if self.unchecked {
-            flags |= flag::CHECKING_DISABLED;
-        }
-        question(id, flags, &self.name, self.kind, self.dnssec.filter(|_| !is_plain))
+    fn to_query(&self) -> Query {
+        Query::query(self.name.clone(), self.kind)
+    }
+
+    fn bytes(&self, id: u16, is_plain: bool) -> io::Result<Vec<u8>> {
+        let mut metadata = Metadata::new(id, MessageType::Query, OpCode::Query);
+        metadata.recursion_desired = true;
+        metadata.authentic_data = !is_plain;
+        metadata.checking_disabled = self.unchecked;
+        wire::question(metadata, self.to_query(), self.dnssec.filter(|_| !is_plain)).map_err(io::Error::other)
     }
 
     /// Parses a message from the server. Returns `None` unless it is a response to the query `id`.
     fn read(&self, message: &[u8], id: u16) -> Option<Message> {
-        let code = response_code(message, id)?;
-        if let Some(response) = Message::read(message) {
-            return response.answers(id, &self.name, self.kind).then_some(response);
+        let header =
+            wire::header(message).filter(|it| it.id == id && it.message_type == MessageType::Response)?;
+        if let Some(response) = wire::response(message) {
+            return (response.queries == [self.to_query()]).then_some(response);
         }
+
         // Error responses often omit the question. Any other unparsable response is retried over TCP.
-        let flags = if code.is_answer() { flag::TRUNCATED } else { code as u16 };
-        Some(Message::empty(id, flag::RESPONSE | flags, &self.name, self.kind))
+        let mut response = Message::response(id, OpCode::Query);
+        if is_answer(header.response_code) {
+            response.metadata.truncation = true;
+        } else {
+            response.metadata.response_code = header.response_code;
+        }
+        Some(response)
     }
 
     /// Queries a server, without a timeout of its own. The response is truncated only if TCP failed.
@@ -70,7 +73,7 @@ impl Question {
         let (by_tcp, is_plain) = (mode == Mode::Tcp, mode == Mode::PlainUdp);
         let response = self.ask_once(server, by_tcp, is_plain).await?;
         // RFC 6891, section 7.
-        if !is_plain && matches!(Code::of(response.flags), Code::FormatError | Code::NotImplemented) {
+        if !is_plain && matches!(response.response_code, ResponseCode::FormErr | ResponseCode::NotImp) {
             return self.ask_once(server, by_tcp, true).await;
         }
         Ok(response)
@@ -82,17 +85,19 @@ impl Question {
         } else {
             self.ask_udp(server, is_plain).await?
         };
-        if response.is_truncated()
+        if response.truncation
             && !by_tcp
             && let Ok(Ok(whole)) = timeout(TCP_TIMEOUT, self.ask_tcp(server, is_plain)).await
-            && Code::of(whole.flags).is_answer()
+            && is_answer(whole.response_code)
         {
             response = whole;
         }
         // Without a record of the requested type, a truncated response would read as proof that there is none.
-        let has_records =
-            response.answers.iter().any(|record| record.kind == self.kind || self.kind == kind::ANY);
-        if response.is_truncated() && Code::of(response.flags) == Code::NoError && !has_records {
+        let has_records = response
+            .answers
+            .iter()
+            .any(|record| record.record_type() == self.kind || self.kind == RecordType::ANY);
+        if response.truncation && response.response_code == ResponseCode::NoError && !has_records {
             return Err(io::Error::new(io::ErrorKind::InvalidData, "the response is truncated or damaged"));
         }
         Ok(response)
@@ -105,7 +110,7 @@ impl Question {
         let socket = UdpSocket::bind((any, 0)).await?;
         socket.connect(server).await?;
         let id = rand::random();
-        socket.send(&self.bytes(id, is_plain)).await?;
+        socket.send(&self.bytes(id, is_plain)?).await?;
         // Some servers ignore the size limit of the query. Memory that is never written costs nothing.
         let mut buffer = Vec::with_capacity(u16::MAX.into());
         loop {
@@ -120,7 +125,7 @@ impl Question {
     async fn ask_tcp(&self, server: SocketAddr, is_plain: bool) -> io::Result<Message> {
         let mut stream = TcpStream::connect(server).await?;
         let id = rand::random();
-        let question = self.bytes(id, is_plain);
+        let question = self.bytes(id, is_plain)?;
         stream.write_all(&[&(question.len() as u16).to_be_bytes(), &question[..]].concat()).await?;
         loop {
             let mut message = vec![0; stream.read_u16().await?.into()];

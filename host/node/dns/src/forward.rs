@@ -7,7 +7,9 @@ use crate::cache::ResponseCache;
 use crate::exchange::{Mode, Question};
 use crate::limits::Limits;
 use crate::upstream::Upstream;
-use crate::wire::{Code, Message, Name, Query, Record, Reply, flag};
+use crate::wire::{self, Query, Reply};
+use hickory_proto::op::{Message, ResponseCode};
+use hickory_proto::rr::{Name, Record};
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
@@ -73,19 +75,19 @@ impl Forwarder {
         let question = Question {
             name: name.to_lowercase(),
             kind: query.kind,
-            unchecked: query.flags & flag::CHECKING_DISABLED != 0,
-            dnssec: query.edns.map(|edns| edns.dnssec),
+            unchecked: query.metadata.checking_disabled,
+            dnssec: query.dnssec(),
         };
         let kept = self.kept.lock().get(&question);
         let (answer, age) = match kept {
             Some(kept) => kept,
             None => {
                 let Some(_place) = self.limits.try_acquire(client) else {
-                    return Reply::failed(Code::ServerFailure);
+                    return Reply::failed(ResponseCode::ServFail);
                 };
                 match self.ask(&question).await {
                     Some(answer) => (answer, 0),
-                    None => return Reply::failed(Code::ServerFailure),
+                    None => return Reply::failed(ResponseCode::ServFail),
                 }
             }
         };
@@ -93,7 +95,7 @@ impl Forwarder {
             let record = |record: &Record| {
                 let mut record = record.clone();
                 record.ttl = record.ttl.saturating_sub(age);
-                if record.name.wire().eq_ignore_ascii_case(question.name.wire()) {
+                if record.name == question.name {
                     // Preserve the letter case of the client's query.
                     record.name = name.clone();
                 }
@@ -101,14 +103,14 @@ impl Forwarder {
             };
             records.iter().map(record).collect::<Vec<_>>()
         };
-        let wants = query.flags & flag::AUTHENTIC != 0 || query.edns.is_some_and(|edns| edns.dnssec);
+        let wants = query.metadata.authentic_data || query.dnssec() == Some(true);
         Reply {
-            code: Code::of(answer.flags),
+            code: answer.response_code,
             authoritative: false,
-            authentic: wants && aliases.is_empty() && answer.flags & flag::AUTHENTIC != 0,
+            authentic: wants && aliases.is_empty() && answer.authentic_data,
             answers: aliases.into_iter().chain(aged(&answer.answers)).collect(),
-            authority: aged(&answer.authority),
-            additional: aged(&answer.additional),
+            authority: aged(&answer.authorities),
+            additional: aged(&answer.additionals),
         }
     }
 
@@ -173,8 +175,8 @@ impl Forwarder {
                         if mode == Mode::Udp {
                             self.silent.lock().remove(&server);
                         }
-                        let is_answer = Code::of(response.flags).is_answer();
-                        if is_answer && !response.is_truncated() {
+                        let is_answer = wire::is_answer(response.response_code);
+                        if is_answer && !response.truncation {
                             break 'asking Some(response);
                         }
                         // Another server may have a better response, but a dead one must not delay this response for

@@ -18,6 +18,7 @@ mod exchange;
 mod forward;
 mod limits;
 mod model;
+mod names;
 mod records;
 mod server;
 mod standby;
@@ -43,7 +44,6 @@ use std::time::{Duration, Instant};
 use tokio::sync::{Notify, watch};
 use tokio_util::sync::CancellationToken;
 use upstream::{Settings, Upstream};
-use wire::Name;
 use zone::Zone;
 
 /// The target port behind port 53 of the Service. On many hosts, another program has bound port 53 on all addresses.
@@ -119,7 +119,7 @@ impl Dns {
     /// If the cluster domain is invalid.
     pub fn new(config: Config) -> Result<Self, DomainError> {
         let Config { listen, domain, networks, resolv_conf, .. } = config.clone();
-        let name = Name::parse(&domain).ok_or(DomainError(domain))?.to_lowercase();
+        let name = names::parse(&domain).ok_or(DomainError(domain))?.to_lowercase();
         let cluster = Cluster::new(Zone { domain: name, server: *listen.ip(), networks });
         let forwarder = Forwarder::new(Upstream::new(resolv_conf, (*listen.ip()).into()));
 

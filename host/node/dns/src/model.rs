@@ -1,6 +1,7 @@
 //! The fields of Services and EndpointSlices that DNS records are built from.
 
-use crate::wire::Name;
+use crate::names;
+use hickory_proto::rr::Name;
 use orlop_apimachinery::{ErrorChain, Object};
 use serde::Deserialize;
 use std::net::IpAddr;
@@ -173,7 +174,7 @@ pub(crate) fn service(object: &Object) -> Option<Service> {
     if spec.r#type == "ExternalName" {
         // A CNAME must point to a name, not to an IP address.
         let is_address = spec.external_name.parse::<IpAddr>().is_ok();
-        return Name::parse(&spec.external_name).filter(|_| !is_address).map(Service::External);
+        return names::parse(&spec.external_name).filter(|_| !is_address).map(Service::External);
     }
     if spec.cluster_ip == "None" {
         return Some(Service::Headless);

@@ -7,7 +7,8 @@ use crate::cluster::{Cluster, Step};
 use crate::forward::Forwarder;
 use crate::limits::Limits;
 use crate::standby::Standby;
-use crate::wire::{Edns, Name, Query, Record, UDP_SIZE, reply};
+use crate::wire::{Query, UDP_SIZE, reply};
+use hickory_proto::rr::{Name, Record};
 use nix::sys::socket::{self, AddressFamily, Backlog, SockFlag, SockType, SockaddrIn, sockopt};
 use orlop_apimachinery::ErrorChain;
 use orlop_polling::Backoff;
@@ -41,7 +42,7 @@ const STOP_TIMEOUT: Duration = Duration::from_millis(500);
 enum Outcome {
     Ignore,
     Answer(Vec<u8>),
-    Ask(Question),
+    Ask(Box<Question>),
 }
 
 /// A query that must be forwarded.
@@ -100,15 +101,15 @@ impl Server {
             Ok(query) => query,
             Err(problem) => return problem.answer().map_or(Outcome::Ignore, Outcome::Answer),
         };
-        let limit = match query.edns {
+        let limit = match &query.edns {
             _ if !by_udp => u16::MAX,
-            Some(Edns { size, .. }) => size.clamp(MIN_LIMIT, UDP_SIZE),
+            Some(edns) => edns.max_payload().clamp(MIN_LIMIT, UDP_SIZE),
             None => MIN_LIMIT,
         };
         match self.cluster.answer(&query) {
-            Step::Done(whole) => Outcome::Answer(reply(&query, &whole, limit.into())),
+            Step::Done(whole) => reply(&query, &whole, limit.into()).map_or(Outcome::Ignore, Outcome::Answer),
             Step::Ask { aliases, name } => {
-                Outcome::Ask(Question { query, aliases, name, limit: limit.into() })
+                Outcome::Ask(Box::new(Question { query, aliases, name, limit: limit.into() }))
             }
         }
     }
@@ -121,9 +122,10 @@ impl Server {
         }
     }
 
-    async fn finish(&self, question: Question, client: IpAddr) -> Vec<u8> {
-        let Question { query, aliases, name, limit } = question;
+    async fn finish(&self, question: Box<Question>, client: IpAddr) -> io::Result<Vec<u8>> {
+        let Question { query, aliases, name, limit } = *question;
         reply(&query, &self.forwarder.answer(&query, aliases, &name, client).await, limit)
+            .map_err(io::Error::other)
     }
 
     async fn serve_udp(
@@ -150,7 +152,7 @@ impl Server {
                     let (server, socket, cancel) = (self.clone(), socket.clone(), cancel.clone());
                     tasks.spawn(async move {
                         let answer = server.finish(question, client.ip());
-                        if let Some(bytes) = cancel.run_until_cancelled(answer).await {
+                        if let Some(Ok(bytes)) = cancel.run_until_cancelled(answer).await {
                             let _ = socket.send_to(&bytes, client).await;
                         }
                     });
@@ -197,7 +199,7 @@ impl Server {
             let answer = match self.begin(&message, false) {
                 Outcome::Ignore => return Ok(()),
                 Outcome::Answer(bytes) => bytes,
-                Outcome::Ask(question) => self.finish(question, client).await,
+                Outcome::Ask(question) => self.finish(question, client).await?,
             };
             let length = u16::try_from(answer.len()).map_err(io::Error::other)?;
             timeout(IDLE, stream.write_all(&[&length.to_be_bytes(), &answer[..]].concat())).await??;

@@ -3,7 +3,8 @@
 //!
 //! Source: `kubernetes/dns/pkg/dns/config`.
 
-use crate::wire::Name;
+use crate::names;
+use hickory_proto::rr::Name;
 use parking_lot::RwLock;
 use std::collections::HashMap;
 use std::io::Read;
@@ -70,11 +71,11 @@ impl Settings {
             let domains: HashMap<String, Vec<String>> = serde_json::from_str(text)
                 .map_err(|source| SettingsError::Json { key: STUB_DOMAINS, source })?;
             for (domain, texts) in domains {
-                let name = Name::parse(&domain).ok_or_else(|| SettingsError::Domain(domain.clone()))?;
+                let name = names::parse(&domain).ok_or_else(|| SettingsError::Domain(domain.clone()))?;
                 stubs.push((name.to_lowercase(), servers(STUB_DOMAINS, &texts)?));
             }
         }
-        stubs.sort_by_key(|(domain, _)| std::cmp::Reverse(domain.wire().len()));
+        stubs.sort_by_key(|(domain, _)| std::cmp::Reverse(domain.len()));
         let others = match text(UPSTREAM_NAMESERVERS) {
             Some(text) => {
                 let texts: Vec<String> = serde_json::from_str(text)
@@ -153,7 +154,7 @@ impl Upstream {
     /// Returns the servers for the lowercase `name`, in the order in which they are tried.
     pub(crate) fn servers(&self, name: &Name) -> Vec<SocketAddr> {
         let settings = self.settings.read();
-        let stub = settings.stubs.iter().find(|(domain, _)| name.labels_below(domain).is_some());
+        let stub = settings.stubs.iter().find(|(domain, _)| domain.zone_of(name));
         let mut servers = match stub {
             Some((_, servers)) => servers.clone(),
             None if !settings.others.is_empty() => settings.others.clone(),
@@ -182,7 +183,7 @@ mod tests {
         .unwrap();
         let upstream = Upstream::new(file.path().into(), "10.96.0.10".parse().unwrap());
         let asked = |name: &str| {
-            let servers = upstream.servers(&Name::parse(name).unwrap());
+            let servers = upstream.servers(&names::parse(name).unwrap());
             servers.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ")
         };
         assert_eq!(asked("example.org"), "192.0.2.1:53", "never ourselves");
@@ -220,6 +221,6 @@ mod tests {
     fn a_host_without_servers_uses_localhost() {
         assert_eq!(parse("options ndots:2\nnameserver\nnameserver x"), [server("127.0.0.1").unwrap()]);
         let none = Upstream::new(PathBuf::new(), "10.96.0.10".parse().unwrap());
-        assert!(none.servers(&Name::parse("example.org").unwrap()).is_empty());
+        assert!(none.servers(&names::parse("example.org").unwrap()).is_empty());
     }
 }

@@ -7,10 +7,12 @@
 //! Source: `kubernetes/dns/docs/specification.md`.
 
 use crate::model::{Endpoint, Port, Service, undashed};
+use crate::names::{child, labels_below};
 use crate::records::{Entry, Records};
-use crate::wire::{IN, Name, Record, kind};
+use hickory_proto::rr::rdata::{NS, PTR, SOA, SRV, TXT};
+use hickory_proto::rr::{Name, RData, Record, RecordType};
 use ipnet::Ipv4Net;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr};
 
 /// The TTL of cluster records in seconds, as in CoreDNS.
 pub(crate) const TTL: u32 = 5;
@@ -45,31 +47,29 @@ pub(crate) enum Found {
 struct Answer<'a> {
     /// The name in the letter case of the query.
     name: &'a Name,
-    kind: u16,
+    kind: RecordType,
 }
 
-fn record(name: &Name, kind: u16, data: impl Into<Box<[u8]>>) -> Record {
-    Record { name: name.clone(), kind, class: IN, ttl: TTL, data: data.into() }
+fn record(name: &Name, data: RData) -> Record {
+    Record::from_rdata(name.clone(), TTL, data)
 }
 
 fn address(name: &Name, address: IpAddr) -> Record {
-    match address {
-        IpAddr::V4(ip) => record(name, kind::A, ip.octets()),
-        IpAddr::V6(ip) => record(name, kind::AAAA, ip.octets()),
-    }
+    record(name, address.into())
 }
 
 impl Answer<'_> {
-    fn one(&self, kind: u16, data: impl Into<Box<[u8]>>) -> Found {
-        if self.kind != kind {
+    fn one(&self, data: RData) -> Found {
+        if self.kind != data.record_type() {
             return Found::NoData;
         }
-        Found::Records(vec![record(self.name, kind, data)], Vec::new())
+        Found::Records(vec![record(self.name, data)], Vec::new())
     }
 
     /// Returns the address records of the requested family.
     fn addresses(&self, all: &[IpAddr]) -> Found {
-        let records = all.iter().map(|ip| address(self.name, *ip)).filter(|record| record.kind == self.kind);
+        let records =
+            all.iter().map(|ip| address(self.name, *ip)).filter(|record| record.record_type() == self.kind);
         match records.collect::<Vec<_>>() {
             none if none.is_empty() => Found::NoData,
             records => Found::Records(records, Vec::new()),
@@ -87,8 +87,7 @@ fn ports(name: &Name, targets: Vec<(Name, Vec<IpAddr>, u16)>) -> Found {
     let weight = u16::try_from(100 / targets.len().max(1)).unwrap_or(1).max(1);
     let (mut records, mut addresses) = (Vec::new(), Vec::new());
     for (host, ips, port) in targets {
-        let numbers = [0, weight, port].map(u16::to_be_bytes).concat();
-        records.push(record(name, kind::SRV, [&numbers[..], host.wire()].concat()));
+        records.push(record(name, RData::SRV(SRV::new(0, weight, port, host.clone()))));
         for known in ips.into_iter().map(|ip| address(&host, ip)) {
             if addresses.last() != Some(&known) {
                 addresses.push(known);
@@ -100,27 +99,24 @@ fn ports(name: &Name, targets: Vec<(Name, Vec<IpAddr>, u16)>) -> Found {
 
 impl Zone {
     /// Looks up `name`. Returns `None` if it is outside the cluster's zones.
-    pub(crate) fn find(&self, records: &Records, name: &Name, kind: u16) -> Option<Found> {
+    pub(crate) fn find(&self, records: &Records, name: &Name, kind: RecordType) -> Option<Found> {
         let lower = name.to_lowercase();
         let answer = Answer { name, kind };
-        let Some(mut labels) = lower.labels_below(&self.domain) else {
-            let address = reversed(&lower)?;
+        let Some(mut labels) = labels_below(&lower, &self.domain) else {
+            let address = reversed(name)?;
             return self.names_of(records, address, &answer);
         };
         labels.reverse();
         Some(match *labels.as_slice() {
             [] => match kind {
-                kind::SOA => answer.one(kind::SOA, self.authority(&self.domain).data),
-                kind::NS => Found::Records(
-                    vec![record(name, kind::NS, self.server_name().wire())],
+                RecordType::SOA => answer.one(self.authority(&self.domain).data),
+                RecordType::NS => Found::Records(
+                    vec![record(name, RData::NS(NS(self.server_name())))],
                     vec![address(&self.server_name(), self.server.into())],
                 ),
                 _ => Found::NoData,
             },
-            ["dns-version"] => {
-                let text = [&[SCHEMA_VERSION.len() as u8], SCHEMA_VERSION.as_bytes()].concat();
-                answer.one(kind::TXT, text)
-            }
+            ["dns-version"] => answer.one(RData::TXT(TXT::try_from(SCHEMA_VERSION.to_owned()).ok()?)),
             ["dns", "ns"] => answer.addresses(&[self.server.into()]),
             ["dns" | "svc" | "pod"] | ["pod", _] => Found::NoData,
             ["svc", namespace] if records.has_namespace(namespace) => Found::NoData,
@@ -137,7 +133,7 @@ impl Zone {
     }
 
     fn server_name(&self) -> Name {
-        self.domain.child(["ns", "dns"]).unwrap_or_else(|| self.domain.clone())
+        child(&self.domain, ["ns", "dns"]).unwrap_or_else(|| self.domain.clone())
     }
 
     /// `rest` are the labels before the Service's name, in reverse order.
@@ -148,7 +144,7 @@ impl Zone {
         }
         match *rest {
             [] => {
-                if answer.kind == kind::SRV
+                if answer.kind == RecordType::SRV
                     && let found @ Found::Records(..) = self.of_ports(entry, service, path, answer, |_| true)
                 {
                     return found;
@@ -176,7 +172,7 @@ impl Zone {
                     protocol.get(1..) == Some(&*known.protocol) && port.get(1..) == Some(&*known.name)
                 };
                 match self.of_ports(entry, service, path, answer, wanted) {
-                    Found::Records(..) if answer.kind != kind::SRV => Found::NoData,
+                    Found::Records(..) if answer.kind != RecordType::SRV => Found::NoData,
                     found => found,
                 }
             }
@@ -192,7 +188,7 @@ impl Zone {
         answer: &Answer<'_>,
         wanted: impl Fn(&Port) -> bool,
     ) -> Found {
-        let Some(host) = self.domain.child(path) else { return Found::NoName };
+        let Some(host) = child(&self.domain, path) else { return Found::NoName };
         let targets = match service {
             Service::Addressed { addresses, ports, .. } => {
                 let ports = ports.iter().filter(|port| wanted(port));
@@ -200,7 +196,7 @@ impl Zone {
             }
             _ => {
                 let target = |(endpoint, port): (&Endpoint, u16)| {
-                    Some((host.child([endpoint.label().as_str()])?, vec![endpoint.address], port))
+                    Some((child(&host, [endpoint.label().as_str()])?, vec![endpoint.address], port))
                 };
                 entry.ports(wanted).into_iter().filter_map(target).collect()
             }
@@ -214,15 +210,15 @@ impl Zone {
         for owner in records.owners(address) {
             let path = [&*owner.service, &*owner.namespace, "svc"];
             let name = match &owner.endpoint {
-                Some(endpoint) => self.domain.child(std::iter::once(&**endpoint).chain(path)),
-                None => self.domain.child(path),
+                Some(endpoint) => child(&self.domain, std::iter::once(&**endpoint).chain(path)),
+                None => child(&self.domain, path),
             };
-            let record = name.map(|name| record(answer.name, kind::PTR, name.wire()));
+            let record = name.map(|name| record(answer.name, RData::PTR(PTR(name))));
             names.extend(record.filter(|record| !names.contains(record)));
         }
         match names.is_empty() {
             true => self.network(address).map(|_| Found::NoName),
-            false if answer.kind == kind::PTR => Some(Found::Records(names, Vec::new())),
+            false if answer.kind == RecordType::PTR => Some(Found::Records(names, Vec::new())),
             false => Some(Found::NoData),
         }
     }
@@ -235,37 +231,26 @@ impl Zone {
 
     /// Returns the SOA record of a negative response for `name`, which gives its TTL and its zone.
     pub(crate) fn authority(&self, name: &Name) -> Record {
-        let lower = name.to_lowercase();
-        let zone = match reversed(&lower).and_then(|address| self.network(address)) {
+        let zone = match reversed(name).and_then(|address| self.network(address)) {
             // Reverse zones are delegated at byte boundaries.
             Some(network) => {
                 let bytes = network.network().octets().map(|byte| byte.to_string());
                 let bytes =
                     bytes.iter().take(usize::from(network.prefix_len() / 8)).rev().map(String::as_str);
-                Name::of(bytes.chain(["in-addr", "arpa"]))
+                child(&Name::root(), bytes.chain(["in-addr", "arpa"]))
             }
             None => None,
         };
-        let mut data = self.server_name().wire().to_vec();
-        let mailbox = self.domain.child(["hostmaster"]);
-        data.extend_from_slice(mailbox.as_ref().unwrap_or(&self.domain).wire());
+
+        let mailbox = child(&self.domain, ["hostmaster"]).unwrap_or_else(|| self.domain.clone());
         // Serial, refresh, retry, expire, and the TTL of negative responses.
-        for number in [1, 7200, 1800, 86400, TTL] {
-            data.extend_from_slice(&number.to_be_bytes());
-        }
-        record(zone.as_ref().unwrap_or(&self.domain), kind::SOA, data)
+        let soa = SOA::new(self.server_name(), mailbox, 1, 7200, 1800, 86400, TTL);
+        record(zone.as_ref().unwrap_or(&self.domain), RData::SOA(soa))
     }
 }
 
 /// Parses the address of a reverse lookup: `7.0.244.10.in-addr.arpa`, or 32 digits below `ip6.arpa`.
 fn reversed(name: &Name) -> Option<IpAddr> {
-    if let Some(bytes) = name.labels_below(&Name::of(["in-addr", "arpa"])?) {
-        let bytes: Vec<u8> = bytes.iter().map(|byte| byte.parse().ok()).collect::<Option<_>>()?;
-        let [d, c, b, a] = *bytes.as_slice() else { return None };
-        return Some(Ipv4Addr::new(a, b, c, d).into());
-    }
-    let digits = name.labels_below(&Name::of(["ip6", "arpa"])?).filter(|digits| digits.len() == 32)?;
-    let digit = |digit: &&str| u128::from_str_radix(digit, 16).ok().filter(|_| digit.len() == 1);
-    let all = digits.iter().rev().map(digit).try_fold(0, |all, digit| Some(all << 4 | digit?))?;
-    Some(Ipv6Addr::from(all).into())
+    let network = name.parse_arpa_name().ok()?;
+    (network.prefix_len() == network.max_prefix_len()).then(|| network.addr())
 }

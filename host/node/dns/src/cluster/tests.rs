@@ -1,7 +1,8 @@
 use super::*;
-use crate::wire::{self, Edns, Message};
+use crate::{names, wire};
+use hickory_proto::op::Edns;
 use serde_json::{Value, json};
-use std::net::{Ipv4Addr, Ipv6Addr};
+use std::net::Ipv4Addr;
 
 fn delta(object: &Value) -> Delta {
     Delta { old: None, new: Some(Arc::new(Object::from_value(object).unwrap())) }
@@ -24,7 +25,7 @@ fn slice(name: &str, service: &str, headless: bool, endpoints: Value, ports: Val
 
 fn empty() -> Cluster {
     Cluster::new(Zone {
-        domain: Name::parse("cluster.local").unwrap(),
+        domain: names::parse("cluster.local").unwrap(),
         server: Ipv4Addr::new(10, 96, 0, 10),
         networks: vec!["10.96.0.0/16".parse().unwrap(), "10.244.0.0/14".parse().unwrap()],
     })
@@ -68,44 +69,34 @@ fn shop() -> Cluster {
     cluster
 }
 
-fn query(name: &str, kind: u16) -> Query {
-    let name = Name::parse(name).unwrap();
-    Query { id: 1, flags: flag::RECURSION_DESIRED, name, kind, class: IN, edns: None }
+fn query(name: &str, kind: RecordType) -> Query {
+    wire::tests::query(name, kind, None)
 }
 
 fn data(record: &Record) -> String {
-    let name = |bytes: &[u8]| {
-        let message = [&[0, 1, 0x80, 0, 0, 1, 0, 0, 0, 0, 0, 0], bytes, &[0, 1, 0, 1]].concat();
-        Message::read(&message).unwrap().question.0.to_string()
-    };
-    match record.kind {
-        kind::A => Ipv4Addr::from(*record.data.first_chunk::<4>().unwrap()).to_string(),
-        kind::AAAA => Ipv6Addr::from(*record.data.first_chunk::<16>().unwrap()).to_string(),
-        kind::SRV => {
-            let number = |at: usize| u16::from_be_bytes([record.data[at], record.data[at + 1]]);
-            format!("{} {} {} {}", number(0), number(2), number(4), name(&record.data[6..]))
-        }
-        kind::TXT => String::from_utf8_lossy(&record.data[1..]).into_owned(),
-        _ => name(&record.data),
+    match &record.data {
+        RData::SOA(soa) => soa.mname.to_string(),
+        data => data.to_string(),
     }
 }
 
 /// Returns the sorted data of all answer records, or the reason why there are none.
-fn ask(cluster: &Cluster, name: &str, kind: u16) -> String {
+fn ask(cluster: &Cluster, name: &str, kind: RecordType) -> String {
     let reply = match cluster.answer(&query(name, kind)) {
         Step::Done(reply) => reply,
         Step::Ask { aliases, name } => return format!("{} -> {name}", aliases.len()),
     };
-    assert!(reply.authoritative || reply.code != Code::NoError);
+    assert!(reply.authoritative || reply.code != ResponseCode::NoError);
     let authority: Vec<&Record> = reply.authority.iter().collect();
-    let nothing = matches!(reply.code, Code::NameError | Code::NoError) && reply.answers.is_empty();
+    let nothing =
+        matches!(reply.code, ResponseCode::NXDomain | ResponseCode::NoError) && reply.answers.is_empty();
     assert_eq!(authority.len(), usize::from(nothing), "a negative response needs an SOA record to be cached");
     let mut all: Vec<String> = reply.answers.iter().map(data).collect();
     all.sort();
     match reply.code {
-        Code::NoError if all.is_empty() => "no data".to_owned(),
-        Code::NoError => all.join(", "),
-        Code::NameError => "no name".to_owned(),
+        ResponseCode::NoError if all.is_empty() => "no data".to_owned(),
+        ResponseCode::NoError => all.join(", "),
+        ResponseCode::NXDomain => "no name".to_owned(),
         code => format!("{code:?}"),
     }
 }
@@ -114,24 +105,24 @@ fn ask(cluster: &Cluster, name: &str, kind: u16) -> String {
 fn services_and_endpoints() {
     let cluster = shop();
     for (name, kind, expected) in [
-        ("web.shop.svc.cluster.local", kind::A, "10.96.0.7"),
-        ("WEB.Shop.svc.Cluster.LOCAL", kind::A, "10.96.0.7"),
-        ("web.shop.svc.cluster.local", kind::AAAA, "fd00::7"),
-        ("web.shop.svc.cluster.local", kind::MX, "no data"),
-        ("web.other.svc.cluster.local", kind::A, "no name"),
-        ("pending.shop.svc.cluster.local", kind::A, "no name"),
-        ("db.shop.svc.cluster.local", kind::A, "10.244.0.5, 10.244.0.6"),
-        ("db.shop.svc.cluster.local", kind::AAAA, "no data"),
-        ("empty.shop.svc.cluster.local", kind::A, "no name"),
-        ("db-0.db.shop.svc.cluster.local", kind::A, "10.244.0.5"),
-        ("db-0.db.shop.svc.cluster.local", kind::AAAA, "no data"),
-        ("10-244-0-6.db.shop.svc.cluster.local", kind::A, "10.244.0.6"),
+        ("web.shop.svc.cluster.local", RecordType::A, "10.96.0.7"),
+        ("WEB.Shop.svc.Cluster.LOCAL", RecordType::A, "10.96.0.7"),
+        ("web.shop.svc.cluster.local", RecordType::AAAA, "fd00::7"),
+        ("web.shop.svc.cluster.local", RecordType::MX, "no data"),
+        ("web.other.svc.cluster.local", RecordType::A, "no name"),
+        ("pending.shop.svc.cluster.local", RecordType::A, "no name"),
+        ("db.shop.svc.cluster.local", RecordType::A, "10.244.0.5, 10.244.0.6"),
+        ("db.shop.svc.cluster.local", RecordType::AAAA, "no data"),
+        ("empty.shop.svc.cluster.local", RecordType::A, "no name"),
+        ("db-0.db.shop.svc.cluster.local", RecordType::A, "10.244.0.5"),
+        ("db-0.db.shop.svc.cluster.local", RecordType::AAAA, "no data"),
+        ("10-244-0-6.db.shop.svc.cluster.local", RecordType::A, "10.244.0.6"),
         // These endpoints have a hostname, are not ready, or belong to another Service.
-        ("10-244-0-5.db.shop.svc.cluster.local", kind::A, "no name"),
-        ("10-244-0-9.db.shop.svc.cluster.local", kind::A, "no name"),
-        ("10-244-0-7.db.shop.svc.cluster.local", kind::A, "no name"),
-        ("10-244-0-7.web.shop.svc.cluster.local", kind::A, "10.244.0.7"),
-        ("a.db-0.db.shop.svc.cluster.local", kind::A, "no name"),
+        ("10-244-0-5.db.shop.svc.cluster.local", RecordType::A, "no name"),
+        ("10-244-0-9.db.shop.svc.cluster.local", RecordType::A, "no name"),
+        ("10-244-0-7.db.shop.svc.cluster.local", RecordType::A, "no name"),
+        ("10-244-0-7.web.shop.svc.cluster.local", RecordType::A, "10.244.0.7"),
+        ("a.db-0.db.shop.svc.cluster.local", RecordType::A, "no name"),
     ] {
         assert_eq!(ask(&cluster, name, kind), expected, "{name} {kind}");
     }
@@ -143,20 +134,21 @@ fn srv_records() {
     let web = "0 100 80 web.shop.svc.cluster.local.";
     let db = "0 50 8080 10-244-0-6.db.shop.svc.cluster.local., 0 50 8080 db-0.db.shop.svc.cluster.local.";
     for (name, kind, expected) in [
-        ("_http._tcp.web.shop.svc.cluster.local", kind::SRV, web),
-        ("_http._tcp.db.shop.svc.cluster.local", kind::SRV, db),
-        ("db.shop.svc.cluster.local", kind::SRV, db),
-        ("_http._tcp.web.shop.svc.cluster.local", kind::A, "no data"),
-        ("_tcp.web.shop.svc.cluster.local", kind::SRV, "no data"),
-        ("_sctp.web.shop.svc.cluster.local", kind::SRV, "no name"),
-        ("_http._udp.web.shop.svc.cluster.local", kind::SRV, "no name"),
-        ("_._udp.web.shop.svc.cluster.local", kind::SRV, "no name"),
-        ("_http._tcp.empty.shop.svc.cluster.local", kind::SRV, "no name"),
-        ("_http._tcp.outside.shop.svc.cluster.local", kind::SRV, "no name"),
+        ("_http._tcp.web.shop.svc.cluster.local", RecordType::SRV, web),
+        ("_http._tcp.db.shop.svc.cluster.local", RecordType::SRV, db),
+        ("db.shop.svc.cluster.local", RecordType::SRV, db),
+        ("_http._tcp.web.shop.svc.cluster.local", RecordType::A, "no data"),
+        ("_tcp.web.shop.svc.cluster.local", RecordType::SRV, "no data"),
+        ("_sctp.web.shop.svc.cluster.local", RecordType::SRV, "no name"),
+        ("_http._udp.web.shop.svc.cluster.local", RecordType::SRV, "no name"),
+        ("_._udp.web.shop.svc.cluster.local", RecordType::SRV, "no name"),
+        ("_http._tcp.empty.shop.svc.cluster.local", RecordType::SRV, "no name"),
+        ("_http._tcp.outside.shop.svc.cluster.local", RecordType::SRV, "no name"),
     ] {
         assert_eq!(ask(&cluster, name, kind), expected, "{name} {kind}");
     }
-    let Step::Done(reply) = cluster.answer(&query("_http._tcp.db.shop.svc.cluster.local", kind::SRV)) else {
+    let Step::Done(reply) = cluster.answer(&query("_http._tcp.db.shop.svc.cluster.local", RecordType::SRV))
+    else {
         panic!("it is known here");
     };
     assert_eq!(reply.additional.len(), 2, "the addresses come along");
@@ -165,42 +157,42 @@ fn srv_records() {
 #[test]
 fn external_names_are_cnames() {
     let cluster = shop();
-    assert_eq!(ask(&cluster, "outside.shop.svc.cluster.local", kind::A), "1 -> www.Example.org.");
-    assert_eq!(ask(&cluster, "outside.shop.svc.cluster.local", kind::CNAME), "www.Example.org.");
+    assert_eq!(ask(&cluster, "outside.shop.svc.cluster.local", RecordType::A), "1 -> www.Example.org.");
+    assert_eq!(ask(&cluster, "outside.shop.svc.cluster.local", RecordType::CNAME), "www.Example.org.");
     let inside = "10.96.0.7, web.shop.svc.cluster.local.";
-    assert_eq!(ask(&cluster, "inside.shop.svc.cluster.local", kind::A), inside);
-    assert_eq!(ask(&cluster, "circle.shop.svc.cluster.local", kind::A), "ServerFailure");
-    assert_eq!(ask(&cluster, "number.shop.svc.cluster.local", kind::A), "no name");
+    assert_eq!(ask(&cluster, "inside.shop.svc.cluster.local", RecordType::A), inside);
+    assert_eq!(ask(&cluster, "circle.shop.svc.cluster.local", RecordType::A), "ServFail");
+    assert_eq!(ask(&cluster, "number.shop.svc.cluster.local", RecordType::A), "no name");
     // The Service changes its type and changes back.
     let alias = service("web", json!({"type": "ExternalName", "externalName": "example.org"}));
     cluster.service(&delta(&alias));
-    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", kind::A), "1 -> example.org.");
-    assert_eq!(ask(&cluster, "7.0.96.10.in-addr.arpa", kind::PTR), "no name");
+    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", RecordType::A), "1 -> example.org.");
+    assert_eq!(ask(&cluster, "7.0.96.10.in-addr.arpa", RecordType::PTR), "no name");
     cluster.service(&delta(&service("web", json!({"type": "ClusterIP", "clusterIP": "10.96.0.8"}))));
-    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", kind::A), "10.96.0.8");
-    assert_eq!(ask(&cluster, "8.0.96.10.in-addr.arpa", kind::PTR), "web.shop.svc.cluster.local.");
+    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", RecordType::A), "10.96.0.8");
+    assert_eq!(ask(&cluster, "8.0.96.10.in-addr.arpa", RecordType::PTR), "web.shop.svc.cluster.local.");
 }
 
 #[test]
 fn the_zone_apex() {
     let cluster = shop();
     for (name, kind, expected) in [
-        ("cluster.local", kind::A, "no data"),
-        ("cluster.local", kind::SOA, "ns.dns.cluster.local."),
-        ("cluster.local", kind::NS, "ns.dns.cluster.local."),
-        ("ns.dns.cluster.local", kind::A, "10.96.0.10"),
-        ("dns-version.cluster.local", kind::TXT, "1.1.0"),
-        ("dns-version.cluster.local", kind::A, "no data"),
-        ("svc.cluster.local", kind::A, "no data"),
-        ("shop.svc.cluster.local", kind::A, "no data"),
-        ("nobody.svc.cluster.local", kind::A, "no name"),
-        ("www.example.org.cluster.local", kind::A, "no name"),
-        ("10-0-0-1.shop.pod.cluster.local", kind::A, "10.0.0.1"),
-        ("10-0-0-1.shop.pod.cluster.local", kind::AAAA, "no data"),
-        ("fd00--1.shop.pod.cluster.local", kind::AAAA, "fd00::1"),
-        ("10-0-0-256.shop.pod.cluster.local", kind::A, "no name"),
-        ("example.org", kind::A, "0 -> example.org."),
-        ("mycluster.local", kind::A, "0 -> mycluster.local."),
+        ("cluster.local", RecordType::A, "no data"),
+        ("cluster.local", RecordType::SOA, "ns.dns.cluster.local."),
+        ("cluster.local", RecordType::NS, "ns.dns.cluster.local."),
+        ("ns.dns.cluster.local", RecordType::A, "10.96.0.10"),
+        ("dns-version.cluster.local", RecordType::TXT, "1.1.0"),
+        ("dns-version.cluster.local", RecordType::A, "no data"),
+        ("svc.cluster.local", RecordType::A, "no data"),
+        ("shop.svc.cluster.local", RecordType::A, "no data"),
+        ("nobody.svc.cluster.local", RecordType::A, "no name"),
+        ("www.example.org.cluster.local", RecordType::A, "no name"),
+        ("10-0-0-1.shop.pod.cluster.local", RecordType::A, "10.0.0.1"),
+        ("10-0-0-1.shop.pod.cluster.local", RecordType::AAAA, "no data"),
+        ("fd00--1.shop.pod.cluster.local", RecordType::AAAA, "fd00::1"),
+        ("10-0-0-256.shop.pod.cluster.local", RecordType::A, "no name"),
+        ("example.org", RecordType::A, "0 -> example.org."),
+        ("mycluster.local", RecordType::A, "0 -> mycluster.local."),
     ] {
         assert_eq!(ask(&cluster, name, kind), expected, "{name} {kind}");
     }
@@ -211,31 +203,34 @@ fn reverse_lookups() {
     let cluster = shop();
     let nibbles = "7.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.0.d.f.ip6.arpa";
     for (name, kind, expected) in [
-        ("7.0.96.10.in-addr.arpa", kind::PTR, "web.shop.svc.cluster.local."),
-        (nibbles, kind::PTR, "web.shop.svc.cluster.local."),
-        ("5.0.244.10.in-addr.arpa", kind::PTR, "db-0.db.shop.svc.cluster.local."),
-        ("6.0.244.10.in-addr.arpa", kind::PTR, "10-244-0-6.db.shop.svc.cluster.local."),
-        ("6.0.244.10.in-addr.arpa", kind::A, "no data"),
+        ("7.0.96.10.in-addr.arpa", RecordType::PTR, "web.shop.svc.cluster.local."),
+        (nibbles, RecordType::PTR, "web.shop.svc.cluster.local."),
+        ("5.0.244.10.in-addr.arpa", RecordType::PTR, "db-0.db.shop.svc.cluster.local."),
+        ("6.0.244.10.in-addr.arpa", RecordType::PTR, "10-244-0-6.db.shop.svc.cluster.local."),
+        ("6.0.244.10.in-addr.arpa", RecordType::A, "no data"),
         // A pod without a hostname, and one that is not ready.
-        ("7.0.244.10.in-addr.arpa", kind::PTR, "no name"),
-        ("9.0.244.10.in-addr.arpa", kind::PTR, "no name"),
-        ("1.2.0.192.in-addr.arpa", kind::PTR, "0 -> 1.2.0.192.in-addr.arpa."),
-        ("0.192.in-addr.arpa", kind::PTR, "0 -> 0.192.in-addr.arpa."),
+        ("7.0.244.10.in-addr.arpa", RecordType::PTR, "no name"),
+        ("9.0.244.10.in-addr.arpa", RecordType::PTR, "no name"),
+        ("1.2.0.192.in-addr.arpa", RecordType::PTR, "0 -> 1.2.0.192.in-addr.arpa."),
+        ("0.192.in-addr.arpa", RecordType::PTR, "0 -> 0.192.in-addr.arpa."),
     ] {
         assert_eq!(ask(&cluster, name, kind), expected, "{name} {kind}");
     }
-    let authority = cluster.zone.authority(&Name::parse("7.0.246.10.in-addr.arpa").unwrap());
-    assert_eq!(authority.name, Name::parse("10.in-addr.arpa").unwrap());
+    let authority = cluster.zone.authority(&names::parse("7.0.246.10.in-addr.arpa").unwrap());
+    assert_eq!(authority.name, names::parse("10.in-addr.arpa").unwrap());
     // The copy in the other slice keeps the name.
     let gone = slice("db-b", "db", true, json!([]), json!([]));
     cluster.slice(&Delta { old: delta(&gone).new, new: None });
-    assert_eq!(ask(&cluster, "6.0.244.10.in-addr.arpa", kind::PTR), "10-244-0-6.db.shop.svc.cluster.local.");
+    assert_eq!(
+        ask(&cluster, "6.0.244.10.in-addr.arpa", RecordType::PTR),
+        "10-244-0-6.db.shop.svc.cluster.local."
+    );
 }
 
 #[test]
 fn addresses_are_rotated() {
     let cluster = shop();
-    let first = || match cluster.answer(&query("db.shop.svc.cluster.local", kind::A)) {
+    let first = || match cluster.answer(&query("db.shop.svc.cluster.local", RecordType::A)) {
         Step::Done(reply) => data(&reply.answers[0]),
         Step::Ask { .. } => panic!("it is known here"),
     };
@@ -245,28 +240,32 @@ fn addresses_are_rotated() {
 #[test]
 fn names_are_not_denied_before_the_initial_sync() {
     let cluster = empty();
-    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", kind::A), "ServerFailure");
-    assert_eq!(ask(&cluster, "example.org", kind::A), "0 -> example.org.");
+    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", RecordType::A), "ServFail");
+    assert_eq!(ask(&cluster, "example.org", RecordType::A), "0 -> example.org.");
     let known = service("web", json!({"type": "ClusterIP", "clusterIP": "10.96.0.7"}));
     cluster.remember(&[delta(&known)], &[]);
-    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", kind::A), "10.96.0.7");
+    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", RecordType::A), "10.96.0.7");
     cluster.complete();
-    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", kind::A), "no name");
+    assert_eq!(ask(&cluster, "web.shop.svc.cluster.local", RecordType::A), "no name");
 }
 
 #[test]
 fn unsupported_queries_are_refused() {
     let cluster = shop();
-    let refused = Step::Done(Reply::failed(Code::Refused));
-    let question = query("web.shop.svc.cluster.local", kind::AXFR);
+    let refused = Step::Done(Reply::failed(ResponseCode::Refused));
+    let question = query("web.shop.svc.cluster.local", RecordType::AXFR);
     assert_eq!(cluster.answer(&question), refused);
-    assert_eq!(cluster.answer(&Query { kind: kind::TXT, class: 3, ..question.clone() }), refused);
-    let modest = Query { flags: 0, ..query("example.org", kind::A) };
+    assert_eq!(
+        cluster.answer(&Query { kind: RecordType::TXT, class: DNSClass::CH, ..question.clone() }),
+        refused
+    );
+    let mut modest = query("example.org", RecordType::A);
+    modest.metadata.recursion_desired = false;
     assert_eq!(cluster.answer(&modest), refused, "it wants no recursion");
-    let edns = Some(Edns { size: 1232, version: 1, dnssec: false });
-    let future = Query { edns, ..query("web.shop.svc.cluster.local", kind::A) };
+    let edns = Some(Edns::new().set_version(1).clone());
+    let future = Query { edns, ..query("web.shop.svc.cluster.local", RecordType::A) };
     let Step::Done(reply) = cluster.answer(&future) else { panic!("the query was forwarded") };
-    let bytes = wire::reply(&future, &reply, 512);
+    let bytes = wire::reply(&future, &reply, 512).unwrap();
     // BADVERS is 16: the upper bits of the code are in the OPT record.
     assert_eq!((bytes[3] & 15, bytes[bytes.len() - 6]), (0, 1));
 }

@@ -1,21 +1,23 @@
 use super::*;
 use crate::upstream::Settings;
-use crate::wire::{Edns, IN, kind, reply};
+use crate::wire::reply;
+use crate::wire::tests::name;
+use hickory_proto::rr::rdata::A;
+use hickory_proto::rr::{RData, RecordType};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, UdpSocket};
 
-fn name(text: &str) -> Name {
-    Name::parse(text).unwrap()
-}
+const RESPONSE: u16 = 0x8000;
+const TRUNCATED: u16 = 0x0200;
 
 fn query(text: &str) -> Query {
-    Query { id: 1, flags: flag::RECURSION_DESIRED, name: name(text), kind: kind::A, class: IN, edns: None }
+    wire::tests::query(text, RecordType::A, None)
 }
 
 fn address(text: &str, last: u8) -> Record {
-    Record { name: name(text), kind: kind::A, class: IN, ttl: 60, data: [192, 0, 2, last].into() }
+    Record::from_rdata(name(text), 60, RData::A(A::new(192, 0, 2, last)))
 }
 
 fn forwarder(servers: &[String]) -> Forwarder {
@@ -40,7 +42,7 @@ async fn server() -> (String, Arc<AtomicUsize>) {
         let query = Query::read(message).unwrap();
         let count = if query.name == name("many.example.org") { 100 } else { 1 };
         let answers = (0..count).map(|n| address(&query.name.to_string(), n)).collect();
-        reply(&query, &Reply { answers, ..Reply::default() }, limit)
+        reply(&query, &Reply { answers, ..Reply::default() }, limit).unwrap()
     };
     let count = Arc::new(AtomicUsize::new(0));
     let counted = count.clone();
@@ -50,10 +52,13 @@ async fn server() -> (String, Arc<AtomicUsize>) {
             let (length, client) = socket.recv_from(&mut buffer).await.unwrap();
             counted.fetch_add(1, Ordering::Relaxed);
             let answer = answer(&buffer[..length], 512);
-            // Simulate spoofing: first a wrong ID, then a message that is not a response.
+            // Simulate spoofing: a wrong ID, a message that is not a response, and a response to another question.
             let mut forged = answer.clone();
             forged[0] ^= 1;
-            for message in [&forged[..], &buffer[..length], &answer] {
+            let mut other_type = answer.clone();
+            other_type[length - 3] ^= 2;
+            other_type[7] = 0;
+            for message in [&forged[..], &buffer[..length], &other_type, &answer] {
                 socket.send_to(message, client).await.unwrap();
             }
         }
@@ -84,8 +89,10 @@ async fn equal_queries_are_forwarded_once() {
     let forwarder = forwarder(&[at]);
     let questions = (0..20).map(|_| ask(&forwarder, "Www.Example.org"));
     for reply in futures::future::join_all(questions).await {
-        assert_eq!(reply.answers, [address("Www.Example.org", 0)], "as the client wrote it");
-        assert_eq!((reply.code, reply.authoritative), (Code::NoError, false));
+        assert_eq!(reply.answers, [address("Www.Example.org", 0)]);
+        assert_eq!(reply.answers[0].name.to_ascii(), "Www.Example.org.", "as the client wrote it");
+        assert_eq!(reply.answers[0].ttl, 60);
+        assert_eq!((reply.code, reply.authoritative), (ResponseCode::NoError, false));
     }
     let alias = address("web.shop.svc.cluster.local", 1);
     let (query, target) = (query("web.shop.svc.cluster.local"), name("www.example.org"));
@@ -110,12 +117,15 @@ async fn a_dead_server_is_tried_last() {
     // The socket is closed immediately, so nothing listens on its port.
     let dead = UdpSocket::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
     let forwarder = forwarder(&[dead.to_string(), alive]);
-    assert_eq!(ask(&forwarder, "a.example.org").await.code, Code::NoError);
+    assert_eq!(ask(&forwarder, "a.example.org").await.code, ResponseCode::NoError);
     assert!(forwarder.silent.lock().contains_key(&dead));
-    assert_eq!(ask(&forwarder, "b.example.org").await.code, Code::NoError);
+    assert_eq!(ask(&forwarder, "b.example.org").await.code, ResponseCode::NoError);
     assert_eq!(count.load(Ordering::Relaxed), 2);
-    assert_eq!(ask(&self::forwarder(&[dead.to_string()]), "a.example.org").await.code, Code::ServerFailure);
-    assert_eq!(ask(&self::forwarder(&[]), "a.example.org").await.code, Code::ServerFailure);
+    assert_eq!(
+        ask(&self::forwarder(&[dead.to_string()]), "a.example.org").await.code,
+        ResponseCode::ServFail
+    );
+    assert_eq!(ask(&self::forwarder(&[]), "a.example.org").await.code, ResponseCode::ServFail);
 }
 
 /// Changes the correct response to a query by UDP; an empty one is not sent.
@@ -132,7 +142,7 @@ async fn quirky(quirk: Quirk, has_tcp: bool) -> String {
     let at = socket.local_addr().unwrap().to_string();
     let answer = |query: &Query| {
         let answers = (0..100).map(|n| address(&query.name.to_string(), n)).collect();
-        reply(query, &Reply { answers, ..Reply::default() }, 65_535)
+        reply(query, &Reply { answers, ..Reply::default() }, 65_535).unwrap()
     };
     tokio::spawn(async move {
         let mut buffer = [0; 512];
@@ -161,15 +171,14 @@ async fn quirky(quirk: Quirk, has_tcp: bool) -> String {
 
 fn only_header(response: &mut Vec<u8>, flags: u16) {
     response.truncate(2);
-    response.extend((flag::RESPONSE | flags).to_be_bytes());
+    response.extend((RESPONSE | flags).to_be_bytes());
     response.extend([0; 8]);
 }
 
-async fn ask_with_edns(servers: &[String]) -> (Code, usize) {
-    let query =
-        Query { edns: Some(Edns { size: 1232, version: 0, dnssec: false }), ..query("a.example.org") };
+async fn ask_with_edns(servers: &[String]) -> (ResponseCode, usize) {
+    let query = wire::tests::query("a.example.org", RecordType::A, Some(false));
     let reply = forwarder(servers).answer(&query, Vec::new(), &query.name, CLIENT).await;
-    (reply.code, reply.answers.iter().filter(|record| record.name == query.name).count())
+    (reply.code, reply.answers.iter().filter(|record| record.name.eq_case(&query.name)).count())
 }
 
 #[tokio::test]
@@ -182,33 +191,37 @@ async fn nonconforming_servers_are_tolerated() {
         ("BADVERS", |query, bytes| query.edns.iter().for_each(|_| bytes[31 + 100 * 16 + 5] = 1), false),
         ("drops EDNS", |query, bytes| query.edns.iter().for_each(|_| bytes.clear()), false),
         ("cut without TC", |_, bytes| bytes.truncate(512), true),
-        ("TC without a question", |_, bytes| only_header(bytes, flag::TRUNCATED), true),
+        ("TC without a question", |_, bytes| only_header(bytes, TRUNCATED), true),
         ("success without a question", |_, bytes| only_header(bytes, 0), true),
         ("drops UDP", |_, bytes| bytes.clear(), true),
     ];
     futures::future::join_all(quirks.map(|(what, quirk, has_tcp)| async move {
-        assert_eq!(ask_with_edns(&[quirky(quirk, has_tcp).await]).await, (Code::NoError, 100), "{what}");
+        assert_eq!(
+            ask_with_edns(&[quirky(quirk, has_tcp).await]).await,
+            (ResponseCode::NoError, 100),
+            "{what}"
+        );
     }))
     .await;
 }
 
 #[tokio::test]
 async fn the_next_server_is_tried_after_a_failure() {
-    let quirks: [(Quirk, (Code, usize)); 4] = [
-        (|_, bytes| only_header(bytes, Code::Refused as u16), (Code::Refused, 0)),
-        (|_, bytes| only_header(bytes, Code::ServerFailure as u16), (Code::ServerFailure, 0)),
+    let quirks: [(Quirk, (ResponseCode, usize)); 4] = [
+        (|_, bytes| only_header(bytes, ResponseCode::Refused.into()), (ResponseCode::Refused, 0)),
+        (|_, bytes| only_header(bytes, ResponseCode::ServFail.into()), (ResponseCode::ServFail, 0)),
         // Not NOERROR without records, which clients would cache.
-        (|_, bytes| only_header(bytes, flag::TRUNCATED), (Code::ServerFailure, 0)),
-        (|_, bytes| bytes.truncate(512), (Code::NoError, 30)),
+        (|_, bytes| only_header(bytes, TRUNCATED), (ResponseCode::ServFail, 0)),
+        (|_, bytes| bytes.truncate(512), (ResponseCode::NoError, 30)),
     ];
     let good = quirky(|_, _| {}, false).await;
     for (quirk, alone) in quirks {
         let bad = quirky(quirk, false).await;
         assert_eq!(ask_with_edns(std::slice::from_ref(&bad)).await, alone);
-        assert_eq!(ask_with_edns(&[bad, good.clone()]).await, (Code::NoError, 100));
+        assert_eq!(ask_with_edns(&[bad, good.clone()]).await, (ResponseCode::NoError, 100));
     }
     assert_eq!(
         ask_with_edns(&[quirky(|_, bytes| bytes.clear(), false).await, good]).await,
-        (Code::NoError, 100)
+        (ResponseCode::NoError, 100)
     );
 }

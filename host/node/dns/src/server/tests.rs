@@ -1,5 +1,6 @@
-use crate::wire::{Message, Name, flag, kind, question};
+use crate::wire;
 use crate::{Config, Dns};
+use hickory_proto::rr::RecordType;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{Delta, ServiceInformers, ServiceSubscriber};
 use orlop_testkit::{MemoryApi, eventually};
@@ -35,8 +36,7 @@ fn dns(directory: &std::path::Path, listen: SocketAddrV4) -> Dns {
 }
 
 fn asked(dnssec: Option<bool>) -> Vec<u8> {
-    let name = Name::parse("db.shop.svc.cluster.local").unwrap();
-    question(9, flag::RECURSION_DESIRED, &name, kind::A, dnssec)
+    wire::tests::asked("db.shop.svc.cluster.local", RecordType::A, dnssec)
 }
 
 #[tokio::test]
@@ -60,7 +60,7 @@ async fn queries_are_answered_over_udp_and_tcp() {
     for _ in 0..2 {
         let mut answer = vec![0; stream.read_u16().await.unwrap().into()];
         stream.read_exact(&mut answer).await.unwrap();
-        assert_eq!(Message::read(&answer).unwrap().answers.len(), 100);
+        assert_eq!(wire::response(&answer).unwrap().answers.len(), 100);
     }
     stream.write_all(&[0xff, 0xff]).await.unwrap();
     assert_eq!(stream.read(&mut [0]).await.unwrap(), 0, "a 64 KiB query closes the connection");
@@ -71,8 +71,8 @@ async fn queries_are_answered_over_udp_and_tcp() {
     for (question, most) in [(asked(None), 512), (asked(Some(false)), 1232)] {
         socket.send(&question).await.unwrap();
         let length = socket.recv(&mut buffer).await.unwrap();
-        let answer = Message::read(&buffer[..length]).unwrap();
-        assert!(answer.flags & flag::TRUNCATED != 0 && length <= most && length > most - 32, "{length}");
+        let answer = wire::response(&buffer[..length]).unwrap();
+        assert!(answer.truncation && length <= most && length > most - 32, "{length}");
     }
     cancel.cancel();
     running.await.unwrap();

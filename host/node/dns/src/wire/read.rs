@@ -1,107 +1,28 @@
 //! Parses received messages. All input is untrusted, and all work is bounded by the length of the message.
+//!
+//! hickory's `Message` rejects a whole message for one record that it considers invalid, such as an HTTPS record with
+//! unordered keys. It also copies compression pointers in the types that it does not know, such as DNAME, which then
+//! point elsewhere in our response. So we read record by record, and pass on the data of most types as bytes.
 
-use super::{Code, Edns, IN, Name, Record, flag, kind, names_in};
+use hickory_proto::op::{self, Edns, Header, Message, MessageType, Metadata, OpCode, ResponseCode};
+use hickory_proto::rr::rdata::NULL;
+use hickory_proto::rr::{DNSClass, Name, RData, Record, RecordType};
+use hickory_proto::serialize::binary::{BinDecodable, BinDecoder, BinEncodable, EncodedSize, Restrict};
 
-/// The maximum number of compression pointers in one name: one for each possible label.
-const MAX_POINTERS: usize = 127;
-
-/// A cursor in a message.
-struct Reader<'a> {
-    message: &'a [u8],
-    at: usize,
-}
-
-impl<'a> Reader<'a> {
-    fn bytes(&mut self, count: usize) -> Option<&'a [u8]> {
-        let bytes = self.message.get(self.at..self.at.checked_add(count)?)?;
-        self.at += count;
-        Some(bytes)
-    }
-
-    fn u16(&mut self) -> Option<u16> {
-        self.bytes(2)?.try_into().ok().map(u16::from_be_bytes)
-    }
-
-    fn u32(&mut self) -> Option<u32> {
-        self.bytes(4)?.try_into().ok().map(u32::from_be_bytes)
-    }
-
-    /// Reads a name, following compression pointers. They should point backwards, but CoreDNS accepts any.
-    fn name(&mut self) -> Option<Name> {
-        let mut wire = Vec::with_capacity(64);
-        let (mut at, mut pointers, mut after) = (self.at, 0, None);
-        loop {
-            let length = usize::from(*self.message.get(at)?);
-            match length {
-                0 => {
-                    wire.push(0);
-                    self.at = after.unwrap_or(at + 1);
-                    return Name::from_wire(wire);
-                }
-                1..=63 => {
-                    wire.extend_from_slice(self.message.get(at..=at + length)?);
-                    at += 1 + length;
-                }
-                0xc0.. => {
-                    let low = usize::from(*self.message.get(at + 1)?);
-                    after = after.or(Some(at + 2));
-                    at = (length & 0x3f) << 8 | low;
-                    pointers += 1;
-                    if pointers > MAX_POINTERS {
-                        return None;
-                    }
-                }
-                _ => return None,
-            }
-            // Stop once the name exceeds the maximum length.
-            if wire.len() > 255 {
-                return None;
-            }
-        }
-    }
-
-    fn record(&mut self) -> Option<Record> {
-        let (name, kind, class, ttl) = (self.name()?, self.u16()?, self.u16()?, self.u32()?);
-        let length = usize::from(self.u16()?);
-        let end = self.at.checked_add(length).filter(|end| *end <= self.message.len())?;
-        let data = match names_in(kind) {
-            Some((before, names)) if length > 0 => {
-                let mut data = self.bytes(before)?.to_vec();
-                let strings = if kind == kind::NAPTR { 3 } else { 0 };
-                for _ in 0..strings {
-                    let length = usize::from(*self.message.get(self.at)?);
-                    data.extend_from_slice(self.bytes(1 + length)?);
-                }
-                for _ in 0..names {
-                    data.extend_from_slice(self.name()?.wire());
-                }
-                let rest = self.message.get(self.at..end)?;
-                data.extend_from_slice(rest);
-                self.at = end;
-                data
-            }
-            _ => self.bytes(length)?.to_vec(),
-        };
-        Some(Record { name, kind, class, ttl, data: data.into() })
-    }
-}
-
-impl Edns {
-    fn of(record: &Record) -> Self {
-        let [_, version, flags, _] = record.ttl.to_be_bytes();
-        Self { size: record.class, version, dnssec: flags & 0x80 != 0 }
-    }
-}
+/// The maximum number of labels and compression pointers in one name: a pointer for each possible label.
+const MAX_NAME_PARTS: usize = 255;
+/// A shorter message gets no response, because it ends before its count of questions.
+const MIN_QUERY_BYTES: usize = 6;
 
 /// A parsed query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Query {
-    pub(crate) id: u16,
-    pub(crate) flags: u16,
+    pub(crate) metadata: Metadata,
     /// The name in its original letter case, which the response must preserve.
     pub(crate) name: Name,
-    pub(crate) kind: u16,
-    pub(crate) class: u16,
+    pub(crate) kind: RecordType,
+    pub(crate) class: DNSClass,
+    /// Without its options.
     pub(crate) edns: Option<Edns>,
 }
 
@@ -111,97 +32,200 @@ pub(crate) enum InvalidQuery {
     /// The message gets no response.
     Ignore,
     /// The message gets an error response that consists of a header only.
-    Answer { id: u16, flags: u16, code: Code },
+    Answer { query: Metadata, code: ResponseCode },
 }
 
 impl Query {
     /// Parses a query.
     pub(crate) fn read(message: &[u8]) -> Result<Self, InvalidQuery> {
-        let mut reader = Reader { message, at: 0 };
-        let (Some(id), Some(flags), Some(questions)) = (reader.u16(), reader.u16(), reader.u16()) else {
-            return Err(InvalidQuery::Ignore);
-        };
-        if flags & flag::RESPONSE != 0 {
-            return Err(InvalidQuery::Ignore);
+        let header = header(message)
+            .filter(|header| message.len() >= MIN_QUERY_BYTES && header.message_type == MessageType::Query)
+            .ok_or(InvalidQuery::Ignore)?;
+
+        let problem = |code| InvalidQuery::Answer { query: header.metadata, code };
+        if header.op_code != OpCode::Query {
+            return Err(problem(ResponseCode::NotImp));
         }
-        let problem = |code| InvalidQuery::Answer { id, flags, code };
-        if flags & flag::OPCODE != 0 {
-            return Err(problem(Code::NotImplemented));
-        }
-        if questions != 1 {
-            return Err(problem(Code::FormatError));
-        }
-        Self::read_rest(&mut reader, id, flags).ok_or(problem(Code::FormatError))
+        Self::read_body(message).ok_or(problem(ResponseCode::FormErr))
     }
 
-    fn read_rest(reader: &mut Reader<'_>, id: u16, flags: u16) -> Option<Self> {
-        let records = u32::from(reader.u16()?) + u32::from(reader.u16()?) + u32::from(reader.u16()?);
-        let (name, kind, class) = (reader.name()?, reader.u16()?, reader.u16()?);
+    fn read_body(message: &[u8]) -> Option<Self> {
+        let (mut reader, Header { metadata, counts }, question) = Reader::after_question(message)?;
+
         let mut edns = None;
-        for _ in 0..records {
+        for _ in
+            0..[counts.answers, counts.authorities, counts.additionals].map(u32::from).iter().sum::<u32>()
+        {
             let record = reader.record()?;
-            if record.kind == kind::OPT && edns.replace(Edns::of(&record)).is_some() {
+            if record.record_type() == RecordType::OPT && edns.replace(Edns::from(&record)).is_some() {
                 return None;
             }
         }
-        Some(Self { id, flags, name, kind, class, edns })
+        Some(Self {
+            metadata,
+            name: question.name,
+            kind: question.query_type,
+            class: question.query_class,
+            edns,
+        })
+    }
+
+    /// The DO flag, which requests DNSSEC records. `None` if the client does not use EDNS.
+    pub(crate) fn dnssec(&self) -> Option<bool> {
+        self.edns.as_ref().map(|edns| edns.flags().dnssec_ok)
     }
 }
 
-/// A response of an upstream server.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Message {
-    pub(crate) id: u16,
-    pub(crate) flags: u16,
-    /// Name, type and class of the question.
-    pub(crate) question: (Name, u16, u16),
-    pub(crate) answers: Vec<Record>,
-    pub(crate) authority: Vec<Record>,
-    pub(crate) additional: Vec<Record>,
+/// Parses the header of a message that has at least an ID and flags. Missing counts are zero.
+pub(crate) fn header(message: &[u8]) -> Option<Header> {
+    let present = message.get(..message.len().clamp(4, Header::LEN))?;
+    let mut padded = [0; Header::LEN];
+    padded.get_mut(..present.len())?.copy_from_slice(present);
+
+    let mut header = Header::from_bytes(&padded).ok()?;
+    // The higher codes apply to updates and zone transfers.
+    if header.response_code.low() > ResponseCode::Refused.low() {
+        header.metadata.response_code = ResponseCode::ServFail;
+    }
+    Some(header)
 }
 
-impl Message {
-    /// A response without records.
-    pub(crate) fn empty(id: u16, flags: u16, name: &Name, kind: u16) -> Self {
-        let question = (name.clone(), kind, IN);
-        Self { id, flags, question, answers: Vec::new(), authority: Vec::new(), additional: Vec::new() }
+/// Parses a response of an upstream server. Returns `None` if the message is not a response or its question is
+/// malformed. It is treated as truncated if an answer or authority record is missing or damaged.
+pub(crate) fn response(message: &[u8]) -> Option<Message> {
+    let (mut reader, Header { mut metadata, counts }, question) = Reader::after_question(message)?;
+    if metadata.message_type != MessageType::Response {
+        return None;
     }
 
-    pub(crate) const fn is_truncated(&self) -> bool {
-        self.flags & flag::TRUNCATED != 0
-    }
+    let mut response = Message::response(metadata.id, metadata.op_code);
+    let sections = [
+        (&mut response.answers, counts.answers, true),
+        (&mut response.authorities, counts.authorities, true),
+        // Servers that do not know EDNS often copy the query's count of additional records.
+        (&mut response.additionals, counts.additionals, false),
+    ];
+    'all: for (section, count, is_required) in sections {
+        for _ in 0..count {
+            let Some(record) = reader.record() else {
+                metadata.truncation |= is_required;
+                break 'all;
+            };
 
-    /// Parses a response. Returns `None` if the message is not a response or its question is malformed. It is treated
-    /// as truncated if an answer or authority record is missing or damaged.
-    pub(crate) fn read(message: &[u8]) -> Option<Self> {
-        let mut reader = Reader { message, at: 0 };
-        let (id, mut flags) = (reader.u16()?, reader.u16()?);
-        if flags & flag::RESPONSE == 0 || reader.u16()? != 1 {
-            return None;
-        }
-        let counts = [reader.u16()?, reader.u16()?, reader.u16()?];
-        let question = (reader.name()?, reader.u16()?, reader.u16()?);
-        let mut sections = [Vec::new(), Vec::new(), Vec::new()];
-        'all: for (index, (section, count)) in sections.iter_mut().zip(counts).enumerate() {
-            for _ in 0..count {
-                match reader.record() {
-                    // The extended response codes, such as BADVERS, are all about EDNS.
-                    Some(record) if record.kind == kind::OPT && record.ttl >> 24 != 0 => {
-                        flags = (flags & !flag::CODE) | Code::FormatError as u16;
-                    }
-                    Some(record) if record.kind == kind::OPT => {}
-                    Some(record) => section.push(record),
-                    None => {
-                        // Servers that do not know EDNS often copy the query's count of additional records.
-                        if index < 2 {
-                            flags |= flag::TRUNCATED;
-                        }
-                        break 'all;
-                    }
-                }
+            if record.record_type() != RecordType::OPT {
+                section.push(record);
+            } else if Edns::from(&record).rcode_high() != 0 {
+                // The extended response codes, such as BADVERS, are all about EDNS.
+                metadata.response_code = ResponseCode::FormErr;
             }
         }
-        let [answers, authority, additional] = sections;
-        Some(Self { id, flags, question, answers, authority, additional })
+    }
+
+    response.metadata = metadata;
+    response.queries.push(question);
+    Some(response)
+}
+
+struct Reader<'a> {
+    message: &'a [u8],
+    decoder: BinDecoder<'a>,
+}
+
+impl<'a> Reader<'a> {
+    /// Reads the start of a message that has exactly one question.
+    fn after_question(message: &'a [u8]) -> Option<(Self, Header, op::Query)> {
+        let header = header(message).filter(|header| header.counts.queries == 1)?;
+        let mut decoder = BinDecoder::new(message);
+        decoder.read_slice(Header::LEN).ok()?;
+
+        let question = op::Query::read(&mut decoder).ok()?;
+        Some((Self { message, decoder }, header, question))
+    }
+
+    fn bytes(&mut self, count: usize) -> Option<&'a [u8]> {
+        self.decoder.read_slice(count).ok().map(Restrict::unverified)
+    }
+
+    /// hickory follows any number of pointers, so thousands of names could each pass through thousands of them.
+    fn name(&mut self) -> Option<Name> {
+        let mut at = self.decoder.index();
+        for _ in 0..MAX_NAME_PARTS {
+            at = match *self.message.get(at..)? {
+                [high @ 0xc0..=0xff, low, ..] => usize::from(u16::from_be_bytes([high & 0x3f, low])),
+                [length @ 1..=63, ..] => at + 1 + usize::from(length),
+                _ => return Name::read(&mut self.decoder).ok(),
+            };
+        }
+        None
+    }
+
+    fn record(&mut self) -> Option<Record> {
+        let name = self.name()?;
+        let kind = RecordType::read(&mut self.decoder).ok()?;
+        let class = DNSClass::read(&mut self.decoder).ok()?;
+        let ttl = self.decoder.read_u32().ok()?.unverified();
+        let length = self.decoder.read_u16().ok()?.unverified();
+
+        let mut record = Record::from_rdata(name, ttl, decode(kind, self.expanded_data(kind, length)?));
+        record.dns_class = class;
+        Some(record)
+    }
+
+    /// Reads the data of a record, with all names decompressed.
+    fn expanded_data(&mut self, kind: RecordType, length: u16) -> Option<Vec<u8>> {
+        let end = self.decoder.index() + usize::from(length);
+        let mut data = Vec::new();
+
+        if let Some((before, names)) = names_in(kind).filter(|_| length > 0) {
+            data.extend_from_slice(self.bytes(before)?);
+            for _ in 0..if kind == RecordType::NAPTR { 3 } else { 0 } {
+                let length = self.decoder.peek()?.unverified();
+                data.extend_from_slice(self.bytes(1 + usize::from(length))?);
+            }
+            for _ in 0..names {
+                data.extend(self.name()?.to_bytes().ok()?);
+            }
+        }
+
+        data.extend_from_slice(self.bytes(end.checked_sub(self.decoder.index())?)?);
+        Some(data)
+    }
+}
+
+/// Decodes addresses, and the types whose names are compressed again in a response.
+fn decode(kind: RecordType, data: Vec<u8>) -> RData {
+    use RecordType::{A, AAAA, CNAME, MX, NS, OPT, PTR, SOA};
+
+    if data.is_empty() || kind == OPT {
+        return RData::Update0(kind);
+    }
+    if matches!(kind, A | AAAA | CNAME | MX | NS | PTR | SOA)
+        && let Ok(length) = u16::try_from(data.len())
+        && let Ok(decoded) = RData::read(&mut BinDecoder::new(&data), kind, Restrict::new(length))
+    {
+        return decoded;
+    }
+    RData::Unknown { code: kind, rdata: NULL::with(data) }
+}
+
+/// Locates the names, which may be compressed, in the data of a type. Returns the number of bytes before them and their
+/// count.
+fn names_in(kind: RecordType) -> Option<(usize, usize)> {
+    match u16::from(kind) {
+        // NS, MD, MF, CNAME, MB, MG, MR, PTR, NXT, DNAME, NSEC
+        2..=5 | 7..=9 | 12 | 30 | 39 | 47 => Some((0, 1)),
+        // SOA, MINFO, RP
+        6 | 14 | 17 => Some((0, 2)),
+        // MX, AFSDB, RT, KX, SVCB, HTTPS
+        15 | 18 | 21 | 36 | 64 | 65 => Some((2, 1)),
+        // PX
+        26 => Some((2, 2)),
+        // SIG, RRSIG
+        24 | 46 => Some((18, 1)),
+        // NAPTR. Three strings lie between these bytes and the name.
+        35 => Some((4, 1)),
+        // SRV
+        33 => Some((6, 1)),
+        _ => None,
     }
 }

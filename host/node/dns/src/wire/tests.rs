@@ -1,62 +1,102 @@
+use super::read::InvalidQuery;
 use super::*;
+use crate::names;
+use hickory_proto::op::{self, Message, MessageType, Metadata, OpCode};
+use hickory_proto::rr::rdata::{A, CNAME};
+use hickory_proto::rr::{DNSClass, Name, RData, RecordType};
+use hickory_proto::serialize::binary::BinEncodable;
 
-fn name(text: &str) -> Name {
-    Name::parse(text).unwrap()
+pub(crate) fn name(text: &str) -> Name {
+    names::parse(text).unwrap()
 }
 
-fn asked(text: &str, kind: u16, dnssec: Option<bool>) -> Vec<u8> {
-    question(7, flag::RECURSION_DESIRED, &name(text), kind, dnssec)
+/// Encodes a recursive query with the ID 7.
+pub(crate) fn asked(text: &str, kind: RecordType, dnssec: Option<bool>) -> Vec<u8> {
+    let mut metadata = Metadata::new(7, MessageType::Query, OpCode::Query);
+    metadata.recursion_desired = true;
+    question(metadata, op::Query::query(name(text), kind), dnssec).unwrap()
+}
+
+pub(crate) fn query(text: &str, kind: RecordType, dnssec: Option<bool>) -> Query {
+    Query::read(&asked(text, kind, dnssec)).unwrap()
 }
 
 fn a(owner: &str, last: u8) -> Record {
-    Record { name: name(owner), kind: kind::A, class: IN, ttl: 5, data: [10, 0, 0, last].into() }
+    Record::from_rdata(name(owner), 5, RData::A(A::new(10, 0, 0, last)))
 }
 
-#[test]
-fn names_are_parsed_and_compared() {
-    assert_eq!(name("WWW.Example.org.").to_string(), "WWW.Example.org.");
-    assert_eq!(name("WWW.Example.org").to_lowercase(), name("www.example.org"));
-    for wrong in ["", ".", "a..b", &"a".repeat(64), &["a"; 128].join(".")] {
-        assert_eq!(Name::parse(wrong), None, "{wrong}");
-    }
-    assert_eq!(name(&["a"; 127].join(".")).wire().len(), 255);
-    let zone = name("cluster.local");
-    assert_eq!(name("web.svc.cluster.local").labels_below(&zone), Some(vec!["web", "svc"]));
-    assert_eq!(name("cluster.local").labels_below(&zone), Some(vec![]));
-    assert_eq!(name("mycluster.local").labels_below(&zone), None);
-    assert_eq!(name("local").labels_below(&zone), None);
-    // A zone's bytes inside a label do not match the zone.
-    let hidden = Name::of(["x\u{7}cluster\u{5}local"]).unwrap();
-    assert_eq!(hidden.labels_below(&zone), None);
-    assert_eq!(zone.child(["web", "svc"]), Some(name("web.svc.cluster.local")));
+fn alias(owner: &str, target: &str) -> Record {
+    Record::from_rdata(name(owner), 5, RData::CNAME(CNAME(name(target))))
+}
+
+fn with_answers(query: &Query, answers: Vec<Record>, limit: usize) -> Vec<u8> {
+    reply(query, &Reply { answers, ..Reply::default() }, limit).unwrap()
+}
+
+/// Encodes a record whose name is a pointer.
+fn raw_record(owner: u16, kind: u16, data: &[u8]) -> Vec<u8> {
+    let fields = [0xc000 | owner, kind, 1, 0, 9, data.len() as u16].map(u16::to_be_bytes);
+    [fields.as_flattened(), data].concat()
+}
+
+/// A response for `example.org` with these answers.
+fn raw_response(records: &[Vec<u8>]) -> Vec<u8> {
+    let mut message = [asked("example.org", RecordType::ANY, None), records.concat()].concat();
+    message[2] = 0x80;
+    message[7] = records.len() as u8;
+    message
 }
 
 #[test]
 fn queries_are_parsed() {
-    let query = Query::read(&asked("web.default", kind::AAAA, Some(true))).unwrap();
-    assert_eq!((query.id, query.kind, query.class), (7, kind::AAAA, IN));
-    assert_eq!(query.name, name("web.default"));
-    assert_eq!(query.edns, Some(Edns { size: UDP_SIZE, version: 0, dnssec: true }));
-    assert_eq!(Query::read(&asked("web", kind::A, None)).unwrap().edns, None);
+    let parsed = query("web.default", RecordType::AAAA, Some(true));
+    assert_eq!((parsed.metadata.id, parsed.kind, parsed.class), (7, RecordType::AAAA, DNSClass::IN));
+    assert_eq!(parsed.name, name("web.default"));
+    assert_eq!(parsed.dnssec(), Some(true));
+    assert_eq!(parsed.edns.map(|edns| (edns.max_payload(), edns.version())), Some((UDP_SIZE, 0)));
+    assert_eq!(query("web", RecordType::A, None).edns, None);
+}
 
-    let good = asked("web", kind::A, None);
-    let mut answer = good.clone();
-    answer[2] |= 0x80;
-    assert_eq!(
-        Query::read(&answer),
-        Err(InvalidQuery::Ignore),
-        "responding to a response would cause a loop"
-    );
+#[test]
+fn invalid_queries_get_a_header_or_nothing() {
+    let good = asked("web", RecordType::A, Some(false));
+    let changed = |at: usize, byte: u8| {
+        let mut message = good.clone();
+        message[at] = byte;
+        Query::read(&message).unwrap_err()
+    };
+    assert_eq!(changed(2, 0x81), InvalidQuery::Ignore, "responding to a response would cause a loop");
     assert_eq!(Query::read(&good[..5]), Err(InvalidQuery::Ignore));
-    let problem = |code| Err(InvalidQuery::Answer { id: 7, flags: flag::RECURSION_DESIRED, code });
-    assert_eq!(Query::read(&good[..good.len() - 1]), problem(Code::FormatError));
-    let mut two = good.clone();
-    two[5] = 2;
-    assert_eq!(Query::read(&two), problem(Code::FormatError));
-    let mut update = good;
-    update[2] |= 5 << 3;
-    let answer = Query::read(&update).unwrap_err().answer().unwrap();
-    assert_eq!((answer.len(), answer[2] >> 3, answer[3]), (12, 0b10101, Code::NotImplemented as u8));
+
+    let format_error = Some(vec![0, 7, 0x81, 1, 0, 0, 0, 0, 0, 0, 0, 0]);
+    assert_eq!(Query::read(&good[..good.len() - 1]).unwrap_err().answer(), format_error);
+    assert_eq!(changed(5, 2).answer(), format_error, "two questions");
+
+    let mut two_options = [&good[..], &good[good.len() - 11..]].concat();
+    two_options[11] = 2;
+    assert_eq!(Query::read(&two_options).unwrap_err().answer(), format_error);
+
+    assert_eq!(changed(2, 5 << 3).answer().unwrap()[2..4], [0x80 | 5 << 3, 4], "updates are not implemented");
+}
+
+#[test]
+fn edns_options_are_not_interpreted() {
+    // A client subnet of an unknown family.
+    let mut message = asked("web", RecordType::A, Some(true));
+    message.pop();
+    message.extend([8, 0, 8, 0, 4, 0, 9, 0, 0]);
+    assert_eq!(Query::read(&message).unwrap().dnssec(), Some(true));
+}
+
+#[test]
+fn the_question_is_repeated_byte_for_byte() {
+    let header = [0, 7, 1, 0, 0, 1, 0, 0, 0, 0, 0, 0];
+    let longest = [b"\x01a".repeat(127), vec![0]].concat();
+    for name in [&b"\x04_WeB\x05a.b \xff\x01\0\0"[..], b"\0", &longest] {
+        let question = [name, &[0xff, 0x00, 0, 1]].concat();
+        let query = Query::read(&[&header[..], &question].concat()).unwrap();
+        assert_eq!(with_answers(&query, Vec::new(), 512)[12..], question);
+    }
 }
 
 #[test]
@@ -65,80 +105,106 @@ fn invalid_compression_pointers_are_rejected() {
     // A pointer to itself, past the end, in a cycle, and a label type that does not exist.
     for tail in [&[0xc0, 12][..], &[0xc0, 99], &[1, b'a', 0xc0, 12], &[0x40, 0], &[63, 1]] {
         let message = [&header[..], tail, &[0, 1, 0, 1]].concat();
-        assert_eq!(Message::read(&message), None, "{tail:?}");
+        assert_eq!(response(&message), None, "{tail:?}");
+    }
+}
+
+#[test]
+fn chains_of_pointers_are_limited() {
+    for (pointers, is_damaged) in [(100, false), (300, true)] {
+        // The data of the first record starts at 41. Each of its pointers leads to the one before.
+        let targets = [12].into_iter().chain((41..).step_by(2)).take(pointers);
+        let chain = Vec::from_iter(targets.flat_map(|at: u16| (0xc000 | at).to_be_bytes()));
+        let last = 41 + chain.len() as u16 - 2;
+
+        let message = raw_response(&[raw_record(12, 65280, &chain), raw_record(last, 1, &[10, 0, 0, 1])]);
+        assert_eq!(response(&message).unwrap().truncation, is_damaged, "{pointers}");
     }
 }
 
 #[test]
 fn responses_round_trip() {
-    let query = Query::read(&asked("Web.Example.org", kind::A, Some(false))).unwrap();
-    let alias = Record {
-        name: name("Web.Example.org"),
-        kind: kind::CNAME,
-        class: IN,
-        ttl: 5,
-        data: name("a.Example.org").wire().into(),
-    };
-    let whole = Reply { answers: vec![alias, a("a.Example.org", 1)], authentic: true, ..Reply::default() };
-    let bytes = reply(&query, &whole, 512);
-    let read = Message::read(&bytes).unwrap();
-    assert_eq!((&read.answers, read.additional.len()), (&whole.answers, 0));
-    assert!(read.answers(7, &name("web.example.org"), kind::A) && !read.answers(8, &query.name, kind::A));
-    let flags = flag::RESPONSE | flag::RECURSION_AVAILABLE | flag::RECURSION_DESIRED | flag::AUTHENTIC;
-    assert_eq!(read.flags, flags);
+    let query = query("Web.Example.org", RecordType::A, Some(false));
+    let answers = vec![alias("Web.Example.org", "a.Example.org"), a("a.Example.org", 1)];
+    let whole = Reply { answers, authentic: true, ..Reply::default() };
+    let bytes = reply(&query, &whole, 512).unwrap();
+
+    let read = response(&bytes).unwrap();
+    assert_eq!(format!("{:?}", read.answers), format!("{:?}", whole.answers));
+    assert_eq!(read.additionals, []);
+    assert_eq!(read.queries[0].name.to_ascii(), "Web.Example.org.");
+
+    // The ID, and the flags QR, RD, RA and AD.
+    assert_eq!(bytes[..4], [0, 7, 0x81, 0xa0]);
     // 12 + 21 for the question, then a pointer and `a` with a pointer, a pointer with an address, and the OPT record.
     assert_eq!(bytes.len(), 33 + (12 + 4) + (12 + 4) + 11);
 }
 
 #[test]
 fn records_that_do_not_fit_are_omitted() {
-    let query = Query::read(&asked("many.example.org", kind::A, None)).unwrap();
+    let query = query("many.example.org", RecordType::A, None);
     let answers: Vec<Record> = (0..100).map(|n| a("many.example.org", n)).collect();
-    let whole = Reply { answers: answers.clone(), ..Reply::default() };
-    let bytes = reply(&query, &whole, 512);
-    let read = Message::read(&bytes).unwrap();
+    let bytes = with_answers(&query, answers.clone(), 512);
+    let read = response(&bytes).unwrap();
     // 34 bytes for header and question, 16 for each address.
-    assert_eq!((bytes.len(), read.answers.len()), (34 + 29 * 16, 29));
-    assert!(read.flags & flag::TRUNCATED != 0);
-    let all = Message::read(&reply(&query, &whole, 65_535)).unwrap();
-    assert_eq!((all.answers.len(), all.flags & flag::TRUNCATED), (100, 0));
+    assert_eq!((bytes.len(), read.answers.len(), read.truncation), (34 + 29 * 16, 29, true));
+
+    let all = response(&with_answers(&query, answers.clone(), 34 + 100 * 16)).unwrap();
+    assert_eq!((all.answers.len(), all.truncation), (100, false));
+
     // Omitting additional records does not set the truncation flag.
     let helpful = Reply { answers: answers[..1].to_vec(), additional: answers, ..Reply::default() };
-    let read = Message::read(&reply(&query, &helpful, 512)).unwrap();
-    assert_eq!((read.answers.len(), read.additional.len(), read.flags & flag::TRUNCATED), (1, 28, 0));
+    let read = response(&reply(&query, &helpful, 512).unwrap()).unwrap();
+    assert_eq!((read.answers.len(), read.additionals.len(), read.truncation), (1, 28, false));
 }
 
 #[test]
-fn compressed_names_in_record_data_are_expanded() {
-    let (head, target) = (asked("example.org", kind::ANY, None), name("example.org"));
-    let naptr = b"\0\x01\0\x02\x01S\x03SIP\0";
-    for (kind, before, is_name) in
-        [(kind::NAPTR, &naptr[..], true), (65, &[0, 1][..], true), (65280, &[][..], false)]
-    {
-        let data = [before, &[0xc0, 12]].concat();
-        let record =
-            [&[0xc0, 12][..], &kind.to_be_bytes(), &[0, 1, 0, 0, 0, 9, 0, data.len() as u8], &data].concat();
-        let mut message = [&head[..], &record].concat();
-        (message[2], message[7]) = (0x80, 1);
-        let expected = if is_name { [before, target.wire()].concat() } else { data };
-        assert_eq!(*Message::read(&message).unwrap().answers[0].data, *expected, "{kind}");
+fn thousands_of_addresses_fit_into_one_message() {
+    let query = query("www.example.org", RecordType::A, Some(false));
+    let mut answers = vec![a("many.example.org", 1); 5000];
+    answers.insert(0, alias("www.example.org", "many.example.org"));
+
+    let read = Message::from_vec(&with_answers(&query, answers, 65_535)).unwrap();
+    assert_eq!((read.answers.len(), read.truncation), (1 + (65_535 - 33 - 19 - 11) / 16, true));
+}
+
+#[test]
+fn the_data_of_any_type_is_passed_on_with_its_names_expanded() {
+    let query = query("other.org", RecordType::ANY, None);
+    let target = name("example.org").to_bytes().unwrap();
+    let cases: [(u16, &[u8], bool, &[u8]); 7] = [
+        (35, b"\0\x01\0\x02\x01S\x03SIP\0", true, b""),
+        // HTTPS with unordered keys, and DNAME.
+        (65, &[0, 1], true, &[0, 3, 0, 2, 1, 187, 0, 2, 0, 0]),
+        (39, b"", true, b""),
+        // An unknown type, CAA with an invalid tag, and records without data.
+        (65280, &[0xc0, 12], false, b""),
+        (257, b"\0\x03a-bc", false, b""),
+        (65280, b"", false, b""),
+        (5, b"", false, b""),
+    ];
+    for (kind, before, has_name, after) in cases {
+        let data = |name: &[u8]| [before, if has_name { name } else { &[] }, after].concat();
+        let received = response(&raw_response(&[raw_record(12, kind, &data(&[0xc0, 12]))])).unwrap();
+
+        let sent = with_answers(&query, received.answers, 512);
+        assert!(sent.ends_with(&raw_record(12, kind, &data(&target))[2..]), "{kind}: {sent:?}");
     }
 }
 
 proptest::proptest! {
     #[test]
     fn a_damaged_response_is_rejected_or_can_be_passed_on(
-        damage in proptest::collection::vec((0..90usize, proptest::sample::select(vec![0, 1, 5, 12, 35, 46, 0xc0, 0xff])), 0..6),
+        damage in proptest::collection::vec((0..90usize, proptest::sample::select(vec![0, 1, 5, 12, 35, 41, 46, 0xc0, 0xff])), 0..6),
         length in 0..120usize,
     ) {
-        let query = Query::read(&asked("www.example.org", kind::A, Some(false))).unwrap();
-        let answers = vec![a("www.example.org", 1), a("a.example.org", 2), a("b.example.org", 3)];
-        let mut bytes = reply(&query, &Reply { answers, ..Reply::default() }, 512);
+        let query = query("www.example.org", RecordType::A, Some(false));
+        let mut bytes = with_answers(&query, vec![a("www.example.org", 1), a("a.example.org", 2), a("b.example.org", 3)], 512);
         damage.into_iter().for_each(|(at, byte)| bytes[at] = byte);
         bytes.truncate(length);
-        if let Some(Message { answers, .. }) = Message::read(&bytes) {
-            let again = reply(&query, &Reply { answers: answers.clone(), ..Reply::default() }, 65_535);
-            assert_eq!(Message::read(&again).unwrap().answers, answers);
+        if let Some(Message { answers, .. }) = response(&bytes) {
+            let again = response(&with_answers(&query, answers.clone(), 65_535)).unwrap();
+            assert_eq!(format!("{:?}", again.answers), format!("{answers:?}"));
         }
     }
 }

@@ -1,201 +1,136 @@
 //! Encodes queries and responses.
+//!
+//! hickory's `Message` sets the TC flag even if only additional records are omitted, needs room for each name before it
+//! compresses it, and compresses only the first 120 names. It would truncate responses that fit, so we write a
+//! response record by record.
 
-use super::{Edns, InvalidQuery, Message, Name, Query, Record, Reply, compresses, flag, kind, names_in};
+use super::Reply;
+use super::read::{InvalidQuery, Query};
+use hickory_proto::ProtoError;
+use hickory_proto::op::{self, Edns, Header, HeaderCounts, Message, Metadata, ResponseCode};
+use hickory_proto::rr::{Name, RData, Record};
+use hickory_proto::serialize::binary::{BinEncodable, BinEncoder};
 
 /// The largest UDP message that crosses every network without fragmentation.
 pub(crate) const UDP_SIZE: u16 = 1232;
 /// The length of an OPT record without options.
 const OPT_LENGTH: usize = 11;
-/// How many name offsets are kept for compression. The names of a response repeat early.
-const MAX_COMPRESSION_OFFSETS: usize = 64;
+/// The bits that mark a compression pointer. The other bits are its offset.
+const POINTER: u16 = 0xc000;
 
-struct Writer {
-    out: Vec<u8>,
-    /// The offsets of names and name suffixes that pointers can refer to.
-    label_offsets: Vec<u16>,
-}
-
-impl Writer {
-    fn new(id: u16, flags: u16) -> Self {
-        let mut out = Vec::with_capacity(512);
-        out.extend_from_slice(&id.to_be_bytes());
-        out.extend_from_slice(&flags.to_be_bytes());
-        out.extend_from_slice(&[0; 8]);
-        Self { out, label_offsets: Vec::new() }
-    }
-
-    fn u16(&mut self, value: u16) {
-        self.out.extend_from_slice(&value.to_be_bytes());
-    }
-
-    /// Sets one of the four counts of the header, or its flags.
-    fn set(&mut self, field: usize, value: u16) {
-        if let Some(offset) = self.out.get_mut(2 * field..2 * field + 2) {
-            offset.copy_from_slice(&value.to_be_bytes());
-        }
-    }
-
-    /// Returns whether the name at an offset of this message equals `name`, including letter case.
-    fn is_at(&self, offset: u16, name: &[u8]) -> bool {
-        let (mut at, mut rest) = (usize::from(offset), name);
-        while let Some(&length) = self.out.get(at) {
-            if length >= 0xc0 {
-                let Some(&low) = self.out.get(at + 1) else { return false };
-                at = usize::from(length & 0x3f) << 8 | usize::from(low);
-                continue;
-            }
-            let size = 1 + usize::from(length);
-            match (self.out.get(at..at + size), rest.split_at_checked(size)) {
-                (Some(here), Some((label, after))) if here == label => (at, rest) = (at + size, after),
-                _ => return false,
-            }
-            if length == 0 {
-                return true;
-            }
-        }
-        false
-    }
-
-    fn name(&mut self, name: &[u8]) {
-        let mut rest = name;
-        while let Some(&length) = rest.first().filter(|length| **length != 0) {
-            if let Some(&offset) = self.label_offsets.iter().find(|offset| self.is_at(**offset, rest)) {
-                return self.u16(0xc000 | offset);
-            }
-            if self.label_offsets.len() < MAX_COMPRESSION_OFFSETS && self.out.len() < 0x4000 {
-                self.label_offsets.push(self.out.len() as u16);
-            }
-            let (label, after) = rest.split_at(rest.len().min(1 + usize::from(length)));
-            self.out.extend_from_slice(label);
-            rest = after;
-        }
-        self.out.push(0);
-    }
-
-    fn question(&mut self, name: &Name, kind: u16, class: u16) {
-        self.name(name.wire());
-        self.u16(kind);
-        self.u16(class);
-        self.set(2, 1);
-    }
-
-    fn data(&mut self, record: &Record) {
-        let Some((before, names)) = names_in(record.kind).filter(|_| compresses(record.kind)) else {
-            return self.out.extend_from_slice(&record.data);
-        };
-        let (head, mut rest) = record.data.split_at(before.min(record.data.len()));
-        self.out.extend_from_slice(head);
-        for _ in 0..names {
-            // Names in the data are uncompressed, so each ends at its zero byte.
-            let mut end = 0;
-            while let Some(&length) = rest.get(end).filter(|length| **length != 0) {
-                end += 1 + usize::from(length);
-            }
-            let (name, after) = rest.split_at(rest.len().min(end + 1));
-            if !name.is_empty() {
-                self.name(name);
-            }
-            rest = after;
-        }
-        self.out.extend_from_slice(rest);
-    }
-
-    /// Writes a record if it fits.
-    fn record(&mut self, record: &Record, limit: usize) -> bool {
-        let begin = self.out.len();
-        self.name(record.name.wire());
-        self.u16(record.kind);
-        self.u16(record.class);
-        self.out.extend_from_slice(&record.ttl.to_be_bytes());
-        let length_at = self.out.len();
-        self.u16(0);
-        self.data(record);
-        let length = self.out.len() - length_at - 2;
-        match u16::try_from(length) {
-            Ok(length) if self.out.len() <= limit => {
-                if let Some(offset) = self.out.get_mut(length_at..length_at + 2) {
-                    offset.copy_from_slice(&length.to_be_bytes());
-                }
-                true
-            }
-            _ => {
-                self.out.truncate(begin);
-                self.label_offsets.retain(|offset| usize::from(*offset) < begin);
-                false
-            }
-        }
-    }
-
-    fn opt(&mut self, size: u16, version_error: bool, dnssec: bool) {
-        self.out.push(0);
-        self.u16(kind::OPT);
-        self.u16(size);
-        // Upper bits of the code, version, flags, length of the options.
-        self.out.extend_from_slice(&[u8::from(version_error), 0, u8::from(dnssec) << 7, 0, 0, 0]);
-    }
+fn edns(dnssec: bool) -> Edns {
+    let mut edns = Edns::new();
+    edns.set_max_payload(UDP_SIZE).set_dnssec_ok(dnssec);
+    edns
 }
 
 /// Encodes a query to an upstream server.
-pub(crate) fn question(id: u16, flags: u16, name: &Name, kind: u16, dnssec: Option<bool>) -> Vec<u8> {
-    let mut writer = Writer::new(id, flags);
-    writer.question(name, kind, super::IN);
-    if let Some(dnssec) = dnssec {
-        writer.opt(UDP_SIZE, false, dnssec);
-        writer.set(5, 1);
-    }
-    writer.out
+pub(crate) fn question(
+    metadata: Metadata,
+    question: op::Query,
+    dnssec: Option<bool>,
+) -> Result<Vec<u8>, ProtoError> {
+    let mut message = Message::new(metadata.id, metadata.message_type, metadata.op_code);
+    message.metadata = metadata;
+    message.queries.push(question);
+    message.edns = dnssec.map(edns);
+    message.to_vec()
 }
 
 /// Encodes a response of at most `limit` bytes. Records that do not fit are omitted and the TC flag is set, unless they
 /// are only additional records. The rest is still sent, because old resolvers use it.
-pub(crate) fn reply(query: &Query, reply: &Reply, limit: usize) -> Vec<u8> {
-    let kept = flag::RECURSION_DESIRED | flag::CHECKING_DISABLED;
-    let mut flags = flag::RESPONSE | flag::RECURSION_AVAILABLE | query.flags & kept | reply.code as u16;
-    if reply.authoritative {
-        flags |= flag::AUTHORITATIVE;
-    }
-    if reply.authentic {
-        flags |= flag::AUTHENTIC;
-    }
-    let mut writer = Writer::new(query.id, flags);
-    writer.question(&query.name, query.kind, query.class);
+pub(crate) fn reply(query: &Query, reply: &Reply, limit: usize) -> Result<Vec<u8>, ProtoError> {
+    let mut bytes = Vec::new();
+    let mut writer = Writer { encoder: BinEncoder::new(&mut bytes), last_name: None };
+    let header = writer.encoder.place::<Header>()?;
+    writer.name(&query.name)?;
+    query.kind.emit(&mut writer.encoder)?;
+    query.class.emit(&mut writer.encoder)?;
+
     let room = limit.saturating_sub(if query.edns.is_some() { OPT_LENGTH } else { 0 });
-    let (mut full, mut additional) = (false, 0);
-    for (field, section) in [(3, &reply.answers), (4, &reply.authority), (5, &reply.additional)] {
-        let mut count = 0;
-        for record in section.iter().take(if full { 0 } else { usize::from(u16::MAX) }) {
-            if !writer.record(record, room) {
-                full = true;
-                if field != 5 {
-                    writer.set(1, flags | flag::TRUNCATED);
-                }
-                break;
+    let mut counts = HeaderCounts { queries: 1, ..HeaderCounts::default() };
+    let is_complete = writer.section(&reply.answers, room, &mut counts.answers)
+        && writer.section(&reply.authority, room, &mut counts.authorities);
+    if is_complete {
+        writer.section(&reply.additional, room, &mut counts.additionals);
+    }
+
+    if let Some(asked) = &query.edns {
+        let code = if asked.version() == 0 { reply.code } else { ResponseCode::BADVERS };
+        edns(asked.flags().dnssec_ok).set_rcode_high(code.high()).emit(&mut writer.encoder)?;
+        counts.additionals += 1;
+    }
+
+    let mut metadata = Metadata::response_from_request(&query.metadata);
+    metadata.response_code = reply.code;
+    metadata.recursion_available = true;
+    metadata.authoritative = reply.authoritative;
+    metadata.authentic_data = reply.authentic;
+    metadata.truncation = !is_complete;
+    header.replace(&mut writer.encoder, Header { metadata, counts })?;
+    Ok(bytes)
+}
+
+struct Writer<'a> {
+    encoder: BinEncoder<'a>,
+    /// The name of the last record or of the question, and a pointer to it. Most records repeat it.
+    last_name: Option<(&'a Name, u16)>,
+}
+
+impl<'a> Writer<'a> {
+    /// Writes and counts records until one does not fit. Returns whether all did.
+    fn section(&mut self, records: &'a [Record], limit: usize, count: &mut u16) -> bool {
+        for record in records {
+            let start = self.encoder.offset();
+            if self.record(record).is_err() || self.encoder.offset() > limit {
+                self.encoder.set_offset(start);
+                self.encoder.trim();
+                return false;
             }
-            count += 1;
+            *count += 1;
         }
-        writer.set(field, count);
-        additional = count;
+        true
     }
-    if let Some(Edns { version, dnssec, .. }) = query.edns {
-        writer.opt(UDP_SIZE, version != 0, dnssec);
-        writer.set(5, additional + 1);
+
+    fn record(&mut self, record: &'a Record) -> Result<(), ProtoError> {
+        self.name(&record.name)?;
+        let encoder = &mut self.encoder;
+        record.record_type().emit(encoder)?;
+        record.dns_class.emit(encoder)?;
+        encoder.emit_u32(record.ttl)?;
+
+        let place = encoder.place::<u16>()?;
+        if !matches!(record.data, RData::Update0(_)) {
+            record.data.emit(encoder)?;
+        }
+        let length = u16::try_from(encoder.len_since_place(&place)).unwrap_or(u16::MAX);
+        place.replace(encoder, length)
     }
-    writer.out
+
+    fn name(&mut self, name: &'a Name) -> Result<(), ProtoError> {
+        if let Some((_, pointer)) = self.last_name.filter(|(last, _)| last.eq_case(name)) {
+            return self.encoder.emit_u16(pointer);
+        }
+
+        let start = self.encoder.offset();
+        name.emit(&mut self.encoder)?;
+        let pointer = match *self.encoder.slice_of(start, self.encoder.offset()) {
+            // The root is shorter than a pointer.
+            [_] => None,
+            [high, low] => Some(u16::from_be_bytes([high, low])),
+            _ => u16::try_from(start).ok().filter(|start| start & POINTER == 0).map(|start| POINTER | start),
+        };
+        self.last_name = pointer.map(|pointer| (name, pointer));
+        Ok(())
+    }
 }
 
 impl InvalidQuery {
     /// Returns the error response, if one should be sent.
     pub(crate) fn answer(self) -> Option<Vec<u8>> {
-        let Self::Answer { id, flags, code } = self else { return None };
-        let kept = flag::OPCODE | flag::RECURSION_DESIRED | flag::CHECKING_DISABLED;
-        Some(Writer::new(id, flag::RESPONSE | flags & kept | code as u16).out)
-    }
-}
-
-impl Message {
-    /// Returns whether this is the response to a query that we sent.
-    pub(crate) fn answers(&self, id: u16, name: &Name, kind: u16) -> bool {
-        let (asked, asked_kind, class) = &self.question;
-        self.id == id && *asked_kind == kind && *class == super::IN && asked.to_lowercase() == *name
+        let Self::Answer { query, code } = self else { return None };
+        let mut metadata = Metadata::response_from_request(&query);
+        metadata.response_code = code;
+        Header { metadata, counts: HeaderCounts::default() }.to_bytes().ok()
     }
 }
