@@ -1,50 +1,45 @@
 //! `orlop plugin`: the whole life of a plugin, from an empty directory to a rollback in a cluster.
 //!
-//! Commands that work on files use [`orlop_plugin_tools`]; the others use the API like any other client. Exit code: 0
-//! on success; 1 for a negative result (a test failed, performance regressed, decisions differ, or the cluster rejected
-//! the plugin); 2 if the command could not run.
+//! These modules parse and print. [`orlop_plugin_tools`] does the work on files, and [`crate::plugin::admin`] the work in a
+//! cluster.
+//!
+//! Exit code: 0 on success; 1 for a negative result (a test failed, performance regressed, decisions differ, or the
+//! cluster rejected the plugin); 2 if the command could not run.
 
-pub(super) mod api;
+pub(crate) mod admin;
 mod apply;
-pub(super) mod attached;
 mod audit;
-mod audit_flags;
 mod author;
 mod catalog;
-mod cluster;
-mod delegation;
+mod connection;
 mod delete;
 mod dry_run;
-mod endpoints;
 mod faults;
 pub(super) mod finalizers;
+mod grants;
 mod inspect;
 mod interpreters;
-mod last_applied;
 mod list;
 pub(crate) mod module;
-mod permissions;
 mod profiles;
-mod promotion;
 mod rbac;
 mod registry;
-mod replacement;
 mod results;
+mod revisions;
 mod sdk;
 mod show;
-mod spec;
 mod status;
-mod stranded;
 mod streams;
 mod suites;
-mod upload;
 pub(crate) mod watch;
 
 use super::{Output, block_on};
+pub(super) use crate::plugin::admin::Verdict;
+pub(super) use crate::plugin::admin::spec::config as parse_config;
+use crate::plugin::admin::{api, format_error};
 use clap::{Args, Subcommand, ValueEnum};
 use orlop_kubeconfig::ClusterFlags;
 use orlop_plugin::Kind;
-pub(super) use spec::config as parse_config;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -104,11 +99,11 @@ pub(crate) enum PluginCommand {
     ///
     /// With --endpoint or --registry, this grants only those endpoints. With `orlop attach`, it also updates the
     /// plugin's RBAC objects.
-    Grant(endpoints::GrantArgs),
+    Grant(grants::GrantArgs),
     /// Print the RBAC objects that a plugin needs with `orlop attach`, to manage them with another tool
     Rbac(rbac::RbacArgs),
     /// Revoke endpoints or registries from all revisions of a controller or an admission plugin
-    Revoke(endpoints::RevokeArgs),
+    Revoke(grants::RevokeArgs),
     /// Show what an admission plugin would do to the existing objects if they were created now
     Audit(audit::AuditArgs),
     /// Push a module to an OCI registry, using the credentials from `docker login`
@@ -132,7 +127,7 @@ pub(crate) enum PluginCommand {
     /// Remove or keep a finalizer that an update drops, or that the active revision does not handle
     ///
     /// This sets `spec.strandedFinalizers`. Objects keep a finalizer wherever an active revision handles it.
-    Finalizers(stranded::FinalizersArgs),
+    Finalizers(finalizers::FinalizersArgs),
     /// List the revisions of a plugin
     History(ShowArgs),
     /// Activate a shadow or canary revision for all requests immediately
@@ -345,12 +340,12 @@ pub(crate) struct ApplyArgs {
     #[arg(long, value_name = "FILE", conflicts_with = "signature")]
     key: Option<PathBuf>,
     #[command(flatten)]
-    endpoints: endpoints::EndpointFlags,
+    endpoints: grants::EndpointArgs,
     /// Grant the permissions that the manifest requests; you must hold them yourself
     #[arg(long)]
     grant: bool,
     #[command(flatten)]
-    roles: delegation::BindFlags,
+    roles: grants::BindArgs,
     /// Confine a controller or an admission plugin, and its grants, to these namespaces [default: the current ones]
     #[arg(long, value_name = "NAME,...", value_delimiter = ',')]
     namespaces: Option<Vec<String>>,
@@ -373,7 +368,7 @@ pub(crate) struct ApplyArgs {
     #[command(flatten)]
     output: Output,
     #[command(flatten)]
-    audit: audit_flags::AuditFlags,
+    audit: audit::AuditFlags,
     #[command(flatten)]
     wait: WaitArgs,
     #[command(flatten)]
@@ -444,22 +439,15 @@ pub(crate) struct ShowArgs {
     output: Output,
 }
 
-/// The result of a command that ran to completion.
-pub(super) enum Verdict {
-    Success,
-    Failure,
-}
-
-/// Runs one command.
 impl PluginCommand {
     /// Returns the argument that names a plugin in the cluster.
     fn plugin_name(&mut self) -> Option<(&mut String, &ClusterFlags)> {
         match self {
             Self::Status(ShowArgs { plugin, .. })
             | Self::History(ShowArgs { plugin, .. })
-            | Self::Grant(endpoints::GrantArgs { plugin, .. })
-            | Self::Revoke(endpoints::RevokeArgs { plugin, .. })
-            | Self::Finalizers(stranded::FinalizersArgs { plugin, .. })
+            | Self::Grant(grants::GrantArgs { plugin, .. })
+            | Self::Revoke(grants::RevokeArgs { plugin, .. })
+            | Self::Finalizers(finalizers::FinalizersArgs { plugin, .. })
             | Self::Delete(delete::DeleteArgs { plugin, .. }) => Some((&mut plugin.name, &plugin.connection)),
             Self::Record(RecordArgs { name, connection, .. })
             | Self::Logs(LogsArgs { name, connection, .. })
@@ -471,9 +459,10 @@ impl PluginCommand {
     }
 }
 
+/// Runs one command.
 pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
-    if let Some((name, connection)) = command.plugin_name()
-        && let Err(error) = block_on(api::resolve_name(name, connection))
+    if let Some((name, flags)) = command.plugin_name()
+        && let Err(error) = block_on(async { api::resolve_name(&connection::open(flags).await?, name).await })
     {
         return exit_code(Err(error));
     }
@@ -492,9 +481,9 @@ pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
         PluginCommand::Enable(args) => block_on(profiles::enable(args)),
         PluginCommand::Disable(args) => block_on(profiles::disable(args)),
         PluginCommand::Status(args) => block_on(status::status(args)),
-        PluginCommand::Grant(args) => block_on(endpoints::grant(args)),
+        PluginCommand::Grant(args) => block_on(grants::grant(args)),
         PluginCommand::Rbac(args) => block_on(rbac::print(args)),
-        PluginCommand::Revoke(args) => block_on(endpoints::revoke(args)),
+        PluginCommand::Revoke(args) => block_on(grants::revoke(args)),
         PluginCommand::Audit(args) => block_on(audit::audit(args)),
         PluginCommand::Push(args) => block_on(registry::push(args)),
         PluginCommand::Search { place, output } => block_on(registry::search(&place, output)),
@@ -505,10 +494,10 @@ pub(crate) fn run(mut command: PluginCommand) -> ExitCode {
         PluginCommand::List(args) => block_on(list::list(args)),
         PluginCommand::Interpreters(args) => block_on(interpreters::run(args)),
         PluginCommand::Delete(args) => block_on(delete::delete(args)),
-        PluginCommand::Finalizers(args) => block_on(stranded::decide(args)),
-        PluginCommand::History(args) => block_on(cluster::history(args)),
-        PluginCommand::Promote(args) => block_on(promotion::promote(args)),
-        PluginCommand::Rollback(args) => block_on(cluster::rollback(args)),
+        PluginCommand::Finalizers(args) => block_on(finalizers::decide(args)),
+        PluginCommand::History(args) => block_on(revisions::history(args)),
+        PluginCommand::Promote(args) => block_on(revisions::promote(args)),
+        PluginCommand::Rollback(args) => block_on(revisions::rollback(args)),
     };
     exit_code(ended)
 }
@@ -530,45 +519,5 @@ pub(super) fn exit_code(ended: anyhow::Result<Verdict>) -> ExitCode {
             eprintln!("error: {}", format_error(&error));
             ExitCode::from(2)
         }
-    }
-}
-
-/// Formats an error and its causes without repetition. For an API error, uses the server's message.
-fn format_error(error: &anyhow::Error) -> String {
-    let mut text = String::new();
-    for cause in error.chain() {
-        let message = match cause.downcast_ref::<kube::Error>() {
-            Some(error) => api::describe_error(error),
-            _ => cause.to_string(),
-        };
-        if text.contains(&message) {
-            continue;
-        }
-        if !text.is_empty() {
-            text.push_str(": ");
-        }
-        text.push_str(&message);
-        if matches!(cause.downcast_ref(), Some(kube::Error::Api(_) | kube::Error::Service(_))) {
-            break;
-        }
-    }
-    text
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use anyhow::{Context, Result};
-
-    #[test]
-    fn causes_are_not_repeated() {
-        let status = serde_json::from_value(serde_json::json!({
-            "status": "Failure", "code": 422, "reason": "Invalid", "message": "metadata.name: Invalid value",
-        }));
-        let refused: Result<()> = Err(kube::Error::Api(status.unwrap())).context("it cannot be written");
-        assert_eq!(format_error(&refused.unwrap_err()), "it cannot be written: metadata.name: Invalid value");
-        let missing = std::io::Error::other("not there");
-        let twice = anyhow::Error::new(missing).context("cannot read a: not there").context("cannot load it");
-        assert_eq!(format_error(&twice), "cannot load it: cannot read a: not there");
     }
 }

@@ -1,29 +1,35 @@
 //! `orlop queue`: shows and controls the batch queue. It acts with the user's permissions.
+//!
+//! These modules parse and print. [`crate::queue::admin`] does the work.
 
 mod add_user;
-mod api;
+pub(crate) mod admin;
 mod control;
-mod directories;
 mod explain;
 mod extend;
 mod in_job;
-mod job_files;
 mod list;
-mod own_jobs;
-mod reference;
 mod shell;
 mod submit;
-mod submitter;
-mod tasks;
+mod task_text;
 mod tree;
 mod usage;
 
+use super::server_kind::require_orlop;
 use super::{ApiAccess, Effect, block_on, terminal};
+use crate::queue::admin::control::Change;
+use crate::queue::admin::reference::Ambiguous;
+use crate::queue::admin::{Api, Submitter, job_files};
 use anyhow::Result;
-use api::Api;
-use control::Change;
 use orlop_client::check_name;
+use orlop_dashboard::queues::Job;
+use orlop_kubeconfig::Kubeconfigs;
+use std::io::Write;
+use std::path::Path;
 pub(crate) use submit::arguments::separate as separate_arguments;
+
+/// The number of jobs that an error lists.
+const MAX_CANDIDATES: usize = 20;
 
 #[derive(clap::Subcommand, Debug)]
 pub(crate) enum QueueCommand {
@@ -76,10 +82,33 @@ impl Scope {
         };
         check_name("namespace", &namespace)?;
 
-        let api = Api::connect(&kubeconfigs).await?;
+        let api = connect(&kubeconfigs).await?;
         job_files::remove_ended(&api, &namespace, None).await;
         Ok((api, namespace))
     }
+
+    /// Connects as the submitter of a job that inherits this process's environment.
+    async fn submitter(&self) -> Result<Submitter> {
+        let (api, namespace) = self.connect(Effect::Change).await?;
+        let kubeconfigs = self.api.kubeconfigs(Effect::Change).await?;
+
+        Ok(Submitter {
+            api,
+            kube: kubeconfigs.kube_client().await?,
+            namespace,
+            kubeconfigs: kubeconfigs.files().into_iter().map(Path::to_owned).collect(),
+            current_context: kubeconfigs.read()?.current_context.unwrap_or_default(),
+            variables: std::env::vars_os().collect(),
+            enclosing: None,
+            report,
+        })
+    }
+}
+
+async fn connect(kubeconfigs: &Kubeconfigs) -> Result<Api> {
+    let client = kubeconfigs.https_client().await?;
+    require_orlop(&client, "the batch queue").await?;
+    Ok(Api::new(client))
 }
 
 pub(crate) fn run(command: &QueueCommand) -> Result<()> {
@@ -100,15 +129,52 @@ pub(crate) fn run(command: &QueueCommand) -> Result<()> {
             QueueCommand::Scancel(args) => in_job::scancel(args).await,
         }
     });
-    // Errors can quote the names of users and owners.
-    result.map_err(|error| {
-        anyhow::Error::msg(
-            format!("{error:#}").lines().map(terminal::printable).collect::<Vec<_>>().join("\n"),
-        )
-    })
+    result.map_err(|error| anyhow::Error::msg(format_error(&error)))
+}
+
+/// Errors can quote the names of users and owners.
+fn format_error(error: &anyhow::Error) -> String {
+    let mut lines: Vec<_> = format!("{error:#}").lines().map(terminal::printable).collect();
+
+    if let Some(Ambiguous { candidates, .. }) = error.downcast_ref() {
+        let row = |job: &Job| {
+            vec![format!("queuedjob/{}", job.name), job.owner(), format!("{:?}", job.status.phase)]
+        };
+        let rows = candidates.iter().take(MAX_CANDIDATES).map(row).collect();
+        lines.extend(terminal::table(&["JOB", "OWNER", "PHASE"], rows));
+    }
+    lines.join("\n")
+}
+
+/// Writes a line to standard error. `eprintln!` would panic after the terminal has been closed.
+fn report(line: &str) {
+    let _ = writeln!(std::io::stderr(), "{}", terminal::printable(line));
 }
 
 /// Returns the text of a table cell, or `-` if there is none.
 fn cell(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).filter(|text| !text.is_empty()).unwrap_or_else(|| "-".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use serde_json::json;
+
+    #[test]
+    fn an_ambiguous_name_is_followed_by_its_candidates() {
+        let candidates = [("train-2", "Job"), ("train-3", "JobSet")].map(|(name, kind)| {
+            let status = json!({"phase": "Waiting", "owner": {"kind": kind, "name": "train"}});
+            serde_json::from_value(json!({"metadata": {"name": name}, "status": status})).unwrap()
+        });
+        let error = Ambiguous { reference: "train".parse().unwrap(), candidates: candidates.into() };
+
+        let expected = [
+            "--dependency: train matches 2 jobs; pass one of them:",
+            "JOB                 OWNER          PHASE",
+            "queuedjob/train-2   Job/train      Waiting",
+            "queuedjob/train-3   JobSet/train   Waiting",
+        ];
+        assert_eq!(format_error(&anyhow::Error::new(error).context("--dependency")), expected.join("\n"));
+    }
 }

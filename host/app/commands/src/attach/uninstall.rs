@@ -1,9 +1,10 @@
 //! `orlop attach uninstall`.
 
 use crate::block_on;
-use crate::plugin::api::api;
-use crate::plugin::attached::{PluginHost, plugin_host};
-use crate::plugin::finalizers::{FinalizerAction, all_holders, summarize};
+use crate::plugin::admin::api::api;
+use crate::plugin::admin::attached::{PluginHost, plugin_host};
+use crate::plugin::admin::finalizers::all_holders;
+use crate::plugin::finalizers::{FinalizerAction, summarize};
 use crate::plugin::{Verdict, exit_code};
 use anyhow::{Context, Result, ensure};
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, ListParams, ResourceExt};

@@ -1,41 +1,31 @@
 //! Helpers for reading Plugin objects and their fields through the API.
 
+use crate::plugin::admin::{Progress, Session};
 use anyhow::{Context, Result};
 use kube::api::{Api, ListParams, ResourceExt};
 use kube::core::{ApiResource, DynamicObject, GroupVersionKind};
 use kube::discovery::Scope;
 use kube::error::DiscoveryError;
 use orlop_apimachinery::json::pointer;
-use orlop_kubeconfig::ClusterFlags;
 use orlop_plugin_set::object::PLUGINS;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-pub(super) const POLL: Duration = Duration::from_millis(150);
+pub(crate) const POLL: Duration = Duration::from_millis(150);
 /// How often a write is attempted when it conflicts with concurrent changes.
-pub(super) const MAX_ATTEMPTS: usize = 20;
-pub(super) const FIELD_MANAGER: &str = "orlop-plugin";
+pub(crate) const MAX_ATTEMPTS: usize = 20;
+pub(crate) const FIELD_MANAGER: &str = "orlop-plugin";
 /// The manager of rollbacks and promotions, which must survive a sync. `kubectl apply --server-side` takes over all
 /// fields of [`FIELD_MANAGER`], because that writes the last-applied configuration.
-pub(super) const REVISION_MANAGER: &str = "orlop-plugin-revisions";
-
-pub(super) async fn client(connection: &ClusterFlags) -> Result<kube::Client> {
-    connection.kubeconfigs().kube_client().await
-}
+pub(crate) const REVISION_MANAGER: &str = "orlop-plugin-revisions";
 
 pub(crate) fn api(client: kube::Client, kind: &str, resource: &str) -> Api<DynamicObject> {
     let kind = GroupVersionKind::gvk(&PLUGINS.group, &PLUGINS.version, kind);
     Api::all_with(client, &ApiResource::from_gvk_with_plural(&kind, resource))
 }
 
-pub(super) async fn plugins(connection: &ClusterFlags) -> Result<Api<DynamicObject>> {
-    let client = client(connection).await?;
-    super::attached::check(&client).await?;
-    Ok(api(client, "Plugin", &PLUGINS.resource))
-}
-
 /// Returns a field as text, or an empty string if it is absent.
-pub(super) fn field(object: &DynamicObject, pointer: &str) -> String {
+pub(crate) fn field(object: &DynamicObject, pointer: &str) -> String {
     match object.data.pointer(pointer) {
         Some(Value::String(text)) => text.clone(),
         Some(Value::Null) | None => String::new(),
@@ -43,23 +33,26 @@ pub(super) fn field(object: &DynamicObject, pointer: &str) -> String {
     }
 }
 
-pub(super) fn number(object: &DynamicObject, pointer: &str) -> i64 {
+pub(crate) fn number(object: &DynamicObject, pointer: &str) -> i64 {
     pointer::number(&object.data, pointer)
 }
 
 /// Whether a Plugin runs a module that is embedded in the binary.
-pub(super) fn is_built_in(plugin: &DynamicObject) -> bool {
+pub(crate) fn is_built_in(plugin: &DynamicObject) -> bool {
     !field(plugin, "/spec/source/builtin").is_empty()
 }
 
-pub(super) async fn get(plugins: &Api<DynamicObject>, name: &str) -> Result<DynamicObject> {
-    let found =
-        plugins.get_opt(name).await.with_context(|| format!("cannot read plugin.orlop.dev/{name}"))?;
+pub(crate) async fn get(session: &Session, name: &str) -> Result<DynamicObject> {
+    let found = session
+        .plugins
+        .get_opt(name)
+        .await
+        .with_context(|| format!("cannot read plugin.orlop.dev/{name}"))?;
     found.with_context(|| format!("plugin.orlop.dev/{name} does not exist; see `orlop plugin list`"))
 }
 
 /// Finds a plugin by the name of its object, or else by the name in its manifest.
-pub(super) fn find<'a>(all: &'a [DynamicObject], name: &str) -> Option<&'a DynamicObject> {
+pub(crate) fn find<'a>(all: &'a [DynamicObject], name: &str) -> Option<&'a DynamicObject> {
     let mut by_manifest = all.iter().filter(|plugin| field(plugin, "/status/plugin") == name);
     let by_object = all.iter().find(|plugin| plugin.metadata.name.as_deref() == Some(name));
 
@@ -69,11 +62,10 @@ pub(super) fn find<'a>(all: &'a [DynamicObject], name: &str) -> Option<&'a Dynam
 }
 
 /// Replaces the name in a plugin's manifest with that of its object. Any other name is left to the command.
-pub(super) async fn resolve_name(name: &mut String, connection: &ClusterFlags) -> Result<()> {
-    let plugins = api(client(connection).await?, "Plugin", &PLUGINS.resource);
-    let all = match plugins.get_metadata_opt(name).await {
+pub(crate) async fn resolve_name(session: &Session, name: &mut String) -> Result<()> {
+    let all = match session.plugins.get_metadata_opt(name).await {
         Ok(Some(_)) => return Ok(()),
-        Ok(None) => plugins.list(&ListParams::default()).await,
+        Ok(None) => session.plugins.list(&ListParams::default()).await,
         Err(error) => Err(error),
     };
 
@@ -91,33 +83,33 @@ pub(super) async fn resolve_name(name: &mut String, connection: &ClusterFlags) -
 }
 
 /// Continues without a part of the output that the user may not read.
-pub(super) fn skip_if_forbidden<T>(result: Result<T>) -> Result<()> {
+pub(crate) fn skip_if_forbidden<T>(progress: &dyn Progress, result: Result<T>) -> Result<()> {
     let Err(error) = result else { return Ok(()) };
     if !matches!(error.downcast_ref(), Some(kube::Error::Api(status)) if status.code == 403) {
         return Err(error);
     }
 
-    eprintln!("note: {error}: forbidden");
+    progress.note(&format!("{error}: forbidden"));
     Ok(())
 }
 
 /// Returns the items of a list field, or none if it is absent.
-pub(super) fn items<'o>(object: &'o DynamicObject, pointer: &str) -> &'o [Value] {
+pub(crate) fn items<'o>(object: &'o DynamicObject, pointer: &str) -> &'o [Value] {
     pointer::list(&object.data, pointer)
 }
 
 /// Returns the condition of this type, if the status has it.
-pub(super) fn condition<'o>(object: &'o DynamicObject, kind: &str) -> Option<&'o Value> {
+pub(crate) fn condition<'o>(object: &'o DynamicObject, kind: &str) -> Option<&'o Value> {
     items(object, "/status/conditions").iter().find(|condition| condition["type"] == kind)
 }
 
 /// Returns the namespaces to which a Plugin is confined, if it is.
-pub(super) fn namespaces(plugin: &DynamicObject) -> Option<Vec<&str>> {
+pub(crate) fn namespaces(plugin: &DynamicObject) -> Option<Vec<&str>> {
     Some(plugin.data["spec"]["namespaces"].as_array()?.iter().filter_map(Value::as_str).collect())
 }
 
 /// Finds a resource by its group and plural name. Returns `None` if it is not served.
-pub(super) async fn discover(
+pub(crate) async fn discover(
     client: &kube::Client,
     group: &str,
     plural: &str,
@@ -131,7 +123,7 @@ pub(super) async fn discover(
 }
 
 /// Polls an object until it meets a condition. Returns `None` on timeout.
-pub(super) async fn until(
+pub(crate) async fn until(
     api: &Api<DynamicObject>,
     name: &str,
     timeout: Duration,
@@ -149,7 +141,7 @@ pub(super) async fn until(
 }
 
 /// Describes a failed request and what to do about it.
-pub(super) fn describe_error(error: &kube::Error) -> String {
+pub(crate) fn describe_error(error: &kube::Error) -> String {
     match error {
         kube::Error::Api(status) if status.code == 401 => {
             "the cluster rejected the kubeconfig's credentials; renew them with `orlop kubeconfig` on a master".to_owned()

@@ -1,12 +1,12 @@
 //! Tells an Orlop cluster from one that `orlop attach` serves, and whether that is running.
 
+use crate::plugin::admin::Session;
 use anyhow::{Context, Result, bail};
 use orlop_attach::{Installation, replicas};
-use orlop_kubeconfig::api_client;
 use orlop_plugin_set::object::PLUGINS;
 use std::time::{Duration, Instant};
 
-pub(super) const NOT_ATTACHED: &str = "Orlop is not attached to this cluster, or is still starting; check the kubeconfig's context, or install the Helm \
+pub(crate) const NOT_ATTACHED: &str = "Orlop is not attached to this cluster, or is still starting; check the kubeconfig's context, or install the Helm \
      chart or start `orlop attach run`";
 /// How long a command waits for a replica that is starting.
 const START_TIMEOUT: Duration = Duration::from_secs(20);
@@ -43,12 +43,12 @@ pub(crate) async fn is_attached(client: &kube::Client) -> Result<bool> {
 }
 
 /// Fails if the cluster has no Plugins, and warns if nothing runs them. The command's own request reports other errors.
-pub(super) async fn check(client: &kube::Client) -> Result<()> {
-    match plugin_host(client).await {
+pub(crate) async fn check(session: &Session) -> Result<()> {
+    match plugin_host(&session.client).await {
         Ok(PluginHost::Absent) => bail!(NOT_ATTACHED),
         Ok(PluginHost::Attached) => {
-            if let Some(outage) = outage(client).await {
-                eprintln!("warning: the status of plugins is outdated: {outage}");
+            if let Some(outage) = outage(session).await {
+                session.progress().warning(&format!("the status of plugins is outdated: {outage}"));
             }
         }
         _ => {}
@@ -57,34 +57,34 @@ pub(super) async fn check(client: &kube::Client) -> Result<()> {
 }
 
 /// Returns a message if `orlop attach` is known to have no replica. A delegated user may be unable to tell.
-pub(super) async fn outage(client: &kube::Client) -> Option<String> {
-    let client = api_client(client);
-    let Installation { namespace, .. } = Installation::discover(&client).await.ok()??;
+pub(crate) async fn outage(session: &Session) -> Option<String> {
+    let client = &session.api_client;
+    let Installation { namespace, .. } = Installation::discover(client).await.ok()??;
 
-    let replicas = replicas::list(&client, &namespace).await.ok()?;
+    let replicas = replicas::list(client, &namespace).await.ok()?;
     replicas.is_empty().then(|| {
         format!("no replica of `orlop attach` is running; see `kubectl get pods --namespace {namespace}`")
     })
 }
 
 /// Ends a wait for a status that no replica is going to write.
-pub(super) struct Liveness {
-    client: kube::Client,
+pub(crate) struct Liveness<'a> {
+    session: &'a Session,
     checked: Instant,
 }
 
-impl Liveness {
-    pub(super) fn new(client: kube::Client) -> Self {
-        Self { client, checked: Instant::now() }
+impl<'a> Liveness<'a> {
+    pub(crate) fn new(session: &'a Session) -> Self {
+        Self { session, checked: Instant::now() }
     }
 
-    pub(super) async fn check(&mut self) -> Result<()> {
+    pub(crate) async fn check(&mut self) -> Result<()> {
         if self.checked.elapsed() < START_TIMEOUT {
             return Ok(());
         }
 
         self.checked = Instant::now();
-        match outage(&self.client).await {
+        match outage(self.session).await {
             Some(outage) => bail!("the change was written, but {outage}"),
             None => Ok(()),
         }

@@ -1,36 +1,37 @@
-//! The flags of `orlop plugin apply` that set `spec.audit`, and the summary of `status.audit`.
+//! Changes `spec.audit`, and summarizes `status.audit`.
 
 use orlop_apimachinery::json::pointer::text;
 use serde_json::Value;
 
-#[derive(clap::Args, Clone, Copy, Debug, Default)]
-#[group(multiple = false)]
-pub(super) struct AuditFlags {
-    /// Also check existing objects with an admission plugin, and write PolicyReports [default: the current setting]
-    #[arg(long)]
-    audit: bool,
-    /// Like --audit, but do not call the plugin for requests, so that it denies and changes nothing
-    #[arg(long)]
-    audit_only: bool,
-    /// Stop the audit and delete its reports; the plugin checks requests
-    #[arg(long)]
-    no_audit: bool,
+/// The change of `spec.audit`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum AuditChange {
+    #[default]
+    Keep,
+    Enable,
+    /// Enables the audit, and stops the calls for requests.
+    Only,
+    Disable,
 }
 
-impl AuditFlags {
+impl AuditChange {
     /// Whether the plugin will have an audit, given whether it has one now.
-    pub(super) const fn enables(self, is_enabled: bool) -> bool {
-        self.audit || self.audit_only || is_enabled && !self.no_audit
+    pub(crate) const fn enables(self, is_enabled: bool) -> bool {
+        match self {
+            Self::Keep => is_enabled,
+            Self::Enable | Self::Only => true,
+            Self::Disable => false,
+        }
     }
 
     /// Changes a Plugin's spec. The interval is kept.
-    pub(super) fn apply(self, spec: &mut Value) {
-        if self.audit || self.audit_only {
+    pub(crate) fn apply(self, spec: &mut Value) {
+        if matches!(self, Self::Enable | Self::Only) {
             let mut audit = spec["audit"].as_object().cloned().unwrap_or_default();
             audit.remove("only");
-            audit.extend(self.audit_only.then(|| ("only".to_owned(), true.into())));
+            audit.extend((self == Self::Only).then(|| ("only".to_owned(), true.into())));
             spec["audit"] = audit.into();
-        } else if self.no_audit
+        } else if self == Self::Disable
             && let Some(spec) = spec.as_object_mut()
         {
             spec.remove("audit");
@@ -39,7 +40,7 @@ impl AuditFlags {
 }
 
 /// Returns the lines of `orlop plugin status` about the audit.
-pub(super) fn describe(plugin: &Value) -> Vec<(&'static str, String)> {
+pub(crate) fn describe(plugin: &Value) -> Vec<(&'static str, String)> {
     let status = &plugin["status"];
     let audit = &status["audit"];
     let mut state = text(audit, "/state").to_owned();

@@ -2,9 +2,10 @@
 
 use super::results::{Results, Status, indented};
 use super::{
-    BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, inspect, module,
-    replacement, show,
+    BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, module, show,
 };
+use crate::plugin::admin::module::checked;
+use crate::plugin::admin::replacement;
 use anyhow::{Context, Result, bail};
 use clap::builder::PossibleValue;
 use orlop_plugin::{Compiled, Kind};
@@ -55,8 +56,13 @@ pub(super) fn new(args: NewArgs) -> Result<Verdict> {
             Origin::Template { language: template_language(args.lang, kind, args.raw)?, kind }
         }
     };
-    let new =
-        New { name: args.name, origin, parent: args.parent, sdk, reserved: replacement::reserved_names() };
+    let new = New {
+        name: args.name,
+        origin,
+        parent: args.parent,
+        sdk,
+        reserved: replacement::reserved_names(embedded::get().plugins),
+    };
     let (directory, files) = new.make()?;
     if let Some(name) = new.alternative_name()? {
         eprintln!(
@@ -100,7 +106,7 @@ pub(super) fn build(args: &BuildArgs) -> Result<Verdict> {
 
     // A module that links and passes its self-test here also does so in a cluster.
     let module = project.module();
-    let (wasm, found) = inspect::checked(&module, wasm)?;
+    let (wasm, found) = checked(&module, wasm)?;
     let compiled = workbench.load(&wasm).context("the host would reject this module")?;
     match workbench.self_test(&compiled, &Value::Null) {
         Ok(()) => {}
@@ -141,7 +147,7 @@ impl ModuleArgs {
     fn load(&self, project: &Project, workbench: &Workbench) -> Result<Vec<u8>> {
         let (wasm, _) = match &self.module {
             Some(path) => module::load(path)?,
-            None => inspect::checked(&project.path(), module::of_project(project, workbench)?)?,
+            None => checked(&project.path(), module::of_project(project, workbench)?)?,
         };
         Ok(wasm)
     }

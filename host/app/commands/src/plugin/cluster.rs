@@ -1,103 +1,105 @@
 //! Plugin objects of a running cluster: writing, waiting, history, rollback.
 
-use super::api::{
+use crate::plugin::admin::api::{
     FIELD_MANAGER, MAX_ATTEMPTS, POLL, REVISION_MANAGER, api, condition, field, get, is_built_in, items,
-    number, plugins,
+    number,
 };
-use super::attached::{self, Liveness};
-use super::last_applied;
-use super::rbac::{self, Revisions};
-use super::spec::{ApplySettings, ResolvedSource, new_object, revise};
-use super::{Output, RollbackArgs, ShowArgs, Verdict, list, replacement, show, stranded};
+use crate::plugin::admin::attached::{self, Liveness};
+use crate::plugin::admin::rbac::{self, Revisions};
+use crate::plugin::admin::spec::{ApplySettings, ResolvedSource, new_object, revise};
+use crate::plugin::admin::{Session, Verdict, last_applied, replacement, stranded};
 use anyhow::{Context, Result, bail};
-use kube::api::{Api, ListParams, Patch, PatchParams, PostParams};
-
+use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::DynamicObject;
 use orlop_plugin::Inspection;
 use orlop_plugin_manager::activations::{ActiveHistory, Previous};
 use orlop_plugin_set::object::controls::{self, ROLLBACK};
 use serde_json::{Value, json};
-
-use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
 /// How long to wait for the cluster to accept or reject a change.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a plugin may load before its progress is shown.
 const QUIET: Duration = Duration::from_secs(2);
 /// The longest time until the cluster rechecks a plugin that lacked a permission.
-pub(super) const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const RECHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Waits as [`settle`] does, and prints the result.
-pub(super) async fn wait(
-    plugins: &Api<DynamicObject>,
+/// Waits as [`settle`] does, and reports the result.
+pub(crate) async fn wait(
+    session: &Session,
     name: &str,
     generation: i64,
     timeout: Duration,
     is_expected: impl Fn(&DynamicObject) -> bool,
 ) -> Result<Verdict> {
-    let plugin = settle(plugins, name, generation, timeout, &is_expected).await?;
-    let message = show::printable(&field(&plugin, "/status/message"));
+    let progress = session.progress();
+    let plugin = settle(session, name, generation, timeout, &is_expected).await?;
+    let message = progress.printable(&field(&plugin, "/status/message"));
     if let Some(replaces) = replacement::describe(&plugin) {
-        eprintln!("warning: plugin.orlop.dev/{name} {replaces}; `orlop plugin delete {name}` undoes that");
+        let replaces = progress.printable(replaces);
+        progress.warning(&format!(
+            "plugin.orlop.dev/{name} {replaces}; `orlop plugin delete {name}` undoes that"
+        ));
     }
 
     match field(&plugin, "/status/state").as_str() {
         "Active" => {
-            println!("plugin.orlop.dev/{name} is active ({})", field(&plugin, "/status/activeDigest"));
-            warn_of_unserved(&plugin);
+            progress.result(&format!(
+                "plugin.orlop.dev/{name} is active ({})",
+                field(&plugin, "/status/activeDigest")
+            ));
+            warn_of_unserved(session, &plugin);
         }
-        "Waiting" => println!("plugin.orlop.dev/{name} is installed, but waiting: {message}"),
+        "Waiting" => {
+            progress.result(&format!("plugin.orlop.dev/{name} is installed, but waiting: {message}"))
+        }
         // The controller runs, and recovers once its permissions or its objects are fixed.
         "Degraded" if disagreement(&plugin).is_none() && is_expected(&plugin) && is_enforced(&plugin) => {
-            println!("plugin.orlop.dev/{name} is active, but degraded: {message}");
+            progress.result(&format!("plugin.orlop.dev/{name} is active, but degraded: {message}"));
         }
         "Degraded" => {
-            eprintln!("error: plugin.orlop.dev/{name} is degraded: {message}");
+            progress.error(&format!("plugin.orlop.dev/{name} is degraded: {message}"));
             return Ok(Verdict::Failure);
         }
         state if is_in_rollout(state) => {
-            println!(
+            progress.result(&format!(
                 "plugin.orlop.dev/{name} is in stage {state}; check it with `orlop plugin status {name}`, and \
                  activate it with `orlop plugin promote {name}`"
-            );
-            warn_of_unserved(&plugin);
+            ));
+            warn_of_unserved(session, &plugin);
             if let Some(message) = disagreement(&plugin).and_then(|c| c["message"].as_str()) {
-                eprintln!("warning: {}", show::printable(message));
+                progress.warning(&progress.printable(message));
             }
         }
         state => {
-            eprintln!("error: plugin.orlop.dev/{name} is not active: {state}: {message}");
+            progress.error(&format!("plugin.orlop.dev/{name} is not active: {state}: {message}"));
             return Ok(Verdict::Failure);
         }
     }
 
-    stranded::warn(plugins, name).await?;
+    stranded::warn(session, name).await?;
     Ok(Verdict::Success)
 }
 
 /// Waits until a generation is active, in a shadow or canary rollout, or rejected. A `timeout` of 0 is no limit.
-pub(super) async fn settle(
-    plugins: &Api<DynamicObject>,
+pub(crate) async fn settle(
+    session: &Session,
     name: &str,
     generation: i64,
     timeout: Duration,
     is_expected: impl Fn(&DynamicObject) -> bool,
 ) -> Result<DynamicObject> {
+    let progress = session.progress();
     let (begin, mut shown, mut waiting_since) = (Instant::now(), String::new(), None);
-    let mut liveness = Liveness::new(plugins.clone().into_client());
+    let mut liveness = Liveness::new(session);
     loop {
         liveness.check().await?;
-        let plugin = get(plugins, name).await?;
+        let plugin = get(session, name).await?;
         let state = field(&plugin, "/status/state");
-        let message = show::printable(&field(&plugin, "/status/message"));
+        let message = progress.printable(&field(&plugin, "/status/message"));
         let is_late = !timeout.is_zero() && begin.elapsed() > timeout;
-        if state == "Loading"
-            && message != shown
-            && begin.elapsed() > QUIET
-            && std::io::stderr().is_terminal()
-        {
-            eprintln!("plugin.orlop.dev/{name}: {message}");
+        if state == "Loading" && message != shown && begin.elapsed() > QUIET {
+            progress.loading(&format!("plugin.orlop.dev/{name}: {message}"));
             shown.clone_from(&message);
         }
         if number(&plugin, "/status/observedGeneration") >= generation {
@@ -136,7 +138,7 @@ pub(super) async fn settle(
 }
 
 /// Returns the condition that names the masters on which the plugin differs.
-pub(super) fn disagreement(plugin: &DynamicObject) -> Option<&Value> {
+pub(crate) fn disagreement(plugin: &DynamicObject) -> Option<&Value> {
     condition(plugin, "MastersAgree")
 }
 
@@ -146,44 +148,45 @@ fn is_enforced(plugin: &DynamicObject) -> bool {
 }
 
 /// Whether a condition reports a resource that is not served, or a CRD that is not installed.
-pub(super) fn is_about_resources(condition: &Value) -> bool {
+pub(crate) fn is_about_resources(condition: &Value) -> bool {
     condition["type"] == "ResourcesServed" || condition["type"] == "CRDsInstalled"
 }
 
-fn warn_of_unserved(plugin: &DynamicObject) {
+fn warn_of_unserved(session: &Session, plugin: &DynamicObject) {
+    let progress = session.progress();
     for condition in items(plugin, "/status/conditions")
         .iter()
         .filter(|c| is_about_resources(c) || c["reason"] == "NotGranted")
     {
-        eprintln!("warning: {}", show::printable(condition["message"].as_str().unwrap_or_default()));
+        progress.warning(&progress.printable(condition["message"].as_str().unwrap_or_default()));
     }
 }
 
-pub(super) async fn patch(plugins: &Api<DynamicObject>, name: &str, spec: Value) -> Result<i64> {
-    merge(plugins, name, FIELD_MANAGER, json!({ "spec": spec })).await
+pub(crate) async fn patch(session: &Session, name: &str, spec: Value) -> Result<i64> {
+    merge(session, name, FIELD_MANAGER, json!({ "spec": spec })).await
 }
 
-async fn merge(plugins: &Api<DynamicObject>, name: &str, manager: &str, patch: Value) -> Result<i64> {
+async fn merge(session: &Session, name: &str, manager: &str, patch: Value) -> Result<i64> {
     let parameters = PatchParams { field_manager: Some(manager.into()), ..PatchParams::default() };
-    let patched = plugins.patch(name, &parameters, &Patch::Merge(patch)).await;
+    let patched = session.plugins.patch(name, &parameters, &Patch::Merge(patch)).await;
     let patched = patched.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?;
     Ok(patched.metadata.generation.unwrap_or(0))
 }
 
 /// The result of a write.
-pub(super) struct Written {
+pub(crate) struct Written {
     /// The generation to wait for.
-    pub(super) generation: i64,
+    pub(crate) generation: i64,
 
     /// Whether the write changed the spec.
-    pub(super) is_change: bool,
+    pub(crate) is_change: bool,
     /// Whether an existing configuration was kept.
-    pub(super) kept_config: bool,
+    pub(crate) kept_config: bool,
 }
 
 /// Creates or updates the Plugin object.
-pub(super) async fn write(
-    plugins: &Api<DynamicObject>,
+pub(crate) async fn write(
+    session: &Session,
     name: &str,
     found: &Inspection,
     located: &ResolvedSource,
@@ -197,18 +200,18 @@ pub(super) async fn write(
         let mut object = before.clone();
         revise(&mut object, found, located, settings);
         if settings.records_last_applied {
-            last_applied::record(&mut object, &before, &stated);
+            last_applied::record(&mut object, &before, &stated, session.progress());
         }
         object
     };
 
     for _ in 0..MAX_ATTEMPTS {
-        let written = match plugins.get_opt(name).await? {
+        let written = match session.plugins.get_opt(name).await? {
             Some(there) => {
                 let object = revised(serde_json::to_value(&there)?);
                 let kept = settings.config.is_none()
                     && object.pointer("/spec/config").is_some_and(|c| !c.is_null() && *c != json!({}));
-                replace(plugins, name, &object).await.map(|written| Written {
+                replace(session, name, &object).await.map(|written| Written {
                     generation: generation(&written),
 
                     is_change: generation(&written) != generation(&there),
@@ -220,7 +223,7 @@ pub(super) async fn write(
                 let params =
                     PostParams { field_manager: Some(FIELD_MANAGER.into()), ..PostParams::default() };
                 let object = serde_json::from_value(object)?;
-                plugins.create(&params, &object).await.map(|written| Written {
+                session.plugins.create(&params, &object).await.map(|written| Written {
                     generation: generation(&written),
 
                     is_change: true,
@@ -239,24 +242,26 @@ pub(super) async fn write(
 
 /// Replaces the annotations and the spec, unless the object has changed since it was read. A merge patch would leave
 /// old keys behind. Needs only the verb `patch`.
-async fn replace(plugins: &Api<DynamicObject>, name: &str, object: &Value) -> kube::Result<DynamicObject> {
+async fn replace(session: &Session, name: &str, object: &Value) -> kube::Result<DynamicObject> {
     let fields = ["/metadata/resourceVersion", "/metadata/annotations", "/spec"];
     let patch: Vec<Value> = fields
         .into_iter()
         .filter_map(|path| Some((path, object.pointer(path).filter(|value| !value.is_null())?)))
         .map(|(path, value)| json!({ "op": "add", "path": path, "value": value }))
         .collect();
-    let request =
-        http::Request::patch(format!("{}/{name}?fieldManager={FIELD_MANAGER}", plugins.resource_url()))
-            .header(http::header::CONTENT_TYPE, "application/json-patch+json")
-            .body(serde_json::to_vec(&patch).map_err(kube::Error::SerdeError)?)
-            .map_err(kube::Error::HttpError)?;
-    plugins.clone().into_client().request(request).await
+    let request = http::Request::patch(format!(
+        "{}/{name}?fieldManager={FIELD_MANAGER}",
+        session.plugins.resource_url()
+    ))
+    .header(http::header::CONTENT_TYPE, "application/json-patch+json")
+    .body(serde_json::to_vec(&patch).map_err(kube::Error::SerdeError)?)
+    .map_err(kube::Error::HttpError)?;
+    session.client.clone().request(request).await
 }
 
 /// Returns the name of the object that already runs `plugin`, so that applying replaces it, or else derives a name.
-pub(super) async fn object_name(plugins: &Api<DynamicObject>, plugin: &str) -> Result<String> {
-    let all = match plugins.list(&ListParams::default()).await {
+pub(crate) async fn object_name(session: &Session, plugin: &str) -> Result<String> {
+    let all = match session.plugins.list(&ListParams::default()).await {
         Err(kube::Error::Api(status)) if status.code == 403 => return Ok(kebab(plugin)),
         all => all.context("cannot list the cluster's plugins")?,
     };
@@ -265,7 +270,7 @@ pub(super) async fn object_name(plugins: &Api<DynamicObject>, plugin: &str) -> R
 }
 
 /// Converts `NodeName` to `node-name`.
-pub(super) fn kebab(name: &str) -> String {
+pub(crate) fn kebab(name: &str) -> String {
     let mut out = String::new();
     for c in name.chars() {
         if c.is_ascii_uppercase() && !out.is_empty() && !out.ends_with('-') {
@@ -276,51 +281,24 @@ pub(super) fn kebab(name: &str) -> String {
     out
 }
 
+/// Lists the plugins by name, custom plugins first.
+pub(crate) async fn list(session: &Session) -> Result<Vec<DynamicObject>> {
+    let listed = session.plugins.list(&ListParams::default()).await;
+    let mut all = listed.context("cannot list the cluster's plugins")?.items;
+    all.sort_by_cached_key(|plugin| (is_built_in(plugin), plugin.metadata.name.clone()));
+    Ok(all)
+}
+
 /// Lists the revisions of a plugin, sorted by number.
-pub(super) async fn revisions(client: kube::Client, name: &str) -> Result<Vec<DynamicObject>> {
-    let all = api(client, "PluginRevision", "pluginrevisions");
+pub(crate) async fn revisions(session: &Session, name: &str) -> Result<Vec<DynamicObject>> {
+    let all = api(session.client.clone(), "PluginRevision", "pluginrevisions");
     let of = ListParams::default().fields(&format!("spec.plugin={name}"));
     let mut found = all.list(&of).await.context("cannot list the plugin's revisions")?.items;
     found.sort_by_key(|r| number(r, "/spec/revision"));
     Ok(found)
 }
 
-pub(super) async fn history(ShowArgs { plugin: args, output }: ShowArgs) -> Result<Verdict> {
-    let plugins = plugins(&args.connection).await?;
-    let plugin = get(&plugins, &args.name).await?;
-    print_history(plugins.into_client(), &args.name, &plugin, output).await
-}
-
-pub(super) async fn print_history(
-    client: kube::Client,
-    name: &str,
-    plugin: &DynamicObject,
-    output: Output,
-) -> Result<Verdict> {
-    let active = number(plugin, "/status/activeRevision");
-    let row = |revision: &DynamicObject| {
-        let number = number(revision, "/spec/revision");
-        let created =
-            revision.metadata.creation_timestamp.as_ref().map(|t| t.0.to_string()).unwrap_or_default();
-        [
-            number.to_string(),
-            if number == active { "*".to_owned() } else { String::new() },
-            field(revision, "/status/stage"),
-            field(revision, "/spec/digest"),
-            show::age(&created),
-            field(revision, "/status/message"),
-        ]
-    };
-
-    let revisions = revisions(client, name).await?;
-    let rows: Vec<[String; 6]> = revisions.iter().map(row).collect();
-    output.print(&list::document(revisions, "PluginRevision"), || {
-        show::table(["REVISION", "ACTIVE", "STAGE", "DIGEST", "AGE", "MESSAGE"], &rows)
-    })?;
-    Ok(Verdict::Success)
-}
-
-pub(super) fn is_in_rollout(state: &str) -> bool {
+pub(crate) fn is_in_rollout(state: &str) -> bool {
     matches!(state, "Shadow" | "Canary")
 }
 
@@ -331,35 +309,43 @@ fn is_abandoned(plugin: &DynamicObject) -> bool {
 }
 
 /// Whether the leader has yet to load the spec. The state does not tell: it is also Loading while a follower catches up.
-pub(super) fn is_update_pending(plugin: &DynamicObject) -> bool {
+pub(crate) fn is_update_pending(plugin: &DynamicObject) -> bool {
     number(plugin, "/status/observedGeneration") < plugin.metadata.generation.unwrap_or(0)
 }
 
-pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
-    let plugins = plugins(&args.connection).await?;
-    let client = plugins.clone().into_client();
-    let plugin = get(&plugins, &args.name).await?;
-    if args.undo {
-        let metadata = json!({ "annotations": { ROLLBACK: null } });
-        let spec = json!({ "revision": null, "enabled": null });
-        let generation =
-            merge(&plugins, &args.name, REVISION_MANAGER, json!({ "metadata": metadata, "spec": spec }))
-                .await?;
-        restore_roles(&plugins, &args, generation).await?;
-        return wait(&plugins, &args.name, generation, args.wait.timeout, |_| true).await;
-    }
+/// Ends a rollback, and waits for the revision in the object's spec.
+pub(crate) async fn undo_rollback(session: &Session, name: &str, timeout: Duration) -> Result<Verdict> {
+    // This has the better message for a plugin that does not exist.
+    get(session, name).await?;
+
+    let metadata = json!({ "annotations": { ROLLBACK: null } });
+    let spec = json!({ "revision": null, "enabled": null });
+    let generation =
+        merge(session, name, REVISION_MANAGER, json!({ "metadata": metadata, "spec": spec })).await?;
+    restore_roles(session, name, generation, timeout).await?;
+    wait(session, name, generation, timeout, |_| true).await
+}
+
+/// Pins the revision `to`, or else the last one that worked. A custom plugin without such a revision is disabled.
+pub(crate) async fn rollback(
+    session: &Session,
+    name: &str,
+    to: Option<i64>,
+    timeout: Duration,
+) -> Result<Verdict> {
+    let plugin = get(session, name).await?;
     let active = number(&plugin, "/status/activeRevision");
-    let revisions = revisions(client, &args.name).await?;
+    let revisions = revisions(session, name).await?;
     let known: Vec<i64> = revisions.iter().map(|r| number(r, "/spec/revision")).collect();
     let listed = || known.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
 
     let keeps_active = is_in_rollout(&field(&plugin, "/status/state"))
         || is_abandoned(&plugin)
         || is_update_pending(&plugin);
-    let to = match args.to {
+    let to = match to {
         Some(to) if known.contains(&to) => to,
         Some(to) => {
-            bail!("plugin.orlop.dev/{} has no revision {to}; its revisions are {}", args.name, listed())
+            bail!("plugin.orlop.dev/{name} has no revision {to}; its revisions are {}", listed())
         }
         None if active > 0 && keeps_active => active,
         None => {
@@ -367,19 +353,17 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
             match ActiveHistory::from_status(&plugin.data["status"], pinned).previous() {
                 Previous::Revision(to) if known.contains(&to.cast_signed()) => to.cast_signed(),
                 Previous::Revision(_) | Previous::Unknown => bail!(
-                    "plugin.orlop.dev/{} has no record of the revision that was active before {active}; its \
+                    "plugin.orlop.dev/{name} has no record of the revision that was active before {active}; its \
                      revisions are {}; choose one with --to, or disable the plugin with `spec: {{enabled: false}}`",
-                    args.name,
                     listed()
                 ),
                 Previous::Nothing if !is_built_in(&plugin) => {
-                    return disable_plugin(&plugins, &plugin, args.wait.timeout).await;
+                    return disable_plugin(session, &plugin, timeout).await;
                 }
                 Previous::Nothing => bail!(
-                    "plugin.orlop.dev/{} is built in and has no usable revision before {active}; its \
+                    "plugin.orlop.dev/{name} is built in and has no usable revision before {active}; its \
                      revisions are {}; choose one with --to, or disable the plugin with `spec: {{enabled: \
                      false}}`",
-                    args.name,
                     listed()
                 ),
             }
@@ -388,70 +372,63 @@ pub(super) async fn rollback(args: RollbackArgs) -> Result<Verdict> {
 
     let rollback = controls::rollback(to.unsigned_abs(), plugin.metadata.generation.unwrap_or(0));
     let pin = json!({ "metadata": { "annotations": { ROLLBACK: rollback } }, "spec": { "revision": to } });
-    let generation = merge(&plugins, &args.name, REVISION_MANAGER, pin).await?;
+    let generation = merge(session, name, REVISION_MANAGER, pin).await?;
     if ![active, number(&plugin, "/status/standbyRevision")].contains(&to) {
-        restore_roles(&plugins, &args, generation).await?;
+        restore_roles(session, name, generation, timeout).await?;
     }
-    let verdict = wait(&plugins, &args.name, generation, args.wait.timeout, |p| {
-        number(p, "/status/activeRevision") == to
-    })
-    .await?;
+    let verdict =
+        wait(session, name, generation, timeout, |p| number(p, "/status/activeRevision") == to).await?;
     if matches!(verdict, Verdict::Success) {
-        println!(
-            "revision {to} is active; undo the rollback with `orlop plugin rollback {} --undo`",
-            args.name
-        );
+        session.progress().result(&format!(
+            "revision {to} is active; undo the rollback with `orlop plugin rollback {name} --undo`",
+        ));
     }
     Ok(verdict)
 }
 
 /// `orlop plugin grant` removes the RBAC rules of revisions that are not in use.
-async fn restore_roles(plugins: &Api<DynamicObject>, args: &RollbackArgs, generation: i64) -> Result<()> {
-    if rbac::write_or_note(plugins, &args.name, Revisions::Requested).await {
-        rbac::wait_until_noticed(plugins, &args.name, generation, args.wait.timeout).await?;
+async fn restore_roles(session: &Session, name: &str, generation: i64, timeout: Duration) -> Result<()> {
+    if rbac::write_or_note(session, name, Revisions::Requested).await {
+        rbac::wait_until_noticed(session, name, generation, timeout).await?;
     }
     Ok(())
 }
 
 /// Rolls back a plugin that has no earlier revision by disabling it.
-async fn disable_plugin(
-    plugins: &Api<DynamicObject>,
-    plugin: &DynamicObject,
-    timeout: Duration,
-) -> Result<Verdict> {
+async fn disable_plugin(session: &Session, plugin: &DynamicObject, timeout: Duration) -> Result<Verdict> {
     let name = plugin.metadata.name.as_deref().unwrap_or_default();
 
     // A plugin that its owner has disabled must not be enabled by the next change.
     if plugin.data["spec"]["enabled"] != false {
         let rollback = controls::rollback(0, plugin.metadata.generation.unwrap_or(0));
-        disable(plugins, name, Some(rollback), timeout).await?;
+        disable(session, name, Some(rollback), timeout).await?;
     }
-    println!(
+    session.progress().result(&format!(
         "plugin.orlop.dev/{name} is disabled, because it has no earlier revision that works; enable it again with \
          `orlop plugin rollback {name} --undo`"
-    );
-    stranded::warn(plugins, name).await?;
+    ));
+    stranded::warn(session, name).await?;
     Ok(Verdict::Success)
 }
 
 /// Disables a plugin, and waits until the cluster confirms that. With a value for [`ROLLBACK`], a correction enables it.
-pub(super) async fn disable(
-    plugins: &Api<DynamicObject>,
+pub(crate) async fn disable(
+    session: &Session,
     name: &str,
     rollback: Option<String>,
     timeout: Duration,
 ) -> Result<()> {
     let patch =
         json!({ "metadata": { "annotations": { ROLLBACK: rollback } }, "spec": { "enabled": false } });
-    let generation = merge(plugins, name, REVISION_MANAGER, patch).await?;
+    let generation = merge(session, name, REVISION_MANAGER, patch).await?;
     // The next replica to start will not load it.
-    if attached::outage(&plugins.clone().into_client()).await.is_some() {
+    if attached::outage(session).await.is_some() {
         return Ok(());
     }
 
     let begin = Instant::now();
     loop {
-        let plugin = get(plugins, name).await?;
+        let plugin = get(session, name).await?;
         let is_observed = number(&plugin, "/status/observedGeneration") >= generation;
         if is_observed && field(&plugin, "/status/state") == "Disabled" {
             return Ok(());

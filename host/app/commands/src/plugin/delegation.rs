@@ -1,8 +1,8 @@
 //! Decides which roles a plugin may bind. A manifest can name roles, but only the operator can allow all of them.
 
-use super::permissions::{format_rule, is_delegation, split};
+use crate::plugin::admin::Progress;
+use crate::plugin::admin::permissions::{format_rule, is_delegation, split};
 use anyhow::{Result, ensure};
-use clap::Args;
 use orlop_plugin::manifest::Permission;
 use orlop_plugin_set::access;
 
@@ -12,23 +12,22 @@ const ROLES: [&str; 2] = ["clusterroles", "roles"];
 const ORDINARY_VERBS: [&str; 8] =
     ["get", "list", "watch", "create", "update", "patch", "delete", "deletecollection"];
 
-#[derive(Args, Debug, Default)]
-pub(super) struct BindFlags {
-    /// Let a plugin that does not name its roles bind these, such as clusterrole/view or role/deployer
-    #[arg(long, value_name = "KIND/NAME,...", value_delimiter = ',', value_parser = parse_role)]
-    bind: Vec<Role>,
-    /// Let such a plugin bind any role, and put any permission in its roles; whoever controls its input can then become an administrator
-    #[arg(long, conflicts_with = "bind")]
-    bind_any_role: bool,
+/// The roles that the operator lets a plugin bind.
+#[derive(Debug, Default)]
+pub(crate) struct BindOptions {
+    pub(crate) bind: Vec<Role>,
+    pub(crate) bind_any_role: bool,
 }
 
+/// A Role or a ClusterRole.
 #[derive(Clone, Debug)]
-struct Role {
+pub(crate) struct Role {
     resource: &'static str,
     name: String,
 }
 
-fn parse_role(text: &str) -> Result<Role, &'static str> {
+/// Parses `clusterrole/NAME` or `role/NAME`.
+pub(crate) fn parse_role(text: &str) -> Result<Role, &'static str> {
     let (kind, name) = text.split_once('/').unwrap_or_default();
     let resource = ROLES.into_iter().find(|plural| plural.trim_end_matches('s').eq_ignore_ascii_case(kind));
     match resource {
@@ -37,19 +36,19 @@ fn parse_role(text: &str) -> Result<Role, &'static str> {
     }
 }
 
-impl BindFlags {
-    pub(super) const fn is_set(&self) -> bool {
+impl BindOptions {
+    pub(crate) const fn is_set(&self) -> bool {
         self.bind_any_role || !self.bind.is_empty()
     }
 
     /// Returns the plugin's grants without that for any role, if `--bind` replaces such a grant.
-    pub(super) fn narrow(&self, granted: &[Permission]) -> Option<Vec<Permission>> {
+    pub(crate) fn narrow(&self, granted: &[Permission]) -> Option<Vec<Permission>> {
         let is_replaced = !self.bind.is_empty() && granted.iter().any(covers_any_role);
         is_replaced.then(|| without_any_role(granted.to_vec()))
     }
 
     /// Returns the part of the requested rules to grant.
-    pub(super) fn select(&self, requested: Vec<Permission>) -> Result<Vec<Permission>> {
+    pub(crate) fn select(&self, requested: Vec<Permission>) -> Result<Vec<Permission>> {
         if self.bind_any_role {
             ensure!(
                 requested.iter().any(covers_any_role),
@@ -77,31 +76,36 @@ impl BindFlags {
         Ok([without_any_role(requested), named].concat())
     }
 
-    /// Prints how to name roles, if the plugin would otherwise have none that it may bind.
-    pub(super) fn note_omission(&self, requested: &[Permission], granted: &[Permission]) {
+    /// Notes how to name roles, if the plugin would otherwise have none that it may bind.
+    pub(crate) fn note_omission(
+        &self,
+        requested: &[Permission],
+        granted: &[Permission],
+        progress: &dyn Progress,
+    ) {
         let binds = |rule: &Permission| rule.verbs.iter().any(|verb| verb == "bind") || covers_any_role(rule);
         let omitted: Vec<_> =
             requested.iter().filter(|rule| covers_any_role(rule)).map(format_rule).collect();
 
         if !self.is_set() && !omitted.is_empty() && !granted.iter().any(binds) {
-            eprintln!(
-                "note: no role may be bound yet, because the plugin names none ({}); name them in its `binds` or with \
+            progress.note(&format!(
+                "no role may be bound yet, because the plugin names none ({}); name them in its `binds` or with \
                  --bind clusterrole/NAME, or pass --bind-any-role",
                 omitted.join("; ")
-            );
+            ));
         }
     }
 }
 
 /// Whether a rule allows `bind` or `escalate` without naming the roles.
-pub(super) fn covers_any_role(rule: &Permission) -> bool {
+pub(crate) fn covers_any_role(rule: &Permission) -> bool {
     access::grants_for(std::slice::from_ref(rule), &rule.namespace, "").iter().any(|grant| {
         ROLES.iter().any(|roles| ["bind", "escalate"].iter().any(|verb| grant.allows(verb, RBAC, roles, "")))
     })
 }
 
 /// Removes `bind` and `escalate` from the rules that do not name their roles.
-pub(super) fn without_any_role(rules: Vec<Permission>) -> Vec<Permission> {
+pub(crate) fn without_any_role(rules: Vec<Permission>) -> Vec<Permission> {
     let (wide, mut kept): (Vec<_>, Vec<_>) = rules.into_iter().partition(covers_any_role);
 
     for mut rule in split(&wide) {
@@ -123,22 +127,22 @@ mod tests {
     use super::*;
     use serde_json::{Value, json};
 
-    fn granted(flags: &BindFlags, requested: &Value) -> Result<Vec<String>> {
+    fn granted(flags: &BindOptions, requested: &Value) -> Result<Vec<String>> {
         let rules = flags.select(serde_json::from_value(requested.clone())?)?;
         Ok(rules.iter().map(|rule| format_rule(rule).replace(&format!(".{RBAC}"), "")).collect())
     }
 
-    fn bind(role: &str) -> BindFlags {
-        BindFlags { bind: vec![parse_role(role).unwrap()], bind_any_role: false }
+    fn bind(role: &str) -> BindOptions {
+        BindOptions { bind: vec![parse_role(role).unwrap()], bind_any_role: false }
     }
 
     #[test]
     fn only_the_operator_can_allow_any_role() {
         let unnamed =
             json!([{"apiGroups": [RBAC], "resources": ["roles"], "verbs": ["bind", "create", "escalate"]}]);
-        let any = BindFlags { bind: Vec::new(), bind_any_role: true };
+        let any = BindOptions { bind: Vec::new(), bind_any_role: true };
 
-        assert_eq!(granted(&BindFlags::default(), &unnamed).unwrap(), ["create roles"]);
+        assert_eq!(granted(&BindOptions::default(), &unnamed).unwrap(), ["create roles"]);
         assert_eq!(granted(&bind("role/a"), &unnamed).unwrap(), ["create roles", "bind roles named a"]);
         assert_eq!(granted(&any, &unnamed).unwrap(), ["bind, create, escalate roles"]);
         assert!(granted(&bind("clusterrole/a"), &unnamed).is_err());
@@ -149,7 +153,7 @@ mod tests {
     fn the_roles_that_a_manifest_names_are_granted_and_no_others() {
         let named =
             json!([{"apiGroups": [RBAC], "resources": ["roles"], "verbs": ["bind"], "resourceNames": ["a"]}]);
-        assert_eq!(granted(&BindFlags::default(), &named).unwrap(), ["bind roles named a"]);
+        assert_eq!(granted(&BindOptions::default(), &named).unwrap(), ["bind roles named a"]);
         assert!(granted(&bind("role/b"), &named).is_err());
     }
 
@@ -157,7 +161,7 @@ mod tests {
     fn a_wildcard_does_not_include_bind() {
         let all = json!([{"apiGroups": ["*"], "resources": ["*"], "verbs": ["*"]}]);
         assert_eq!(
-            granted(&BindFlags::default(), &all).unwrap(),
+            granted(&BindOptions::default(), &all).unwrap(),
             [format!("{} *.*", ORDINARY_VERBS.join(", "))]
         );
     }

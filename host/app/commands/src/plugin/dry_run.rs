@@ -1,47 +1,14 @@
-//! `orlop plugin apply --dry-run`: prints a plugin's objects for git and kubectl, without a cluster.
-//!
-//! The output depends only on the module and the flags.
+//! `orlop plugin apply --dry-run`: prints a plugin's objects for git and kubectl.
 
-use super::spec::{ApplySettings, ResolvedSource, new_object, revise};
 use super::{Output, Verdict};
 use crate::output::Format;
+use crate::plugin::admin::dry_run::Objects;
 use crate::terminal;
 use anyhow::Result;
-use orlop_plugin::Inspection;
-use orlop_plugin_set::chunks::Chunk;
 use orlop_plugin_set::object::Program;
-use serde_json::{Value, json};
+use serde_json::Value;
 
-/// Client-side `kubectl apply` copies an object into an annotation, which has this limit.
-const MAX_ANNOTATION_BYTES: usize = 256 << 10;
-
-pub(super) fn print(
-    name: &str,
-    found: &Inspection,
-    located: &ResolvedSource,
-    settings: &ApplySettings,
-    output: Output,
-) -> Result<Verdict> {
-    let mut plugin = new_object(name);
-    revise(&mut plugin, found, located, settings);
-    orlop_yaml::remove_nulls(&mut plugin["metadata"]);
-    state_empty_fields(&mut plugin["spec"]);
-
-    // The chunks come first, so that the plugin finds them.
-    let chunks: Vec<Value> = located.chunks.iter().map(chunk_object).collect();
-    if let Some(interpreter) = &located.interpreter {
-        eprintln!(
-            "note: if a cluster lacks the interpreter, run `orlop plugin interpreters upload {}`",
-            interpreter.digest
-        );
-    }
-    if !chunks.is_empty() {
-        eprintln!("note: the output includes {} PluginChunk object(s) that the plugin needs", chunks.len());
-    }
-    if chunks.iter().chain([&plugin]).any(|object| object.to_string().len() > MAX_ANNOTATION_BYTES) {
-        eprintln!("note: objects of this size need `kubectl apply --server-side`");
-    }
-
+pub(super) fn print(Objects { chunks, plugin }: Objects, output: Output) -> Result<Verdict> {
     match output.format {
         Format::Json if chunks.is_empty() => terminal::print(&terminal::json(&plugin)?)?,
         Format::Json => output.print_objects(&[chunks, vec![plugin]].concat())?,
@@ -52,35 +19,6 @@ pub(super) fn print(
         }
     }
     Ok(Verdict::Success)
-}
-
-/// Resets permissions and the shadow also for appliers that ignore the last-applied configuration, such as the manifests
-/// directory, and if they were set with a patch.
-///
-/// `enabled` and `revision` are left out, because a sync of the unchanged file would end a rollback.
-fn state_empty_fields(spec: &mut Value) {
-    let mut empty = vec![("grants", json!([])), ("endpoints", json!([])), ("signature", json!(""))];
-    // The pause of a module ends with its digest, so only a program needs the field.
-    if spec["source"]["program"].is_object() {
-        empty.push(("shadowDigest", json!("")));
-    }
-
-    for (field, value) in empty {
-        if spec[field].is_null() {
-            spec[field] = value;
-        }
-    }
-}
-
-/// Earlier revisions and other plugins may need a chunk that git has dropped, so only the collector may delete it.
-fn chunk_object(chunk: &Chunk) -> Value {
-    let mut object = chunk.to_object();
-    object["metadata"]["annotations"] = json!({
-        "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
-        "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
-        "kustomize.toolkit.fluxcd.io/prune": "disabled",
-    });
-    object
 }
 
 /// Puts a program at the end of the object, where each line of its text is a line of the document.
@@ -144,19 +82,7 @@ fn block(text: &str, indentation: usize) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn argo_cd_and_flux_leave_chunks_to_the_collector() {
-        let chunk = Chunk::from_data(vec![1]);
-
-        let object = chunk_object(&chunk);
-
-        let annotations = &object["metadata"]["annotations"];
-        assert_eq!(annotations["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
-        assert_eq!(annotations["argocd.argoproj.io/compare-options"], "IgnoreExtraneous");
-        assert_eq!(annotations["kustomize.toolkit.fluxcd.io/prune"], "disabled");
-        assert_eq!(object["metadata"]["name"], chunk.name);
-    }
+    use serde_json::json;
 
     #[test]
     fn any_text_survives_and_is_a_block_if_yaml_can_hold_it() {

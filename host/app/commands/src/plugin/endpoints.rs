@@ -1,47 +1,35 @@
 //! Grants, revokes and shows a plugin's endpoints.
 
+#[path = "endpoints/flags.rs"]
 mod flags;
 
-use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, field, get, items, plugins};
-use super::cluster::{TIMEOUT, wait};
-use super::delegation::BindFlags;
-use super::rbac::{self, Revisions};
-use super::{NameArgs, Verdict, permissions, spec};
+use crate::plugin::admin::api::{FIELD_MANAGER, MAX_ATTEMPTS, field, get, items};
+use crate::plugin::admin::cluster::{TIMEOUT, wait};
+use crate::plugin::admin::delegation::BindOptions;
+use crate::plugin::admin::rbac::{self, Revisions};
+use crate::plugin::admin::{Session, Verdict, permissions, spec};
 use anyhow::{Context, Result, bail, ensure};
-use clap::Args;
-pub(super) use flags::{Change, EndpointFlags};
+pub(crate) use flags::Change;
+pub(crate) use flags::EndpointFlags;
 use kube::api::{DynamicObject, Patch, PatchParams};
 use orlop_apimachinery::json::text;
 use orlop_plugin_tools::project::ENDPOINTS_FILE;
 use serde_json::{Value, json};
 use std::path::Path;
 
-#[derive(Args, Debug)]
-pub(crate) struct GrantArgs {
-    #[command(flatten)]
-    endpoints: EndpointFlags,
-    #[command(flatten)]
-    roles: BindFlags,
-    #[command(flatten)]
-    pub(super) plugin: NameArgs,
-}
-
-#[derive(Args, Debug)]
-pub(crate) struct RevokeArgs {
-    #[command(flatten)]
-    pub(super) plugin: NameArgs,
-    /// Name of an endpoint, or a registry as in --registry
-    #[arg(required = true)]
-    endpoint: Vec<String>,
-}
-
-pub(super) async fn grant(args: GrantArgs) -> Result<Verdict> {
-    let change = args.endpoints.to_change()?;
+/// Grants endpoints, or without any, the permissions that the plugin lacks.
+pub(crate) async fn grant(
+    connect: impl Future<Output = Result<Session>>,
+    name: &str,
+    endpoints: &EndpointFlags,
+    roles: &BindOptions,
+) -> Result<Verdict> {
+    let change = endpoints.to_change()?;
     if change == Change::Keep {
-        return permissions::grant(args.plugin, &args.roles).await;
+        return permissions::grant(&connect.await?, name, roles).await;
     }
 
-    ensure!(!args.roles.is_set(), "grant endpoints and roles in separate commands");
+    ensure!(!roles.is_set(), "grant endpoints and roles in separate commands");
     ensure!(
         matches!(change, Change::Merge(_)),
         "--endpoint must be NAME=URL; set the endpoints of a cloud plugin with `orlop plugin apply`"
@@ -51,55 +39,55 @@ pub(super) async fn grant(args: GrantArgs) -> Result<Verdict> {
         change.apply(&mut spec);
         Ok(spec)
     };
-    edit(&args.plugin, add).await
+    edit(&connect.await?, name, add).await
 }
 
-pub(super) async fn revoke(args: RevokeArgs) -> Result<Verdict> {
+/// Revokes endpoints by their names, and registries by their images.
+pub(crate) async fn revoke(session: &Session, name: &str, revoked: &[String]) -> Result<Verdict> {
     let remove = |plugin: &DynamicObject| {
         let mut endpoints = items(plugin, "/spec/endpoints").to_vec();
-        for name in &args.endpoint {
+        for revoked in revoked {
             let before = endpoints.len();
-            endpoints.retain(|endpoint| endpoint["name"] != *name && endpoint["images"] != *name);
+            endpoints.retain(|endpoint| endpoint["name"] != *revoked && endpoint["images"] != *revoked);
             ensure!(
                 endpoints.len() < before,
-                "the plugin has no endpoint named {name}; see `orlop plugin status {}`",
-                args.plugin.name
+                "the plugin has no endpoint named {revoked}; see `orlop plugin status {name}`"
             );
         }
         Ok(json!({ "endpoints": endpoints }))
     };
-    edit(&args.plugin, remove).await
+    edit(session, name, remove).await
 }
 
 /// Patches the spec only if it is unchanged since it was read, so that a concurrent revocation is never undone.
 async fn edit(
-    NameArgs { name, connection }: &NameArgs,
+    session: &Session,
+    name: &str,
     spec_patch: impl Fn(&DynamicObject) -> Result<Value>,
 ) -> Result<Verdict> {
-    let plugins = plugins(connection).await?;
     let parameters = PatchParams { field_manager: Some(FIELD_MANAGER.into()), ..PatchParams::default() };
 
     for _ in 0..MAX_ATTEMPTS {
-        let plugin = get(&plugins, name).await?;
+        let plugin = get(session, name).await?;
         let metadata = json!({ "resourceVersion": plugin.metadata.resource_version });
         let patch = Patch::Merge(json!({ "metadata": metadata, "spec": spec_patch(&plugin)? }));
-        let written = match plugins.patch(name, &parameters, &patch).await {
+        let written = match session.plugins.patch(name, &parameters, &patch).await {
             Err(kube::Error::Api(status)) if status.code == 409 => continue,
             result => result.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?,
         };
 
-        println!("updated the endpoints of plugin.orlop.dev/{name}");
-        rbac::write_or_note(&plugins, name, Revisions::None).await;
+        session.progress().result(&format!("updated the endpoints of plugin.orlop.dev/{name}"));
+        rbac::write_or_note(session, name, Revisions::None).await;
         if field(&written, "/spec/enabled") == "false" {
             return Ok(Verdict::Success);
         }
-        return wait(&plugins, name, written.metadata.generation.unwrap_or(0), TIMEOUT, |_| true).await;
+        return wait(session, name, written.metadata.generation.unwrap_or(0), TIMEOUT, |_| true).await;
     }
     bail!("cannot write plugin.orlop.dev/{name}: too many conflicting updates")
 }
 
 /// Reads the endpoints that `orlop dev` grants to a project's plugin.
-pub(super) fn read_project(project: &Path) -> Result<Change> {
+pub(crate) fn read_project(project: &Path) -> Result<Change> {
     let file = project.join(ENDPOINTS_FILE);
     if !file.exists() {
         return Ok(Change::Keep);
@@ -112,7 +100,7 @@ pub(super) fn read_project(project: &Path) -> Result<Change> {
 }
 
 /// Returns a line for each granted endpoint, and one for each problem.
-pub(super) fn describe(plugin: &DynamicObject) -> impl Iterator<Item = String> {
+pub(crate) fn describe(plugin: &DynamicObject) -> impl Iterator<Item = String> {
     let optional = |before: &str, value: &Value, after: &str| {
         value.as_str().map(|value| format!("{before}{value}{after}")).unwrap_or_default()
     };

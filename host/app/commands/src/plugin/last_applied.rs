@@ -3,17 +3,20 @@
 //!
 //! kubectl computes removals from the keys alone, so the record has empty values: it holds no module and no secret.
 
-use super::spec::new_object;
+use crate::plugin::admin::Progress;
+use crate::plugin::admin::spec::new_object;
 use serde_json::{Map, Value, json};
 
-pub(super) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+pub(crate) const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
 
 /// Adds to the record of `object` the fields that are `stated`, or that differ from `before`.
-pub(super) fn record(object: &mut Value, before: &Value, stated: &Value) {
+pub(crate) fn record(object: &mut Value, before: &Value, stated: &Value, progress: &dyn Progress) {
     let previous = match before["metadata"]["annotations"][LAST_APPLIED].as_str().map(serde_json::from_str) {
         Some(Ok(previous)) => previous,
         Some(Err(error)) => {
-            eprintln!("warning: replacing the annotation {LAST_APPLIED}, which is not valid JSON: {error}");
+            progress.warning(&format!(
+                "replacing the annotation {LAST_APPLIED}, which is not valid JSON: {error}"
+            ));
             Value::Null
         }
         None => Value::Null,
@@ -71,7 +74,7 @@ mod tests {
         object["spec"]["namespaces"] = json!(["a"]);
         object["metadata"]["annotations"]["module"] = json!("large");
 
-        record(&mut object, &before, &stated);
+        record(&mut object, &before, &stated, &crate::plugin::admin::progress::Silent);
 
         let text = object["metadata"]["annotations"][LAST_APPLIED].as_str().unwrap();
         let recorded: Value = serde_json::from_str(text).unwrap();

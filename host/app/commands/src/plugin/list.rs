@@ -1,10 +1,11 @@
 //! `orlop plugin list`.
 
-use super::api::{field, is_built_in, plugins};
-use super::last_applied::LAST_APPLIED;
-use super::{ClusterFlags, Verdict, replacement, show, stranded};
-use anyhow::{Context, Result};
-use kube::api::ListParams;
+use super::connection::connect;
+use super::{ClusterFlags, Verdict, show};
+use crate::plugin::admin::api::{field, is_built_in};
+use crate::plugin::admin::last_applied::LAST_APPLIED;
+use crate::plugin::admin::{cluster, replacement, stranded};
+use anyhow::Result;
 use kube::core::DynamicObject;
 use orlop_plugin_set::object::{MODULE, PLUGINS};
 use serde_json::{Value, json};
@@ -31,10 +32,9 @@ enum Format {
 }
 
 pub(super) async fn list(args: ListArgs) -> Result<Verdict> {
-    let listed = plugins(&args.connection).await?.list(&ListParams::default()).await;
-    let mut plugins = listed.context("cannot list the cluster's plugins")?.items;
+    let mut plugins = cluster::list(&connect(&args.connection).await?).await?;
     plugins.retain(|plugin| !(args.custom && is_built_in(plugin)));
-    plugins.sort_by_cached_key(|plugin| (is_built_in(plugin), name(plugin)));
+
     let mut out = std::io::stdout();
     match args.output {
         Format::Table => {

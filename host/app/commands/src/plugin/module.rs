@@ -1,6 +1,7 @@
 //! Turns what the user names into a module: a module file, a source file, a directory of source files, or a project.
 
-use super::{inspect, show};
+use super::show;
+use crate::plugin::admin::{module, registry};
 use anyhow::{Context, Result};
 use orlop_plugin::Inspection;
 use orlop_plugin_tools::builder::{self, BuildError, Options};
@@ -18,9 +19,23 @@ pub(crate) fn is_project(path: &Path) -> bool {
 /// Returns the validated module of any path.
 pub(crate) fn load(path: &Path) -> Result<(Vec<u8>, Inspection)> {
     if !is_project(path) {
-        return inspect::load(path);
+        return module::load(path);
     }
-    inspect::checked(path, of_project(&project(path)?, &super::author::workbench()?)?)
+    module::checked(path, of_project(&project(path)?, &super::author::workbench()?)?)
+}
+
+/// Like [`load`], on a thread that may block.
+pub(super) async fn load_local(path: &Path) -> Result<(Vec<u8>, Inspection)> {
+    let path = path.to_owned();
+    tokio::task::spawn_blocking(move || load(&path)).await?
+}
+
+/// Returns the module of a path or of a registry reference.
+pub(super) async fn load_or_pull(file: &Path) -> Result<(Vec<u8>, Inspection)> {
+    match registry::reference(file) {
+        Some(reference) => registry::pull(reference).await,
+        None => load_local(file).await,
+    }
 }
 
 /// Loads a project. The name of a file must not make it replace a built-in plugin by accident.

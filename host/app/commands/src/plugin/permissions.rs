@@ -1,10 +1,10 @@
 //! Finds and grants the permissions that a plugin lacks.
 
-use super::api::{discover, get, items, namespaces, number, plugins};
-use super::cluster::{TIMEOUT, patch, wait};
-use super::delegation::{BindFlags, covers_any_role, without_any_role};
-use super::rbac::{self, Revisions};
-use super::{NameArgs, Verdict};
+use crate::plugin::admin::api::{discover, get, items, namespaces, number};
+use crate::plugin::admin::cluster::{TIMEOUT, patch, wait};
+use crate::plugin::admin::delegation::{BindOptions, covers_any_role, without_any_role};
+use crate::plugin::admin::rbac::{self, Revisions};
+use crate::plugin::admin::{Session, Verdict};
 use anyhow::{Context, Result, ensure};
 use kube::core::DynamicObject;
 use kube::discovery::Scope;
@@ -14,7 +14,7 @@ use orlop_plugin_set::access;
 use serde_json::{Value, json};
 
 /// Formats a rule, such as `list, watch deployments.apps`.
-pub(super) fn format_rule(rule: &Permission) -> String {
+pub(crate) fn format_rule(rule: &Permission) -> String {
     let named: Vec<String> = pairs(rule)
         .map(|(group, resource)| format!("{resource}.{group}").trim_end_matches('.').to_owned())
         .collect();
@@ -29,7 +29,7 @@ pub(super) fn format_rule(rule: &Permission) -> String {
 }
 
 /// Parses a list of rules in a Plugin.
-pub(super) fn rules(plugin: &DynamicObject, pointer: &str) -> serde_json::Result<Vec<Permission>> {
+pub(crate) fn rules(plugin: &DynamicObject, pointer: &str) -> serde_json::Result<Vec<Permission>> {
     serde_json::from_value(items(plugin, pointer).into())
 }
 
@@ -43,7 +43,7 @@ fn object_names(rule: &Permission) -> impl Iterator<Item = &str> {
 }
 
 /// Returns `spec.grants` with more rules added.
-pub(super) fn joined(grants: &Value, more: &[Permission]) -> Value {
+pub(crate) fn joined(grants: &Value, more: &[Permission]) -> Value {
     let mut all = grants.as_array().cloned().unwrap_or_default();
     for rule in more.iter().map(|rule| json!(rule)) {
         if !all.contains(&rule) {
@@ -54,7 +54,7 @@ pub(super) fn joined(grants: &Value, more: &[Permission]) -> Value {
 }
 
 /// Cuts rules into one for each resource.
-pub(super) fn split(rules: &[Permission]) -> Vec<Permission> {
+pub(crate) fn split(rules: &[Permission]) -> Vec<Permission> {
     let each = rules.iter().flat_map(|rule| {
         pairs(rule).map(|(group, resource)| Permission {
             api_groups: vec![group.clone()],
@@ -95,36 +95,39 @@ async fn reach(client: &kube::Client, rule: &Permission, is_confined: bool) -> R
     Ok(Reach::OwnNamespaces)
 }
 
-/// Returns the rules that `--grant` adds, and prints a note about each that it leaves out.
-pub(super) async fn requested(
-    client: &kube::Client,
+/// Returns the rules that `--grant` adds, and reports a note about each that it leaves out.
+pub(crate) async fn requested(
+    session: &Session,
     needs: Vec<Permission>,
     namespaces: Option<&[&str]>,
 ) -> Result<Vec<Permission>> {
+    let progress = session.progress();
+    let client = &session.client;
     let is_confined = namespaces.is_some();
     let mut rules = Vec::new();
     for rule in if is_confined { split(&needs) } else { needs } {
         if reach(client, &rule, is_confined).await? == Reach::BeyondGrants {
-            eprintln!("note: not granted, because it needs a ClusterRoleBinding: {}", format_rule(&rule));
+            progress
+                .note(&format!("not granted, because it needs a ClusterRoleBinding: {}", format_rule(&rule)));
         } else if rule == access::crd_permission()
             && !denied_verbs(client, None, &rule, &[""]).await?.is_empty()
         {
-            eprintln!("note: you may not install the module's CRDs, so they must exist already");
+            progress.note("you may not install the module's CRDs, so they must exist already");
         } else {
             rules.push(rule);
         }
     }
-    without_denied_delegations(client, rules, namespaces).await
+    without_denied_delegations(session, rules, namespaces).await
 }
 
 /// Whether a verb only lets a plugin pass on permissions that it lacks itself. It may work without that.
-pub(super) fn is_delegation(verb: &str) -> bool {
+pub(crate) fn is_delegation(verb: &str) -> bool {
     matches!(verb, "bind" | "escalate")
 }
 
 /// Leaves out, with a note, each `bind` and `escalate` for which the API server would reject the caller's whole grant.
 async fn without_denied_delegations(
-    client: &kube::Client,
+    session: &Session,
     rules: Vec<Permission>,
     namespaces: Option<&[&str]>,
 ) -> Result<Vec<Permission>> {
@@ -134,12 +137,12 @@ async fn without_denied_delegations(
     for mut rule in split(&delegating) {
         let mut denied = rule.clone();
         denied.verbs.retain(|verb| is_delegation(verb));
-        denied.verbs = denied_verbs(client, None, &denied, namespaces.unwrap_or(&[""])).await?;
+        denied.verbs = denied_verbs(&session.client, None, &denied, namespaces.unwrap_or(&[""])).await?;
         if !denied.verbs.is_empty() {
-            eprintln!(
-                "note: not granted, because you lack it: {}; the plugin can pass on only its own permissions",
+            session.progress().note(&format!(
+                "not granted, because you lack it: {}; the plugin can pass on only its own permissions",
                 format_rule(&denied)
-            );
+            ));
         }
 
         rule.verbs.retain(|verb| !denied.verbs.contains(verb));
@@ -152,15 +155,15 @@ async fn without_denied_delegations(
 
 /// The permissions that a plugin needs but has neither from its grants nor from a role.
 #[derive(Default)]
-pub(super) struct Missing {
-    pub(super) grantable: Vec<Permission>,
+pub(crate) struct Missing {
+    pub(crate) grantable: Vec<Permission>,
     /// The cluster-scoped resources of a confined plugin.
-    pub(super) cluster_scoped: Vec<Permission>,
+    pub(crate) cluster_scoped: Vec<Permission>,
     /// The requests to bind any role, unless the operator has named some.
-    pub(super) any_role: Vec<Permission>,
+    pub(crate) any_role: Vec<Permission>,
 }
 
-pub(super) async fn missing(client: kube::Client, name: &str, plugin: &DynamicObject) -> Result<Missing> {
+pub(crate) async fn missing(client: kube::Client, name: &str, plugin: &DynamicObject) -> Result<Missing> {
     let needs = rules(plugin, "/status/needs")?;
     let mut missing = lacking(client.clone(), name, plugin, &without_any_role(needs.clone())).await?;
 
@@ -255,7 +258,7 @@ async fn denied_verbs(
     Ok(denied)
 }
 
-pub(super) async fn may(client: &kube::Client, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
+pub(crate) async fn may(client: &kube::Client, user: Option<&UserInfo>, attributes: Value) -> Result<bool> {
     let (kind, mut spec) = match user {
         Some(user) => ("SubjectAccessReview", json!({ "user": user.name, "groups": user.groups })),
         None => ("SelfSubjectAccessReview", json!({})),
@@ -280,16 +283,16 @@ fn ensure_unpinned(name: &str, plugin: &DynamicObject) -> Result<()> {
     Ok(())
 }
 
-pub(super) async fn grant(NameArgs { name, connection }: NameArgs, roles: &BindFlags) -> Result<Verdict> {
-    let plugins = plugins(&connection).await?;
-    let plugin = get(&plugins, &name).await?;
+pub(crate) async fn grant(session: &Session, name: &str, roles: &BindOptions) -> Result<Verdict> {
+    let progress = session.progress();
+    let plugin = get(session, name).await?;
     let needs = rules(&plugin, "/status/needs")?;
     let granted = rules(&plugin, "/spec/grants")?;
-    roles.note_omission(&needs, &granted);
+    roles.note_omission(&needs, &granted, progress);
 
     let selected = roles.select(needs)?;
     let Missing { grantable: mut missing, cluster_scoped, .. } =
-        lacking(plugins.clone().into_client(), &name, &plugin, &selected).await?;
+        lacking(session.client.clone(), name, &plugin, &selected).await?;
     ensure!(
         cluster_scoped.is_empty(),
         "plugin.orlop.dev/{name} is confined to namespaces; first give the user system:plugin:{name} a \
@@ -308,26 +311,25 @@ pub(super) async fn grant(NameArgs { name, connection }: NameArgs, roles: &BindF
         missing.extend(selected.into_iter().filter(|rule| rule.verbs.iter().any(|verb| is_delegation(verb))));
     }
 
-    let client = plugins.clone().into_client();
-    let missing = without_denied_delegations(&client, missing, namespaces(&plugin).as_deref()).await?;
+    let missing = without_denied_delegations(session, missing, namespaces(&plugin).as_deref()).await?;
     if missing.is_empty() {
-        if rbac::write(&plugins, &name, Revisions::InUse).await? || rbac::is_lacking(&plugin) {
+        if rbac::write(session, name, Revisions::InUse).await? || rbac::is_lacking(&plugin) {
             let generation = plugin.metadata.generation.unwrap_or(0);
-            rbac::wait_until_noticed(&plugins, &name, generation, TIMEOUT).await?;
-            return wait(&plugins, &name, generation, TIMEOUT, |_| true).await;
+            rbac::wait_until_noticed(session, name, generation, TIMEOUT).await?;
+            return wait(session, name, generation, TIMEOUT, |_| true).await;
         }
-        println!("plugin.orlop.dev/{name} already has all the permissions that it needs");
+        progress.result(&format!("plugin.orlop.dev/{name} already has all the permissions that it needs"));
         return Ok(Verdict::Success);
     }
 
-    ensure_unpinned(&name, &plugin)?;
+    ensure_unpinned(name, &plugin)?;
     let kept = narrowed.map_or_else(|| plugin.data["spec"]["grants"].clone(), |rules| json!(rules));
-    let generation = patch(&plugins, &name, json!({ "grants": joined(&kept, &missing) })).await?;
-    missing.iter().for_each(|rule| println!("granted: {}", format_rule(rule)));
-    if rbac::write_or_note(&plugins, &name, Revisions::InUse).await {
-        rbac::wait_until_noticed(&plugins, &name, generation, TIMEOUT).await?;
+    let generation = patch(session, name, json!({ "grants": joined(&kept, &missing) })).await?;
+    missing.iter().for_each(|rule| progress.result(&format!("granted: {}", format_rule(rule))));
+    if rbac::write_or_note(session, name, Revisions::InUse).await {
+        rbac::wait_until_noticed(session, name, generation, TIMEOUT).await?;
     }
-    wait(&plugins, &name, generation, TIMEOUT, |_| true).await
+    wait(session, name, generation, TIMEOUT, |_| true).await
 }
 
 #[cfg(test)]

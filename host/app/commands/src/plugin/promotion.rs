@@ -1,10 +1,10 @@
-//! `orlop plugin promote`, and the pause of `apply --shadow` that it ends. Neither changes a user's `spec.rollout`.
+//! Promotes a revision, which ends the pause of `apply --shadow`. Neither changes a user's `spec.rollout`.
 
-use super::api::{FIELD_MANAGER, MAX_ATTEMPTS, REVISION_MANAGER, field, get, number, plugins, until};
-use super::cluster::{is_in_rollout, is_update_pending, settle, wait};
-use super::{PromoteArgs, Verdict};
+use crate::plugin::admin::api::{FIELD_MANAGER, MAX_ATTEMPTS, REVISION_MANAGER, field, get, number, until};
+use crate::plugin::admin::cluster::{is_in_rollout, is_update_pending, settle, wait};
+use crate::plugin::admin::{Session, Verdict};
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{Api, DynamicObject, Patch, PatchParams, ResourceExt};
+use kube::api::{DynamicObject, Patch, PatchParams, ResourceExt};
 use orlop_plugin_set::object::ROLLOUT_IMPOSSIBLE;
 use orlop_plugin_set::object::controls::{self, PROMOTED};
 use serde_json::{Value, json};
@@ -20,21 +20,18 @@ fn has_shadow_pause_in_rollout(plugin: &DynamicObject) -> bool {
 }
 
 /// Whether the module with this digest waits for a promotion, which applying it again must not replace.
-pub(super) fn is_paused(plugin: &Value, digest: &str) -> bool {
+pub(crate) fn is_paused(plugin: &Value, digest: &str) -> bool {
     let status = &plugin["status"];
     let is_impossible = status["conditions"][0]["reason"] == ROLLOUT_IMPOSSIBLE;
     let is_cancelled = plugin["spec"]["revision"].as_u64().is_some_and(|pinned| pinned > 0);
     plugin["spec"]["shadowDigest"] == digest && status["state"] != "Active" && !is_cancelled && !is_impossible
 }
 
-pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
-    let plugins = plugins(&args.connection).await?;
-    let name = &args.name;
-    let timeout = args.wait.timeout;
-
-    let mut plugin = get(&plugins, name).await?;
+/// Activates the shadow or canary revision, and waits for the result.
+pub(crate) async fn promote(session: &Session, name: &str, timeout: Duration) -> Result<Verdict> {
+    let mut plugin = get(session, name).await?;
     if is_update_pending(&plugin) {
-        plugin = settle(&plugins, name, plugin.metadata.generation.unwrap_or(0), timeout, |_| true).await?;
+        plugin = settle(session, name, plugin.metadata.generation.unwrap_or(0), timeout, |_| true).await?;
     }
     let state = field(&plugin, "/status/state");
     ensure!(
@@ -42,11 +39,11 @@ pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
         "plugin.orlop.dev/{name} has no shadow or canary revision to promote; its state is {state}"
     );
 
-    let generation = write(&plugins, &plugin).await?;
+    let generation = write(session, &plugin).await?;
     let has_ended = |plugin: &DynamicObject| !is_in_rollout(&field(plugin, "/status/state"));
     let limit = if timeout.is_zero() { Duration::MAX } else { timeout };
     ensure!(
-        until(&plugins, name, limit, has_ended).await?.is_some(),
+        until(&session.plugins, name, limit, has_ended).await?.is_some(),
         "timed out after {timeout:?}: the cluster has not promoted plugin.orlop.dev/{name}; see `orlop plugin status \
          {name}`"
     );
@@ -56,22 +53,22 @@ pub(super) async fn promote(args: PromoteArgs) -> Result<Verdict> {
         0 => field(now, "/status/activeDigest") != field(&plugin, "/status/activeDigest"),
         candidate => number(now, "/status/activeRevision") == candidate,
     };
-    wait(&plugins, name, generation, timeout, is_expected).await
+    wait(session, name, generation, timeout, is_expected).await
 }
 
 /// Promotes the generation that `seen` has, and returns the resulting one.
-async fn write(plugins: &Api<DynamicObject>, seen: &DynamicObject) -> Result<i64> {
+async fn write(session: &Session, seen: &DynamicObject) -> Result<i64> {
     let name = seen.name_any();
     let parameters = PatchParams { field_manager: Some(REVISION_MANAGER.into()), ..PatchParams::default() };
 
     for _ in 0..MAX_ATTEMPTS {
-        let plugin = get(plugins, &name).await?;
+        let plugin = get(session, &name).await?;
         ensure!(
             plugin.uid() == seen.uid() && plugin.metadata.generation == seen.metadata.generation,
             "plugin.orlop.dev/{name} has just been changed, and was not promoted; see `orlop plugin status {name}`"
         );
 
-        match plugins.patch(&name, &parameters, &Patch::Merge(patch(&plugin))).await {
+        match session.plugins.patch(&name, &parameters, &Patch::Merge(patch(&plugin))).await {
             Err(kube::Error::Api(status)) if status.code == 409 => {}
             written => {
                 let written = written.with_context(|| format!("cannot write plugin.orlop.dev/{name}"))?;

@@ -4,7 +4,8 @@
 //! user did not specify are kept: limits, grants, the rollout and the configuration. Fields that belong to the previous
 //! version (its digest, signature, source, pause, promotion and pinned revision) are never kept.
 
-use super::promotion;
+use crate::plugin::admin::audit_settings::AuditChange;
+use crate::plugin::admin::{Environment, promotion};
 use anyhow::{Context, Result, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -13,11 +14,10 @@ use flate2::write::GzEncoder;
 use orlop_plugin::{Inspection, Kind};
 use orlop_plugin_set::chunks::{self, Chunk};
 use orlop_plugin_set::object::controls::{PROMOTED, ROLLBACK};
-use orlop_plugin_set::object::{MODULE, PLUGINS, Program, check_namespaces};
+use orlop_plugin_set::object::{FinalizerPolicy, MODULE, PLUGINS, Program, check_namespaces};
 use orlop_plugin_set::program::{self, Parts};
-use orlop_plugin_tools::interpreters::{InterpreterStore, Packed};
+use orlop_plugin_tools::interpreters::Packed;
 use orlop_plugin_tools::json_file;
-use orlop_roles::{embedded, user_cache};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::io::{Read, Write};
@@ -33,11 +33,11 @@ const MAX_CONFIG: usize = 3 << 20;
 const SIGNATURE_BYTES: usize = 64;
 
 /// The annotation with which `orlop dev` records the project that a Plugin was built from.
-pub(super) const DEV_PROJECT: &str = "orlop.dev/dev-project";
+pub(crate) const DEV_PROJECT: &str = "orlop.dev/dev-project";
 
 /// Where the masters find the module.
-#[derive(Debug, PartialEq, Eq)]
-pub(super) enum ModuleLocation {
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum ModuleLocation {
     /// In the object: as source files if the module is a program that fits there, and otherwise embedded. A module that
     /// is too large for that is in PluginChunks.
     Cluster,
@@ -49,18 +49,18 @@ pub(super) enum ModuleLocation {
 
 /// The value of `spec.source`, and the encoded module if it is embedded.
 #[derive(Debug)]
-pub(super) struct ResolvedSource {
-    pub(super) source: Value,
+pub(crate) struct ResolvedSource {
+    pub(crate) source: Value,
     module: Option<String>,
     /// The chunks that must be uploaded.
-    pub(super) chunks: Vec<Chunk>,
+    pub(crate) chunks: Vec<Chunk>,
     /// Set for a program.
-    pub(super) interpreter: Option<Packed>,
+    pub(crate) interpreter: Option<Packed>,
 }
 
 impl ResolvedSource {
     /// Moves an embedded module to chunks if kube-apiserver would reject it.
-    pub(super) fn fit_kubernetes(&mut self, wasm: &[u8]) -> Result<()> {
+    pub(crate) fn fit_kubernetes(&mut self, wasm: &[u8]) -> Result<()> {
         if self.module.as_ref().is_some_and(|text| text.len() > MAX_INLINE_ON_KUBERNETES) {
             *self = Self::from_chunks(chunks::split(wasm)?);
         }
@@ -73,15 +73,14 @@ impl ResolvedSource {
     }
 
     /// Returns `None` unless the module is a program that an object can hold.
-    pub(super) fn from_program(wasm: &[u8]) -> Result<Option<Self>> {
+    pub(crate) fn from_program(environment: &Environment, wasm: &[u8]) -> Result<Option<Self>> {
         let Some(Parts { interpreter, files, manifest }) = program::split(wasm)? else { return Ok(None) };
         if let Err(error) = files.check() {
-            eprintln!("note: the object holds a module instead of source files: {error}");
+            environment.progress.note(&format!("the object holds a module instead of source files: {error}"));
             return Ok(None);
         }
 
-        let store = InterpreterStore::new(embedded::get().interpreters, user_cache::interpreters());
-        let interpreter = store.pack(interpreter)?;
+        let interpreter = environment.interpreters.pack(interpreter)?;
         let chunks = chunks::split(&files.dependencies)?;
         let program = Program {
             interpreter: interpreter.digest.clone(),
@@ -104,11 +103,13 @@ impl ModuleLocation {
     ///
     /// # Errors
     /// If the path is relative.
-    pub(super) fn locate(self, wasm: &[u8]) -> Result<ResolvedSource> {
+    pub(crate) fn locate(self, environment: &Environment, wasm: &[u8]) -> Result<ResolvedSource> {
         let elsewhere =
             |source| ResolvedSource { source, module: None, chunks: Vec::new(), interpreter: None };
         Ok(match self {
-            Self::Cluster => ResolvedSource::from_program(wasm)?.map_or_else(|| in_cluster(wasm), Ok)?,
+            Self::Cluster => {
+                ResolvedSource::from_program(environment, wasm)?.map_or_else(|| in_cluster(wasm), Ok)?
+            }
             Self::File(path) if !Path::new(&path).is_absolute() => {
                 bail!("--at {path}: expected the absolute path of the file on the masters")
             }
@@ -120,7 +121,7 @@ impl ModuleLocation {
 
 /// The change of `spec.namespaces`.
 #[derive(Debug, Default)]
-pub(super) enum Confinement {
+pub(crate) enum Confinement {
     #[default]
     Keep,
     Remove,
@@ -128,7 +129,7 @@ pub(super) enum Confinement {
 }
 
 impl Confinement {
-    pub(super) fn from_flags(
+    pub(crate) fn from_flags(
         namespaces: Option<Vec<String>>,
         all_namespaces: bool,
         kind: Kind,
@@ -149,33 +150,33 @@ impl Confinement {
 /// The settings to apply with a new module. A field that is `None`, `false` or empty keeps its current value, except
 /// for the signature.
 #[derive(Debug, Default)]
-pub(super) struct ApplySettings {
-    pub(super) confinement: Confinement,
-    pub(super) config: Option<Value>,
-    pub(super) signature: Option<String>,
+pub(crate) struct ApplySettings {
+    pub(crate) confinement: Confinement,
+    pub(crate) config: Option<Value>,
+    pub(crate) signature: Option<String>,
     /// Whether the module stays in shadow until it is promoted.
-    pub(super) shadow: bool,
-    pub(super) finalizers: Option<super::finalizers::FinalizerAction>,
-    pub(super) audit: super::audit_flags::AuditFlags,
-    pub(super) endpoints: super::endpoints::Change,
+    pub(crate) shadow: bool,
+    pub(crate) finalizers: Option<FinalizerPolicy>,
+    pub(crate) audit: AuditChange,
+    pub(crate) endpoints: crate::plugin::admin::endpoints::Change,
     /// Replaces the existing grants.
-    pub(super) narrowed_grants: Option<Vec<orlop_plugin::manifest::Permission>>,
+    pub(crate) narrowed_grants: Option<Vec<orlop_plugin::manifest::Permission>>,
     /// Added to the existing grants.
-    pub(super) grants: Vec<orlop_plugin::manifest::Permission>,
+    pub(crate) grants: Vec<orlop_plugin::manifest::Permission>,
     /// The value of [`DEV_PROJECT`], which is never kept.
-    pub(super) dev_project: Option<String>,
+    pub(crate) dev_project: Option<String>,
     /// Whether a later `kubectl apply` removes these settings. It must not for a module, because a script may follow
     /// that with a partial object.
-    pub(super) records_last_applied: bool,
+    pub(crate) records_last_applied: bool,
 }
 
 /// Returns a Plugin object without a spec.
-pub(super) fn new_object(name: &str) -> Value {
+pub(crate) fn new_object(name: &str) -> Value {
     json!({ "apiVersion": PLUGINS.api_version(), "kind": "Plugin", "metadata": { "name": name } })
 }
 
 /// Writes a module and its settings into a new or existing object.
-pub(super) fn revise(
+pub(crate) fn revise(
     object: &mut Value,
     found: &Inspection,
     located: &ResolvedSource,
@@ -225,7 +226,7 @@ pub(super) fn revise(
     }
     // A printed program states even empty grants, and syncing it must not create another revision.
     if !settings.grants.is_empty() || spec["source"]["program"].is_object() {
-        spec["grants"] = super::permissions::joined(&spec["grants"], &settings.grants);
+        spec["grants"] = crate::plugin::admin::permissions::joined(&spec["grants"], &settings.grants);
     }
     settings.endpoints.apply(spec);
     settings.audit.apply(spec);
@@ -233,7 +234,12 @@ pub(super) fn revise(
         spec["shadowDigest"] = digest.into();
     }
 
-    super::stranded::revise(object, &found.manifest, settings.finalizers, &previous_namespaces);
+    crate::plugin::admin::stranded::revise(
+        object,
+        &found.manifest,
+        settings.finalizers,
+        &previous_namespaces,
+    );
 }
 
 /// Parses `--config`, which is a JSON object, a JSON or YAML file, or `-` for standard input.
@@ -253,7 +259,7 @@ pub(crate) fn config(given: &str) -> Result<Value> {
     }
 }
 
-pub(super) fn config_file(path: &str) -> Result<Value> {
+pub(crate) fn config_file(path: &str) -> Result<Value> {
     let source: Box<dyn Read> = match path {
         "-" => Box::new(std::io::stdin()),
         path => Box::new(std::fs::File::open(path).context("expected a JSON object or a readable file")?),
@@ -277,7 +283,7 @@ pub(super) fn config_file(path: &str) -> Result<Value> {
 ///
 /// # Errors
 /// If it is neither.
-pub(super) fn signature(given: &str) -> Result<String> {
+pub(crate) fn signature(given: &str) -> Result<String> {
     let text = if Path::new(given).is_file() {
         std::fs::read_to_string(given).with_context(|| format!("cannot read {given}"))?
     } else {
@@ -318,9 +324,15 @@ fn in_cluster(wasm: &[u8]) -> Result<ResolvedSource> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::plugin::admin::progress::Silent;
     use orlop_apimachinery::Object;
     use orlop_plugin_set::object::{PluginSpec, unpack_text};
+    use orlop_plugin_tools::interpreters::InterpreterStore;
     use orlop_plugin_tools::sections::with_manifest;
+
+    fn environment() -> Environment {
+        Environment { builtins: &[], interpreters: InterpreterStore::new(&[], None), progress: &Silent }
+    }
 
     fn module() -> Vec<u8> {
         let manifest = json!({
@@ -337,7 +349,7 @@ mod tests {
     fn applied(object: &mut Value, place: ModuleLocation, settings: &ApplySettings) -> PluginSpec {
         let wasm = module();
         let found = orlop_plugin::inspect(&wasm).unwrap();
-        revise(object, &found, &place.locate(&wasm).unwrap(), settings);
+        revise(object, &found, &place.locate(&environment(), &wasm).unwrap(), settings);
         let spec = PluginSpec::of(&Object::from_value(object).unwrap()).unwrap();
         assert_eq!(spec.digest, found.digest.to_string());
         spec
@@ -361,7 +373,10 @@ mod tests {
         let image = ModuleLocation::Image("oci://registry.example.org/quota:1".into());
         let image = applied(&mut object, image, &ApplySettings::default());
         assert_eq!(image.source.image.as_deref(), Some("oci://registry.example.org/quota:1"));
-        let error = ModuleLocation::File("quota.wasm".into()).locate(&module()).unwrap_err().to_string();
+        let error = ModuleLocation::File("quota.wasm".into())
+            .locate(&environment(), &module())
+            .unwrap_err()
+            .to_string();
         assert!(error.contains("the absolute path"), "{error}");
     }
 
@@ -462,6 +477,6 @@ mod tests {
         let located = in_cluster(&noise).unwrap();
         assert_eq!((located.chunks.len(), located.module), (2, None));
         assert_eq!(located.source["chunks"][1], located.chunks[1].name);
-        assert!(ModuleLocation::File("/a".into()).locate(&noise).is_ok());
+        assert!(ModuleLocation::File("/a".into()).locate(&environment(), &noise).is_ok());
     }
 }

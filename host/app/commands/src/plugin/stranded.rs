@@ -1,10 +1,10 @@
-//! `orlop plugin finalizers`, and `spec.strandedFinalizers`: what becomes of the finalizers that no revision handles.
+//! `spec.strandedFinalizers`: what becomes of the finalizers that no revision handles.
 
-use super::api::{condition, field, get, number, plugins, until};
-use super::finalizers::{FinalizerAction, recorded};
-use super::{NameArgs, Verdict, WaitArgs, cluster, show};
+use crate::plugin::admin::api::{condition, field, get, number, until};
+use crate::plugin::admin::finalizers::recorded;
+use crate::plugin::admin::{Session, Verdict, cluster};
 use anyhow::{Result, ensure};
-use kube::api::{Api, DynamicObject};
+use kube::api::DynamicObject;
 use orlop_plugin::Manifest;
 use orlop_plugin_manager::finalizers::{self, Namespaces};
 use orlop_plugin_set::object::{FINALIZERS_HANDLED, FinalizerPolicy};
@@ -16,25 +16,16 @@ const FIELD: &str = "strandedFinalizers";
 /// How long a command waits for the cluster to count or release the objects.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(30);
 
-#[derive(clap::Args, Debug)]
-#[command(group(clap::ArgGroup::new("action").args(["remove", "keep"]).required(true).multiple(true)))]
-pub(crate) struct FinalizersArgs {
-    #[command(flatten)]
-    pub(super) plugin: NameArgs,
-    /// Remove this finalizer without the plugin's cleanup
-    #[arg(long, value_name = "FINALIZER")]
+/// Sets the policies of finalizers, and waits for their effect. The result is negative if objects are still stranded.
+pub(crate) async fn decide(
+    session: &Session,
+    name: &str,
     remove: Vec<String>,
-    /// Leave this finalizer to another controller
-    #[arg(long, value_name = "FINALIZER")]
     keep: Vec<String>,
-    #[command(flatten)]
-    wait: WaitArgs,
-}
-
-pub(super) async fn decide(args: FinalizersArgs) -> Result<Verdict> {
-    let NameArgs { name, connection } = args.plugin;
-    let plugins = plugins(&connection).await?;
-    let plugin = get(&plugins, &name).await?;
+    timeout: Duration,
+) -> Result<Verdict> {
+    let progress = session.progress();
+    let plugin = get(session, name).await?;
     ensure!(
         number(&plugin, "/status/activeRevision") > 0 && plugin.data["spec"]["enabled"] != false,
         "plugin.orlop.dev/{name} has no active revision; activate it, or run `orlop plugin delete {name} \
@@ -43,7 +34,7 @@ pub(super) async fn decide(args: FinalizersArgs) -> Result<Verdict> {
 
     let known = recorded(&plugin);
     let mut policies = Map::new();
-    for (names, policy) in [(args.remove, FinalizerPolicy::Remove), (args.keep, FinalizerPolicy::Keep)] {
+    for (names, policy) in [(remove, FinalizerPolicy::Remove), (keep, FinalizerPolicy::Keep)] {
         for finalizer in names {
             ensure!(
                 known.iter().any(|known| known.name == finalizer),
@@ -56,30 +47,27 @@ pub(super) async fn decide(args: FinalizersArgs) -> Result<Verdict> {
         }
     }
 
-    let generation = cluster::patch(&plugins, &name, json!({ FIELD: policies })).await?;
-    let plugin = cluster::settle(&plugins, &name, generation, args.wait.timeout, |_| true).await?;
-    let message = show::printable(&field(&plugin, "/status/message"));
-    println!(
+    let generation = cluster::patch(session, name, json!({ FIELD: policies })).await?;
+    let plugin = cluster::settle(session, name, generation, timeout, |_| true).await?;
+    let message = progress.printable(&field(&plugin, "/status/message"));
+    progress.result(&format!(
         "plugin.orlop.dev/{name} configured; its state is {}: {message}",
         field(&plugin, "/status/state")
-    );
+    ));
 
-    Ok(if warn(&plugins, &name).await? { Verdict::Failure } else { Verdict::Success })
+    Ok(if warn(session, name).await? { Verdict::Failure } else { Verdict::Success })
 }
 
 /// Sets the policies of the finalizers that the Plugin's new module and namespaces do not handle. Any other policy is
 /// dropped, so that it does not apply to a later rollback.
-pub(super) fn revise(
+pub(crate) fn revise(
     plugin: &mut Value,
     manifest: &Manifest,
-    action: Option<FinalizerAction>,
+    action: Option<FinalizerPolicy>,
     previous_namespaces: &Value,
 ) {
     let declared = finalizers::declared(manifest, &Namespaces::from_spec(&plugin["spec"]["namespaces"]));
-    let requested = action.map(|action| match action {
-        FinalizerAction::Remove => json!(FinalizerPolicy::Remove),
-        FinalizerAction::Keep => json!(FinalizerPolicy::Keep),
-    });
+    let requested = action.map(|policy| json!(policy));
 
     let mut policies = Map::new();
     for finalizer in finalizers::recorded(&plugin["status"], previous_namespaces) {
@@ -96,23 +84,24 @@ pub(super) fn revise(
 }
 
 /// Returns what the status reports about stranded finalizers.
-pub(super) fn describe(plugin: &DynamicObject) -> Option<&str> {
+pub(crate) fn describe(plugin: &DynamicObject) -> Option<&str> {
     condition(plugin, FINALIZERS_HANDLED).filter(|it| it["status"] == "False")?["message"].as_str()
 }
 
 /// Waits until the objects with stranded finalizers are counted, and warns of them. Returns whether it has.
-pub(super) async fn warn(plugins: &Api<DynamicObject>, name: &str) -> Result<bool> {
+pub(crate) async fn warn(session: &Session, name: &str) -> Result<bool> {
+    let progress = session.progress();
     let is_counted = |plugin: &DynamicObject| {
         condition(plugin, FINALIZERS_HANDLED).is_none_or(|it| it["status"] != "Unknown")
     };
-    let Some(plugin) = until(plugins, name, COUNT_TIMEOUT, is_counted).await? else {
-        eprintln!(
-            "warning: the plugin's finalizers are still being checked; see `orlop plugin status {name}`"
-        );
+    let Some(plugin) = until(&session.plugins, name, COUNT_TIMEOUT, is_counted).await? else {
+        progress.warning(&format!(
+            "the plugin's finalizers are still being checked; see `orlop plugin status {name}`"
+        ));
         return Ok(true);
     };
 
     let Some(message) = describe(&plugin) else { return Ok(false) };
-    eprintln!("warning: {}", show::printable(message));
+    progress.warning(&progress.printable(message));
     Ok(true)
 }

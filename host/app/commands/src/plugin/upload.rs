@@ -1,7 +1,7 @@
 //! Uploads the chunks of modules, dependencies and interpreters. Chunks that the cluster has are skipped, so an interrupted upload resumes.
 
-use super::api::{FIELD_MANAGER, api};
-use super::spec::ResolvedSource;
+use crate::plugin::admin::api::{FIELD_MANAGER, api};
+use crate::plugin::admin::spec::ResolvedSource;
 use anyhow::{Context, Result};
 use futures::TryStreamExt;
 use kube::api::{Api, DynamicObject, Patch, PatchParams, PostParams, ResourceExt};
@@ -11,7 +11,7 @@ use serde_json::json;
 const CONCURRENT_UPLOADS: usize = 4;
 
 /// Returns the number of chunks that it has created.
-pub(super) async fn upload(client: kube::Client, chunks: &[Chunk]) -> Result<usize> {
+pub(crate) async fn upload(client: kube::Client, chunks: &[Chunk]) -> Result<usize> {
     let api = api(client, "PluginChunk", &CHUNKS.resource);
     let uploads: Vec<_> = chunks.iter().map(|chunk| Ok(upload_one(&api, chunk))).collect();
 
@@ -22,7 +22,7 @@ pub(super) async fn upload(client: kube::Client, chunks: &[Chunk]) -> Result<usi
 }
 
 /// Uploads the interpreter of a program, and returns whether the cluster lacked it.
-pub(super) async fn interpreter(client: &kube::Client, located: &ResolvedSource) -> Result<bool> {
+pub(crate) async fn interpreter(client: &kube::Client, located: &ResolvedSource) -> Result<bool> {
     let Some(interpreter) = &located.interpreter else { return Ok(false) };
     match upload(client.clone(), &interpreter.chunks).await {
         // The cluster may have it anyway. If not, the plugin's status says so.

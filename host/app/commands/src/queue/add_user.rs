@@ -1,22 +1,10 @@
-//! `orlop queue add-user`: gives a user a namespace whose pods run with that user's IDs and home directory.
-//!
-//! Every step can be repeated. Permissions come last, after a dry run has shown that admission enforces the identity.
+//! `orlop queue add-user`
 
-mod account;
-mod credentials;
-mod enforcement;
-mod objects;
-mod user;
-mod volumes;
-
-use super::api::Api;
+use super::connect;
+use crate::queue::admin::add_user::{self, IssuedCertificate, Options};
 use crate::{ApiAccess, Effect};
-use account::Account;
-use anyhow::{Context, Result};
-use orlop_client::{ApiClient, ListOptions};
-use std::os::unix::fs::MetadataExt;
+use anyhow::{Result, ensure};
 use std::path::PathBuf;
-use user::User;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct AddUserArgs {
@@ -50,54 +38,56 @@ pub(crate) struct AddUserArgs {
     #[arg(long, short, value_name = "FILE", value_parser = crate::output::file)]
     output: Option<PathBuf>,
     /// URL of the API server in the user's kubeconfig [default: the virtual IP, or else a master's address]
-    #[arg(long, value_name = "URL", value_parser = credentials::parse_server)]
+    #[arg(long, value_name = "URL", value_parser = parse_server)]
     server: Option<String>,
     #[command(flatten)]
     api: ApiAccess,
 }
 
+fn parse_server(url: &str) -> Result<String> {
+    let is_https = url.parse::<http::Uri>().is_ok_and(|url| url.scheme_str() == Some("https"));
+    ensure!(is_https, "expected a URL such as https://cluster.example.org:6443");
+    Ok(url.to_owned())
+}
+
+impl AddUserArgs {
+    fn options(&self) -> Options {
+        Options {
+            name: self.name.clone(),
+            queue: self.queue.clone(),
+            namespace: self.namespace.clone(),
+            uid: self.uid,
+            gid: self.gid,
+            groups: self.groups.clone(),
+            home: self.home.clone(),
+            projects: self.projects.clone(),
+            subject: self.subject.clone(),
+            output: self.output.clone(),
+            server: self.server.clone(),
+        }
+    }
+}
+
 pub(super) async fn run(args: &AddUserArgs) -> Result<()> {
-    let api = Api::connect(&args.api.kubeconfigs(Effect::Change).await?).await?;
-    let client = &api.0;
-
-    let namespaces = client.list(&objects::NAMESPACES, &ListOptions::default()).await;
-    let namespaces =
-        namespaces.context("cannot list namespaces; adding a user needs the role cluster-admin")?;
-    let user = User::resolve(args, &namespaces.items, &api.tree().await?, Account::look_up)?;
-    if user.existing.is_none() && user.subject.is_none() {
-        credentials::check_name_is_unused(client, &user.name).await?;
-    }
-
-    enforcement::enable(client).await?;
-    // The user's jobs mount a project as soon as the Namespace lists it.
-    if let Some(existing) = &user.existing {
-        volumes::create_all(client, &user, existing).await?;
-    }
-    let namespace = objects::write_namespace(client, &user).await?;
-    volumes::create_all(client, &user, &namespace).await?;
-    volumes::delete_other_projects(client, &user, &namespace).await?;
-    objects::create_default_requests(client, &user).await?;
-
-    enforcement::verify(client, &user).await?;
-    objects::grant_edit(client, &user).await?;
+    let api = connect(&args.api.kubeconfigs(Effect::Change).await?).await?;
+    let user = add_user::add(&api, &args.options()).await?;
     println!("{user}");
-    warn_about_home(&user);
-
+    if let Some(warning) = add_user::home_warning(&user) {
+        eprintln!("warning: {warning}");
+    }
     if user.subject.is_some() {
         return Ok(());
     }
-    let file = args.output.clone().unwrap_or_else(|| format!("{}.kubeconfig", user.name).into());
-    credentials::write_kubeconfig(client, &user, args.server.as_deref(), &file).await
-}
 
-/// This is not an error, because the administrator's host need not mount the homes.
-fn warn_about_home(user: &User) {
-    let home = &user.home;
-    match std::fs::metadata(home) {
-        Ok(found) if found.uid() == user.account.uid => {}
-        Ok(found) => eprintln!("warning: on this host, {home} belongs to UID {}", found.uid()),
-        Err(error) => {
-            eprintln!("warning: {home} on this host: {error}; pods start only on nodes that have it")
+    let path = args.output.clone().unwrap_or_else(|| format!("{}.kubeconfig", user.name).into());
+    let file = path.display();
+    match add_user::write_kubeconfig(&api, &user, args.server.as_deref(), &path).await? {
+        Some(IssuedCertificate { id, expiry }) => {
+            println!("wrote {file}; its certificate {id} expires on {expiry}")
+        }
+        None => {
+            println!("{file} exists and was not changed; for a new certificate, set --output to a new file")
         }
     }
+    Ok(())
 }

@@ -1,7 +1,6 @@
 //! Reads the batch queue's objects.
 
-use super::submitter::JOBS;
-use crate::server_kind::require_orlop;
+use crate::queue::admin::submitter::JOBS;
 use anyhow::{Context, Result, bail};
 use bytes::Bytes;
 use http::Method;
@@ -9,7 +8,6 @@ use orlop_apimachinery::{Gvr, Reason};
 use orlop_batch::{BATCH_QUEUES, QUEUE_USAGES, QUEUED_JOBS, QueueUsage, UsageRecord};
 use orlop_client::{ApiClient, ApiError, HttpsClient, ResourceRef};
 use orlop_dashboard::queues::{Job, QueueTree};
-use orlop_kubeconfig::Kubeconfigs;
 use orlop_responses::queues::{ClusterCapacity, OwnUsage, QueueNode};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::Deserialize;
@@ -19,7 +17,8 @@ use serde_json::{Value, json};
 /// The number of objects in one response.
 const PAGE: &str = "5000";
 
-pub(super) struct Api(pub(super) HttpsClient);
+/// A client of an Orlop cluster.
+pub(crate) struct Api(pub(crate) HttpsClient);
 
 #[derive(Deserialize)]
 struct Page<T> {
@@ -34,10 +33,8 @@ struct PageMetadata {
 }
 
 impl Api {
-    pub(super) async fn connect(kubeconfigs: &Kubeconfigs) -> Result<Self> {
-        let client = kubeconfigs.https_client().await?;
-        require_orlop(&client, "the batch queue").await?;
-        Ok(Self(client))
+    pub(crate) const fn new(client: HttpsClient) -> Self {
+        Self(client)
     }
 
     /// Reads a list page by page, and keeps only the wanted objects. An empty namespace stands for all.
@@ -70,12 +67,12 @@ impl Api {
         }
     }
 
-    pub(super) async fn jobs(&self, namespace: &str, is_wanted: impl Fn(&Job) -> bool) -> Result<Vec<Job>> {
+    pub(crate) async fn jobs(&self, namespace: &str, is_wanted: impl Fn(&Job) -> bool) -> Result<Vec<Job>> {
         self.selected_jobs(namespace, "", is_wanted).await
     }
 
     /// Like [`Self::jobs`], with a field selector.
-    pub(super) async fn selected_jobs(
+    pub(crate) async fn selected_jobs(
         &self,
         namespace: &str,
         fields: &str,
@@ -90,12 +87,12 @@ impl Api {
     }
 
     /// Returns all Jobs of a namespace, whether they are queued or not.
-    pub(super) async fn batch_jobs(&self, namespace: &str) -> Result<Vec<Value>> {
+    pub(crate) async fn batch_jobs(&self, namespace: &str) -> Result<Vec<Value>> {
         self.list(&JOBS, namespace, "", |_| true).await
     }
 
     /// Returns the name under which the API server has authenticated the caller.
-    pub(super) async fn user_name(&self) -> Result<String> {
+    pub(crate) async fn user_name(&self) -> Result<String> {
         let failed = "cannot determine your user name";
         let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
         let review = json!({"apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview"});
@@ -105,26 +102,26 @@ impl Api {
         review["status"]["userInfo"]["username"].as_str().map(str::to_owned).context(failed)
     }
 
-    pub(super) async fn tree(&self) -> Result<QueueTree> {
+    pub(crate) async fn tree(&self) -> Result<QueueTree> {
         Ok(QueueTree::new(self.list(&BATCH_QUEUES, "", "", |_| true).await?))
     }
 
-    pub(super) async fn usage(&self) -> Result<Vec<UsageRecord>> {
+    pub(crate) async fn usage(&self) -> Result<Vec<UsageRecord>> {
         let all: Vec<QueueUsage> = self.list(&QUEUE_USAGES, "", "", |_| true).await?;
         Ok(all.into_iter().map(|object| object.usage).collect())
     }
 
     /// Returns what a user may see who cannot list QueueUsages. The namespace is a valid name, or empty.
-    pub(super) async fn own_usage(&self, namespace: &str) -> Result<OwnUsage> {
+    pub(crate) async fn own_usage(&self, namespace: &str) -> Result<OwnUsage> {
         self.dashboard(&format!("queue-usage?namespace={namespace}")).await.context("cannot read your usage")
     }
 
-    pub(super) async fn capacity(&self) -> Result<ClusterCapacity> {
+    pub(crate) async fn capacity(&self) -> Result<ClusterCapacity> {
         self.dashboard("queue-capacity").await.context("cannot read the free capacity")
     }
 
     /// Returns all nodes, and whether each matches one of the label selectors. The namespace is a valid name.
-    pub(super) async fn nodes(&self, namespace: &str, selectors: &[String]) -> Result<Vec<QueueNode>> {
+    pub(crate) async fn nodes(&self, namespace: &str, selectors: &[String]) -> Result<Vec<QueueNode>> {
         let selectors = selectors.join("|");
         let selectors = utf8_percent_encode(&selectors, NON_ALPHANUMERIC);
         let route = format!("queue-nodes?namespace={namespace}&selectors={selectors}");
@@ -142,6 +139,6 @@ impl Api {
     }
 }
 
-pub(super) fn is_forbidden(error: &anyhow::Error) -> bool {
+pub(crate) fn is_forbidden(error: &anyhow::Error) -> bool {
     error.downcast_ref::<ApiError>().is_some_and(|error| error.is(Reason::Forbidden))
 }

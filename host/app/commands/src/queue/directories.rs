@@ -2,8 +2,8 @@
 //!
 //! The comparison reads only the mount table and the root file system, so a dead file server cannot block it.
 
-use super::api::Api;
-use super::submitter::{HOME_ANNOTATION, JOBS, NAMESPACES};
+use crate::queue::admin::api::Api;
+use crate::queue::admin::submitter::{HOME_ANNOTATION, JOBS, NAMESPACES};
 use anyhow::Result;
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_batch::file_systems;
@@ -22,17 +22,17 @@ const MAX_NAMED_MOUNTS: usize = 5;
 const MAX_LINKS: usize = 40;
 
 /// The mount points of this host, other than `/`.
-pub(super) struct HostMounts(BTreeSet<PathBuf>);
+pub(crate) struct HostMounts(BTreeSet<PathBuf>);
 
 impl HostMounts {
     /// A host without `/proc` has none.
-    pub(super) fn read() -> Self {
+    pub(crate) fn read() -> Self {
         let points = mount_table::below(Path::new("/")).unwrap_or_default();
         Self(points.into_iter().filter(|point| point.parent().is_some()).collect())
     }
 
     /// Follows the symbolic links in a path as far as they are on the root file system.
-    pub(super) fn resolve(&self, path: &Path) -> PathBuf {
+    pub(crate) fn resolve(&self, path: &Path) -> PathBuf {
         let next = |path: &PathBuf| self.follow_link(path);
         std::iter::successors(Some(path.to_owned()), next).take(MAX_LINKS).last().unwrap_or_default()
     }
@@ -77,7 +77,7 @@ impl HostMounts {
 /// Returns a warning if this host has a data mount that the job lacks.
 ///
 /// A job without a home shares no files with its client, which need not be a host of the site.
-pub(super) fn warning(context: &Context) -> Option<String> {
+pub(crate) fn warning(context: &Context) -> Option<String> {
     context.home.as_ref()?;
     let shared: Vec<_> = context.shared_directories().collect();
     let mounts = HostMounts::read();
@@ -99,7 +99,7 @@ fn list(paths: &[&Path]) -> String {
 }
 
 /// Returns what a submitted job sees besides its image, or `None` for another kind of job or a deleted Job.
-pub(super) async fn of_job(api: &Api, job: &Job) -> Result<Option<Vec<String>>> {
+pub(crate) async fn of_job(api: &Api, job: &Job) -> Result<Option<Vec<String>>> {
     let owner = &job.status.owner;
     if owner.kind != "Job" {
         return Ok(None);

@@ -1,14 +1,14 @@
 //! `orlop queue explain`
 
-use super::Scope;
-use super::api::is_forbidden;
-use super::reference::{Reference, resolve_tasks};
-use super::{directories, tasks};
+use super::{Scope, task_text};
+use crate::queue::admin::explain::{self, Explanation};
+use crate::queue::admin::reference::Reference;
+use crate::queue::admin::tasks::State;
 use crate::terminal::{self, Block, printable};
 use crate::{Effect, Output};
-use anyhow::{Context, Result};
+use anyhow::Result;
 use jiff::Timestamp;
-use orlop_dashboard::queues::{Advice, Job, QueueTree, advise, moment};
+use orlop_dashboard::queues::{Advice, Job, advise, moment};
 use serde_json::json;
 
 #[derive(clap::Args, Debug)]
@@ -24,22 +24,8 @@ pub(crate) struct ExplainArgs {
 
 pub(super) async fn run(args: &ExplainArgs) -> Result<()> {
     let (api, namespace) = args.scope.connect(Effect::Read).await?;
-    let (job, task) = resolve_tasks(&api, &namespace, std::slice::from_ref(&args.job))
-        .await?
-        .pop()
-        .context("no job found")?;
-    let tasks = match tasks::read(&api, &job, task).await {
-        Err(error) if task.is_none() && is_forbidden(&error) => Vec::new(),
-        tasks => tasks?,
-    };
-    let tree = match api.tree().await {
-        Err(error) if is_forbidden(&error) => QueueTree::default(),
-        tree => tree?,
-    };
-    let directories = match directories::of_job(&api, &job).await {
-        Err(error) if is_forbidden(&error) => None,
-        directories => directories?,
-    };
+    let Explanation { job, task, tasks, tree, directories } =
+        explain::read(&api, &namespace, &args.job).await?;
     let now = Timestamp::now();
     let advice = advise(&job, &tree, now);
 
@@ -57,11 +43,11 @@ pub(super) async fn run(args: &ExplainArgs) -> Result<()> {
 
     // Only its job explains why a task waits.
     let text = match tasks.first().filter(|_| task.is_some()) {
-        Some(task) if task.state != tasks::State::Waiting => {
+        Some(task) if task.state != State::Waiting => {
             let sees = sees.map(|sees| printable(&format!("{:<12}{sees}", "Sees:")));
-            terminal::join(&[task.describe(&namespace).into_iter().chain(sees).collect()])
+            terminal::join(&[task_text::describe(task, &namespace).into_iter().chain(sees).collect()])
         }
-        _ => render(&job, &advice, sees, tasks::summary(&tasks), now),
+        _ => render(&job, &advice, sees, task_text::summary(&tasks), now),
     };
     args.output.print(&report, || terminal::print(&text))
 }

@@ -3,8 +3,10 @@
 //! A pod cannot know whether its job will be requeued, and a killed or cancelled one removes nothing. So the user's
 //! commands remove these files, once the API shows that their Job has ended.
 
-use super::api::Api;
-use super::submitter::{HOME_ANNOTATION, JOBS, NAMESPACES, PODS, Submitter, condition, pods_of};
+use crate::queue::admin::api::Api;
+use crate::queue::admin::submitter::{
+    HOME_ANNOTATION, JOBS, NAMESPACES, PODS, Submitter, condition, pods_of,
+};
 use anyhow::{Context, Result, ensure};
 use nix::unistd::geteuid;
 use orlop_apimachinery::json::pointer::{items, text};
@@ -30,7 +32,7 @@ const MAX_CHECKS: usize = 32;
 /// On a file system without locks, how long a file is kept for a Job that does not exist yet.
 const MAX_SUBMISSION_TIME: Duration = Duration::from_secs(3600);
 
-pub(super) struct JobFiles<'a> {
+pub(crate) struct JobFiles<'a> {
     api: &'a Api,
     namespace: &'a str,
     directory: PathBuf,
@@ -39,7 +41,7 @@ pub(super) struct JobFiles<'a> {
 }
 
 /// Removes the files of jobs that have ended. A later command repeats what fails.
-pub(super) async fn remove_ended(api: &Api, namespace: &str, job: Option<&str>) {
+pub(crate) async fn remove_ended(api: &Api, namespace: &str, job: Option<&str>) {
     let Ok(files) = JobFiles::open(api, namespace).await else { return };
     let jobs = match job {
         Some(job) => vec![job.to_owned()],
@@ -58,7 +60,7 @@ pub(super) async fn remove_ended(api: &Api, namespace: &str, job: Option<&str>) 
 /// Writes the submitter's environment for a job, unless the job is to have only some variables.
 ///
 /// Keep the result until the Job exists: it is a lock that keeps other commands from removing the file.
-pub(super) async fn inherit(submitter: &Submitter, plan: &mut Plan) -> Result<Option<File>> {
+pub(crate) async fn inherit(submitter: &Submitter, plan: &mut Plan) -> Result<Option<File>> {
     if !plan.exports_all() {
         return Ok(None);
     }

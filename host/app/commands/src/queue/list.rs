@@ -1,14 +1,15 @@
 //! `orlop queue list`
 
-use super::reference::{Reference, resolve_tasks};
-use super::{Scope, cell, tasks};
+use super::{Scope, cell, task_text};
 use crate::output::Format;
+use crate::queue::admin::list::{self, JobList, Options};
+use crate::queue::admin::reference::Reference;
 use crate::terminal::{self, Block};
 use crate::{Effect, Output};
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use jiff::Timestamp;
 use orlop_batch::JobPhase;
-use orlop_dashboard::queues::{ACTIVE_JOBS, Job, QueueTree, hours, relative};
+use orlop_dashboard::queues::{Job, hours, relative};
 use serde::Serialize;
 
 /// The default number of finished jobs in the table.
@@ -52,33 +53,19 @@ fn count(text: &str) -> Result<usize> {
 pub(super) async fn run(args: &ListArgs) -> Result<()> {
     let (api, namespace) = args.scope.connect(Effect::Read).await?;
     if let Some(array) = &args.array {
-        let (job, task) = resolve_tasks(&api, &namespace, std::slice::from_ref(array))
-            .await?
-            .pop()
-            .context("no job found")?;
-        let tasks = tasks::read(&api, &job, task).await?;
-        ensure!(!tasks.is_empty(), "{array} has no tasks to list; see `orlop queue explain {array}`");
-
+        let tasks = list::tasks(&api, &namespace, array).await?;
         let report = serde_json::json!({"tasks": tasks});
-        return args.output.print(&report, || terminal::print(&terminal::join(&[tasks::table(&tasks)])));
+        return args.output.print(&report, || terminal::print(&terminal::join(&[task_text::table(&tasks)])));
     }
 
-    let tree = if args.queue.is_some() { api.tree().await? } else { QueueTree::default() };
-    let queues = args.queue.as_deref().map(|name| tree.selected_by(name));
-    let is_wanted = |job: &Job| {
-        queues.as_ref().is_none_or(|queues| queues.contains(&*job.status.queue))
-            && args.user.as_ref().is_none_or(|user| *user == job.status.user)
-    };
-
     let limit = args.finished.unwrap_or(if args.output.is_text() { RECENT } else { usize::MAX });
-    let fields = if limit == 0 { ACTIVE_JOBS } else { "" };
-    let mut jobs =
-        api.selected_jobs(if args.all_namespaces { "" } else { &namespace }, fields, is_wanted).await?;
-    jobs.sort_unstable_by(|a, b| a.plan_order().cmp(&b.plan_order()));
-
-    let active = jobs.partition_point(|job| job.status.phase != JobPhase::Finished);
-    let finished = jobs.len() - active;
-    jobs.truncate(active.saturating_add(limit));
+    let options = Options {
+        namespace: if args.all_namespaces { "" } else { &namespace },
+        queue: args.queue.as_deref(),
+        user: args.user.as_deref(),
+        max_finished: limit,
+    };
+    let JobList { jobs, active, finished, is_queue_unknown } = list::jobs(&api, options).await?;
 
     match args.output.format {
         Format::Json => terminal::print(&terminal::json(&Listing { jobs: &jobs })?),
@@ -86,7 +73,7 @@ pub(super) async fn run(args: &ListArgs) -> Result<()> {
         Format::Text if jobs.is_empty() => {
             let place =
                 if args.all_namespaces { String::new() } else { format!(" in namespace {namespace}") };
-            match args.queue.as_deref().filter(|name| tree.subtree(name).is_empty()) {
+            match args.queue.as_deref().filter(|_| is_queue_unknown) {
                 Some(name) => eprintln!("No jobs found{place}, and there is no queue {name:?}."),
                 None => eprintln!("No jobs found{place}."),
             }

@@ -1,7 +1,7 @@
 //! Selects the jobs for `orlop queue cancel --me`, in an order in which cancelling one does not start another.
 
-use super::api::{Api, is_forbidden};
-use super::submitter::condition;
+use crate::queue::admin::api::{Api, is_forbidden};
+use crate::queue::admin::submitter::condition;
 use anyhow::Result;
 use orlop_apimachinery::json::pointer::{flag, items, text};
 use orlop_batch::{DEPENDENCIES_ANNOTATION, Dependency, JOB_LABEL, JobPhase, JobStatus, Owner};
@@ -13,7 +13,7 @@ use std::collections::{HashMap, HashSet};
 const SUBMITTER_ANNOTATION: &str = "orlop.dev/submitter";
 
 /// Returns the unfinished jobs that `user` has submitted in a namespace.
-pub(super) async fn list(api: &Api, namespace: &str, user: &str) -> Result<Vec<Job>> {
+pub(crate) async fn list(api: &Api, namespace: &str, user: &str) -> Result<Vec<Job>> {
     let records = api.jobs(namespace, |job| !job.status.owner.name.is_empty()).await?;
     let owners = match api.batch_jobs(namespace).await {
         // A user can have permissions only for other kinds of workloads.

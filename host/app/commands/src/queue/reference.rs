@@ -1,7 +1,6 @@
 //! Finds the job that an argument names.
 
-use super::api::Api;
-use crate::terminal;
+use crate::queue::admin::api::Api;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::{Gvr, Reason};
@@ -14,18 +13,25 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
-const MAX_CANDIDATES: usize = 20;
 /// How long to wait for the QueuedJob of a new Job.
 const RECORD_TIMEOUT: Duration = Duration::from_secs(5);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A job ID, `NAME`, `KIND/NAME`, or `KIND.GROUP/NAME` as kubectl prints it. `_TASK` after it names a task of an array.
 #[derive(Clone, Debug)]
-pub(super) struct Reference {
+pub(crate) struct Reference {
     /// In lower case, singular or plural.
     kind: Option<String>,
     name: String,
-    pub(super) task: Option<u32>,
+    pub(crate) task: Option<u32>,
+}
+
+/// A reference names several jobs. The caller lists them after this message, and the user must choose one.
+#[derive(Debug, thiserror::Error)]
+#[error("{reference} matches {} jobs; pass one of them:", candidates.len())]
+pub(crate) struct Ambiguous {
+    pub(crate) reference: Reference,
+    pub(crate) candidates: Vec<Job>,
 }
 
 impl FromStr for Reference {
@@ -107,14 +113,10 @@ impl Reference {
                  `orlop queue list`"
             ),
             [only] => Ok(only.clone()),
-            _ => {
-                let row = |job: &&Job| {
-                    vec![format!("queuedjob/{}", job.name), job.owner(), format!("{:?}", job.status.phase)]
-                };
-                let rows = candidates.iter().take(MAX_CANDIDATES).map(row).collect();
-                let table = terminal::table(&["JOB", "OWNER", "PHASE"], rows).join("\n");
-                bail!("{self} matches {} jobs; pass one of them:\n{table}", candidates.len())
-            }
+            _ => bail!(Ambiguous {
+                reference: self.clone(),
+                candidates: candidates.into_iter().cloned().collect()
+            }),
         }
     }
 }
@@ -175,7 +177,7 @@ async fn wait_for_record(api: &Api, namespace: &str, reference: &Reference) -> O
 }
 
 /// Returns the jobs without duplicates, or an error if any reference does not name exactly one whole job.
-pub(super) async fn resolve(api: &Api, namespace: &str, references: &[Reference]) -> Result<Vec<Job>> {
+pub(crate) async fn resolve(api: &Api, namespace: &str, references: &[Reference]) -> Result<Vec<Job>> {
     ensure!(
         references.iter().all(|it| it.task.is_none()),
         "this command applies to a whole array; omit _TASK"
@@ -184,7 +186,7 @@ pub(super) async fn resolve(api: &Api, namespace: &str, references: &[Reference]
 }
 
 /// Like [`resolve`], with the task that each reference names.
-pub(super) async fn resolve_tasks(
+pub(crate) async fn resolve_tasks(
     api: &Api,
     namespace: &str,
     references: &[Reference],
@@ -271,8 +273,6 @@ mod tests {
         }
         for (text, message) in [
             ("train", "matches 2 jobs"),
-            ("train", "queuedjob/train-3   JobSet/train   Waiting"),
-            ("train-2", "queuedjob/solo-4"),
             ("7", "there is no job"),
             ("job.volcano.sh/train", "there is no job"),
             ("lab/job/train", "pass NAME or KIND/NAME"),
@@ -280,6 +280,11 @@ mod tests {
         ] {
             let error = choose(text).unwrap_err().to_string();
             assert!(error.contains(message), "{text}: {error}");
+        }
+
+        for (text, names) in [("train", ["train-2", "train-3"]), ("train-2", ["train-2", "solo-4"])] {
+            let Ambiguous { candidates, .. } = choose(text).unwrap_err().downcast().unwrap();
+            assert_eq!(Vec::from_iter(candidates.iter().map(|job| &job.name)), names);
         }
     }
 }

@@ -1,10 +1,8 @@
 //! The API requests that `orlop queue submit` and `orlop queue shell` share.
 
-use super::api::Api;
-use super::directories::{self, HostMounts};
-use super::{Scope, job_files};
-use crate::Effect;
-use crate::terminal::printable;
+use crate::queue::admin::api::Api;
+use crate::queue::admin::directories::{self, HostMounts};
+use crate::queue::admin::job_files;
 use anyhow::{Context as _, Result, bail};
 use http::header::{CONTENT_TYPE, WARNING};
 use nix::sys::stat::{Mode, umask};
@@ -12,56 +10,56 @@ use orlop_apimachinery::Gvr;
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_batch::QUEUE_LABEL;
 use orlop_client::{ApiClient, ApiError, ResourceRef};
-use orlop_kubeconfig::Kubeconfigs;
 use orlop_submit::{Context, Credentials, Enclosing, Error, JOB_IDS, PROJECTS_ANNOTATION, Plan};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub(super) static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
-pub(super) static PODS: Gvr = Gvr::new("", "v1", "pods");
-pub(super) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
+pub(crate) static JOBS: Gvr = Gvr::new("batch", "v1", "jobs");
+pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
+pub(crate) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 const USER_ANNOTATION: &str = "orlop.dev/user";
-pub(super) const HOME_ANNOTATION: &str = "orlop.dev/home";
+pub(crate) const HOME_ANNOTATION: &str = "orlop.dev/home";
 const CREATE_TIMEOUT: Duration = Duration::from_secs(30);
 
-pub(super) struct Submitter {
-    pub(super) api: Api,
+/// A user who submits jobs from this host.
+pub(crate) struct Submitter {
+    pub(crate) api: Api,
     /// For streams and the headers of responses.
-    pub(super) kube: kube::Client,
-    pub(super) namespace: String,
-    pub(super) kubeconfigs: Kubeconfigs,
+    pub(crate) kube: kube::Client,
+    pub(crate) namespace: String,
+    /// The files with the user's credentials, on this host.
+    pub(crate) kubeconfigs: Vec<PathBuf>,
+    /// The name of the context that is used in them.
+    pub(crate) current_context: String,
     /// The environment that the job inherits.
-    pub(super) variables: BTreeMap<OsString, OsString>,
-    pub(super) enclosing: Option<Enclosing>,
+    pub(crate) variables: BTreeMap<OsString, OsString>,
+    pub(crate) enclosing: Option<Enclosing>,
+    /// Receives notes, warnings and the progress of a wait, one line at a time.
+    pub(crate) report: fn(&str),
 }
 
 /// A Job that the API server has accepted.
-pub(super) struct Created {
-    pub(super) warnings: Vec<String>,
+pub(crate) struct Created {
+    pub(crate) warnings: Vec<String>,
 }
 
 impl Submitter {
-    pub(super) async fn connect(scope: &Scope) -> Result<Self> {
-        let (api, namespace) = scope.connect(Effect::Change).await?;
-        let kubeconfigs = scope.api.kubeconfigs(Effect::Change).await?;
-        let kube = kubeconfigs.kube_client().await?;
-        Ok(Self {
-            api,
-            kube,
-            namespace,
-            kubeconfigs,
-            variables: std::env::vars_os().collect(),
-            enclosing: None,
-        })
+    pub(crate) fn report(&self, line: &str) {
+        (self.report)(line);
+    }
+
+    pub(crate) fn warn(&self, warnings: &[String]) {
+        for warning in warnings {
+            self.report(&format!("warning: {warning}"));
+        }
     }
 
     /// Calls `make` with what it needs to know about the cluster and this host.
-    pub(super) async fn plan(&self, make: impl Fn(Context) -> Result<Plan, Error>) -> Result<Plan> {
+    pub(crate) async fn plan(&self, make: impl Fn(Context) -> Result<Plan, Error>) -> Result<Plan> {
         let context = self.context().await?;
         let plan = match make(context.clone()) {
             Err(Error::NeedsNodes { selectors }) => {
@@ -72,7 +70,7 @@ impl Submitter {
         };
 
         for note in &plan.notes {
-            report(&format!("note: {note}"));
+            self.report(&format!("note: {note}"));
         }
         Ok(plan)
     }
@@ -116,38 +114,38 @@ impl Submitter {
 
         // The mounts of an enclosing job are those of the new one.
         if self.enclosing.is_none() {
-            warn(directories::warning(&context).as_slice());
+            self.warn(directories::warning(&context).as_slice());
         }
         let directory = std::env::current_dir().context("cannot read the current directory")?;
         Ok(Context {
             directory: path_in_job(&context, directory),
-            credentials: self.credentials(&context)?,
+            credentials: self.credentials(&context),
             ..context
         })
     }
 
     /// The context is named, so that the job keeps its cluster if the user selects another.
-    fn credentials(&self, context: &Context) -> Result<Credentials> {
-        let files = self.kubeconfigs.files().into_iter().map(Path::canonicalize);
-        Ok(Credentials {
-            files: files.flatten().map(|file| path_in_job(context, file)).collect(),
-            context: self.kubeconfigs.read()?.current_context.unwrap_or_default(),
-        })
+    fn credentials(&self, context: &Context) -> Credentials {
+        let files = self.kubeconfigs.iter().filter_map(|file| file.canonicalize().ok());
+        Credentials {
+            files: files.map(|file| path_in_job(context, file)).collect(),
+            context: self.current_context.clone(),
+        }
     }
 
-    pub(super) fn at<'a>(&'a self, gvr: &'a Gvr, name: &'a str) -> ResourceRef<'a> {
+    pub(crate) fn at<'a>(&'a self, gvr: &'a Gvr, name: &'a str) -> ResourceRef<'a> {
         ResourceRef::new(gvr, &self.namespace, name)
     }
 
     /// Returns `None` if the object does not exist.
-    pub(super) async fn get(&self, gvr: &Gvr, name: &str) -> Result<Option<Value>> {
+    pub(crate) async fn get(&self, gvr: &Gvr, name: &str) -> Result<Option<Value>> {
         match self.api.0.query(self.at(gvr, name), &[]).await {
             Err(error) if error.is_not_found() => Ok(None),
             body => Ok(Some(serde_json::from_slice(&body?)?)),
         }
     }
 
-    pub(super) async fn list(&self, gvr: &Gvr, labels: &str, fields: &str) -> Result<Vec<Value>> {
+    pub(crate) async fn list(&self, gvr: &Gvr, labels: &str, fields: &str) -> Result<Vec<Value>> {
         let parameters = [("labelSelector", labels), ("fieldSelector", fields)];
         let mut list: Value =
             serde_json::from_slice(&self.api.0.query(self.at(gvr, ""), &parameters).await?)?;
@@ -155,7 +153,7 @@ impl Submitter {
     }
 
     /// Stores the environment, and creates the Job. If the former fails, `without_environment` decides.
-    pub(super) async fn create_job(
+    pub(crate) async fn create_job(
         &self,
         plan: &mut Plan,
         without_environment: impl FnOnce(anyhow::Error) -> Result<()>,
@@ -173,7 +171,7 @@ impl Submitter {
     }
 
     /// Removes a job's files in the home, unless its Job can still run.
-    pub(super) async fn remove_files(&self, job: &str) {
+    pub(crate) async fn remove_files(&self, job: &str) {
         job_files::remove_ended(&self.api, &self.namespace, Some(job)).await;
     }
 
@@ -214,7 +212,7 @@ fn path_in_job(context: &Context, path: PathBuf) -> PathBuf {
 }
 
 /// Says why a job is refused that would run without its submitter's variables.
-pub(super) fn missing_environment(cause: &anyhow::Error) -> String {
+pub(crate) fn missing_environment(cause: &anyhow::Error) -> String {
     format!(
         "the job cannot inherit your environment, because {cause:#}; pass --export=NONE, or name the variables that it \
          needs in --export, whose values everyone who can read the Job then sees"
@@ -229,31 +227,20 @@ fn current_umask() -> u32 {
 }
 
 /// Returns the label selector for the pods of a Job.
-pub(super) fn pods_of(job: &str) -> String {
+pub(crate) fn pods_of(job: &str) -> String {
     format!("batch.kubernetes.io/job-name={job}")
 }
 
 /// Returns a condition of a Job or a pod, if it is true.
-pub(super) fn condition<'v>(object: &'v Value, kind: &str) -> Option<&'v Value> {
+pub(crate) fn condition<'v>(object: &'v Value, kind: &str) -> Option<&'v Value> {
     items(object, "/status/conditions")
         .find(|condition| condition["type"] == kind && condition["status"] == "True")
 }
 
 /// Whether a command that waits should repeat the request, as during a restart of the API server.
-pub(super) fn is_transient(error: &anyhow::Error) -> bool {
+pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(|error| match error {
         ApiError::Transport { .. } => true,
         ApiError::Status(status) => status.code == 429 || status.code >= 500,
     })
-}
-
-/// Writes a line to standard error. `eprintln!` would panic after the terminal has been closed.
-pub(super) fn report(line: &str) {
-    let _ = writeln!(std::io::stderr(), "{}", printable(line));
-}
-
-pub(super) fn warn(warnings: &[String]) {
-    for warning in warnings {
-        report(&format!("warning: {warning}"));
-    }
 }

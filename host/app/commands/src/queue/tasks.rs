@@ -1,10 +1,8 @@
 //! The tasks of an array that `orlop queue submit` has created. Their states come from the Job and its pods.
 
-use super::api::Api;
-use super::cell;
-use super::control::HasEnded;
-use super::submitter::{JOBS, PODS, pods_of};
-use crate::terminal::{self, Block};
+use crate::queue::admin::api::Api;
+use crate::queue::admin::control::HasEnded;
+use crate::queue::admin::submitter::{JOBS, PODS, pods_of};
 use anyhow::{Context, Result, ensure};
 use orlop_apimachinery::json::pointer::{items, text};
 use orlop_batch::condition::TIME_LIMIT_EXCEEDED;
@@ -21,7 +19,7 @@ const INDEX_ANNOTATION: &str = "batch.kubernetes.io/job-completion-index";
 const MAX_ATTEMPTS: usize = 20;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-pub(super) enum State {
+pub(crate) enum State {
     Waiting,
     Running,
     Succeeded,
@@ -32,54 +30,24 @@ pub(super) enum State {
 
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
-pub(super) struct Task {
+pub(crate) struct Task {
     /// Such as `482193706_7`.
-    pub(super) id: String,
-    pub(super) number: u32,
-    pub(super) state: State,
-    exit_code: Option<i64>,
-    node: Option<String>,
-    pub(super) pod: Option<String>,
-    reason: Option<String>,
+    pub(crate) id: String,
+    pub(crate) number: u32,
+    pub(crate) state: State,
+    pub(crate) exit_code: Option<i64>,
+    pub(crate) node: Option<String>,
+    pub(crate) pod: Option<String>,
+    pub(crate) reason: Option<String>,
 }
 
-impl Task {
-    pub(super) fn describe(&self, namespace: &str) -> Block {
-        let logs = self.pod.as_ref().map(|pod| format!("kubectl logs -n {namespace} {pod}"));
-        let facts = [
-            ("Node:", self.node.clone()),
-            ("Exit code:", self.exit_code.map(|code| code.to_string())),
-            ("Reason:", self.reason.clone()),
-            ("Output:", logs.filter(|_| self.node.is_some())),
-        ];
-
-        let facts = facts.into_iter().filter_map(|(name, value)| Some(format!("{name:<12}{}", value?)));
-        let lines = std::iter::once(format!("Task {}: {:?}", self.id, self.state)).chain(facts);
-        lines.map(|line| terminal::printable(&line)).collect()
-    }
-}
-
-pub(super) fn table(tasks: &[Task]) -> Block {
-    let row = |task: &Task| {
-        let state = format!("{:?}", task.state);
-        vec![
-            task.id.clone(),
-            state,
-            cell(task.exit_code),
-            cell(task.node.as_ref()),
-            cell(task.reason.as_ref()),
-        ]
-    };
-    terminal::table(&["TASK", "STATE", "EXIT CODE", "NODE", "REASON"], tasks.iter().map(row).collect())
-}
-
-/// Returns a line for each state, with the IDs in the syntax of `--array`.
-pub(super) fn summary(tasks: &[Task]) -> Block {
+/// Returns the IDs of the tasks in each state.
+pub(crate) fn by_state(tasks: &[Task]) -> Vec<(State, Array)> {
     let states: BTreeSet<State> = tasks.iter().map(|task| task.state).collect();
     let ids = |state: State| {
         Array::from_iter(tasks.iter().filter(|task| task.state == state).map(|task| task.number))
     };
-    states.into_iter().map(|state| format!("{state:?} tasks: {}", ids(state))).collect()
+    states.into_iter().map(|state| (state, ids(state))).collect()
 }
 
 /// Returns the Job and its task IDs, or `None` if it is not an array or no longer exists.
@@ -102,7 +70,7 @@ fn not_an_array(job: &Job) -> String {
 }
 
 /// Returns all tasks, which are none unless the job is an array, or else the one with this number.
-pub(super) async fn read(api: &Api, job: &Job, number: Option<u32>) -> Result<Vec<Task>> {
+pub(crate) async fn read(api: &Api, job: &Job, number: Option<u32>) -> Result<Vec<Task>> {
     let Some((object, array)) = read_array(api, job).await? else {
         ensure!(number.is_none(), not_an_array(job));
         return Ok(Vec::new());
@@ -170,7 +138,7 @@ fn tasks(job: &Value, array: &Array, pods: &Value, outcome: Option<Outcome>) -> 
 }
 
 /// Marks a task as cancelled. The Job controller stops its pod, or does not create one.
-pub(super) async fn cancel(api: &Api, job: &Job, number: u32) -> Result<()> {
+pub(crate) async fn cancel(api: &Api, job: &Job, number: u32) -> Result<()> {
     let mut attempts = 0;
     loop {
         let (object, array) = read_array(api, job).await?.with_context(|| not_an_array(job))?;
@@ -213,12 +181,13 @@ mod tests {
         let tasks = tasks(&job, &"700-712:2".parse().unwrap(), &pods, None);
         assert_eq!(tasks[1].id, "7_702");
         let expected = [
-            "Waiting tasks: 708-712:2",
-            "Running tasks: 704",
-            "Succeeded tasks: 700",
-            "Failed tasks: 702",
-            "Cancelled tasks: 706",
+            (State::Waiting, "708-712:2"),
+            (State::Running, "704"),
+            (State::Succeeded, "700"),
+            (State::Failed, "702"),
+            (State::Cancelled, "706"),
         ];
-        assert_eq!(summary(&tasks), expected);
+        let found = by_state(&tasks).into_iter().map(|(state, ids)| (state, ids.to_string()));
+        assert_eq!(Vec::from_iter(found), expected.map(|(state, ids)| (state, ids.to_owned())));
     }
 }

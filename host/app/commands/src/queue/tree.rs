@@ -1,13 +1,12 @@
 //! `orlop queue tree`
 
-use super::api::{Api, is_forbidden};
 use super::{Scope, cell};
+use crate::queue::admin::tree::{self, Overview};
 use crate::terminal::{self, Block, printable};
 use crate::{Effect, Output};
-use anyhow::{Result, ensure};
-use jiff::Timestamp;
+use anyhow::Result;
 use orlop_batch::unit;
-use orlop_dashboard::queues::{Queue, QueueTree, amounts, budgets};
+use orlop_dashboard::queues::{Queue, amounts};
 use orlop_responses::queues::{BudgetUse, ClusterCapacity, ResourceCapacity};
 use serde_json::json;
 
@@ -33,17 +32,8 @@ pub(crate) struct TreeArgs {
 pub(super) async fn run(args: &TreeArgs) -> Result<()> {
     let (api, namespace) = args.scope.connect(Effect::Read).await?;
     let tree = api.tree().await?;
-    let queues = args.queue.as_deref().map_or(tree.queues(), |name| tree.subtree(name));
-    if let Some(name) = &args.queue {
-        ensure!(!queues.is_empty(), "there is no queue {name:?}; `orlop queue tree` lists all queues");
-    }
-
-    let mut budgets = Vec::new();
-    if queues.iter().any(|queue| !queue.spec.budgets.is_empty()) {
-        budgets = read_budgets(&api, &tree, &namespace).await?;
-        budgets.retain(|budget| queues.iter().any(|queue| queue.name == budget.queue));
-    }
-    let capacity = api.capacity().await.inspect_err(warn).ok();
+    let Overview { queues, budgets, capacity } =
+        tree::overview(&api, &tree, args.queue.as_deref(), &namespace, warn).await?;
 
     args.output.print(&json!({"queues": queues, "budgets": budgets, "capacity": capacity}), || {
         if queues.is_empty() {
@@ -66,17 +56,6 @@ pub(super) async fn run(args: &TreeArgs) -> Result<()> {
 /// Reports a missing part of the output. The queues are still worth showing.
 fn warn(error: &anyhow::Error) {
     eprintln!("{}", printable(&format!("warning: {error:#}")));
-}
-
-async fn read_budgets(api: &Api, tree: &QueueTree, namespace: &str) -> Result<Vec<BudgetUse>> {
-    let records = match api.usage().await {
-        Err(error) if is_forbidden(&error) => match api.own_usage(namespace).await.inspect_err(warn) {
-            Ok(own) => return Ok(own.budgets),
-            Err(_) => None,
-        },
-        all => Some(all?),
-    };
-    Ok(budgets(tree, records.as_deref(), Timestamp::now())?)
 }
 
 fn queue_table(queues: &[Queue]) -> Block {
@@ -180,6 +159,7 @@ fn budget_table(budgets: &[BudgetUse]) -> Block {
 mod tests {
     use super::*;
     use orlop_batch::UsageRecord;
+    use orlop_dashboard::queues::{QueueTree, budgets};
 
     #[test]
     fn a_budget_counts_the_descendants_in_its_period() {

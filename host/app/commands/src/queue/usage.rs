@@ -1,16 +1,14 @@
 //! `orlop queue usage`
 
-mod ledger;
 #[cfg(test)]
 mod tests;
 
-use super::api::{Api, is_forbidden};
+use super::connect;
+use crate::queue::admin::usage::{self, Dimension, Filter, Query, Report, Row};
 use crate::terminal::{self, Block, printable};
 use crate::{ApiAccess, Effect};
-use anyhow::{Context, Result, ensure};
-use jiff::Timestamp;
+use anyhow::{Context, Result};
 use jiff::civil::Date;
-use ledger::{Dimension, Query, Report, Row};
 use orlop_batch::{Hours, unit};
 use std::collections::BTreeSet;
 
@@ -22,7 +20,7 @@ use std::collections::BTreeSet;
 pub(crate) struct UsageArgs {
     /// Comma-separated columns to group by, with at most one of day, month and year
     #[arg(long, value_name = "COLUMN", value_delimiter = ',', default_value = "month,queue,user")]
-    by: Vec<Dimension>,
+    by: Vec<Column>,
     /// First day, month or year to include, such as 2026-03-15, 2026-03 or 2026
     #[arg(long, value_name = "DATE", value_parser = |text: &str| days(text).map(|(first, _)| first))]
     from: Option<Date>,
@@ -50,6 +48,27 @@ enum Format {
     Csv,
 }
 
+#[derive(clap::ValueEnum, Clone, Copy, Debug)]
+enum Column {
+    Queue,
+    User,
+    Day,
+    Month,
+    Year,
+}
+
+impl From<Column> for Dimension {
+    fn from(column: Column) -> Self {
+        match column {
+            Column::Queue => Self::Queue,
+            Column::User => Self::User,
+            Column::Day => Self::Day,
+            Column::Month => Self::Month,
+            Column::Year => Self::Year,
+        }
+    }
+}
+
 /// Returns the first and the last day of a day, month or year.
 fn days(text: &str) -> Result<(Date, Date)> {
     let (rest, last): (&str, fn(Date) -> Date) = match text.split('-').map(str::len).collect::<Vec<_>>()[..] {
@@ -63,39 +82,16 @@ fn days(text: &str) -> Result<(Date, Date)> {
 }
 
 pub(super) async fn run(args: &UsageArgs) -> Result<()> {
-    let query = Query::new(&args.by, args.from, args.to)?;
-    let api = Api::connect(&args.api.kubeconfigs(Effect::Read).await?).await?;
+    let by = Vec::from_iter(args.by.iter().copied().map(Dimension::from));
+    let query = Query::new(&by, args.from, args.to)?;
+    let api = connect(&args.api.kubeconfigs(Effect::Read).await?).await?;
 
-    let mut note = None;
-    let mut records = match api.usage().await {
-        Err(error) if is_forbidden(&error) => {
-            let own = api.own_usage("").await?;
-            ensure!(
-                args.user.as_ref().is_none_or(|user| *user == own.user),
-                "you may see only the usage of {}; ask an administrator for the report or for permission to list \
-                 QueueUsages",
-                own.user
-            );
-            note = Some(printable(&format!("Only the usage of {} is included.", own.user)));
-            own.records
-        }
-        all => all?,
-    };
-
-    if let Some(name) = &args.queue {
-        let tree = api.tree().await?;
-        let queues = tree.selected_by(name);
-        records.retain(|record| queues.contains(&*record.queue));
-        let is_known = !records.is_empty() || !tree.subtree(name).is_empty();
-        ensure!(
-            is_known,
-            "there is no queue {name:?}, and no usage for it; `orlop queue tree` lists all queues"
-        );
+    let filter = Filter { queue: args.queue.as_deref(), user: args.user.as_deref() };
+    let mut report = usage::read(&api, &query, filter).await?;
+    for note in &mut report.notes {
+        *note = printable(note);
     }
-    records.retain(|record| args.user.as_ref().is_none_or(|user| *user == record.user));
 
-    let mut report = query.report(&records, Timestamp::now())?;
-    report.notes.extend(note);
     terminal::print(&match args.output {
         Format::Text => terminal::join(&[table(&report)]),
         Format::Json => terminal::json(&report)?,

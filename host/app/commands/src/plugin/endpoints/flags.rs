@@ -1,29 +1,17 @@
 //! Parses `--endpoint` and `--registry`, and merges them into a spec. Errors never repeat a URL, which may be secret.
 
 use anyhow::{Context, Result, bail};
-use clap::Args;
 use orlop_gateway::{Endpoint, SideEffectClass};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::Path;
 
-// Also the format of a project's `endpoints.yaml`.
-#[derive(Args, Debug, Default, Deserialize)]
+/// The values of `--endpoint` and `--registry`. This is also the format of a project's `endpoints.yaml`.
+#[derive(Debug, Default, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub(crate) struct EndpointFlags {
-    /// HTTPS endpoint that the plugin may call; may be repeated [default: the current endpoints]
-    ///
-    /// An endpoint replaces the one with the same NAME, and the others are kept. The endpoints of a cloud plugin have no
-    /// NAME, and replace all others. The options are secret=NAME (a Secret in kube-system), ca=FILE, fingerprint=SHA256,
-    /// side-effects=none, timeout-seconds=N, requests-per-minute=N, concurrency=N, request-bytes=N and response-bytes=N.
-    #[arg(long = "endpoint", value_name = "[NAME=]URL[,OPTION...]")]
-    endpoints: Vec<String>,
-    /// Registry in which the plugin may look up images; may be repeated [default: the current registries]
-    ///
-    /// The options are those of --endpoint except side-effects, and allow=HOST (for tokens and redirects; may be
-    /// repeated), url=URL (a mirror), name=NAME and cache-seconds=N.
-    #[arg(long = "registry", value_name = "HOST[/PATH][,OPTION...]")]
-    registries: Vec<String>,
+    pub(crate) endpoints: Vec<String>,
+    pub(crate) registries: Vec<String>,
 }
 
 /// A change of `spec.endpoints`.

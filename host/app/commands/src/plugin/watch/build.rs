@@ -2,43 +2,19 @@
 //!
 //! The child kills its group when its standard input is closed. That covers a dropped future and a killed parent alike.
 
-use crate::plugin::spec::ResolvedSource;
-use crate::plugin::{BuildArgs, Verdict, author, inspect, module};
+use crate::plugin::{BuildArgs, Verdict, author, module};
 use anyhow::{Context, Result, ensure};
 use nix::sys::memfd::{MFdFlags, memfd_create};
 use nix::sys::signal::{SigSet, Signal, killpg};
 use nix::unistd::{Pid, setsid};
-use orlop_plugin::Inspection;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::Stdio;
 use tokio::process::Command;
 
-/// The result of a build.
-pub(super) struct Module {
-    pub(super) wasm: Vec<u8>,
-    pub(super) inspection: Inspection,
-    /// Set if the Plugin object can hold the source files.
-    pub(super) program: Option<ResolvedSource>,
-    /// The names of the source files in the module.
-    pub(super) files: Vec<PathBuf>,
-}
-
-impl Module {
-    fn new(project: &Path, wasm: Vec<u8>) -> Result<Self> {
-        let (wasm, inspection) = inspect::checked(project, wasm)?;
-        let parts = orlop_plugin_set::program::split(&wasm)?;
-        let files =
-            parts.into_iter().flat_map(|parts| parts.files.files.into_keys()).map(PathBuf::from).collect();
-        Ok(Self { program: ResolvedSource::from_program(&wasm)?, wasm, inspection, files })
-    }
-}
-
 /// Builds a project. The compiler's messages go to standard error. Cancel-safe.
-pub(super) async fn build(project: &Path, plugin_cache: &Path) -> Result<Module> {
-    let what = if super::is_single_file(project) { "file" } else { "directory" };
-    ensure!(project.exists(), "the {what} {} does not exist", project.display());
+pub(super) async fn build(project: PathBuf, plugin_cache: PathBuf) -> Result<Vec<u8>> {
     let mut output = File::from(memfd_create("module", MFdFlags::MFD_CLOEXEC)?);
 
     let mut command = Command::new("/proc/self/exe");
@@ -53,12 +29,11 @@ pub(super) async fn build(project: &Path, plugin_cache: &Path) -> Result<Module>
     let _pipe = child.stdin.take();
     ensure!(child.wait().await?.success(), "the build failed, so the cluster was not changed");
 
-    let project = project.to_owned();
     let read = move || {
         let mut wasm = Vec::new();
         output.rewind()?;
         output.read_to_end(&mut wasm)?;
-        Module::new(&project, wasm)
+        Ok(wasm)
     };
     tokio::task::spawn_blocking(read).await?
 }

@@ -133,7 +133,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("a.c");
         let save = || orlop_durable::write_unsynced(&file, b"same", orlop_durable::PUBLIC).unwrap();
-        let output = Output::new(directory.path());
+        let output = Output::new(directory.path(), |_| Box::pin(async {}));
         let mut changes = Changes::new(directory.path(), Vec::new());
         save();
         changes.poll(&output).await;

@@ -1,6 +1,6 @@
 //! Applies the CustomResourceDefinitions in a project's `crd.yaml`.
 
-use crate::plugin::api::{FIELD_MANAGER, items, until};
+use crate::plugin::admin::api::{FIELD_MANAGER, items, until};
 use anyhow::{Context, Result, ensure};
 use kube::api::{Api, ApiResource, DynamicObject, GroupVersionKind, Patch, PatchParams};
 use serde_json::Value;

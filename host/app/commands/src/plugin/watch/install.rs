@@ -7,17 +7,16 @@
 use super::build::Module;
 use super::crds;
 use super::output::Output;
-use crate::plugin::api::{condition, field, items, number};
-use crate::plugin::endpoints::{self, Change};
-use crate::plugin::finalizers::FinalizerAction;
-use crate::plugin::profiles::{self, DEFAULT_PROFILE};
-use crate::plugin::spec::{ApplySettings, DEV_PROJECT, ModuleLocation, ResolvedSource, config_file};
-use crate::plugin::{Verdict, cluster, delete, replacement, stranded, upload};
+use crate::plugin::admin::api::{condition, field, items, number};
+use crate::plugin::admin::endpoints::{self, Change};
+use crate::plugin::admin::profiles::{self, DEFAULT_PROFILE};
+use crate::plugin::admin::spec::{ApplySettings, DEV_PROJECT, ModuleLocation, ResolvedSource, config_file};
+use crate::plugin::admin::{Environment, Session, Verdict, cluster, delete, replacement, stranded, upload};
 use anyhow::{Context, Result, bail, ensure};
-use kube::api::{Api, DynamicObject, ListParams, ResourceExt};
+use kube::api::{DynamicObject, ListParams, ResourceExt};
 use orlop_plugin::{Digest, Manifest};
 use orlop_plugin_set::access;
-use orlop_plugin_set::object::CONFIG_ACCEPTED;
+use orlop_plugin_set::object::{CONFIG_ACCEPTED, FinalizerPolicy};
 use orlop_plugin_tools::project::{CONFIG_FILE, CRD_FILE, read_crds};
 use orlop_scheduler::profile_spec;
 use serde_json::Value;
@@ -30,7 +29,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 /// What the installations of all projects share.
 pub(super) struct Cluster {
-    plugins: Api<DynamicObject>,
+    session: Session,
     projects: BTreeSet<PathBuf>,
     modules: PathBuf,
     /// Held while a project claims a name or edits a profile.
@@ -38,16 +37,20 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    pub(super) fn new(plugins: Api<DynamicObject>, projects: BTreeSet<PathBuf>, modules: PathBuf) -> Self {
-        Self { plugins, projects, modules, writing: Mutex::default() }
+    pub(super) fn new(session: Session, projects: BTreeSet<PathBuf>, modules: PathBuf) -> Self {
+        Self { session, projects, modules, writing: Mutex::default() }
     }
 
     pub(super) fn projects(&self) -> impl Iterator<Item = &Path> {
         self.projects.iter().map(PathBuf::as_path)
     }
 
+    pub(super) const fn environment(&self) -> &Environment {
+        &self.session.environment
+    }
+
     fn client(&self) -> kube::Client {
-        self.plugins.clone().into_client()
+        self.session.client.clone()
     }
 
     fn modules_of(&self, project: &Path) -> PathBuf {
@@ -126,7 +129,7 @@ impl<'a> Installation<'a> {
     /// update, if the plugin was refused until the user configured it.
     pub(super) async fn refresh(&mut self) -> Result<Verdict> {
         let Some(Followed { name, .. }) = &self.followed else { return Ok(Verdict::Failure) };
-        let Some(mut plugin) = self.cluster.plugins.get_opt(name).await? else {
+        let Some(mut plugin) = self.cluster.session.plugins.get_opt(name).await? else {
             self.show(format!("plugin.orlop.dev/{name} was deleted; the next build installs it again")).await;
             return Ok(Verdict::Failure);
         };
@@ -139,7 +142,7 @@ impl<'a> Installation<'a> {
         if is_running && !self.was_enabled && field(&plugin, "/status/kind") == "scheduler" {
             self.was_enabled = true;
             self.enable(&plugin).await?;
-            plugin = self.cluster.plugins.get(name).await?;
+            plugin = self.cluster.session.plugins.get(name).await?;
         }
 
         self.show(describe(&plugin)).await;
@@ -166,7 +169,7 @@ impl<'a> Installation<'a> {
         let _writing = self.cluster.writing.lock().await;
         let edit = |spec: &mut Value, name: &str| profile_spec::enable(spec, name, None);
         let result =
-            profiles::edit_and_wait(&self.cluster.plugins, plugin, DEFAULT_PROFILE, true, &edit).await;
+            profiles::edit_and_wait(&self.cluster.session, plugin, DEFAULT_PROFILE, true, &edit).await;
 
         let advice =
             format!("cannot enable the plugin; try again with `orlop plugin enable {}`", plugin.name_any());
@@ -193,17 +196,18 @@ impl<'a> Installation<'a> {
         config: Option<Value>,
     ) -> Result<()> {
         let endpoints = self.directory().map_or(Ok(Change::Keep), endpoints::read_project)?;
-        let plugins = &self.cluster.plugins;
+        let session = &self.cluster.session;
         let writing = self.cluster.writing.lock().await;
-        let name = cluster::object_name(plugins, &inspection.manifest.name).await?;
-        if let Some(conflict) = replacement::conflict(plugins, &name, &inspection.manifest).await? {
+        let name = cluster::object_name(session, &inspection.manifest.name).await?;
+        if let Some(conflict) = replacement::conflict(session, &name, &inspection.manifest).await? {
             return Err(conflict.into());
         }
         let existing = self.claim(&name, &inspection.manifest).await?;
 
         let file = self.cluster.modules_of(self.project).join(format!("{}.wasm", inspection.digest.hex()));
         let path = file.to_str().context("the path of the data directory is not UTF-8")?;
-        let source = program.map_or_else(|| ModuleLocation::File(path.to_owned()).locate(&wasm), Ok)?;
+        let source = program
+            .map_or_else(|| ModuleLocation::File(path.to_owned()).locate(&session.environment, &wasm), Ok)?;
         let new_config = config.clone().filter(|_| config != self.config);
 
         // Writing the same module again would undo the user's rollback.
@@ -222,12 +226,12 @@ impl<'a> Installation<'a> {
         let settings = ApplySettings {
             config: new_config,
             endpoints: if endpoints == self.endpoints { Change::Keep } else { endpoints.clone() },
-            grants: crate::plugin::delegation::without_any_role(access::needs(&inspection.manifest)),
-            finalizers: Some(FinalizerAction::Remove),
+            grants: crate::plugin::admin::delegation::without_any_role(access::needs(&inspection.manifest)),
+            finalizers: Some(FinalizerPolicy::Remove),
             dev_project: Some(project_id(self.project)),
             ..ApplySettings::default()
         };
-        let generation = cluster::write(plugins, &name, &inspection, &source, &settings).await?.generation;
+        let generation = cluster::write(session, &name, &inspection, &source, &settings).await?.generation;
         drop(writing);
 
         self.config = config;
@@ -241,7 +245,7 @@ impl<'a> Installation<'a> {
             field(plugin, "/status/activeDigest") == digest
                 || number(plugin, "/status/observedGeneration") > generation
         };
-        cluster::settle(plugins, &name, generation, Duration::ZERO, is_expected).await.map(drop)
+        cluster::settle(session, &name, generation, Duration::ZERO, is_expected).await.map(drop)
     }
 
     /// Uploads the chunks of a program, except those that the cluster keeps for the existing object.
@@ -266,6 +270,7 @@ impl<'a> Installation<'a> {
     async fn claim(&mut self, name: &str, manifest: &Manifest) -> Result<Option<DynamicObject>> {
         let cluster = self.cluster;
         let all = cluster
+            .session
             .plugins
             .list(&ListParams::default())
             .await
@@ -284,7 +289,7 @@ impl<'a> Installation<'a> {
         for plugin in all {
             if cluster.project_of(&plugin) == Some(self.project) && !is_same_plugin(&plugin, name, manifest) {
                 existing.take_if(|_| plugin.name_any() == name);
-                for change in delete::remove(&cluster.plugins, plugin).await? {
+                for change in delete::remove(&cluster.session, plugin).await? {
                     self.output.print(&change).await;
                 }
             }
@@ -300,7 +305,7 @@ impl<'a> Installation<'a> {
 
     fn follow(&mut self, name: &str) {
         if self.followed.as_ref().is_none_or(|followed| followed.name != name) {
-            let log = self.output.clone().follow_log(self.cluster.client(), name.to_owned());
+            let log = self.output.clone().follow_log(self.cluster.session.clone(), name.to_owned());
             self.followed =
                 Some(Followed { name: name.to_owned(), _log: AbortOnDropHandle::new(tokio::spawn(log)) });
         }

@@ -2,6 +2,7 @@
 
 use super::objects::{self, NAMESPACES};
 use super::user::User;
+use crate::queue::admin::Api;
 use anyhow::{Context, Result, ensure};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::Gvr;
@@ -21,10 +22,12 @@ static CLUSTER_ROLE_BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", 
 const SIGNING_TIMEOUT: Duration = Duration::from_secs(30);
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-pub(super) fn parse_server(url: &str) -> Result<String> {
-    let is_https = url.parse::<http::Uri>().is_ok_and(|url| url.scheme_str() == Some("https"));
-    ensure!(is_https, "expected a URL such as https://cluster.example.org:6443");
-    Ok(url.to_owned())
+/// The client certificate in a new kubeconfig.
+#[derive(Debug)]
+pub(crate) struct IssuedCertificate {
+    pub(crate) id: String,
+    /// The date on which it expires.
+    pub(crate) expiry: String,
 }
 
 /// A certificate would also give its holder the permissions of an administrator who has the same name.
@@ -41,18 +44,16 @@ pub(super) async fn check_name_is_unused(client: &dyn ApiClient, name: &str) -> 
     Ok(())
 }
 
-pub(super) async fn write_kubeconfig(
-    client: &dyn ApiClient,
+/// Writes a kubeconfig with a new certificate. Returns `None`, and changes nothing, if the file exists.
+pub(crate) async fn write_kubeconfig(
+    api: &Api,
     user: &User,
     server: Option<&str>,
     file: &Path,
-) -> Result<()> {
+) -> Result<Option<IssuedCertificate>> {
+    let client = &api.0;
     if file.is_file() {
-        println!(
-            "{} exists and was not changed; for a new certificate, set --output to a new file",
-            file.display()
-        );
-        return Ok(());
+        return Ok(None);
     }
     ensure!(
         !file.exists() && file != Path::new("-"),
@@ -82,8 +83,7 @@ pub(super) async fn write_kubeconfig(
     let kubeconfig = orlop_yaml::to_string(&kubeconfig(&cluster, user, &pair));
     staged.write_all(kubeconfig.as_bytes()).with_context(cannot_write)?;
     staged.commit().with_context(cannot_write)?;
-    println!("wrote {}; its certificate {} expires on {expiry}", file.display(), certificate.id);
-    Ok(())
+    Ok(Some(IssuedCertificate { id: certificate.id, expiry }))
 }
 
 /// Returns the advertised address and the CA. The administrator's own kubeconfig may have a loopback address.

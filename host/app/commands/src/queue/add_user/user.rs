@@ -1,6 +1,6 @@
 //! Decides a user's settings, without I/O. A flag comes first, then the existing namespace, and then the default.
 
-use super::AddUserArgs;
+use super::Options;
 use super::account::Account;
 use anyhow::{Context, Result, bail, ensure};
 use orlop_apimachinery::{Object, names};
@@ -26,42 +26,42 @@ const SYSTEM_NAMES: [&str; 4] = ["default", "nobody", "orlop", "root"];
 const SYSTEM_PREFIXES: [&str; 4] = ["kube-", "kubernetes-", "orlop-", "system:"];
 
 #[derive(Debug)]
-pub(super) struct User {
-    pub(super) name: String,
+pub(crate) struct User {
+    pub(crate) name: String,
     pub(super) namespace: String,
     pub(super) queue: String,
     pub(super) account: Account,
     pub(super) home: String,
     pub(super) projects: Vec<String>,
     /// The Kubernetes username, if the user gets no certificate.
-    pub(super) subject: Option<String>,
+    pub(crate) subject: Option<String>,
     /// The Namespace from an earlier run.
     pub(super) existing: Option<Arc<Object>>,
 }
 
 impl User {
     pub(super) fn resolve(
-        args: &AddUserArgs,
+        options: &Options,
         namespaces: &[Arc<Object>],
         queues: &QueueTree,
         look_up: impl FnOnce(&str) -> Result<Option<Account>>,
     ) -> Result<Self> {
-        let name = args.name.clone();
-        let namespace = args.namespace.clone().unwrap_or_else(|| default_namespace(&name, namespaces));
-        check_names(args, &namespace)?;
+        let name = options.name.clone();
+        let namespace = options.namespace.clone().unwrap_or_else(|| default_namespace(&name, namespaces));
+        check_names(options, &namespace)?;
 
         let existing = namespaces.iter().find(|it| it.name() == namespace);
         let stored = |key| existing.and_then(|it| it.annotation(key));
         let known = match existing {
-            Some(existing) => Some(stored_account(args, existing)?),
+            Some(existing) => Some(stored_account(options, existing)?),
             None => look_up(&name)?,
         };
-        let account = select_account(args, known, existing.is_none())?;
+        let account = select_account(options, known, existing.is_none())?;
 
-        let queue = args.queue.as_deref().or_else(|| existing?.label(QUEUE_LABEL));
+        let queue = options.queue.as_deref().or_else(|| existing?.label(QUEUE_LABEL));
         let queue = select_queue(queue, queues)?;
         let default_home = || Some(format!("{}/{name}", homes(queues, &queue)?.path.trim_end_matches('/')));
-        let home = args.home.clone().or_else(|| stored(HOME)).or_else(default_home);
+        let home = options.home.clone().or_else(|| stored(HOME)).or_else(default_home);
         let home =
             home.with_context(|| format!("set spec.homes.path in the BatchQueue {queue}, or use --home"))?;
         let home = normalize(&home).filter(|it| it.matches('/').count() > 1).with_context(|| {
@@ -70,11 +70,11 @@ impl User {
 
         let known = stored(PROJECTS_ANNOTATION).unwrap_or_default();
         let known = || known.split_terminator(',').map(str::to_owned).collect();
-        let projects = check_projects(&args.projects.clone().unwrap_or_else(known), &home)?;
+        let projects = check_projects(&options.projects.clone().unwrap_or_else(known), &home)?;
 
-        let subject = args.subject.clone().or_else(|| stored(SUBJECT));
+        let subject = options.subject.clone().or_else(|| stored(SUBJECT));
         ensure!(
-            subject.is_none() || args.output.is_none() && args.server.is_none(),
+            subject.is_none() || options.output.is_none() && options.server.is_none(),
             "{name} was added with --subject and gets no kubeconfig; omit --output and --server"
         );
 
@@ -152,8 +152,8 @@ fn default_namespace(user: &str, namespaces: &[Arc<Object>]) -> String {
     }
 }
 
-fn check_names(args: &AddUserArgs, namespace: &str) -> Result<()> {
-    let name = args.name.as_str();
+fn check_names(options: &Options, namespace: &str) -> Result<()> {
+    let name = options.name.as_str();
     ensure!(
         !name.is_empty() && names::label_value(name).is_empty(),
         "invalid login name {name:?}: use at most 63 letters and digits, with `-`, `_` or `.` between them"
@@ -162,9 +162,9 @@ fn check_names(args: &AddUserArgs, namespace: &str) -> Result<()> {
         names::dns1123_label(namespace).is_empty(),
         "invalid namespace name {namespace:?}: use at most 63 lowercase letters and digits, with `-` between them"
     );
-    ensure!(args.subject.as_deref() != Some(""), "--subject must not be empty");
+    ensure!(options.subject.as_deref() != Some(""), "--subject must not be empty");
 
-    for name in [name, namespace].into_iter().chain(args.subject.as_deref()) {
+    for name in [name, namespace].into_iter().chain(options.subject.as_deref()) {
         let is_reserved =
             SYSTEM_NAMES.contains(&name) || SYSTEM_PREFIXES.iter().any(|it| name.starts_with(it));
         ensure!(!is_reserved, "the name {name} is reserved for the system; choose another");
@@ -173,16 +173,16 @@ fn check_names(args: &AddUserArgs, namespace: &str) -> Result<()> {
 }
 
 /// Fails unless an earlier run created the namespace for this user.
-fn stored_account(args: &AddUserArgs, namespace: &Object) -> Result<Account> {
+fn stored_account(options: &Options, namespace: &Object) -> Result<Account> {
     let name = namespace.name();
     ensure!(
         !namespace.is_being_deleted(),
         "the namespace {name} is being deleted; try again when it is gone"
     );
     ensure!(
-        belongs_to(namespace, &args.name),
+        belongs_to(namespace, &options.name),
         "the namespace {name} exists and was not created for {}; choose another with --namespace",
-        args.name
+        options.name
     );
 
     let invalid = |key| {
@@ -194,16 +194,16 @@ fn stored_account(args: &AddUserArgs, namespace: &Object) -> Result<Account> {
     Ok(Account { uid: id(UID)?, gid: id(GID)?, groups: groups.with_context(|| invalid(GROUPS))? })
 }
 
-fn select_account(args: &AddUserArgs, known: Option<Account>, is_new: bool) -> Result<Account> {
-    let name = &args.name;
-    let uid = args.uid.or(known.as_ref().map(|known| known.uid));
+fn select_account(options: &Options, known: Option<Account>, is_new: bool) -> Result<Account> {
+    let name = &options.name;
+    let uid = options.uid.or(known.as_ref().map(|known| known.uid));
     let uid = uid.with_context(|| format!("this host has no user {name}; set --uid and --gid"))?;
 
     // An account with another UID is somebody else's, and so are its groups.
     let known =
         known.filter(|known| known.uid == uid).unwrap_or(Account { uid, gid: uid, groups: Vec::new() });
-    let gid = args.gid.unwrap_or(known.gid);
-    let groups = args.groups.clone().unwrap_or(known.groups);
+    let gid = options.gid.unwrap_or(known.gid);
+    let groups = options.groups.clone().unwrap_or(known.groups);
 
     for (flag, ids) in [("--uid", &[uid][..]), ("--gid", &[gid]), ("--groups", &groups)] {
         if let Some(id) = ids.iter().find(|id| **id == 0 || i32::try_from(**id).is_err()) {
@@ -211,7 +211,7 @@ fn select_account(args: &AddUserArgs, known: Option<Account>, is_new: bool) -> R
         }
     }
     ensure!(
-        uid >= MIN_REGULAR_UID || args.uid.is_some() || !is_new,
+        uid >= MIN_REGULAR_UID || options.uid.is_some() || !is_new,
         "{name} is a system account on this host; to add it anyway, set --uid {uid}"
     );
     Ok(Account { uid, gid, groups })
@@ -270,4 +270,5 @@ fn check_projects(paths: &[String], home: &str) -> Result<Vec<String>> {
 }
 
 #[cfg(test)]
+#[path = "user/tests.rs"]
 mod tests;

@@ -1,6 +1,6 @@
 //! Connects this process's terminal, or its standard streams, to a command in a pod.
 
-use crate::queue::submitter::Submitter;
+use crate::queue::admin::Submitter;
 use anyhow::{Context, Result};
 use futures::SinkExt;
 use futures::channel::mpsc::Sender;

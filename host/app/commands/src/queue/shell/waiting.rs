@@ -1,6 +1,6 @@
 //! Waits for the pod of a shell, and shows why it has not started.
 
-use crate::queue::submitter::{JOBS, PODS, Submitter, condition, is_transient, pods_of, report};
+use crate::queue::admin::submitter::{JOBS, PODS, Submitter, condition, is_transient, pods_of};
 use anyhow::{Context, Result, bail};
 use jiff::Timestamp;
 use orlop_apimachinery::Gvr;
@@ -30,15 +30,15 @@ impl Progress {
         Self { message, ..Self::default() }
     }
 
-    fn show(&self) {
-        report(&self.message);
+    fn show(&self, submitter: &Submitter) {
+        submitter.report(&self.message);
 
         let now = Timestamp::now();
         if let Some(time) = self.expected_start.filter(|time| *time > now) {
-            report(&format!("It is expected to start at {}.", moment(time, now)));
+            submitter.report(&format!("It is expected to start at {}.", moment(time, now)));
         }
         if let Some(time) = self.reservation_time.filter(|time| Some(*time) > self.expected_start) {
-            report(&format!("Its node is free by {}.", moment(time, now)));
+            submitter.report(&format!("Its node is free by {}.", moment(time, now)));
         }
     }
 
@@ -61,7 +61,7 @@ pub(super) async fn until_running(submitter: &Submitter, job: &str) -> Result<St
         };
 
         if !progress.message.is_empty() && progress.differs_from(&shown) {
-            progress.show();
+            progress.show(submitter);
             shown = progress;
         }
 

@@ -1,7 +1,7 @@
 //! Finds the job that an entry of `--dependency` names.
 
-use crate::queue::reference;
-use crate::queue::submitter::{JOBS, Submitter};
+use crate::queue::admin::reference;
+use crate::queue::admin::submitter::{JOBS, Submitter};
 use anyhow::{Context, Result, ensure};
 use orlop_apimachinery::json::pointer::text;
 use orlop_batch::JOB_LABEL;

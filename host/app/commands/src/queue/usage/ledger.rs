@@ -11,8 +11,8 @@ use std::collections::BTreeMap;
 /// Usage that is older than this many days is listed under the first day of its month.
 const DAILY_DAYS: i64 = 62;
 
-#[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dimension {
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Dimension {
     Queue,
     User,
     Day,
@@ -21,7 +21,7 @@ pub(super) enum Dimension {
 }
 
 #[derive(Debug)]
-pub(super) struct Query {
+pub(crate) struct Query {
     period: Option<Dimension>,
     by_queue: bool,
     by_user: bool,
@@ -30,30 +30,30 @@ pub(super) struct Query {
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Report {
+pub(crate) struct Report {
     /// The names of the fields that the rows have besides `hours`.
     #[serde(skip)]
-    pub(super) columns: Vec<&'static str>,
-    pub(super) from: Option<Date>,
-    pub(super) to: Option<Date>,
-    pub(super) rows: Vec<Row>,
-    pub(super) total: Hours,
-    pub(super) notes: Vec<String>,
+    pub(crate) columns: Vec<&'static str>,
+    pub(crate) from: Option<Date>,
+    pub(crate) to: Option<Date>,
+    pub(crate) rows: Vec<Row>,
+    pub(crate) total: Hours,
+    pub(crate) notes: Vec<String>,
 }
 
 #[derive(Debug, Serialize)]
-pub(super) struct Row {
+pub(crate) struct Row {
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) period: Option<String>,
+    pub(crate) period: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) queue: Option<String>,
+    pub(crate) queue: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) user: Option<String>,
-    pub(super) hours: Hours,
+    pub(crate) user: Option<String>,
+    pub(crate) hours: Hours,
 }
 
 impl Query {
-    pub(super) fn new(by: &[Dimension], from: Option<Date>, to: Option<Date>) -> Result<Self> {
+    pub(crate) fn new(by: &[Dimension], from: Option<Date>, to: Option<Date>) -> Result<Self> {
         let mut periods =
             [Dimension::Day, Dimension::Month, Dimension::Year].into_iter().filter(|it| by.contains(it));
         let period = periods.next();
@@ -71,7 +71,7 @@ impl Query {
     }
 
     /// Fails if the range divides usage that is known only by month.
-    pub(super) fn report(&self, records: &[UsageRecord], now: Timestamp) -> Result<Report> {
+    pub(crate) fn report(&self, records: &[UsageRecord], now: Timestamp) -> Result<Report> {
         // This host's clock may be behind the scheduler's.
         let latest = records.iter().map(|record| record.as_of).fold(now, Timestamp::max);
         let last_monthly = date_of(latest).checked_sub((DAILY_DAYS + 1).days())?;
@@ -135,5 +135,49 @@ impl Query {
             _ if first == last => first.to_string(),
             _ => format!("{first}..{last}"),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Dimension::{Day, Queue, Year};
+    use super::*;
+    use serde_json::json;
+
+    /// The first day that is kept by itself is 2026-10-26.
+    const NOW: &str = "2026-12-27T06:00:00Z";
+
+    fn report(by: &[Dimension], from: &str, to: &str) -> Result<Report> {
+        let days = [("2025-12-01", 1.0), ("2026-10-01", 2.0), ("2026-10-26", 4.0), ("2026-12-02", 24.0)];
+        let days = days.map(|(date, cpu)| json!({"date": date, "hours": {"cpu": cpu}}));
+        let record =
+            serde_json::from_value(json!({"queue": "gpu", "user": "ann", "asOf": NOW, "days": days}))?;
+
+        Query::new(by, from.parse().ok(), to.parse().ok())?.report(&[record], NOW.parse()?)
+    }
+
+    #[test]
+    fn usage_that_is_kept_by_month_is_never_reported_as_a_day() {
+        let daily = report(&[Day], "2026-10-01", "2026-10-31").unwrap();
+        let periods: Vec<_> = daily.rows.iter().flat_map(|row| &row.period).collect();
+        assert_eq!(periods, ["2026-10-01..2026-10-25", "2026-10-26"]);
+        assert!(daily.notes[0].starts_with("Usage up to 2026-10-25 is kept only by month"));
+        for (from, to, advice) in [
+            ("2026-10-02", "", "use --from 2026-10-01 or --from 2026-10-26"),
+            ("", "2025-12-01", "use --to 2025-12-31 or --to 2025-11-30"),
+        ] {
+            let error = report(&[Queue], from, to).unwrap_err().to_string();
+            assert!(error.ends_with(advice), "{error}");
+        }
+        // These ranges divide only days, or a month without usage.
+        for (from, cpu) in [("2026-10-26", 28.0), ("2026-09-15", 30.0)] {
+            assert_eq!(report(&[Queue], from, "").unwrap().total["cpu"], cpu);
+        }
+    }
+
+    #[test]
+    fn invalid_queries_are_rejected() {
+        assert!(report(&[Day, Year], "", "").is_err());
+        assert!(report(&[Day], "2026-02-01", "2026-01-31").is_err());
     }
 }

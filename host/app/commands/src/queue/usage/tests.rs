@@ -1,5 +1,5 @@
-use super::Dimension::{Day, Month, Queue, User, Year};
 use super::*;
+use crate::queue::admin::usage::Dimension::{Day, Month, Queue, User, Year};
 use orlop_batch::UsageRecord;
 use serde_json::{Value, json};
 
@@ -43,25 +43,6 @@ fn usage_is_summed_by_the_chosen_columns() {
 }
 
 #[test]
-fn usage_that_is_kept_by_month_is_never_reported_as_a_day() {
-    let daily = report(&history(), &[Day], "2026-10", "2026-10").unwrap();
-    let periods: Vec<_> = daily.rows.iter().flat_map(labels).collect();
-    assert_eq!(periods, ["2026-10-01..2026-10-25", "2026-10-26"]);
-    assert!(daily.notes[0].starts_with("Usage up to 2026-10-25 is kept only by month"));
-    for (from, to, advice) in [
-        ("2026-10-02", "", "use --from 2026-10-01 or --from 2026-10-26"),
-        ("", "2025-12-01", "use --to 2025-12-31 or --to 2025-11-30"),
-    ] {
-        let error = report(&history(), &[Queue], from, to).unwrap_err().to_string();
-        assert!(error.ends_with(advice), "{error}");
-    }
-    // These ranges divide only days, or a month without usage.
-    for (from, cpu) in [("2026-10-26", 28.0), ("2026-09-15", 30.0)] {
-        assert_eq!(report(&history(), &[Queue], from, "").unwrap().total["cpu"], cpu);
-    }
-}
-
-#[test]
 fn running_jobs_count_up_to_now_on_each_day() {
     let allocated = json!({"cpu": "500m", "memory": "2Gi", "nvidia.com/gpu": "4"});
     let records = [json!({"asOf": "2026-12-26T23:00:00Z", "allocated": allocated})];
@@ -86,10 +67,16 @@ fn names_stay_text_in_a_spreadsheet() {
 }
 
 #[test]
-fn invalid_queries_are_rejected() {
+fn a_month_or_a_year_stands_for_all_its_days() {
+    for (text, first, last) in [("2026-02", "2026-02-01", "2026-02-28"), ("2026", "2026-01-01", "2026-12-31")]
+    {
+        assert_eq!(days(text).unwrap(), (first.parse().unwrap(), last.parse().unwrap()));
+    }
+}
+
+#[test]
+fn invalid_dates_are_rejected() {
     for text in ["", "26", "2026-13", "2026-02-30", "2026-1-1", "2026-01-01T00", "last"] {
         assert!(days(text).is_err(), "{text}");
     }
-    assert!(report(&[], &[Day, Year], "", "").is_err());
-    assert!(report(&[], &[Day], "2026-02", "2026-01").is_err());
 }

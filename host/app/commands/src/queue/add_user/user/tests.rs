@@ -1,15 +1,31 @@
 use super::*;
-use clap::{Args, FromArgMatches};
 
 fn namespace(name: &str, annotations: &Value) -> Arc<Object> {
     let metadata = json!({"name": name, "labels": {QUEUE_LABEL: "course"}, "annotations": annotations});
     Arc::new(Object::from_value(&json!({"metadata": metadata})).unwrap())
 }
 
-fn resolve(line: &str, namespaces: &[Arc<Object>]) -> Result<User> {
-    let command = AddUserArgs::augment_args(clap::Command::new("add-user").no_binary_name(true));
-    let args = AddUserArgs::from_arg_matches(&command.try_get_matches_from(line.split(' '))?)?;
+/// Reads `NAME --flag VALUE...`.
+fn options(line: &str) -> Options {
+    let mut words = line.split(' ');
+    let mut options = Options { name: words.next().unwrap().to_owned(), ..Options::default() };
 
+    while let Some(flag) = words.next() {
+        let value = words.next().unwrap_or_default().to_owned();
+        match flag {
+            "-n" => options.namespace = Some(value),
+            "--queue" => options.queue = Some(value),
+            "--home" => options.home = Some(value),
+            "--subject" => options.subject = Some(value),
+            "--uid" => options.uid = Some(value.parse().unwrap()),
+            "--groups" => options.groups = value.split_terminator(',').map(|id| id.parse().ok()).collect(),
+            _ => unreachable!("{flag}"),
+        }
+    }
+    options
+}
+
+fn resolve(line: &str, namespaces: &[Arc<Object>]) -> Result<User> {
     let queues = [
         json!({"metadata": {"name": "lab"}, "spec": {"homes": {"path": "/home/"}}}),
         json!({"metadata": {"name": "course"}, "spec": {"parent": "lab"}}),
@@ -17,7 +33,7 @@ fn resolve(line: &str, namespaces: &[Arc<Object>]) -> Result<User> {
     ];
     let queues = QueueTree::new(queues.map(|queue| serde_json::from_value(queue).unwrap()));
 
-    User::resolve(&args, namespaces, &queues, |name| {
+    User::resolve(&options(line), namespaces, &queues, |name| {
         Ok(match name {
             "Jane.Doe" => Some(Account { uid: 1001, gid: 100, groups: vec![200, 300] }),
             "daemon" => Some(Account { uid: 1, gid: 1, groups: Vec::new() }),
