@@ -64,6 +64,7 @@ const LAYERS: &[&[&str]] = &[
     &["host/control/admission-adapter", "host/control/controller-adapter", "host/control/scheduler-adapter"],
     &["host/control/plugin-manager", "host/ops/simulator"],
     &["host/control/attach", "host/ops/dashboard", "host/ops/plugin-tools"],
+    &["host/ops/plugin-admin", "host/ops/queue-admin"],
     &["host/app/roles"],
     &["host/app/commands"],
     &["host/orlop", "host/xtask"],

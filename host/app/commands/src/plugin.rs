@@ -1,12 +1,11 @@
 //! `orlop plugin`: the whole life of a plugin, from an empty directory to a rollback in a cluster.
 //!
-//! These modules parse and print. [`orlop_plugin_tools`] does the work on files, and [`crate::plugin::admin`] the work in a
+//! These modules parse and print. [`orlop_plugin_tools`] does the work on files, and [`orlop_plugin_admin`] the work in a
 //! cluster.
 //!
 //! Exit code: 0 on success; 1 for a negative result (a test failed, performance regressed, decisions differ, or the
 //! cluster rejected the plugin); 2 if the command could not run.
 
-pub(crate) mod admin;
 mod apply;
 mod audit;
 mod author;
@@ -34,12 +33,12 @@ mod suites;
 pub(crate) mod watch;
 
 use super::{Output, block_on};
-pub(super) use crate::plugin::admin::Verdict;
-pub(super) use crate::plugin::admin::spec::config as parse_config;
-use crate::plugin::admin::{api, format_error};
 use clap::{Args, Subcommand, ValueEnum};
 use orlop_kubeconfig::ClusterFlags;
 use orlop_plugin::Kind;
+pub(super) use orlop_plugin_admin::Verdict;
+pub(super) use orlop_plugin_admin::spec::config as parse_config;
+use orlop_plugin_admin::{api, format_error};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;

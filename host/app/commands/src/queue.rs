@@ -1,9 +1,8 @@
 //! `orlop queue`: shows and controls the batch queue. It acts with the user's permissions.
 //!
-//! These modules parse and print. [`crate::queue::admin`] does the work.
+//! These modules parse and print. [`orlop_queue_admin`] does the work.
 
 mod add_user;
-pub(crate) mod admin;
 mod control;
 mod explain;
 mod extend;
@@ -17,13 +16,13 @@ mod usage;
 
 use super::server_kind::require_orlop;
 use super::{ApiAccess, Effect, block_on, terminal};
-use crate::queue::admin::control::Change;
-use crate::queue::admin::reference::Ambiguous;
-use crate::queue::admin::{Api, Submitter, job_files};
 use anyhow::Result;
 use orlop_client::check_name;
 use orlop_dashboard::queues::Job;
 use orlop_kubeconfig::Kubeconfigs;
+use orlop_queue_admin::control::Change;
+use orlop_queue_admin::reference::Ambiguous;
+use orlop_queue_admin::{Api, Submitter, job_files};
 use std::io::Write;
 use std::path::Path;
 pub(crate) use submit::arguments::separate as separate_arguments;

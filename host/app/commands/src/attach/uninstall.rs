@@ -1,9 +1,6 @@
 //! `orlop attach uninstall`.
 
 use crate::block_on;
-use crate::plugin::admin::api::api;
-use crate::plugin::admin::attached::{PluginHost, plugin_host};
-use crate::plugin::admin::finalizers::all_holders;
 use crate::plugin::finalizers::{FinalizerAction, summarize};
 use crate::plugin::{Verdict, exit_code};
 use anyhow::{Context, Result, ensure};
@@ -12,6 +9,9 @@ use orlop_attach::installation::SCHEDULER_NAME;
 use orlop_attach::uninstall::Uninstaller;
 use orlop_attach::{Installation, replicas};
 use orlop_kubeconfig::{ClusterFlags, api_client};
+use orlop_plugin_admin::api::api;
+use orlop_plugin_admin::attached::{PluginHost, plugin_host};
+use orlop_plugin_admin::finalizers::all_holders;
 use std::collections::BTreeSet;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};

@@ -2,11 +2,11 @@
 
 use super::connection::{connect, environment};
 use super::{ApplyArgs, Verdict, dry_run, inspect, module};
-use crate::plugin::admin::apply::{self, Options};
-use crate::plugin::admin::registry;
-use crate::plugin::admin::spec::ModuleLocation;
 use anyhow::{Result, ensure};
 use orlop_plugin::Inspection;
+use orlop_plugin_admin::apply::{self, Options};
+use orlop_plugin_admin::registry;
+use orlop_plugin_admin::spec::ModuleLocation;
 use orlop_plugin_tools::project::CONFIG_FILE;
 
 pub(super) async fn apply(args: ApplyArgs) -> Result<Verdict> {

@@ -2,11 +2,11 @@
 
 use super::connection::{connect, open};
 use super::{ClusterFlags, Output, Verdict, author, module, show};
-use crate::plugin::admin::api::resolve_name;
-use crate::plugin::admin::audit::{self, Options, Reported};
-use crate::plugin::admin::audit_settings::AuditChange;
 use anyhow::{Result, bail};
 use orlop_apimachinery::Object;
+use orlop_plugin_admin::api::resolve_name;
+use orlop_plugin_admin::audit::{self, Options, Reported};
+use orlop_plugin_admin::audit_settings::AuditChange;
 use orlop_plugin_set::object::PluginSpec;
 use serde_json::json;
 use std::io::Write;

@@ -4,11 +4,11 @@ use super::results::{Results, Status, indented};
 use super::{
     BenchArgs, BuildArgs, DiffArgs, ModuleArgs, NewArgs, ReplayArgs, TestArgs, Verdict, module, show,
 };
-use crate::plugin::admin::module::checked;
-use crate::plugin::admin::replacement;
 use anyhow::{Context, Result, bail};
 use clap::builder::PossibleValue;
 use orlop_plugin::{Compiled, Kind};
+use orlop_plugin_admin::module::checked;
+use orlop_plugin_admin::replacement;
 use orlop_plugin_set::record::{self, Outcome};
 use orlop_plugin_tools::bench::{Bench, Report, Tolerance};
 use orlop_plugin_tools::builder;

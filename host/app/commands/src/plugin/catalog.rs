@@ -2,10 +2,10 @@
 
 use super::connection::connect;
 use super::{ApplyArgs, Output, Verdict, apply, block_on, module, show};
-use crate::plugin::admin::catalog::{CATALOG, Entry};
 use anyhow::{Context, Result};
 use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Arg, Args, Subcommand};
+use orlop_plugin_admin::catalog::{CATALOG, Entry};
 use serde_json::json;
 use std::path::PathBuf;
 

@@ -1,9 +1,9 @@
-//! Gives the operations of [`crate::plugin::admin`] the user's cluster, this binary's contents and the terminal.
+//! Gives the operations of [`orlop_plugin_admin`] the user's cluster, this binary's contents and the terminal.
 
-use crate::plugin::admin::{Environment, Progress, Session, attached};
 use crate::terminal;
 use anyhow::Result;
 use orlop_kubeconfig::{ClusterFlags, api_client};
+use orlop_plugin_admin::{Environment, Progress, Session, attached};
 use orlop_plugin_tools::interpreters::InterpreterStore;
 use orlop_roles::{embedded, user_cache};
 use std::io::IsTerminal;

@@ -3,9 +3,9 @@
 use super::connection::connect;
 use super::finalizers::{FinalizerAction, summarize};
 use super::{NameArgs, Verdict};
-use crate::plugin::admin::delete::{self, Outcome};
-use crate::plugin::admin::finalizers::Holder;
 use anyhow::Result;
+use orlop_plugin_admin::delete::{self, Outcome};
+use orlop_plugin_admin::finalizers::Holder;
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct DeleteArgs {

@@ -2,9 +2,9 @@
 
 use super::{Output, Verdict};
 use crate::output::Format;
-use crate::plugin::admin::dry_run::Objects;
 use crate::terminal;
 use anyhow::Result;
+use orlop_plugin_admin::dry_run::Objects;
 use orlop_plugin_set::object::Program;
 use serde_json::Value;
 

@@ -2,8 +2,8 @@
 
 use super::connection::connect;
 use super::{NameArgs, Verdict, WaitArgs, show};
-use crate::plugin::admin::stranded;
 use anyhow::Result;
+use orlop_plugin_admin::stranded;
 use orlop_plugin_set::object::FinalizerPolicy;
 use std::fmt;
 

@@ -2,10 +2,10 @@
 
 use super::connection::connect;
 use super::{NameArgs, Verdict};
-use crate::plugin::admin::delegation::{BindOptions, Role, parse_role};
-use crate::plugin::admin::endpoints::{self, EndpointFlags};
 use anyhow::Result;
 use clap::Args;
+use orlop_plugin_admin::delegation::{BindOptions, Role, parse_role};
+use orlop_plugin_admin::endpoints::{self, EndpointFlags};
 
 #[derive(Args, Debug)]
 pub(crate) struct GrantArgs {

@@ -2,10 +2,10 @@
 
 use super::show::printable;
 use super::{Output, Verdict, module};
-use crate::plugin::admin::permissions::format_rule;
 use anyhow::Result;
 use orlop_apimachinery::json::text;
 use orlop_plugin::Inspection;
+use orlop_plugin_admin::permissions::format_rule;
 use orlop_plugin_set::{access, manifest_names};
 use std::io::Write;
 use std::path::Path;

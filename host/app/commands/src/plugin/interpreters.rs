@@ -2,8 +2,8 @@
 
 use super::connection::{environment, open};
 use super::{ClusterFlags, Output, Verdict, show};
-use crate::plugin::admin::interpreters::{self, Entry};
 use anyhow::Result;
+use orlop_plugin_admin::interpreters::{self, Entry};
 use orlop_plugin_set::chunks::Chunk;
 use std::io::Write;
 

@@ -2,11 +2,11 @@
 
 use super::connection::connect;
 use super::{ClusterFlags, Verdict, show};
-use crate::plugin::admin::api::{field, is_built_in};
-use crate::plugin::admin::last_applied::LAST_APPLIED;
-use crate::plugin::admin::{cluster, replacement, stranded};
 use anyhow::Result;
 use kube::core::DynamicObject;
+use orlop_plugin_admin::api::{field, is_built_in};
+use orlop_plugin_admin::last_applied::LAST_APPLIED;
+use orlop_plugin_admin::{cluster, replacement, stranded};
 use orlop_plugin_set::object::{MODULE, PLUGINS};
 use serde_json::{Value, json};
 use std::io::Write;

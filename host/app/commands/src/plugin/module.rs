@@ -1,9 +1,9 @@
 //! Turns what the user names into a module: a module file, a source file, a directory of source files, or a project.
 
 use super::show;
-use crate::plugin::admin::{module, registry};
 use anyhow::{Context, Result};
 use orlop_plugin::Inspection;
+use orlop_plugin_admin::{module, registry};
 use orlop_plugin_tools::builder::{self, BuildError, Options};
 use orlop_plugin_tools::languages::language_of;
 use orlop_plugin_tools::project::Project;

@@ -2,12 +2,12 @@
 
 use super::connection::connect;
 use super::{ClusterFlags, Verdict};
-use crate::plugin::admin::profiles::{self, DEFAULT_PROFILE};
-use crate::plugin::admin::spec;
 use anyhow::Result;
 use clap::builder::{StringValueParser, TypedValueParser};
 use clap::parser::ValueSource;
 use clap::{Arg, Command};
+use orlop_plugin_admin::profiles::{self, DEFAULT_PROFILE};
+use orlop_plugin_admin::spec;
 use std::ffi::OsStr;
 
 #[derive(clap::Args, Debug)]

@@ -2,8 +2,8 @@
 
 use super::connection::{connect, environment, open};
 use super::{ClusterFlags, Verdict, module};
-use crate::plugin::admin::rbac;
 use anyhow::{Context, Result};
+use orlop_plugin_admin::rbac;
 use std::io::Write;
 use std::path::PathBuf;
 

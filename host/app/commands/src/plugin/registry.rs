@@ -1,8 +1,8 @@
 //! `orlop plugin push` and `search`.
 
 use super::{Output, Verdict, module, show};
-use crate::plugin::admin::registry::{self, DESCRIPTION, KIND, VERSION};
 use anyhow::Result;
+use orlop_plugin_admin::registry::{self, DESCRIPTION, KIND, VERSION};
 use orlop_plugin_set::object::SIGNATURE;
 use std::collections::BTreeMap;
 use std::path::PathBuf;

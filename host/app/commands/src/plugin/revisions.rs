@@ -2,10 +2,10 @@
 
 use super::connection::connect;
 use super::{Output, PromoteArgs, RollbackArgs, ShowArgs, Verdict, list, show};
-use crate::plugin::admin::api::{field, get, number};
-use crate::plugin::admin::{Session, cluster, promotion};
 use anyhow::Result;
 use kube::core::DynamicObject;
+use orlop_plugin_admin::api::{field, get, number};
+use orlop_plugin_admin::{Session, cluster, promotion};
 
 pub(super) async fn history(ShowArgs { plugin: args, output }: ShowArgs) -> Result<Verdict> {
     let session = connect(&args.connection).await?;

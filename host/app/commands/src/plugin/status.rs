@@ -3,9 +3,9 @@
 use super::connection::{Terminal, connect};
 use super::list::without_module;
 use super::{ShowArgs, Verdict, revisions, show};
-use crate::plugin::admin::api::skip_if_forbidden;
-use crate::plugin::admin::status::{self, Summary};
 use anyhow::Result;
+use orlop_plugin_admin::api::skip_if_forbidden;
+use orlop_plugin_admin::status::{self, Summary};
 use serde_json::json;
 use std::io::Write;
 

@@ -2,12 +2,12 @@
 
 use super::connection::{Terminal, open};
 use super::{LogsArgs, RecordArgs, Verdict};
-use crate::plugin::admin::Session;
-use crate::plugin::admin::api::skip_if_forbidden;
-use crate::plugin::admin::streams::{self, RecordOptions, Recorded};
 use crate::terminal::printable;
 use anyhow::{Result, bail};
 use futures::StreamExt;
+use orlop_plugin_admin::Session;
+use orlop_plugin_admin::api::skip_if_forbidden;
+use orlop_plugin_admin::streams::{self, RecordOptions, Recorded};
 use std::io::Write;
 use std::pin::pin;
 

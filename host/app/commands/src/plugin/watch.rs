@@ -4,10 +4,10 @@ pub(super) mod build;
 
 use super::ClusterFlags;
 use super::connection::connect;
-use crate::plugin::admin::watch;
 use crate::terminal::printable;
 use anyhow::Result;
 use futures::future::BoxFuture;
+use orlop_plugin_admin::watch;
 use orlop_roles::dev::watch::Options;
 use tokio::io::AsyncWriteExt;
 use tokio::sync::oneshot;

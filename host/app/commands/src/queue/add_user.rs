@@ -1,9 +1,9 @@
 //! `orlop queue add-user`
 
 use super::connect;
-use crate::queue::admin::add_user::{self, IssuedCertificate, Options};
 use crate::{ApiAccess, Effect};
 use anyhow::{Result, ensure};
+use orlop_queue_admin::add_user::{self, IssuedCertificate, Options};
 use std::path::PathBuf;
 
 #[derive(clap::Args, Debug)]

@@ -1,13 +1,13 @@
 //! `orlop queue hold`, `release` and `cancel`.
 
 use super::Scope;
-use crate::queue::admin::control::{self, Change, Confirm};
-use crate::queue::admin::own_jobs;
-use crate::queue::admin::reference::Reference;
 use crate::terminal::{self, printable};
 use crate::{Effect, prompt};
 use anyhow::{Result, ensure};
 use orlop_dashboard::queues::Job;
+use orlop_queue_admin::control::{self, Change, Confirm};
+use orlop_queue_admin::own_jobs;
+use orlop_queue_admin::reference::Reference;
 use std::io::IsTerminal;
 
 #[derive(clap::Args, Debug)]

@@ -1,14 +1,14 @@
 //! `orlop queue explain`
 
 use super::{Scope, task_text};
-use crate::queue::admin::explain::{self, Explanation};
-use crate::queue::admin::reference::Reference;
-use crate::queue::admin::tasks::State;
 use crate::terminal::{self, Block, printable};
 use crate::{Effect, Output};
 use anyhow::Result;
 use jiff::Timestamp;
 use orlop_dashboard::queues::{Advice, Job, advise, moment};
+use orlop_queue_admin::explain::{self, Explanation};
+use orlop_queue_admin::reference::Reference;
+use orlop_queue_admin::tasks::State;
 use serde_json::json;
 
 #[derive(clap::Args, Debug)]

@@ -2,10 +2,10 @@
 
 use super::Scope;
 use crate::Effect;
-use crate::queue::admin::extend::{self, Extension};
-use crate::queue::admin::reference::Reference;
 use crate::terminal::{self, printable};
 use anyhow::Result;
+use orlop_queue_admin::extend::{self, Extension};
+use orlop_queue_admin::reference::Reference;
 
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Requires permission to patch the QueuedJob and to update its BatchQueue.")]

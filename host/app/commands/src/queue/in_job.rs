@@ -1,11 +1,11 @@
 //! `sbatch` and `scancel` inside a job. The job's own commands call these, with the kubeconfig of its submitter.
 
 use super::{Scope, control, submit};
-use crate::queue::admin::Submitter;
-use crate::queue::admin::in_job::{self, Signal};
-use crate::queue::admin::reference::Reference;
-use crate::queue::admin::submit::{create, plan};
 use anyhow::{Context, Result};
+use orlop_queue_admin::Submitter;
+use orlop_queue_admin::in_job::{self, Signal};
+use orlop_queue_admin::reference::Reference;
+use orlop_queue_admin::submit::{create, plan};
 use orlop_submit::{Enclosing, Sbatch};
 use std::fs;
 use std::path::{Path, PathBuf};

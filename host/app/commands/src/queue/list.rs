@@ -2,14 +2,14 @@
 
 use super::{Scope, cell, task_text};
 use crate::output::Format;
-use crate::queue::admin::list::{self, JobList, Options};
-use crate::queue::admin::reference::Reference;
 use crate::terminal::{self, Block};
 use crate::{Effect, Output};
 use anyhow::{Context, Result};
 use jiff::Timestamp;
 use orlop_batch::JobPhase;
 use orlop_dashboard::queues::{Job, hours, relative};
+use orlop_queue_admin::list::{self, JobList, Options};
+use orlop_queue_admin::reference::Reference;
 use serde::Serialize;
 
 /// The default number of finished jobs in the table.

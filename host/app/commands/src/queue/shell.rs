@@ -3,9 +3,9 @@
 mod session;
 
 use super::{Scope, report};
-use crate::queue::admin::shell;
 use anyhow::Result;
 use nix::sys::signal::Signal;
+use orlop_queue_admin::shell;
 use orlop_submit::JobOptions;
 use tokio::signal::unix::{SignalKind, signal};
 

@@ -4,9 +4,9 @@ pub(super) mod arguments;
 mod trailing;
 
 use super::{Scope, report};
-use crate::queue::admin::{Submitter, submit};
 use crate::terminal;
 use anyhow::{Context, Result, ensure};
+use orlop_queue_admin::{Submitter, submit};
 use orlop_submit::{BatchOptions, MAX_SCRIPT_BYTES, Plan, Script};
 use std::fs::File;
 use std::io::{IsTerminal, Read, stdin};

@@ -1,8 +1,8 @@
 //! Formats the tasks of an array.
 
 use super::cell;
-use crate::queue::admin::tasks::{self, Task};
 use crate::terminal::{self, Block};
+use orlop_queue_admin::tasks::{self, Task};
 
 pub(super) fn describe(task: &Task, namespace: &str) -> Block {
     let logs = task.pod.as_ref().map(|pod| format!("kubectl logs -n {namespace} {pod}"));

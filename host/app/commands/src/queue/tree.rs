@@ -1,12 +1,12 @@
 //! `orlop queue tree`
 
 use super::{Scope, cell};
-use crate::queue::admin::tree::{self, Overview};
 use crate::terminal::{self, Block, printable};
 use crate::{Effect, Output};
 use anyhow::Result;
 use orlop_batch::unit;
 use orlop_dashboard::queues::{Queue, amounts};
+use orlop_queue_admin::tree::{self, Overview};
 use orlop_responses::queues::{BudgetUse, ClusterCapacity, ResourceCapacity};
 use serde_json::json;
 

@@ -4,12 +4,12 @@
 mod tests;
 
 use super::connect;
-use crate::queue::admin::usage::{self, Dimension, Filter, Query, Report, Row};
 use crate::terminal::{self, Block, printable};
 use crate::{ApiAccess, Effect};
 use anyhow::{Context, Result};
 use jiff::civil::Date;
 use orlop_batch::{Hours, unit};
+use orlop_queue_admin::usage::{self, Dimension, Filter, Query, Report, Row};
 use std::collections::BTreeSet;
 
 #[derive(clap::Args, Debug)]

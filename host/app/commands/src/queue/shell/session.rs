@@ -1,6 +1,5 @@
 //! Connects this process's terminal, or its standard streams, to a command in a pod.
 
-use crate::queue::admin::Submitter;
 use anyhow::{Context, Result};
 use futures::SinkExt;
 use futures::channel::mpsc::Sender;
@@ -8,6 +7,7 @@ use k8s_openapi::api::core::v1::Pod;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Status;
 use kube::api::{AttachParams, TerminalSize};
 use nix::sys::termios::{SetArg, Termios, cfmakeraw, tcgetattr, tcsetattr};
+use orlop_queue_admin::Submitter;
 use orlop_submit::{CONTAINER, SHELL_COMMAND};
 use std::future::pending;
 use std::io::{IsTerminal, Read, stdin, stdout};

@@ -1,6 +1,6 @@
 use super::*;
-use crate::queue::admin::usage::Dimension::{Day, Month, Queue, User, Year};
 use orlop_batch::UsageRecord;
+use orlop_queue_admin::usage::Dimension::{Day, Month, Queue, User, Year};
 use serde_json::{Value, json};
 
 /// The first day that is kept by itself is 2026-10-26.

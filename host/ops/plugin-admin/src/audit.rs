@@ -1,0 +1,108 @@
+//! Runs an admission plugin against the existing objects of a cluster.
+//!
+//! The plugin runs in this process, and sees only what the user may list. Nothing is written.
+
+use crate::api::get;
+use crate::{Session, module, spec};
+use anyhow::{Context, Result, anyhow, bail};
+use orlop_admission_adapter::audit::{Auditor, Finding};
+use orlop_apimachinery::Object;
+use orlop_client::{ApiClient, HttpsClient, ListOptions};
+use orlop_gateway::Gateway;
+use orlop_plugin::Kind;
+use orlop_plugin_set::object::PluginSpec;
+use orlop_plugin_tools::workbench::{Guest, Workbench};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+#[derive(Debug)]
+pub struct Options {
+    /// What the user calls the plugin.
+    pub plugin: String,
+    /// Restricts the audit to one namespace.
+    pub namespace: Option<String>,
+    /// Replaces the configuration of the spec. See [`spec::config`].
+    pub config: Option<String>,
+}
+
+/// An object that the plugin would not allow unchanged and without a warning.
+pub struct Reported<'a> {
+    pub resource: &'a str,
+    pub object: &'a Object,
+    /// `refused`, `changed`, `warned` or `failed`.
+    pub outcome: &'static str,
+    pub reason: String,
+}
+
+/// Checks each object that the module and the spec select, and returns the number of objects for each outcome.
+pub async fn audit(
+    workbench: &Workbench,
+    wasm: &[u8],
+    spec: PluginSpec,
+    options: Options,
+    connect: impl Future<Output = Result<HttpsClient>>,
+    mut report: impl FnMut(Reported<'_>) -> Result<()>,
+) -> Result<BTreeMap<&'static str, usize>> {
+    let plugin = workbench.load(wasm)?;
+
+    let config =
+        options.config.as_deref().map(spec::config).transpose()?.or(spec.config.clone()).unwrap_or_default();
+    let guest =
+        (plugin.manifest().kind == Kind::Admission).then(|| workbench.open(&plugin, &config)).transpose();
+    let guest = guest.map_err(|failure| anyhow!("the plugin failed to start: {}", failure.message))?;
+    let Some(Guest::Admission(slot)) = guest else { bail!("only admission plugins can be audited") };
+
+    let client = Arc::new(connect.await?);
+    let declared = plugin.manifest().queries.as_ref().filter(|_| !spec.endpoints.is_empty());
+    let outbound = declared.map(|declared| {
+        let gateway = Arc::new(Gateway::new(client.clone()));
+        gateway.set_endpoints(&options.plugin, &spec.endpoints);
+        gateway.outbound(&options.plugin, declared)
+    });
+    let mut auditor = Auditor::new(*slot, spec.selection()?, client.clone(), outbound);
+
+    let namespaces =
+        options.namespace.map(|only| [only].into()).or(spec.namespaces).unwrap_or([String::new()].into());
+    let mut counts = BTreeMap::<&str, usize>::new();
+    for resource in auditor.resources().await.context("cannot discover the resources of the API")? {
+        let gvr = &resource.api.gvr;
+        for namespace in namespaces.iter().filter(|namespace| resource.api.namespaced || namespace.is_empty())
+        {
+            let selected = ListOptions { namespace: namespace.clone(), ..ListOptions::default() };
+            let list =
+                client.list(gvr, &selected).await.with_context(|| format!("cannot list {}", gvr.resource))?;
+
+            for object in list.items {
+                let Some(finding) = auditor.check(&resource, &object).await else { continue };
+                let (outcome, reason) = describe(finding);
+                *counts.entry(outcome).or_default() += 1;
+
+                if let Some(reason) = reason {
+                    report(Reported { resource: &gvr.resource, object: &object, outcome, reason })?;
+                }
+            }
+        }
+    }
+
+    Ok(counts)
+}
+
+/// Returns the spec of a Plugin, and its module unless only the masters have that.
+pub async fn load(session: &Session, name: &str) -> Result<(Option<Vec<u8>>, PluginSpec)> {
+    let object = get(session, name).await?;
+    let spec = PluginSpec::of(&Object::from_value(&serde_json::to_value(object)?)?)?;
+
+    let wasm = module::fetch(&session.environment, &spec, async { Ok(session.clone()) }).await?;
+    Ok((wasm, spec))
+}
+
+/// Returns the word for an outcome, and its reason unless the object is allowed unchanged.
+fn describe(finding: Finding) -> (&'static str, Option<String>) {
+    match finding {
+        Finding { error: Some(error), .. } => ("failed", Some(error)),
+        Finding { denial: Some(denial), .. } => ("refused", Some(denial)),
+        Finding { changes, .. } if !changes.is_empty() => ("changed", Some(changes.join(", "))),
+        Finding { warnings, .. } if !warnings.is_empty() => ("warned", Some(warnings.join("; "))),
+        Finding { .. } => ("allowed", None),
+    }
+}

@@ -1,0 +1,97 @@
+//! Builds a plugin's objects for git and kubectl, without a cluster.
+//!
+//! They depend only on the module and the settings.
+
+use crate::Progress;
+use crate::spec::{ApplySettings, ResolvedSource, new_object, revise};
+use orlop_plugin::Inspection;
+use orlop_plugin_set::chunks::Chunk;
+use serde_json::{Value, json};
+
+/// Client-side `kubectl apply` copies an object into an annotation, which has this limit.
+const MAX_ANNOTATION_BYTES: usize = 256 << 10;
+
+pub struct Objects {
+    /// These are applied first, so that the plugin finds them.
+    pub chunks: Vec<Value>,
+    pub plugin: Value,
+}
+
+pub(crate) fn objects(
+    name: &str,
+    found: &Inspection,
+    located: &ResolvedSource,
+    settings: &ApplySettings,
+    progress: &dyn Progress,
+) -> Objects {
+    let mut plugin = new_object(name);
+    revise(&mut plugin, found, located, settings);
+    orlop_yaml::remove_nulls(&mut plugin["metadata"]);
+    state_empty_fields(&mut plugin["spec"]);
+
+    let chunks: Vec<Value> = located.chunks.iter().map(chunk_object).collect();
+    if let Some(interpreter) = &located.interpreter {
+        progress.note(&format!(
+            "if a cluster lacks the interpreter, run `orlop plugin interpreters upload {}`",
+            interpreter.digest
+        ));
+    }
+    if !chunks.is_empty() {
+        progress.note(&format!(
+            "the output includes {} PluginChunk object(s) that the plugin needs",
+            chunks.len()
+        ));
+    }
+    if chunks.iter().chain([&plugin]).any(|object| object.to_string().len() > MAX_ANNOTATION_BYTES) {
+        progress.note("objects of this size need `kubectl apply --server-side`");
+    }
+
+    Objects { chunks, plugin }
+}
+
+/// Resets permissions and the shadow also for appliers that ignore the last-applied configuration, such as the manifests
+/// directory, and if they were set with a patch.
+///
+/// `enabled` and `revision` are left out, because a sync of the unchanged file would end a rollback.
+fn state_empty_fields(spec: &mut Value) {
+    let mut empty = vec![("grants", json!([])), ("endpoints", json!([])), ("signature", json!(""))];
+    // The pause of a module ends with its digest, so only a program needs the field.
+    if spec["source"]["program"].is_object() {
+        empty.push(("shadowDigest", json!("")));
+    }
+
+    for (field, value) in empty {
+        if spec[field].is_null() {
+            spec[field] = value;
+        }
+    }
+}
+
+/// Earlier revisions and other plugins may need a chunk that git has dropped, so only the collector may delete it.
+fn chunk_object(chunk: &Chunk) -> Value {
+    let mut object = chunk.to_object();
+    object["metadata"]["annotations"] = json!({
+        "argocd.argoproj.io/compare-options": "IgnoreExtraneous",
+        "argocd.argoproj.io/sync-options": "Prune=false,Delete=false",
+        "kustomize.toolkit.fluxcd.io/prune": "disabled",
+    });
+    object
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn argo_cd_and_flux_leave_chunks_to_the_collector() {
+        let chunk = Chunk::from_data(vec![1]);
+
+        let object = chunk_object(&chunk);
+
+        let annotations = &object["metadata"]["annotations"];
+        assert_eq!(annotations["argocd.argoproj.io/sync-options"], "Prune=false,Delete=false");
+        assert_eq!(annotations["argocd.argoproj.io/compare-options"], "IgnoreExtraneous");
+        assert_eq!(annotations["kustomize.toolkit.fluxcd.io/prune"], "disabled");
+        assert_eq!(object["metadata"]["name"], chunk.name);
+    }
+}

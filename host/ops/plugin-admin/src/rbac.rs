@@ -1,0 +1,248 @@
+//! Computes and writes the RBAC objects of a plugin in a cluster that `orlop attach` serves.
+
+use crate::api::{condition, field, get, namespaces, number, until};
+use crate::attached::{NOT_ATTACHED, is_attached};
+use crate::{Environment, Session, cluster, format_error, module, permissions};
+use anyhow::{Context, Result, bail, ensure};
+use kube::api::{DynamicObject, ResourceExt};
+use orlop_apimachinery::{Object, Reason, UserInfo};
+use orlop_attach::Installation;
+use orlop_attach::grants::{OtherRules, PluginRoles, Writer};
+use orlop_attach::identity::grants_group;
+use orlop_attach::installation::DiscoverError;
+use orlop_plugin::{Inspection, Manifest, manifest_of};
+use orlop_plugin_set::object::{PluginSpec, ROLES_BOUND, unpack_text};
+use serde_json::{Value, json};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// The longest time until all replicas have retried a revision that lacked a permission.
+const RETRY_TIMEOUT: Duration = Duration::from_secs(35);
+
+/// The revisions whose permissions a command writes.
+#[derive(Clone, Copy)]
+pub(crate) enum Revisions<'a> {
+    /// Only the endpoints have changed.
+    None,
+    /// The spec, whose module has this manifest.
+    Applied(&'a Manifest),
+    /// The pinned revision, or else the spec.
+    Requested,
+    /// That, and the active, candidate and standby revisions. All other permissions are removed.
+    InUse,
+}
+
+/// Updates the objects with the caller's credentials, if the cluster needs any. Returns whether one has changed.
+pub(crate) async fn write(session: &Session, name: &str, revisions: Revisions<'_>) -> Result<bool> {
+    let progress = session.progress();
+    if !is_attached(&session.client).await? {
+        return Ok(false);
+    }
+
+    let plugin = get(session, name).await?;
+    let roles = roles(session, &plugin, revisions).await?;
+    let other_rules =
+        if matches!(revisions, Revisions::InUse) { OtherRules::Remove } else { OtherRules::Keep };
+    let written = async {
+        let host_user = &host_user(session).await?;
+        let writer =
+            Writer { client: &session.api_client, host_user, plugin: &to_object(&plugin)?, other_rules };
+        anyhow::Ok(writer.write(&roles).await?)
+    };
+    let changes = match written.await {
+        // Most policies need no objects, and their authors need no access to RBAC.
+        Err(_) if roles.is_empty() && matches!(revisions, Revisions::Applied(_)) => return Ok(false),
+        changes => changes?,
+    };
+
+    for line in &changes.written {
+        progress.result(line);
+    }
+    for error in changes.skipped {
+        progress.warning(&format!(
+            "{}; correct that, and run `orlop plugin grant {name}`",
+            format_error(&error.into())
+        ));
+    }
+    Ok(!changes.written.is_empty())
+}
+
+/// Like [`write`], after a change of the Plugin. The permissions may exist already, so its status decides the result.
+pub(crate) async fn write_or_note(session: &Session, name: &str, revisions: Revisions<'_>) -> bool {
+    let progress = session.progress();
+    write(session, name, revisions).await.unwrap_or_else(|error| {
+        progress.note(&format!(
+            "the plugin's RBAC objects were not updated: {}",
+            progress.printable(&format_error(&error))
+        ));
+        false
+    })
+}
+
+/// Waits until a generation has a status that does not report a permission missing from the RBAC objects.
+pub(crate) async fn wait_until_noticed(
+    session: &Session,
+    name: &str,
+    generation: i64,
+    timeout: Duration,
+) -> Result<()> {
+    cluster::settle(session, name, generation, timeout, |_| true).await?;
+    until(&session.plugins, name, RETRY_TIMEOUT, |plugin| !is_lacking(plugin)).await.map(drop)
+}
+
+/// Whether a replica has reported that the RBAC objects are insufficient.
+pub(crate) fn is_lacking(plugin: &DynamicObject) -> bool {
+    condition(plugin, ROLES_BOUND).is_some()
+}
+
+async fn host_user(session: &Session) -> Result<String> {
+    match Installation::discover(&session.api_client).await {
+        Err(DiscoverError::Api(error)) if error.is(Reason::Forbidden) => {
+            bail!("you may not get the CRD plugins.orlop.dev, which names the host's user")
+        }
+        installation => Ok(installation?.context(NOT_ATTACHED)?.user),
+    }
+}
+
+fn to_object(plugin: &DynamicObject) -> Result<Object> {
+    Ok(Object::from_value(&serde_json::to_value(plugin)?)?)
+}
+
+async fn roles(session: &Session, plugin: &DynamicObject, revisions: Revisions<'_>) -> Result<PluginRoles> {
+    let name = plugin.name_any();
+    let spec = PluginSpec::of(&to_object(plugin)?)?;
+    let mut roles = PluginRoles::new(&name, &spec);
+
+    let pinned = number(plugin, "/spec/revision");
+    let mut numbers = BTreeSet::from([pinned]);
+    match revisions {
+        Revisions::None => return Ok(roles),
+        Revisions::Applied(manifest) => return Ok(roles.add(manifest, &spec).map(|()| roles)?),
+        Revisions::Requested => {}
+        Revisions::InUse => numbers.extend(
+            ["active", "candidate", "standby"].map(|role| number(plugin, &format!("/status/{role}Revision"))),
+        ),
+    }
+
+    let mut recorded = cluster::revisions(session, &name).await?;
+    recorded.retain(|revision| {
+        revision.owner_references().iter().any(|owner| Some(&owner.uid) == plugin.metadata.uid.as_ref())
+    });
+
+    let mut specs = Vec::from_iter((pinned == 0).then_some(spec));
+    for revision in recorded.iter().filter(|revision| numbers.contains(&number(revision, "/spec/revision"))) {
+        let fields =
+            ["source", "digest", "grants", "audit"].map(|name| (name, revision.data["spec"][name].clone()));
+        specs.push(
+            serde_json::from_value(fields.into_iter().collect())
+                .with_context(|| format!("invalid PluginRevision {}", revision.name_any()))?,
+        );
+    }
+
+    for spec in specs.iter().filter(|spec| spec.source.builtin.is_none()) {
+        let manifest = match &spec.source.program {
+            Some(program) => Manifest::parse(program.manifest.as_bytes())?,
+            None => manifest_of(&find_module(session, spec, &recorded).await?)?,
+        };
+        roles.add(&manifest, spec)?;
+    }
+    Ok(roles)
+}
+
+/// Prefers the copy in a PluginRevision, because a tag can move and a file is on another host.
+async fn find_module(session: &Session, spec: &PluginSpec, recorded: &[DynamicObject]) -> Result<Vec<u8>> {
+    let is_same = |revision: &&DynamicObject| match spec.digest.as_str() {
+        "" => revision.data["spec"]["source"] == json!(spec.source),
+        digest => field(revision, "/spec/digest") == digest,
+    };
+    if let Some(text) =
+        recorded.iter().rev().filter(is_same).find_map(|it| it.data["spec"]["module"].as_str())
+    {
+        return Ok(unpack_text(text)?);
+    }
+
+    let wasm = module::fetch(&session.environment, spec, async { Ok(session.clone()) }).await?;
+    wasm.context(
+        "only the replicas have the plugin's module; run `orlop plugin apply --at` with a copy of its file",
+    )
+}
+
+/// Returns the namespaces of a running confined controller that lack its RoleBinding.
+pub(crate) async fn unbound_namespaces<'p>(
+    client: &kube::Client,
+    plugin: &'p DynamicObject,
+) -> Result<Vec<&'p str>> {
+    let confined = namespaces(plugin).filter(|_| field(plugin, "/status/kind") == "controller");
+    let Some(confined) = confined else { return Ok(Vec::new()) };
+    if !is_attached(client).await? {
+        return Ok(Vec::new());
+    }
+
+    let mut user = UserInfo::plugin(&plugin.name_any());
+    user.groups.push(grants_group(&plugin.name_any()));
+    let mut unbound = Vec::new();
+    for namespace in confined {
+        let attributes = json!({ "verb": "create", "resource": "events", "namespace": namespace });
+        if !permissions::may(client, Some(&user), attributes).await? {
+            unbound.push(namespace);
+        }
+    }
+    Ok(unbound)
+}
+
+/// Returns the roles for a Plugin's spec and for its revisions in use.
+pub async fn roles_in_use(session: &Session, name: &str) -> Result<PluginRoles> {
+    roles(session, &get(session, name).await?, Revisions::InUse).await
+}
+
+/// Returns the user as which `orlop attach` runs. Fails in an Orlop cluster.
+pub async fn attached_user(session: &Session) -> Result<String> {
+    ensure!(is_attached(&session.client).await?, "plugins need no RBAC objects in an Orlop cluster");
+    host_user(session).await
+}
+
+/// Reads a Plugin object, which may come with its chunks, as `orlop plugin apply --dry-run` prints them.
+fn read_plugin(file: &str) -> Result<Value> {
+    let text = match file {
+        "-" => std::io::read_to_string(std::io::stdin())?.into_bytes(),
+        path => std::fs::read(path).context("cannot read the file")?,
+    };
+    let objects = orlop_yaml::documents(&text).map(|document| document?.parse());
+    let mut objects: Vec<Value> = objects.collect::<Result<_, _>>()?;
+    objects.retain(|object| object["kind"] != "PluginChunk");
+
+    match <[Value; 1]>::try_from(objects) {
+        Ok([plugin]) if plugin["kind"] == "Plugin" && plugin["metadata"]["name"].is_string() => Ok(plugin),
+        _ => bail!("expected a Plugin with a name"),
+    }
+}
+
+/// Returns the roles for the spec of the Plugin in a file, or in standard input for `-`.
+///
+/// `load_module` replaces the spec's own module.
+pub async fn roles_from_file(
+    environment: &Environment,
+    file: &str,
+    load_module: Option<impl Future<Output = Result<(Vec<u8>, Inspection)>>>,
+    connect: impl Future<Output = Result<Session>>,
+) -> Result<PluginRoles> {
+    let value = read_plugin(file)?;
+    let plugin = Object::from_value(&value)?;
+    let spec = PluginSpec::of(&plugin)?;
+    ensure!(
+        spec.revision.unwrap_or(0) == 0,
+        "spec.revision refers to the cluster; pass the plugin's name instead"
+    );
+
+    let mut roles = PluginRoles::new(plugin.name(), &spec);
+    if let Some(program) = spec.source.program.as_ref().filter(|_| load_module.is_none()) {
+        roles.add(&Manifest::parse(program.manifest.as_bytes())?, &spec)?;
+    } else if spec.source.builtin.is_none() {
+        let wasm = match load_module {
+            Some(load) => Some(load.await?.0),
+            None => module::fetch(environment, &spec, connect).await?,
+        };
+        roles.add(&manifest_of(&wasm.context("cannot read the module; pass --module")?)?, &spec)?;
+    }
+    Ok(roles)
+}
