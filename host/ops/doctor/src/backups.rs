@@ -1,6 +1,5 @@
 //! Reports backups that fail, are overdue, are not encrypted, or would be lost together with the cluster.
 
-use crate::Severity::{Error, Warning};
 use crate::objects::{DAY, HOUR, age};
 use crate::{Notice, Report};
 use jiff::Timestamp;
@@ -63,11 +62,8 @@ fn check_overdue(map: &Value, now: Timestamp, report: &mut Report) {
         return;
     };
 
-    // Earlier releases do not publish the interval, so it may be longer than this guess.
-    let (severity, interval) = match text(map, "/data/intervalSeconds").parse::<i64>() {
-        Ok(interval) => (Error, interval),
-        Err(_) => (Warning, 7 * DAY),
-    };
+    let Ok(interval) = text(map, "/data/intervalSeconds").parse::<i64>() else { return };
+
     // The next backup may be running.
     if elapsed <= interval.saturating_add(interval.clamp(HOUR, DAY)) {
         return;
@@ -79,7 +75,7 @@ fn check_overdue(map: &Value, now: Timestamp, report: &mut Report) {
     };
     let remedy = "start the supervisor, or set --backup-to on every master; if you have turned scheduled backups off, \
                   run `kubectl -n kube-system delete configmap orlop-backup`";
-    report.add(severity, "backup-overdue", SCHEDULE, &cause, remedy);
+    report.error("backup-overdue", SCHEDULE, &cause, remedy);
 }
 
 #[cfg(test)]
@@ -95,8 +91,6 @@ mod tests {
             (json!({"last": "2030-01-31T17:00:00Z", "intervalSeconds": "21600"}), false),
             (json!({"last": "2030-01-31T11:00:00Z", "intervalSeconds": "21600"}), true),
             (json!({"last": "2030-01-01T00:00:00Z", "intervalSeconds": "2678400"}), false),
-            (json!({"last": "2030-01-30T00:00:00Z"}), false),
-            (json!({"last": "2030-01-01T00:00:00Z"}), true),
             (json!({"intervalSeconds": "0"}), true),
         ] {
             let map = json!({"metadata": {"creationTimestamp": "2029-01-01T00:00:00Z"}, "data": data});

@@ -311,8 +311,6 @@ async fn batch_queue(client: &HttpsClient, report: &mut Report) {
     for (resource, result) in [("batchqueues", queues), ("queuedjobs", jobs.and(finished))] {
         match result {
             Ok(()) => report.mark_examined(resource),
-            // Older masters have no batch queue.
-            Err(ListError::Api(error)) if error.is_not_found() => {}
             Err(error) => report.not_examined.push(format!("{resource}: {}", ErrorChain(&error))),
         }
     }

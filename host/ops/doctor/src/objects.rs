@@ -55,7 +55,11 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
         let (name, state, message) =
             (text(plugin, "/metadata/name"), text(plugin, "/status/state"), text(plugin, "/status/message"));
         let (subject, status) = (format!("plugin {name}"), format!("`orlop plugin status {name}`"));
-        plugin_masters(plugin, &subject, report);
+        let reason = text(condition(plugin, "Ready"), "/reason");
+        let is_unloaded = state == "Refused" && condition(plugin, "MastersAgree")["reason"] == "LoadFailed";
+        if !is_unloaded {
+            plugin_masters(plugin, &subject, report);
+        }
         plugin_replacement(plugin, &subject, report);
 
         if let Some(cause) = condition(plugin, "EndpointsReady")["message"].as_str() {
@@ -82,7 +86,6 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
 
         // The state can be that of a newer revision, such as a shadow.
         let progress = condition(plugin, "Progressing");
-        let reason = text(condition(plugin, "Ready"), "/reason");
         if progress["status"] == "False" || ["ProbesFail", "ContextFails", "RuleFails"].contains(&reason) {
             let cause = if state == "Degraded" { message } else { text(progress, "/message") };
             let remedy = format!("`orlop plugin logs {name}` shows the objects that fail");
@@ -95,6 +98,19 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
                 "plugin-failing",
                 format!(
                     "{status} and `orlop plugin logs {name}` show more; apply a fixed version, or roll back: `orlop plugin rollback {name}`"
+                ),
+            ),
+            "Refused" if reason == "RetiredWorld" => (
+                Error,
+                "plugin-retired",
+                "rebuild the plugin and apply it, or set its spec.enabled to false".to_owned(),
+            ),
+            "Refused" if is_unloaded => (
+                Error,
+                "plugin-not-loaded",
+                format!(
+                    "its failure policy applies until you apply it again or set its spec.enabled to false; {status} \
+                     names the masters that cannot load its active revision"
                 ),
             ),
             "Refused" => (
@@ -161,14 +177,12 @@ pub(crate) fn plugin_chunks(plugins: &[Value], stored: &[&str], report: &mut Rep
 /// Reports a plugin that runs in place of a built-in one.
 fn plugin_replacement(plugin: &Value, subject: &str, report: &mut Report) {
     let replaces = condition(plugin, "ReplacesBuiltin");
-    let restore =
-        format!("`orlop plugin delete {}` restores the built-in plugin", text(plugin, "/metadata/name"));
-    let (code, remedy) = match text(replaces, "/reason") {
-        "" => return,
-        "NameConflict" => ("plugin-name-conflict", format!("{restore}; then apply yours under another name")),
-        _ => ("plugin-replaces-builtin", format!("unless that is intended, {restore}")),
-    };
-    report.warning(code, subject, text(replaces, "/message"), &remedy);
+    if !replaces.is_null() {
+        let name = text(plugin, "/metadata/name");
+        let remedy =
+            format!("unless that is intended, `orlop plugin delete {name}` restores the built-in plugin");
+        report.warning("plugin-replaces-builtin", subject, text(replaces, "/message"), &remedy);
+    }
 }
 
 /// Reports the masters on which a plugin differs.
@@ -480,13 +494,27 @@ mod tests {
 
     #[test]
     fn a_replaced_built_in_plugin_is_reported() {
-        for (reason, code) in
-            [("Replacement", "plugin-replaces-builtin"), ("NameConflict", "plugin-name-conflict")]
-        {
-            let replaces = json!({"type": "ReplacesBuiltin", "status": "True", "reason": reason});
+        let replaces = json!({"type": "ReplacesBuiltin", "status": "True", "reason": "Replacement"});
+        let mut report = Report::default();
+        plugins(&[json!({"status": {"state": "Active", "conditions": [replaces]}})], &mut report);
+        assert!(report.has("plugin-replaces-builtin"));
+    }
+
+    #[test]
+    fn a_refusal_is_one_error_if_the_module_is_retired_or_the_active_revision_is_not_loaded() {
+        for (reason, masters, code, severity) in [
+            ("RetiredWorld", "LoadFailed", "plugin-retired", Error),
+            ("RetiredWorld", "", "plugin-retired", Error),
+            ("ChunkMissing", "LoadFailed", "plugin-not-loaded", Error),
+            ("ChunkMissing", "", "plugin-refused", Warning),
+        ] {
+            let conditions =
+                json!([{"type": "Ready", "reason": reason}, {"type": "MastersAgree", "reason": masters}]);
             let mut report = Report::default();
-            plugins(&[json!({"status": {"state": "Active", "conditions": [replaces]}})], &mut report);
-            assert!(report.has(code), "{reason}");
+            plugins(&[json!({"status": {"state": "Refused", "conditions": conditions}})], &mut report);
+
+            assert!(report.has(code), "{code}");
+            assert_eq!(report.findings.iter().map(|it| it.severity).collect::<Vec<_>>(), [severity]);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Finds the Ingresses and HTTPRoutes whose pods do not admit the ingress controller.
 //!
-//! It only reads the API, so it also predicts the effect of an upgrade on a cluster of an earlier release.
+//! It only reads the API, and sends no request to the pods.
 
 use anyhow::{Context, Result};
 use orlop_client::ApiClient;

@@ -37,7 +37,7 @@ pub(super) struct ProbePod {
 
 #[derive(Debug, thiserror::Error)]
 enum StartError {
-    #[error("it cannot build the probe's image: it is a kubelet, uses CRI-O, or is older than 0.2.1")]
+    #[error("it cannot build the probe's image: it is a kubelet, or uses CRI-O")]
     Unsupported,
     #[error("it does not provide the probe's image")]
     Image(#[source] ApiError),
