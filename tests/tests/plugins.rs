@@ -15,6 +15,7 @@ mod rollout;
 mod scheduling;
 mod staying;
 mod trial;
+mod unloaded;
 
 use anyhow::{Context, Result, ensure};
 use fixture::{ALLOCATE, Guard, INIT_ERROR, OUT_OF_BOUNDS, RECURSE, SHORT, SPIN, TRAP};

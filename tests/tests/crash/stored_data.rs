@@ -3,8 +3,10 @@
 mod extensions;
 mod interpreted;
 mod migrations;
+mod retired;
 
 use anyhow::{Context, Result, ensure};
+use orlop_tests::author::Project;
 use orlop_tests::{Cluster, Machines, Options, binary, eventually, plugin_cache, succeed};
 use std::fs;
 use std::path::Path;
@@ -102,14 +104,15 @@ fn the_data_directory_of_d28ebe55_opens_without_loss() -> Result<()> {
 fn the_data_directory_of_c972697d_opens_without_loss() -> Result<()> {
     let c = open("c972697d.tar.gz", &[])?;
     objects_and_pods_are_intact(&c)?;
-    controller_keeps_its_children(&c)?;
+    let rebuilt = retired::rebuild_controller()?;
+    retired::controller_keeps_its_children(&c, &rebuilt)?;
     finished_jobs_are_intact(&c)?;
 
     let report =
         orlop(&c, &format!("simulate cluster.history --plugin-cache {}", plugin_cache()?.display()))?;
     ensure!(report.contains("cluster.history: 6 jobs on 1 node"), "{report}");
 
-    development_cluster_opens(&c.dir().join("dev"))?;
+    development_cluster_opens(&c.dir().join("dev"), &rebuilt)?;
     pods_can_be_deleted(&c)
 }
 
@@ -201,18 +204,6 @@ fn array_job_finishes(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn controller_keeps_its_children(c: &Cluster) -> Result<()> {
-    let patch = r#"--patch={"spec": {"length": 21}}"#;
-    c.kubectl(&["-n", "kept", "patch", "password/database", "--type=merge", patch])?;
-
-    let ready = "{.status.conditions[0].observedGeneration} {.status.conditions[0].status}";
-    c.wait_for(&["-n", "kept", "password/database"], ready, "2 True")?;
-
-    let password = |object| c.jsonpath(&["-n", "kept", object], "{.data.password}");
-    ensure!(password("secret/database")? == password("configmap/expected")?);
-    Ok(())
-}
-
 fn finished_jobs_are_intact(c: &Cluster) -> Result<()> {
     for (job, outcome) in [("succeeded", "The job succeeded"), ("failed", "exit code 3")] {
         let explanation = orlop(c, &format!("queue explain -n kept job/{job}"))?;
@@ -221,14 +212,14 @@ fn finished_jobs_are_intact(c: &Cluster) -> Result<()> {
     Ok(())
 }
 
-fn development_cluster_opens(directory: &Path) -> Result<()> {
+fn development_cluster_opens(directory: &Path, rebuilt: &Project) -> Result<()> {
     let mut c = Cluster::dev(&[])?;
     c.stop()?;
     fs::remove_dir_all(c.dir().join("data"))?;
     succeed(Command::new("cp").arg("-a").arg(directory).arg(c.dir().join("data")))?;
     c.restart()?;
 
-    controller_keeps_its_children(&c)?;
+    retired::controller_keeps_its_children(&c, rebuilt)?;
     c.kubectl(&["-n", "kept", "scale", "deployment/web", "--replicas=3"])?;
     c.wait_for(&["-n", "kept", "deployment/web"], "{.status.readyReplicas}", "3")
 }

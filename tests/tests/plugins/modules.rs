@@ -14,7 +14,7 @@ fn large(body: &str) -> Vec<u8> {
     with_noise(admission::plugin("Door", body), NOISE)
 }
 
-fn with_noise(mut module: Vec<u8>, bytes: usize) -> Vec<u8> {
+pub(super) fn with_noise(mut module: Vec<u8>, bytes: usize) -> Vec<u8> {
     let mut state = 7_u64;
     let noise = std::iter::repeat_with(|| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);

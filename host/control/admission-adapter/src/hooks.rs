@@ -133,7 +133,7 @@ impl AdmissionHooks {
     #[must_use]
     pub fn live_replicas(&self) -> BTreeSet<String> {
         let others = self.manager.masters().others().into_iter();
-        others.filter(|replica| replica.is_live).map(|replica| replica.display_name()).collect()
+        others.filter(|replica| replica.is_live).map(|replica| replica.name).collect()
     }
 
     /// Whether this process rejects the requests of a hook, because it has not loaded its plugin.

@@ -59,11 +59,6 @@ impl ActiveHistory {
         self.0.first().copied().unwrap_or(NONE)
     }
 
-    /// The numbers of the active revision and of the targets of rollbacks.
-    pub(crate) fn numbers(&self) -> impl Iterator<Item = u64> {
-        self.0.iter().copied().filter(|number| *number != NONE)
-    }
-
     /// The number of the revision that was active last, if none is now.
     pub(crate) fn stopped(&self) -> Option<u64> {
         if let [NONE, number, ..] = self.0.as_slice() { Some(*number) } else { None }

@@ -57,4 +57,4 @@ pub mod tap;
 pub mod vocabulary;
 
 pub use provider::PluginProvider;
-pub use set::{ActivePlugin, Facts, FailurePolicy, PluginSet, PluginSets};
+pub use set::{ActivePlugin, Facts, FailurePolicy, PluginSet, PluginSets, Unloaded};

@@ -14,17 +14,9 @@ use std::time::Instant;
 /// A member of the control plane.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Master {
-    /// `None` for a master of release 0.2.0 or earlier.
-    pub name: Option<String>,
+    pub name: String,
     pub address: IpAddr,
     pub is_live: bool,
-}
-
-impl Master {
-    /// The name, or else the address.
-    pub fn display_name(&self) -> String {
-        self.name.clone().unwrap_or_else(|| self.address.to_string())
-    }
 }
 
 /// The members, as one master sees them. Clones share their state.
@@ -51,13 +43,13 @@ impl Masters {
         let Some(address) = lease.annotation(ADDRESS).and_then(|address| address.parse().ok()) else {
             return false;
         };
+        let Some(name) = lease.annotation(NODE_NAME).filter(|name| !name.is_empty()) else { return false };
 
         let mut leases = self.leases.lock();
         if delta.new.is_none() {
             return leases.remove(lease.name()).is_some();
         }
 
-        let name = lease.annotation(NODE_NAME).filter(|name| !name.is_empty());
         let master = Master { name, address, is_live: lease.annotation(LEAVING).is_none() };
         let before = leases.insert(lease.name().to_owned(), (master.clone(), expiry()));
         let now = Instant::now();
@@ -74,14 +66,14 @@ impl Masters {
     pub fn others(&self) -> Vec<Master> {
         let leases = self.leases.lock();
         let all = leases.values().map(|(master, _)| master);
-        all.filter(|master| master.name.as_ref() != Some(&self.identity)).cloned().collect()
+        all.filter(|master| master.name != self.identity).cloned().collect()
     }
 
     /// Whether this master still sees the renewals of its own Lease.
     pub fn is_live(&self) -> bool {
         let now = Instant::now();
         let leases = self.leases.lock();
-        leases.values().any(|(master, expiry)| master.name.as_ref() == Some(&self.identity) && *expiry > now)
+        leases.values().any(|(master, expiry)| master.name == self.identity && *expiry > now)
     }
 
     /// Whether this is the only master, or the live one with the lowest name.
@@ -93,6 +85,6 @@ impl Masters {
         let now = Instant::now();
         let leases = self.leases.lock();
         let live = leases.values().filter(|(master, expiry)| master.is_live && *expiry > now);
-        live.filter_map(|(master, _)| master.name.as_ref()).min() == Some(&self.identity)
+        live.map(|(master, _)| &master.name).min() == Some(&self.identity)
     }
 }

@@ -10,6 +10,7 @@ use super::object::{EmbeddedModule, StageError};
 use super::policy::{InstalledPlugin, Owners};
 use super::set::PluginSets;
 use crate::object::Builtins;
+use orlop_apimachinery::Object;
 use orlop_client::Delta;
 use orlop_controller_manager::Declaration;
 use orlop_plugin::manifest::admission::OptIn;
@@ -113,15 +114,10 @@ impl NameRegistry {
         embedded.chain(self.objects.lock().values().cloned()).collect()
     }
 
-    /// Returns whose the contested names are. Both names of an embedded plugin are its own. Earlier releases allowed an
-    /// object to be named like the manifest of another plugin, and that name keeps referring to the other plugin.
+    /// Returns the reserved names. Both names of an embedded plugin are its own.
     pub fn owners(&self) -> Owners {
-        let recorded = self.recorded.lock();
-        let contested = (recorded.iter().map(|(object, names)| (names.plugin.as_str(), object.as_str())))
-            .filter(|(name, object)| name != object && recorded.contains_key(*name));
-        let embedded = (self.embedded().iter())
-            .flat_map(|(object, it)| [(*object, *object), (it.names.plugin.as_str(), *object)]);
-        contested.chain(embedded).collect()
+        let embedded = self.embedded().iter();
+        embedded.flat_map(|(object, it)| [(*object, *object), (it.names.plugin.as_str(), *object)]).collect()
     }
 
     fn embedded(&self) -> &BTreeMap<&'static str, Embedded> {
@@ -147,7 +143,7 @@ impl NameRegistry {
     /// Checks that a plugin may use these names.
     ///
     /// # Errors
-    /// `NameTaken` if another plugin has one of them.
+    /// `NameTaken` or `ObjectNameTaken` if another plugin has one of them.
     pub fn check(&self, object: &str, names: &Names) -> Result<(), StageError> {
         let embedded = self.embedded().iter().map(|(other, it)| (*other, &it.names));
         let set = self.sets.borrow().clone();
@@ -163,19 +159,50 @@ impl NameRegistry {
 
         let takes_name = recorded.get(object).is_none_or(|own| own.plugin != names.plugin);
         let is_custom = |object: &str| !self.embedded().contains_key(object);
-        let crossed = |other: &str, theirs: &Names| {
-            if takes_name && names.plugin == other && is_custom(other) {
-                return Some(("name", names.plugin.as_str()));
-            }
-            let takes_object = !recorded.contains_key(object) && theirs.plugin == object;
-            (takes_object && is_custom(object) && is_custom(other)).then_some(("object name", object))
-        };
+        let takes_object_name = |other: &str| takes_name && names.plugin == other && is_custom(other);
 
-        for (other, theirs) in embedded.chain(users).chain(unloaded).filter(|(other, _)| *other != object) {
-            if let Some((what, name)) = names.shared(theirs).or_else(|| crossed(other, theirs)) {
+        for (other, theirs) in
+            embedded.chain(users.clone()).chain(unloaded).filter(|(other, _)| *other != object)
+        {
+            let crossed = || takes_object_name(other).then_some(("name", names.plugin.as_str()));
+            if let Some((what, name)) = names.shared(theirs).or_else(crossed) {
                 return Err(StageError::NameTaken { what, name: name.to_owned(), object: other.to_owned() });
             }
         }
-        Ok(())
+
+        let recorded = recorded.iter().map(|(other, theirs)| (other.as_str(), theirs));
+        check_object_name(self.builtins, object, users.chain(recorded))
+    }
+}
+
+/// Checks the object name of a Plugin against the names that the statuses of all `plugins` record. It needs no module.
+///
+/// # Errors
+/// `ObjectNameTaken` if another plugin has that name in its manifest.
+pub fn check_stored<'a>(
+    builtins: Builtins,
+    object: &str,
+    plugins: impl IntoIterator<Item = &'a Object>,
+) -> Result<(), StageError> {
+    let named = |plugin: &'a Object| Some((plugin.name(), Names::from_status(&plugin.value_at("status"))?));
+    let recorded: Vec<_> = plugins.into_iter().filter_map(named).collect();
+    check_object_name(builtins, object, recorded.iter().map(|(other, theirs)| (*other, theirs)))
+}
+
+/// The name of a built-in plugin's object always refers to that plugin, so only two custom plugins can contest one.
+fn check_object_name<'a>(
+    builtins: Builtins,
+    object: &str,
+    mut others: impl Iterator<Item = (&'a str, &'a Names)>,
+) -> Result<(), StageError> {
+    let is_custom = |object: &str| builtins.iter().all(|(builtin, _)| *builtin != object);
+    let owner =
+        others.find(|(other, theirs)| theirs.plugin == object && *other != object && is_custom(other));
+
+    match owner.filter(|_| is_custom(object)) {
+        Some((other, _)) => {
+            Err(StageError::ObjectNameTaken { name: object.to_owned(), object: other.to_owned() })
+        }
+        None => Ok(()),
     }
 }

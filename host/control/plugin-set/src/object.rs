@@ -178,6 +178,12 @@ pub enum StageError {
         /// The plugin that has it.
         object: String,
     },
+    /// The object's name is the name in another plugin's manifest, so profiles and policies cannot tell them apart.
+    #[error(
+        "the object name {name} is taken by the plugin \"{object}\", which has it in its manifest; apply this \
+         plugin under another name"
+    )]
+    ObjectNameTaken { name: String, object: String },
     /// The object has the name of a built-in plugin, for which the module is not a replacement.
     #[error(transparent)]
     NameConflict(#[from] NameConflict),
@@ -213,7 +219,7 @@ impl StageError {
             Self::Review(_) => "ReviewFailed",
             Self::RevisionNotFound { .. } => "RevisionNotFound",
             Self::Rollout(_) => ROLLOUT_IMPOSSIBLE,
-            Self::UserPluginsDisabled | Self::NameTaken { .. } => "NotAllowed",
+            Self::UserPluginsDisabled | Self::NameTaken { .. } | Self::ObjectNameTaken { .. } => "NotAllowed",
             Self::NameConflict(_) => NAME_CONFLICT,
             Self::ManifestMismatch { .. } => "ManifestMismatch",
             Self::Plugin(error) => error.reason(),
@@ -225,7 +231,8 @@ impl StageError {
         matches!(self, Self::UserPluginsDisabled | Self::Signature(_)) || self.lacks_permission()
     }
 
-    pub(crate) const fn lacks_permission(&self) -> bool {
+    /// Whether the plugin, or its host, lacks a permission.
+    pub const fn lacks_permission(&self) -> bool {
         matches!(self, Self::Forbidden { .. } | Self::Prerequisite(_))
     }
 
@@ -236,6 +243,11 @@ impl StageError {
             Self::Crd(error) => error.is_host_forbidden(),
             _ => false,
         }
+    }
+
+    /// Whether the module was built for a world that this release no longer runs.
+    pub const fn is_retired(&self) -> bool {
+        matches!(self, Self::Plugin(PluginError::Retired(_)))
     }
 
     /// Whether the module's schema or its `init` has refused the configuration.

@@ -1,8 +1,7 @@
 //! Which module may run in the Plugin object of a built-in plugin.
 //!
 //! A *replacement* has the kind and the manifest name of the built-in plugin. Any other module merely has an object of
-//! the same name, and would turn the built-in plugin off by accident. Releases up to 0.3.0 accepted such a module, so the
-//! plugin manager keeps one that is already in use.
+//! the same name, and would turn the built-in plugin off by accident.
 
 use crate::object::Builtins;
 use orlop_plugin::{Kind, Manifest};
@@ -11,7 +10,7 @@ use orlop_plugin::{Kind, Manifest};
 pub const REPLACES_BUILTIN: &str = "ReplacesBuiltin";
 /// The reason of [`REPLACES_BUILTIN`] for a replacement.
 pub const REPLACEMENT: &str = "Replacement";
-/// The reason for refusing a module that is not a replacement, and that of [`REPLACES_BUILTIN`] if it runs nevertheless.
+/// The reason for refusing a module that is not a replacement.
 pub const NAME_CONFLICT: &str = "NameConflict";
 
 /// The identity of a built-in plugin.

@@ -14,9 +14,9 @@ use std::time::Instant;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Scope {
-    /// A leader of release 0.2.0 leaves an outdated scope in the status, which this number reveals.
+    /// A scope counts only for the revision with this number.
     pub revision: u64,
-    /// Without those that fail open. Release 0.3.0 records no filters and ignores them, so it rejects more.
+    /// Without those that fail open.
     pub rules: Vec<Rule>,
     pub nodes_only: bool,
     pub namespace_selector: Option<Value>,

@@ -172,6 +172,19 @@ pub struct Facts {
     pub packed: Option<String>,
 }
 
+/// A scheduler plugin, planner or controller that is active in the cluster, but whose revision this master does not run.
+/// Nothing may decide in its place.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unloaded {
+    pub kind: Kind,
+    /// Its name in profiles and policies.
+    pub plugin: String,
+    /// Whether its spec requests an embedded module.
+    pub builtin: bool,
+    /// The explanation for the owners of the pods and jobs that wait for it.
+    pub message: String,
+}
+
 /// A snapshot.
 #[derive(Clone, Default)]
 pub struct PluginSet {
@@ -188,6 +201,8 @@ pub struct PluginSet {
     pub off_objects: BTreeMap<String, String>,
     /// The admission plugins that requests wait for, by object name.
     pub awaited: BTreeMap<String, Awaited>,
+    /// The plugins of other kinds that are waited for, by object name.
+    pub unloaded: BTreeMap<String, Unloaded>,
     /// The object names of the admission plugins that another master's policy enables. They are called here too.
     pub enabled_elsewhere: BTreeSet<String>,
     /// The planners that the scheduler calls.
@@ -203,6 +218,11 @@ impl PluginSet {
     /// The plugins of one kind, in the order of their objects' names.
     pub fn of_kind(&self, kind: Kind) -> impl Iterator<Item = &Arc<ActivePlugin>> {
         self.plugins.values().filter(move |p| p.manifest().kind == kind)
+    }
+
+    /// The unloaded plugins of one kind, in the order of their objects' names, and with those.
+    pub fn unloaded_of_kind(&self, kind: Kind) -> impl Iterator<Item = (&String, &Unloaded)> {
+        self.unloaded.iter().filter(move |(_, unloaded)| unloaded.kind == kind)
     }
 
     /// The candidates of one kind, in the order of their objects' names.

@@ -5,6 +5,7 @@ pub mod planner;
 #[cfg(test)]
 mod tests;
 mod trial;
+mod unloaded;
 pub mod views;
 pub mod wasm;
 
@@ -18,7 +19,7 @@ use orlop_plugin_set::comparison::{Candidate, Mode};
 use orlop_plugin_set::health::{Call, Health, MemoryUse};
 use orlop_plugin_set::monitor::Monitor;
 use orlop_plugin_set::sections;
-use orlop_plugin_set::{ActivePlugin, FailurePolicy, PluginSets};
+use orlop_plugin_set::{ActivePlugin, FailurePolicy, PluginSet, PluginSets, Unloaded};
 use orlop_scheduler::Scheduler;
 use orlop_scheduler::framework::{Cost, Hooks, PluginError, PluginFactory, SchedulerPlugin};
 use orlop_scheduler::planner::{Planner, Role};
@@ -29,6 +30,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use trial::{Absent, Canary, Shadow};
+use unloaded::Placeholder;
 use wasm::{Supervisor, WasmPlugin};
 
 /// Opens scheduler plugins from the active set.
@@ -53,6 +55,20 @@ impl ActiveSchedulerPlugins {
         }
         recorded.get(object).copied().unwrap_or(0)
     }
+}
+
+/// Returns the object name and the profile name of each plugin that profiles can enable.
+fn enableable(set: &PluginSet) -> impl Iterator<Item = (&str, &str)> {
+    let newcomers = set.first_candidates_of_kind(Kind::Scheduler).map(|c| &c.plugin);
+    let loaded = set.of_kind(Kind::Scheduler).chain(newcomers).map(|p| (p.object.as_str(), p.name()));
+    let unloaded =
+        set.unloaded_of_kind(Kind::Scheduler).map(|(object, p)| (object.as_str(), p.plugin.as_str()));
+    loaded.chain(unloaded)
+}
+
+/// Returns the plugin with this profile name if pods wait for it. Its candidate does not decide in its place.
+fn unloaded<'s>(set: &'s PluginSet, name: &str) -> Option<&'s Unloaded> {
+    set.unloaded_of_kind(Kind::Scheduler).map(|(_, unloaded)| unloaded).find(|it| it.plugin == name)
 }
 
 /// The configuration of the `Plugin` object, overlaid by the arguments of the profile.
@@ -149,8 +165,7 @@ impl Supervisor for Record {
 impl PluginFactory for ActiveSchedulerPlugins {
     fn names(&self) -> Vec<String> {
         let set = self.sets.borrow().clone();
-        let newcomers = set.first_candidates_of_kind(Kind::Scheduler).map(|c| &c.plugin);
-        set.of_kind(Kind::Scheduler).chain(newcomers).map(|p| p.name().to_owned()).collect()
+        enableable(&set).map(|(_, name)| name.to_owned()).collect()
     }
 
     fn off(&self) -> Vec<String> {
@@ -159,21 +174,25 @@ impl PluginFactory for ActiveSchedulerPlugins {
 
     fn aliases(&self) -> BTreeMap<String, String> {
         let set = self.sets.borrow().clone();
-        let newcomers = set.first_candidates_of_kind(Kind::Scheduler).map(|c| &c.plugin);
-        let plugins: Vec<_> = set.of_kind(Kind::Scheduler).chain(newcomers).collect();
         let mut aliases = set.off_objects.clone();
-        aliases.extend(plugins.iter().map(|plugin| (plugin.object.clone(), plugin.name().to_owned())));
+        aliases.extend(enableable(&set).map(|(object, name)| (object.to_owned(), name.to_owned())));
 
         // The name in a manifest refers to that plugin, unless it is the name of a built-in plugin's object.
-        let is_builtin = |object: &str| set.plugins.get(object).is_some_and(|plugin| plugin.builtin);
+        let is_builtin = |object: &str| {
+            !set.unloaded.contains_key(object) && set.plugins.get(object).is_some_and(|plugin| plugin.builtin)
+        };
         let is_taken =
-            |name: &str| set.off.contains(name) || plugins.iter().any(|plugin| plugin.name() == name);
+            |name: &str| set.off.contains(name) || enableable(&set).any(|(_, other)| other == name);
         aliases.retain(|object, _| is_builtin(object) || !is_taken(object));
         aliases
     }
 
     fn stamp(&self, name: &str) -> Option<String> {
         let set = self.sets.borrow().clone();
+        if let Some(unloaded) = unloaded(&set, name) {
+            return Some(unloaded.message.clone());
+        }
+
         let candidate = set.candidates_of_kind(Kind::Scheduler).find(|c| c.plugin.name() == name);
         let trial = candidate.map_or(0, |c| c.serial);
         let Some(active) = set.of_kind(Kind::Scheduler).find(|p| p.name() == name) else {
@@ -185,6 +204,10 @@ impl PluginFactory for ActiveSchedulerPlugins {
 
     fn open(&self, name: &str, args: &Value) -> Result<Box<dyn SchedulerPlugin>, PluginError> {
         let set = self.sets.borrow().clone();
+        if let Some(unloaded) = unloaded(&set, name) {
+            return Ok(Box::new(Placeholder::new(unloaded)));
+        }
+
         let active = set.of_kind(Kind::Scheduler).find(|p| p.name() == name).cloned();
         let Some(active) = active else {
             let candidate = set.first_candidates_of_kind(Kind::Scheduler).find(|c| c.plugin.name() == name);
@@ -227,6 +250,10 @@ impl PluginFactory for ActiveSchedulerPlugins {
 
     fn planner_stamp(&self, role: Role) -> Option<String> {
         let set = self.sets.borrow().clone();
+        if let Some(unloaded) = set.planners.unloaded().filter(|_| role == Role::Active) {
+            return Some(unloaded.message.clone());
+        }
+
         let planner = set.planners.with_role(role)?;
         let recording = if set.is_recordable(planner) { self.recording(&planner.object) } else { 0 };
         Some(format!("revision {}, recording {recording}", planner.revision))
@@ -306,6 +333,7 @@ fn start_trial(
 struct Stamp {
     active: Vec<(String, u64)>,
     candidates: Vec<Arc<Candidate>>,
+    unloaded: BTreeMap<String, Unloaded>,
     planners: [Option<u64>; 2],
 }
 
@@ -316,6 +344,7 @@ impl Stamp {
         Self {
             active: set.of_kind(Kind::Scheduler).map(key).collect(),
             candidates: set.candidates_of_kind(Kind::Scheduler).cloned().collect(),
+            unloaded: set.unloaded.clone(),
             planners: set.planners.revisions(),
         }
     }
@@ -323,6 +352,7 @@ impl Stamp {
     fn is(&self, other: &Self) -> bool {
         let same = |(a, b): (&Arc<Candidate>, &Arc<Candidate>)| Arc::ptr_eq(a, b);
         self.active == other.active
+            && self.unloaded == other.unloaded
             && self.planners == other.planners
             && self.candidates.len() == other.candidates.len()
             && self.candidates.iter().zip(&other.candidates).all(same)

@@ -8,6 +8,7 @@ mod wasm;
 
 pub use wasm::WasmPlanner;
 
+use crate::unloaded::Placeholder;
 use crate::wasm::Supervisor;
 use differences::Differences;
 use orlop_plugin::Runtime;
@@ -31,6 +32,10 @@ pub(crate) fn open(
     role: Role,
 ) -> Option<Box<dyn Planner>> {
     let set = sets.borrow().clone();
+    if let Some(unloaded) = set.planners.unloaded().filter(|_| role == Role::Active) {
+        return Some(Box::new(Placeholder::new(unloaded)));
+    }
+
     let plugin = set.planners.with_role(role)?;
     // It was linked when it was staged.
     let linked = runtime.link(&plugin.compiled, plugin.options.clone()).ok()?;

@@ -144,8 +144,8 @@ async fn requests_are_denied_until_the_plugin_is_loaded() {
     assert_eq!(server.ask().await, LOADING);
     server.stop().await;
 
-    // After another restart it is still awaited, and retried until the file is back. Release 0.2.0 did not record
-    // the rules, so every request matches.
+    // After another restart it is still awaited, and retried until the file is back. Without the rules in the status,
+    // every request matches.
     place.api.modify(&PLUGINS, "", "mine", |plugin| plugin["status"]["admission"] = json!(null));
     let server = place.server();
     server.loaded().await;
@@ -187,7 +187,7 @@ async fn disabling_the_plugin_admits_requests_again() {
                 spec[field] = value.clone();
             }
         });
-        let is_open = || server.manager.sets().borrow().awaited.is_empty();
+        let is_open = || server.manager.sets().borrow().awaited.values().all(|awaited| !awaited.is_mandatory);
         eventually("the door is open", is_open).await.unwrap();
         assert_eq!(server.ask().await, "");
         server.stop().await;

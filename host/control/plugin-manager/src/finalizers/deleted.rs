@@ -1,7 +1,7 @@
 //! Keeps the `status.finalizers` of a deleted Plugin in a ConfigMap, until no object has them stranded.
 //!
 //! Every master that sees the deletion creates the ConfigMap, so that it does not depend on the leader. A finalizer on the
-//! Plugin would keep the plugin running, and release 0.3.0 could not remove it.
+//! Plugin would keep the plugin running.
 
 use super::holders::{Remedy, Stranded};
 use super::tracker::Tracker;

@@ -44,7 +44,6 @@ impl PluginManager {
         let sources: Vec<Located> = sources.into_iter().map(locate).collect();
         let request = Request {
             object: name.to_owned(),
-            established: self.established(name, &uid, records),
             uid,
             policy: self.policy.borrow().clone(),
             current_namespaces,
@@ -62,7 +61,10 @@ impl PluginManager {
                 let caught = AssertUnwindSafe(staging).catch_unwind().await;
                 result =
                     caught.unwrap_or_else(|_| Some(Err(unfetched(StageError::Fetch(FetchError::Panicked)))));
-                if matches!(result, Some(Ok(_))) {
+
+                // A rollback to a retired revision is refused, and does not continue to the built-in plugin.
+                let is_retired = matches!(&result, Some(Err(refusal)) if refusal.error.is_retired());
+                if is_retired || matches!(result, Some(Ok(_))) {
                     break;
                 }
             }

@@ -77,7 +77,7 @@ pub(super) trait Records: Sync {
 
 impl Context<'_> {
     pub(super) fn peers<'o>(&self, observed: &'o Observed) -> Vec<Peer<'o>> {
-        observed.peers(self.identity, &self.other_masters)
+        observed.peers(&self.other_masters)
     }
 }
 
@@ -107,8 +107,9 @@ pub(super) enum Event {
     Fetched {
         serial: u64,
         is_requested: bool,
-        scope: Option<Scope>,
     },
+    /// The result of [`Action::ReadScope`].
+    ScopeRead(Scope),
     /// The result of [`Action::Authorize`].
     Authorized {
         plugin: Arc<ActivePlugin>,
@@ -158,8 +159,9 @@ pub(super) enum Action {
     Fetch {
         serial: u64,
         number: u64,
-        needs_scope: bool,
     },
+    /// Derive the scope of an admission plugin from the `PluginRevision` with this number.
+    ReadScope(u64),
     /// Check that the operator still allows a revision.
     Authorize {
         plugin: Arc<ActivePlugin>,
@@ -242,6 +244,18 @@ impl Lifecycle {
 
     pub(super) const fn active(&self) -> Option<&Arc<ActivePlugin>> {
         self.revisions.active()
+    }
+
+    /// Returns the built-in plugin that was loaded at startup, while the custom revision that replaces it is not loaded.
+    /// It is no revision of the object.
+    pub(super) fn stand_in(&self) -> Option<&Arc<ActivePlugin>> {
+        let is_replaced = self.catch_up.is_custom(self.agreement.agreed().number());
+        self.active().filter(|active| active.builtin && is_replaced && self.is_behind())
+    }
+
+    /// Returns the active revision, unless that is a [stand-in](Self::stand_in).
+    fn own_active(&self) -> Option<&Arc<ActivePlugin>> {
+        self.active().filter(|_| self.stand_in().is_none())
     }
 
     pub(super) fn candidate(&self) -> Option<&Arc<Candidate>> {
@@ -353,9 +367,13 @@ impl Lifecycle {
         self.catch_up.error(self.agreement.agreed().number()).filter(|_| self.is_behind())
     }
 
+    pub(super) fn has_failed_to_load(&self) -> bool {
+        self.load_error().is_some()
+    }
+
     /// Whether the operator has withdrawn the agreed revision.
     fn is_withdrawn(&self) -> bool {
-        self.load_error().is_some_and(|error| error.withdraws(self.kind() == Some(Kind::Admission)))
+        self.load_error().is_some_and(|error| error.withdraws(self.kind()))
     }
 
     /// Why the active revision is too slow.

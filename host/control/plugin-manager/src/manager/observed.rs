@@ -7,10 +7,12 @@ use orlop_apimachinery::Object;
 use orlop_apimachinery::json::{items, number, text};
 use orlop_gateway::Problem;
 use orlop_plugin::Kind;
+use orlop_plugin_set::FailurePolicy;
 use orlop_plugin_set::comparison::{Example, Numbers};
 use orlop_plugin_set::masters::Master;
 use orlop_plugin_set::object::PluginSpec;
 use orlop_plugin_set::object::controls::ROLLBACK;
+use orlop_plugin_set::policy::parse_failure_policy;
 use orlop_plugin_set::scope::Scope;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -30,7 +32,7 @@ impl Agreed {
     }
 }
 
-/// An entry of `status.masters`. Releases up to 0.2.0 write only the first four fields.
+/// An entry of `status.masters`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub(crate) struct MasterReport {
@@ -56,9 +58,6 @@ pub(crate) struct MasterReport {
     pub(super) policy: Option<AdmissionSettings>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) candidate: Option<CandidateReport>,
-    /// The scope of its active revision, while `status.admission` lacks that because release 0.2.0 leads.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) admission: Option<Scope>,
     /// The modules and settings that have handled a request or a pod.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) proven: Vec<String>,
@@ -68,7 +67,7 @@ pub(crate) struct MasterReport {
     /// Whether it cannot load a revision because the plugin's RBAC objects are insufficient.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(super) lacks_roles: bool,
-    /// Whether it knows `spec.shadowDigest` and promotions, which releases up to 0.3.0 do not.
+    /// Always true. Without it, the CLI of 0.4.0 assumes that the master knows neither `spec.shadowDigest` nor promotions.
     pub(super) revision_controls: bool,
 }
 
@@ -115,11 +114,6 @@ pub(super) struct CandidateReport {
 }
 
 impl MasterReport {
-    /// Whether a release up to 0.2.0 wrote it.
-    pub(super) const fn is_legacy(&self) -> bool {
-        self.state.is_empty()
-    }
-
     /// Returns the fields that must be written without delay.
     pub(super) fn without_metrics(&self) -> Self {
         let candidate = self.candidate.as_ref().map(|candidate| CandidateReport {
@@ -137,7 +131,7 @@ pub(super) struct Observed {
     pub(super) uid: Box<str>,
     pub(super) generation: i64,
     pub(super) is_disabled: bool,
-    pub(super) ignores_failures: bool,
+    pub(super) failure_policy: Option<FailurePolicy>,
     /// Whether the spec requests an embedded module. Its digest and revision differ between releases.
     pub(super) wants_builtin: bool,
     /// The spec, if it does.
@@ -214,7 +208,7 @@ impl Observed {
             uid: object.uid().into(),
             generation,
             is_disabled: spec.enabled == false,
-            ignores_failures: spec.failure_policy == "Ignore",
+            failure_policy: spec.failure_policy.as_str().and_then(parse_failure_policy),
             wants_builtin,
             builtin_spec: wants_builtin.then(|| PluginSpec::of(object).ok()).flatten(),
             pinned,
@@ -241,22 +235,14 @@ impl Observed {
     }
 
     /// Pairs the other masters with their reports.
-    pub(super) fn peers(&self, identity: &str, others: &[Master]) -> Vec<Peer<'_>> {
-        // The Leases of earlier releases have no name, so they are given the latest reports in that format.
-        let is_named =
-            |name: &str| name == identity || others.iter().any(|other| other.name.as_deref() == Some(name));
-        let mut legacy =
-            self.reports.iter().rev().filter(|report| report.is_legacy() && !is_named(&report.name));
-
+    pub(super) fn peers(&self, others: &[Master]) -> Vec<Peer<'_>> {
         let mut others: Vec<&Master> = others.iter().collect();
         others.sort_by_key(|master| !master.is_live);
-        let peers = others.into_iter().map(|master| {
-            let report = match &master.name {
-                Some(name) => self.reports.iter().find(|report| report.name == *name),
-                None => legacy.next(),
-            };
-            let name = report.map_or_else(|| master.display_name(), |report| report.name.clone());
-            Peer { name, is_live: master.is_live, report }
+
+        let peers = others.into_iter().map(|master| Peer {
+            name: master.name.clone(),
+            is_live: master.is_live,
+            report: self.reports.iter().find(|report| report.name == master.name),
         });
         peers.collect()
     }

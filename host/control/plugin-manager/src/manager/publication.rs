@@ -5,9 +5,9 @@ use super::lifecycle::{Lifecycle, enforcement};
 use super::observed::Observed;
 use orlop_client::{Cache, Delta};
 use orlop_plugin::Kind;
-use orlop_plugin_set::PluginSet;
 use orlop_plugin_set::planner::Roles;
 use orlop_plugin_set::scope::Awaited;
+use orlop_plugin_set::{ActivePlugin, PluginSet, Unloaded};
 use orlop_scheduler::planner::Role;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -20,6 +20,7 @@ const LOAD_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Default)]
 pub(super) struct Enforcement {
     pub(super) awaited: BTreeMap<String, Awaited>,
+    unloaded: BTreeMap<String, Unloaded>,
     enabled_elsewhere: BTreeSet<String>,
 }
 
@@ -56,9 +57,10 @@ impl PluginManager {
 
     /// Publishes a set if the enforcement has changed, or a planner was suspended or has recovered.
     pub(super) fn publish_if_outdated(&self) {
-        let Enforcement { awaited, enabled_elsewhere } = self.requirements(&self.plugins.lock());
+        let Enforcement { awaited, unloaded, enabled_elsewhere } = self.requirements(&self.plugins.lock());
         let set = self.sets.borrow().clone();
         if awaited != set.awaited
+            || unloaded != set.unloaded
             || enabled_elsewhere != set.enabled_elsewhere
             || Roles::of(&set).revisions() != set.planners.revisions()
         {
@@ -72,10 +74,17 @@ impl PluginManager {
             self.changed.notify_one();
         }
 
-        let Enforcement { awaited, enabled_elsewhere } = self.requirements(&all);
-        let mut set = PluginSet { awaited, enabled_elsewhere, ..PluginSet::default() };
+        let Enforcement { awaited, unloaded, enabled_elsewhere } = self.requirements(&all);
+        let mut set = PluginSet { awaited, unloaded, enabled_elsewhere, ..PluginSet::default() };
         for (name, life) in all.iter() {
-            set.plugins.extend(life.active().map(|active| (name.clone(), active.clone())));
+            // Neither an outdated revision nor the built-in plugin decides for the revision that is waited for.
+            let unloaded = set.unloaded.get(name);
+            let takes_its_place = |active: &ActivePlugin| {
+                unloaded.is_some_and(|it| it.kind == active.manifest().kind && it.plugin == active.name())
+            };
+            let active = life.active().filter(|active| !takes_its_place(active));
+
+            set.plugins.extend(active.map(|active| (name.clone(), active.clone())));
             set.candidates.extend(life.candidate().map(|candidate| (name.clone(), candidate.clone())));
             set.off.extend(life.name_if_off().map(str::to_owned));
             set.off_objects.extend(life.name_if_off().map(|off| (name.clone(), off.to_owned())));
@@ -113,6 +122,14 @@ impl PluginManager {
             }
             if enforcement::is_enabled_elsewhere(observed, &cx) {
                 result.enabled_elsewhere.insert(name.clone());
+            }
+        }
+
+        let is_excluded =
+            |name: &str, observed: &Observed| observed.wants_builtin && self.stager.excludes_builtin(name);
+        for (name, observed) in all.iter().filter(|(name, observed)| !is_excluded(name, observed)) {
+            if let Some(unloaded) = enforcement::unloaded(name, observed, plugins.get(name), &cx) {
+                result.unloaded.insert(name.clone(), unloaded);
             }
         }
         result

@@ -19,7 +19,7 @@ use orlop_plugin_set::object::{
     CONFIG_ACCEPTED, FINALIZERS_HANDLED, FORBIDDEN, INSTALL_FAILED, NOT_SERVED, PINNED, PLUGINS, ROLES_BOUND,
     STRANDED_FINALIZERS, StageError,
 };
-use orlop_plugin_set::replacement::REPLACES_BUILTIN;
+use orlop_plugin_set::replacement::{REPLACEMENT, REPLACES_BUILTIN};
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -128,8 +128,8 @@ pub(crate) struct PluginStatus {
     pub(crate) stranded: Summary,
     /// For a built-in admission plugin, why it does not check every request.
     pub(crate) weakened: Option<String>,
-    /// If the active revision takes the place of a built-in plugin, the reason and the message of that condition.
-    pub(crate) replaces: Option<(&'static str, String)>,
+    /// If the active revision takes the place of a built-in plugin, the message of that condition.
+    pub(crate) replaces: Option<String>,
     /// Whether the active revision is a controller whose plans keep failing, whatever the state of a newer one.
     pub(crate) makes_no_progress: bool,
     /// What a custom scheduler plugin has cost for the latest pods.
@@ -676,8 +676,8 @@ fn conditions(object: &Object, standing: &PluginStatus) -> Vec<Value> {
     if let Some(why) = &standing.weakened {
         all.push(("Enforcing", "False", "Weakened", why.clone()));
     }
-    if let Some((reason, message)) = &standing.replaces {
-        all.push((REPLACES_BUILTIN, "True", reason, message.clone()));
+    if let Some(message) = &standing.replaces {
+        all.push((REPLACES_BUILTIN, "True", REPLACEMENT, message.clone()));
     }
     for (stage, name) in STAGES {
         let took = standing.passed.iter().find(|(s, _)| *s == stage).map(|(_, took)| *took);

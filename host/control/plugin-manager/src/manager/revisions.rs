@@ -28,8 +28,8 @@ pub(crate) static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions"
 
 /// The label that holds a hash of a revision's content.
 const CONTENT: &str = "orlop.dev/content";
-/// An entry in the `limits` of a revision with `namespaces`. Releases up to 0.2.1 would ignore the namespaces and apply
-/// the grants everywhere, but they refuse an unknown limit.
+/// An entry in the `limits` of a revision with `namespaces`. It is part of the content label, so without it every
+/// confined plugin would get a new revision.
 const CONFINED: &str = "confined";
 const INDEX: &str = "plugin";
 const BY_DIGEST: &str = "digest";
@@ -157,11 +157,6 @@ impl RevisionStore {
             module.filter(|m| !m.is_empty() && !spec_of.is_builtin() && !spec_of.source.has_chunks());
         let kept = module.and_then(|text| unpack_text(text).ok()).map(Fetched::owned);
         Some((spec_of, kept))
-    }
-
-    /// Returns the digest of the module of a revision of the `Plugin` with this UID.
-    pub(super) fn digest(&self, plugin: &str, uid: &str, number: u64) -> Option<String> {
-        digest_of(self.owned(plugin, uid).get(&number)?)
     }
 
     /// Whether any revision refers to this module, regardless of its owner.

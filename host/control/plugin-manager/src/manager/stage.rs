@@ -1,13 +1,13 @@
 //! The stages that a revision passes before activation: fetch, verify, compile, link, self-test and warm.
 
 use super::programs::{self, LoadedInterpreters};
-use super::replacement::{Established, Replaceable};
+use super::replacement::Replaceable;
 use super::{Builtins, confinement};
 use crate::endpoints::{self, Endpoints};
 use crate::environment::{Environment, Revision};
 use crate::modules::ModuleStore;
 use orlop_client::ApiClient;
-use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime, World};
+use orlop_plugin::{Compiled, Kind, Manifest, PluginError, PluginOptions, Runtime, World};
 use orlop_plugin_set::access::{Access, Reader};
 use orlop_plugin_set::custom_metrics::CustomMetrics;
 use orlop_plugin_set::discovery::Discovery;
@@ -205,7 +205,6 @@ impl RevisionFactory {
 pub(super) struct Request {
     pub(super) object: String,
     pub(super) uid: Box<str>,
-    pub(super) established: Established,
     pub(super) policy: Arc<PluginPolicy>,
     /// The `spec.namespaces` of the `Plugin`, which may differ from those of a recorded `spec`.
     pub(super) current_namespaces: Option<BTreeSet<String>>,
@@ -314,7 +313,7 @@ impl Stager {
 
     async fn pass(
         &self,
-        Request { object, uid, established, policy, current_namespaces, revision, health, metrics }: Request,
+        Request { object, uid, policy, current_namespaces, revision, health, metrics }: Request,
         spec: PluginSpec,
         kept: Option<Fetched>,
         progress: &Arc<Progress>,
@@ -354,7 +353,7 @@ impl Stager {
 
         progress.check_needed().map_err(StageError::Fetch)?;
         self.names.check(&object, &facts.names)?;
-        self.replaceable.check(&object, &spec, &manifest, facts.digest, &established)?;
+        self.replaceable.check(&object, &spec, &manifest)?;
         let given = match &spec.grants {
             Some(grants) => grants.clone(),
             None if spec.is_builtin() => manifest.permissions.clone(),
@@ -466,6 +465,10 @@ fn verify(
     let manifest = module.manifest()?;
     let name = PluginName { object, manifest: &manifest.name };
     policy.signatures().check_by_manifest(name, &spec.source, digest, signature.as_deref())?;
+    // Without facts, the refusal creates no PluginRevision, and so prunes none.
+    if let Some(retired) = module.retired()? {
+        return Err(PluginError::Retired(retired).into());
+    }
     sections::check(&manifest)?;
     manifest.config_schema.as_ref().map_or(Ok(()), orlop_config_schema::check_schema)?;
     for (path, text, is) in [

@@ -26,6 +26,16 @@ impl PluginManager {
             status.message = format!("{}; {explanation}", status.message);
         }
 
+        if cx.set.unloaded.get(name).is_some_and(|unloaded| unloaded.kind == Kind::Scheduler)
+            && life.has_failed_to_load()
+        {
+            status.message.push_str("; the pods of its profiles stay Pending until it is loaded or disabled");
+        }
+        if let Some(builtin) = life.stand_in().filter(|_| cx.set.plugins.contains_key(name)) {
+            status.message =
+                format!("{}; the built-in plugin {} runs meanwhile", status.message, builtin.name());
+        }
+
         if let Some(active) = life.active().filter(|_| life.kind() == Some(Kind::Admission))
             && let Some(reason) = cx.policy.why_uncalled(active.policy_name(), active.builtin)
         {

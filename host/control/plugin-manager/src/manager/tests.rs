@@ -15,10 +15,12 @@ mod planners;
 mod programs;
 mod replacements;
 mod reporting;
+mod retired;
 mod rollback;
 mod rollouts;
 mod states;
 mod trust;
+mod unloaded;
 mod upgrades;
 
 use super::*;
@@ -75,6 +77,14 @@ impl Cluster {
 
     async fn start_with(api: Arc<MemoryApi>, builtins: Builtins, access: Arc<dyn Access>) -> Self {
         Self::start_over(api, builtins, access, ModuleStore::default()).await
+    }
+
+    /// Starts a master on stored data, and waits until its scheduler and controllers may start.
+    async fn restart(api: &Arc<MemoryApi>, builtins: Builtins) -> Self {
+        let cluster =
+            Self::start_with(api.clone(), builtins, Arc::new(orlop_plugin_set::access::GrantsOnly)).await;
+        cluster.manager.complete().wait_for(|complete| *complete).await.unwrap();
+        cluster
     }
 
     /// Starts a master with an identity other than `local`.

@@ -59,7 +59,7 @@ impl Outcome<'_> {
         let members = masters.others();
         let of_members: Vec<_> = items(&status["conditions"])
             .filter_map(|condition| Some((text(&condition["type"]).strip_suffix(SUFFIX)?, condition)))
-            .filter(|(name, _)| members.iter().any(|member| member.name.as_deref() == Some(name)))
+            .filter(|(name, _)| members.iter().any(|member| member.name == *name))
             .collect();
 
         let is_refused = matches!(self.acceptance, Acceptance::Refused(_));

@@ -59,7 +59,7 @@ pub(super) struct Query {
 impl Query {
     pub(super) async fn send(&self, master: &Master) -> MasterLog {
         let open = |parameters| self.open(master, parameters);
-        MasterLog::read(master.display_name(), self.tail, self.follow, open).await
+        MasterLog::read(master.name.clone(), self.tail, self.follow, open).await
     }
 
     async fn open(&self, master: &Master, parameters: String) -> io::Result<Lines> {

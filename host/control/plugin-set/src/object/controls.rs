@@ -1,7 +1,4 @@
 //! How a pause, a promotion and a rollback are recorded in a Plugin. Each concerns one revision, and changes no other setting.
-//!
-//! A master of release 0.3.0 must never activate more because of them. It refuses the unknown field of a pause, ignores the
-//! annotation of a promotion, and keeps the pin of a rollback.
 
 use super::PluginSpec;
 use orlop_apimachinery::Object;

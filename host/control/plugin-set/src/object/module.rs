@@ -1,6 +1,8 @@
 //! A module in memory.
 
-use orlop_plugin::{BundledModule, Compiled, Digest, InterpretedModule, Manifest, PluginError, Runtime};
+use orlop_plugin::{
+    BundledModule, Compiled, Digest, InterpretedModule, Manifest, PluginError, Retired, Runtime,
+};
 
 /// A module that is ready to be verified and compiled.
 pub enum Module {
@@ -34,6 +36,18 @@ impl Module {
             Self::Bytes(bytes) => orlop_plugin::manifest_of(bytes),
             Self::Bundled(module) => module.manifest(),
             Self::Interpreted(module) => Ok(module.manifest().clone()),
+        }
+    }
+
+    /// Returns the form of the module if this release no longer runs it.
+    ///
+    /// # Errors
+    /// See [`orlop_plugin::retired`].
+    pub fn retired(&self) -> Result<Option<Retired>, PluginError> {
+        match self {
+            Self::Bytes(bytes) => orlop_plugin::retired(bytes),
+            Self::Bundled(_) => Ok(None),
+            Self::Interpreted(module) => Ok(module.retired()),
         }
     }
 

@@ -5,6 +5,7 @@
 
 use super::{Action, Context, Job};
 use crate::manager::stage::Source;
+use orlop_plugin::Kind;
 use orlop_plugin_set::object::{NOT_ENABLED, StageError};
 use orlop_plugin_set::scope::Scope;
 use std::sync::Arc;
@@ -19,8 +20,14 @@ pub(super) struct CatchUp {
     last_error: Option<LoadError>,
     /// What the record of a revision that this master tried to load shows of its scope.
     recorded_scope: Option<Scope>,
-    /// The revision that was active at startup if it is an embedded module, or 0.
-    builtin_revision: u64,
+    /// The revision that was active at startup.
+    restored: Option<Restored>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct Restored {
+    number: u64,
+    is_builtin: bool,
 }
 
 struct Attempt {
@@ -44,6 +51,8 @@ pub(super) struct LoadError {
     pub(super) lacks_roles: bool,
     /// Whether the operator forbids it.
     is_ban: bool,
+    /// Whether that is because it lacks a permission.
+    lacks_permission: bool,
     /// Whether the operator has turned off all custom plugins.
     is_switched_off: bool,
     /// `None` if only a restart can help.
@@ -52,9 +61,13 @@ pub(super) struct LoadError {
 
 impl LoadError {
     /// Whether the operator has withdrawn the revision. A missing role or signature does not withdraw an admission plugin,
-    /// because that would relax a policy: its `failurePolicy` applies.
-    pub(super) const fn withdraws(&self, is_admission: bool) -> bool {
-        if is_admission { self.is_switched_off } else { self.is_ban }
+    /// because that would relax a policy: its `failurePolicy` applies. Nor does a missing role withdraw a scheduling rule.
+    pub(super) const fn withdraws(&self, kind: Option<Kind>) -> bool {
+        match kind {
+            Some(Kind::Admission) => self.is_switched_off,
+            Some(Kind::Scheduler) => self.is_ban && !self.lacks_permission,
+            _ => self.is_ban,
+        }
     }
 }
 
@@ -73,16 +86,25 @@ impl CatchUp {
     }
 
     /// Whether revision `number` is an embedded module that was active at startup.
-    pub(super) const fn is_builtin(&self, number: u64) -> bool {
-        self.builtin_revision == number
+    pub(super) fn is_builtin(&self, number: u64) -> bool {
+        self.restored == Some(Restored { number, is_builtin: true })
     }
 
-    pub(super) const fn set_builtin(&mut self, number: u64) {
-        self.builtin_revision = number;
+    /// Whether revision `number` is a custom module that was active at startup.
+    pub(super) fn is_custom(&self, number: u64) -> bool {
+        self.restored == Some(Restored { number, is_builtin: false })
+    }
+
+    pub(super) const fn set_restored(&mut self, number: u64, is_builtin: bool) {
+        self.restored = Some(Restored { number, is_builtin });
+    }
+
+    pub(super) fn set_recorded_scope(&mut self, scope: Scope) {
+        self.recorded_scope = Some(scope);
     }
 
     /// Starts an attempt, unless one is in progress or has failed recently.
-    pub(super) fn start(&mut self, basis: Basis, needs_scope: bool, cx: &Context<'_>) -> Option<Action> {
+    pub(super) fn start(&mut self, basis: Basis, cx: &Context<'_>) -> Option<Action> {
         let number = basis.number;
         let is_due = self.attempt.as_ref().is_none_or(|attempt| attempt.basis != basis)
             && self.error(number).is_none_or(|error| error.retry_at.is_some_and(|at| at <= cx.now));
@@ -92,16 +114,13 @@ impl CatchUp {
 
         let serial = cx.factory.next_serial();
         self.attempt = Some(Attempt { serial, basis, is_requested: false });
-        Some(Action::Fetch { serial, number, needs_scope })
+        Some(Action::Fetch { serial, number })
     }
 
     /// Stages the revision once its record is read.
-    pub(super) fn stage(&mut self, serial: u64, is_requested: bool, scope: Option<Scope>) -> Option<Action> {
+    pub(super) fn stage(&mut self, serial: u64, is_requested: bool) -> Option<Action> {
         let attempt = self.attempt.as_mut().filter(|attempt| attempt.serial == serial)?;
         attempt.is_requested = is_requested;
-        if scope.is_some() {
-            self.recorded_scope = scope;
-        }
 
         let sources = vec![Source::Record(attempt.basis.number)];
         Some(Action::Stage(Job { serial, sources, progress: Arc::default(), is_awaited: false }))
@@ -122,8 +141,9 @@ impl CatchUp {
             message: error.to_string(),
             lacks_roles: error.lacks_roles(),
             is_ban: error.is_ban(),
+            lacks_permission: error.lacks_permission(),
             is_switched_off: matches!(error, StageError::UserPluginsDisabled),
-            retry_at: (error.reason() != NOT_ENABLED).then(|| now + RETRY),
+            retry_at: (error.reason() != NOT_ENABLED && !error.is_retired()).then(|| now + RETRY),
         });
     }
 

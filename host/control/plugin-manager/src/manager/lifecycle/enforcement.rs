@@ -1,12 +1,13 @@
-//! Determines which admission plugins the cluster enforces although this master would not.
+//! Determines which plugins the cluster enforces although this master would not.
 
 use super::request::fingerprint;
 use super::{Context, Lifecycle};
-use crate::manager::observed::Observed;
+use crate::manager::observed::{Agreed, Observed};
+use crate::manager::report::State;
 use orlop_plugin::Kind;
-use orlop_plugin_set::FailurePolicy;
 use orlop_plugin_set::policy::{PluginName, PluginPolicy, parse_failure_policy};
 use orlop_plugin_set::scope::Awaited;
+use orlop_plugin_set::{FailurePolicy, Unloaded};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -16,8 +17,56 @@ pub(in crate::manager) fn is_enabled_elsewhere(observed: &Observed, cx: &Context
     cx.peers(observed).iter().filter_map(|peer| peer.report?.policy.as_ref()).any(|settings| settings.enabled)
 }
 
+/// Returns the cluster's active revision if this master does not run it.
+fn missing_revision<'a>(
+    observed: &'a Observed,
+    life: Option<&'a Lifecycle>,
+    cx: &Context<'_>,
+) -> Option<&'a Agreed> {
+    let leader = life
+        .filter(|life| life.object.uid == observed.uid)
+        .map(|life| &life.agreement)
+        .filter(|it| it.overrides(observed) && cx.role.leads_for(observed.kind));
+    let agreed = leader.map_or(&observed.agreed, |leader| leader.agreed());
+
+    let is_ahead = leader.is_some_and(|leader| leader.is_deciding());
+    let is_running = life.is_some_and(|life| enforces(life, observed, agreed.number()));
+    (agreed.number() > 0 && !is_ahead && !is_running).then_some(agreed)
+}
+
+/// Returns `None` unless the plugin's work must wait until this master runs its active revision.
+pub(in crate::manager) fn unloaded(
+    name: &str,
+    observed: &Observed,
+    life: Option<&Lifecycle>,
+    cx: &Context<'_>,
+) -> Option<Unloaded> {
+    let kind = observed.kind?;
+    let is_waited_for = match (kind, life) {
+        (Kind::Admission | Kind::Cloud, _) => false,
+        // Without a revision a controller does nothing anyway, but the built-in one would act on its objects.
+        (Kind::Controller, _) => life.is_some_and(|life| life.stand_in().is_some()),
+        // The scheduler starts after the built-in plugins are loaded.
+        (_, None) if observed.wants_builtin || observed.is_disabled => false,
+        // Profiles may name a disabled plugin only once its lifecycle has stopped it.
+        (_, Some(life)) if observed.is_disabled && life.status.state == State::Disabled => false,
+        (Kind::Scheduler | Kind::Planner, _) => {
+            let plugin = PluginName { object: name, manifest: &observed.plugin };
+            cx.policy.failure_policy(plugin, observed.failure_policy) == FailurePolicy::Fail
+        }
+    };
+
+    let number = missing_revision(observed, life, cx).filter(|_| is_waited_for)?.number();
+    let message = format!(
+        "master {} has not loaded the active revision {number} of the plugin {name}; see `orlop plugin status {name}`",
+        cx.identity
+    );
+    Some(Unloaded { kind, plugin: observed.plugin.clone(), builtin: observed.wants_builtin, message })
+}
+
 /// Returns `None` unless this master does not run the plugin's active revision, and requests must wait for it, up to `timeout`.
-/// They wait for an optional plugin only once it is reported Active, and therefore not during an ordinary update.
+/// They wait for an optional plugin only once it is reported Active, and therefore not during an ordinary update. If it
+/// has failed to load, they get a warning.
 pub(in crate::manager) fn awaited(
     name: &str,
     observed: &Observed,
@@ -25,27 +74,13 @@ pub(in crate::manager) fn awaited(
     timeout: Duration,
     cx: &Context<'_>,
 ) -> Option<Awaited> {
-    let of_object = life.filter(|life| life.object.uid == observed.uid);
-    let leader = of_object
-        .map(|life| &life.agreement)
-        .filter(|it| it.overrides(observed) && cx.role.leads_for(observed.kind));
-    let agreed = leader.map_or(&observed.agreed, |leader| leader.agreed());
+    let agreed = missing_revision(observed, life, cx).filter(|_| !observed.is_disabled)?;
     let number = agreed.number();
 
-    let is_ahead = leader.is_some_and(|leader| leader.is_deciding());
-    if number == 0
-        || is_ahead
-        || observed.is_disabled
-        || life.is_some_and(|life| enforces(life, observed, number))
-    {
-        return None;
-    }
-
-    // Release 0.2.0 records no scope, so it then comes from another master or from the revision itself.
-    let reported = observed.reports.iter().filter_map(|report| report.admission.as_ref());
-    let recorded = of_object.and_then(|life| life.catch_up.recorded_scope());
-    let scope =
-        agreed.scope.as_ref().or_else(|| reported.chain(recorded).find(|scope| scope.revision == number));
+    // The status of stored data may have no scope, which then comes from the revision itself.
+    let recorded =
+        life.filter(|life| life.object.uid == observed.uid).and_then(|life| life.catch_up.recorded_scope());
+    let scope = agreed.scope.as_ref().or(recorded.filter(|scope| scope.revision == number));
 
     let declared = scope.and_then(|scope| parse_failure_policy(scope.failure_policy.as_deref()?));
     let plugin = PluginName { object: name, manifest: &observed.plugin };
@@ -57,14 +92,16 @@ pub(in crate::manager) fn awaited(
             peers.iter().filter_map(|peer| peer.running(number)).map(|report| report.policy.as_ref());
         settings.filter(|settings| settings.is_none_or(|settings| settings.enabled))
     };
-    let is_mandatory = !observed.ignores_failures
+    let is_mandatory = observed.failure_policy != Some(FailurePolicy::Ignore)
         && (is_called_here && cx.policy.failure_policy(plugin, declared) == FailurePolicy::Fail
             || elsewhere().any(|settings| settings.is_none_or(|settings| settings.fails_closed)));
 
     // The state returns to Loading when the leader notices this master.
     let earlier = cx.set.awaited.get(name);
     let was_active = earlier.is_some_and(|it| !it.is_mandatory && it.scope.as_ref() == scope);
-    let is_promised = (observed.is_active || was_active) && (is_called_here || elsewhere().next().is_some());
+    let has_failed = life.and_then(Lifecycle::load_error).is_some();
+    let is_promised =
+        (observed.is_active || was_active || has_failed) && (is_called_here || elsewhere().next().is_some());
     if !is_mandatory && !is_promised {
         return None;
     }
@@ -79,7 +116,7 @@ pub(in crate::manager) fn awaited(
             cx.identity
         ),
         scope: scope.cloned(),
-        deadline: life.and_then(Lifecycle::load_error).is_none().then_some(deadline),
+        deadline: (!has_failed).then_some(deadline),
         is_mandatory,
     })
 }

@@ -225,7 +225,9 @@ impl Request {
     /// Notes a refusal, and schedules a retry if that can help.
     pub(super) fn fail(&mut self, Refusal { error, facts, .. }: &Refusal, now: Instant) {
         self.obstacle = match (error, facts) {
-            (StageError::NameTaken { .. }, Some(facts)) => Some(Obstacle::NameTaken(facts.names.clone())),
+            (StageError::NameTaken { .. } | StageError::ObjectNameTaken { .. }, Some(facts)) => {
+                Some(Obstacle::NameTaken(facts.names.clone()))
+            }
             _ => error.is_ban().then_some(Obstacle::Banned),
         };
 

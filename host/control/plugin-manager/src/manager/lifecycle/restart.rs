@@ -73,8 +73,8 @@ impl Restart {
             return self.request(life.newest(), &life.object, cx);
         };
 
-        // The defaults do not stand in for recorded settings that the embedded module refuses.
-        let has_failed = life.catch_up.is_builtin(number) && life.catch_up.error(number).is_some();
+        // The defaults do not stand in for a recorded revision that is refused.
+        let has_failed = life.catch_up.error(number).is_some();
         if life.object.has_builtin && life.active().is_none() && !has_failed && self.tried != Tried::Builtin {
             let spec = PluginSpec::builtin(&life.object.name);
             let wanted = Wanted::new(&spec, self.wanted.generation);

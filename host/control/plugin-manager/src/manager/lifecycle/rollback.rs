@@ -94,8 +94,13 @@ impl Rollback {
     }
 
     #[cfg(test)]
+    pub(super) const fn has_found_nothing(&self) -> bool {
+        matches!(self.state, State::Pausing { .. })
+    }
+
+    #[cfg(test)]
     pub(super) fn end_pause(&mut self) {
-        if matches!(self.state, State::Pausing { .. }) {
+        if self.has_found_nothing() {
             self.resume();
         }
     }

@@ -194,6 +194,6 @@ impl Rollout {
 
         // Only the leader compares a revision with itself, which happens when its plugin policy changes.
         let is_shared = !plugin.builtin && !agreement.is_agreed(plugin);
-        is_shared && report.is_none_or(|report| !report.is_legacy() && trial.results_in(report).is_none())
+        is_shared && report.is_none_or(|report| trial.results_in(report).is_none())
     }
 }

@@ -4,6 +4,7 @@ use super::{Context, Lifecycle};
 use crate::finalizers;
 use crate::manager::report::{CONTEXT_FAILS, NO_PROGRESS, PluginStatus, State};
 use crate::manager::stage::Stage;
+use orlop_plugin::Kind;
 use orlop_plugin_set::access;
 use orlop_plugin_set::comparison::Mode;
 use orlop_plugin_set::discovery::Discovery;
@@ -41,11 +42,15 @@ pub(in crate::manager) fn describe(
     status.candidate_revision = life.candidate().map_or(0, |candidate| candidate.plugin.number());
 
     status.plugin.clone_from(&life.object.called);
-    if let Some(plugin) = life.running().next() {
+    if life.stand_in().is_some() {
+        // The failure policy depends on the kind and the name of the revision that is not loaded.
+        status.kind = life.observed().kind.map_or("", Kind::as_str);
+        status.plugin.clone_from(&life.observed().plugin);
+    } else if let Some(plugin) = life.running().next() {
         status.kind = plugin.manifest().kind.as_str();
         plugin.name().clone_into(&mut status.plugin);
     }
-    if let Some(active) = life.active() {
+    if let Some(active) = life.own_active() {
         note_health(life, active, &mut status);
     }
 
@@ -57,8 +62,8 @@ pub(in crate::manager) fn describe(
     note_needs(life, &mut status);
     status.note_pin(life.pin.record(), life.pin.is_overriding());
 
-    let deciding =
-        life.running().take(if life.status.state == State::Canary { 2 } else { life.active().iter().len() });
+    let canary = life.candidate().filter(|_| life.status.state == State::Canary);
+    let deciding = life.own_active().into_iter().chain(canary.map(|canary| &canary.plugin));
     status.finalizers = deciding.flat_map(|plugin| finalizers::of_revision(plugin)).collect();
 
     if let Some(staging) = life.request.staging() {
@@ -129,7 +134,7 @@ fn note_needs(life: &Lifecycle, status: &mut PluginStatus) {
 pub(in crate::manager) fn unrecorded(life: &Lifecycle) -> Vec<Arc<ActivePlugin>> {
     let candidate = life.candidate().map(|candidate| &candidate.plugin);
     let all =
-        [life.revisions.standby(), life.active(), life.agreement.held(), candidate].into_iter().flatten();
+        [life.revisions.standby(), life.own_active(), life.agreement.held(), candidate].into_iter().flatten();
     all.filter(|plugin| plugin.number() == 0).cloned().collect()
 }
 

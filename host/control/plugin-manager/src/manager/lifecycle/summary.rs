@@ -6,7 +6,6 @@ use crate::manager::report::{PluginStatus, State};
 use orlop_gateway::Problem;
 use orlop_plugin::{Digest, Kind};
 use orlop_plugin_set::FailurePolicy;
-use orlop_plugin_set::scope::Scope;
 
 /// How a master deviates from the cluster, from the least to the most serious.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -51,11 +50,6 @@ fn own_report(
         config_hash: Digest::of(&active.options.config).hex().chars().take(4).collect(),
     });
 
-    let is_unrecorded = !status.leads && life.agreement.agreed().scope.is_none();
-    let scope = admission
-        .filter(|active| is_unrecorded && !active.builtin)
-        .and_then(|active| Scope::from_plugin(active));
-
     // The leader measures the time. Without it, an idle follower has nothing to write.
     let mut candidate = life.rollout.report();
     if let Some(candidate) = &mut candidate {
@@ -75,7 +69,6 @@ fn own_report(
         rollback_cause: life.rollback.local_cause().cloned(),
         policy,
         candidate,
-        admission: scope,
         proven: proven::records(life, cx.identity, &status.departed),
         endpoints,
         lacks_roles: status.lacks_roles || life.load_error().is_some_and(|error| error.lacks_roles),
@@ -185,15 +178,14 @@ fn deviation(
             .then(|| (Deviation::Loading, "has not reported yet".to_owned()));
     };
 
-    if !report.is_legacy() && report.observed_generation < status.generation {
+    if report.observed_generation < status.generation {
         return Some((Deviation::Loading, "has not loaded the current spec".to_owned()));
     }
     if let Some(error) = &report.load_error {
         return Some((Deviation::LoadFailed, format!("cannot load revision {number}: {error}")));
     }
 
-    let is_own_build =
-        report.is_legacy() || life.observed().wants_builtin && report.state == State::Active.as_str();
+    let is_own_build = life.observed().wants_builtin && report.state == State::Active.as_str();
     if report.active_revision.unwrap_or(0) != number && !(is_builtin && is_own_build) {
         return Some((Deviation::Loading, format!("has not loaded revision {number} ({})", report.message)));
     }

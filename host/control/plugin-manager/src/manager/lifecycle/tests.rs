@@ -25,6 +25,10 @@ impl Lifecycle {
         self.rollback.end_pause();
     }
 
+    pub(in crate::manager) fn has_found_no_fallback(&self) -> bool {
+        self.rollback.has_found_nothing()
+    }
+
     pub(in crate::manager) fn check_latency(&mut self) {
         self.latency.check(self.revisions.active(), self.rollout.settings());
     }
@@ -111,8 +115,7 @@ impl<'s> Simulation<'s> {
         master: usize,
         leader: usize,
     ) -> Context<'c> {
-        let other =
-            |name: &&str| Master { name: Some((*name).to_owned()), address: [0; 4].into(), is_live: true };
+        let other = |name: &&str| Master { name: (*name).to_owned(), address: [0; 4].into(), is_live: true };
         Context {
             now,
             identity: MASTERS[master],
@@ -136,12 +139,12 @@ impl<'s> Simulation<'s> {
                 Action::Authorize { plugin, purpose } => {
                     Event::Authorized { plugin, purpose, is_allowed: true }
                 }
-                Action::Fetch { serial, number, .. } => {
+                Action::Fetch { serial, number } => {
                     let spec = PluginSpec::of(&self.members[master].object()).unwrap();
                     let is_requested = spec
                         .pinned()
                         .map_or_else(|| self.revisions.is_same("", "", number, &spec), |it| it == number);
-                    Event::Fetched { serial, is_requested, scope: None }
+                    Event::Fetched { serial, is_requested }
                 }
                 _ => continue,
             };

@@ -58,8 +58,12 @@ impl Lifecycle {
                     self.fall_back(failed.as_deref(), plugin, cx);
                 }
             }
-            Event::Fetched { serial, is_requested, scope } => {
-                self.actions.extend(self.catch_up.stage(serial, is_requested, scope));
+            Event::Fetched { serial, is_requested } => {
+                self.actions.extend(self.catch_up.stage(serial, is_requested));
+            }
+            Event::ScopeRead(scope) => {
+                self.catch_up.set_recorded_scope(scope);
+                self.actions.push(Action::Publish);
             }
             Event::Authorized { plugin, purpose, is_allowed } => {
                 let usable = Some(&plugin).filter(|plugin| is_allowed && plugin.has_settings(&cx.policy));
@@ -227,10 +231,11 @@ impl Lifecycle {
     fn resume(&mut self, restart: Restart, cx: &Context<'_>) {
         match restart.next(self, cx) {
             restart::Step::Restore { source, wanted, number, is_builtin, then } => {
-                if is_builtin {
-                    self.catch_up.set_builtin(number);
+                if number > 0 {
+                    self.catch_up.set_restored(number, is_builtin);
                 }
                 self.stage(wanted, source, StagingMode::Restore(number), cx);
+                self.read_scope();
                 self.actions.push(Action::Then(Event::Restored(then).into()));
             }
             restart::Step::Keep(wanted, restored) => {
@@ -369,7 +374,7 @@ impl Lifecycle {
 
     fn reject(&mut self, refusal: &Refusal, mut passed: Vec<(Stage, Duration)>, cx: &Context<'_>) {
         let Refusal { error, stage, facts } = refusal;
-        let refused = PluginStatus::refused(error, *stage, self.active().map(Arc::as_ref));
+        let refused = PluginStatus::refused(error, *stage, self.own_active().map(Arc::as_ref));
         if refused.message != self.status.message {
             tracing::warn!(plugin = self.object.name, reason = error.reason(), %error, "plugin was refused");
         }
@@ -567,8 +572,17 @@ impl Lifecycle {
         let is_behind = self.is_behind() && (self.leads() || self.observed().is_current && !is_promoted);
         let needs_settings = self.needs_settings(&cx.policy) && !self.is_due(cx);
         if self.is_settled() && (is_behind || needs_settings) {
-            let needs_scope = self.agreement.agreed().scope.is_none() && self.kind() == Some(Kind::Admission);
-            self.actions.extend(self.catch_up.start(basis(self), needs_scope, cx));
+            let Some(fetch) = self.catch_up.start(basis(self), cx) else { return };
+            self.actions.push(fetch);
+            self.read_scope();
+        }
+    }
+
+    /// Without a scope, every request would wait for an admission plugin that is not loaded.
+    fn read_scope(&mut self) {
+        let agreed = self.agreement.agreed();
+        if agreed.scope.is_none() && self.observed().kind == Some(Kind::Admission) {
+            self.actions.push(Action::ReadScope(agreed.number()));
         }
     }
 

@@ -46,9 +46,8 @@ impl Runner<'_> {
                 self.stagings.spawn(self.manager.run_job(name, job, Some(&self.records)));
                 None
             }
-            Action::Fetch { serial, number, needs_scope } => {
-                Some(self.fetch(name, serial, number, needs_scope).await)
-            }
+            Action::Fetch { serial, number } => Some(self.fetch(name, serial, number).await),
+            Action::ReadScope(number) => Some(Event::ScopeRead(self.read_scope(name, number).await?)),
             Action::Authorize { plugin, purpose } => {
                 let is_allowed = self.check_allowed(&plugin).await.is_ok();
                 Some(Event::Authorized { plugin, purpose, is_allowed })
@@ -116,23 +115,25 @@ impl Runner<'_> {
         Ok(())
     }
 
-    async fn fetch(&self, name: &str, serial: u64, number: u64, needs_scope: bool) -> Event {
+    async fn fetch(&self, name: &str, serial: u64, number: u64) -> Event {
         self.records.fetch(name, number).await;
         let Some(object) = self.cache.get("", name) else {
-            return Event::Fetched { serial, is_requested: false, scope: None };
+            return Event::Fetched { serial, is_requested: false };
         };
 
         let is_requested = PluginSpec::of(&object).is_ok_and(|requested| match requested.pinned() {
             Some(pinned) => pinned == number,
             None => self.records.is_same(name, object.uid(), number, &requested),
         });
+        Event::Fetched { serial, is_requested }
+    }
 
-        let mut scope = None;
-        if needs_scope && let Some((spec, module)) = self.records.find(name, object.uid(), number) {
-            let kept = self.manager.stager.kept(&spec, module).await;
-            scope = Some(Scope::from_record(number, &spec, kept.as_ref().map(|kept| &kept.module)));
-        }
-        Event::Fetched { serial, is_requested, scope }
+    async fn read_scope(&self, name: &str, number: u64) -> Option<Scope> {
+        let object = self.cache.get("", name)?;
+        let (spec, module) = self.records.find(name, object.uid(), number)?;
+
+        let kept = self.manager.stager.kept(&spec, module).await;
+        Some(Scope::from_record(number, &spec, kept.as_ref().map(|kept| &kept.module)))
     }
 
     /// The lifecycle asks again if this fails.

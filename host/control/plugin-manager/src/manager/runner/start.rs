@@ -1,8 +1,8 @@
 //! Loads the plugins that exist at startup, admission plugins first because requests wait for them.
 //!
 //! Startup waits indefinitely for a previously active revision whose module is in its `PluginRevision` or on disk. It
-//! waits only for a limited time for a module that must be fetched, and then admits requests without that plugin. The
-//! exception is a mandatory admission plugin that is active in the cluster.
+//! waits only for a limited time for a module that must be fetched, and then continues without that plugin. If it is
+//! active in the cluster, its failure policy applies.
 
 use super::Runner;
 use crate::manager::lifecycle::Lifecycle;
@@ -50,6 +50,7 @@ impl Runner<'_> {
         for kind in [Kind::Controller, Kind::Scheduler, Kind::Planner] {
             manager.load_builtins(kind).await;
         }
+        manager.publish();
         manager.startup.complete.send_replace(true);
     }
 

@@ -89,9 +89,8 @@ async fn no_earlier_revision_returns_to_a_removed_namespace() {
     cluster.apply("mine", json!({ "source": source, "namespaces": ["a", "b"] }));
     cluster.active_revision("mine", 2).await;
 
-    // This is how earlier releases read the limits of a revision.
-    let limits = cluster.revision("mine-2")["spec"]["limits"].take();
-    assert!(serde_json::from_value::<policy::LimitsSpec>(limits).is_err());
+    // It is part of the content label of stored revisions.
+    assert_eq!(cluster.revision("mine-2")["spec"]["limits"]["confined"], true);
 
     cluster.fail("mine");
     cluster.until("mine", "RolledBack").await;

@@ -129,7 +129,7 @@ async fn a_rollback_lasts_until_something_that_it_has_reverted_changes() {
     cluster.active_revision("mine", 5).await;
     cluster.roll_back().await;
 
-    // Release 0.3.0 undoes a rollback without removing the annotation.
+    // A user undoes the rollback without removing the annotation.
     cluster.merge(&json!({ "spec": { "revision": null } }));
     let is_removed = || cluster.mine()["metadata"]["annotations"][ROLLBACK].is_null();
     eventually("the annotation is removed", is_removed).await.unwrap();

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{PrerequisiteError, Prerequisites, Revision};
 
-struct Missing;
+pub(super) struct Missing;
 
 #[async_trait::async_trait]
 impl Prerequisites for Missing {

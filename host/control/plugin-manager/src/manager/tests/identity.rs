@@ -43,6 +43,32 @@ async fn a_freed_name_goes_to_the_plugin_that_waits_for_it() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stored_object_with_the_name_of_another_manifest_is_refused() {
+    let api = used_api();
+    let old = Cluster::start(api.clone()).await;
+    old.put("other", &admission::plugin("mine", admission::ALLOW));
+    old.active_revision("other", 1).await;
+    old.stop().await;
+
+    let spec = json!({ "source": rollouts::inline(&admission::plugin("Mine", admission::ALLOW)) });
+    let status = json!({ "plugin": "Mine", "kind": "admission", "activeRevision": 1 });
+    let metadata = json!({ "name": "mine", "generation": 1 });
+    api.put(&PLUGINS, json!({ "metadata": metadata, "spec": spec, "status": status })).unwrap();
+
+    let stored = api.peek_all(&PLUGINS);
+    let check = |object| orlop_plugin_set::names::check_stored(&[], object, stored.iter().map(Arc::as_ref));
+    assert!(check("mine").is_err() && check("other").is_ok());
+
+    let new = Cluster::restart(&api, builtins()).await;
+    new.await_message("mine", "the object name mine is taken by the plugin \"other\"").await;
+    assert!(new.active("mine").is_none() && new.active("other").is_some());
+
+    new.delete("other").await;
+    new.until("mine", "Active").await;
+    new.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn controller_names_are_unique() {
     let file = concat!(
         env!("CARGO_MANIFEST_DIR"),

@@ -5,7 +5,7 @@ use super::rollouts::inline;
 use super::*;
 use orlop_admission_adapter::PluginAdmission;
 use orlop_apimachinery::{Gvk, Gvr, UserInfo};
-use orlop_client::admission::{Admission, AdmissionRequest, Operation};
+use orlop_client::admission::{Admission, AdmissionRequest, Operation, Verdict};
 use orlop_client::lease::LEASES;
 use orlop_client::lease::apiserver::{ADDRESS, LABEL, LEAVING, NODE_NAME};
 use orlop_plugin_set::comparison::{Example, Mode};
@@ -14,7 +14,10 @@ use orlop_testkit::eventually_async;
 const DENIED: &str = "denied by an admission plugin";
 
 pub(super) fn elect(api: &MemoryApi, holder: &str) {
-    let name = "kube-controller-manager";
+    give_lease(api, "kube-controller-manager", holder);
+}
+
+pub(super) fn give_lease(api: &MemoryApi, name: &str, holder: &str) {
     let spec = json!({ "holderIdentity": holder, "leaseDurationSeconds": 3600 });
     if api.modify(&LEASES, "kube-system", name, |lease| lease["spec"] = spec.clone()).is_none() {
         api.put(&LEASES, json!({ "metadata": { "name": name, "namespace": "kube-system" }, "spec": spec }))
@@ -22,7 +25,7 @@ pub(super) fn elect(api: &MemoryApi, holder: &str) {
     }
 }
 
-/// Creates a master's Lease. An empty name is a master of release 0.2.0.
+/// Creates a master's Lease.
 fn announce(api: &MemoryApi, name: &str) {
     let metadata = json!({ "name": format!("apiserver{name}"), "namespace": "kube-system",
         "labels": { LABEL: "kube-apiserver" }, "annotations": { ADDRESS: "127.0.0.1", NODE_NAME: name } });
@@ -58,7 +61,12 @@ async fn pair() -> [Cluster; 2] {
 
 impl Cluster {
     /// Returns why this master rejects a pod in the namespace, or an empty string.
-    async fn ask(&self, namespace: &str) -> String {
+    pub(super) async fn ask(&self, namespace: &str) -> String {
+        self.verdict("pods", namespace).await.denied.map(|status| status.message).unwrap_or_default()
+    }
+
+    /// Returns this master's verdict on a new object.
+    pub(super) async fn verdict(&self, resource: &'static str, namespace: &str) -> Verdict {
         let admission = PluginAdmission::start(
             self.manager.stager.runtime.clone(),
             &*self.manager,
@@ -70,7 +78,7 @@ impl Cluster {
         let request = AdmissionRequest {
             uid: "7c0cb6a8".into(),
             operation: Operation::Create,
-            gvr: Gvr::new("", "v1", "pods"),
+            gvr: Gvr::new("", "v1", resource),
             gvk: Gvk::new("", "v1", "Pod"),
             subresource: String::new(),
             namespace: namespace.into(),
@@ -82,8 +90,7 @@ impl Cluster {
             dry_run: false,
         };
 
-        let verdicts = admission.unwrap().mutate(&mut [request]).await;
-        verdicts[0].denied.as_ref().map(|status| status.message.clone()).unwrap_or_default()
+        admission.unwrap().mutate(&mut [request]).await.remove(0)
     }
 
     /// Needs a runtime with one thread, so that the runner cannot react before the announcement.
@@ -205,19 +212,17 @@ async fn a_follower_does_not_activate_what_the_leader_refuses() {
 async fn a_plugin_is_active_only_when_every_live_master_runs_it() {
     let first = leader().await;
     announce(&first.api, "m2");
-    announce(&first.api, "");
+    announce(&first.api, "m3");
     first.put("mine", &admission::plugin("Mine", admission::DENY));
-    first
-        .await_message("mine", "master 127.0.0.1 has not reported yet; master m2 has not reported yet")
-        .await;
+    first.await_message("mine", "master m2 has not reported yet; master m3 has not reported yet").await;
     assert_eq!(first.status("mine", "state"), "Loading");
 
     leave(&first.api, "m2");
-    let released = json!({ "name": "old", "stage": "Active", "activeRevision": 1, "message": "active" });
-    first.api.modify(&PLUGINS, "", "mine", |plugin| {
-        plugin["status"]["masters"].as_array_mut().unwrap().push(released)
-    });
+    let _third = Cluster::start_as("m3", first.api.clone()).await;
     first.active_revision("mine", 1).await;
+
+    // The CLI of the previous release reads this.
+    assert_eq!(first.status("mine", "masters")[0]["revisionControls"], true);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -276,36 +281,25 @@ async fn a_master_can_join_after_the_active_revision_was_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_scope_of_a_missing_plugin_is_known_while_release_0_2_0_leads() {
+async fn the_scope_of_a_missing_module_has_the_selectors_of_its_revision() {
     let first = leader().await;
     let api = first.api.clone();
-    let second = join(&api, "m2").await;
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, large("Mine", admission::DENY)).unwrap();
     let selector = json!({ "matchLabels": { "checked": "yes" } });
     first.apply("mine", json!({ "source": { "file": file.path() }, "namespaceSelector": selector }));
     first.active_revision("mine", 1).await;
-    second.until_running(1).await;
     drop(file);
 
-    // The Lease stays with m1, which records no scope.
     first.stop().await;
     api.modify(&PLUGINS, "", "mine", |plugin| plugin["status"]["admission"] = Value::Null);
-    let third = join(&api, "m3").await;
-    let resources = || {
-        let set = third.manager.sets().borrow().clone();
-        let scope = set.awaited.get("mine")?.scope.as_ref()?;
-        Some(scope.rules[0].resources.join(","))
-    };
-    eventually("m2 reports the rules", || resources().as_deref() == Some("pods")).await.unwrap();
+    let second = join(&api, "m2").await;
 
-    // Without such a master, the PluginRevision has at least the selectors.
+    let scope = second.manager.sets().borrow().awaited["mine"].scope.clone();
+    assert_eq!(scope.unwrap().rules[0].resources, ["*/*"]);
+    assert_eq!(second.ask("default").await, "");
+    assert!(second.ask("unknown").await.contains("has not loaded the active revision"));
     second.stop().await;
-    api.modify(&PLUGINS, "", "mine", |plugin| plugin["status"]["masters"] = json!([]));
-    eventually("the record applies", || resources().as_deref() == Some("*/*")).await.unwrap();
-    assert_eq!(third.ask("default").await, "");
-    assert!(third.ask("unknown").await.contains("has not loaded the active revision"));
-    third.stop().await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

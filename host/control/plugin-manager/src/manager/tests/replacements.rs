@@ -1,6 +1,5 @@
 //! Modules in the object of a built-in plugin.
 
-use super::masters::{join, leader};
 use super::rollouts::inline;
 use super::*;
 use orlop_plugin_fixtures::planner;
@@ -18,19 +17,12 @@ impl Cluster {
         let reached = eventually(kind, || self.reason_of(kind) == reason).await;
         assert!(reached.is_ok(), "{}", self.status("good", "conditions"));
     }
-
-    async fn until_module(&self, module: &[u8]) {
-        let digest = orlop_plugin::Digest::of(module);
-        let runs =
-            eventually("it runs", || self.active("good").is_some_and(|it| it.digest() == digest)).await;
-        assert!(runs.is_ok(), "{}", self.status("good", "message"));
-    }
 }
 
-/// Starts a master that accepts any module in the object `good`, as releases up to 0.3.0 do.
-async fn start_unchecked(identity: &str, api: Arc<MemoryApi>) -> Cluster {
+/// Starts a master that accepts any module in the object `good`, because it has no built-in plugins.
+async fn start_unchecked(api: Arc<MemoryApi>) -> Cluster {
     let access = Arc::new(orlop_plugin_set::access::GrantsOnly);
-    Cluster::start_all(identity, api, &[], access, ModuleStore::default(), Environment::default()).await
+    Cluster::start_all("local", api, &[], access, ModuleStore::default(), Environment::default()).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -87,53 +79,28 @@ async fn a_replacement_is_reported_until_it_is_deleted() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_conflict_from_an_earlier_release_keeps_working() {
-    let api = used_api();
-    let [first, second, third] =
-        [("First", admission::DENY), ("good", admission::DENY), ("good", admission::ALLOW)]
-            .map(|(name, body)| admission::plugin(name, body));
-    let old = start_unchecked("local", api.clone()).await;
-    for (number, module) in [(1, &first), (2, &second)] {
-        old.put("good", module);
-        old.active_revision("good", number).await;
-    }
-    old.stop().await;
+async fn a_stored_conflict_is_refused_and_gets_its_failure_policy() {
+    for (module, kind) in
+        [(admission::plugin("Other", admission::ALLOW), "admission"), (planner::greedy("Other"), "planner")]
+    {
+        let api = used_api();
+        let old = start_unchecked(api.clone()).await;
+        old.put("good", &module);
+        old.active_revision("good", 1).await;
+        old.stop().await;
 
-    let new = Cluster::start(api).await;
-    new.until_module(&second).await;
-    new.until_reason(REPLACES_BUILTIN, json!(NAME_CONFLICT)).await;
+        // The second start depends on the status that the first one has written.
+        for _ in 0..2 {
+            let new = Cluster::restart(&api, builtins()).await;
+            new.until_reason("Ready", json!(NAME_CONFLICT)).await;
+            new.await_message("good", "the built-in plugin Good runs meanwhile").await;
+            assert!(new.active("good").unwrap().builtin);
+            assert_eq!([new.status("good", "kind"), new.status("good", "plugin")], [kind, "Other"]);
 
-    // It can be disabled, updated and rolled back.
-    new.apply("good", json!({ "source": inline(&second), "enabled": false }));
-    new.until("good", "Disabled").await;
-    new.put("good", &third);
-    new.until_module(&third).await;
-    new.until("good", "Active").await;
-    new.apply("good", json!({ "revision": 1 }));
-    new.until_module(&first).await;
-
-    new.put("good", &admission::plugin("Other", admission::ALLOW));
-    new.until_reason("Ready", json!(NAME_CONFLICT)).await;
-    new.until_module(&first).await;
-    new.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_master_follows_a_leader_of_an_earlier_release() {
-    let elected = leader().await;
-    let api = elected.api.clone();
-    elected.stop().await;
-    let old = start_unchecked("m1", api.clone()).await;
-    let running = join(&api, "m2").await;
-
-    let module = admission::plugin("good", admission::DENY);
-    old.put("good", &module);
-    running.until_module(&module).await;
-
-    let joined = join(&api, "m3").await;
-    joined.until_module(&module).await;
-    old.until("good", "Active").await;
-    for master in [old, running, joined] {
-        master.stop().await;
+            let set = new.manager.sets().borrow().clone();
+            assert_eq!(set.awaited.contains_key("good"), kind == "admission");
+            assert_eq!(set.planners.unloaded().is_some(), kind == "planner");
+            new.stop().await;
+        }
     }
 }
