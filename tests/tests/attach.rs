@@ -2,14 +2,13 @@
 //! `apply` to `uninstall`. The acceptance tier has the other scenarios.
 
 use anyhow::{Context, Result};
-use orlop_plugin_fixtures::controller::{constant, widgets, widgets_with_finalizer};
+use orlop_plugin_fixtures::controller::{handler, widgets, widgets_with_finalizer};
 use orlop_tests::attach::{Cluster, Parts};
 use orlop_tests::{eventually, repository, succeed};
 use serde_json::{Value, json};
 
 const RBAC: &str = "/apis/rbac.authorization.k8s.io/v1";
 const WIDGETS: &str = "/apis/example.org/v1/namespaces/default/widgets";
-const SERVICES: &str = "/api/v1/namespaces/default/services";
 
 #[test]
 fn controllers_run_with_their_grants_until_orlop_is_uninstalled() -> Result<()> {
@@ -145,10 +144,11 @@ fn rename_finalizer(c: &Cluster) -> Result<()> {
     c.wait_for(&["widget", "a"], "{.metadata.finalizers[*]}", "example.org/renamed")
 }
 
-/// Applies a controller that gives each Widget a ConfigMap and a Service with each of these names.
+/// Applies a handler that gives each Widget a ConfigMap and a Service with each of these names.
 fn apply_parent(c: &Cluster, children: &[&str], flags: &str, wanted: &str) -> Result<String> {
     let manifest = json!({
-        "manifestVersion": 1, "name": "parent", "kind": "controller", "world": "orlop:controller/controller@1.0.0",
+        "manifestVersion": 1, "name": "parent", "kind": "controller", "world": "orlop:handler/controller@1.0.0",
+        "queries": {},
         "permissions": [{ "apiGroups": [""], "resources": ["configmaps", "services"], "verbs": ["create", "patch", "delete"] }],
         "controller": {
             "name": "parent",
@@ -165,9 +165,9 @@ fn apply_parent(c: &Cluster, children: &[&str], flags: &str, wanted: &str) -> Re
             json!({ "apiVersion": "v1", "kind": "Service", "metadata": { "name": name }, "spec": { "clusterIP": "None" } }),
         ]
     };
-    let plans = json!({ "plans": [{ "children": children.iter().flat_map(pair).collect::<Value>() }] });
+    let script = json!({ "children": children.iter().flat_map(pair).collect::<Value>() });
 
-    std::fs::write(c.dir().join("parent.wasm"), constant(&manifest.to_string(), &plans.to_string()))?;
+    std::fs::write(c.dir().join("parent.wasm"), handler(&manifest.to_string(), &script))?;
     c.plugin(&format!("apply parent.wasm {flags}"), 0, wanted)
 }
 
@@ -176,35 +176,21 @@ fn wait_for_children(c: &Cluster, names: &str) -> Result<()> {
 }
 
 fn prune_and_roll_back(c: &Cluster) -> Result<()> {
-    apply_parent(c, &["data", "empty"], "--grant", "is active")?;
-    wait_for_children(c, "data empty")?;
+    apply_parent(c, &["kept", "pruned"], "--grant", "is active")?;
+    wait_for_children(c, "kept pruned")?;
 
-    let uid = c.get(&format!("{SERVICES}/data"))?["metadata"]["uid"].take();
-    let owner = json!({ "apiVersion": "v1", "kind": "Service", "name": "data", "uid": uid });
-    let secret = json!({ "metadata": { "name": "data", "ownerReferences": [owner] } });
-    c.create("/api/v1/namespaces/default/secrets", &secret)?;
-
-    apply_parent(c, &[], "--shadow --namespaces default", "clusterrolebindings/orlop:plugin:parent deleted")?;
+    apply_parent(
+        c,
+        &["kept"],
+        "--shadow --namespaces default",
+        "clusterrolebindings/orlop:plugin:parent deleted",
+    )?;
     c.plugin("promote parent", 0, "is active")?;
-    c.wait_for(&["configmaps"], "{.items[*].metadata.finalizers[0]}", "orphan orphan")?;
-    eventually("an Event about the children whose dependents the host may not list", || {
-        Ok(c.list("/api/v1/namespaces/default/events?fieldSelector=reason=ChildRetained")?.pop())
-    })?;
-    wait_for_children(c, "data empty")?;
-
-    c.kubectl(&["create", "clusterrole", "prune", "--verb=list", "--resource=*.*"])?;
-    c.kubectl(&[
-        "create",
-        "rolebinding",
-        "prune",
-        "--clusterrole=prune",
-        "--serviceaccount=orlop-system:orlop",
-    ])?;
-    c.kubectl(&["label", "widget", "a", "changed=true"])?;
-    wait_for_children(c, "data")?;
+    wait_for_children(c, "kept")?;
+    c.wait_for(&["configmaps"], "{.items[*].metadata.name}", "kept")?;
 
     c.plugin("rollback parent", 0, "revision 1 is active")?;
-    wait_for_children(c, "data empty")
+    wait_for_children(c, "kept pruned")
 }
 
 fn keep_foreign_role(c: &Cluster) -> Result<()> {

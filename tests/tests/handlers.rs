@@ -6,14 +6,13 @@ mod memory;
 mod provider;
 
 use anyhow::{Result, ensure};
-use flate2::read::GzDecoder;
 use orlop_tests::author::{Project, configure};
 use orlop_tests::{Cluster, eventually, repository, succeed};
 use provider::{Provider, TOKEN};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
+use std::fs;
 use std::path::Path;
-use std::{fs, io};
 
 struct Stage {
     c: Cluster,
@@ -93,25 +92,6 @@ fn a_handler_does_what_its_code_says() -> Result<()> {
     stage.wait_for_value("churn", "300")?;
 
     children::children_are_limited_only_by_the_memory(&stage)
-}
-
-#[test]
-fn a_module_of_0_2_1_gets_the_corrections_and_keeps_its_children() -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    let module = directory.path().join("things.wasm");
-    let frozen = fs::File::open(repository().join("tests/fixtures/frozen/things.wasm.gz"))?;
-    io::copy(&mut GzDecoder::new(frozen), &mut fs::File::create(&module)?)?;
-    let stage = Stage::start(&module)?;
-
-    responses_are_unchanged_or_fail(&stage)?;
-    only_deletion_runs_the_finalizer(&stage)?;
-    a_new_default_is_seen(&stage)?;
-
-    stage.set("owner", json!({ "policies": ["a", "b"] }))?;
-    stage.wait_for_value("owner", "small")?;
-    stage.set("owner", json!({ "policies": ["b"] }))?;
-    stage.wait_for_event("owner", "ChildRetained")?;
-    stage.c.wait_for(&["networkpolicies"], "{.items[*].metadata.name}", "a b")
 }
 
 fn steps_before_a_failure_stay(stage: &Stage) -> Result<()> {

@@ -1,4 +1,8 @@
-//! Minimal controllers in WebAssembly text that reconcile ConfigMaps one at a time.
+//! Minimal controllers in WebAssembly text that reconcile one object at a time.
+
+mod handler;
+
+pub use handler::handler;
 
 use crate::{module, world};
 use serde_json::json;
@@ -38,22 +42,17 @@ pub fn assemble(text: &str, manifest: &str) -> Vec<u8> {
     module(text, &world("controller", "controller"), manifest)
 }
 
-/// A controller with this manifest that always returns `answer`.
-pub fn constant(manifest: &str, answer: &str) -> Vec<u8> {
-    assemble(&code("", answer, ""), manifest)
-}
-
-/// A controller with a finalizer, a metric, and the CRD of Widgets, which have one string `field`.
+/// A handler with a finalizer, a metric, and the CRD of Widgets, which have one string `field`.
 pub fn widgets(field: &str) -> Vec<u8> {
     widgets_with_finalizer(field, "example.org/cleanup")
 }
 
-/// The same controller with another finalizer, or with none if that is empty.
+/// The same handler with another finalizer, or with none if that is empty.
 pub fn widgets_with_finalizer(field: &str, finalizer: &str) -> Vec<u8> {
     let schema = json!({ "type": "object", "properties": { field: { "type": "string" } } });
     let manifest = json!({
         "manifestVersion": 1, "name": "Widgets", "kind": "controller",
-        "world": "orlop:controller/controller@1.0.0",
+        "world": "orlop:handler/controller@1.0.0", "queries": {},
         "permissions": [{ "apiGroups": ["example.org"], "resources": ["widgets"], "verbs": ["patch"] }],
         "metrics": [{ "name": "widgets_total", "type": "counter" }],
         "controller": { "name": "widgets", "primaries": [{
@@ -68,7 +67,7 @@ pub fn widgets_with_finalizer(field: &str, finalizer: &str) -> Vec<u8> {
             },
         }],
     });
-    assemble(&code("", ONE, ""), &manifest.to_string())
+    handler(&manifest.to_string(), &json!({}))
 }
 
 fn code(imports: &str, answer: &str, first: &str) -> String {

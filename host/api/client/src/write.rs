@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-/// The fields of a JSON object that its format does not define. They are kept so that they can be reported.
+/// The fields of a JSON object that its format does not define. They are kept so that they can be refused.
 pub type UnknownFields = BTreeMap<String, Value>;
 
 /// Reads `null` as an absent field. Go, for example, encodes an empty slice as `null`.
@@ -181,7 +181,7 @@ impl Write {
     pub async fn perform(
         &self,
         client: &dyn ApiClient,
-        field_manager: &str,
+        options: &WriteOptions,
     ) -> Result<Option<Arc<Object>>, ApiError> {
         let gvr = self.gvr();
         let name = match self.op {
@@ -191,18 +191,17 @@ impl Write {
             _ => self.name.as_str(),
         };
         let at = ResourceRef::new(&gvr, &self.namespace, name).subresource(&self.subresource);
-        let options = WriteOptions { field_manager: field_manager.to_owned(), ..WriteOptions::default() };
         let body = || Bytes::from(self.body.to_string());
         match self.op {
-            Op::Create => client.create(at, body(), &options).await.map(Some),
-            Op::Update => client.update(at, self.conditional().into(), &options).await.map(Some),
+            Op::Create => client.create(at, body(), options).await.map(Some),
+            Op::Update => client.update(at, self.conditional().into(), options).await.map(Some),
             Op::Patch if self.json_patch => {
-                client.patch(at, PatchType::Json, self.conditional().into(), &options).await.map(Some)
+                client.patch(at, PatchType::Json, self.conditional().into(), options).await.map(Some)
             }
             Op::Patch => {
                 let patch = Bytes::from(self.conditional());
                 let kind = if self.strategic_merge { PatchType::StrategicMerge } else { PatchType::Merge };
-                client.patch(at, kind, patch, &options).await.map(Some)
+                client.patch(at, kind, patch, options).await.map(Some)
             }
             Op::Delete => client.delete(at, &self.deletion()).await.map(|()| None),
             Op::DeleteCollection | Op::Event => Err(Status::bad_request(format!(

@@ -1,7 +1,7 @@
-//! The queries that controllers and admission plugins return to the host, and their answers.
+//! The queries that handlers and admission plugins make, and their answers.
 //!
-//! A handler makes them as [`steps`]. Other plugins return queries instead of a decision, and are called again with the same
-//! input and all answers so far. Each such call is a *round*. `docs/reference/queries.md` specifies the JSON.
+//! A handler makes them as [`steps`]. An admission plugin returns queries instead of a verdict, and is called again with the
+//! same input and all answers so far. Each such call is a *round*. `docs/reference/queries.md` specifies the JSON.
 
 #![forbid(unsafe_code)]
 
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// The maximum number of queries in all rounds of one decision.
+/// The maximum number of queries in all rounds of an admission plugin's decision.
 pub const MAX_QUERIES: usize = 256;
 
 /// The manifest's `queries`: what a plugin may ask for.

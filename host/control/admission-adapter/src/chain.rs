@@ -29,6 +29,9 @@ pub(super) struct Chain {
     shared_lists: Vec<SharedList>,
     /// The plugins with `queries` that decide requests.
     readers: Vec<Arc<Link>>,
+    /// Whether it is [a part](Self::part), which another API server calls. The types of that server may have fields that
+    /// this release does not know.
+    pub(super) is_external: bool,
 }
 
 /// One plugin in the chain.
@@ -81,7 +84,8 @@ impl Chain {
 
         let candidates = links.iter().filter_map(|link| Some(&link.trial.as_ref()?.link));
         let revisions = links.iter().chain(candidates).map(|link| link.active.revision).collect();
-        Self { set, policy: Some(policy), revisions, ..Self::default() }.part(links.clone(), &links)
+        let empty = Self { set, policy: Some(policy), revisions, ..Self::default() };
+        Self { is_external: false, ..empty.part(links.clone(), &links) }
     }
 
     /// Returns a chain that calls `links`, and charges writes to the shared lists of `charged`.
@@ -91,7 +95,15 @@ impl Chain {
         let shared_lists = active.flat_map(|link| SharedList::of_plugin(link)).collect();
 
         let revisions = self.revisions.clone();
-        Self { set: self.set.clone(), policy: self.policy.clone(), links, revisions, shared_lists, readers }
+        Self {
+            set: self.set.clone(),
+            policy: self.policy.clone(),
+            links,
+            revisions,
+            shared_lists,
+            readers,
+            is_external: true,
+        }
     }
 
     pub(super) fn has_revision(&self, revision: u64) -> bool {

@@ -168,6 +168,7 @@ impl PluginAdmission {
         for request in requests {
             let contexts = self.context.prefetch(&chain, phase, &request, &mut lists).await;
             let mut case = Case::new(request, contexts, Verdict::allow());
+            case.is_external = chain.is_external;
             recalled &= case.recall(phase, &chain);
             cases.push(case);
         }

@@ -10,6 +10,7 @@ mod lookups;
 mod patches;
 mod reads;
 mod rounds;
+mod unknown_fields;
 
 use super::*;
 use orlop_apimachinery::Gvk;

@@ -34,6 +34,8 @@ pub(super) struct Case {
     pub(super) request: AdmissionRequest,
     prefetched: Prefetched,
     pub(super) verdict: Verdict,
+    /// See [`Chain::is_external`].
+    pub(super) is_external: bool,
     /// The position of the next plugin to call.
     next: usize,
     /// The request's key in the current plugin's verdict cache.
@@ -52,6 +54,7 @@ impl Case {
             request,
             prefetched,
             verdict,
+            is_external: false,
             next: 0,
             key: None,
             missed: None,
@@ -603,7 +606,12 @@ impl Worker {
         cases: &mut [&mut Case],
     ) -> Result<(), PluginError> {
         // Parse all denials and patches first, so that an invalid one has no partial effect.
-        let outcomes = cases.iter().zip(&verdicts).map(|(case, verdict)| read(&case.request, verdict));
+        let outcomes = cases.iter().zip(requests).zip(&verdicts).map(|((case, request), verdict)| {
+            if !link.active.builtin && !case.is_external {
+                ignored::check_patch(request, verdict)?;
+            }
+            read(&case.request, verdict)
+        });
         let outcomes = outcomes.collect::<Result<Vec<_>, _>>().inspect_err(|_| {
             self.slots.remove(&link.active.revision);
         })?;
@@ -614,9 +622,6 @@ impl Worker {
             link.active.record_samples(samples);
         }
 
-        if !link.active.builtin {
-            ignored::report(&link.plugin, ignored::in_verdicts(requests, &verdicts));
-        }
         if link.manifest().is_some_and(|manifest| manifest.memoize) && !link.memoizes() {
             link.plugin.report_ignored("ignored: `memoize`, because the plugin uses random numbers");
         }

@@ -11,7 +11,7 @@ mod provider;
 mod run;
 mod session;
 
-pub use provider::{Check, Cloud, ResponseError, Sandbox, SandboxError, check_answer, result_fields};
+pub use provider::{Check, Cloud, ResponseError, Sandbox, SandboxError, check_answer};
 pub use run::{Clouds, Options, run};
 
 /// The name of the Lease, the event source and the field manager.

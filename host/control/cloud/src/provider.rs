@@ -141,6 +141,7 @@ pub(crate) enum State {
 
 /// A machine of the provider.
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Machine {
     pub(crate) id: String,
     pub(crate) name: String,
@@ -174,7 +175,7 @@ impl Outcome for Machine {
 
 /// The address of a load balancer.
 #[derive(Debug, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub(crate) struct Ingress {
     #[serde(skip_serializing_if = "Option::is_none")]
     ip: Option<std::net::IpAddr>,
@@ -192,6 +193,7 @@ impl Outcome for Ingress {
 
 /// A volume of the provider.
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Disk {
     pub(crate) id: String,
     pub(crate) bytes: i64,
@@ -207,6 +209,7 @@ impl Outcome for Disk {
 
 /// The device at which a volume is attached.
 #[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
 pub(crate) struct Attached {
     pub(crate) device: String,
 }
@@ -240,20 +243,6 @@ pub fn check_answer(operation: &str, answer: &[u8]) -> Result<(), ResponseError>
         "createVolume" => read::<Disk>(answer).map(drop),
         "attachVolume" => read::<Attached>(answer).map(drop),
         _ => read::<()>(answer).map(drop),
-    }
-}
-
-/// Returns the fields that the host reads from the result of an operation, or from each of its items.
-#[must_use]
-pub fn result_fields(operation: &str) -> &'static [&'static str] {
-    match operation {
-        "listInstances" | "getInstance" | "ensureInstance" => {
-            &["id", "name", "state", "type", "region", "zone"]
-        }
-        "ensureLoadBalancer" => &["ip", "hostname", "ipMode"],
-        "createVolume" => &["id", "bytes", "topology"],
-        "attachVolume" => &["device"],
-        _ => &[],
     }
 }
 
@@ -308,6 +297,19 @@ mod tests {
         assert!(matches!(read::<Option<Machine>>(br#"{"done": null}"#), Ok(Ok(None))));
         for answer in ["{}", "null", "", r#"{"done": {}}"#, r#"{"done": null, "error": "x"}"#] {
             assert!(read::<Option<Machine>>(answer.as_bytes()).is_err(), "{answer}");
+        }
+    }
+
+    #[test]
+    fn a_result_with_an_unknown_field_is_refused() {
+        for (operation, result) in [
+            ("listInstances", r#"[{"id": "a://b", "name": "b", "state": "running", "extra": 1}]"#),
+            ("ensureLoadBalancer", r#"[{"ip": "192.0.2.1", "extra": 1}]"#),
+            ("createVolume", r#"{"id": "a", "bytes": 1, "extra": 1}"#),
+            ("attachVolume", r#"{"device": "/dev/sdb", "extra": 1}"#),
+        ] {
+            let error = check_answer(operation, format!(r#"{{"done": {result}}}"#).as_bytes()).unwrap_err();
+            assert!(format!("{error:?}").contains("unknown field `extra`"), "{operation}: {error:?}");
         }
     }
 

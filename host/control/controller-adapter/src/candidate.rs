@@ -1,4 +1,4 @@
-//! The candidate of a controller with rounds. The controller manager runs it, because it answers the queries.
+//! The candidate of a handler. The controller manager runs it, because it performs the steps.
 
 use super::{Linked, WasmController};
 use orlop_controller_manager::{ControllerCandidate, ControllerPlugin, Difference};

@@ -16,9 +16,9 @@ pub fn conflict(active: &Declaration, candidate: &Declaration, has_canary: bool)
     let (a, b) = (active, candidate);
     let parts = [
         ("name", a.name != b.name),
+        ("world", a.is_handler != b.is_handler),
         ("primary", a.primary != b.primary),
         ("primaries", a.primaries != b.primaries),
-        ("queries", a.has_rounds() != b.has_rounds()),
         ("owns", has_canary && a.owns != b.owns),
         ("live", a.live != b.live),
         ("inputs", selections(a) != selections(b)),

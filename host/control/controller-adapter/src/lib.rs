@@ -20,11 +20,10 @@ use orlop_controller_manager::{
     Declaration, PluginFailure,
 };
 use orlop_plugin::controller::ControllerWorld;
-use orlop_plugin::{Kind, Plugin, PluginError, Runtime, Slot};
+use orlop_plugin::{Kind, Plugin, PluginError, Runtime, Slot, hinted};
 use orlop_plugin_set::access::{self, both};
 use orlop_plugin_set::comparison::{Candidate, Mode};
 use orlop_plugin_set::health::{Health, MemoryUse, ORDINARY_BYTES};
-use orlop_plugin_set::ignored;
 use orlop_plugin_set::{ActivePlugin, PluginSets};
 use orlop_queries::Outbound;
 use orlop_queries::steps::Perform;
@@ -45,8 +44,8 @@ const MAX_MESSAGE: usize = 1024;
 struct TrialSlot {
     /// The candidate that was last started.
     started: RwLock<Option<Arc<Candidate>>>,
-    /// For a controller with rounds.
-    with_rounds: watch::Sender<Option<Arc<dyn ControllerCandidate>>>,
+    /// For a handler.
+    for_handler: watch::Sender<Option<Arc<dyn ControllerCandidate>>>,
     /// For a controller with batches.
     current: RwLock<Option<Arc<Trial>>>,
     /// Asks the controller to reconcile the existing objects, which a promotion would hand to the candidate at once.
@@ -149,9 +148,9 @@ impl LoadedController {
         let answer = self.call(request, items, perform);
         self.linked.health.latency.add(began.elapsed().saturating_sub(self.slot.suspended()));
         match &answer {
-            Ok((text, response)) => {
-                if !self.linked.source.builtin {
-                    self.report(text, response);
+            Ok(_) => {
+                if !self.linked.source.builtin && !self.linked.is_shadow {
+                    self.linked.source.record_samples(self.slot.take_samples());
                 }
                 self.linked.health.succeeded();
                 self.linked.probe.handled(request, items);
@@ -173,21 +172,7 @@ impl LoadedController {
                 self.memory.set(0);
             }
         }
-        answer.map(|(text, _)| text)
-    }
-
-    /// Reports the ignored parts of a response, and records the metrics of a call that decides.
-    fn report(&mut self, text: &[u8], response: &Response) {
-        let Linked { plugin, declaration, source, is_shadow, .. } = &self.linked;
-        ignored::report(plugin, ignored::in_plans(text, response));
-        if !declaration.has_rounds() {
-            let undeclared = response.plans.iter().filter_map(|plan| plan.check(declaration).err());
-            ignored::report(plugin, undeclared.map(|error| format!("ignored: {error}")));
-        }
-
-        if !is_shadow && response.plans.iter().all(|plan| plan.queries.is_empty()) {
-            source.record_samples(self.slot.take_samples());
-        }
+        answer
     }
 
     /// Calls the instance. A response that is not a list of plans is a failure, like a trap.
@@ -196,22 +181,29 @@ impl LoadedController {
         request: &[u8],
         items: usize,
         perform: Option<Perform>,
-    ) -> Result<(Vec<u8>, Response), PluginError> {
+    ) -> Result<Vec<u8>, PluginError> {
         let answer = match perform {
             Some(perform) => self.slot.reconcile_with(request, perform)?,
             None if self.slot.plugin().manifest().is_handler() => self.slot.probe(request)?,
             None => self.slot.reconcile(request)?,
         };
-        match Response::parse(&answer, items) {
-            Ok(response) => Ok((answer, response)),
-            Err(reason) => {
-                self.slot.clear();
-                Err(match reason {
-                    PluginFailure::Invalid(message) => PluginError::bad_output(message),
-                    other => PluginError::bad_output(other.to_string()),
-                })
-            }
+        self.check(&answer, items).inspect_err(|_| self.slot.clear())?;
+        Ok(answer)
+    }
+
+    fn check(&self, answer: &[u8], items: usize) -> Result<(), PluginError> {
+        let response = Response::parse(answer, items).map_err(|failure| match failure {
+            PluginFailure::Invalid(message) => PluginError::bad_output(hinted(message)),
+            other => PluginError::bad_output(other.to_string()),
+        })?;
+
+        // The controller manager checks a handler's children one at a time.
+        let declaration = &self.linked.declaration;
+        if declaration.is_handler {
+            return Ok(());
         }
+        let checked = response.plans.iter().try_for_each(|plan| plan.check(declaration));
+        checked.map_err(|error| PluginError::bad_output(error.to_string()))
     }
 }
 
@@ -246,13 +238,6 @@ impl ControllerPlugin for WasmController {
     fn failed(&self, failure: &PluginFailure) {
         if let Some(active) = &self.active {
             active.health.count_oversized(&PluginError::InputTooLarge { message: failure.to_string() }, None);
-        }
-    }
-
-    fn warn(&self, key: &str, message: &str) {
-        let trial = self.trial.current.read().clone();
-        if let Some(linked) = self.deciding(trial.as_deref(), key) {
-            linked.plugin.log_warning(&format!("{key}: {message}"));
         }
     }
 
@@ -295,7 +280,7 @@ impl ControllerPlugin for WasmController {
     }
 
     fn candidates(&self) -> watch::Receiver<Option<Arc<dyn ControllerCandidate>>> {
-        self.trial.with_rounds.subscribe()
+        self.trial.for_handler.subscribe()
     }
 }
 
@@ -412,7 +397,11 @@ fn spec(
         ControllerSpec::new(plugin, both(&manifest.permissions, &described.grants))
     } else {
         let user = UserInfo::plugin(&described.object).name;
-        ControllerSpec { user, ..ControllerSpec::new(plugin, access::grants(&manifest.permissions)) }
+        ControllerSpec {
+            user,
+            is_strict: true,
+            ..ControllerSpec::new(plugin, access::grants(&manifest.permissions))
+        }
     };
     Ok(ControllerSpec { uid: described.uid.clone(), namespaces: described.namespaces().cloned(), ..spec })
 }
@@ -455,7 +444,7 @@ impl Running {
 
     fn end_trial(&self) {
         *self.trial.current.write() = None;
-        self.trial.with_rounds.send_replace(None);
+        self.trial.for_handler.send_replace(None);
     }
 
     fn replace_trial(&self, runtime: &Runtime, candidate: Option<&Arc<Candidate>>) -> Result<(), LinkError> {
@@ -466,8 +455,8 @@ impl Running {
         let is_shadow = candidate.mode == Mode::Shadow;
         let linked = Linked { is_shadow, ..Linked::new(runtime, &candidate.plugin, &self.declaration)? };
 
-        if self.declaration.has_rounds() {
-            self.trial.with_rounds.send_replace(Some(Arc::new(LinkedCandidate { candidate, linked })));
+        if self.declaration.is_handler {
+            self.trial.for_handler.send_replace(Some(Arc::new(LinkedCandidate { candidate, linked })));
             return Ok(());
         }
 

@@ -45,9 +45,8 @@ impl Probe {
         }
 
         let mut request = json!({ "now": 0 });
-        if declaration.has_rounds() {
+        if declaration.is_handler {
             item["children"] = json!([]);
-            item["answers"] = json!([]);
             request["seed"] = NAME.into();
         }
         request["items"] = json!([item]);

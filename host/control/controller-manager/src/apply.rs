@@ -6,8 +6,9 @@
 
 use crate::cache::Caches;
 use crate::declaration::Grant;
+use crate::framework::ControllerSpec;
 use crate::paths;
-use crate::plan::{Event, Failure, Op, PlannedWrite, Reference, ignored, times};
+use crate::plan::{Event, Failure, Op, PlannedWrite, Reference, check_write, times};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object, Reason, Status};
 use orlop_client::{
@@ -54,6 +55,7 @@ pub(crate) struct WriteGuard {
 pub(crate) struct Applier {
     pub(crate) client: Arc<dyn ApiClient>,
     grants: Vec<Grant>,
+    is_strict: bool,
     events: EventRecorder,
     caches: Arc<Caches>,
     tenure: WriteGuard,
@@ -68,10 +70,6 @@ pub(crate) struct Outcome {
     /// Whether the failure is a conflict, which only time or another client can resolve.
     pub(crate) conflict: bool,
     pub(crate) writes: usize,
-    /// The resourceVersions that the writes returned.
-    pub(crate) revisions: Vec<u64>,
-    /// Whether a write did not become visible in time.
-    pub(crate) is_cache_behind: bool,
 }
 
 impl Outcome {
@@ -90,7 +88,7 @@ impl Outcome {
 impl Applier {
     pub(crate) fn new(
         client: Arc<dyn ApiClient>,
-        grants: Vec<Grant>,
+        spec: &ControllerSpec,
         events: EventRecorder,
         caches: Arc<Caches>,
         tenure: WriteGuard,
@@ -98,7 +96,8 @@ impl Applier {
     ) -> Self {
         Self {
             client,
-            grants,
+            grants: spec.grants.clone(),
+            is_strict: spec.is_strict,
             events,
             caches,
             tenure,
@@ -130,11 +129,9 @@ impl Applier {
             }
         }
         outcome.writes = written.len();
-        outcome.revisions = written.iter().filter_map(|write| write.revision).collect();
         let until = Instant::now() + VISIBILITY_TIMEOUT;
         for write in written.iter().chain(&existing) {
             if !self.visible(write, until).await {
-                outcome.is_cache_behind = true;
                 break;
             }
         }
@@ -168,9 +165,8 @@ impl Applier {
         written: &mut Vec<Written>,
     ) -> Result<(), (&'w PlannedWrite, ApiError)> {
         // This comes first, so that `ignore` cannot hide a refusal.
-        if let Some((write, message)) = group.iter().find_map(|write| Some((write, ignored::refusal(write)?)))
-        {
-            return Err((write, Status::bad_request(message).into()));
+        for write in group {
+            check_write(write).map_err(|error| (write, Status::bad_request(error.to_string()).into()))?;
         }
 
         let mut each = RepeatedWrites { rest: group, done: 0 };
@@ -239,7 +235,7 @@ impl Applier {
         if write.op == Op::DeleteCollection {
             return self.delete_collection(&gvr, write).await;
         }
-        let Some(object) = write.perform(self.client.as_ref(), &self.manager).await? else {
+        let Some(object) = write.perform(self.client.as_ref(), &self.options()).await? else {
             return Ok(vec![deleted(&gvr, &write.namespace, &write.name, &write.uid)]);
         };
         let written = stored(gvr, &object);
@@ -276,6 +272,14 @@ impl Applier {
         self.tenure.stopped.is_cancelled()
     }
 
+    fn options(&self) -> WriteOptions {
+        WriteOptions {
+            field_manager: self.manager.clone(),
+            strict: self.is_strict,
+            ..WriteOptions::default()
+        }
+    }
+
     async fn server_side_apply(
         &self,
         at: ResourceRef<'_>,
@@ -294,8 +298,7 @@ impl Applier {
             merge_patch(&mut body, &json!({ "metadata": { field: value } }));
         }
 
-        let options =
-            WriteOptions { field_manager: self.manager.clone(), force: true, dry_run: false, strict: false };
+        let options = WriteOptions { force: true, ..self.options() };
         self.client.patch(at, PatchType::Apply, body.to_string().into(), &options).await
     }
 

@@ -24,7 +24,6 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::watch;
-use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
@@ -414,12 +413,8 @@ impl<K: Clone + Eq + Hash, V> Recent<K, V> {
 /// All resources that any controller watches or reads, for one term of leadership.
 pub(crate) struct Caches {
     pub(crate) client: Arc<dyn ApiClient>,
-    /// See [`crate::ManagerOptions::has_external_garbage_collector`].
-    pub(crate) has_external_garbage_collector: bool,
     /// Whether watches go over the network.
     pub(crate) is_remote: bool,
-    /// By UID, when a child was found to own a protected object, and that object's resource.
-    pub(crate) retained: Mutex<Recent<String, (Instant, String)>>,
     served: watch::Sender<Arc<Served>>,
     /// The kinds of resources that are no longer served. Deletions of their last objects may still arrive.
     former: Mutex<HashMap<Gvr, String>>,
@@ -444,8 +439,6 @@ impl Caches {
         Self {
             is_remote: client.prefers_watch_list(),
             client,
-            has_external_garbage_collector: false,
-            retained: Mutex::default(),
             served,
             former,
             shared,

@@ -131,8 +131,10 @@ impl Controller {
         writes: &[PlannedWrite],
     ) -> Result<(), ApiError> {
         let key = &pending.key;
-        let has_inputs = self.caches.is_remote && self.declaration().primaries.is_empty();
-        if !has_inputs || self.stale_keys.lock().remove(key) || !writes.iter().any(PlannedWrite::deletes) {
+        if !self.caches.is_remote
+            || self.stale_keys.lock().remove(key)
+            || !writes.iter().any(PlannedWrite::deletes)
+        {
             return Ok(());
         }
 

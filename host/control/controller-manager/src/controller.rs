@@ -13,7 +13,7 @@ use crate::plan::{Failure, Op, Plan, Response};
 use crate::progress::Progress;
 use crate::thread::PluginThread;
 use crate::watches::Watches;
-use crate::{resync, rounds};
+use crate::{handlers, resync};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use orlop_apimachinery::Gvr;
@@ -64,7 +64,7 @@ const BATCH_BURST: u32 = 100;
 /// How long events are still written after the controller stops.
 const EVENT_FLUSH_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// How long a stopped controller with rounds can still record the results of requests that it has sent.
+/// How long a stopped handler can still record the results of requests that it has sent.
 const COMMIT_GRACE: Duration = Duration::from_secs(2);
 
 /// A key with its inputs; `None` if they were not read because the request is full.
@@ -114,7 +114,7 @@ impl Controller {
         let _watching = watching.drop_guard();
 
         let declaration = spec.plugin.declaration();
-        let has_rounds = declaration.has_rounds();
+        let is_handler = declaration.is_handler;
         let name = declaration.name.clone();
         let source =
             if declaration.event_source.is_empty() { name.clone() } else { declaration.event_source.clone() };
@@ -132,10 +132,10 @@ impl Controller {
                 }
             }
         });
-        let writing = if has_rounds { CancellationToken::new() } else { cancel.clone() };
+        let writing = if is_handler { CancellationToken::new() } else { cancel.clone() };
         let tenure = WriteGuard { leader, fence, stopped: writing.clone() };
         let input_resources = declaration.input_resources();
-        let applier = Applier::new(client, spec.grants.clone(), events, caches.clone(), tenure, name.clone());
+        let applier = Applier::new(client, &spec, events, caches.clone(), tenure, name.clone());
         let queue = WorkQueue::named(name.trim_end_matches("-controller"));
         let controller = Arc::new(Self {
             name,
@@ -156,8 +156,8 @@ impl Controller {
         tokio::select! {
             () = cancel.cancelled() => {}
             () = resync::serve(&plugin, &controller.caches, &controller.queue) => {}
-            () = controller.work(&tasks), if !has_rounds => {}
-            () = rounds::run(&controller, &tasks, &cancel), if has_rounds => {}
+            () = controller.work(&tasks), if !is_handler => {}
+            () = handlers::run(&controller, &tasks, &cancel), if is_handler => {}
         }
         controller.queue.shut_down();
         drop(controller);

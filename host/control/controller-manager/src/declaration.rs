@@ -82,15 +82,15 @@ pub struct Declaration {
     /// The resource whose objects the keys refer to. Without it, keys are plain names.
     #[serde(default)]
     pub primary: Option<Resource>,
-    /// The kinds whose objects are keys, instead of `primary`, `watches` and `inputs`.
+    /// For a handler, the kinds whose objects are keys, instead of `primary`, `watches` and `inputs`.
     #[serde(default)]
     pub primaries: Vec<Primary>,
     /// The kinds of the primaries' children.
     #[serde(default)]
     pub owns: Vec<Owned>,
-    /// The manifest's top-level field `queries`. See [`Self::with_queries`].
+    /// A handler's `queries`, which is a top-level field of its manifest.
     #[serde(skip)]
-    pub queries: Option<DeclaredQueries>,
+    pub queries: DeclaredQueries,
     /// Whether the plugin has the world of `orlop:handler`. See [`Self::for_handler`].
     #[serde(skip)]
     pub is_handler: bool,
@@ -165,38 +165,20 @@ impl Declaration {
         Ok(parsed)
     }
 
-    /// Adds the manifest's top-level field `queries`.
-    #[must_use]
-    pub fn with_queries(self, queries: Option<DeclaredQueries>) -> Self {
-        Self { queries, ..self }
-    }
-
-    /// Marks the plugin as a handler.
+    /// Marks the plugin as a handler with these `queries`.
     ///
     /// # Errors
     /// If the section has a field for batches, which a handler would not receive.
-    pub fn for_handler(self) -> Result<Self, DeclarationError> {
+    pub fn for_handler(self, queries: DeclaredQueries) -> Result<Self, DeclarationError> {
         desired::check_no_inputs(&self, "cannot be used by a handler; use `primaries` and `queries.reads`")?;
-        Ok(Self { is_handler: true, ..self })
-    }
-
-    /// Whether each key is decided alone, and not as part of a batch.
-    #[must_use]
-    pub const fn has_rounds(&self) -> bool {
-        self.queries.is_some() || !self.primaries.is_empty()
-    }
-
-    /// The resources that queries can read.
-    #[must_use]
-    pub fn reads(&self) -> &[Read] {
-        self.queries.as_ref().map_or(&[], |queries| &queries.reads)
+        Ok(Self { is_handler: true, queries, ..self })
     }
 
     /// Returns the resources that the plugin must be allowed to list and watch. A watch or input without a resource
     /// yields the group, version and resource `*`.
     #[must_use]
     pub fn read_resources(&self) -> BTreeSet<Gvr> {
-        self.resources_with(self.reads())
+        self.resources_with(&self.queries.reads)
     }
 
     /// Like [`Self::read_resources`], without those that only queries read.
@@ -237,7 +219,7 @@ impl Declaration {
         self.primaries.iter().filter(|primary| !primary.finalizer.is_empty())
     }
 
-    /// Returns the entry of `owns` for one of a plan's children.
+    /// Returns the entry of `owns` for one of a handler's children.
     #[must_use]
     pub fn owned(&self, child: &Value) -> Option<&Owned> {
         self.owns.iter().find(|owned| child["apiVersion"] == owned.api_version && child["kind"] == owned.kind)

@@ -8,10 +8,10 @@ mod adoption;
 mod applied;
 mod bindings;
 mod child_set;
-pub(crate) mod children;
+mod children;
 pub(crate) mod collection;
 mod failures;
-pub(crate) mod identity;
+mod identity;
 mod kinds;
 mod owner_references;
 pub(crate) mod ownership;
@@ -23,13 +23,13 @@ mod successors;
 mod writer;
 mod writes;
 
-pub(crate) use applied::{SHAPE, is_same};
+pub(crate) use applied::is_same;
 pub(crate) use children::AppliedChildren;
 pub(crate) use failures::Failures;
-pub(crate) use kinds::{Child, Kinds, Phase, Subject};
+pub(crate) use kinds::{Kinds, Phase, Subject};
 pub(crate) use primary::StatusUpdate;
 pub(crate) use successors::Successors;
-pub(crate) use writer::{Edit, ObjectId, OwnWrites, Transition, Writer};
+pub(crate) use writer::{ObjectId, OwnWrites, Transition, Writer};
 pub(crate) use writes::field_manager;
 
 use crate::plan::{Failure, Plan};
@@ -54,7 +54,7 @@ pub(crate) async fn commit(
     successors: &mut Successors,
     unsaved: &mut Option<StatusUpdate>,
 ) -> Result<(), Failures> {
-    let mut status = StatusUpdate::of_handler(subject, plan, writer);
+    let mut status = StatusUpdate::new(subject, plan, writer);
     let has_returned = plan.error.is_empty();
 
     let mut failures = Failures::default();

@@ -56,9 +56,6 @@ pub trait ControllerPlugin: Send + Sync + 'static {
     /// `namespace/name`, or only the name.
     fn plan_failed(&self, _key: &str, _message: &str) {}
 
-    /// Logs a mistake that does not count as a failure of the plugin.
-    fn warn(&self, _key: &str, _message: &str) {}
-
     /// Reports whether keys keep failing while no other plan completes a write.
     fn set_degraded(&self, _is_degraded: bool) {}
 
@@ -82,12 +79,12 @@ pub trait ControllerPlugin: Send + Sync + 'static {
         None
     }
 
-    /// `false` for a new plugin that has only a candidate. Only used with [`Declaration::has_rounds`].
+    /// `false` for a new plugin that has only a candidate. Only used for a handler.
     fn is_active(&self) -> bool {
         true
     }
 
-    /// Returns a channel with the current candidate. Only used with [`Declaration::has_rounds`].
+    /// Returns a channel with the current candidate. Only used for a handler.
     fn candidates(&self) -> watch::Receiver<Option<Arc<dyn ControllerCandidate>>> {
         watch::channel(None).1
     }
@@ -159,6 +156,8 @@ pub struct ControllerSpec {
     pub grants: Vec<Grant>,
     /// The namespaces to which its reads and writes are confined, if it is confined.
     pub namespaces: Option<BTreeSet<String>>,
+    /// Whether the API server rejects unknown fields in the bodies of its plans' writes, as it does for every handler.
+    pub is_strict: bool,
 }
 
 impl ControllerSpec {
@@ -172,7 +171,7 @@ impl ControllerSpec {
             &declaration.service_account
         };
         let user = format!("system:serviceaccount:kube-system:{account}");
-        Self { plugin, user, uid: String::new(), grants, namespaces: None }
+        Self { plugin, user, uid: String::new(), grants, namespaces: None, is_strict: false }
     }
 }
 

@@ -4,8 +4,7 @@
 //! writes. This crate does everything else: shared informers, indexes, deduplicating queues with per-key serialization
 //! and backoff, the leader Lease, permission checks, and the writes themselves.
 //!
-//! A handler decides one key at a time (`rounds`). The host performs its steps, and then commits its `desired` state. Modules
-//! that return queries and plans instead run through the adapter `released`.
+//! A handler decides one key at a time (`handlers`). The host performs its steps, and then commits its `desired` state.
 //!
 //! Invariants:
 //! - A key is reconciled by one call at a time, and not again until its own writes are visible in the cache. Plugins
@@ -32,6 +31,7 @@ mod controller;
 mod counts;
 mod desired;
 mod filter;
+mod handlers;
 mod inputs;
 mod key_state;
 mod keys;
@@ -40,9 +40,7 @@ mod manager;
 mod names;
 mod paths;
 mod progress;
-mod released;
 mod resync;
-mod rounds;
 mod served;
 mod thread;
 mod watches;

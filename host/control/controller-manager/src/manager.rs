@@ -37,8 +37,6 @@ pub struct ManagerOptions {
     pub user: String,
     /// The clock for plugins.
     pub clock: Clock,
-    /// Whether another process collects garbage, so that the caches do not show what a child owns.
-    pub has_external_garbage_collector: bool,
 }
 
 impl ManagerOptions {
@@ -49,7 +47,6 @@ impl ManagerOptions {
             lease: LeaderConfig::new("kube-system", "kube-controller-manager", identity),
             user: "system:kube-controller-manager".into(),
             clock: Arc::new(|| jiff::Timestamp::now().as_millisecond()),
-            has_external_garbage_collector: false,
         }
     }
 }
@@ -200,9 +197,7 @@ impl ControllerManager {
         let Some(resources) = term.run_until_cancelled(discover(client.as_ref())).await else { return };
         let tasks = TaskTracker::new();
         let watching = CancellationToken::new();
-        let mut caches = Caches::new(client.clone(), resources, tasks.clone(), watching.clone());
-        caches.has_external_garbage_collector = self.options.has_external_garbage_collector;
-        let caches = Arc::new(caches);
+        let caches = Arc::new(Caches::new(client.clone(), resources, tasks.clone(), watching.clone()));
         let _definitions = definitions(&caches, client, &tasks, &watching).await;
         let shared = Term { caches: caches.clone(), leader, fence, tasks: tasks.clone() };
         let mut specs = self.specs.subscribe();

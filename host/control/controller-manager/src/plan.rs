@@ -1,9 +1,10 @@
 //! A plugin's response: plans, as documented in `wit/controller/controller.wit`.
 
+mod check;
 mod desired;
-pub mod ignored;
 mod write;
 
+pub use check::{InvalidWrite, check_write};
 pub(crate) use desired::check_metadata;
 pub use desired::{Condition, ConditionStatus, PlanError};
 pub use write::PlannedWrite;
@@ -12,7 +13,6 @@ use crate::framework::PluginFailure;
 use orlop_apimachinery::raw;
 pub use orlop_client::write::{Event, Op, Reference, Write};
 use orlop_client::write::{UnknownFields, nullable};
-use orlop_queries::Query;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};
@@ -24,7 +24,7 @@ use std::marker::PhantomData;
 const MAX_PLANS: usize = 256;
 /// The maximum number of writes in a response. A write with a `count` counts that many times.
 const MAX_WRITES: usize = 100_000;
-/// The maximum `count` of one create. Larger counts are clamped.
+/// The maximum `count` of one create.
 const MAX_COUNT: usize = 10_000;
 /// The maximum size of a memo in bytes of JSON. The host keeps one per key.
 const MAX_MEMO: usize = 64 << 10;
@@ -40,20 +40,18 @@ impl Response {
     /// Parses the response to a request with `items` items.
     ///
     /// # Errors
-    /// [`PluginFailure::Invalid`] if it is not a list with one plan per item, or exceeds a limit.
+    /// [`PluginFailure::Invalid`] if it is not a list with one plan per item, exceeds a limit, or has an unknown field
+    /// outside a write. See [`check_write`] for those inside.
     pub fn parse(answer: &[u8], items: usize) -> Result<Self, PluginFailure> {
         let invalid = |message: String| Err(PluginFailure::Invalid(message));
-        let unread = raw::split_array(answer, "plans", MAX_PLANS)
-            .map_err(|e| PluginFailure::Invalid(e.to_string()))?;
+        let unread = split_plans(answer).map_err(|e| PluginFailure::Invalid(e.to_string()))?;
         if unread.len() != items {
             return invalid(format!("{} plans for {items} keys", unread.len()));
         }
         let mut plans = Vec::with_capacity(items);
         let mut writes = 0_usize;
         for (i, unread) in unread.into_iter().enumerate() {
-            let mut plan: Plan =
-                serde_json::from_str(unread).map_err(|e| PluginFailure::Invalid(format!("plan {i}: {e}")))?;
-            plan.parse_extensions();
+            let plan = Plan::parse(unread).map_err(|e| PluginFailure::Invalid(format!("plan {i}: {e}")))?;
             if measure(&plan.memo, MAX_MEMO).is_none() {
                 return invalid(format!("plan {i}: a memo of more than {MAX_MEMO} bytes"));
             }
@@ -65,6 +63,27 @@ impl Response {
         }
         Ok(Self { plans })
     }
+}
+
+/// Returns the JSON of each plan.
+fn split_plans(answer: &[u8]) -> serde_json::Result<Vec<&str>> {
+    let mut plans = None;
+    let mut count = 0;
+    raw::Reader::document(answer, |field, reader| {
+        if field != "plans" {
+            return Err(serde_json::Error::unknown_field(&format!("{field:.64}"), &["plans"]));
+        }
+
+        plans = Some(reader.array(|reader| {
+            count += 1;
+            if count > MAX_PLANS {
+                return Err(serde_json::Error::custom(format_args!("a list of more than {MAX_PLANS}")));
+            }
+            reader.text()
+        })?);
+        Ok(())
+    })?;
+    plans.ok_or_else(|| serde_json::Error::missing_field("plans"))
 }
 
 /// Returns how many times a write is performed.
@@ -93,24 +112,35 @@ pub struct Plan {
     pub error: String,
     /// Passed back with the key's next request. `null` deletes it.
     pub memo: Value,
-    /// What the plugin needs before it can decide. If there are any, the plan has nothing else.
-    #[serde(skip)]
-    pub queries: Vec<Query>,
-    /// The children that should exist. `None` leaves them untouched.
-    #[serde(skip)]
+    /// Of a handler: the children that should exist. `None` leaves them untouched.
     pub children: Option<Vec<Value>>,
-    /// A merge patch for the primary's status.
-    #[serde(skip)]
+    /// Of a handler: the fields of the primary's status that it has changed.
+    #[serde(deserialize_with = "nullable")]
     pub status: Map<String, Value>,
-    /// Replaces the conditions of the same types in the primary's status.
-    #[serde(skip)]
+    /// Of a handler: replaces the conditions of the same types in the primary's status.
+    #[serde(deserialize_with = "nullable")]
     pub conditions: Vec<Condition>,
-    /// Why `queries`, `children`, `status` or `conditions` could not be read.
-    #[serde(skip)]
-    pub malformed: Option<String>,
-    /// All other fields.
+    /// All other fields, which must be null.
     #[serde(flatten)]
-    pub unknown: UnknownFields,
+    unknown: UnknownFields,
+}
+
+impl Plan {
+    fn parse(json: &str) -> serde_json::Result<Self> {
+        let plan: Self = serde_json::from_str(json).or_else(|_| {
+            // Tracking the path is slow, so only an invalid plan is parsed that way.
+            serde_path_to_error::deserialize(&mut serde_json::Deserializer::from_str(json))
+                .map_err(serde_json::Error::custom)
+        })?;
+
+        match check::first_unknown(&plan.unknown) {
+            Some(field) => Err(serde_json::Error::unknown_field(
+                &field,
+                &["writes", "afterMilliseconds", "error", "memo"],
+            )),
+            None => Ok(plan),
+        }
+    }
 }
 
 /// Deserializes a list of at most `LIMIT` items. A longer one fails before its memory is allocated.
@@ -211,8 +241,20 @@ mod tests {
 
     #[test]
     fn null_fields_count_as_absent() {
-        let answer = br#"{"plans": [{"writes": null, "error": null, "afterMilliseconds": null}]}"#;
+        let answer = br#"{"plans": [{"writes": null, "error": null, "status": null, "other": null}]}"#;
         assert!(Response::parse(answer, 1).unwrap().plans[0].writes.is_empty());
+    }
+
+    #[test]
+    fn an_unknown_or_malformed_field_invalidates_the_response() {
+        for (answer, expected) in [
+            (r#"{"error": "e", "plans": [{}]}"#, "unknown field `error`, expected `plans`"),
+            (r#"{"plans": [{"afterMillis": 5}]}"#, "plan 0: unknown field `afterMillis`, expected one of"),
+            (r#"{"plans": [{"queries": []}]}"#, "plan 0: unknown field `queries`"),
+            (r#"{"plans": [{"status": []}]}"#, "plan 0: status: invalid type"),
+        ] {
+            assert!(refused(answer).contains(expected), "{}", refused(answer));
+        }
     }
 
     #[test]
@@ -248,7 +290,7 @@ mod tests {
         };
         let answer = |plans: &[String]| format!(r#"{{"plans": [{}]}}"#, plans.join(","));
         let parse = |plans: &[String]| Response::parse(answer(plans).as_bytes(), plans.len());
-        // A large count is clamped to the maximum.
+        // A larger count is refused when its write is due.
         assert_eq!(times(&parse(&[plan(u64::MAX, 1)]).unwrap().plans[0].writes[0]), 10_000);
         assert!(parse(&[plan(10_000, 10)]).is_ok());
         for plans in [vec![plan(10_000, 11)], vec![plan(u64::MAX, 11)], vec![plan(10_000, 4); 3]] {
@@ -258,6 +300,6 @@ mod tests {
             );
         }
         let text = parse(&[plan(1, 1), r#"{"writes": [{"op": "explode"}]}"#.to_owned()]).unwrap_err();
-        assert!(text.to_string().contains("plan 1: unknown variant `explode`"), "{text}");
+        assert!(text.to_string().contains("plan 1: writes[0].op: unknown variant `explode`"), "{text}");
     }
 }

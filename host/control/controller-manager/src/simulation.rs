@@ -308,7 +308,7 @@ pub fn mark_as_child(
 #[must_use]
 pub fn is_retained_child(user: &str, object: &Object) -> bool {
     object.annotation(OWNER).is_some()
-        && crate::desired::retention::check_live(object, &child_manager(user), false).is_err()
+        && crate::desired::retention::check_live(object, &child_manager(user)).is_err()
 }
 
 #[cfg(test)]

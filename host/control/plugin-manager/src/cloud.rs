@@ -7,7 +7,6 @@ use orlop_cloud::{Check, Cloud, Sandbox, SandboxError};
 use orlop_plugin::cloud::{CloudWorld, Https, Request, Response};
 use orlop_plugin::{Kind, Plugin, PluginError, Runtime};
 use orlop_plugin_set::health::{Health, MemoryUse, PROBE_BYTES};
-use orlop_plugin_set::ignored;
 use orlop_plugin_set::{ActivePlugin, PluginSets};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -57,7 +56,6 @@ impl Sandbox for Wasm {
             memory.set(instance.memory_bytes());
             let answer = instance.perform(request, https)?;
             check(&answer).map_err(|error| PluginError::bad_output(error.to_string()))?;
-            ignored::report(&self.plugin, ignored::in_cloud_response(request, &answer));
             Ok(answer)
         });
         match &result {

@@ -20,8 +20,6 @@ pub struct Environment {
     pub secondary_scheduler: Option<String>,
     /// Whether a member's entry in `status.masters` is removed with its Lease, because its name does not come back.
     pub prunes_reports: bool,
-    /// See [`orlop_controller_manager::ManagerOptions::has_external_garbage_collector`].
-    pub has_external_garbage_collector: bool,
 }
 
 /// The Leases for leader election and membership.
@@ -72,7 +70,6 @@ impl Default for Environment {
             prerequisites: None,
             secondary_scheduler: None,
             prunes_reports: false,
-            has_external_garbage_collector: false,
         }
     }
 }

@@ -335,7 +335,6 @@ impl PluginSystem {
             Arc::new(move |user: &str| acting(user)),
             ManagerOptions {
                 lease: lease(environment.leases.controllers),
-                has_external_garbage_collector: environment.has_external_garbage_collector,
                 ..ManagerOptions::new(&election.identity)
             },
         );

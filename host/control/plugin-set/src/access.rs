@@ -19,7 +19,6 @@ use orlop_apimachinery::user::{GROUP_PLUGINS, PLUGIN_PREFIX, SERVICE_ACCOUNT_PRE
 use orlop_client::ApiError;
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
 use orlop_client::write::{Op, Write};
-use orlop_controller_manager::plan::ignored;
 use orlop_controller_manager::{Declaration, Grant};
 use orlop_plugin::manifest::Permission;
 use orlop_plugin::{Kind, Manifest};
@@ -165,7 +164,8 @@ pub fn unrequested_write(asked: &[Grant], write: &Write) -> Option<String> {
 /// Like [`unrequested_write`], for the JSON writes that scheduler plugins return.
 pub fn refused_write(asked: &[Grant], write: &[u8]) -> Option<String> {
     match serde_json::from_slice(write) {
-        Ok(write) => unrequested_write(asked, &write).or_else(|| ignored::refusal(&write)),
+        Ok(write) => unrequested_write(asked, &write)
+            .or_else(|| crate::ignored::check_scheduler_write(&write).err().map(|error| error.to_string())),
         Err(error) => Some(format!("the plugin requested a malformed write: {error}")),
     }
 }

@@ -1,48 +1,48 @@
-//! Reports the parts of a plugin's results that have no effect.
+//! Finds the unknown fields in plugins' results that parsing them does not reject.
 //!
-//! A cluster warns in the plugin's log, and `orlop plugin test` fails. Results that cannot be parsed at all are left to
-//! their consumers, which count them as failures.
+//! Clusters and `orlop plugin test` share these checks. A result that cannot be parsed at all is left to its consumer.
 
 use crate::vocabulary::{self, Known, NameError};
-use orlop_apimachinery::{Status, raw};
-use orlop_controller_manager::plan::{Op, Response, Write, ignored};
+use orlop_apimachinery::Status;
+use orlop_controller_manager::plan::{self, InvalidWrite, Op, Write};
 use orlop_plugin::admission::{Outcome, Request, Verdict};
-use orlop_plugin::{Plugin, World, did_you_mean};
+use orlop_plugin::{PluginError, did_you_mean};
 use serde_json::{Value, json};
 
-/// The maximum number of messages about one result.
-const MAX_MESSAGES: usize = 16;
 /// A JSON patch is checked down to this depth. No built-in type is deeper.
 const MAX_DEPTH: usize = 32;
 
-/// Reports the messages that another function of this module found.
-pub fn report<W: World>(plugin: &Plugin<W>, messages: impl IntoIterator<Item = String>) {
-    for message in messages.into_iter().take(MAX_MESSAGES) {
-        plugin.report_ignored(&message);
+/// Why a result is refused. The author must fix the plugin.
+#[derive(Debug, thiserror::Error)]
+pub enum ResultError {
+    #[error("{subject} has the unknown field `{field:.64}`{hint}")]
+    UnknownField { subject: &'static str, field: String, hint: String },
+    #[error("the status of a verdict must be a Status with a code from 400 to 599")]
+    InvalidStatus,
+    #[error("the patch of a verdict: {0}")]
+    Patch(NameError),
+    #[error(transparent)]
+    Write(#[from] InvalidWrite),
+    #[error("a write has `{0}`, which only controllers can use")]
+    OnlyForControllers(&'static str),
+    #[error("a write ({verb} {resource}): {error}")]
+    Target { verb: &'static str, resource: String, error: NameError },
+    #[error("a write ({verb} {resource}) has no `namespace`")]
+    NoNamespace { verb: &'static str, resource: String },
+}
+
+impl From<ResultError> for PluginError {
+    fn from(error: ResultError) -> Self {
+        Self::bad_output(error.to_string())
     }
 }
 
-/// Checks a controller's response, which was parsed from `text`.
-pub fn in_plans(text: &[u8], response: &Response) -> impl Iterator<Item = String> {
-    let mut outer = Vec::new();
-    // The text is known to be valid.
-    let _ = raw::Reader::document(text, |name, _| {
-        if name != "plans" && outer.len() < MAX_MESSAGES {
-            outer.push(format!("ignored: the response has the unknown field `{name}`; expected only plans"));
-        }
-        Ok(())
-    });
-
-    let plans = response.plans.iter().flat_map(ignored::in_plan).map(|found| found.to_string());
-    let targets = response.plans.iter().flat_map(|plan| &plan.writes).filter_map(|write| in_target(write));
-    outer.into_iter().chain(plans).chain(targets)
-}
-
-/// Checks a write of a scheduler plugin.
-pub fn in_scheduler_write(text: &[u8]) -> Vec<String> {
-    let Ok(write) = serde_json::from_slice::<Write>(text) else { return Vec::new() };
-    let mut found: Vec<String> = ignored::in_write(&write).iter().map(ToString::to_string).collect();
-    found.extend(in_target(&write));
+/// Checks a write of a scheduler plugin, apart from its target and body.
+///
+/// # Errors
+/// Names the first field that is wrong.
+pub fn check_scheduler_write(write: &Write) -> Result<(), ResultError> {
+    plan::check_write(write)?;
 
     let for_controllers = [
         ("count", write.count.is_some()),
@@ -50,107 +50,100 @@ pub fn in_scheduler_write(text: &[u8]) -> Vec<String> {
         ("event", write.event.is_some()),
         ("failureEvent", write.failure_event.is_some()),
     ];
-    for (field, _) in for_controllers.into_iter().filter(|(_, is_set)| *is_set) {
-        found.push(format!("ignored: a write has `{field}`, which only controllers can use"));
+    match for_controllers.into_iter().find(|(_, is_set)| *is_set) {
+        Some((field, _)) => Err(ResultError::OnlyForControllers(field)),
+        None => Ok(()),
     }
-    found
 }
 
-/// Checks the verdicts of an admission plugin.
-pub fn in_verdicts(requests: &[Request], verdicts: &[Verdict]) -> impl Iterator<Item = String> {
-    requests.iter().zip(verdicts).flat_map(|(request, verdict)| in_verdict(request, verdict))
-}
-
-fn in_verdict(request: &Request, verdict: &Verdict) -> Vec<String> {
-    let mut found = Vec::new();
-    if let Outcome::Deny(status) = &verdict.outcome
-        && let Ok(status) = serde_json::from_slice(status)
-    {
-        found.extend(in_status(&status));
+/// Checks a write against the built-in type that it addresses. In a cluster, the API server does that.
+///
+/// # Errors
+/// If the resource or a field of the body is unknown, or the namespace is missing.
+pub fn check_target(write: &Write) -> Result<(), ResultError> {
+    if write.op == Op::Event {
+        return Ok(());
     }
 
-    if let Ok(patch) = serde_json::from_slice(verdict.patch()) {
-        let api_version = format!("{}/{}", request.group, request.version);
-        let known = vocabulary::resource(api_version.trim_start_matches('/'), &request.resource);
-        let error = known.ok().and_then(|known| in_body(known, &request.subresource, &patch));
-        found.extend(error.map(|error| format!("ignored: the patch of a verdict: {error}")));
+    let verb = write.op.verb();
+    let invalid = |error| ResultError::Target { verb, resource: write.resource.clone(), error };
+    let known = vocabulary::resource(&write.api_version, &write.resource).map_err(invalid)?;
+    if write.op != Op::Create && write.namespace.is_empty() && known.is_namespaced() == Some(true) {
+        return Err(ResultError::NoNamespace { verb, resource: write.resource.clone() });
     }
-    found
+    in_body(known, &write.subresource, &write.body).map(invalid).map_or(Ok(()), Err)
 }
 
-fn in_status(status: &Value) -> Vec<String> {
+/// Checks the patch and the denial of a verdict.
+///
+/// # Errors
+/// See [`check_patch`] and [`check_denial`].
+pub fn check_verdict(request: &Request, verdict: &Verdict) -> Result<(), ResultError> {
+    match &verdict.outcome {
+        Outcome::Deny(status) => check_denial(status),
+        _ => check_patch(request, verdict),
+    }
+}
+
+/// Checks the patch of a verdict against the built-in type of the request.
+///
+/// # Errors
+/// Names a field that the API server would drop.
+pub fn check_patch(request: &Request, verdict: &Verdict) -> Result<(), ResultError> {
+    let Ok(patch) = serde_json::from_slice(verdict.patch()) else { return Ok(()) };
+    let api_version = format!("{}/{}", request.group, request.version);
+    let Ok(known) = vocabulary::resource(api_version.trim_start_matches('/'), &request.resource) else {
+        return Ok(());
+    };
+
+    in_body(known, &request.subresource, &patch).map(ResultError::Patch).map_or(Ok(()), Err)
+}
+
+/// Checks the JSON of the Status with which a plugin denies a request.
+///
+/// # Errors
+/// If it has an unknown field, or is not the Status of an error.
+pub fn check_denial(status: &[u8]) -> Result<(), ResultError> {
+    let Ok(status) = serde_json::from_slice::<Value>(status) else { return Ok(()) };
     let fields = ["apiVersion", "kind", "metadata", "status", "message", "reason", "details", "code"];
-    let mut found = unknown_fields("the status of a verdict", status, &fields);
+    check_fields("the status of a verdict", &status, &fields)?;
 
     let details = &status["details"];
-    let fields = ["name", "group", "kind", "uid", "causes", "retryAfterSeconds"];
-    found.extend(unknown_fields("`status.details`", details, &fields));
-    found.extend(unknown_fields(
-        "`status.details.causes`",
-        &details["causes"],
-        &["reason", "message", "field"],
-    ));
+    check_fields(
+        "`status.details`",
+        details,
+        &["name", "group", "kind", "uid", "causes", "retryAfterSeconds"],
+    )?;
+    check_fields("`status.details.causes`", &details["causes"], &["reason", "message", "field"])?;
 
-    let parsed = serde_json::from_value::<Status>(status.clone());
-    if !parsed.is_ok_and(|status| matches!(status.code, 0 | 400..=599)) {
-        found
-            .push("refused: the status of a verdict must be a Status with a code from 400 to 599".to_owned());
+    match serde_json::from_value(status) {
+        Ok(Status { code: 0 | 400..=599, .. }) => Ok(()),
+        _ => Err(ResultError::InvalidStatus),
     }
-    found
-}
-
-/// Checks a cloud plugin's response to a request.
-#[must_use]
-pub fn in_cloud_response(request: &[u8], response: &[u8]) -> Vec<String> {
-    let [Ok(request), Ok(response)] = [request, response].map(serde_json::from_slice::<Value>) else {
-        return Vec::new();
-    };
-    let operation = orlop_apimachinery::json::text(&request["operation"]);
-    unknown_fields(
-        &format!("the result of {operation}"),
-        &response["done"],
-        orlop_cloud::result_fields(operation),
-    )
 }
 
 /// Checks a planner's response. The scheduler rejects unknown fields everywhere except in `preferredDevices`.
-#[must_use]
-pub fn in_planner_response(response: &[u8]) -> Vec<String> {
+///
+/// # Errors
+/// Names the first unknown field.
+pub fn check_planner_response(response: &[u8]) -> Result<(), ResultError> {
     let text = str::from_utf8(response).ok().filter(|text| text.contains("\"preferredDevices\""));
-    let Some(Ok(response)) = text.map(serde_json::from_str::<Value>) else { return Vec::new() };
-    unknown_fields("`preferredDevices`", &response["plan"]["preferredDevices"], &["group", "selector"])
+    let Some(Ok(response)) = text.map(serde_json::from_str::<Value>) else { return Ok(()) };
+    check_fields("`preferredDevices`", &response["plan"]["preferredDevices"], &["group", "selector"])
 }
 
-/// Checks an object, or each object of a list.
-fn unknown_fields(subject: &str, value: &Value, known: &[&str]) -> Vec<String> {
+/// Checks an object, or each object of a list. A field that is null counts as absent.
+fn check_fields(subject: &'static str, value: &Value, known: &[&str]) -> Result<(), ResultError> {
     let objects = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-    let fields = objects.iter().filter_map(Value::as_object).flatten();
-    let unknown = fields.filter(|(name, value)| !value.is_null() && !known.contains(&name.as_str()));
-    let describe = |(name, _): (&String, _)| {
-        format!(
-            "ignored: {subject} has the unknown field `{name}`{}",
-            did_you_mean(name, known.iter().copied())
-        )
-    };
-    unknown.take(MAX_MESSAGES).map(describe).collect()
-}
+    let mut fields = objects.iter().filter_map(Value::as_object).flatten();
 
-/// Checks a write against the built-in type that it addresses.
-fn in_target(write: &Write) -> Option<String> {
-    if write.op == Op::Event {
-        return None;
+    match fields.find(|(name, value)| !value.is_null() && !known.contains(&name.as_str())) {
+        Some((field, _)) => {
+            let hint = did_you_mean(field, known.iter().copied());
+            Err(ResultError::UnknownField { subject, field: field.clone(), hint })
+        }
+        None => Ok(()),
     }
-    let subject = || format!("a write ({} {})", write.op.verb(), write.resource);
-    let known = match vocabulary::resource(&write.api_version, &write.resource) {
-        Ok(known) => known,
-        Err(error) => return Some(format!("refused: {}: {error}", subject())),
-    };
-
-    if write.op != Op::Create && write.namespace.is_empty() && known.is_namespaced() == Some(true) {
-        return Some(format!("refused: {} has no `namespace`", subject()));
-    }
-    let error = in_body(known, &write.subresource, &write.body)?;
-    Some(format!("ignored: the body of {}: {error}", subject()))
 }
 
 /// Finds a field of an object or a patch that the API server would drop.
@@ -178,41 +171,40 @@ mod tests {
     use super::*;
 
     #[track_caller]
-    fn assert_names(found: impl IntoIterator<Item = String>, names: &[&str]) {
-        let found: Vec<String> = found.into_iter().collect();
-        assert_eq!(found.len(), names.len(), "{found:#?}");
-        assert!(found.iter().zip(names).all(|(message, name)| message.contains(name)), "{found:#?}");
+    fn assert_names(result: Result<(), ResultError>, name: &str) {
+        let message = result.unwrap_err().to_string();
+        assert!(message.contains(name), "{message}");
+    }
+
+    fn write(op: &str, namespace: &str, body: Value) -> Write {
+        let write =
+            json!({ "op": op, "apiVersion": "v1", "resource": "pods", "namespace": namespace, "body": body });
+        serde_json::from_value(write).unwrap()
     }
 
     #[test]
-    fn every_level_of_a_controller_response_is_checked() {
-        let patch = |body: Value| json!({ "op": "patch", "apiVersion": "v1", "resource": "pods", "namespace": "n", "name": "a", "body": body });
-        let writes = [
-            patch(json!({ "spec": { "containers": [{ "name": "a", "$patch": "delete" }] } })),
-            patch(json!({ "metadata": { "lables": {} } })),
-            patch(json!([{ "op": "add", "path": "/spec/containers/0/imag", "value": "a" }])),
-            json!({ "op": "deleteCollection", "apiVersion": "v1", "resource": "pods" }),
-        ];
-        let text = json!({ "error": "e", "plans": [{ "requeueAfter": 5, "writes": writes }] }).to_string();
-        let response = Response::parse(text.as_bytes(), 1).unwrap();
+    fn a_write_is_checked_against_its_type() {
+        let patch = |body| check_target(&write("patch", "n", body));
+        patch(json!({ "spec": { "containers": [{ "name": "a", "$patch": "delete" }] } })).unwrap();
+        assert_names(patch(json!({ "metadata": { "lables": {} } })), "lables");
         assert_names(
-            in_plans(text.as_bytes(), &response),
-            &["`error`", "requeueAfter", "lables", "imag`", "`namespace`"],
+            patch(json!([{ "op": "add", "path": "/spec/containers/0/imag", "value": "a" }])),
+            "imag`",
         );
+        assert_names(check_target(&write("deleteCollection", "", Value::Null)), "`namespace`");
     }
 
     #[test]
     fn results_of_the_other_kinds_are_checked() {
-        assert_names(in_status(&json!({ "mesage": "no", "code": 200 })), &["`message`?", "400 to 599"]);
-        assert_names(in_status(&json!(Status::bad_request("no"))), &[]);
+        assert_names(check_denial(br#"{"mesage": "no"}"#), "`message`?");
+        assert_names(check_denial(br#"{"code": 200}"#), "400 to 599");
+        check_denial(json!(Status::bad_request("no")).to_string().as_bytes()).unwrap();
 
-        let write = br#"{"op": "create", "apiVersion": "v1", "resource": "pods", "body": {}, "count": 2}"#;
-        assert_names(in_scheduler_write(write), &["`count`"]);
-
-        let instances = br#"{"done": [{"id": "a://b", "zones": "z"}]}"#;
-        assert_names(in_cloud_response(br#"{"operation": "listInstances"}"#, instances), &["`zone`?"]);
+        let create = write("create", "", json!({}));
+        check_scheduler_write(&create).unwrap();
+        assert_names(check_scheduler_write(&Write { count: Some(2), ..create }), "`count`");
 
         let plan = br#"{"plan": {"preferredDevices": [{"group": 1, "selector": "true", "weight": 2}]}}"#;
-        assert_names(in_planner_response(plan), &["`weight`"]);
+        assert_names(check_planner_response(plan), "`weight`");
     }
 }

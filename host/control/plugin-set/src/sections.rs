@@ -59,8 +59,11 @@ pub fn check(manifest: &Manifest) -> Result<(), PluginError> {
 /// If its section is missing or invalid.
 pub fn declaration(manifest: &Manifest) -> Result<Declaration, DeclarationError> {
     let section = manifest.controller.as_ref().map_or(&serde_json::Value::Null, |section| &section.0);
-    let declaration = Declaration::parse(section)?.with_queries(manifest.queries.clone());
-    if manifest.is_handler() { declaration.for_handler() } else { Ok(declaration) }
+    let declaration = Declaration::parse(section)?;
+    if !manifest.is_handler() {
+        return Ok(declaration);
+    }
+    declaration.for_handler(manifest.queries.clone().unwrap_or_default())
 }
 
 fn incompatible(error: &dyn std::error::Error) -> PluginError {

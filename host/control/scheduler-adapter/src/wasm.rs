@@ -19,7 +19,7 @@ use convert::{placement, pods, rows, stale, verdict, with_changes, with_delta, w
 use evaluations::{Hook, Rule};
 use orlop_plugin::scheduler::{SchedulerWorld, bind, prepared};
 use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError};
-use orlop_plugin_set::{health, ignored};
+use orlop_plugin_set::health;
 use orlop_scheduler::framework::{
     Binder, Call, Cost, Delta, Descriptor, Details, Explanation, ObjectChange, PluginError, Prepared, Reason,
     Reply, Rows, SchedulerPlugin, Stale, Supervised, Synced,
@@ -222,7 +222,6 @@ impl WasmPlugin {
 
     /// Rejects writes that the plugin may not perform before they are attempted.
     fn permitted(&self, writes: Vec<Vec<u8>>) -> Result<Vec<Vec<u8>>, PluginError> {
-        ignored::report(&self.plugin, writes.iter().flat_map(|write| ignored::in_scheduler_write(write)));
         match writes.iter().find_map(|write| self.supervisor.refuses(write)) {
             Some(message) => Err(PluginError::Refused { message }),
             None => Ok(writes),

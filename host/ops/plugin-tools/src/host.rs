@@ -9,7 +9,7 @@ use orlop_controller_manager::plan::{Op, PlannedWrite, Response, Write};
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
 use orlop_plugin_set::vocabulary::{self, Known, NameError};
-use orlop_plugin_set::{access, sections};
+use orlop_plugin_set::{access, ignored, sections};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
 use orlop_scheduler_adapter::wasm::{Supervisor, WasmPlugin, convert_error};
 use serde_json::{Map, Value};
@@ -41,7 +41,8 @@ impl Supervisor for Unsupervised {
     }
 
     fn refuses(&self, write: &[u8]) -> Option<String> {
-        access::refused_write(&self.permissions, write)
+        let rejected = || ignored::check_target(&serde_json::from_slice(write).ok()?).err();
+        access::refused_write(&self.permissions, write).or_else(|| rejected().map(|error| error.to_string()))
     }
 
     fn remembers(&self) -> bool {
@@ -84,7 +85,7 @@ fn check_object(api_version: &str, resource: &str, object: &Value) -> Result<(),
 }
 
 /// Runs the checks of an applied plan that depend only on the plugin.
-pub(crate) fn check_plan(manifest: &Manifest, answer: &Value) -> Result<(), PlanRejection> {
+fn check_plan(manifest: &Manifest, answer: &Value) -> Result<(), PlanRejection> {
     let response = Response::parse(answer.to_string().as_bytes(), 1).map_err(|failure| match failure {
         PluginFailure::Invalid(message) => PlanRejection::Invalid(message),
         other => PlanRejection::Invalid(other.to_string()),
@@ -231,11 +232,24 @@ mod tests {
     }
 
     #[test]
-    fn the_ignored_fields_of_a_plan_are_collected() {
+    fn unknown_fields_of_a_plan_and_its_writes_fail_a_test() {
         let workbench = Workbench::deterministic(HOST, None).unwrap();
-        let answer = json!({ "plans": [{ "writes": null, "requeueAfter": 5 }] });
-        assert_eq!(workbench.check_plan(&manifest(json!({})), &answer), Ok(()));
-        assert!(workbench.take_ignored().first().unwrap().contains("`requeueAfter`"));
+        let asks = [json!({ "apiGroups": [""], "resources": ["nodes"], "verbs": ["patch"] })];
+        let manifest = manifest(json!({ "permissions": asks }));
+        let check = |plan: Value| workbench.check_plan(&manifest, &json!({ "plans": [plan] }));
+
+        let rejection = check(json!({ "writes": null, "requeueAfter": 5 }));
+        assert!(
+            matches!(rejection, Err(PlanRejection::Invalid(message)) if message.contains("`requeueAfter`"))
+        );
+
+        for (field, value) in [("ticket", json!(7)), ("body", json!({ "ticket": 7 }))] {
+            let mut write =
+                json!({ "op": "patch", "apiVersion": "v1", "resource": "nodes", "name": "n", "body": {} });
+            write[field] = value;
+            assert_eq!(check(json!({ "writes": [write] })), Ok(()));
+            assert!(workbench.take_ignored().first().unwrap().contains("`ticket`"), "{field}");
+        }
         assert!(workbench.take_ignored().is_empty());
     }
 

@@ -3,7 +3,7 @@
 use crate::golden::InputError;
 use crate::interpreters::InterpreterStore;
 use orlop_config_schema::ConfigError;
-use orlop_controller_manager::plan::Response;
+use orlop_controller_manager::plan::{Response, check_write};
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::cloud::CloudWorld;
 use orlop_plugin::controller::ControllerWorld;
@@ -352,9 +352,12 @@ impl Workbench {
 
     /// Checks a controller's response for one key as the host does.
     pub(crate) fn check_plan(&self, manifest: &Manifest, answer: &Value) -> Result<(), PlanRejection> {
-        let text = answer.to_string();
-        if let Ok(response) = Response::parse(text.as_bytes(), 1) {
-            self.report_ignored(ignored::in_plans(text.as_bytes(), &response));
+        if let Ok(response) = Response::parse(answer.to_string().as_bytes(), 1) {
+            let writes = response.plans.iter().flat_map(|plan| &plan.writes);
+            let errors = writes.filter_map(|write| {
+                check_write(write).map_err(Into::into).and_then(|()| ignored::check_target(write)).err()
+            });
+            self.meter.ignored.lock().extend(errors.map(|error| format!("refused: {error}")));
         }
         (self.host.check_plan)(manifest, answer)
     }
@@ -400,11 +403,6 @@ impl Workbench {
     /// Returns and clears the parts of results that a cluster would ignore or refuse.
     pub fn take_ignored(&self) -> BTreeSet<String> {
         std::mem::take(&mut self.meter.ignored.lock())
-    }
-
-    /// Adds to [`Self::take_ignored`].
-    pub(crate) fn report_ignored(&self, messages: impl IntoIterator<Item = String>) {
-        self.meter.ignored.lock().extend(messages);
     }
 
     fn options(&self, compiled: &Compiled, config: &Value) -> PluginOptions {
@@ -469,7 +467,11 @@ impl Guest {
                     _ => slot.validate(&requests),
                 };
                 verdicts.map_or_else(failed, |verdicts| {
-                    ignored::report(slot.plugin(), ignored::in_verdicts(&requests, &verdicts));
+                    for (request, verdict) in requests.iter().zip(&verdicts) {
+                        if let Err(error) = ignored::check_verdict(request, verdict) {
+                            slot.plugin().report_ignored(&format!("refused: {error}"));
+                        }
+                    }
                     answers(&verdicts)
                 })
             }

@@ -20,35 +20,26 @@ pub struct Droppable<'w> {
 }
 
 impl Write {
-    /// Returns the field of a patch or an apply that the API server may drop, unless it is empty.
+    /// Returns the fields that the API server may drop, unless they are empty.
     #[must_use]
-    pub fn droppable(&self) -> Option<Droppable<'_>> {
+    pub fn droppable(&self) -> Vec<Droppable<'_>> {
         let is_patch = matches!(self.verb, Verb::Apply | Verb::MergePatch | Verb::StrategicMergePatch);
-        let field = match self.subresource.as_str() {
-            "" if is_patch => "status",
-            "status" if is_patch => "spec",
-            _ => return None,
-        };
+        let field = |field| Droppable::new(&self.body, field, self.is_whole_object());
 
-        Droppable::new(&self.body, field, self.is_whole_object())
-    }
-
-    /// Returns the other fields that the API server may drop. Released plugins send them, so they cause only a warning.
-    #[must_use]
-    pub fn ignorable(&self) -> Vec<Droppable<'_>> {
-        match (self.verb, self.subresource.as_str()) {
-            (Verb::Create, "") => Vec::from_iter(Droppable::status_of(&self.body)),
-            (Verb::Apply | Verb::MergePatch | Verb::StrategicMergePatch, "status") => METADATA
-                .into_iter()
-                .filter_map(|field| Droppable::new(&self.body, field, self.is_whole_object()))
-                .map(|sent| Droppable { merges_lists: self.verb != Verb::MergePatch, ..sent })
-                .collect(),
+        match self.subresource.as_str() {
+            "" if is_patch || self.verb == Verb::Create => Vec::from_iter(field("status")),
+            "status" if is_patch => {
+                let merges_lists = self.verb != Verb::MergePatch;
+                let metadata =
+                    METADATA.into_iter().filter_map(field).map(|sent| Droppable { merges_lists, ..sent });
+                field("spec").into_iter().chain(metadata).collect()
+            }
             _ => Vec::new(),
         }
     }
 
     fn is_whole_object(&self) -> bool {
-        self.verb == Verb::Apply || self.body["kind"].is_string()
+        matches!(self.verb, Verb::Create | Verb::Apply) || self.body["kind"].is_string()
     }
 }
 
@@ -80,26 +71,16 @@ impl<'w> Droppable<'w> {
 
     /// The message with which the host rejects the write if the field would be lost.
     #[must_use]
-    pub fn message(self) -> &'static str {
-        if self.field == "spec" {
-            return "the API server would drop the `spec` of this write to the `status` subresource; patch it \
-                without `subresource`, or leave it out";
+    pub fn message(self) -> String {
+        match self.field {
+            "status" => "the API server would drop the `status` of this write; set `ctx.status` for the handler's own \
+                object, or patch it with `subresource=\"status\"`"
+                .to_owned(),
+            field => format!(
+                "the API server would drop the `{field}` of this write to the `status` subresource; patch it \
+                 without `subresource`, or leave it out"
+            ),
         }
-        "the API server would drop the `status` of this write; set `ctx.status` for the handler's own object, or \
-            patch it with `subresource=\"status\"`"
-    }
-
-    /// The warning about an object that was stored without the field.
-    #[must_use]
-    pub fn warning(self, object: &str) -> String {
-        let advice = match self.field {
-            "status" => "patch it with `subresource=\"status\"`",
-            _ => "patch it without `subresource`",
-        };
-        format!(
-            "the API server ignored `{}` in the write of {object:.400}; {advice}, or leave it out",
-            self.field
-        )
     }
 
     /// Whether the stored value of the field has everything in this one.
@@ -138,7 +119,7 @@ mod tests {
         });
         let write: Write = serde_json::from_value(write).unwrap();
         let stored = json!({ "phase": "Running", "conditions": [{ "type": "Ready", "status": "True" }] });
-        write.droppable().is_some_and(|sent| !sent.is_in(&stored))
+        write.droppable().iter().any(|sent| !sent.is_in(&stored))
     }
 
     #[test]
@@ -151,7 +132,7 @@ mod tests {
                 "subresource": "status", "uid": "", "body": { "metadata": { "finalizers": ["b"] } },
             });
             let write: Write = serde_json::from_value(write).unwrap();
-            let sent = write.ignorable()[0];
+            let sent = write.droppable()[0];
             assert_eq!(sent.is_in(&json!(["a", "b"])), is_stored, "{verb:?}");
             assert!(!sent.is_in(&json!(["a"])), "{verb:?}");
         }

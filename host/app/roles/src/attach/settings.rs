@@ -110,7 +110,6 @@ impl<'a> Settings<'a> {
             prerequisites: Some(Arc::new(Grants::new(client, installation))),
             secondary_scheduler: Some(SCHEDULER_NAME.to_owned()),
             prunes_reports: true,
-            has_external_garbage_collector: true,
         };
 
         plugin_host::Options {

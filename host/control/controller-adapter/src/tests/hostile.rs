@@ -6,7 +6,7 @@ use orlop_plugin_fixtures::controller::assemble;
 use std::time::Duration;
 
 /// Bodies of `reconcile`, each with its expected failure. Their response is at address 1024.
-const BAD: [(&str, &str, &str, &str); 8] = [
+const BAD: [(&str, &str, &str, &str); 10] = [
     ("traps", "", "unreachable", "Trap"),
     ("calls itself without end", "", "(drop (call $recurse (i32.const 0))) unreachable", "Trap"),
     ("loops", "", "(loop $forever (br $forever)) unreachable", "Deadline"),
@@ -19,6 +19,8 @@ const BAD: [(&str, &str, &str, &str); 8] = [
     ("babbles", "no plans", ANSWER, "BadOutput"),
     ("answers for nobody", r#"{\"plans\": []}"#, ANSWER, "BadOutput"),
     ("answers for too many", r#"{\"plans\": [{}, {}, {}]}"#, ANSWER, "BadOutput"),
+    ("misspells a field", r#"{\"plans\": [{\"afterMillis\": 5}, {}]}"#, ANSWER, "BadOutput"),
+    ("plans a status", r#"{\"plans\": [{\"status\": {\"a\": 1}}, {}]}"#, ANSWER, "BadOutput"),
     ("plans nonsense", r#"{\"plans\": [{\"writes\": [{\"op\": \"explode\"}]}, {}]}"#, ANSWER, "BadOutput"),
 ];
 
@@ -33,15 +35,7 @@ pub(super) fn hostile(runtime: &Runtime, text: &str, body: &str) -> Arc<ActivePl
         "name": "publisher", "primary": { "apiVersion": "v1", "resource": "namespaces" },
         "watches": [{ "apiVersion": "v1", "resource": "namespaces", "keys": [{ "by": "self" }] }],
     });
-    declared(runtime, &section, text, body)
-}
 
-pub(super) fn declared(
-    runtime: &Runtime,
-    section: &serde_json::Value,
-    text: &str,
-    body: &str,
-) -> Arc<ActivePlugin> {
     let length = text.replace('\\', "").len();
     let module = format!(
         r#"(module

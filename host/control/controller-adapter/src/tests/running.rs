@@ -1,9 +1,10 @@
 //! Controllers under a real controller manager.
 
-use super::hostile::{ANSWER, declared, hostile, runtime};
+use super::hostile::{ANSWER, hostile, runtime};
 use super::*;
 use orlop_apimachinery::Gvr;
 use orlop_controller_manager::{Grant, ManagerOptions};
+use orlop_plugin_fixtures::controller::handler;
 use orlop_testkit::{MemoryApi, eventually};
 use serde_json::{Value, json};
 use tokio_util::sync::DropGuard;
@@ -72,6 +73,7 @@ async fn failed_and_refused_plans_degrade_a_controller_but_do_not_suspend_it() {
         (write(json!({ "resource": "services" })), ANSWER, "no grant"),
         (write(json!({ "op": "delete", "name": "absent" })), ANSWER, "absent"),
         (write(json!({ "labelSelector": "a=b", "ignore": ["BadRequest"] })), ANSWER, "labelSelector"),
+        (write(json!({ "comment": "all" })), ANSWER, "unknown field `comment`"),
         (write(json!({ "namespace": null })), ANSWER, "`namespace`"),
     ] {
         let plugin = planning(&runtime, &plan, body);
@@ -111,12 +113,16 @@ async fn a_shadow_is_compared_on_the_objects_that_crash_a_degraded_controller() 
 }
 
 #[tokio::test]
-async fn a_candidate_with_rounds_is_compared_and_then_decides_as_a_canary() {
+async fn a_candidate_of_a_handler_is_compared_and_then_decides_as_a_canary() {
     let runtime = runtime();
     let primary = json!({ "apiVersion": "v1", "resource": "namespaces", "kind": "Namespace" });
-    let section = json!({ "name": "publisher", "primaries": [primary] });
-    let active = declared(&runtime, &section, r#"{\"plans\": [{}]}"#, ANSWER);
-    let plugin = declared(&runtime, &section, r#"{\"plans\": [{\"error\": \"no\"}]}"#, ANSWER);
+    let manifest = json!({
+        "manifestVersion": 1, "name": "publisher", "kind": "controller", "world": "orlop:handler/controller@1.0.0",
+        "queries": {}, "controller": { "name": "publisher", "primaries": [primary] },
+    });
+    let [active, plugin] = [json!({}), json!({ "error": "no" })].map(|script| {
+        revision(runtime.compile(&handler(&manifest.to_string(), &script)).unwrap(), b"{}".to_vec())
+    });
     let cluster = start(&runtime, &active, 100);
     let enter = |mode| {
         let candidate =

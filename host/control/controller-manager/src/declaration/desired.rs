@@ -22,7 +22,7 @@ pub struct Primary {
     pub finalizer: String,
 }
 
-/// A kind that plans can have in `children`.
+/// A kind that a handler can return as a child.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 pub struct Owned {

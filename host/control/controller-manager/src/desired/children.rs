@@ -11,13 +11,12 @@ use super::ownership::{ADOPTING, Owner};
 use super::retention;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::plan::Failure;
-use crate::released::secrets::would_empty_secret;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Object, Reason};
 use orlop_queries::steps::Droppable;
-use orlop_retention::{PRUNE, managed_fields};
+use orlop_retention::managed_fields;
 use serde_json::{Value, json};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -25,10 +24,10 @@ use std::sync::Arc;
 /// The [`applied::fingerprint`] of each child of one primary.
 pub(crate) type AppliedChildren = HashSet<[u8; 32]>;
 
-/// A child in a plan.
-pub(crate) struct Desired {
-    pub(crate) id: ObjectId,
-    pub(crate) body: Value,
+/// A child that a handler has returned.
+pub(super) struct Desired {
+    pub(super) id: ObjectId,
+    pub(super) body: Value,
 }
 
 pub(super) fn refused(id: &ObjectId, reason: Reason, problem: &str) -> Failure {
@@ -41,7 +40,7 @@ pub(super) fn refused(id: &ObjectId, reason: Reason, problem: &str) -> Failure {
 }
 
 /// Returns the existing children that are not desired.
-pub(crate) fn obsolete<'s>(subject: &'s Subject, desired: &[Desired]) -> Vec<&'s Child> {
+pub(super) fn obsolete<'s>(subject: &'s Subject, desired: &[Desired]) -> Vec<&'s Child> {
     let wanted: HashSet<&ObjectId> = desired.iter().map(|child| &child.id).collect();
     subject
         .children
@@ -50,18 +49,18 @@ pub(crate) fn obsolete<'s>(subject: &'s Subject, desired: &[Desired]) -> Vec<&'s
         .collect()
 }
 
-pub(crate) fn by_id(subject: &Subject) -> HashMap<ObjectId, &Arc<Object>> {
+pub(super) fn by_id(subject: &Subject) -> HashMap<ObjectId, &Arc<Object>> {
     subject.children.iter().map(|child| (ObjectId::of(&child.gvr, &child.object), &child.object)).collect()
 }
 
 /// The children of a primary that is being deleted are written only after a request with side effects, because its finalizer
 /// needs what they record.
-pub(crate) fn may_write(writer: &Writer<'_>, subject: &Subject) -> bool {
+pub(super) fn may_write(writer: &Writer<'_>, subject: &Subject) -> bool {
     subject.is_alive() || writer.has_sent_changes && subject.kind.current(&subject.object).is_some()
 }
 
 /// Writes the children of one decision.
-pub(crate) struct Children<'c, 'w> {
+pub(super) struct Children<'c, 'w> {
     pub(super) writer: &'c mut Writer<'w>,
     subject: &'c Subject,
     before: AppliedChildren,
@@ -71,7 +70,7 @@ pub(crate) struct Children<'c, 'w> {
 }
 
 impl<'c, 'w> Children<'c, 'w> {
-    pub(crate) fn new(
+    pub(super) fn new(
         writer: &'c mut Writer<'w>,
         subject: &'c Subject,
         applied: &'c mut AppliedChildren,
@@ -80,12 +79,12 @@ impl<'c, 'w> Children<'c, 'w> {
     }
 
     /// Must precede the writes.
-    pub(crate) async fn claim_names(&mut self, desired: &[Desired]) {
+    pub(super) async fn claim_names(&mut self, desired: &[Desired]) {
         self.taken = adoption::claim(self.writer, self.subject, desired).await;
     }
 
     /// Creates or updates a child. `seen` is the existing one, as the decision saw it.
-    pub(crate) async fn write(&mut self, child: &Desired, seen: Option<&Arc<Object>>) -> Result<(), Failure> {
+    pub(super) async fn write(&mut self, child: &Desired, seen: Option<&Arc<Object>>) -> Result<(), Failure> {
         let Desired { id, body } = child;
         match seen {
             // It is created again when it is gone.
@@ -113,7 +112,7 @@ impl<'c, 'w> Children<'c, 'w> {
             "AlreadyExists" => refused(id, Reason::Conflict, "was created during the decision"),
             _ => failure,
         })?;
-        self.check_status(id, &body, &created);
+        self.check_status(id, &body, &created)?;
         self.applied.insert(applied::fingerprint(&body, &created));
         Ok(())
     }
@@ -137,7 +136,7 @@ impl<'c, 'w> Children<'c, 'w> {
         let manager = self.writer.child_manager();
         let live = seen.to_value();
         // Applying it would claim the fields that the API server has defaulted, which a later apply could not remove.
-        if !self.writer.is_released && applied::is_copy(&body, seen) {
+        if applied::is_copy(&body, seen) {
             return Ok(seen.clone());
         }
         let body = self.complete(id, body, &live);
@@ -148,11 +147,6 @@ impl<'c, 'w> Children<'c, 'w> {
         {
             self.applied.insert(fingerprint);
             return Ok(seen.clone());
-        }
-
-        if self.writer.is_released && would_empty_secret(&body, &live, &manager) {
-            let problem = format!("would lose all its data; annotate it with {PRUNE}=true to allow that");
-            return Err(refused(id, Reason::Forbidden, &problem));
         }
 
         let changed = || refused(id, Reason::Conflict, "changed during the decision");
@@ -178,15 +172,20 @@ impl<'c, 'w> Children<'c, 'w> {
         }
 
         let updated = result?.ok_or_else(changed)?;
-        self.check_status(id, &body, &updated);
+        self.check_status(id, &body, &updated)?;
         self.applied.insert(applied::fingerprint(&body, &updated));
         Ok(updated)
     }
 
-    fn check_status(&mut self, id: &ObjectId, body: &Value, stored: &Object) {
-        if let Some(status) = Droppable::status_of(body) {
-            self.writer.note_if_ignored(status, id, stored);
+    /// Fails if the API server has dropped a status that the handler has set, and has not just copied.
+    fn check_status(&self, id: &ObjectId, body: &Value, stored: &Object) -> Result<(), Failure> {
+        let is_lost = |sent| !super::writes::is_in(sent, stored) && !self.writer.is_copied(sent, id);
+        if Droppable::status_of(body).is_some_and(is_lost) {
+            let problem =
+                "is stored without its `status`; patch it with `subresource=\"status\"`, or leave it out";
+            return Err(refused(id, Reason::BadRequest, problem));
         }
+        Ok(())
     }
 
     /// Returns the object to write. `live` is null if the child does not exist.
@@ -200,9 +199,7 @@ impl<'c, 'w> Children<'c, 'w> {
         });
         merge_patch(&mut body, &json!({ "metadata": metadata }));
         merge_patch(&mut body, &Owner::of(self.writer.controller, self.subject).marks(id.at()));
-        if !self.writer.is_released {
-            super::writes::remove_zero_timestamps(&mut body);
-        }
+        super::writes::remove_zero_timestamps(&mut body);
         if body["apiVersion"] == "v1" && body["kind"] == "Secret" {
             encode_string_data(&mut body);
         }

@@ -36,11 +36,10 @@ pub(crate) async fn update_marks(
 ) -> Result<(), Failure> {
     let owner = kinds.owner(kind, primary);
     let manager = writer.child_manager();
-    let is_released = writer.is_released;
     let is_collected = |child: &Object| {
         is_out_of_scope(primary.namespace(), child)
             && !kinds.is_orphaning(kind, primary)
-            && retention::check_live(child, &manager, is_released).is_ok()
+            && retention::check_live(child, &manager).is_ok()
     };
 
     let mut result = Ok(());

@@ -25,7 +25,7 @@ pub(crate) struct Rejected {
 }
 
 /// Returns the children that can be applied, in their order, and the others.
-pub(crate) fn identify(
+pub(super) fn identify(
     controller: &Controller,
     subject: &Subject,
     bodies: Vec<Value>,

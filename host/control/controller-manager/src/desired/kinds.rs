@@ -1,12 +1,10 @@
 //! Finds and watches the primaries of a controller, and their children.
 
 use super::adoption;
-use super::applied;
 use super::ownership::{self, Owner};
 use crate::cache::{Caches, IndexKind, Shared, Subscription};
 use crate::declaration::{Declaration, Primary};
 use crate::keys::{Key, key_of};
-use crate::released::secrets::ReplacedSecret;
 use orlop_apimachinery::{Gvr, Object, Selector};
 use orlop_client::Delta;
 use parking_lot::Mutex;
@@ -85,11 +83,6 @@ impl Subject {
         children.chain([(&self.kind.shared.gvr, &self.object)])
     }
 
-    /// Whether the primary still exists, and at most its status has changed.
-    pub(crate) fn is_unchanged(&self) -> bool {
-        self.kind.current(&self.object).is_some_and(|current| applied::is_same(&current, &self.object))
-    }
-
     pub(crate) fn is_alive(&self) -> bool {
         self.kind.current(&self.object).is_some_and(|current| !current.is_being_deleted())
     }
@@ -105,7 +98,6 @@ pub(crate) struct Kinds {
     orphaning: Mutex<HashMap<Key, Arc<Object>>>,
     /// Deleted primaries whose children may remain.
     deleted: Mutex<HashMap<Key, Vec<Arc<Object>>>>,
-    replaced: Mutex<HashMap<Key, Vec<ReplacedSecret>>>,
 }
 
 impl Kinds {
@@ -128,7 +120,6 @@ impl Kinds {
             owned,
             orphaning: Mutex::default(),
             deleted: Mutex::default(),
-            replaced: Mutex::default(),
         }
     }
 
@@ -184,11 +175,6 @@ impl Kinds {
     /// Returns the primaries with this key that were deleted since the last call.
     pub(crate) fn take_deleted(&self, key: &Key) -> Vec<Arc<Object>> {
         self.deleted.lock().remove(key).unwrap_or_default()
-    }
-
-    /// Returns the key's Secrets that were replaced since the last call.
-    pub(crate) fn take_replaced(&self, key: &Key) -> Vec<ReplacedSecret> {
-        self.replaced.lock().remove(key).unwrap_or_default()
     }
 
     /// Reports every existing primary, and then every change.
@@ -250,9 +236,6 @@ impl Kinds {
                 let mut keys: Vec<Key> = versions.filter_map(|child| kinds.primary_of(&gvr, child)).collect();
                 keys.dedup();
                 for key in keys {
-                    if let Some(secret) = ReplacedSecret::detect(&gvr, delta, &key.namespace) {
-                        kinds.replaced.lock().entry(key.clone()).or_default().push(secret);
-                    }
                     changed(key, delta);
                 }
             };

@@ -58,37 +58,34 @@ pub(crate) struct StatusUpdate {
     object: Arc<Object>,
     fields: Map<String, Value>,
     conditions: Vec<Condition>,
-    /// For a handler, the status that `fields` are based on.
-    basis: Option<Value>,
+    /// The status that `fields` are based on.
+    basis: Value,
 }
 
 impl StatusUpdate {
-    pub(crate) fn new(subject: &Subject, plan: &Plan) -> Self {
-        Self {
+    /// Each field of the plan's status replaces the one that the handler saw.
+    pub(crate) fn new(subject: &Subject, plan: &Plan, writer: &mut Writer<'_>) -> Self {
+        let mut update = Self {
             kind: subject.kind.clone(),
             object: subject.object.clone(),
             fields: plan.status.clone(),
             conditions: plan.conditions.clone(),
-            basis: None,
-        }
-    }
-
-    /// Each field of a handler replaces the one that the handler saw.
-    pub(crate) fn of_handler(subject: &Subject, plan: &Plan, writer: &mut Writer<'_>) -> Self {
-        let mut update = Self::new(subject, plan);
+            basis: Value::Null,
+        };
         if update.fields.is_empty() {
             return update;
         }
 
         let latest = writer.reads.latest(&ObjectId::of(&subject.kind.shared.gvr, &subject.object));
-        let basis = latest.and_then(Option::as_ref).unwrap_or(&subject.object).value_at("status");
+        update.basis = latest.and_then(Option::as_ref).unwrap_or(&subject.object).value_at("status");
+
         let seen = subject.object.value_at("status");
         for (name, value) in
             update.fields.iter_mut().filter(|(name, it)| it.is_object() && seen[name].is_object())
         {
             *value = merge_diff(&seen[name], value);
         }
-        Self { basis: Some(basis), ..update }
+        update
     }
 
     /// Overrides the condition `Ready`, if the decision has set it.
@@ -169,9 +166,7 @@ impl StatusUpdate {
     fn merged(&self, old: &Value, now: &str) -> Value {
         let mut status = old.clone();
         let mut fields = self.fields.clone();
-        if let Some(basis) = &self.basis {
-            remove_conflicts(&mut fields, basis, old);
-        }
+        remove_conflicts(&mut fields, &self.basis, old);
         merge_patch(&mut status, &fields.into());
         if self.conditions.is_empty() {
             return status;

@@ -15,7 +15,7 @@ use crate::plan::{Failure, Op};
 use orlop_apimachinery::json::list;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Object, Reason};
-use orlop_client::{ApiError, PatchType, Propagation, WriteOptions};
+use orlop_client::{ApiError, PatchType, WriteOptions};
 use orlop_retention::{PRUNE, managed_fields};
 use serde_json::{Value, json};
 use std::collections::HashSet;
@@ -97,7 +97,7 @@ pub(super) async fn replace(
 
     let delete = |latest: &Object| {
         if applied::is_same(latest, seen) {
-            Ok(Some(Edit::Delete(Propagation::Background)))
+            Ok(Some(Edit::Delete))
         } else {
             Err(refused(id, Reason::Conflict, "changed during the decision"))
         }
@@ -171,7 +171,7 @@ fn may_delete(update: &Value, mut live: Value, manager: &str) -> bool {
     if let Some(prune) = retention::annotation(update) {
         live["metadata"]["annotations"][PRUNE] = prune.into();
     }
-    Object::from_value(&live).is_ok_and(|live| retention::check_live(&live, manager, false).is_ok())
+    Object::from_value(&live).is_ok_and(|live| retention::check_live(&live, manager).is_ok())
 }
 
 fn dry_run(writer: &Writer<'_>, force: bool) -> WriteOptions {

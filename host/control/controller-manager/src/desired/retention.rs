@@ -8,17 +8,15 @@ use super::collection::is_out_of_scope;
 use super::kinds::Child;
 use super::writer::{Edit, ObjectId, Writer};
 use crate::plan::Failure;
-use crate::released::dependents::Dependents;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
-use orlop_client::Propagation;
-use orlop_retention::{PRUNE, has_foreign_data, is_disposable, managed_fields, stores_data};
+use orlop_retention::{PRUNE, has_foreign_data, managed_fields, stores_data};
 use serde_json::{Value, json};
 
 /// Why a child is kept.
-#[derive(Clone, Debug, thiserror::Error)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Retention {
     #[error("contains other objects")]
     Container,
@@ -34,27 +32,13 @@ pub(crate) enum Retention {
     Claims,
     #[error("has data that the plugin did not write; annotate it with {PRUNE}=true to have it deleted")]
     ForeignData,
-    #[error("owns {0} that may hold data or enforce a policy")]
-    Dependent(String),
-    #[error(
-        "may own objects with data, and the plugin host may not list {0}; delete it yourself, or let the host list all resources in its namespace"
-    )]
-    Unlisted(String),
-    /// The key is retried.
-    #[error("may own objects with data: {0}")]
-    Unknown(String),
 }
 
-pub(crate) fn annotation(object: &Value) -> Option<&str> {
+pub(super) fn annotation(object: &Value) -> Option<&str> {
     object["metadata"]["annotations"][PRUNE].as_str()
 }
 
-fn check(
-    object: &Value,
-    annotation: Option<&str>,
-    has_foreign_data: bool,
-    is_released: bool,
-) -> Result<(), Retention> {
+fn check(object: &Value, annotation: Option<&str>, has_foreign_data: bool) -> Result<(), Retention> {
     let (group, _) = split_api_version(text(&object["apiVersion"]));
     match (group, text(&object["kind"]), annotation) {
         ("", "Namespace", _) | ("apiextensions.k8s.io", "CustomResourceDefinition", _) => {
@@ -68,21 +52,19 @@ fn check(
         {
             Err(Retention::Claims)
         }
-        (group, kind, None) if is_disposable(group, kind) => Ok(()),
-        (group, kind, None) if !is_released && stores_data(group, kind) == Some(false) => Ok(()),
+        (group, kind, None) if stores_data(group, kind) == Some(false) => Ok(()),
         _ => Err(Retention::Kind),
     }
 }
 
-pub(crate) fn check_live(object: &Object, manager: &str, is_released: bool) -> Result<(), Retention> {
+pub(crate) fn check_live(object: &Object, manager: &str) -> Result<(), Retention> {
     if adoption::is_pending(object) {
         return Err(Retention::Unapplied);
     }
 
     let object = object.to_value();
-    let is_foreign =
-        has_foreign_data(&object, manager) || !is_released && shared_keys(&object, manager).next().is_some();
-    check(&object, annotation(&object), is_foreign, is_released)
+    let is_foreign = has_foreign_data(&object, manager) || shared_keys(&object, manager).next().is_some();
+    check(&object, annotation(&object), is_foreign)
 }
 
 /// Returns the field and the key of each value of a ConfigMap that another manager has written. A handler that returns an
@@ -126,11 +108,11 @@ pub(crate) fn will_be_prunable(desired: &mut Value, live: &Value, writer: &Write
     }
     let stays_shared = shared_keys(live, manager)
         .any(|(field, key)| desired[field].get(key).is_none_or(|it| *it == live[field][key]));
-    let is_foreign = has_foreign_data(&remaining, manager) || !writer.is_released && stays_shared;
+    let is_foreign = has_foreign_data(&remaining, manager) || stays_shared;
 
     // Other clients' fields remain.
     merge_patch(&mut remaining, desired);
-    check(&remaining, by_user.or(annotation(desired)), is_foreign, writer.is_released).is_ok()
+    check(&remaining, by_user.or(annotation(desired)), is_foreign).is_ok()
 }
 
 fn refers_to(child: &Object, primary: &Object) -> bool {
@@ -156,7 +138,7 @@ pub(crate) async fn release_protected(
     for Child { gvr, object } in children.iter().filter(|child| refers_to(&child.object, primary)) {
         tokio::task::coop::consume_budget().await;
         if matches!(
-            check_live(object, &manager, writer.is_released),
+            check_live(object, &manager),
             Err(Retention::OptedOut | Retention::ForeignData | Retention::Claims)
         ) {
             writer.edit(gvr, object.clone(), |latest| Ok(remove_reference(latest, primary))).await?;
@@ -182,45 +164,37 @@ pub(super) async fn prune_garbage(writer: &mut Writer<'_>, children: Vec<&Child>
 async fn prune_for(
     writer: &mut Writer<'_>,
     primary: Option<&Object>,
-    mut children: Vec<&Child>,
+    children: Vec<&Child>,
 ) -> Result<(), Failure> {
     let controller = writer.controller;
     let manager = writer.child_manager();
-    let mut dependents = Dependents::new(&controller.cluster_caches, &manager);
     let mut result = Ok(());
 
-    children.sort_by_key(|&child| child.object.namespace());
-    for child @ Child { gvr, object } in children {
+    for Child { gvr, object } in children {
         tokio::task::coop::consume_budget().await;
         if object.is_being_deleted() {
             continue;
         }
 
         let id = ObjectId::of(gvr, object);
-        let checked = match check_live(object, &manager, writer.is_released) {
-            Ok(()) if writer.is_released => dependents.check(child).await,
-            Ok(()) => Ok(Propagation::Background),
-            Err(reason) => Err(reason),
-        };
+        let checked = check_live(object, &manager);
         if let Err(reason) = &checked
-            && !matches!(reason, Retention::OptedOut | Retention::Unknown(_))
+            && !matches!(reason, Retention::OptedOut)
         {
             controller.applier.warn(primary, "ChildRetained", format!("{id} is kept, because it {reason}"));
         }
 
-        let failure = |reason: &str, problem: &str| Failure {
+        let changed = || Failure {
             op: "delete",
             resource: gvr.resource.to_string(),
-            reason: reason.to_owned(),
-            message: format!("the child {id} {problem}"),
+            reason: "Conflict".to_owned(),
+            message: format!("the child {id} changed during the decision"),
         };
         let edit = |latest: &Object| match &checked {
-            Err(reason @ Retention::Unknown(_)) => Err(failure("ServiceUnavailable", &reason.to_string())),
-            Err(Retention::Unapplied) if applied::is_same(latest, object) => Ok(Some(adoption::release())),
-            Err(Retention::Unapplied) => Err(failure("Conflict", "changed during the decision")),
+            Ok(()) | Err(Retention::Unapplied) if !applied::is_same(latest, object) => Err(changed()),
+            Ok(()) => Ok(Some(Edit::Delete)),
+            Err(Retention::Unapplied) => Ok(Some(adoption::release())),
             Err(_) => Ok(primary.and_then(|primary| remove_reference(latest, primary))),
-            Ok(propagation) if applied::is_same(latest, object) => Ok(Some(Edit::Delete(*propagation))),
-            Ok(_) => Err(failure("Conflict", "changed during the decision")),
         };
         result = result.and(writer.edit(gvr, object.clone(), edit).await.map(drop));
         if writer.reads.is_stale {

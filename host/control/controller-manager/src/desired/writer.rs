@@ -4,8 +4,7 @@ use crate::apply::{VISIBILITY_TIMEOUT, failure};
 use crate::consistency::ReadSet;
 use crate::controller::Controller;
 use crate::filter::Filter;
-use crate::plan::{Failure, Op, PlannedWrite};
-use orlop_apimachinery::json::text;
+use crate::plan::{Failure, Op};
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::{ApiError, DeleteOptions, Delta, PatchType, Propagation, ResourceRef, WriteOptions};
 use serde_json::Value;
@@ -83,7 +82,7 @@ pub(crate) enum Edit {
     Merge(Value),
     MergeStatus(Value),
     Apply(Value),
-    Delete(Propagation),
+    Delete,
 }
 
 pub(crate) struct Writer<'w> {
@@ -94,12 +93,8 @@ pub(crate) struct Writer<'w> {
     pub(crate) reads: ReadSet,
     /// Whether the decision has changed something outside the cluster.
     pub(crate) has_sent_changes: bool,
-    /// Whether the rules of [`crate::released`] apply to children.
-    pub(crate) is_released: bool,
     /// The path of a status field that the API server has not stored.
     pub(crate) dropped_field: Option<String>,
-    /// The warning about the first field of a write or a child that the API server has ignored.
-    pub(crate) ignored_field: Option<String>,
 }
 
 impl<'w> Writer<'w> {
@@ -110,9 +105,7 @@ impl<'w> Writer<'w> {
             own: OwnWrites::default(),
             reads: ReadSet::default(),
             has_sent_changes: false,
-            is_released: true,
             dropped_field: None,
-            ignored_field: None,
         }
     }
 
@@ -131,40 +124,10 @@ impl<'w> Writer<'w> {
         super::ownership::child_manager(&self.controller.spec.user)
     }
 
-    /// Performs a plan's `writes`.
-    pub(crate) async fn apply(
-        &mut self,
-        about: Option<&Object>,
-        writes: &[PlannedWrite],
-    ) -> Result<(), Failure> {
-        if let Some(deletion) = writes.iter().find(|write| write.deletes()) {
-            self.verify_reads().await.map_err(|error| failure(deletion.op, &deletion.resource, &error))?;
-        }
-
-        let outcome = self.controller.applier.apply(about, writes).await;
-        self.own.count += outcome.writes;
-        self.own.revisions.extend(outcome.revisions);
-
-        let is_unseen = outcome.is_cache_behind || outcome.failure.as_ref().is_some_and(may_be_stale);
-        for write in writes {
-            let name =
-                if write.name.is_empty() { text(&write.body["metadata"]["name"]) } else { &write.name };
-            let id = ObjectId { gvr: write.gvr(), namespace: write.namespace.clone(), name: name.to_owned() };
-            self.reads.wrote(&id, None);
-            if is_unseen && !name.is_empty() {
-                self.unseen.insert(id, None);
-            }
-        }
-        outcome.failure.map_or(Ok(()), Err)
-    }
-
     /// Creates a child. Unlike an apply, this fails if the cache has missed an object with its name.
     pub(crate) async fn create(&mut self, id: &ObjectId, body: &Value) -> Result<Arc<Object>, Failure> {
-        let options = WriteOptions {
-            field_manager: self.child_manager(),
-            strict: !self.is_released,
-            ..WriteOptions::default()
-        };
+        let options =
+            WriteOptions { field_manager: self.child_manager(), strict: true, ..WriteOptions::default() };
         let request = self.controller.applier.client.create(id.at(), body.to_string().into(), &options);
 
         let created = self.send(Op::Create, id, "", request).await?;
@@ -184,7 +147,7 @@ impl<'w> Writer<'w> {
         let mut attempts = 0;
         loop {
             let Some(edit) = edit(&object)? else { return Ok(Some(object)) };
-            let is_deletion = matches!(edit, Edit::Delete(_));
+            let is_deletion = matches!(edit, Edit::Delete);
             attempts += 1;
             let failure = match self.edit_once(&id, &object, edit).await {
                 Err(failure) if self.reads.is_stale && is_deletion => return Err(failure),
@@ -212,7 +175,7 @@ impl<'w> Writer<'w> {
             Edit::Merge(body) => (PatchType::Merge, "", body),
             Edit::MergeStatus(body) => (PatchType::Merge, "status", body),
             Edit::Apply(body) => (PatchType::Apply, "", body),
-            Edit::Delete(propagation) => return self.delete(id, old, propagation).await.map(|()| None),
+            Edit::Delete => return self.delete(id, old).await.map(|()| None),
         };
         body["metadata"]["uid"] = old.uid().into();
         body["metadata"]["resourceVersion"] = old.meta().resource_version.to_string().into();
@@ -227,13 +190,13 @@ impl<'w> Writer<'w> {
         Ok(Some(new))
     }
 
-    async fn delete(&mut self, id: &ObjectId, old: &Object, propagation: Propagation) -> Result<(), Failure> {
+    async fn delete(&mut self, id: &ObjectId, old: &Object) -> Result<(), Failure> {
         self.verify_reads().await.map_err(|error| failure(Op::Delete, &id.gvr.resource, &error))?;
 
         let options = DeleteOptions {
             uid: old.uid().to_owned(),
             resource_version: Some(old.meta().resource_version),
-            propagation: Some(propagation),
+            propagation: Some(Propagation::Background),
             grace_period_seconds: None,
         };
         self.send(Op::Delete, id, "", self.controller.applier.client.delete(id.at(), &options)).await?;
@@ -334,7 +297,7 @@ async fn wait_for_write(
     }
 
     match controller.catch_up(shared, &Filter::named(&id.namespace, &id.name)).await {
-        // A plan can name an invalid object, or one outside its namespaces.
+        // A handler can name an invalid object, or one outside its namespaces.
         Err(ApiError::Status(status)) if matches!(status.code, 400 | 403 | 404 | 405 | 422) => Ok(()),
         result => result,
     }

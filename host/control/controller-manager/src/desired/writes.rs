@@ -52,9 +52,6 @@ impl Writer<'_> {
         let stored = response.clone().filter(|_| matches!(write.subresource.as_str(), "" | "status"));
         if let Some(stored) = &stored {
             stored.name().clone_into(&mut id.name);
-            for sent in write.ignorable() {
-                self.note_if_ignored(sent, &id, stored);
-            }
         }
         self.own.revisions.extend(response.iter().map(|object| object.meta().resource_version));
         self.note(&id, stored);
@@ -100,33 +97,34 @@ impl Writer<'_> {
         ObjectId { gvr, namespace, name: write.name.clone() }
     }
 
-    /// Keeps a warning if `stored` lacks a field that the handler has sent, and has not just copied.
-    pub(super) fn note_if_ignored(&mut self, sent: Droppable<'_>, id: &ObjectId, stored: &Object) {
-        if self.ignored_field.is_none() && !is_in(sent, stored) && !self.is_copied(sent, id) {
-            self.ignored_field = Some(sent.warning(&id.to_string()));
-        }
-    }
-
-    fn is_copied(&self, sent: Droppable<'_>, id: &ObjectId) -> bool {
+    /// Whether the handler has only copied a field from what it has read.
+    pub(super) fn is_copied(&self, sent: Droppable<'_>, id: &ObjectId) -> bool {
         let is_source =
             |object: &&Arc<Object>| sent.may_be_from_another_object() || ObjectId::of(&id.gvr, object) == *id;
         self.reads.versions(&id.gvr).filter(is_source).any(|object| is_in(sent, object))
     }
 
-    /// Fails if the API server would drop a status or a spec, unless the handler has only copied it from what it has read.
+    /// Fails if the API server would drop a field that the handler has not just copied.
     async fn check_dropped(
         &self,
         write: &Write,
         id: &ObjectId,
         options: &WriteOptions,
     ) -> Result<(), ApiError> {
-        let Some(sent) = write.droppable().filter(|sent| !self.is_copied(*sent, id)) else { return Ok(()) };
+        let mut fields = write.droppable();
+        fields.retain(|sent| !self.is_copied(*sent, id));
+        if fields.is_empty() {
+            return Ok(());
+        }
 
-        // A resource without the subresource stores the status.
+        // What is dropped depends on the resource. One without the subresource stores the status.
         let options = WriteOptions { dry_run: true, ..options.clone() };
-        match self.send_write(write, id, &write.uid, None, &options).await? {
-            Some(stored) if !is_in(sent, &stored) => Err(Status::bad_request(sent.message()).into()),
-            _ => Ok(()),
+        let Some(stored) = self.send_write(write, id, &write.uid, None, &options).await? else {
+            return Ok(());
+        };
+        match fields.into_iter().find(|sent| !is_in(*sent, &stored)) {
+            Some(sent) => Err(Status::bad_request(sent.message()).into()),
+            None => Ok(()),
         }
     }
 
@@ -217,7 +215,7 @@ impl Writer<'_> {
     }
 }
 
-fn is_in(sent: Droppable<'_>, object: &Object) -> bool {
+pub(super) fn is_in(sent: Droppable<'_>, object: &Object) -> bool {
     sent.is_in(&object.value_at(sent.field()))
 }
 

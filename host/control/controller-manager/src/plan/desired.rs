@@ -1,9 +1,8 @@
-//! The fields of a plan that need `queries` or `primaries` in the manifest.
+//! The fields of a plan that only a handler with `primaries` has.
 
 use super::Plan;
 use crate::declaration::Declaration;
 use orlop_apimachinery::json::text;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -43,20 +42,9 @@ pub enum ConditionStatus {
 /// A plan does not fit its controller's manifest. Nothing of it is applied, and the author must fix the plugin.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    /// See [`Plan::malformed`].
-    #[error("{0}")]
-    Malformed(String),
-    /// A field needs a declaration.
-    #[error("a plan has `{field}`, which requires `{requires}` in the manifest")]
-    Undeclared {
-        /// The plan's field.
-        field: &'static str,
-        /// The manifest's field.
-        requires: &'static str,
-    },
-    /// A plan both asks and decides.
-    #[error("a plan with `queries` cannot have other fields")]
-    NotOnlyQueries,
+    /// The plugin has no primaries, to which this field would apply.
+    #[error("a plan has `{0}`, which requires a handler with `primaries`")]
+    Undeclared(&'static str),
     /// A list is too long.
     #[error("a plan can have at most {MAX_CHILDREN} children and {MAX_CONDITIONS} conditions")]
     TooLong,
@@ -90,22 +78,6 @@ fn has_only_strings(map: &Value) -> bool {
 }
 
 impl Plan {
-    /// These fields were unknown, and thus allowed with any value, in released versions. A wrong type therefore does not
-    /// invalidate the response.
-    pub(super) fn parse_extensions(&mut self) {
-        self.queries = self.take("queries").unwrap_or_default();
-        self.children = self.take("children");
-        self.status = self.take("status").unwrap_or_default();
-        self.conditions = self.take("conditions").unwrap_or_default();
-    }
-
-    fn take<T: DeserializeOwned>(&mut self, field: &str) -> Option<T> {
-        serde_path_to_error::deserialize(self.unknown.remove(field)?).unwrap_or_else(|error| {
-            self.malformed = Some(format!("the field `{field}` of a plan is invalid: {error}"));
-            None
-        })
-    }
-
     /// Returns the first field that needs a primary object.
     pub(crate) fn desired_field(&self) -> Option<&'static str> {
         let fields = [
@@ -116,7 +88,7 @@ impl Plan {
         fields.into_iter().find_map(|(field, is_set)| is_set.then_some(field))
     }
 
-    /// Checks the plan against a declaration that has its [`Declaration::queries`].
+    /// Checks the plan against its declaration.
     ///
     /// # Errors
     /// See [`PlanError`].
@@ -131,23 +103,8 @@ impl Plan {
 
     /// Checks everything but the individual children.
     pub(crate) fn check_fields(&self, declaration: &Declaration) -> Result<(), PlanError> {
-        if let Some(message) = &self.malformed {
-            return Err(PlanError::Malformed(message.clone()));
-        }
-
-        if !self.queries.is_empty() {
-            if declaration.queries.is_none() {
-                return Err(PlanError::Undeclared { field: "queries", requires: "queries" });
-            }
-            let decides =
-                !self.writes.is_empty() || !self.error.is_empty() || self.after_milliseconds.is_some();
-            if decides || self.desired_field().is_some() {
-                return Err(PlanError::NotOnlyQueries);
-            }
-        }
-
         if let Some(field) = self.desired_field().filter(|_| declaration.primaries.is_empty()) {
-            return Err(PlanError::Undeclared { field, requires: "controller.primaries" });
+            return Err(PlanError::Undeclared(field));
         }
 
         let children = self.children.as_deref().unwrap_or_default();

@@ -1,4 +1,4 @@
-//! Shadows and canaries of controllers with rounds.
+//! Shadows and canaries of handlers.
 
 use crate::queries::pods;
 use crate::scripted::{Scripted, child, https};
@@ -40,8 +40,8 @@ fn propose(active: &Scripted, plugin: &Scripted, is_shadow: bool) -> Arc<Candida
 
 #[tokio::test]
 async fn a_shadow_reuses_answers_and_has_no_side_effects() {
-    let [mut old, new] = ["v1", "v2"].map(Scripted::new);
-    old.declaration.queries.as_mut().unwrap().reads.clear();
+    let [mut old, new] = ["v1", "v2"].map(Scripted::handler);
+    old.declaration.queries.reads.clear();
     let cluster = old.start();
     let request =
         |method, url| json!({"https": {"endpoint": "fast", "method": method, "url": url, "body": url}});
@@ -67,7 +67,7 @@ async fn a_shadow_reuses_answers_and_has_no_side_effects() {
 
 #[tokio::test]
 async fn a_new_plugin_in_shadow_mode_sees_every_object_and_writes_nothing() {
-    let mut new = Scripted::new("v1");
+    let mut new = Scripted::handler("v1");
     new.declaration.owns.clear();
     let none = Scripted { is_active: false, candidate: tokio::sync::watch::Sender::default(), ..new.clone() };
     let shadow = propose(&none, &new, true);
@@ -87,7 +87,7 @@ async fn a_new_plugin_in_shadow_mode_sees_every_object_and_writes_nothing() {
 
 #[tokio::test]
 async fn a_decision_stays_on_one_revision_when_a_canary_starts_or_ends() {
-    let [old, new] = ["v1", "v2"].map(Scripted::new);
+    let [old, new] = ["v1", "v2"].map(Scripted::handler);
     let cluster = old.start();
     let plan = json!({"status": {"by": "REVISION"}});
     cluster.script("deployments/canary/slow", &[https("GET", "slow"), https("POST", "fast")], plan.clone());

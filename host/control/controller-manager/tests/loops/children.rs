@@ -3,7 +3,7 @@
 use crate::field_managers::edit;
 use crate::garbage_collection::collector;
 use crate::harness::Cluster;
-use crate::scripted::{Scripted, child, https, start};
+use crate::scripted::{Scripted, child, https, start, write};
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Status};
 use orlop_controller_manager::ControllerSpec;
@@ -19,7 +19,7 @@ fn edit_as_user(cluster: &Cluster, resource: &str, name: &str, patch: Value) {
 
 #[tokio::test]
 async fn children_are_written_only_after_a_change_or_drift() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let plan = |data: Value| {
         let spec = json!({"selector": {"app": "web"}, "ports": [{"port": 80, "protocol": "TCP"}]});
@@ -57,13 +57,12 @@ async fn children_are_written_only_after_a_change_or_drift() {
 
 #[tokio::test]
 async fn data_is_neither_pruned_nor_garbage_collected_without_an_opt_in() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = start(MemoryApi::new(), vec![plugin.spec(), collector()]);
     let prune = |value| json!({"metadata": {"annotations": {"orlop.dev/prune": value}}});
     let children = [
         child("ConfigMap", "plain", json!({"data": {"a": "b"}})),
         child("ConfigMap", "edited", json!({})),
-        child("ConfigMap", "owner", json!({})),
         child("Secret", "password", json!({})),
         child("Secret", "copy", prune("true")),
         child("Secret", "pinned", prune("true")),
@@ -71,9 +70,6 @@ async fn data_is_neither_pruned_nor_garbage_collected_without_an_opt_in() {
     cluster.script("deployments/a", &[], json!({"children": children}));
     cluster.until("they exist", || cluster.exists("secrets/pinned")).await;
 
-    let owner = json!({"apiVersion": "v1", "kind": "ConfigMap", "name": "owner",
-        "uid": cluster.get("configmaps/owner", "/metadata/uid")});
-    cluster.set("persistentvolumeclaims/data", json!({"metadata": {"ownerReferences": [owner]}}));
     edit_as_user(&cluster, "configmaps", "edited", json!({"data": {"notes": "mine"}}));
     edit_as_user(&cluster, "secrets", "pinned", prune("false"));
 
@@ -88,29 +84,27 @@ async fn data_is_neither_pruned_nor_garbage_collected_without_an_opt_in() {
     cluster.becomes("deployments/a", "/status/done", true).await;
     assert_eq!(kept.map(|at| cluster.exists(at)), [true; 3]);
     assert_eq!(pruned.map(|at| cluster.exists(at)), [false; 2]);
-    cluster
-        .await_event("ChildRetained", "default/owner is kept, because it owns persistentvolumeclaims")
-        .await;
+    cluster.await_event("ChildRetained", "default/password is kept, because it may hold data").await;
     cluster.stop().await;
 }
 
 #[tokio::test]
 async fn objects_of_others_are_neither_adopted_nor_pruned() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let in_namespace = |namespace| {
         child("ConfigMap", "c", json!({"metadata": {"namespace": namespace}, "data": {"by": "plugin"}}))
     };
     cluster.set("configmaps/taken/c", json!({"data": {"by": "tenant"}}));
-    let plan =
-        json!({"children": [in_namespace("taken"), in_namespace("default")], "status": {"done": true}});
+    let ready = json!({"type": "Ready", "status": "True"});
+    let plan = json!({"children": [in_namespace("taken"), in_namespace("default")], "conditions": [ready]});
     cluster.script("deployments/a", &[], plan);
     cluster.await_event("ReconcileFailed", "taken/c already exists").await;
     assert_eq!(
         ["configmaps/taken/c", "configmaps/c"].map(|at| cluster.get(at, "/data/by")),
         ["tenant", "plugin"]
     );
-    assert!(cluster.get("deployments/a", "/status").is_null());
+    assert_eq!(cluster.get("deployments/a", "/status/conditions/0/status"), "False");
 
     let original = cluster.get("configmaps/c", "/metadata");
     let copied =
@@ -119,11 +113,11 @@ async fn objects_of_others_are_neither_adopted_nor_pruned() {
     let event = cluster.events("ReconcileFailed").remove(0);
     let (_, annotation) = text(&event["message"]).split_once("orlop.dev/owner=").unwrap();
     cluster.set("configmaps/taken/c", json!({"metadata": {"annotations": {"orlop.dev/owner": annotation}}}));
-    cluster.becomes("deployments/a", "/status/done", true).await;
+    cluster.becomes("deployments/a", "/status/conditions/0/status", "True").await;
     assert_eq!(cluster.get("configmaps/taken/c", "/data/by"), "plugin");
     assert!(cluster.exists("configmaps/copy"));
 
-    let other = Scripted::new("v1");
+    let other = Scripted::handler("v1");
     cluster.manager.apply(ControllerSpec { user: "system:plugin:other".into(), ..other.spec() });
     assert_eq!(other.decided(&cluster, "a", 1).await["children"], json!([]));
     cluster.stop().await;
@@ -131,7 +125,7 @@ async fn objects_of_others_are_neither_adopted_nor_pruned() {
 
 #[tokio::test]
 async fn children_in_other_namespaces_are_deleted_with_their_primary_unless_orphaned() {
-    let cluster = Scripted::new("v1").start();
+    let cluster = Scripted::handler("v1").start();
     for (at, is_orphaned) in [("deployments/a", false), ("statefulsets/b", false), ("statefulsets/c", true)] {
         let copy = child("ConfigMap", "copy", json!({"metadata": {"namespace": "other"}}));
         cluster.script(at, &[], json!({"children": [copy]}));
@@ -152,7 +146,7 @@ async fn children_in_other_namespaces_are_deleted_with_their_primary_unless_orph
 async fn a_password_is_not_replaced_by_a_decision_that_has_not_seen_it() {
     // Either a former leader's write arrives first, or the response to this one's is lost.
     for is_response_lost in [false, true] {
-        let plugin = Scripted::new("v1");
+        let plugin = Scripted::handler("v1");
         let cluster = plugin.start();
         let api = cluster.api.clone();
         cluster.api.intercept(move |call| {
@@ -174,7 +168,7 @@ async fn a_password_is_not_replaced_by_a_decision_that_has_not_seen_it() {
 
 #[tokio::test]
 async fn a_child_that_changes_during_a_decision_is_not_overwritten_by_it() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let plan = json!({"children": [child("Secret", "s", json!({"data": {"password": "SEED"}}))]});
     cluster.script("deployments/a", &[], plan.clone());
@@ -190,20 +184,17 @@ async fn a_child_that_changes_during_a_decision_is_not_overwritten_by_it() {
 
 #[tokio::test]
 async fn an_apply_needs_both_verbs_and_does_not_own_its_object() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let mut only_patch = plugin.spec();
     only_patch.grants[0].verbs = vec!["patch".into()];
     let cluster = start(MemoryApi::new(), vec![only_patch]);
-    let plan = |data: Value| {
-        let body = child("ConfigMap", "c", json!({"metadata": {"namespace": "default"}, "data": data}));
-        json!({"children": [], "writes": [{"op": "apply", "apiVersion": "v1", "resource": "configmaps", "body": body}]})
-    };
-    cluster.script("deployments/a", &[], plan(json!({"a": "1"})));
+    let apply = |data: Value| [write("apply", "configmaps", child("ConfigMap", "c", json!({"data": data})))];
+    cluster.script("deployments/a", &apply(json!({"a": "1"})), json!({"children": []}));
     cluster.await_event("ReconcileFailed", "no grant to create").await;
 
     cluster.manager.apply(plugin.spec());
     cluster.becomes("configmaps/c", "/data/a", "1").await;
-    cluster.script("deployments/a", &[], plan(json!({"b": "2"})));
+    cluster.script("deployments/a", &apply(json!({"b": "2"})), json!({}));
     cluster.becomes("configmaps/c", "/data", json!({"b": "2"})).await;
     assert!(cluster.get("configmaps/c", "/metadata/ownerReferences").is_null());
     cluster.stop().await;
@@ -211,7 +202,7 @@ async fn an_apply_needs_both_verbs_and_does_not_own_its_object() {
 
 #[tokio::test]
 async fn a_recreated_primary_inherits_the_children_in_every_namespace() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let children =
         ["default", "other"].map(|it| child("Secret", "s", json!({"metadata": {"namespace": it}})));
@@ -228,7 +219,7 @@ async fn a_recreated_primary_inherits_the_children_in_every_namespace() {
 
 #[tokio::test]
 async fn a_child_can_be_protected_while_its_primary_fails() {
-    let cluster = Scripted::new("v1").start();
+    let cluster = Scripted::handler("v1").start();
     cluster.script("deployments/a", &[], json!({"children": [child("ConfigMap", "c", json!({}))]}));
     cluster.becomes("configmaps/c", "/metadata/ownerReferences/0/name", "a").await;
     cluster.script("deployments/a", &[], json!({"error": "broken"}));
@@ -245,27 +236,8 @@ async fn a_child_can_be_protected_while_its_primary_fails() {
 }
 
 #[tokio::test]
-async fn a_secret_keeps_its_keys_after_a_failed_query_or_an_empty_plan() {
-    let plugin = Scripted::new("v1");
-    let cluster = plugin.start();
-    let plan = |key: &str| json!({"children": [child("Secret", "s", json!({"stringData": {key: "a"}}))]});
-    cluster.script("deployments/a", &[], plan("old"));
-    cluster.until("it exists", || cluster.exists("secrets/s")).await;
-
-    cluster.script("deployments/a", &[https("GET", "down")], plan("new"));
-    cluster.becomes("secrets/s", "/data", json!({"old": "YQ==", "new": "YQ=="})).await;
-    plugin.release.cancel();
-    cluster.becomes("secrets/s", "/data", json!({"new": "YQ=="})).await;
-
-    cluster.script("deployments/a", &[], json!({"children": [child("Secret", "s", json!({}))]}));
-    cluster.await_event("ReconcileFailed", "would lose all its data").await;
-    assert_eq!(cluster.get("secrets/s", "/data/new"), "YQ==");
-    cluster.stop().await;
-}
-
-#[tokio::test]
 async fn a_child_can_be_protected_during_a_slow_decision() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     cluster.script("deployments/a", &[], json!({"children": [child("ConfigMap", "c", json!({}))]}));
     cluster.becomes("configmaps/c", "/metadata/ownerReferences/0/name", "a").await;
@@ -279,29 +251,8 @@ async fn a_child_can_be_protected_during_a_slow_decision() {
 }
 
 #[tokio::test]
-async fn a_secret_is_not_blanked() {
-    let cluster = Scripted::new("v1").start();
-    let secret =
-        |data: Value| child("Secret", "s", json!({"metadata": {"namespace": "default"}, "stringData": data}));
-    cluster.script("deployments/a", &[], json!({"children": [secret(json!({"p": "a"}))]}));
-    cluster.until("it exists", || cluster.exists("secrets/s")).await;
-    cluster.script("deployments/a", &[], json!({"children": [secret(json!({"p": ""}))]}));
-    cluster.await_event("ReconcileFailed", "would lose all its data").await;
-
-    let down = [https("GET", "down")];
-    let apply =
-        json!({"op": "apply", "apiVersion": "v1", "resource": "secrets", "body": secret(json!({"p": ""}))});
-    cluster.script("deployments/b", &down, json!({"writes": [apply]}));
-    cluster.await_event("ReconcileFailed", "nothing is deleted").await;
-
-    cluster.script("deployments/a", &down, json!({"children": [secret(json!({"p": "", "user": "a"}))]}));
-    cluster.becomes("secrets/s", "/data", json!({"p": "YQ==", "user": "YQ=="})).await;
-    cluster.stop().await;
-}
-
-#[tokio::test]
-async fn a_rejected_child_clears_ready_but_a_sent_password_is_stored() {
-    let cluster = Scripted::new("v1").start();
+async fn a_rejected_child_clears_ready_until_it_is_applied() {
+    let cluster = Scripted::handler("v1").start();
     cluster.set("configmaps/taken", json!({}));
     cluster.script("deployments/a", &[], json!({"conditions": [{"type": "Ready", "status": "True"}]}));
     cluster.becomes("deployments/a", "/status/conditions/0/status", "True").await;
@@ -310,7 +261,7 @@ async fn a_rejected_child_clears_ready_but_a_sent_password_is_stored() {
         .map(|(kind, name)| child(kind, name, json!({})));
     cluster.script("deployments/a", &[https("PUT", "fast")], json!({"children": children}));
     cluster.becomes("deployments/a", "/status/conditions/0/status", "False").await;
-    assert!(cluster.exists("secrets/s") && !cluster.exists("services/s"));
+    assert!(cluster.exists("secrets/s") && cluster.exists("services/s"));
 
     cluster.delete("configmaps/taken").await;
     cluster.becomes("deployments/a", "/status/conditions/0/status", "True").await;
@@ -318,42 +269,14 @@ async fn a_rejected_child_clears_ready_but_a_sent_password_is_stored() {
 }
 
 #[tokio::test]
-async fn a_replaced_secret_stays_a_child_until_it_is_detached() {
-    let plugin = Scripted::new("v1");
+async fn a_child_without_its_annotation_is_detached() {
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     cluster.script("deployments/a", &[], json!({"children": [child("Secret", "s", json!({}))]}));
     cluster.until("it exists", || cluster.exists("secrets/s")).await;
     cluster.drain().await;
 
-    cluster.set("secrets/s", json!({"metadata": {"annotations": null}, "data": {"p": "mine"}}));
-    assert_eq!(plugin.decided(&cluster, "a", 2).await["children"][0]["data"]["p"], "mine");
-    cluster.drain().await;
-
     cluster.set("secrets/s", json!({"metadata": {"annotations": {"orlop.dev/owner": null}}}));
     cluster.await_event("ReconcileFailed", "default/s already exists").await;
-    cluster.stop().await;
-}
-
-#[tokio::test]
-async fn an_applied_secret_keeps_its_values_after_a_failed_query_or_an_empty_plan() {
-    let plugin = Scripted::new("v1");
-    let cluster = plugin.start();
-    let plan = |data: Value| {
-        let body = child("Secret", "s", json!({"metadata": {"namespace": "default"}, "data": data}));
-        json!({"writes": [{"op": "apply", "apiVersion": "v1", "resource": "secrets", "body": body}]})
-    };
-    let down = [https("GET", "down")];
-    cluster.script("deployments/a", &down, plan(json!({"old": "YQ=="})));
-    cluster.becomes("secrets/s", "/data/old", "YQ==").await;
-
-    cluster.script("deployments/a", &down, plan(json!({"new": "YQ=="})));
-    cluster.await_event("ReconcileFailed", "nothing is deleted").await;
-    assert_eq!(cluster.get("secrets/s", "/data/old"), "YQ==");
-    plugin.release.cancel();
-    cluster.becomes("secrets/s", "/data", json!({"new": "YQ=="})).await;
-
-    cluster.script("deployments/a", &[], plan(json!({})));
-    cluster.await_event("ReconcileFailed", "would lose all its data").await;
-    assert_eq!(cluster.get("secrets/s", "/data/new"), "YQ==");
     cluster.stop().await;
 }

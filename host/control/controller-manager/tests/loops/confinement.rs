@@ -2,7 +2,7 @@
 
 use crate::broken::{declared, plans};
 use crate::queries::pods;
-use crate::scripted::{Scripted, child, start};
+use crate::scripted::{Scripted, child, delete, start};
 use crate::stopping::everything;
 use orlop_apimachinery::json::{list, text};
 use orlop_controller_manager::ControllerSpec;
@@ -16,7 +16,7 @@ fn confined(spec: ControllerSpec, namespaces: &[&str]) -> Vec<ControllerSpec> {
 #[tokio::test]
 async fn nothing_of_another_namespace_is_sent_or_written() {
     for namespaces in [&["default"][..], &["default", "second"]] {
-        let plugin = Scripted::new("v1");
+        let plugin = Scripted::handler("v1");
         let cluster = start(MemoryApi::new(), confined(plugin.spec(), namespaces));
         for at in ["pods/p", "pods/other/p", "namespaces/default", "namespaces/other", "statefulsets/other/s"]
         {
@@ -30,9 +30,8 @@ async fn nothing_of_another_namespace_is_sent_or_written() {
             pods("get", json!({"resource": "namespaces", "name": "other"})),
         ];
         let copy = child("ConfigMap", "copy", json!({"metadata": {"namespace": "other"}}));
-        let delete = json!({"op": "delete", "apiVersion": "v1", "resource": "namespaces", "namespace": "default", "name": "other"});
         cluster.script("deployments/a", &queries, json!({"children": [copy]}));
-        cluster.script("deployments/b", &[], json!({"writes": [delete]}));
+        cluster.script("deployments/b", &[delete("v1", "namespaces", "other")], json!({}));
         cluster.await_event("ReconcileFailed", "\"copy\" is forbidden: it is outside").await;
         cluster.await_event("ReconcileFailed", "\"other\" is forbidden: it is outside").await;
 

@@ -6,6 +6,7 @@ use orlop_apimachinery::field::{self, Path};
 use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Reason, Status};
 use orlop_controller_manager::Declaration;
+use orlop_queries::DeclaredQueries;
 use orlop_testkit::Verb;
 use serde_json::{Value, json};
 
@@ -154,7 +155,7 @@ async fn access_is_revoked_even_if_a_successor_is_missing() {
         "primaries": [{"apiVersion": "apps/v1", "resource": "deployments", "kind": "Deployment"}],
         "owns": [{"apiVersion": rbac, "resource": "clusterroles", "kind": "ClusterRole"}],
     });
-    let declaration = Declaration::parse(&section).unwrap().for_handler().unwrap();
+    let declaration = Declaration::parse(&section).unwrap().for_handler(DeclaredQueries::default()).unwrap();
     let role = |name| json!({"apiVersion": rbac, "kind": "ClusterRole", "metadata": {"name": name}});
     let cluster = start(&Scripted { declaration, ..Scripted::handler("v1") }, &[role("alice")]).await;
     let has_alice = || cluster.api.peek(&ROLES, "", "alice").is_some();
@@ -175,7 +176,7 @@ async fn a_binding_is_replaced_by_default_and_loses_its_former_subjects_in_any_c
         "primaries": [{"apiVersion": "apps/v1", "resource": "deployments", "kind": "Deployment"}],
         "owns": [{"apiVersion": rbac, "resource": "rolebindings", "kind": "RoleBinding"}],
     });
-    let declaration = Declaration::parse(&section).unwrap().for_handler().unwrap();
+    let declaration = Declaration::parse(&section).unwrap().for_handler(DeclaredQueries::default()).unwrap();
     let users =
         |names: &str| -> Value { names.chars().map(|name| json!({"kind": "User", "name": name})).collect() };
     let binding = |role: &str, names: &str| {

@@ -24,30 +24,29 @@ struct LateWatch {
 
 #[tokio::test]
 async fn nothing_is_pruned_because_a_cache_lacks_an_object() {
-    for plugin in [Scripted::new("released"), Scripted::handler("handler")] {
-        let api = MemoryApi::new();
-        api.serve(resources());
-        let is_late = watch::Sender::new(false);
-        let client = LateWatch { inner: FieldManagers(api.clone()), is_late: is_late.clone() };
-        let cluster = Cluster::through(Arc::new(client), api, vec![plugin.spec()], false);
+    let plugin = Scripted::handler("v1");
+    let api = MemoryApi::new();
+    api.serve(resources());
+    let is_late = watch::Sender::new(false);
+    let client = LateWatch { inner: FieldManagers(api.clone()), is_late: is_late.clone() };
+    let cluster = Cluster::through(Arc::new(client), api, vec![plugin.spec()], false);
 
-        let use_pod = |name: &str| {
-            let get = json!({"apiVersion": "v1", "resource": "pods", "namespace": "default", "name": name});
-            let plan = json!({"children": [child("Service", "used", json!({}))], "status": {"pod": name}});
-            let spec = json!({"queries": [{"get": get}], "plan": plan, "ifMissing": {"children": []}});
-            cluster.set(&format!("pods/{name}"), json!({"spec": {}}));
-            cluster.set("deployments/a", json!({"spec": spec}));
-        };
-        use_pod("first");
-        cluster.becomes("deployments/a", "/status/pod", "first").await;
-        let uid = cluster.get("services/used", "/metadata/uid");
+    let use_pod = |name: &str| {
+        let get = json!({"apiVersion": "v1", "resource": "pods", "namespace": "default", "name": name});
+        let plan = json!({"children": [child("Service", "used", json!({}))], "status": {"pod": name}});
+        let spec = json!({"queries": [{"get": get}], "plan": plan, "ifMissing": {"children": []}});
+        cluster.set(&format!("pods/{name}"), json!({"spec": {}}));
+        cluster.set("deployments/a", json!({"spec": spec}));
+    };
+    use_pod("first");
+    cluster.becomes("deployments/a", "/status/pod", "first").await;
+    let uid = cluster.get("services/used", "/metadata/uid");
 
-        is_late.send_replace(true);
-        use_pod("second");
-        cluster.becomes("deployments/a", "/status/pod", "second").await;
-        assert_eq!(cluster.get("services/used", "/metadata/uid"), uid, "{}", plugin.revision);
-        cluster.stop().await;
-    }
+    is_late.send_replace(true);
+    use_pod("second");
+    cluster.becomes("deployments/a", "/status/pod", "second").await;
+    assert_eq!(cluster.get("services/used", "/metadata/uid"), uid);
+    cluster.stop().await;
 }
 
 #[async_trait]

@@ -19,6 +19,7 @@ mod late_watch;
 mod namespaces;
 mod nodes;
 mod ownership;
+mod plans;
 mod queries;
 mod scripted;
 mod services;

@@ -6,6 +6,7 @@ use crate::scripted::{FINALIZER, Scripted, child, start};
 use orlop_apimachinery::Status;
 use orlop_apimachinery::json::{list, text};
 use orlop_controller_manager::{ControllerSpec, Declaration};
+use orlop_queries::DeclaredQueries;
 use orlop_testkit::{MemoryApi, Verb};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -127,7 +128,8 @@ async fn children_of_another_scope_are_inherited_and_deleted() {
         "primaries": [kind("nodes", "Node"), kind("pods", "Pod")],
         "owns": [kind("secrets", "Secret"), kind("persistentvolumes", "PersistentVolume")],
     });
-    let plugin = Scripted { declaration: Declaration::parse(&section).unwrap(), ..Scripted::new("v1") };
+    let declaration = Declaration::parse(&section).unwrap().for_handler(DeclaredQueries::default()).unwrap();
+    let plugin = Scripted { declaration, ..Scripted::handler("v1") };
     let cluster = plugin.start();
 
     let plan = json!({"children": [elsewhere("Secret", "password")], "status": {"done": true}});
@@ -213,8 +215,8 @@ async fn marks_that_were_made_without_a_uid_are_invalid_in_another_namespace() {
 }
 
 #[tokio::test]
-async fn the_annotations_of_released_versions_stay_valid() {
-    // As 0.2.1 and 0.3.0 store them for this UID, and expect them after a rollback.
+async fn stored_annotations_stay_valid() {
+    // As every release stores them for this UID, and expects them after a rollback.
     let uid = "00000000-0000-4000-8000-000000000001";
     let stored = [
         ("configmaps/local", "deployments.apps/default/a/b77d9cd9648922042842946f640558ed"),
@@ -239,8 +241,7 @@ async fn the_annotations_of_released_versions_stay_valid() {
 
 #[tokio::test]
 async fn an_adopted_secret_is_seen_before_it_is_applied() {
-    let mut plugin = Scripted::new("v1");
-    plugin.declaration.owns = adopter().declaration.owns;
+    let plugin = adopter();
     let cluster = plugin.start();
     cluster.set("deployments/a", json!({"spec": {"plan": {}}}));
     plugin.decided(&cluster, "a", 1).await;

@@ -1,6 +1,6 @@
-//! Decisions in rounds: reads, requests, and their limits.
+//! A handler's reads, requests and deletions, and their limits.
 
-use crate::scripted::{FINALIZER, Scripted, child, https};
+use crate::scripted::{Scripted, child, delete, https};
 use orlop_apimachinery::Status;
 use orlop_apimachinery::json::{list, text};
 use orlop_apimachinery::patch::merge_patch;
@@ -19,7 +19,7 @@ fn done() -> Value {
 
 #[tokio::test]
 async fn a_key_is_reconciled_exactly_when_the_results_of_its_reads_change() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let reads = [
         ("get", pods("get", json!({"namespace": "default", "name": "p"}))),
@@ -46,15 +46,15 @@ async fn a_key_is_reconciled_exactly_when_the_results_of_its_reads_change() {
     }
 
     let result = |name, i: usize| plugin.decisions(name)[i]["answers"][0]["result"].clone();
-    assert_eq!([result("get", 0), result("label", 2)], [Value::Null, json!([])]);
-    assert!(result("get", 1)["kind"] == "Pod" && result("get", 1)["status"].is_null());
+    assert_eq!([result("get", 0), result("label", 2)], [json!([]), json!([])]);
+    assert!(result("get", 1)[0]["kind"] == "Pod" && result("get", 1)[0]["status"].is_null());
     assert_eq!(result("index", 2)[1]["metadata"]["namespace"], "other");
     cluster.stop().await;
 }
 
 #[tokio::test]
-async fn rounds_have_the_same_input_and_a_change_between_them_is_not_lost() {
-    let plugin = Scripted::new("v1");
+async fn a_change_during_a_run_is_not_lost() {
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let get = pods("get", json!({"namespace": "default", "name": "p"}));
     cluster.script("deployments/a", &[get, https("GET", "slow")], json!({}));
@@ -63,18 +63,17 @@ async fn rounds_have_the_same_input_and_a_change_between_them_is_not_lost() {
     cluster.drain().await;
 
     plugin.release.cancel();
-    assert!(plugin.decided(&cluster, "a", 2).await["answers"][0]["result"].is_object());
-
-    let mut rounds = plugin.rounds.lock().clone();
-    rounds.retain(|round| round["items"][0]["key"]["name"] == "a");
-    assert!(rounds[0]["seed"] == rounds[2]["seed"] && rounds[0]["now"] == rounds[2]["now"]);
-    assert_ne!(rounds[0]["seed"], rounds[3]["seed"]);
+    let second = plugin.decided(&cluster, "a", 2).await;
+    let first = plugin.decisions("a").remove(0);
+    assert_eq!(first["answers"][0]["result"], json!([]));
+    assert_eq!(second["answers"][0]["result"][0]["metadata"]["name"], "p");
+    assert_ne!(first["seed"], second["seed"]);
     cluster.stop().await;
 }
 
 #[tokio::test]
 async fn invalid_queries_get_errors_and_invalid_plans_become_events() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let queries = [
         pods("list", json!({"resource": "nodes"})),
@@ -86,14 +85,13 @@ async fn invalid_queries_get_errors_and_invalid_plans_become_events() {
     ];
     cluster.script("deployments/a", &queries, json!({}));
     let item = plugin.decided(&cluster, "a", 1).await;
+    assert_eq!(list(&item["answers"]).len(), queries.len());
     assert!(list(&item["answers"]).iter().all(|answer| !text(&answer["error"]).is_empty()), "{item}");
     assert!(plugin.sent().is_empty());
 
     let twice = child("ConfigMap", "c", json!({}));
     for (name, plan, words) in [
-        ("endless", json!({"queries": vec![pods("list", json!({})); 200]}), "more than 256 queries"),
-        ("mixed", json!({"queries": [https("GET", "fast")], "error": "no"}), "cannot have other fields"),
-        ("malformed", json!({"children": {}}), "`children` of a plan is invalid"),
+        ("malformed", json!({"status": []}), "the plugin failed"),
         ("unowned", json!({"children": [child("Pod", "p", json!({}))]}), "not in `owns`"),
         ("twice", json!({"children": [twice, twice]}), "listed twice"),
     ] {
@@ -105,7 +103,7 @@ async fn invalid_queries_get_errors_and_invalid_plans_become_events() {
 
 #[tokio::test]
 async fn a_slow_endpoint_delays_only_its_own_keys() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let count = |request: &str| plugin.sent().iter().filter(|sent| *sent == request).count();
 
@@ -115,7 +113,8 @@ async fn a_slow_endpoint_delays_only_its_own_keys() {
     cluster.drain().await;
     assert_eq!(count("POST slow"), 8, "the share of one namespace");
 
-    for i in 0..200 {
+    // Of these, 16 wait between the two lanes, for which the host has memory.
+    for i in 0..40 {
         cluster.script(
             &format!("deployments/n{i}/b"),
             &[https("POST", "fast"), https("POST", "slow")],
@@ -124,19 +123,21 @@ async fn a_slow_endpoint_delays_only_its_own_keys() {
     }
     cluster.script("deployments/c", &[https("GET", "fast")], done());
     cluster.becomes("deployments/c", "/status/by", "v1").await;
-    cluster.until("all have used the fast endpoint", || count("POST fast") == 200).await;
+    cluster.until("all have used the fast endpoint", || count("POST fast") == 40).await;
+    cluster.until("the slow lane is full", || count("POST slow") >= 32).await;
+    cluster.drain().await;
     assert_eq!(count("POST slow"), 32);
 
     plugin.release.cancel();
-    cluster.until("all are sent", || count("POST slow") >= 400).await;
+    cluster.until("all are sent", || count("POST slow") >= 240).await;
     cluster.drain().await;
-    assert_eq!([count("POST fast"), count("POST slow")], [200, 400]);
+    assert_eq!([count("POST fast"), count("POST slow")], [40, 240]);
     cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_replaced_revision_sends_no_further_request() {
-    let [old, new] = ["v1", "v2"].map(Scripted::new);
+    let [old, new] = ["v1", "v2"].map(Scripted::handler);
     let cluster = old.start();
     cluster.script("deployments/a", &[https("POST", "slow"), https("POST", "fast")], done());
     cluster.until("it waits", || old.sent().len() == 1).await;
@@ -152,7 +153,7 @@ async fn a_replaced_revision_sends_no_further_request() {
 
 #[tokio::test(start_paused = true)]
 async fn a_deposed_leader_sends_no_further_request() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     cluster.script("deployments/a", &[https("POST", "slow"), https("POST", "fast")], done());
     cluster.until("it waits", || plugin.sent().len() == 1).await;
@@ -165,8 +166,8 @@ async fn a_deposed_leader_sends_no_further_request() {
 }
 
 #[tokio::test]
-async fn a_failed_write_does_not_repeat_a_request() {
-    let plugin = Scripted::new("v1");
+async fn a_status_that_could_not_be_written_is_saved_before_the_next_run() {
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let mut attempts = 0;
     cluster.api.intercept(move |call| {
@@ -178,43 +179,26 @@ async fn a_failed_write_does_not_repeat_a_request() {
         }
     });
 
-    cluster.script("deployments/a", &[https("GET", "fast"), https("POST", "fast")], done());
-    cluster.becomes("deployments/a", "/status/by", "v1").await;
-    assert_eq!(plugin.sent(), ["GET fast", "POST fast", "GET fast"]);
-    assert_eq!(plugin.decisions("a")[1]["failure"]["reason"], "InternalError");
+    cluster.script("deployments/a", &[https("POST", "fast")], done());
+    let second = plugin.decided(&cluster, "a", 2).await;
+    assert_eq!(second["object"]["status"]["by"], "v1");
+    assert_eq!(second["failure"]["reason"], "InternalError");
     cluster.stop().await;
 }
 
 #[tokio::test]
-async fn a_failed_query_deletes_nothing_although_the_plugin_ignores_it() {
-    let plugin = Scripted::new("v1");
-    let cluster = plugin.start();
-    cluster.set("pods/p", json!({}));
-    cluster.script("deployments/prunes", &[], json!({"children": [child("ConfigMap", "c", json!({}))]}));
-    cluster.until("the child exists", || cluster.exists("configmaps/c")).await;
+async fn a_failed_query_is_reported_although_the_handler_continues() {
+    let cluster = Scripted::handler("v1").start();
+    cluster.script("deployments/a", &[https("GET", "down")], done());
 
-    let down = [https("GET", "down")];
-    let delete =
-        json!({"op": "delete", "apiVersion": "v1", "resource": "pods", "namespace": "default", "name": "p"});
-    cluster.script("deployments/prunes", &down, json!({"children": []}));
-    cluster.script("deployments/deletes", &down, json!({"writes": [delete]}));
-    cluster.script("statefulsets/s", &down, json!({}));
-    cluster.becomes("statefulsets/s", "/metadata/finalizers/0", FINALIZER).await;
-    cluster.delete("statefulsets/s").await;
-
-    let remaining = || ["configmaps/c", "pods/p", "statefulsets/s"].map(|at| cluster.exists(at));
     cluster.await_event("QueryFailed", "GET to the endpoint down returned status 503").await;
-    cluster.until("all three are reported", || cluster.events("ReconcileFailed").len() == 3).await;
-    assert_eq!(remaining(), [true; 3]);
-
-    plugin.release.cancel();
-    cluster.until("they are retried", || remaining() == [false; 3]).await;
+    cluster.becomes("deployments/a", "/status/by", "v1").await;
     cluster.stop().await;
 }
 
 #[tokio::test]
 async fn a_start_key_is_a_timer_without_an_object() {
-    let mut plugin = Scripted::new("v1");
+    let mut plugin = Scripted::handler("v1");
     plugin.declaration.start.push("tick".into());
     let cluster = plugin.start();
 
@@ -224,25 +208,8 @@ async fn a_start_key_is_a_timer_without_an_object() {
 }
 
 #[tokio::test]
-async fn an_object_that_is_edited_during_a_decision_is_not_deleted_by_it() {
-    let plugin = Scripted::new("v1");
-    let cluster = plugin.start();
-    let delete = json!({"op": "delete", "apiVersion": "apps/v1", "resource": "deployments", "namespace": "default",
-        "name": "a"});
-    cluster.script("deployments/a", &[https("GET", "slow")], json!({"writes": [delete]}));
-    cluster.until("it waits", || plugin.sent().len() == 1).await;
-    cluster.script("deployments/a", &[], json!({"writes": []}));
-    cluster.drain().await;
-
-    plugin.release.cancel();
-    cluster.await_event("ReconcileFailed", "default/a changed during the decision").await;
-    assert!(cluster.exists("deployments/a"));
-    cluster.stop().await;
-}
-
-#[tokio::test]
 async fn a_key_that_does_not_converge_is_throttled() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let began = std::time::Instant::now();
     cluster.script("deployments/a", &[https("POST", "fast")], json!({"afterMilliseconds": 1}));
@@ -253,29 +220,34 @@ async fn a_key_that_does_not_converge_is_throttled() {
     cluster.stop().await;
 }
 
-fn delete_pod() -> Value {
-    json!({"writes": [{"op": "delete", "apiVersion": "v1", "resource": "pods", "namespace": "default", "name": "p"}]})
-}
-
 #[tokio::test]
 async fn a_decision_whose_primary_was_edited_deletes_nothing() {
-    let plugin = Scripted::new("v1");
-    let cluster = plugin.start();
-    cluster.set("pods/p", json!({}));
-    cluster.script("deployments/a", &[https("GET", "slow")], delete_pod());
-    cluster.until("it waits", || plugin.sent().len() == 1).await;
-    cluster.script("deployments/a", &[], json!({"writes": []}));
-    cluster.drain().await;
+    for (deletions, plan) in [
+        (vec![delete("v1", "pods", "p")], json!({})),
+        (vec![delete("apps/v1", "deployments", "a")], json!({})),
+        (Vec::new(), json!({"children": []})),
+    ] {
+        let plugin = Scripted::handler("v1");
+        let cluster = plugin.start();
+        cluster.set("pods/p", json!({}));
+        cluster.script("deployments/a", &[], json!({"children": [child("ConfigMap", "c", json!({}))]}));
+        cluster.until("the child exists", || cluster.exists("configmaps/c")).await;
 
-    plugin.release.cancel();
-    plugin.decided(&cluster, "a", 2).await;
-    assert!(cluster.exists("pods/p"));
-    cluster.stop().await;
+        cluster.script("deployments/a", &[vec![https("GET", "slow")], deletions].concat(), plan);
+        cluster.until("it waits", || plugin.sent().len() == 1).await;
+        cluster.script("deployments/a", &[], json!({"children": null, "status": {"edited": true}}));
+        cluster.drain().await;
+
+        plugin.release.cancel();
+        cluster.becomes("deployments/a", "/status/edited", true).await;
+        assert!(cluster.exists("pods/p") && cluster.exists("configmaps/c"));
+        cluster.stop().await;
+    }
 }
 
 #[tokio::test]
 async fn an_edit_that_the_cache_has_not_seen_prevents_a_deletion() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     cluster.set("pods/p", json!({}));
     cluster.drain().await;
@@ -288,7 +260,7 @@ async fn an_edit_that_the_cache_has_not_seen_prevents_a_deletion() {
         Ok(())
     });
 
-    cluster.script("deployments/a", &[pods("list", json!({}))], delete_pod());
+    cluster.script("deployments/a", &[pods("list", json!({})), delete("v1", "pods", "p")], json!({}));
     plugin.decided(&cluster, "a", 2).await;
     assert!(cluster.exists("pods/p"));
 

@@ -1,7 +1,8 @@
-//! A controller with rounds whose primaries contain their own scripts, and mock endpoints.
+//! A handler whose primaries contain their own scripts, and mock endpoints.
 //!
-//! For an object, the plugin asks each of `spec.queries` in a round of its own, and then returns `spec.plan`. The strings
-//! `SEED` and `REVISION` are replaced in both. If a `get` finds nothing, it returns `spec.ifMissing`, if there is one.
+//! For an object, it performs each of `spec.queries`, which is a query or another step, and then returns `spec.plan`. The
+//! strings `SEED` and `REVISION` are replaced in both. If a `get` finds nothing, it returns `spec.ifMissing`, if there is one.
+//! It fails if a write is rejected, and continues if a query fails.
 
 use crate::field_managers::FieldManagers;
 use crate::harness::{Cluster, resources};
@@ -30,14 +31,14 @@ pub(crate) struct Scripted {
     pub(crate) is_active: bool,
     pub(crate) candidate: watch::Sender<Option<Arc<dyn ControllerCandidate>>>,
     pub(crate) release: CancellationToken,
-    /// The requests of all rounds.
-    pub(crate) rounds: Arc<Mutex<Vec<Value>>>,
+    /// The item of each run that was not interrupted, with its `seed` and the `answers` to its steps.
+    pub(crate) runs: Arc<Mutex<Vec<Value>>>,
     pub(crate) sent: Arc<Mutex<Vec<String>>>,
 }
 
 impl Scripted {
     /// Its primaries are all Deployments, and the StatefulSets without the label `skip`, which get a finalizer.
-    pub(crate) fn new(revision: &'static str) -> Self {
+    pub(crate) fn handler(revision: &'static str) -> Self {
         let owned = |resource, kind| json!({"apiVersion": "v1", "resource": resource, "kind": kind});
         let section = json!({
             "name": "scripted",
@@ -59,20 +60,15 @@ impl Scripted {
         Self {
             declaration: Declaration::parse(&section)
                 .unwrap()
-                .with_queries(serde_json::from_value(queries).unwrap()),
+                .for_handler(serde_json::from_value(queries).unwrap())
+                .unwrap(),
             revision,
             is_active: true,
             candidate: watch::Sender::default(),
             release: CancellationToken::new(),
-            rounds: Arc::default(),
+            runs: Arc::default(),
             sent: Arc::default(),
         }
-    }
-
-    /// Performs the same script as steps.
-    pub(crate) fn handler(revision: &'static str) -> Self {
-        let plugin = Self::new(revision);
-        Self { declaration: plugin.declaration.clone().for_handler().unwrap(), ..plugin }
     }
 
     pub(crate) fn spec(&self) -> ControllerSpec {
@@ -88,11 +84,9 @@ impl Scripted {
         self.sent.lock().clone()
     }
 
-    /// Returns the items of the final rounds for a name.
+    /// Returns the items of the runs for a name.
     pub(crate) fn decisions(&self, name: &str) -> Vec<Value> {
-        let rounds = self.rounds.lock();
-        let items = rounds.iter().map(|round| &round["items"][0]);
-        items.filter(|item| item["key"]["name"] == name && next_query(item).is_null()).cloned().collect()
+        self.runs.lock().iter().filter(|item| item["key"]["name"] == name).cloned().collect()
     }
 
     pub(crate) async fn decided(&self, cluster: &Cluster, name: &str, times: usize) -> Value {
@@ -103,14 +97,6 @@ impl Scripted {
     }
 }
 
-fn next_query(item: &Value) -> &Value {
-    &item["object"]["spec"]["queries"][list(&item["answers"]).len()]
-}
-
-fn final_plan(spec: &Value, has_missed: bool) -> &Value {
-    spec.get("ifMissing").filter(|_| has_missed).unwrap_or_else(|| &spec["plan"])
-}
-
 pub(crate) fn start(api: MemoryApi, specs: Vec<ControllerSpec>) -> Cluster {
     api.serve(resources());
     Cluster::through(Arc::new(FieldManagers(api.clone())), api, specs, false)
@@ -118,6 +104,30 @@ pub(crate) fn start(api: MemoryApi, specs: Vec<ControllerSpec>) -> Cluster {
 
 pub(crate) fn https(method: &str, endpoint: &str) -> Value {
     json!({"https": {"endpoint": endpoint, "method": method}})
+}
+
+/// Returns the step that writes a core object in the namespace `default`.
+pub(crate) fn write(verb: &str, resource: &str, body: Value) -> Value {
+    json!({"write": {
+        "verb": verb, "apiVersion": "v1", "resource": resource, "namespace": "default",
+        "name": body["metadata"]["name"], "subresource": "", "uid": "", "body": body,
+    }})
+}
+
+/// Returns the step that patches a Deployment in the namespace `default`.
+pub(crate) fn patch(name: &str, subresource: &str, body: Value) -> Value {
+    json!({"write": {
+        "verb": "mergePatch", "apiVersion": "apps/v1", "resource": "deployments", "namespace": "default", "name": name,
+        "subresource": subresource, "uid": "", "body": body,
+    }})
+}
+
+/// Returns the step that deletes an object in the namespace `default`.
+pub(crate) fn delete(api_version: &str, resource: &str, name: &str) -> Value {
+    json!({"write": {
+        "verb": {"delete": "Background"}, "apiVersion": api_version, "resource": resource, "namespace": "default",
+        "name": name, "subresource": "", "uid": "", "body": null,
+    }})
 }
 
 pub(crate) fn child(kind: &str, name: &str, mut fields: Value) -> Value {
@@ -183,34 +193,29 @@ impl ControllerPlugin for Scripted {
 }
 
 impl ControllerInstance for Scripted {
-    fn reconcile(&mut self, request: &[u8], _items: usize) -> Result<Vec<u8>, PluginFailure> {
-        let request: Value = serde_json::from_slice(request).unwrap();
-        self.rounds.lock().push(request.clone());
-
-        let item = &request["items"][0];
-        let spec = &item["object"]["spec"];
-        let plan = match next_query(item) {
-            Value::Null if spec["trapIn"] == self.revision => {
-                return Err(PluginFailure::Trap("unreachable".into()));
-            }
-            Value::Null if spec.is_null() => json!({"afterMilliseconds": 1}),
-            Value::Null => {
-                final_plan(spec, list(&item["answers"]).iter().any(|it| it["result"].is_null())).clone()
-            }
-            query => json!({"queries": [query]}),
-        };
-        let response = json!({"plans": [plan]}).to_string();
-        Ok(response.replace("SEED", text(&request["seed"])).replace("REVISION", self.revision).into_bytes())
+    fn reconcile(&mut self, _request: &[u8], _items: usize) -> Result<Vec<u8>, PluginFailure> {
+        Err(PluginFailure::Invalid("the plugin is a handler".into()))
     }
 
     fn run_handler(&mut self, request: &[u8], mut perform: Perform) -> Result<Vec<u8>, PluginFailure> {
-        let request: Value = serde_json::from_slice(request).unwrap();
-        let spec = &request["items"][0]["object"]["spec"];
+        let respond = |plan: Value| Ok(json!({"plans": [plan]}).to_string().into_bytes());
+        let mut request: Value = serde_json::from_slice(request).unwrap();
+        let mut item = request["items"][0].take();
+        item["seed"] = request["seed"].take();
+
+        let spec = item["object"]["spec"].to_string();
+        let spec = spec.replace("SEED", text(&item["seed"])).replace("REVISION", self.revision);
+        let spec: Value = serde_json::from_str(&spec).unwrap();
         if spec["trapIn"] == self.revision {
             return Err(PluginFailure::Trap("unreachable".into()));
         }
 
-        let mut has_missed = false;
+        let mut plan = spec.get("plan").cloned().unwrap_or_else(|| json!({}));
+        if item["object"].is_null() {
+            plan["afterMilliseconds"] = 1.into();
+        }
+
+        let mut answers = Vec::new();
         for query in list(&spec["queries"]) {
             let step = serde_json::from_value(query.clone())
                 .unwrap_or_else(|_| Step::Query(serde_json::from_value(query.clone()).unwrap()));
@@ -218,13 +223,27 @@ impl ControllerInstance for Scripted {
                 self.sent.lock().push("sleep".into());
             }
 
-            let reply = perform(step);
-            if let Reply::Rejected(rejection) = &reply {
-                return Ok(json!({"plans": [{"error": rejection.message}]}).to_string().into_bytes());
+            match perform(step) {
+                Reply::Interrupted => return respond(json!({"error": "interrupted"})),
+                Reply::Rejected(rejection) => {
+                    plan = json!({"error": rejection.message});
+                    break;
+                }
+                Reply::Failed(message) => answers.push(json!({"error": message})),
+                Reply::Result(result) => answers.push(json!({"result": result})),
+                Reply::Objects(objects) => {
+                    if let Some(other) = spec.get("ifMissing").filter(|_| objects.is_empty()) {
+                        plan = other.clone();
+                    }
+                    let objects = objects.iter().map(|json| serde_json::from_str::<Value>(json).unwrap());
+                    answers.push(json!({"result": objects.collect::<Value>()}));
+                }
             }
-            has_missed |= reply == Reply::Objects(Vec::new());
         }
-        Ok(json!({"plans": [final_plan(spec, has_missed)]}).to_string().into_bytes())
+
+        item["answers"] = answers.into();
+        self.runs.lock().push(item);
+        respond(plan)
     }
 }
 

@@ -1,12 +1,12 @@
 //! The status, conditions and finalizers of primaries.
 
-use crate::scripted::{FINALIZER, Scripted, child, https};
+use crate::scripted::{FINALIZER, Scripted, child, https, patch};
 use orlop_apimachinery::json::list;
 use serde_json::{Value, json};
 
 #[tokio::test]
 async fn the_hosts_own_writes_cause_no_further_decision() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     let random = json!({"data": {"random": "SEED"}});
     let plan = json!({"status": random, "children": [child("ConfigMap", "c", random.clone())]});
@@ -26,15 +26,14 @@ async fn the_hosts_own_writes_cause_no_further_decision() {
 
 #[tokio::test]
 async fn an_error_writes_the_status_but_no_children_and_backs_off() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
-    let patch = json!({"op": "patch", "apiVersion": "apps/v1", "resource": "deployments", "namespace": "default",
-        "name": "a", "body": {"metadata": {"annotations": {"random": "SEED"}}}});
-    let plan = json!({"error": "no such zone", "status": {"random": "SEED"}, "writes": [patch],
+    let annotate = patch("a", "", json!({"metadata": {"annotations": {"random": "SEED"}}}));
+    let plan = json!({"error": "no such zone", "status": {"random": "SEED"},
         "children": [child("ConfigMap", "c", json!({}))]});
 
     let began = std::time::Instant::now();
-    cluster.script("deployments/a", &[], plan);
+    cluster.script("deployments/a", &[annotate], plan);
     let item = plugin.decided(&cluster, "a", 3).await;
     assert!(began.elapsed().as_millis() >= 100 + 200);
     assert!(item["attempt"] == 2 && item["object"]["status"]["random"].is_string(), "{item}");
@@ -46,7 +45,7 @@ async fn an_error_writes_the_status_but_no_children_and_backs_off() {
 
 #[tokio::test]
 async fn conditions_are_merged_by_type_and_keep_their_transition_time() {
-    let cluster = Scripted::new("v1").start();
+    let cluster = Scripted::handler("v1").start();
     let long_ago = "2020-01-01T00:00:00Z";
     let old = |kind| json!({"type": kind, "status": "True", "lastTransitionTime": long_ago});
     cluster.set(
@@ -67,7 +66,7 @@ async fn conditions_are_merged_by_type_and_keep_their_transition_time() {
 
 #[tokio::test]
 async fn a_finalizer_is_removed_only_when_its_object_is_deleted_and_the_plan_is_done() {
-    let plugin = Scripted::new("v1");
+    let plugin = Scripted::handler("v1");
     let cluster = plugin.start();
     cluster
         .set("statefulsets/deselected", json!({"metadata": {"finalizers": ["a/b"]}, "spec": {"plan": {}}}));

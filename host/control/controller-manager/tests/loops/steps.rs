@@ -1,19 +1,12 @@
-//! A handler's sleeps, and the status in its patches.
+//! A handler's sleeps, and the fields of its writes that would be lost.
 
-use crate::scripted::{Scripted, child, https};
+use crate::scripted::{Scripted, child, https, patch, write};
 use orlop_queries::steps::Step;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 fn sleep(seconds: u64) -> Value {
     json!(Step::Sleep(Duration::from_secs(seconds)))
-}
-
-fn patch(name: &str, subresource: &str, body: Value) -> Value {
-    json!({"write": {
-        "verb": "mergePatch", "apiVersion": "apps/v1", "resource": "deployments", "namespace": "default", "name": name,
-        "subresource": subresource, "uid": "", "body": body,
-    }})
 }
 
 fn done() -> Value {
@@ -100,33 +93,17 @@ async fn a_misspelt_field_is_rejected_in_a_handlers_children_and_writes() {
     assert!(!cluster.exists("configmaps/c"));
 
     for (verb, field) in [("create", "dada"), ("mergePatch", "dta")] {
-        let write = json!({"write": {
-            "verb": verb, "apiVersion": "v1", "resource": "configmaps", "namespace": "default", "name": "c",
-            "subresource": "", "uid": "", "body": misspelt(field),
-        }});
-        cluster.script("deployments/a", &[write], json!({}));
+        cluster.script("deployments/a", &[write(verb, "configmaps", misspelt(field))], json!({}));
         cluster.await_event("ReconcileFailed", &format!("unknown field {field:?}")).await;
     }
     cluster.stop().await;
-
-    let released = Scripted::new("v1").start();
-    released.script("deployments/a", &[], json!({"children": [misspelt("date")]}));
-    released.until("a plan's child is created", || released.exists("configmaps/c")).await;
-    released.stop().await;
-}
-
-fn write(verb: &str, resource: &str, body: Value) -> Value {
-    json!({"write": {
-        "verb": verb, "apiVersion": "v1", "resource": resource, "namespace": "default",
-        "name": body["metadata"]["name"], "subresource": "", "uid": "", "body": body,
-    }})
 }
 
 #[tokio::test]
-async fn an_ignored_field_causes_a_warning_unless_it_is_copied_or_empty() {
+async fn a_field_that_would_be_dropped_fails_its_write_unless_it_is_copied_or_empty() {
     let mut plugin = Scripted::handler("v1");
     let reads = json!({"reads": [{"apiVersion": "v1", "resource": "services"}]});
-    plugin.declaration = plugin.declaration.with_queries(serde_json::from_value(reads).unwrap());
+    plugin.declaration.queries = serde_json::from_value(reads).unwrap();
     let cluster = plugin.start();
     let service = |name, status| child("Service", name, json!({"status": status}));
     let status = |ip: &str| json!({"loadBalancer": {"ingress": [{"ip": ip}]}});
@@ -135,25 +112,28 @@ async fn an_ignored_field_causes_a_warning_unless_it_is_copied_or_empty() {
     cluster.drain().await;
     let get = json!({"get": {"apiVersion": "v1", "resource": "services", "namespace": "default", "name": "source"}});
     let children = [service("copied", status("10.0.0.1")), service("typed", json!({"loadBalancer": {}}))];
-    cluster.script("deployments/quiet", &[get], json!({"children": children}));
-    cluster
-        .until("the children exist", || cluster.exists("services/copied") && cluster.exists("services/typed"))
-        .await;
+    let create = write("create", "services", service("created-copy", status("10.0.0.1")));
+    let ready = [json!({"type": "Ready", "status": "True"})];
+    cluster.script("deployments/quiet", &[get, create], json!({"children": children, "conditions": ready}));
+    cluster.becomes("deployments/quiet", "/status/conditions/0/status", "True").await;
+    assert!(
+        ["copied", "typed", "created-copy"].iter().all(|name| cluster.exists(&format!("services/{name}")))
+    );
 
-    cluster.script("deployments/a", &[], json!({"children": [service("child", status("10.0.0.2"))]}));
-    cluster.await_event("FieldIgnored", "`status` in the write of services default/child").await;
+    let plan = json!({"children": [service("child", status("10.0.0.2"))], "conditions": ready});
+    cluster.script("deployments/a", &[], plan);
+    cluster.await_event("ReconcileFailed", "services default/child is stored without its `status`").await;
+    assert_eq!(cluster.get("deployments/a", "/status/conditions/0/status"), "False");
 
     let create = write("create", "services", service("created", status("10.0.0.3")));
     cluster.script("deployments/b", &[create], done());
-    cluster.await_event("FieldIgnored", "`status` in the write of services default/created").await;
-    cluster.becomes("deployments/b", "/status/done", true).await;
+    cluster.await_event("ReconcileFailed", "would drop the `status` of this write").await;
+    assert!(!cluster.exists("services/created"));
 
     let labelled = json!({"metadata": {"labels": {"a": "b"}}, "status": {"phase": "Up"}});
     cluster.script("deployments/c", &[patch("c", "status", labelled)], json!({}));
-    cluster.await_event("FieldIgnored", "`metadata.labels` in the write of deployments.apps default/c").await;
-    assert_eq!(cluster.get("deployments/c", "/status/phase"), "Up");
-
-    assert!(cluster.events("FieldIgnored").iter().all(|event| event["involvedObject"]["name"] != "quiet"));
+    cluster.await_event("ReconcileFailed", "would drop the `metadata.labels` of this write").await;
+    assert!(cluster.get("deployments/c", "/status/phase").is_null());
     cluster.stop().await;
 }
 

@@ -50,8 +50,8 @@ impl Planner for WasmPlanner {
 
     fn exchange(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         let response = self.call(request).map_err(|error| self.fail(&error))?;
+        ignored::check_planner_response(&response).map_err(|error| self.fail(&error.into()))?;
         self.supervisor.ended(Ok(()));
-        ignored::report(&self.plugin, ignored::in_planner_response(&response));
         Ok(response)
     }
 

@@ -97,8 +97,14 @@ impl Executor {
             }
             Action::Write { pod, plugin, user, writes, ticket } => {
                 let client = (self.clients)(&user);
+                // Only custom plugins have a user.
+                let options = WriteOptions {
+                    field_manager: plugin.to_string(),
+                    strict: !user.is_empty(),
+                    ..WriteOptions::default()
+                };
                 self.in_order(pod.uid.clone(), last, async move {
-                    let result = write_all(client.as_ref(), &plugin, &writes).await;
+                    let result = write_all(client.as_ref(), &options, &writes).await;
                     drop(permit);
                     inbox.report(Report::Written(pod.uid, ticket, result));
                 });
@@ -219,10 +225,14 @@ async fn ended(patch: Option<oneshot::Receiver<()>>) {
 }
 
 /// Performs a plugin's writes in order.
-async fn write_all(client: &dyn ApiClient, plugin: &str, writes: &[Vec<u8>]) -> Result<(), WriteError> {
+async fn write_all(
+    client: &dyn ApiClient,
+    options: &WriteOptions,
+    writes: &[Vec<u8>],
+) -> Result<(), WriteError> {
     for write in writes {
         let write: Write = serde_json::from_slice(write).map_err(WriteError::Malformed)?;
-        match write.perform(client, plugin).await {
+        match write.perform(client, options).await {
             Ok(_) => {}
             Err(error) if write.ignores(&error) => {}
             Err(error) => return Err(error.into()),

@@ -199,8 +199,12 @@ impl Scenario {
         let is_own =
             |gvr: &Gvr| primaries.iter().any(|it| it.gvr() == *gvr) || owns.iter().any(|it| it.gvr() == *gvr);
 
-        let reads =
-            self.declaration.reads().iter().map(|it| Gvr::from_api_version(&it.api_version, &it.resource));
+        let reads = self
+            .declaration
+            .queries
+            .reads
+            .iter()
+            .map(|it| Gvr::from_api_version(&it.api_version, &it.resource));
         reads.filter(|gvr| !is_own(gvr) && self.objects.keys().any(|id| id.gvr == *gvr)).collect()
     }
 }

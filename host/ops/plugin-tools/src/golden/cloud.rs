@@ -5,7 +5,6 @@ use crate::workbench::Workbench;
 use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::cloud::{Https, Request, Response};
 use orlop_plugin::{Compiled, PluginError};
-use orlop_plugin_set::ignored;
 use orlop_plugin_set::record::Failure;
 use serde_json::{Value, json};
 use std::sync::mpsc::{Sender, channel};
@@ -76,7 +75,6 @@ pub(super) fn run(
         let answer = instance.perform(request.to_string().as_bytes(), Box::new(script)).and_then(|answer| {
             orlop_cloud::check_answer(operation, &answer)
                 .map_err(|error| PluginError::bad_output(error.to_string()))?;
-            workbench.report_ignored(ignored::in_cloud_response(request.to_string().as_bytes(), &answer));
             Ok(serde_json::from_slice::<Value>(&answer).unwrap_or_default())
         });
         let mut result = answer.map_or_else(failed, |answer| json!({ "answer": answer }));

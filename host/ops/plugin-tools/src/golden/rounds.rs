@@ -1,11 +1,11 @@
-//! Plays the host's part in a decision: answers a plugin's queries, and calls it again until it decides.
+//! Plays the host's part in a decision: performs a handler's steps, or answers an admission plugin's queries and
+//! calls it again until it decides.
 
 use super::InputError;
 use super::collections::Collections;
 use super::fixtures::Fixtures;
 use super::steps::{self, Changes};
-use crate::host::check_plan;
-use crate::workbench::{self, Guest, PlanRejection};
+use crate::workbench::{self, Guest};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::{Object, Selector};
 use orlop_controller_manager::read_view::index_values;
@@ -70,10 +70,8 @@ impl<'a> Rounds<'a> {
     pub(super) fn decide(&mut self, guest: &mut Guest, call: &Call) -> Result<record::Outcome, InputError> {
         let Some(declared) = &self.manifest.queries else { return Ok(self.perform(guest, call)) };
 
-        if let Guest::Controller(slot) = guest
-            && self.manifest.is_handler()
-            && let Call::Reconcile { request } = self.with_answers(call, &[])?
-        {
+        if let (Guest::Controller(slot), Call::Reconcile { request }) = (&mut *guest, call) {
+            let request = self.with_time_and_seed(request)?.to_string();
             return self.run_handler(slot, &request, declared);
         }
 
@@ -84,7 +82,7 @@ impl<'a> Rounds<'a> {
             let outcome = self.perform(guest, &round);
             calls.push(round);
 
-            let queries = match queries(self.manifest, &outcome, answers.len()) {
+            let queries = match queries(&outcome, answers.len()) {
                 Ok(queries) if queries.is_empty() => break outcome,
                 Ok(queries) => queries,
                 Err(error) => break record::Outcome::Failure(workbench::failure(&error)),
@@ -159,25 +157,21 @@ impl<'a> Rounds<'a> {
         outcome
     }
 
-    fn with_answers(&self, call: &Call, answers: &[Answer]) -> Result<Call, InputError> {
-        let extend = |text: &mut String, answers_at: &str| -> Result<(), InputError> {
-            let mut input: Value = serde_json::from_str(text).map_err(InputError::Json)?;
-            input["now"] = self.fixtures.input["now"].as_u64().unwrap_or(DEFAULT_NOW).into();
-            input["seed"] = SEED.into();
-            if let Some(parent) = input.pointer_mut(answers_at) {
-                parent["answers"] = json!(answers);
-            }
-            *text = input.to_string();
-            Ok(())
-        };
+    fn with_time_and_seed(&self, json: &str) -> Result<Value, InputError> {
+        let mut input: Value = serde_json::from_str(json).map_err(InputError::Json)?;
+        input["now"] = self.fixtures.input["now"].as_u64().unwrap_or(DEFAULT_NOW).into();
+        input["seed"] = SEED.into();
+        Ok(input)
+    }
 
+    fn with_answers(&self, call: &Call, answers: &[Answer]) -> Result<Call, InputError> {
         let mut call = call.clone();
-        match &mut call {
-            Call::Reconcile { request } => extend(request, "/items/0")?,
-            Call::Mutate { requests } | Call::Validate { requests } => {
-                requests.iter_mut().try_for_each(|request| extend(&mut request.attributes, ""))?;
+        if let Call::Mutate { requests } | Call::Validate { requests } = &mut call {
+            for request in requests {
+                let mut attributes = self.with_time_and_seed(&request.attributes)?;
+                attributes["answers"] = json!(answers);
+                request.attributes = attributes.to_string();
             }
-            _ => {}
         }
         Ok(call)
     }
@@ -262,26 +256,15 @@ impl<'a> Rounds<'a> {
     }
 }
 
-/// Returns the queries of a plan or a verdict, or none if it is final.
-fn queries(
-    manifest: &Manifest,
-    outcome: &record::Outcome,
-    answered: usize,
-) -> Result<Vec<Query>, PluginError> {
+/// Returns the queries of a verdict, or none if it is final.
+fn queries(outcome: &record::Outcome, answered: usize) -> Result<Vec<Query>, PluginError> {
     let record::Outcome::Answer(response) = outcome else { return Ok(Vec::new()) };
-    let asking = if response[0]["allowed"] == false { &response[0]["status"] } else { &response["plans"][0] };
 
-    let queries = Option::<Vec<Query>>::deserialize(&asking["queries"])
+    let queries = Option::<Vec<Query>>::deserialize(&response[0]["status"]["queries"])
         .map_err(|error| PluginError::bad_output(format!("queries: {error}")))?
         .unwrap_or_default();
     if answered + queries.len() > MAX_QUERIES {
         return Err(PluginError::bad_output(format!("more than {MAX_QUERIES} queries in one decision")));
-    }
-    if !queries.is_empty()
-        && manifest.controller.is_some()
-        && let Err(PlanRejection::Invalid(message)) = check_plan(manifest, response)
-    {
-        return Err(PluginError::bad_output(message));
     }
     Ok(queries)
 }

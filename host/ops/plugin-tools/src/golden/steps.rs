@@ -69,10 +69,10 @@ impl Changes {
         list.sort_by_key(|object| identity(object));
     }
 
-    /// Rejects only the creation of an existing object, and a status or spec that would be dropped. A test need not have the target
-    /// of a write.
+    /// Rejects only the creation of an existing object, and a field that would be dropped. A test need not have the target of a
+    /// write.
     pub(super) fn write(&mut self, fixtures: Fixtures<'_>, write: &Write) -> Reply {
-        if let Some(sent) = write.droppable().filter(|sent| self.drops(fixtures, write, *sent)) {
+        if let Some(sent) = write.droppable().into_iter().find(|sent| self.drops(fixtures, write, *sent)) {
             let Status { code, reason, message, .. } = Status::bad_request(sent.message());
             return Reply::Rejected(Rejection { code, reason, message });
         }
@@ -115,7 +115,11 @@ impl Changes {
 
     fn drops(&self, fixtures: Fixtures<'_>, write: &Write, sent: Droppable<'_>) -> bool {
         let row = fixtures.resources.find(&write.api_version, &write.resource);
-        if row.is_none_or(|row| row.subresource("status").is_none()) {
+        let Some(row) = row.filter(|row| row.subresource("status").is_some()) else { return false };
+
+        // Some built-in types keep these, as a Node does with the status that it is created with.
+        let depends_on_type = write.verb == Verb::Create || sent.field().starts_with("metadata.");
+        if depends_on_type && row.custom.is_none() {
             return false;
         }
 

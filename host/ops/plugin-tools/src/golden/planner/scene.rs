@@ -67,7 +67,7 @@ impl Planner for Observed {
         self.calls.lock().requests.push(request.to_vec());
         let response = self.planner.instance().and_then(|(instance, _)| instance.exchange(request));
         let response = response.map_err(|error| self.fail(&error))?;
-        ignored::report(self.planner.plugin(), ignored::in_planner_response(&response));
+        ignored::check_planner_response(&response).map_err(|error| self.fail(&error.into()))?;
         Ok(response)
     }
 

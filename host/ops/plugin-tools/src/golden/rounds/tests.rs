@@ -5,15 +5,15 @@ use crate::replay::replay;
 use crate::workbench::Workbench;
 use orlop_apimachinery::ErrorChain;
 use orlop_apimachinery::json::pointer::{items, text};
-use orlop_plugin_fixtures::interpreter;
-use orlop_plugin_set::record::{Entry, Outcome};
+use orlop_plugin_fixtures::{controller, interpreter};
+use orlop_plugin_set::record::{Call, Entry, Outcome};
 use serde_json::{Value, json};
 
 const CONTROLLER: &str = "
 manifestVersion: 1
 name: records
 kind: controller
-world: orlop:controller/controller@1.0.0
+world: orlop:handler/controller@1.0.0
 metrics: [{name: calls, type: counter, labels: [a]}]
 queries:
   endpoints: [dns]
@@ -71,31 +71,36 @@ fn golden(input: &str) -> Golden {
     Golden { path: "input.yaml".into(), input: yaml(input) }
 }
 
-/// Returns a plugin that responds with these plans or verdicts in turn.
+/// Returns a handler with this script, or an admission plugin that responds with these verdicts in turn.
 fn module(manifest: &str, responses: &[&str]) -> Vec<u8> {
-    let mut lines = vec![yaml(manifest).to_string()];
-    for response in responses.iter().copied().map(yaml) {
-        let line = if manifest == ADMISSION { response } else { json!({ "plans": [response] }) };
-        lines.push(line.to_string());
+    if manifest == CONTROLLER {
+        return controller::handler(&yaml(manifest).to_string(), &yaml(responses[0]));
     }
-    interpreter::module(&lines.join("\n"), &interpreter::sample(1, "1"))
+
+    let lines: Vec<_> = [&[manifest], responses].concat().iter().map(|text| yaml(text).to_string()).collect();
+    interpreter::module(&lines.join("\n"), "")
 }
 
 #[derive(Debug)]
 struct Run {
     /// The output for the first request.
     result: Value,
-    /// The plugin's last input.
+    /// A handler's request with its steps, or an admission plugin's last attributes.
     received: Value,
 }
 
 fn run(manifest: &str, responses: &[&str], input: &str) -> Result<Run, GoldenError> {
     let workbench = Workbench::deterministic(HOST, Some(orlop_plugin_fixtures::compiled())).unwrap();
-    let mut output = golden(input).run(&workbench, &workbench.load(&module(manifest, responses)).unwrap())?;
+    let plugin = workbench.load(&module(manifest, responses)).unwrap();
+    let mut decisions = Vec::new();
+    let mut output = golden(input).play(&workbench, &plugin, &mut decisions)?;
     assert_eq!(workbench.take_ignored().first(), None);
 
-    let logged = workbench.take_log().pop().unwrap_or_default();
-    let received = serde_json::from_str(logged.trim_start_matches("info: ")).unwrap_or_default();
+    let received = match decisions.concat().pop() {
+        Some(Call::Reconcile { request }) => request,
+        _ => workbench.take_log().pop().unwrap_or_default(),
+    };
+    let received = serde_json::from_str(received.trim_start_matches("info: ")).unwrap_or_default();
     Ok(Run { result: output["requests"][0].take(), received })
 }
 
@@ -107,7 +112,8 @@ objects:
   - {apiVersion: v1, kind: Service, metadata: {name: b, namespace: shop}}
   - {apiVersion: v1, kind: Service, metadata: {name: a, namespace: shop, labels: {app: a}}}
   - {apiVersion: v1, kind: Service, metadata: {name: c, namespace: other}, spec: {ports: [{port: 80}]}}";
-    let asking = "queries:
+    let script = "children: []
+steps:
   - get: {apiVersion: v1, resource: services, namespace: shop, name: b}
   - get: {apiVersion: v1, resource: services, namespace: shop, name: c}
   - list: {apiVersion: v1, resource: services, namespace: shop}
@@ -116,10 +122,9 @@ objects:
   - list: {apiVersion: v1, resource: services, index: {path: spec.type, value: NodePort}}
   - list: {apiVersion: v1, resource: pods}
   - https: {endpoint: other, method: GET}
-  - image: {reference: web}";
-    let run =
-        run(CONTROLLER, &[asking, "{children: [], writes: [], error: ''}"], &format!("{RECORD}{objects}"))
-            .unwrap();
+  - image: {reference: web}
+  - count: {metric: calls, label: call}";
+    let run = run(CONTROLLER, &[script], &format!("{RECORD}{objects}")).unwrap();
     assert_eq!(run.result["plan"], yaml("children: []"));
     assert_eq!(run.result["metrics"][0], yaml("{name: calls, labels: {a: call}, value: 1}"));
 
@@ -130,28 +135,27 @@ objects:
     );
     assert_eq!(item["object"]["spec"]["ttl"], 60);
 
-    let answers = item["answers"].as_array().unwrap();
-    let names =
-        |i: usize| items(&answers[i], "/result").map(|it| text(it, "/metadata/name")).collect::<String>();
-    assert_eq!(answers[0]["result"]["kind"], "Service");
-    assert_eq!(answers[1].get("result"), Some(&Value::Null));
+    let replies: Vec<_> = items(&run.received, "/steps").map(|step| &step["reply"]).collect();
+    let objects =
+        |i: usize| items(replies[i], "/objects").map(|json| yaml(text(json, ""))).collect::<Vec<_>>();
+    let names = |i: usize| objects(i).iter().map(|it| text(it, "/metadata/name")).collect::<String>();
+    assert_eq!(objects(0)[0]["kind"], "Service");
+    assert_eq!(*replies[1], yaml("objects: []"));
     assert_eq!([2, 3, 4].map(names), ["ab", "a", "cb"]);
-    assert!(
-        answers[5..9].iter().all(|answer| text(answer, "/error").contains("not declared")),
-        "{answers:?}"
-    );
+    assert!(replies[5..9].iter().all(|reply| text(reply, "/failed").contains("not declared")), "{replies:?}");
 }
 
 #[test]
 fn equal_requests_get_the_responses_in_order() {
-    let post = "queries: [{https: {endpoint: dns, method: POST, url: /zones, body: e30=}}]";
+    let post = "{https: {endpoint: dns, method: POST, url: /zones, body: '{}'}}";
+    let script = format!("steps: [{post}, {post}, {post}]");
     let input = format!(
         "{RECORD}https: [{{method: POST, url: /zones, error: down}}, {{method: POST, url: /zones, json: {{}}}}]"
     );
-    let found = run(CONTROLLER, &[post, post, post, "{}"], &input).unwrap();
+    let found = run(CONTROLLER, &[&script], &input).unwrap();
 
-    let answers = &found.received["items"][0]["answers"];
-    assert_eq!(answers[0]["error"], "down");
+    let answers: Vec<_> = items(&found.received, "/steps").map(|step| &step["reply"]).collect();
+    assert_eq!(answers[0]["failed"], "down");
     assert_eq!(
         answers[1]["result"],
         yaml("{status: 200, headers: {content-type: application/json}, body: e30=}")
@@ -159,7 +163,7 @@ fn equal_requests_get_the_responses_in_order() {
     assert_eq!(answers[2], answers[1]);
     assert_eq!(found.result["sent"][2], yaml("{endpoint: dns, method: POST, url: /zones, json: {}}"));
 
-    let error = ErrorChain(&run(CONTROLLER, &[post], RECORD).unwrap_err()).to_string();
+    let error = ErrorChain(&run(CONTROLLER, &[&script], RECORD).unwrap_err()).to_string();
     assert!(
         error.contains("requests[0]: the plugin requested `POST /zones` from the endpoint dns"),
         "{error}"
@@ -175,16 +179,15 @@ fn a_plan_fails_if_a_cluster_would_reject_it() {
     };
     let write = |op, port| {
         format!(
-            "writes: [{{op: {op}, apiVersion: v1, resource: services, namespace: shop, body: {}}}]",
+            "steps: [{{write: {{verb: {op}, apiVersion: v1, resource: services, namespace: shop, name: a, body: {}}}}}]",
             service(port)
         )
     };
     let patch = |ttl| {
         format!(
-            "writes: [{{op: patch, apiVersion: example.org/v1, resource: records, namespace: shop, name: web, body: {{spec: {{ttl: {ttl}}}}}}}]"
+            "steps: [{{write: {{verb: merge-patch, apiVersion: example.org/v1, resource: records, namespace: shop, name: web, body: {{spec: {{ttl: {ttl}}}}}}}}}]"
         )
     };
-    let queries = format!("queries: [{}]", ["{image: {reference: a}}"; 200].join(","));
 
     for (plan, expected) in [
         (&*format!("{{children: [{}], status: {{serial: 1}}, {}}}", service(80), write("apply", 80)), ""),
@@ -193,7 +196,7 @@ fn a_plan_fails_if_a_cluster_would_reject_it() {
         ("children: [{apiVersion: v1, kind: Pod, metadata: {name: a}}]", "not in `owns`"),
         ("children: [{apiVersion: v1, kind: Secret, metadata: {name: a}}]", "tried to create secrets"),
         (
-            "writes: [{op: apply, apiVersion: v1, resource: secrets, namespace: a, name: a, body: {}}]",
+            "steps: [{write: {verb: apply, apiVersion: v1, resource: secrets, namespace: a, name: a, body: {}}}]",
             "tried to create secrets",
         ),
         (&write("create", 70_000), "spec.ports[0].port"),
@@ -202,13 +205,34 @@ fn a_plan_fails_if_a_cluster_would_reject_it() {
         (&patch("long"), "spec.ttl"),
         ("status: {serial: 0}", "status.serial"),
         ("conditions: [{type: Ready, status: 'True'}]", "unknown field \"status.conditions\""),
-        (&queries, "more than 256 queries"),
-        (&format!("{queries}\nerror: also"), "cannot have other fields"),
     ] {
         let result = run(CONTROLLER, &[plan], RECORD).unwrap().result;
         let message = text(&result, "/failure/message");
         assert!(message.contains(expected) && message.is_empty() == expected.is_empty(), "{plan}: {result}");
     }
+}
+
+#[test]
+fn a_write_is_rejected_if_a_custom_resource_would_drop_a_field() {
+    let target = "apiVersion: example.org/v1, resource: records, namespace: shop";
+    for (write, field) in [
+        ("verb: create, body: {metadata: {name: b}, spec: {zone: a}, status: {serial: 1}}", "`status`"),
+        (
+            "verb: merge-patch, name: web, subresource: status, body: {metadata: {labels: {a: b}}}",
+            "`metadata.labels`",
+        ),
+    ] {
+        let script = format!("steps: [{{write: {{{target}, {write}}}}}]");
+        let received = run(CONTROLLER, &[&script], RECORD).unwrap().received;
+        assert!(text(&received, "/steps/0/reply/rejected/message").contains(field), "{received}");
+    }
+}
+
+#[test]
+fn an_admission_plugin_cannot_ask_without_end() {
+    let asking = format!("queries: [{}]", ["{list: {apiVersion: v1, resource: pods}}"; 200].join(","));
+    let result = run(ADMISSION, &[&asking], POD).unwrap().result;
+    assert!(text(&result, "/failure/message").contains("more than 256 queries"), "{result}");
 }
 
 #[test]
@@ -260,9 +284,9 @@ fn a_dry_run_sends_nothing_and_an_expected_error_may_be_a_part_of_the_actual_one
 }
 
 #[test]
-fn rounds_are_measured_and_replayed() {
-    let responses = ["queries: [{list: {apiVersion: v1, resource: services}}]", "{}"];
-    let wasm = module(CONTROLLER, &responses);
+fn steps_are_measured_and_replayed() {
+    let wasm =
+        module(CONTROLLER, &["{steps: [{list: {apiVersion: v1, resource: services}}], status: {serial: 1}}"]);
     let tests = [golden(RECORD)];
     let report =
         Bench { wasm: &wasm, tests: &tests, nodes: 1, jobs: 1, host: HOST, cache: None }.run().unwrap();
@@ -270,13 +294,13 @@ fn rounds_are_measured_and_replayed() {
 
     let workbench = Workbench::deterministic(HOST, None).unwrap();
     let plugin = workbench.load(&wasm).unwrap();
-    let mut entries = vec![Entry::Opened { instance: 1, digest: String::new(), config: Value::Null }];
-    for (call, response) in
-        tests[0].decisions(&workbench, &plugin).unwrap().remove(0).into_iter().zip(responses)
-    {
-        let outcome = Outcome::Answer(json!({ "plans": [yaml(response)] }));
-        entries.push(Entry::Called { instance: 1, call, outcome, seed: None, now: None });
-    }
+    let call = tests[0].decisions(&workbench, &plugin).unwrap().remove(0).remove(0);
+    let plan = yaml("{writes: [], conditions: [], status: {serial: 1}, afterMilliseconds: null}");
+    let outcome = Outcome::Answer(json!({ "plans": [plan] }));
+    let entries = [
+        Entry::Opened { instance: 1, digest: String::new(), config: Value::Null },
+        Entry::Called { instance: 1, call, outcome, seed: None, now: None },
+    ];
     let replayed = replay(&workbench, &plugin, entries.into_iter().map(Ok)).unwrap();
-    assert!(replayed.is_same() && replayed.calls() == 2, "{replayed:?}");
+    assert!(replayed.is_same() && replayed.calls() == 1, "{replayed:?}");
 }

@@ -5,8 +5,6 @@
 use super::dependencies::Dependency;
 use crate::desired::{AppliedChildren, ObjectId, OwnWrites, StatusUpdate, Successors, Transition};
 use crate::keys::Key;
-use crate::released::replay::Replay;
-use crate::released::secrets::ReplacedSecret;
 use orlop_apimachinery::Object;
 use orlop_client::{Delta, WorkQueue};
 use parking_lot::Mutex;
@@ -37,9 +35,6 @@ pub(super) struct History {
     pub(super) was_stale: bool,
     /// Earlier primaries with this key, whose children must still be pruned.
     pub(super) deleted: Vec<Arc<Object>>,
-    /// The Secrets that must become children again before the next decision.
-    pub(super) replaced: Vec<ReplacedSecret>,
-    pub(super) replay: Option<Replay>,
     /// When the key's rate limit allows a full burst again.
     pub(super) refilled_at: Option<Instant>,
 }

@@ -1,4 +1,4 @@
-//! A running revision, and the requests of its rounds.
+//! A running revision, and the requests for it.
 
 use super::instances::Instances;
 use super::reads::{ReadError, Source};
@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 /// The maximum size of the answers of a decision.
 const MAX_ANSWER_BYTES: usize = 32 << 20;
 
-/// What is equal in all rounds of a decision.
+/// What a decision starts with.
 pub(super) struct Input {
     pub(super) key: Key,
     pub(super) now: i64,
@@ -29,13 +29,13 @@ pub(super) struct Input {
 }
 
 #[derive(Clone)]
-pub(crate) struct Answer {
-    pub(crate) query: Query,
-    pub(crate) content: Content,
+pub(super) struct Answer {
+    pub(super) query: Query,
+    pub(super) content: Content,
 }
 
 #[derive(Clone)]
-pub(crate) enum Content {
+pub(super) enum Content {
     /// They are shared with the cache, so a decision that waits holds no copy.
     Objects(Gvr, Vec<Arc<Object>>),
     /// The JSON of a result from outside the cluster, and its HTTP status if it has one.
@@ -54,7 +54,7 @@ impl From<Outcome> for Content {
 
 impl Answer {
     /// The memory that it holds, approximately.
-    pub(crate) fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         let content = match &self.content {
             Content::Objects(_, objects) => size_of_val(objects.as_slice()),
             Content::Result(json, _) => json.len(),
@@ -65,7 +65,7 @@ impl Answer {
 }
 
 /// Returns the request of a query that may change something outside the cluster.
-pub(crate) fn side_effect(query: &Query) -> Option<&Https> {
+pub(super) fn side_effect(query: &Query) -> Option<&Https> {
     match query {
         Query::Https(request) if !matches!(request.method.as_str(), "GET" | "HEAD") => Some(request),
         _ => None,
@@ -87,7 +87,7 @@ impl Revision {
         tracker: &Arc<Tracker>,
         stopped: &CancellationToken,
     ) -> Arc<Self> {
-        let reads = plugin.declaration().reads().iter();
+        let reads = plugin.declaration().queries.reads.iter();
         Arc::new(Self {
             sources: reads.map(|read| Source::start(read, caches, tracker.clone())).collect(),
             instances: Instances::new(plugin.clone()),
@@ -103,22 +103,12 @@ impl Revision {
             .ok_or_else(|| ReadError::Undeclared(gvr.clone()))
     }
 
-    pub(super) fn is_handler(&self) -> bool {
-        self.plugin.declaration().is_handler
-    }
-
     pub(super) fn max_answer_bytes(&self) -> usize {
         self.plugin.max_input_bytes().min(MAX_ANSWER_BYTES)
     }
 
-    /// A handler's request has no answers, and is built only once for a decision.
-    pub(super) fn max_request_bytes(&self) -> usize {
-        if self.is_handler() { self.plugin.max_input_bytes() } else { self.max_answer_bytes() }
-    }
-
-    /// Returns the request for a round, or `None` if it is too large.
-    pub(super) fn request(&self, input: &Input, answers: &[Answer]) -> Option<Vec<u8>> {
-        let limit = self.max_request_bytes();
+    /// Returns the request for a run, or `None` if it exceeds `limit`.
+    pub(super) fn request(&self, input: &Input, limit: usize) -> Option<Vec<u8>> {
         let mut json = format!(r#"{{"now":{},"seed":"{}","items":["#, input.now, input.seed).into_bytes();
         json.extend_from_slice(input.item.json.strip_suffix(b"}")?);
         if input.subject.as_ref().is_some_and(|subject| subject.is_finalizing) {
@@ -131,42 +121,7 @@ impl Revision {
         json.extend_from_slice(br#","children":["#);
         join(&mut json, children.filter(|it| owned.contains(&it.gvr)).map(|it| it.object.bytes()), limit)?;
 
-        json.extend_from_slice(br#"],"answers":["#);
-        for (i, answer) in answers.iter().enumerate() {
-            if i > 0 {
-                json.push(b',');
-            }
-            self.write_answer(&mut json, answer, limit)?;
-        }
         json.extend_from_slice(b"]}]}");
         (json.len() <= limit).then_some(json)
-    }
-
-    fn write_answer(
-        &self,
-        json: &mut Vec<u8>,
-        Answer { query, content }: &Answer,
-        limit: usize,
-    ) -> Option<()> {
-        let field = if matches!(content, Content::Error(_)) { "error" } else { "result" };
-        json.extend_from_slice(format!(r#"{{"query":{},"{field}":"#, json!(query)).as_bytes());
-
-        match content {
-            Content::Error(message) => json.extend_from_slice(json!(message).to_string().as_bytes()),
-            Content::Result(result, _) => json.extend_from_slice(result),
-            Content::Objects(gvr, objects) => {
-                let source = self.source(gvr).ok()?;
-                let mut objects = objects.iter().map(|object| source.project(object));
-                if matches!(query, Query::Get(_)) {
-                    json.extend_from_slice(&objects.next().unwrap_or_else(|| "null".into()));
-                } else {
-                    json.push(b'[');
-                    join(json, objects, limit)?;
-                    json.push(b']');
-                }
-            }
-        }
-        json.push(b'}');
-        (json.len() <= limit).then_some(())
     }
 }

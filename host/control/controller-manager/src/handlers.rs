@@ -1,27 +1,26 @@
-//! The loop of a controller that decides one key at a time: a handler, or a plugin with rounds of queries and answers.
+//! The loop of a handler, which decides one key at a time.
 //!
 //! Each key that needs a decision gets a task, which waits for a slot in [`lanes`] before it reads anything.
 //!
 //! Invariants:
-//! - All rounds of a decision have the same revision, object, children, time and seed.
+//! - A decision runs on one revision from start to end.
 //! - A revision that was replaced, and a process that is no longer the leader, send no further request.
 
 mod decision;
 mod dependencies;
 mod difference;
-mod handler;
 mod instances;
 mod lanes;
 mod protection;
 mod reads;
 mod reconcile;
-pub(crate) mod revision;
+mod revision;
+mod steps;
 mod tracker;
 mod trial;
 
 use crate::controller::Controller;
 use crate::desired::Kinds;
-use crate::released::replay::ReplayBudget;
 use crate::watches::Watches;
 use lanes::Lanes;
 use orlop_client::{Delta, WorkQueue};
@@ -39,7 +38,6 @@ struct Context {
     kinds: Arc<Kinds>,
     tracker: Arc<Tracker>,
     lanes: Lanes,
-    replays: ReplayBudget,
     /// `None` for a new plugin that has only a candidate.
     active: Option<Arc<Revision>>,
     trial: Mutex<Option<Arc<Trial>>>,
@@ -80,7 +78,6 @@ pub(crate) async fn run(controller: &Arc<Controller>, tasks: &TaskTracker, stopp
         kinds,
         tracker: tracker.clone(),
         lanes: Lanes::new(),
-        replays: ReplayBudget::new(),
         active: spec.plugin.is_active().then(revision),
         trial: Mutex::default(),
         tasks: tasks.clone(),

@@ -46,8 +46,6 @@ enum KeyError {
     Write(Failure),
     #[error("{0}")]
     Commit(Failures),
-    #[error("nothing is deleted, because {0}")]
-    Withheld(String),
 }
 
 impl KeyError {
@@ -134,7 +132,6 @@ impl<'a> Attempt<'a> {
     async fn run(&mut self) -> Result<(), KeyError> {
         let reserved = self.trial.as_ref().and_then(|trial| trial.take_reservation(self.key));
         self.history.dependencies.clear();
-        self.history.replay.take_if(|replay| replay.expires <= Instant::now());
 
         self.context.tracker.begin_reading(self.key);
         self.prepare().await?;
@@ -165,18 +162,16 @@ impl<'a> Attempt<'a> {
         result
     }
 
-    /// Saves the last run's status, prunes the children of deleted primaries, restores replaced ones, releases protected ones,
-    /// and adds the finalizer.
+    /// Saves the last run's status, prunes the children of deleted primaries, releases protected ones, and adds the finalizer.
     async fn prepare(&mut self) -> Result<(), KeyError> {
         let Context { kinds, tracker, .. } = &**self.context;
         let deleted = kinds.take_deleted(self.key);
-        let replaced = kinds.take_replaced(self.key);
-        let Some(revision) = &self.revision else { return Ok(()) };
+        if self.revision.is_none() {
+            return Ok(());
+        }
 
         let Self { writer, history, .. } = self;
-        writer.is_released = !revision.is_handler();
         history.deleted.extend(deleted);
-        history.replaced.extend(replaced.into_iter().filter(|_| writer.is_released));
 
         let behind = |error| KeyError::Inputs(GatherError::Api(error));
         writer.catch_up().await.map_err(behind)?;
@@ -188,10 +183,6 @@ impl<'a> Attempt<'a> {
             desired::save_status(writer, &mut history.unsaved_status).await?;
             collection::collect(writer, kinds, kind, self.key, &history.deleted).await?;
             history.deleted.clear();
-            while let Some(secret) = history.replaced.last() {
-                secret.restore(writer).await?;
-                history.replaced.pop();
-            }
 
             let Some(object) = self.object.clone() else { return Ok(()) };
             retention::release_protected(writer, &object, &kinds.children(kind, &object)).await?;
@@ -226,7 +217,6 @@ impl<'a> Attempt<'a> {
             && !std::mem::replace(&mut self.history.uid, uid).is_empty()
         {
             self.history.attempt = 0;
-            self.history.replay = None;
             self.controller.keep_memo(self.key, Value::Null, None);
             pending = self.pending();
             item = self.controller.gather_item(&pending).await.map_err(KeyError::Inputs)?;
@@ -245,7 +235,7 @@ impl<'a> Attempt<'a> {
             subject = Some(self.context.kinds.subject(kind, object));
         }
 
-        let now = self.history.replay.as_ref().map_or_else(|| (self.controller.clock)(), |replay| replay.now);
+        let now = (self.controller.clock)();
         let seed = hex::encode(rand::random::<[u8; 32]>());
         Ok((!item.is_idle).then(|| Input { key: self.key.clone(), now, seed, pending, item, subject }))
     }
@@ -273,10 +263,7 @@ impl<'a> Attempt<'a> {
     async fn decide(&mut self, input: &Input) -> Decided {
         while let Some(revision) = self.revision.clone() {
             self.writer.reads = self.first_reads(input);
-            self.writer.is_released = !revision.is_handler();
-
-            let replay = self.history.replay.as_ref().filter(|_| self.writer.is_released);
-            let role = Role::Deciding { slot: &mut self.slot, replay: replay.map_or(&[], |it| &it.answers) };
+            let role = Role::Deciding(&mut self.slot);
             let decided = decision::decide(self.context, &revision, input, role, &mut self.writer).await;
 
             let Some(trial) = &self.trial else { return decided };
@@ -357,7 +344,7 @@ impl<'a> Attempt<'a> {
     /// Returns the message for the object's users. A trap's message may have output from other namespaces.
     fn describe(&self, failure: &PluginFailure) -> String {
         match (failure, &self.revision) {
-            (PluginFailure::MemoryLimit, Some(revision)) if revision.is_handler() => format!(
+            (PluginFailure::MemoryLimit, Some(revision)) => format!(
                 "the plugin exceeded its memory limit of {} MiB, with {} MiB of existing children; {RAISE_MEMORY_LIMIT}",
                 revision.plugin.max_input_bytes() >> 20,
                 self.transcript.request_bytes >> 20,

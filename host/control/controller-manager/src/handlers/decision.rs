@@ -1,19 +1,19 @@
-//! One decision: calls the plugin, and answers its queries until it has a final plan.
+//! One decision: its state, and the answers to its queries. [`super::steps`] runs the handler.
 
 use super::Context;
 use super::dependencies::Dependency;
-use super::handler::Written;
 use super::lanes::{Lane, Slot};
 use super::reads::{ReadError, Source};
 use super::revision::{Answer, Content, Input, Revision, side_effect};
+use super::steps::Written;
 use crate::consistency::Comparison;
 use crate::desired::Writer;
 use crate::filter::Filter;
 use crate::framework::PluginFailure;
-use crate::plan::{Failure, Plan, PlanError, PlannedWrite, Response};
+use crate::plan::{Failure, Plan, PlanError, Response};
 use orlop_apimachinery::Gvr;
 use orlop_queries::steps::{Event, Write};
-use orlop_queries::{Https, MAX_QUERIES, Origin, Outcome, Query, SideEffects};
+use orlop_queries::{Https, Origin, Outcome, Query, SideEffects};
 use std::collections::VecDeque;
 use std::task::Poll;
 use std::time::Duration;
@@ -21,15 +21,13 @@ use tokio::time::Instant;
 
 /// The total time of a decision's requests, after which it cannot send another.
 const MAX_OUTBOUND_TIME: Duration = Duration::from_secs(120);
-/// The total time of a decision's calls, after which it cannot ask again. Other keys wait for the same thread.
-const MAX_CALL_TIME: Duration = Duration::from_secs(30);
 /// What a suspended instance counts as, while its decision waits for a lane.
 const INSTANCE_BYTES: usize = 2 << 20;
 
 pub(super) const RAISE_MEMORY_LIMIT: &str = "raise `limits.memoryBytes` in the plugin and, if necessary, in the plugin \
                                              policy, or divide the children among several objects";
 
-/// Why a decision has no final plan.
+/// Why a decision has no plan.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Undecided {
     #[error("the revision has stopped")]
@@ -49,18 +47,9 @@ pub(super) enum Undecided {
     Plan(#[from] PlanError),
     #[error("a plan has `{0}`, but its key has no object")]
     NoPrimary(&'static str),
-    #[error(
-        "the decision needs more than {MAX_QUERIES} queries; use a list, or continue in a later decision"
-    )]
-    TooManyQueries,
-    #[error(
-        "the decision took more than {MAX_OUTBOUND_TIME:?} in requests, or {MAX_CALL_TIME:?} in the plugin"
-    )]
+    #[error("the requests of the decision took more than {MAX_OUTBOUND_TIME:?}")]
     Timeout,
-    #[error(
-        "the object, its children and the answers exceed {0} bytes; narrow the lists, or set `fields` in \
-         `queries.reads`"
-    )]
+    #[error("the answers exceed {0} bytes; narrow the lists, or set `fields` in `queries.reads`")]
     TooLarge(usize),
     #[error(
         "the object and its children exceed the plugin's memory limit of {} MiB; {RAISE_MEMORY_LIMIT}",
@@ -77,11 +66,8 @@ impl Undecided {
 }
 
 pub(super) enum Role<'d> {
-    /// The decision takes effect. `replay` has the responses that an earlier attempt received.
-    Deciding {
-        slot: &'d mut Slot,
-        replay: &'d [Answer],
-    },
+    /// The decision takes effect.
+    Deciding(&'d mut Slot),
     Shadow(Known),
 }
 
@@ -89,18 +75,11 @@ pub(super) enum Role<'d> {
 pub(super) struct Known {
     answers: VecDeque<Answer>,
     pub(super) writes: VecDeque<(Write, Written)>,
-    /// The writes of a plan, whose results are unknown.
-    pub(super) planned: Vec<PlannedWrite>,
 }
 
 impl From<&Decided> for Known {
-    fn from(Decided { plan, transcript }: &Decided) -> Self {
-        let planned = plan.iter().filter(|_| transcript.writes.is_empty()).flat_map(|plan| &plan.writes);
-        Self {
-            answers: transcript.answers.clone().into(),
-            writes: transcript.writes.clone(),
-            planned: planned.cloned().collect(),
-        }
+    fn from(Decided { transcript, .. }: &Decided) -> Self {
+        Self { answers: transcript.answers.clone().into(), writes: transcript.writes.clone() }
     }
 }
 
@@ -122,7 +101,6 @@ pub(super) struct Transcript {
     pub(super) has_sent: bool,
     pub(super) has_slept: bool,
     pub(super) call_time: Duration,
-    /// Of the last round.
     pub(super) request_bytes: usize,
     answer_bytes: usize,
     outbound_time: Duration,
@@ -141,7 +119,7 @@ pub(super) async fn decide(
     writer: &mut Writer<'_>,
 ) -> Decided {
     let mut decision = Decision { context, revision, input, role, writer, transcript: Transcript::default() };
-    let plan = if revision.is_handler() { decision.run_handler().await } else { decision.play().await };
+    let plan = decision.run_handler().await;
     Decided { plan, transcript: decision.transcript }
 }
 
@@ -155,44 +133,10 @@ pub(super) struct Decision<'d, 'w> {
 }
 
 impl Decision<'_, '_> {
-    /// Plays the rounds of a plugin that returns its queries.
-    async fn play(&mut self) -> Result<Plan, Undecided> {
-        loop {
-            let plan = self.call().await?;
-            self.check(&plan)?;
-            if plan.queries.is_empty() {
-                return Ok(plan);
-            }
-            if self.transcript.answers.len() + plan.queries.len() > MAX_QUERIES {
-                return Err(Undecided::TooManyQueries);
-            }
-
-            for query in plan.queries {
-                self.answer(query).await?;
-            }
-        }
-    }
-
-    async fn call(&mut self) -> Result<Plan, Undecided> {
-        // The request is built during the turn, so that only one exists at a time.
-        let revision = self.revision;
-        let (thread, turn) = revision.instances.acquire().await;
-        let began = std::time::Instant::now();
-        let response = match self.request() {
-            Ok(request) => Ok(thread.ask(request, 1).await),
-            Err(undecided) => Err(undecided),
-        };
-        self.transcript.call_time += began.elapsed();
-        revision.instances.release(thread, turn);
-
-        self.check_running()?;
-        Self::parse(response?)
-    }
-
     pub(super) fn request(&mut self) -> Result<Vec<u8>, Undecided> {
         self.check_running()?;
-        let request =
-            self.revision.request(self.input, &self.transcript.answers).ok_or_else(|| self.too_large())?;
+        let limit = self.revision.plugin.max_input_bytes();
+        let request = self.revision.request(self.input, limit).ok_or(Undecided::TooManyChildren(limit))?;
         self.transcript.request_bytes = request.len();
         Ok(request)
     }
@@ -203,21 +147,11 @@ impl Decision<'_, '_> {
     }
 
     pub(super) fn check(&self, plan: &Plan) -> Result<(), Undecided> {
-        // A handler's children are checked one at a time, when they are applied.
-        let check = if self.revision.is_handler() { Plan::check_fields } else { Plan::check };
-        check(plan, self.revision.plugin.declaration())?;
+        // The children are checked one at a time, when they are applied.
+        plan.check_fields(self.revision.plugin.declaration())?;
         match plan.desired_field() {
             Some(field) if self.input.subject.is_none() => Err(Undecided::NoPrimary(field)),
             _ => Ok(()),
-        }
-    }
-
-    fn too_large(&self) -> Undecided {
-        let limit = self.revision.max_request_bytes();
-        if self.revision.is_handler() {
-            Undecided::TooManyChildren(limit)
-        } else {
-            Undecided::TooLarge(limit)
         }
     }
 
@@ -229,7 +163,7 @@ impl Decision<'_, '_> {
 
     /// Answers a query, and adds it to the transcript.
     pub(super) async fn answer(&mut self, query: Query) -> Result<Content, Undecided> {
-        if self.transcript.outbound_time > MAX_OUTBOUND_TIME || self.transcript.call_time > MAX_CALL_TIME {
+        if self.transcript.outbound_time > MAX_OUTBOUND_TIME {
             return Err(Undecided::Timeout);
         }
 
@@ -246,7 +180,7 @@ impl Decision<'_, '_> {
 
     async fn look_up(&mut self, query: &Query) -> Result<Content, Undecided> {
         let controller = &self.context.controller;
-        let declared = self.revision.plugin.declaration().queries.as_ref();
+        let declared = &self.revision.plugin.declaration().queries;
 
         let (subject, content) = match query {
             Query::Get(get) => {
@@ -258,7 +192,7 @@ impl Decision<'_, '_> {
                 return Ok(self.read(query, gvr, |source| source.list_filter(controller, list)).await);
             }
             Query::Https(Https { endpoint, method, .. }) => {
-                let content = if declared.is_some_and(|declared| declared.endpoints.contains(endpoint)) {
+                let content = if declared.endpoints.contains(endpoint) {
                     self.ask_outside(query, Lane::Endpoint(endpoint.clone())).await?
                 } else {
                     Content::Error("the endpoint is not in the manifest's `queries.endpoints`".to_owned())
@@ -266,7 +200,7 @@ impl Decision<'_, '_> {
                 (format!("{method:.8} to the endpoint {endpoint:.63}"), content)
             }
             Query::Image(image) => {
-                let content = if declared.is_some_and(|declared| declared.images) {
+                let content = if declared.images {
                     self.ask_outside(query, Lane::Images).await?
                 } else {
                     Content::Error("the manifest does not set `queries.images`".to_owned())
@@ -304,7 +238,7 @@ impl Decision<'_, '_> {
 
             // A handler sees its own writes.
             self.writer.catch_up().await.map_err(ReadError::Behind)?;
-            if matches!(self.role, Role::Deciding { .. }) {
+            if matches!(self.role, Role::Deciding(_)) {
                 self.transcript.dependencies.push(source.dependents.add(&self.input.key, &filter));
             }
             source.check(controller).await?;
@@ -327,22 +261,11 @@ impl Decision<'_, '_> {
         })
     }
 
-    /// Returns the answer that the active revision, or an earlier attempt, received.
+    /// For a shadow, returns the answer that the active revision received.
     fn reuse(&mut self, query: &Query) -> Option<Content> {
-        match &mut self.role {
-            Role::Shadow(Known { answers, .. }) => {
-                let position = answers.iter().position(|answer| answer.query == *query)?;
-                Some(answers.remove(position)?.content)
-            }
-            Role::Deciding { replay, .. } => {
-                side_effect(query)?;
-                // After a different request, the later responses no longer apply.
-                let (first, rest) =
-                    std::mem::take(replay).split_first().filter(|(it, _)| it.query == *query)?;
-                *replay = rest;
-                Some(first.content.clone())
-            }
-        }
+        let Role::Shadow(Known { answers, .. }) = &mut self.role else { return None };
+        let position = answers.iter().position(|answer| answer.query == *query)?;
+        Some(answers.remove(position)?.content)
     }
 
     async fn ask_outside(&mut self, query: &Query, lane: Lane) -> Result<Content, Undecided> {
@@ -383,7 +306,7 @@ impl Decision<'_, '_> {
 
     /// Moves the decision to a lane.
     pub(super) async fn enter(&mut self, lane: Lane) -> Result<(), Undecided> {
-        let Role::Deciding { slot, .. } = &mut self.role else { return Ok(()) };
+        let Role::Deciding(slot) = &mut self.role else { return Ok(()) };
         if slot.lane == lane {
             return Ok(());
         }
@@ -398,8 +321,7 @@ impl Decision<'_, '_> {
             return Err(Undecided::Busy(lane));
         }
 
-        let instance = if self.revision.is_handler() { INSTANCE_BYTES } else { 0 };
-        let bytes = self.input.item.json.len() + self.transcript.answer_bytes + instance;
+        let bytes = self.input.item.json.len() + self.transcript.answer_bytes + INSTANCE_BYTES;
         let switch = lanes.switch(slot, lane, namespace, bytes);
         self.revision.stopped.run_until_cancelled(switch).await.ok_or(Undecided::Stopped)
     }

@@ -50,7 +50,7 @@ impl Outline {
         effects["error"] = (!plan.error.is_empty()).then_some(true).into();
         effects["afterMilliseconds"] = plan.after_milliseconds.into();
 
-        // A handler returns only the fields that it has changed, and other plugins all that they have set.
+        // A field that is set to its current value is no change.
         let mut old = json!({});
         merge_patch(
             &mut old,

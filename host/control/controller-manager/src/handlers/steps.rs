@@ -5,7 +5,7 @@ use super::lanes::Lane;
 use super::revision::Content;
 use crate::apply::failure;
 use crate::desired;
-use crate::plan::{Op, Plan, PlannedWrite};
+use crate::plan::{Op, Plan};
 use orlop_apimachinery::Object;
 use orlop_client::ApiError;
 use orlop_queries::Query;
@@ -129,7 +129,7 @@ impl Decision<'_, '_> {
     async fn write(&mut self, write: Write) -> Result<Reply, Undecided> {
         let manager = desired::field_manager(&self.context.controller.name, &self.input.key);
         let result = match &mut self.role {
-            Role::Deciding { .. } => self.writer.write(&write, &manager).await,
+            Role::Deciding(_) => self.writer.write(&write, &manager).await,
             Role::Shadow(known) => match known.take_write(&write) {
                 Some(reply) => return Ok(reply),
                 None => self.writer.dry_run(&write, &manager).await,
@@ -173,12 +173,7 @@ fn reply(written: Written) -> Reply {
 impl Known {
     /// Returns the result of an equal write of the active revision, after which a dry run would find other objects.
     fn take_write(&mut self, write: &Write) -> Option<Reply> {
-        if let Some(position) = self.writes.iter().position(|(known, _)| known == write) {
-            return self.writes.remove(position).map(|(_, written)| reply(written));
-        }
-
-        let is_equal =
-            |planned: &PlannedWrite| planned.resource == write.resource && planned.body == write.body;
-        self.planned.iter().any(is_equal).then(|| Reply::Objects(vec![write.body.to_string()]))
+        let position = self.writes.iter().position(|(known, _)| known == write)?;
+        self.writes.remove(position).map(|(_, written)| reply(written))
     }
 }
