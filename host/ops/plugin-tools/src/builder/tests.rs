@@ -84,6 +84,9 @@ fn describing(result: Result<(), ()>) -> Vec<u8> {
         r#"(module
             (memory (export "memory") 1)
             (data (i32.const 16) {DESCRIPTION:?})
+            (func (export "cabi_realloc") (param i32 i32 i32 i32) (result i32) (i32.const 2048))
+            (func (export "orlop:types/lifecycle@1.0.0#init") (param i32 i32) (result i32) (i32.const 1024))
+            (func (export "orlop:types/lifecycle@1.0.0#self-test") (result i32) (i32.const 1024))
             (func (export "orlop:extensions/description@1.0.0#describe") (result i32)
                 (i32.store8 (i32.const 0) (i32.const {is_error}))
                 (i32.store (i32.const 4) (i32.const 16))
@@ -99,10 +102,12 @@ fn describing(result: Result<(), ()>) -> Vec<u8> {
 fn generated(directory: &Path) -> Project {
     let wit = "package orlop:extensions@1.0.0;
         interface description { describe: func() -> result<string, string>; }
-        world described { export description; }";
+        world described { export orlop:types/lifecycle@1.0.0; export description; }";
     let plan = r#"{"name": "t", "manifest": "generated", "world": "described", "artifact": "made.wasm"}"#;
 
-    fs::create_dir(directory.join("wit")).unwrap();
+    fs::create_dir_all(directory.join("wit/deps")).unwrap();
+    fs::write(directory.join("wit/deps/types.wit"), include_str!("../../../../../wit/types/types.wit"))
+        .unwrap();
     fs::write(directory.join("wit/described.wit"), wit).unwrap();
     fs::write(directory.join("orlop-plugin.json"), plan).unwrap();
     fs::write(directory.join("made.wasm"), describing(Ok(()))).unwrap();
