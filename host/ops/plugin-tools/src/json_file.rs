@@ -1,5 +1,6 @@
 //! Parses the JSON files that authors edit, in the encodings that editors and PowerShell write.
 
+use crate::text::{self, Decoded};
 use serde::de::{DeserializeOwned, Error};
 
 /// Parses JSON in UTF-8, with or without a byte order mark, or in UTF-16 with one.
@@ -7,20 +8,12 @@ use serde::de::{DeserializeOwned, Error};
 /// # Errors
 /// If the text is not JSON of this type.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
-    match bytes {
-        [0xef, 0xbb, 0xbf, rest @ ..] => serde_json::from_slice(rest),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => serde_json::from_slice(bytes),
+    let Decoded { text, is_valid } = text::decode(bytes);
+    if !is_valid {
+        let line = text.split('\u{fffd}').next().unwrap_or_default().split('\n').count();
+        return Err(Error::custom(format!("invalid text at line {line}; save the file as UTF-8")));
     }
-}
-
-fn utf16<T: DeserializeOwned>(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> serde_json::Result<T> {
-    let (units, rest) = bytes.as_chunks::<2>();
-    match char::decode_utf16(units.iter().copied().map(unit)).collect::<Result<String, _>>() {
-        Ok(text) if rest.is_empty() => serde_json::from_str(&text),
-        _ => Err(Error::custom("invalid UTF-16; save the file as UTF-8")),
-    }
+    serde_json::from_str(&text)
 }
 
 #[cfg(test)]
@@ -35,7 +28,10 @@ mod tests {
         for bytes in [text.as_bytes().to_vec(), wide(u16::to_le_bytes), wide(u16::to_be_bytes)] {
             assert_eq!(parse::<Value>(&bytes).unwrap(), json!({ "team": "B\u{fc}ro" }));
         }
-        assert!(parse::<Value>(b"\xff\xfe{\0}").unwrap_err().to_string().contains("UTF-16"));
+        for (bytes, line) in [(&b"\xff\xfe{\0}"[..], 1), (b"\xff\xfe\n\0\0\xd8", 2), (b"[\n\n\"\xfc\"]", 3)] {
+            let error = parse::<Value>(bytes).unwrap_err().to_string();
+            assert_eq!(error, format!("invalid text at line {line}; save the file as UTF-8"));
+        }
         assert_eq!(parse::<Value>(b"\xef\xbb\xbf{\n,").unwrap_err().line(), 2);
     }
 }

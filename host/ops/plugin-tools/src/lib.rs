@@ -22,4 +22,5 @@ pub mod resources;
 pub mod sections;
 pub mod sources;
 pub mod template;
+mod text;
 pub mod workbench;

@@ -68,6 +68,15 @@ fn the_main_file_of_a_directory_uses_the_sdk_and_is_not_imported() {
 }
 
 #[test]
+fn a_template_in_utf16_makes_a_directory_of_policies() {
+    let (_parent, directory) = directory(&[("t.yaml", "")]);
+    let units = "\u{feff}apiVersion: templates.gatekeeper.sh/v1\r\n".encode_utf16();
+    fs::write(directory.join("t.yaml"), Vec::from_iter(units.flat_map(u16::to_le_bytes))).unwrap();
+
+    assert!(Project::load(&directory).unwrap().is_rego());
+}
+
+#[test]
 fn a_directory_with_a_second_plugin_is_refused() {
     let python = "from orlop import Plugin\nplugin = Plugin()\n";
     for pair in [

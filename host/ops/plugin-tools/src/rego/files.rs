@@ -5,6 +5,7 @@ use super::source::{self, GENERATED, Part};
 use super::suite::Suite;
 use crate::project::Format;
 use crate::sources::is_ignored;
+use crate::text::decode;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::pointer::text;
 use serde::de::DeserializeOwned;
@@ -249,14 +250,10 @@ impl Files {
     }
 }
 
-/// Whether a file has the text of an `apiVersion` of Gatekeeper, in UTF-8 or UTF-16.
+/// Whether a file has the text of an `apiVersion` of Gatekeeper.
 fn mentions_gatekeeper(path: &Path) -> bool {
     let is_searched = fs::metadata(path).is_ok_and(|it| it.is_file() && it.len() <= MAX_SEARCHED_BYTES);
-    is_searched
-        && fs::read(path).is_ok_and(|mut bytes| {
-            bytes.retain(|byte| *byte != 0);
-            String::from_utf8_lossy(&bytes).contains(&format!("{DOMAIN}/v"))
-        })
+    is_searched && fs::read(path).is_ok_and(|bytes| decode(&bytes).text.contains(&format!("{DOMAIN}/v")))
 }
 
 /// Reads the objects of a file, including the items of a list as `kubectl get` prints it.
@@ -268,15 +265,7 @@ pub(super) fn read(root: &Path, path: &Path) -> Result<Vec<Document>, RegoError>
 
     let objects =
         source::objects(&bytes).map_err(|source| RegoError::Yaml { path: path.to_owned(), source })?;
-    // A Plugin holds UTF-8, so the objects of a file in UTF-16 are written again.
-    let contents: Rc<str> = match String::from_utf8(bytes) {
-        Ok(text) if !text.contains('\0') => text.into(),
-        _ => objects
-            .iter()
-            .map(|object| format!("---\n{}", orlop_yaml::to_string(&object.value)))
-            .collect::<String>()
-            .into(),
-    };
+    let contents: Rc<str> = decode(&bytes).text.into();
 
     let document = |(index, Part { line, value })| Document {
         path: path.to_owned(),
