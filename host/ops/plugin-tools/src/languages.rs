@@ -75,7 +75,7 @@ impl Source {
     /// # Errors
     /// [`SourceError`]
     pub fn files(&self, cache: Option<&Path>) -> Result<Files, SourceError> {
-        if self.language != Language::Rego && is_blank(&self.read(&self.main)?) {
+        if self.language != Language::Rego && self.read(&self.main)?.trim().is_empty() {
             return Err(SourceError::Empty { path: self.directory.join(&self.main) });
         }
 
@@ -114,20 +114,17 @@ impl Source {
         ignored.any(|path| Path::new(name).starts_with(path))
     }
 
-    /// Returns the text of a file, unchanged.
+    /// Returns the text of a file, without its byte order mark.
     pub(crate) fn read(&self, name: &str) -> Result<String, SourceError> {
         let path = self.directory.join(name);
         let bytes = fs::read(&path).map_err(|source| SourceError::Io { path: path.clone(), source })?;
 
-        String::from_utf8(bytes).map_err(|error| {
+        let text = String::from_utf8(bytes).map_err(|error| {
             let valid = error.as_bytes().iter().take(error.utf8_error().valid_up_to());
             SourceError::Encoding { path, line: valid.filter(|byte| **byte == b'\n').count() + 1 }
-        })
+        })?;
+        Ok(text.trim_start_matches('\u{feff}').to_owned())
     }
-}
-
-fn is_blank(text: &str) -> bool {
-    text.trim_start_matches('\u{feff}').trim().is_empty()
 }
 
 fn in_language(error: impl std::error::Error + Send + Sync + 'static) -> SourceError {

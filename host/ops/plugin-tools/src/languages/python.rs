@@ -11,11 +11,11 @@ mod tests;
 mod version;
 
 use super::{Source, SourceError};
-use archive::Archive;
 use orlop_plugin_set::program::Files;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
+use zip::result::ZipError;
 
 pub(super) use modules::{omitted, select};
 
@@ -41,10 +41,10 @@ pub(super) enum PythonError {
         version::SERIES
     )]
     Install { place: String },
-    #[error("the dependencies exceed 65,535 files or 4 GiB")]
-    TooLarge,
+    #[error("cannot pack the dependencies and data files")]
+    Archive(#[source] ZipError),
     #[error("the module's archive of dependencies is malformed; build the plugin again")]
-    MalformedArchive,
+    MalformedArchive(#[source] ZipError),
     #[error(
         "the output would disclose files that the plugin does not import: {}; list those that it needs under \
          `include` in `[tool.orlop]` of the PEP 723 block in {main}, and the others under `ignore` in orlop-plugin.json",
@@ -81,20 +81,19 @@ pub(super) fn files(
             Ok(text) if is_module || (text.len() <= MAX_TEXT_DATA && !text.contains('\0')) => {
                 files.insert(name, text.to_owned());
             }
-            _ => archive.add(&name, &data)?,
+            _ => {
+                archive.insert(name, data);
+            }
         }
     }
-    Ok(Files { main: source.main.clone(), files, dependencies: archive.encode()? })
+    Ok(Files { main: source.main.clone(), files, dependencies: archive::encode(&archive)? })
 }
 
 /// See [`super::check_disclosure`].
 pub(super) fn check_disclosure(program: &Files) -> Result<(), PythonError> {
+    let archive = archive::decode(&program.dependencies).map_err(PythonError::MalformedArchive)?;
     let mut names = BTreeSet::from_iter(program.files.keys().cloned());
-    if !program.dependencies.is_empty() {
-        let archived = Archive::decode(&program.dependencies).and_then(|archive| archive.names());
-        let archived = archived.ok_or(PythonError::MalformedArchive)?;
-        names.extend(archived.into_iter().filter(|name| !name.starts_with(pip::PACKAGES)));
-    }
+    names.extend(archive.into_keys().filter(|name| !name.starts_with(pip::PACKAGES)));
 
     let names = modules::unlisted(program, &names)?;
     if names.is_empty() { Ok(()) } else { Err(PythonError::Unlisted { main: program.main.clone(), names }) }

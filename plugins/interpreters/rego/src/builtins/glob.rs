@@ -1,4 +1,6 @@
 //! `glob.match`, by translation to a regular expression.
+//!
+//! `globset` does not fit: its only delimiter is `/`, while OPA takes any, and its `**` must be a whole component.
 
 use super::{Failure, Outcome, items, regex, string};
 use regex_lite::escape;

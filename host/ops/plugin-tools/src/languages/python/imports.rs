@@ -23,7 +23,7 @@ const STANDARD_LIBRARY: &str = "\
 /// `from a import b` gives `a/b`, although `b` need not be a module.
 pub(super) fn find(name: &str, text: &str) -> Vec<String> {
     let mut paths = Vec::new();
-    for statement in statements(text.trim_start_matches('\u{feff}')).lines() {
+    for statement in statements(text).lines() {
         let (base, names) = match statement.trim().split_once(' ') {
             Some(("import", names)) => ("", names),
             Some(("from", rest)) => rest.split_once(" import").unwrap_or_default(),

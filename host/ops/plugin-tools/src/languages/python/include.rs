@@ -1,10 +1,15 @@
 //! The patterns of `include` in `[tool.orlop]`: `*` is any part of a name, and `**` any number of directories.
 
-#[derive(Debug, PartialEq, Eq)]
+use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
+
+#[derive(Debug)]
 pub(super) struct Pattern {
     pub(super) text: String,
     /// Its line in the main file.
     pub(super) line: usize,
+    files: GlobSet,
+    /// The directories on the way to those files.
+    directories: GlobSet,
 }
 
 impl Pattern {
@@ -15,39 +20,37 @@ impl Pattern {
                  in which no name starts with a dot"
             ));
         }
-        Ok(Self { text: text.to_owned(), line })
+
+        let parents = text.match_indices('/').map(|(end, _)| &text[..end]);
+        let is_recursive = text.rsplit('/').next() == Some("**");
+        let directories = parents.chain(is_recursive.then_some(text));
+
+        let invalid =
+            |error: globset::Error| format!("invalid pattern `{text}` in `include`: {}", error.kind());
+        Ok(Self {
+            text: text.to_owned(),
+            line,
+            files: compile([text]).map_err(invalid)?,
+            directories: compile(directories).map_err(invalid)?,
+        })
     }
 
     pub(super) fn matches(&self, file: &str) -> bool {
-        matches_path(&Vec::from_iter(self.text.split('/')), &Vec::from_iter(file.split('/')))
+        self.files.is_match(file)
     }
 
     /// Whether a file in a directory, or in its subdirectories, can match.
     pub(super) fn matches_below(&self, directory: &str) -> bool {
-        let mut parts = self.text.split('/');
-        for name in directory.split('/') {
-            match parts.next() {
-                Some("**") => return true,
-                Some(part) if matches_name(part, name) => {}
-                _ => return false,
-            }
-        }
-        parts.next().is_some()
+        self.directories.is_match(directory)
     }
 }
 
-fn matches_path(pattern: &[&str], path: &[&str]) -> bool {
-    match (pattern, path) {
-        ([], []) | (["**"], [_, ..]) => true,
-        (["**", rest @ ..], [_, below @ ..]) => matches_path(rest, path) || matches_path(pattern, below),
-        ([part, rest @ ..], [name, below @ ..]) => matches_name(part, name) && matches_path(rest, below),
-        _ => false,
+/// Only `*` is special, so that a file's full name selects that file and no other.
+fn compile<'a>(patterns: impl IntoIterator<Item = &'a str>) -> Result<GlobSet, globset::Error> {
+    let mut set = GlobSetBuilder::new();
+    for pattern in patterns {
+        let escaped = Vec::from_iter(pattern.split('*').map(globset::escape)).join("*");
+        set.add(GlobBuilder::new(&escaped).literal_separator(true).backslash_escape(false).build()?);
     }
-}
-
-fn matches_name(pattern: &str, name: &str) -> bool {
-    let Some((start, rest)) = pattern.split_once('*') else { return pattern == name };
-    name.strip_prefix(start).is_some_and(|name| {
-        (0..=name.len()).filter_map(|at| name.get(at..)).any(|end| matches_name(rest, end))
-    })
+    set.build()
 }

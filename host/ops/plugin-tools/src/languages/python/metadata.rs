@@ -13,7 +13,7 @@ const KEYS: [&str; 3] = ["dependencies", "requires-python", "tool"];
 /// Their settings select the source or the version of a package. pip would install another one of the same name.
 const INSTALLERS: [&str; 4] = ["pdm", "pixi", "poetry", "uv"];
 
-#[derive(Debug, Default, PartialEq, Eq)]
+#[derive(Debug, Default)]
 pub(super) struct Metadata {
     pub(super) dependencies: Vec<String>,
     /// The line of the first dependency.
@@ -53,7 +53,7 @@ struct Settings {
 /// Also checks `requires-python`.
 pub(super) fn parse(path: &Path, text: &str) -> Result<Metadata, PythonError> {
     let invalid = |line, message| PythonError::Metadata { path: path.to_owned(), line, message };
-    let lines: Vec<&str> = text.trim_start_matches('\u{feff}').lines().collect();
+    let lines: Vec<&str> = text.lines().collect();
     let (start, end) = match blocks(path, &lines)[..] {
         [] => return Ok(Metadata::default()),
         [block] => block,

@@ -1,9 +1,10 @@
 //! Installs a plugin's dependencies, and caches them under a digest of their declarations.
 
-use super::archive::Archive;
+use super::archive::{self, Archive};
 use super::metadata::{Metadata, package_name};
 use super::{PythonError, inaccessible, modules, read, version};
 use crate::languages::Source;
+use crate::text::decode;
 use orlop_durable::PRIVATE;
 use orlop_plugin::Digest;
 use serde_json::json;
@@ -51,13 +52,13 @@ pub(super) fn install(
 
     let key = cache_key(&directory, &[metadata.dependencies.clone(), listed].concat());
     let cached = cache.map(|cache| cache.join(format!("python-1-{}.zip", key.hex())));
-    if let Some(archive) = cached.as_ref().and_then(|path| Archive::decode(&fs::read(path).ok()?)) {
+    if let Some(archive) = cached.as_ref().and_then(|path| archive::decode(&fs::read(path).ok()?).ok()) {
         return Ok(archive);
     }
 
     let archive = run(&directory, &arguments, places.join(" and "))?;
     if let Some((cache, path)) = cache.zip(cached) {
-        let bytes = archive.encode()?;
+        let bytes = archive::encode(&archive)?;
         let stored = orlop_durable::create_dir_all(cache, 0o700)
             .and_then(|()| orlop_durable::write(&path, bytes, PRIVATE));
         if let Err(error) = stored {
@@ -69,9 +70,8 @@ pub(super) fn install(
 
 /// Returns the lines of a requirements file, without comments.
 fn requirements(bytes: &[u8]) -> Vec<String> {
-    let text = String::from_utf8_lossy(bytes);
-    let lines =
-        text.trim_start_matches('\u{feff}').lines().filter_map(|line| line.split(" #").next()).map(str::trim);
+    let text = decode(bytes).text;
+    let lines = text.lines().filter_map(|line| line.split(" #").next()).map(str::trim);
     lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect()
 }
 
@@ -149,7 +149,8 @@ fn pack(root: &Path) -> Result<Archive, PythonError> {
         if name.ends_with(".so") || name.contains(".so.") {
             eprintln!("warning: omitting native code: {}", name.trim_start_matches(PACKAGES));
         } else {
-            archive.add(&name, &read(&root.join(&name))?)?;
+            let data = read(&root.join(&name))?;
+            archive.insert(name, data);
         }
     }
     Ok(archive)

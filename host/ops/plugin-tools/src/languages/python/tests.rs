@@ -35,21 +35,23 @@ fn parse(text: &str) -> Result<metadata::Metadata, PythonError> {
     metadata::parse(Path::new("rule.py"), text)
 }
 
+fn archive_of(files: &[(&str, &str)]) -> Archive {
+    files.iter().map(|(name, text)| ((*name).to_owned(), text.as_bytes().to_vec())).collect()
+}
+
 /// Writes a wheel with the module `greeting` to the directory `wheels`.
 fn write_wheel(directory: &TempDir, text: &str) {
-    let mut wheel = Archive::default();
-    for (name, text) in [
+    let wheel = archive_of(&[
         ("greeting.py", text),
         ("fast.so", ""),
         ("greeting-1.dist-info/METADATA", "Metadata-Version: 2.1\nName: greeting\nVersion: 1\n"),
         ("greeting-1.dist-info/WHEEL", "Wheel-Version: 1.0\nRoot-Is-Purelib: true\nTag: py3-none-any\n"),
         ("greeting-1.dist-info/RECORD", ""),
-    ] {
-        wheel.add(name, text.as_bytes()).unwrap();
-    }
+    ]);
 
     fs::create_dir_all(directory.path().join("wheels")).unwrap();
-    fs::write(directory.path().join("wheels/greeting-1-py3-none-any.whl"), wheel.encode().unwrap()).unwrap();
+    fs::write(directory.path().join("wheels/greeting-1-py3-none-any.whl"), archive::encode(&wheel).unwrap())
+        .unwrap();
 }
 
 fn contains(files: &Files, text: &str) -> bool {
@@ -180,14 +182,14 @@ fn metadata_is_read_as_specified() {
     let block = "# /// script\n# requires-python = '>=3.11'\n#\n# dependencies = [\n#   'a[b]>=1',\n# ]\n\
         # [tool.x]\n# text = '''\n# ///\n# '''\n# ///\n# A comment.\n";
     for text in [block.to_owned(), format!("\u{feff}{}", block.replace('\n', "\r\n"))] {
-        assert_eq!(
-            parse(&text).unwrap(),
-            metadata::Metadata { dependencies: vec!["a[b]>=1".into()], line: 5, include: Vec::new() }
-        );
+        let directory = directory(&[("random.py", &text)]);
+        let metadata = parse(&source(&directory, false).read("random.py").unwrap()).unwrap();
+        assert_eq!(metadata.dependencies, ["a[b]>=1"]);
+        assert_eq!(metadata.line, 5);
     }
 
     for ignored in ["# /// script\n# dependencies = ['a']\n\n# ///\n", "# /// other\n# ?\n# ///\n"] {
-        assert_eq!(parse(ignored).unwrap(), metadata::Metadata::default());
+        assert!(parse(ignored).unwrap().dependencies.is_empty(), "{ignored}");
     }
 }
 
@@ -219,7 +221,7 @@ fn an_error_in_the_metadata_has_its_line() {
 #[test]
 fn version_specifiers_are_evaluated() {
     for specifiers in
-        ["", ">=3.9, <4", "==3.14.*", "~=3.12", "!=3.13.*", ">3.14.0rc1", ">= 3", "<3.14.9.post1"]
+        ["", ">=3.9, <4", ">=3.9,", "==3.14.*", "~=3.12", "!=3.13.*", ">3.14.0rc1", ">= 3", "<3.14.9.post1"]
     {
         assert_eq!(version::satisfies(specifiers), Some(true), "{specifiers}");
     }
@@ -229,6 +231,61 @@ fn version_specifiers_are_evaluated() {
     for specifiers in ["3.14", "^3.9", ">=3.*", "~=3", ">=three", ">=3.15,?"] {
         assert_eq!(version::satisfies(specifiers), None, "{specifiers}");
     }
+}
+
+#[test]
+fn only_stars_are_special_in_a_pattern() {
+    for (text, matching, others) in [
+        ("*.csv", "a.csv", "d/a.csv a.csvx"),
+        ("d/**", "d/a d/e/f/a", "d a e/d/a"),
+        ("**", "a d/e/a", ""),
+        ("**/a", "a d/e/a", "ba"),
+        ("d/**/e/*.csv", "d/e/a.csv d/x/y/e/a.csv", "d/a.csv d/e/x/a.csv"),
+        ("d*/a**b", "d/ab d\u{fc}/axb", "d/a/b"),
+        ("[d]/{a,b}?\\", "[d]/{a,b}?\\", "d/ax [d]/{a,b}x\\"),
+    ] {
+        let pattern = include::Pattern::new(text, 1).unwrap();
+        for file in matching.split_whitespace() {
+            assert!(pattern.matches(file), "{text}: {file}");
+            assert!(
+                file.match_indices('/').all(|(end, _)| pattern.matches_below(&file[..end])),
+                "{text}: {file}"
+            );
+        }
+        for file in others.split_whitespace() {
+            assert!(!pattern.matches(file), "{text}: {file}");
+        }
+    }
+
+    let pattern = include::Pattern::new("d/*", 1).unwrap();
+    assert!(!pattern.matches_below("e") && !pattern.matches_below("d/e"));
+}
+
+#[test]
+fn an_archive_has_fixed_bytes_that_python_can_extend() {
+    let files = archive_of(&[("site-packages/b\u{fc}ro.py", "a = 1"), ("empty", "")]);
+    let bytes = archive::encode(&files).unwrap();
+
+    // Other bytes would give every plugin with dependencies a new digest.
+    assert_eq!(
+        orlop_plugin::Digest::of(&bytes).hex(),
+        "dd1ec95d1fd8598e7f5dec101ee2ce4ed4b115ec63a8006b1a8297950ccfa7d9"
+    );
+    assert_eq!(archive::decode(&bytes).unwrap(), files);
+    assert!((1..bytes.len()).all(|length| archive::decode(&bytes[..length]).is_err()));
+
+    // The interpreter adds the text files in this way.
+    let script = "import sys, zipfile\n\
+        with zipfile.ZipFile(sys.argv[1], 'a') as archive: archive.writestr('main.py', '')\n\
+        print(ascii({name: zipfile.ZipFile(sys.argv[1]).read(name) for name in archive.namelist()}))";
+    let file = tempfile::NamedTempFile::new().unwrap();
+    fs::write(&file, bytes).unwrap();
+    let output =
+        std::process::Command::new("python3").args(["-c", script]).arg(file.path()).output().unwrap();
+    assert_eq!(
+        String::from_utf8_lossy(&output.stdout).trim(),
+        r"{'empty': b'', 'site-packages/b\xfcro.py': b'a = 1', 'main.py': b''}"
+    );
 }
 
 #[test]
