@@ -21,7 +21,7 @@ _ANONYMOUS = "__plugin__"
 class Program:
     def __init__(self, source: bytes) -> None:
         if not source.startswith(_FORMAT + b"\n"):
-            raise ValueError(f"expected the format {_FORMAT.decode()}; run `orlop plugin upgrade` in the project")
+            raise ValueError(f"expected the format {_FORMAT.decode()}")
 
         _, line, dependencies = source.split(b"\n", 2)
         header = json.loads(line)

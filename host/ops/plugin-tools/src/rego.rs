@@ -44,9 +44,7 @@ pub enum RegoError {
         "no policy can match a request; check its kinds, or add a Constraint to the file or directory of its ConstraintTemplate"
     )]
     NoConstraints,
-    #[error(
-        "a Rego project has no `build`, `artifact`, `interpreter` or `world`; remove them from orlop-plugin.json"
-    )]
+    #[error("a Rego project has no `build`, `artifact` or `world`; remove them from orlop-plugin.json")]
     BuildSettings,
     #[error(
         "this binary was built without the Rego interpreter; run `cargo xtask plugins`, and build it again"
