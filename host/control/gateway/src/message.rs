@@ -120,11 +120,7 @@ impl Response {
             return Err(GatewayError::ContainsCredentials(status.as_u16()));
         }
 
-        // RFC 9110 leaves other bytes opaque. As ISO-8859-1, they keep their values.
-        let text = |bytes: &[u8]| {
-            str::from_utf8(bytes)
-                .map_or_else(|_| bytes.iter().copied().map(char::from).collect(), str::to_owned)
-        };
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
         let headers =
             headers.iter().map(|(name, value)| (name.to_string(), text(value.as_bytes()))).collect();
         Ok(Self { status: status.as_u16(), headers, body })
