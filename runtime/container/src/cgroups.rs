@@ -14,9 +14,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::cri::LinuxContainerResources;
 use orlop_polling::Backoff;
 
+use crate::cri::LinuxContainerResources;
 use crate::error::RuntimeError;
 
 /// Smallest `cpu.shares`.

@@ -2,7 +2,7 @@
 
 pub mod archive;
 pub mod artifact;
-mod client;
+pub mod client;
 pub mod credentials;
 mod download;
 pub mod manifest;

@@ -1,7 +1,7 @@
 //! The public keys, signatures and authentication challenges of image look-ups.
 
 use anyhow::{Result, ensure};
-use orlop_gateway::challenge::Bearer;
+use orlop_container::image::client::parse_challenges;
 use orlop_gateway::cosign::PublicKeys;
 use std::collections::BTreeMap;
 
@@ -21,7 +21,7 @@ pub(crate) fn seeds() -> Result<Vec<Vec<u8>>> {
 /// No input is a signature of a digest that was never signed.
 pub(crate) fn run(input: &[u8]) -> Result<()> {
     let text = String::from_utf8_lossy(input);
-    let _ = Bearer::parse(&text);
+    let _ = parse_challenges(&text);
     let _ = PublicKeys::parse(&[text.to_string()]);
 
     let keys = PublicKeys::parse(&Vec::from_iter(recorded()?["keys"].values().cloned()))?;

@@ -3,11 +3,11 @@
 //! Invariant: `verified` is false only if all signatures were read. Anything else is an error.
 
 mod cache;
-pub mod challenge;
 pub mod cosign;
 mod error;
 mod repository;
 mod signatures;
+mod transport;
 
 use crate::client::EndpointClient;
 use crate::error::GatewayError;
@@ -15,7 +15,8 @@ use cache::Cache;
 use cosign::PublicKeys;
 pub(crate) use error::ImageError;
 use orlop_container::image::reference::ImageName;
-use repository::{Repository, sha256};
+use orlop_container::image::store::digest_of;
+use repository::Repository;
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,18 +65,18 @@ impl Registry {
         namespace: &str,
     ) -> Result<Value, ImageError> {
         let keys = PublicKeys::parse(pems)?;
-        let mut repository = Repository::new(&self.client, &image.path, namespace);
+        let repository = Repository::new(&self.client, &image.path, namespace);
 
         let look_up = async {
-            let resolve = self.resolve(&mut repository, image, namespace);
+            let resolve = self.resolve(&repository, image, namespace);
             let digest = self.digests.get_or_load(&image.to_string(), namespace, resolve).await?;
             if pems.is_empty() {
                 return Ok(json!({ "digest": digest }));
             }
 
             let key =
-                format!("{} {}", image.with_digest(&digest), sha256(json!(pems).to_string().as_bytes()));
-            let verify = signatures::verify(&mut repository, &digest, &keys);
+                format!("{} {}", image.with_digest(&digest), digest_of(json!(pems).to_string().as_bytes()));
+            let verify = signatures::verify(&repository, &digest, &keys);
             let verified = self.signatures.get_or_load(&key, namespace, verify).await?;
             Ok(json!({ "digest": digest, "verified": verified }))
         };
@@ -91,7 +92,7 @@ impl Registry {
 
     async fn resolve(
         &self,
-        repository: &mut Repository<'_>,
+        repository: &Repository<'_>,
         image: &ImageName,
         namespace: &str,
     ) -> Result<String, ImageError> {

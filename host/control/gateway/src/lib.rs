@@ -29,7 +29,7 @@ pub use endpoint::{Endpoint, EndpointError, EndpointListError, Limits, SideEffec
 pub use error::GatewayError;
 pub use gateway::Gateway;
 pub use health::Problem;
-pub use images::{challenge, cosign};
+pub use images::cosign;
 pub use message::{Request, Response};
 
 #[cfg(test)]

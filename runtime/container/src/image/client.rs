@@ -1,129 +1,81 @@
 //! A client of the OCI distribution API: redirects, authentication, retries and size limits.
 //!
 //! A request is first sent without credentials, and the challenge in its response decides how to authenticate.
+//! Nodes and commands use it on the host's network. The gateway supplies a [`Transport`] with the guards for plugins.
 
 mod auth;
 mod blob;
+mod error;
+mod transport;
 
+pub use auth::parse_challenges;
 pub(super) use blob::BlobStream;
+pub use error::RegistryError;
+pub use transport::{HttpRequest, Transport};
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
+use backon::{ExponentialBuilder, Retryable};
 use bytes::Bytes;
-use orlop_apimachinery::ErrorChain;
 use parking_lot::Mutex;
 use reqwest::header::{
-    ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderName, HeaderValue, LOCATION,
+    ACCEPT, AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue, LINK, LOCATION,
 };
-use reqwest::{Method, Response, StatusCode, Url};
+use reqwest::{Method, Response, Url};
 use serde_json::Value;
 
-use super::reference::{ImageName, is_digest};
-use super::registries::{Endpoint, is_loopback};
+use super::reference::is_digest;
+use super::registries::Endpoint;
 use super::store::digest_of;
-use crate::error::RuntimeError;
-use auth::{Challenge, Credentials};
+use auth::{Authorization, Challenge, Credentials};
+use transport::HostNetwork;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(15);
-const READ_TIMEOUT: Duration = Duration::from_secs(60);
-const USER_AGENT: &str = concat!("orlop/", env!("CARGO_PKG_VERSION"));
-/// Consecutive attempts without progress.
-const MAX_ATTEMPTS: u32 = 4;
-const MAX_REDIRECTS: usize = 10;
 /// The size up to which the distribution specification asks registries to accept manifests.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 4 << 20;
-const MAX_ERROR_BYTES: usize = 64 << 10;
 pub(super) const OCI_MANIFEST: &str = "application/vnd.oci.image.manifest.v1+json";
+const OCI_INDEX: &str = "application/vnd.oci.image.index.v1+json";
 const MANIFEST_TYPES: &str = "application/vnd.oci.image.index.v1+json, \
     application/vnd.oci.image.manifest.v1+json, \
     application/vnd.docker.distribution.manifest.list.v2+json, \
     application/vnd.docker.distribution.manifest.v2+json, */*";
 
-/// Why a request failed. URLs appear without their query, which may hold a signature.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum RegistryError {
-    #[error("{url}: {message}")]
-    Network { url: String, message: String },
-    #[error("{url}: {status}{detail}")]
-    Status { url: String, status: StatusCode, detail: String },
-    #[error("invalid registry address {host}")]
-    Address {
-        host: String,
-        #[source]
-        source: <Url as std::str::FromStr>::Err,
-    },
-    #[error("{url}: invalid JSON")]
-    Json {
-        url: String,
-        #[source]
-        source: serde_json::Error,
-    },
-    #[error("{url}: too many redirects")]
-    TooManyRedirects { url: String },
-    #[error("{url}: no valid Location header")]
-    NoLocation { url: String },
-    #[error("{url} has more than {limit} bytes")]
-    TooLarge { url: String, limit: usize },
-    #[error("{url}: the Content-Range does not match the request")]
-    ContentRange { url: String },
-    #[error("{url} returned no token")]
-    NoToken { url: String },
-    #[error("the registry token contains invalid characters")]
-    InvalidToken,
-    #[error("there are more than {limit} {kind}")]
-    TooManyNames { kind: &'static str, limit: usize },
-}
-
 type Result<T> = std::result::Result<T, RegistryError>;
 
-impl RegistryError {
-    fn network(url: &Url, error: reqwest::Error) -> Self {
-        let error = error.without_url();
-        let mut message = error.to_string();
-        for cause in std::iter::successors(std::error::Error::source(&error), |cause| cause.source()) {
-            let text = cause.to_string();
-            if !message.contains(&text) {
-                message = format!("{message}: {text}");
-            }
-        }
-        if message.contains("UnknownIssuer") {
-            message.push_str(&format!("; put its CA into certs.d/{}/ca.crt", url.authority()));
-        }
-        Self::Network { url: without_query(url), message }
-    }
+/// How far a client goes to get a response.
+struct Policy {
+    /// The retries after consecutive attempts without progress.
+    retries: ExponentialBuilder,
+    max_redirects: usize,
+    max_document_bytes: usize,
+    /// Whether the registry may add scopes to a token and name aliases that receive the credentials, and is asked
+    /// how to authenticate if its response does not say so.
+    trusts_registry: bool,
+}
 
-    async fn of_response(response: Response) -> Self {
-        let (url, status) = (without_query(response.url()), response.status());
-        let body = read(response, MAX_ERROR_BYTES).await.unwrap_or_default();
-        let body: Value = serde_json::from_slice(&body).unwrap_or_default();
-        let first = &body["errors"][0];
-        let parts = [&first["code"], &first["message"], &body["error"], &body["details"]];
-        let mut detail: String = (parts.into_iter().filter_map(Value::as_str))
-            .flat_map(|part| ": ".chars().chain(part.chars().filter(|c| !c.is_control()).take(300)))
-            .collect();
-        if status == StatusCode::UNAUTHORIZED {
-            detail.push_str(" (the repository does not exist, or needs other credentials)");
-        }
-        Self::Status { url, status, detail }
-    }
+impl Policy {
+    /// Pulls from every registry that other runtimes pull from.
+    const COMPATIBLE: Self = Self {
+        retries: ExponentialBuilder::new().with_min_delay(Duration::from_millis(500)).with_max_times(3),
+        max_redirects: 10,
+        max_document_bytes: MAX_DOCUMENT_BYTES,
+        trusts_registry: true,
+    };
 
-    const fn status(&self) -> Option<u16> {
-        if let Self::Status { status, .. } = self { Some(status.as_u16()) } else { None }
-    }
+    /// The transport charges each request to a namespace, and has its own limit on the size of a response.
+    const GUARDED: Self = Self {
+        retries: ExponentialBuilder::new().with_max_times(0),
+        max_redirects: 5,
+        max_document_bytes: usize::MAX,
+        trusts_registry: false,
+    };
+}
 
-    const fn is_transient(&self) -> bool {
-        matches!(self, Self::Network { .. }) || matches!(self.status(), Some(408 | 429 | 500 | 502..))
-    }
-
-    pub(super) fn for_image(&self, name: &ImageName) -> RuntimeError {
-        let (image, message) = (name.to_string(), ErrorChain(self).to_string());
-        if matches!(self, Self::Network { .. }) || matches!(self.status(), Some(500..)) {
-            RuntimeError::RegistryUnavailable { image, message }
-        } else {
-            RuntimeError::ImagePull { image, message }
-        }
-    }
+/// An index of the artifacts that refer to a manifest.
+pub struct Referrers {
+    pub index: Vec<u8>,
+    /// Whether this is only the first page.
+    pub is_partial: bool,
 }
 
 fn without_query(url: &Url) -> String {
@@ -133,7 +85,7 @@ fn without_query(url: &Url) -> String {
 struct Request {
     method: Method,
     url: Url,
-    headers: Vec<(HeaderName, String)>,
+    headers: Vec<(HeaderName, HeaderValue)>,
     body: Option<Bytes>,
     /// The token scope to ask for, in addition to those of the challenge.
     scope: String,
@@ -142,20 +94,40 @@ struct Request {
     trusts_redirects: bool,
 }
 
+impl Request {
+    /// Returns the HTTP request for this URL, which is the first one or the target of a redirect.
+    fn to(&self, url: &Url, authorization: Option<&Authorization>) -> HttpRequest {
+        let mut headers = HeaderMap::from_iter(self.headers.iter().cloned());
+        if let Some(Authorization::Header(value)) = authorization {
+            headers.insert(AUTHORIZATION, value.clone());
+        }
+        if let Some(body) = &self.body {
+            headers.insert(CONTENT_LENGTH, body.len().into());
+        }
+
+        let needs_login = matches!(authorization, Some(Authorization::OfTransport));
+        HttpRequest {
+            method: self.method.clone(),
+            url: url.clone(),
+            headers,
+            body: self.body.clone(),
+            needs_login,
+        }
+    }
+}
+
 /// One registry or mirror, with one set of credentials.
-pub(super) struct Client {
-    /// Uses `HTTPS_PROXY`, `HTTP_PROXY` and `NO_PROXY`.
-    proxied: reqwest::Client,
-    /// For loopback addresses.
-    direct: reqwest::Client,
-    /// Ends with `/v2/`.
+pub struct Client {
+    transport: Box<dyn Transport>,
+    policy: Policy,
+    /// The registry's origin.
     base: Url,
     mirror_of: Option<String>,
     credentials: Credentials,
     /// Origins that the registry has redirected manifest requests to. Their tokens may need renewal during a download.
     aliases: Mutex<HashSet<String>>,
-    /// The last `Authorization` header obtained for each origin.
-    authorizations: Mutex<HashMap<String, HeaderValue>>,
+    /// The last authorization obtained for each origin.
+    authorizations: Mutex<HashMap<String, Authorization>>,
 }
 
 impl Client {
@@ -165,28 +137,37 @@ impl Client {
             other => other,
         };
         let scheme = if endpoint.plain { "http" } else { "https" };
-        let base = Url::parse(&format!("{scheme}://{host}/v2/"))
+        let base = Url::parse(&format!("{scheme}://{host}"))
             .map_err(|source| RegistryError::Address { host: host.to_owned(), source })?;
-        let builder = || {
-            reqwest::Client::builder()
-                .tls_backend_preconfigured(endpoint.tls.clone())
-                .redirect(reqwest::redirect::Policy::none())
-                .connect_timeout(CONNECT_TIMEOUT)
-                .read_timeout(READ_TIMEOUT)
-                .user_agent(USER_AGENT)
-        };
-        let failed = |e| RegistryError::network(&base, e);
+        let network = HostNetwork::new(endpoint).map_err(|e| RegistryError::network(&base, e))?;
+
         let credentials = Credentials::new(endpoint.auth.clone().unwrap_or_default());
         let preset = credentials.registry_token()?.map(|token| (base.origin().ascii_serialization(), token));
         Ok(Self {
-            proxied: builder().build().map_err(failed)?,
-            direct: builder().no_proxy().build().map_err(failed)?,
+            transport: Box::new(network),
+            policy: Policy::COMPATIBLE,
             mirror_of: endpoint.mirror_of.clone(),
             authorizations: Mutex::new(preset.into_iter().collect()),
             aliases: Mutex::default(),
             credentials,
             base,
         })
+    }
+
+    /// Returns a client for the registry at `base` whose transport holds the credentials and enforces the limits.
+    ///
+    /// It repeats no failed request, asks only for tokens that can pull, and uses the credentials only for the
+    /// registry and the token service that the registry itself names.
+    pub fn guarded(base: Url, transport: impl Transport + 'static) -> Self {
+        Self {
+            transport: Box::new(transport),
+            policy: Policy::GUARDED,
+            base,
+            mirror_of: None,
+            credentials: Credentials::of_transport(),
+            aliases: Mutex::default(),
+            authorizations: Mutex::default(),
+        }
     }
 
     /// A request for `path` below `/v2/`.
@@ -201,28 +182,83 @@ impl Client {
 
     fn manifest_request(&self, method: Method, repository: &str, reference: &str) -> Request {
         Request {
-            headers: vec![(ACCEPT, MANIFEST_TYPES.to_owned())],
+            headers: vec![(ACCEPT, HeaderValue::from_static(MANIFEST_TYPES))],
             trusts_redirects: true,
             ..self.request(method, &format!("{repository}/manifests/{reference}"), pull_scope(repository))
         }
     }
 
-    /// The digest of a manifest, if the registry reports it for `HEAD`. Docker Hub does not count that as a pull.
-    pub(super) async fn resolve(&self, repository: &str, reference: &str) -> Result<Option<String>> {
+    fn blob_request(&self, repository: &str, digest: &str) -> Request {
+        Request {
+            headers: vec![(ACCEPT, HeaderValue::from_static("*/*"))],
+            ..self.request(Method::GET, &format!("{repository}/blobs/{digest}"), pull_scope(repository))
+        }
+    }
+
+    /// The digest that the registry claims for a manifest in its response to `HEAD`. Docker Hub does not count that
+    /// as a pull.
+    ///
+    /// # Errors
+    /// `Status` also if the registry does not implement `HEAD`.
+    pub async fn announced_digest(&self, repository: &str, reference: &str) -> Result<Option<String>> {
         let request = self.manifest_request(Method::HEAD, repository, reference);
-        match retry(|| self.send(&request)).await {
+        let response = self.retry(|| self.send(&request)).await?;
+        Ok(header(&response, "docker-content-digest").filter(|d| is_digest(d)).map(str::to_owned))
+    }
+
+    /// The digest of a manifest, or `None` if it takes a `GET` to find out.
+    pub(super) async fn resolve(&self, repository: &str, reference: &str) -> Result<Option<String>> {
+        match self.announced_digest(repository, reference).await {
             Ok(_) if is_digest(reference) => Ok(Some(reference.to_owned())),
-            Ok(response) => {
-                Ok(header(&response, "docker-content-digest").filter(|d| is_digest(d)).map(str::to_owned))
-            }
+            Ok(digest) => Ok(digest),
             Err(error) if error.is_transient() || error.status() == Some(401) => Err(error),
             // Some registries do not implement HEAD, and only the response to GET explains an error.
             Err(_) => Ok(None),
         }
     }
 
-    pub(super) async fn manifest(&self, repository: &str, reference: &str) -> Result<Vec<u8>> {
-        self.document(&self.manifest_request(Method::GET, repository, reference)).await
+    /// Downloads a manifest or an index by its tag or digest.
+    ///
+    /// # Errors
+    /// If the request fails, or the content does not match the digest.
+    pub async fn manifest(&self, repository: &str, reference: &str) -> Result<Vec<u8>> {
+        let bytes = self.document(&self.manifest_request(Method::GET, repository, reference)).await?;
+        if is_digest(reference) { verified("manifest", reference, bytes) } else { Ok(bytes) }
+    }
+
+    /// Downloads a blob that is no larger than a manifest.
+    ///
+    /// # Errors
+    /// If the request fails, or the content does not match the digest.
+    pub async fn small_blob(&self, repository: &str, digest: &str) -> Result<Vec<u8>> {
+        verified("blob", digest, self.document(&self.blob_request(repository, digest)).await?)
+    }
+
+    /// Lists the artifacts that refer to a digest. A registry without the referrers API has the list under a tag.
+    ///
+    /// # Errors
+    /// `Status` with 404 if there is no list.
+    pub async fn referrers(&self, repository: &str, digest: &str) -> Result<Referrers> {
+        let request = Request {
+            headers: vec![(ACCEPT, HeaderValue::from_static(MANIFEST_TYPES))],
+            ..self.request(Method::GET, &format!("{repository}/referrers/{digest}"), pull_scope(repository))
+        };
+        let page = self.retry(|| async {
+            let response = self.send(&request).await?;
+            let is_partial = response.headers().contains_key(LINK);
+            Ok(Referrers { index: read(response, self.policy.max_document_bytes).await?, is_partial })
+        });
+
+        match page.await {
+            Ok(page) if is_index(&page.index) => return Ok(page),
+            // Some registries and proxies answer an unknown path with a page of their own.
+            Ok(_) => {}
+            Err(RegistryError::Status { status, .. }) if matches!(status.as_u16(), 400 | 404..=406) => {}
+            Err(error) => return Err(error),
+        }
+
+        let index = self.manifest(repository, &digest.replace(':', "-")).await?;
+        Ok(Referrers { index, is_partial: false })
     }
 
     /// One page of the tags of a repository, or of the catalog for `None`.
@@ -243,10 +279,10 @@ impl Client {
             let path = format!("{repository}/blobs/uploads/");
             Request { body: Some(Bytes::new()), ..self.request(Method::POST, &path, push_scope(repository)) }
         };
-        retry(|| async {
+        self.retry(|| async {
             let mut url = location(&self.send(&start()).await?)?;
             url.query_pairs_mut().append_pair("digest", &digest);
-            let headers = vec![(CONTENT_TYPE, "application/octet-stream".to_owned())];
+            let headers = vec![(CONTENT_TYPE, HeaderValue::from_static("application/octet-stream"))];
             self.send(&Request { method: Method::PUT, url, headers, body: Some(bytes.clone()), ..start() })
                 .await
         })
@@ -256,16 +292,20 @@ impl Client {
 
     pub(super) async fn push_manifest(&self, repository: &str, reference: &str, bytes: Bytes) -> Result<()> {
         let request = Request {
-            headers: vec![(CONTENT_TYPE, OCI_MANIFEST.to_owned())],
+            headers: vec![(CONTENT_TYPE, HeaderValue::from_static(OCI_MANIFEST))],
             body: Some(bytes),
             scope: push_scope(repository),
             ..self.manifest_request(Method::PUT, repository, reference)
         };
-        retry(|| self.send(&request)).await.map(drop)
+        self.retry(|| self.send(&request)).await.map(drop)
     }
 
     async fn document(&self, request: &Request) -> Result<Vec<u8>> {
-        retry(|| async { read(self.send(request).await?, MAX_DOCUMENT_BYTES).await }).await
+        self.retry(|| async { read(self.send(request).await?, self.policy.max_document_bytes).await }).await
+    }
+
+    async fn retry<T, F: Future<Output = Result<T>>>(&self, attempt: impl Fn() -> F) -> Result<T> {
+        attempt.retry(self.policy.retries).when(RegistryError::is_transient).notify(log_retry).await
     }
 
     /// Returns a successful response, after answering challenges.
@@ -279,10 +319,10 @@ impl Client {
             }
             let origin = response.url().origin().ascii_serialization();
             let is_registry = response.url().origin() == self.base.origin();
-            if challenged.contains(&origin) || challenged.len() > MAX_REDIRECTS {
+            if challenged.contains(&origin) || challenged.len() > self.policy.max_redirects {
                 return Err(RegistryError::of_response(response).await);
             }
-            if request.trusts_redirects {
+            if request.trusts_redirects && self.policy.trusts_registry {
                 self.aliases.lock().insert(origin.clone());
             }
             let is_trusted = is_registry || self.aliases.lock().contains(&origin);
@@ -291,6 +331,8 @@ impl Client {
             let is_first = is_registry && !authorizations.contains_key(&origin);
             let challenge = match (response.status().as_u16(), Challenge::of(&response)) {
                 (401, Some(challenge)) => Some(challenge),
+                (401, None) if !self.policy.trusts_registry => Some(Challenge::Basic),
+                _ if !self.policy.trusts_registry => None,
                 (401, None) if is_first => Some(self.ping().await?),
                 // Some registries hide private repositories from anonymous clients.
                 (403 | 404, _) if is_first && !credentials.is_anonymous() => Some(self.ping().await?),
@@ -315,26 +357,16 @@ impl Client {
         Ok(Challenge::of(&response).unwrap_or(Challenge::Basic))
     }
 
-    /// Each origin gets only its own header from `authorizations`.
+    /// Each origin gets only its own entry of `authorizations`.
     async fn follow_redirects(
         &self,
         request: &Request,
-        authorizations: &HashMap<String, HeaderValue>,
+        authorizations: &HashMap<String, Authorization>,
     ) -> Result<Response> {
         let mut url = request.url.clone();
-        for _ in 0..=MAX_REDIRECTS {
-            let http = if is_loopback(url.authority()) { &self.direct } else { &self.proxied };
-            let mut builder = http.request(request.method.clone(), url.clone());
-            for (name, value) in &request.headers {
-                builder = builder.header(name, value);
-            }
-            if let Some(authorization) = authorizations.get(&url.origin().ascii_serialization()) {
-                builder = builder.header(AUTHORIZATION, authorization);
-            }
-            if let Some(body) = &request.body {
-                builder = builder.header(CONTENT_LENGTH, body.len()).body(body.clone());
-            }
-            let response = builder.send().await.map_err(|e| RegistryError::network(&url, e))?;
+        for _ in 0..=self.policy.max_redirects {
+            let authorization = authorizations.get(&url.origin().ascii_serialization());
+            let response = self.transport.send(request.to(&url, authorization)).await?;
             if !matches!(response.status().as_u16(), 301..=303 | 307 | 308) {
                 return Ok(response);
             }
@@ -343,6 +375,7 @@ impl Client {
             if request.body.is_some() && !request.trusts_redirects && next.origin() != url.origin() {
                 return Ok(response);
             }
+            self.transport.check_referral(&next)?;
             url = next;
         }
         Err(RegistryError::TooManyRedirects { url: without_query(&request.url) })
@@ -379,25 +412,23 @@ async fn read(mut response: Response, limit: usize) -> Result<Vec<u8>> {
     Ok(bytes)
 }
 
-async fn retry<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> Result<T> {
-    let mut failures = 0;
-    loop {
-        match attempt().await {
-            Ok(value) => return Ok(value),
-            Err(error) => back_off(&mut failures, error).await?,
-        }
+fn verified(kind: &'static str, digest: &str, bytes: Vec<u8>) -> Result<Vec<u8>> {
+    let found = digest_of(&bytes);
+    if found != digest {
+        return Err(RegistryError::DigestMismatch { kind, digest: digest.to_owned(), found });
     }
+    Ok(bytes)
 }
 
-/// Waits before the next attempt, or returns the error if there will be none.
-async fn back_off(failures: &mut u32, error: RegistryError) -> Result<()> {
-    *failures += 1;
-    if *failures >= MAX_ATTEMPTS || !error.is_transient() {
-        return Err(error);
-    }
-    tracing::debug!(%error, "a registry request failed and will be retried");
-    tokio::time::sleep(Duration::from_millis(250 << *failures)).await;
-    Ok(())
+fn is_index(bytes: &[u8]) -> bool {
+    serde_json::from_slice::<Value>(bytes).is_ok_and(|document| {
+        document["schemaVersion"] == 2
+            && (document["mediaType"] == OCI_INDEX || document["manifests"].is_array())
+    })
+}
+
+fn log_retry(error: &RegistryError, pause: Duration) {
+    tracing::debug!(%error, ?pause, "a registry request failed and will be retried");
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@ use super::cosign::KeyError;
 use crate::error::GatewayError;
 use crate::health::{Failure, Reason};
 use http::StatusCode;
+use orlop_container::image::client::RegistryError;
 use std::sync::Arc;
 
 /// Messages never quote a response body, which could contain credentials.
@@ -36,6 +37,33 @@ pub(crate) enum ImageError {
 impl From<GatewayError> for ImageError {
     fn from(error: GatewayError) -> Self {
         Self::Gateway(Arc::new(error))
+    }
+}
+
+impl From<ImageError> for RegistryError {
+    fn from(error: ImageError) -> Self {
+        Self::Transport(Box::new(error))
+    }
+}
+
+/// Drops the client's URLs and its quotes from the response.
+impl From<RegistryError> for ImageError {
+    fn from(error: RegistryError) -> Self {
+        match error {
+            RegistryError::Transport(error) => error.downcast().map_or(Self::Invalid("response"), |own| *own),
+            RegistryError::Status { status: StatusCode::NOT_FOUND, .. } => Self::NotFound,
+            RegistryError::Status { status, .. } | RegistryError::TokenStatus { status, .. } => {
+                match status {
+                    StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => Self::Denied,
+                    _ => Self::Status(status),
+                }
+            }
+            RegistryError::DigestMismatch { .. } => Self::DigestMismatch,
+            RegistryError::TooManyRedirects { .. } => Self::Invalid("chain of redirects"),
+            RegistryError::NoLocation { .. } => Self::Invalid("HTTPS URL"),
+            RegistryError::NoToken { .. } | RegistryError::InvalidToken => Self::Invalid("token"),
+            _ => Self::Invalid("response"),
+        }
     }
 }
 

@@ -15,7 +15,7 @@ const BUNDLE_MEDIA_TYPE: &str = "application/vnd.dev.sigstore.bundle";
 
 /// One valid signature suffices, even if others cannot be read.
 pub(super) async fn verify(
-    repository: &mut Repository<'_>,
+    repository: &Repository<'_>,
     digest: &str,
     keys: &PublicKeys,
 ) -> Result<bool, ImageError> {
@@ -26,8 +26,8 @@ pub(super) async fn verify(
     search.error.map_or(Ok(false), Err)
 }
 
-struct Search<'a, 'r> {
-    repository: &'a mut Repository<'r>,
+struct Search<'a> {
+    repository: &'a Repository<'a>,
     digest: &'a str,
     keys: &'a PublicKeys,
     downloads: usize,
@@ -35,7 +35,7 @@ struct Search<'a, 'r> {
     error: Option<ImageError>,
 }
 
-impl Search<'_, '_> {
+impl Search<'_> {
     async fn in_signature_tag(&mut self) -> bool {
         let result = self.repository.manifest(&format!("{}.sig", self.digest.replace(':', "-"))).await;
         let Some(list) = self.begin_list(result) else { return false };

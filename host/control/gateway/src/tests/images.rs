@@ -148,6 +148,44 @@ async fn outages_and_wrong_content_are_errors() {
 }
 
 #[tokio::test]
+async fn a_missing_token_service_is_not_a_missing_signature() {
+    let host = host_with(|path| match path.contains(".sig") {
+        true => respond(401, "www-authenticate: Bearer realm=\"/token\"\r\n", ""),
+        false if path.starts_with("/token") => respond(404, "", r#"{"error": "s3cret"}"#),
+        false => registry(path),
+    });
+    let error = host.await.image("app:unsigned", &["p256"]).await.unwrap_err();
+    assert!(error.contains("responded with 404") && !error.contains("s3cret"), "{error}");
+}
+
+#[tokio::test]
+async fn a_failed_request_is_not_repeated() {
+    for status in [403, 404, 503] {
+        let server = Server::start(move |_, _| respond(status, "", "")).await;
+        Host::new(&[endpoint(&server)]).image("app", &[]).await.unwrap_err();
+        assert_eq!(server.take_requests().len(), 1, "{status}");
+    }
+}
+
+#[tokio::test]
+async fn the_target_of_a_redirect_cannot_ask_for_the_secret() {
+    let other = Server::start(|_, _| respond(401, "www-authenticate: Basic\r\n", "")).await;
+    let location = format!("location: {}\r\n", other.url("/manifest"));
+    let server = Server::start(move |_, _| respond(307, &location, "")).await;
+
+    let host = Host::new(&[Endpoint {
+        secret_name: "key".into(),
+        certificate_authority: [&*server.certificate, &other.certificate].concat(),
+        allowed_hosts: vec![other.host.clone()],
+        ..endpoint(&server)
+    }]);
+    host.set_secret(&[("plugins", "mine"), ("hosts", &other.host), ("username", "u"), ("password", "p")]);
+
+    assert_fails(host.image("app", &[]).await, "denied access");
+    assert!(matches!(&other.take_requests()[..], [only] if !only.contains("authorization")));
+}
+
+#[tokio::test]
 async fn token_services_and_redirects_must_be_granted() {
     let tokens = Server::start(|_, _| respond(200, "", r#"{"token": "s3cret-pull"}"#)).await;
     let storage = Server::start(|path, _| registry(path)).await;

@@ -8,9 +8,17 @@ use reqwest::header::{CONTENT_TYPE, HeaderValue, WWW_AUTHENTICATE};
 use reqwest::{Method, Response, Url};
 use serde_json::Value;
 
-use super::{Client, MAX_DOCUMENT_BYTES, RegistryError, Request, Result, read, without_query};
+use super::{Client, RegistryError, Request, Result, read, without_query};
 use crate::cri::AuthConfig;
 use crate::image::credentials::user_and_password;
+
+/// How a request identifies its sender.
+#[derive(Clone)]
+pub(super) enum Authorization {
+    Header(HeaderValue),
+    /// The transport adds the credentials, which the client never sees.
+    OfTransport,
+}
 
 #[derive(Default)]
 pub(super) struct Credentials {
@@ -19,35 +27,44 @@ pub(super) struct Credentials {
     /// An OAuth 2 refresh token.
     identity_token: String,
     registry_token: String,
+    is_of_transport: bool,
 }
 
 impl Credentials {
     pub(super) fn new(auth: AuthConfig) -> Self {
         let AuthConfig { username, password, auth, identity_token, registry_token } = auth;
         let login = if username.is_empty() { user_and_password(&auth) } else { Some((username, password)) };
-        Self { login, identity_token, registry_token }
+        Self { login, identity_token, registry_token, is_of_transport: false }
+    }
+
+    pub(super) fn of_transport() -> Self {
+        Self { is_of_transport: true, ..Self::default() }
     }
 
     pub(super) const fn is_anonymous(&self) -> bool {
-        self.login.is_none() && self.identity_token.is_empty()
+        self.login.is_none() && self.identity_token.is_empty() && !self.is_of_transport
     }
 
-    pub(super) fn registry_token(&self) -> Result<Option<HeaderValue>> {
+    pub(super) fn registry_token(&self) -> Result<Option<Authorization>> {
         (!self.registry_token.is_empty()).then(|| authorization("Bearer", &self.registry_token)).transpose()
     }
 
-    fn basic(&self) -> Result<Option<HeaderValue>> {
+    fn basic(&self) -> Result<Option<Authorization>> {
+        if self.is_of_transport {
+            return Ok(Some(Authorization::OfTransport));
+        }
+
         let encoded =
             self.login.as_ref().map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
         encoded.map(|encoded| authorization("Basic", &encoded)).transpose()
     }
 }
 
-fn authorization(scheme: &str, secret: &str) -> Result<HeaderValue> {
+fn authorization(scheme: &str, secret: &str) -> Result<Authorization> {
     let mut value =
         HeaderValue::try_from(format!("{scheme} {secret}")).map_err(|_| RegistryError::InvalidToken)?;
     value.set_sensitive(true);
-    Ok(value)
+    Ok(Authorization::Header(value))
 }
 
 pub(super) enum Challenge {
@@ -67,7 +84,7 @@ impl Challenge {
     pub(super) fn of(response: &Response) -> Option<Self> {
         let headers = response.headers().get_all(WWW_AUTHENTICATE).iter();
         let all: Vec<_> =
-            headers.flat_map(|value| parse(&String::from_utf8_lossy(value.as_bytes()))).collect();
+            headers.flat_map(|value| parse_challenges(&String::from_utf8_lossy(value.as_bytes()))).collect();
         let bearer = all.iter().filter(|(scheme, _)| scheme == "bearer").find_map(|(_, parameters)| {
             let optional = |name: &str| parameters.get(name).cloned().unwrap_or_default();
             let realm = response.url().join(parameters.get("realm")?).ok()?;
@@ -80,13 +97,13 @@ impl Challenge {
         bearer.or_else(|| all.iter().any(|(scheme, _)| scheme == "basic").then_some(Self::Basic))
     }
 
-    /// The `Authorization` header to send; `None` if that needs credentials that are missing.
+    /// The authorization to send; `None` if that needs credentials that are missing.
     pub(super) async fn answer(
         &self,
         client: &Client,
         credentials: &Credentials,
         scope: &str,
-    ) -> Result<Option<HeaderValue>> {
+    ) -> Result<Option<Authorization>> {
         match self {
             Self::Basic => credentials.basic(),
             Self::Bearer(service) => service.token(client, credentials, scope).await.map(Some),
@@ -96,10 +113,13 @@ impl Challenge {
 
 impl TokenService {
     /// Token services implement `GET` with basic authentication, OAuth 2, or both.
-    async fn token(&self, client: &Client, credentials: &Credentials, scope: &str) -> Result<HeaderValue> {
-        let scopes: BTreeSet<&str> = self.scopes.split_whitespace().chain([scope]).collect();
+    async fn token(&self, client: &Client, credentials: &Credentials, scope: &str) -> Result<Authorization> {
+        client.transport.check_referral(&self.realm)?;
+
+        let demanded = if client.policy.trusts_registry { self.scopes.as_str() } else { "" };
+        let scopes: BTreeSet<&str> = demanded.split_whitespace().chain([scope]).collect();
         let scopes: Vec<&str> = scopes.into_iter().collect();
-        let is_rejected = |result: &Result<HeaderValue>| {
+        let is_rejected = |result: &Result<Authorization>| {
             result.as_ref().is_err_and(|error| matches!(error.status(), Some(400..=405 | 501)))
         };
         if !credentials.identity_token.is_empty() {
@@ -139,20 +159,21 @@ impl TokenService {
             .extend_pairs(grant)
             .finish();
         Request {
-            headers: vec![(CONTENT_TYPE, "application/x-www-form-urlencoded".to_owned())],
+            headers: vec![(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"))],
             body: Some(form.into()),
             ..self.request(Method::POST)
         }
     }
 }
 
-async fn fetch(client: &Client, request: &Request, basic: Option<HeaderValue>) -> Result<HeaderValue> {
+async fn fetch(client: &Client, request: &Request, basic: Option<Authorization>) -> Result<Authorization> {
     let authorizations = basic.map(|basic| (request.url.origin().ascii_serialization(), basic));
     let response = client.follow_redirects(request, &authorizations.into_iter().collect()).await?;
     if !response.status().is_success() {
-        return Err(RegistryError::of_response(response).await);
+        return Err(RegistryError::of_token_response(response).await);
     }
-    let body: Value = serde_json::from_slice(&read(response, MAX_DOCUMENT_BYTES).await?).unwrap_or_default();
+    let body: Value =
+        serde_json::from_slice(&read(response, client.policy.max_document_bytes).await?).unwrap_or_default();
     let token =
         ["access_token", "token"].into_iter().filter_map(|key| body[key].as_str()).find(|t| !t.is_empty());
     let missing = || RegistryError::NoToken { url: without_query(&request.url) };
@@ -160,7 +181,8 @@ async fn fetch(client: &Client, request: &Request, basic: Option<HeaderValue>) -
 }
 
 /// The challenges in one header (RFC 9110, section 11.6.1), with schemes and parameter names in lower case.
-fn parse(header: &str) -> Vec<(String, HashMap<String, String>)> {
+#[must_use]
+pub fn parse_challenges(header: &str) -> Vec<(String, HashMap<String, String>)> {
     let mut challenges: Vec<(String, HashMap<String, String>)> = Vec::new();
     let mut rest = header;
     loop {

@@ -1,10 +1,11 @@
 //! Reads a blob over as many connections as it takes, with `Range` requests.
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
-use reqwest::header::{ACCEPT, CONTENT_RANGE, RANGE};
-use reqwest::{Method, Response, StatusCode};
+use reqwest::header::{CONTENT_RANGE, HeaderValue, RANGE};
+use reqwest::{Response, StatusCode};
 
-use super::{Client, RegistryError, Result, back_off, header, pull_scope, without_query};
+use super::{Client, RegistryError, Result, header, log_retry, without_query};
 use crate::image::manifest::Descriptor;
 
 /// The bytes of a blob. The caller verifies their digest.
@@ -18,17 +19,26 @@ pub(in crate::image) struct BlobStream<'a> {
     response: Option<(Response, u64)>,
     /// The position at which the last connection failed.
     failed_at: u64,
-    failures: u32,
+    /// The pauses that are left, until there is progress again.
+    pauses: <ExponentialBuilder as BackoffBuilder>::Backoff,
 }
 
 impl<'a> BlobStream<'a> {
-    pub(in crate::image) const fn new(
+    pub(in crate::image) fn new(
         client: &'a Client,
         repository: &'a str,
         blob: &'a Descriptor,
         offset: u64,
     ) -> Self {
-        Self { client, repository, blob, offset, response: None, failed_at: offset, failures: 0 }
+        Self {
+            client,
+            repository,
+            blob,
+            offset,
+            response: None,
+            failed_at: offset,
+            pauses: client.policy.retries.build(),
+        }
     }
 
     /// The next bytes, or `None` at the end.
@@ -39,9 +49,16 @@ impl<'a> BlobStream<'a> {
                 // The offset is at or beyond the end.
                 Err(error) if error.status() == Some(416) => return Ok(None),
                 Err(error) if self.offset > self.failed_at && error.is_transient() => {
-                    (self.failed_at, self.failures) = (self.offset, 0);
+                    self.failed_at = self.offset;
+                    self.pauses = self.client.policy.retries.build();
                 }
-                Err(error) => back_off(&mut self.failures, error).await?,
+                Err(error) => {
+                    let Some(pause) = self.pauses.next().filter(|_| error.is_transient()) else {
+                        return Err(error);
+                    };
+                    log_retry(&error, pause);
+                    tokio::time::sleep(pause).await;
+                }
             }
         }
     }
@@ -72,11 +89,11 @@ impl<'a> BlobStream<'a> {
     }
 
     async fn open(&self) -> Result<(Response, u64)> {
-        let path = format!("{}/blobs/{}", self.repository, self.blob.digest);
-        let mut request = self.client.request(Method::GET, &path, pull_scope(self.repository));
-        request.headers.push((ACCEPT, "*/*".to_owned()));
-        if self.offset > 0 {
-            request.headers.push((RANGE, format!("bytes={}-", self.offset)));
+        let mut request = self.client.blob_request(self.repository, &self.blob.digest);
+        if self.offset > 0
+            && let Ok(range) = HeaderValue::try_from(format!("bytes={}-", self.offset))
+        {
+            request.headers.push((RANGE, range));
         }
         let response = self.client.send(&request).await?;
         let start = match header(&response, CONTENT_RANGE.as_str()) {

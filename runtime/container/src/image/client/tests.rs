@@ -10,8 +10,10 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::cri::AuthConfig;
+use crate::error::RuntimeError;
 use crate::image::credentials::Keyring;
 use crate::image::pull::Puller;
+use crate::image::reference::ImageName;
 use crate::image::registries::Registries;
 use crate::image::store::ImageStore;
 
@@ -292,6 +294,17 @@ async fn challenges_are_read_in_every_form() {
         pull(&server, json!({})).await.unwrap();
         assert_eq!(server.take_requests().iter().filter(|request| request.contains("/token")).count(), 1);
     }
+}
+
+#[test]
+fn parameters_belong_to_their_own_challenge() {
+    let header =
+        r#"Basic realm="a bearer b", bearer scope="pull,push", Realm="/token?a=b",service="My registry""#;
+    let [(_, basic), (scheme, bearer)] = &parse_challenges(header)[..] else { panic!("two challenges") };
+    assert_eq!([&basic["realm"], scheme], ["a bearer b", "bearer"]);
+    assert_eq!([&bearer["realm"], &bearer["service"]], ["/token?a=b", "My registry"]);
+
+    assert!(!parse_challenges(r#"Bearer error=x, Basic realm="a""#)[0].1.contains_key("realm"));
 }
 
 #[tokio::test]
