@@ -89,7 +89,7 @@ pub fn plugins() -> Result<Vec<Vec<u8>>> {
 pub fn frozen() -> Result<Vec<Vec<u8>>> {
     let directory = repository().join("tests/fixtures/frozen");
     let mut plugins = plugins()?;
-    for name in ["node-name", "namespace-lifecycle"] {
+    for name in ["0.4.0/node-name", "0.4.0/namespace-lifecycle", "namespace-lifecycle"] {
         let mut wasm = Vec::new();
         GzDecoder::new(fs::File::open(directory.join(format!("{name}.wasm.gz")))?).read_to_end(&mut wasm)?;
         plugins.push(wasm);

@@ -15,7 +15,7 @@ const NAME: &str = "default-toleration-seconds";
 
 /// An earlier build of it.
 fn module() -> Result<PathBuf> {
-    Ok(fs::canonicalize(repository().join(format!("tests/fixtures/frozen/{NAME}.wasm.gz")))?)
+    Ok(fs::canonicalize(repository().join(format!("tests/fixtures/frozen/0.4.0/{NAME}.wasm.gz")))?)
 }
 
 /// Runs a command that must succeed, and returns its output.

@@ -1,8 +1,10 @@
-//! Plugins built for the first version of each interface still run unmodified.
+//! A module that was built earlier for a current world runs unmodified.
 
 use flate2::read::GzDecoder;
 use orlop_plugin::admission::{AdmissionWorld, Request};
+use orlop_plugin::cloud::{self, CloudWorld};
 use orlop_plugin::controller::ControllerWorld;
+use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::scheduler::{Delta, Dictionary, SchedulerWorld, U32Column, prepared};
 use orlop_plugin::{Plugin, PluginError, PluginOptions, Runtime, RuntimeOptions, Slot, World};
 use serde_json::{Value, json};
@@ -30,9 +32,9 @@ fn link<W: World>(name: &str, config: Value) -> Result<Arc<Plugin<W>>, PluginErr
 }
 
 #[test]
-fn a_version_1_scheduler_plugin_runs() {
-    let plugin = link::<SchedulerWorld>("node-name", json!({})).unwrap();
-    assert_eq!(plugin.manifest().world, "orlop:scheduler/scheduler@1.0.0");
+fn a_scheduler_plugin_runs() {
+    let plugin = link::<SchedulerWorld>("0.4.0/node-name", json!({})).unwrap();
+    assert_eq!(plugin.manifest().world, "orlop:scheduler/scheduler-full@2.0.0");
     let mut instance = plugin.instantiate().unwrap();
     let synced = instance
         .sync(&Delta {
@@ -55,11 +57,9 @@ fn a_version_1_scheduler_plugin_runs() {
     let reason = instance.explain(1, &[2]).unwrap();
     assert_eq!(reason.reasons[0].text, "node(s) didn't match the requested node name");
     instance.release(1).unwrap();
-    // The host never calls functions that 1.0 lacks. Doing so returns an error instead of panicking.
-    assert!(instance.sort_key(b"{}").unwrap_err().to_string().contains("does not export"));
 }
 
-fn request(object: Value, context: Vec<Value>) -> Request {
+pub(crate) fn request(object: Value, context: Vec<Value>) -> Request {
     Request {
         operation: 1,
         group: String::new(),
@@ -79,16 +79,16 @@ fn request(object: Value, context: Vec<Value>) -> Request {
 }
 
 #[test]
-fn version_1_admission_plugins_run() {
+fn admission_plugins_run() {
     let plugin =
-        link::<AdmissionWorld>("default-toleration-seconds", json!({"notReadyTolerationSeconds": 7}));
+        link::<AdmissionWorld>("0.4.0/default-toleration-seconds", json!({"notReadyTolerationSeconds": 7}));
     let mut slot = Slot::new(plugin.unwrap());
     let verdicts = slot.mutate(&[request(json!({"spec": {}}), vec![])]).unwrap();
     assert!(verdicts[0].is_allowed());
     let patch = String::from_utf8(verdicts[0].patch().to_vec()).unwrap();
     assert!(patch.contains("node.kubernetes.io/not-ready") && patch.contains(":7"), "{patch}");
 
-    let mut slot = Slot::new(link::<AdmissionWorld>("namespace-lifecycle", json!({})).unwrap());
+    let mut slot = Slot::new(link::<AdmissionWorld>("0.4.0/namespace-lifecycle", json!({})).unwrap());
     let active = json!({"metadata": {"name": "shop"}, "status": {"phase": "Active"}});
     let ending = json!({"metadata": {"name": "shop"}, "status": {"phase": "Terminating"}});
     let asked = [active, ending, Value::Null].map(|namespace| request(json!({}), vec![namespace]));
@@ -99,7 +99,7 @@ fn version_1_admission_plugins_run() {
 }
 
 #[test]
-fn a_version_1_controller_plugin_runs() {
+fn a_controller_of_batches_runs() {
     let certificate = "-----BEGIN CERTIFICATE-----\nAA==\n-----END CERTIFICATE-----\n";
     let refused = link::<ControllerWorld>("root-ca-certificate-publisher", json!({"rootCA": "none"})).err();
     assert!(refused.unwrap().to_string().contains("rootCA"));
@@ -114,14 +114,53 @@ fn a_version_1_controller_plugin_runs() {
 }
 
 #[test]
-fn a_released_plugin_reads_an_object_with_the_reserved_key() {
-    let free_form = json!({orlop_apimachinery::raw::RESERVED_KEY: "x"});
+fn a_handler_runs() {
+    let mut slot = Slot::new(link::<ControllerWorld>("0.4.0/notes", json!({})).unwrap());
+    let namespace = json!({
+        "apiVersion": "v1", "kind": "Namespace", "metadata": {"name": "shop", "labels": {"notes": "open"}},
+    });
+    let item =
+        json!({"key": {"apiVersion": "v1", "resource": "namespaces", "name": "shop"}, "object": namespace});
 
-    let mut slot = Slot::new(link::<AdmissionWorld>("namespace-lifecycle", json!({})).unwrap());
-    let namespace = json!({"metadata": {"name": "shop"}, "spec": free_form, "status": {"phase": "Active"}});
-    assert!(slot.mutate(&[request(json!({}), vec![namespace])]).unwrap()[0].is_allowed());
+    let response = slot.reconcile(json!({"now": 0, "items": [item]}).to_string().as_bytes()).unwrap();
+    let response: Value = serde_json::from_slice(&response).unwrap();
+    assert_eq!(response["plans"][0]["children"][0]["data"], json!({"value": "open"}), "{response}");
+}
 
-    let mut instance = link::<SchedulerWorld>("node-name", json!({})).unwrap().instantiate().unwrap();
-    let pod = json!({"spec": {"nodeName": "b", "volumes": [free_form]}});
-    assert_eq!(instance.prepare(1, pod.to_string().as_bytes()).unwrap().unwrap().flags, prepared::SKIP_SCORE);
+/// A provider that has one machine.
+struct Provider;
+
+impl cloud::Https for Provider {
+    fn send(&mut self, request: cloud::Request) -> Result<cloud::Response, String> {
+        assert_eq!(request.url, "https://api.example.com/v1/machines");
+        Ok(cloud::Response { status: 200, headers: Vec::new(), body: br#"[{"name":"a","on":true}]"#.into() })
+    }
+}
+
+#[test]
+fn a_cloud_plugin_runs() {
+    let mut instance = link::<CloudWorld>("0.4.0/machines", json!({})).unwrap().instantiate().unwrap();
+    let request = json!({"operation": "listInstances", "cluster": "0f3a9c2e71b4", "endpoints": ["https://api.example.com/v1"]});
+
+    let response = instance.perform(request.to_string().as_bytes(), Box::new(Provider)).unwrap();
+    let response: Value = serde_json::from_slice(&response).unwrap();
+    assert_eq!(response, json!({"done": [{"id": "machines://a", "name": "a", "state": "running"}]}));
+}
+
+#[test]
+fn a_planner_runs() {
+    let mut instance = link::<PlannerWorld>("0.4.0/first-come", json!({})).unwrap().instantiate().unwrap();
+    let mut exchange = |request: Value| -> Value {
+        serde_json::from_slice(&instance.exchange(request.to_string().as_bytes()).unwrap()).unwrap()
+    };
+    let group = json!({
+        "id": 1, "namespace": "shop", "job": "train", "queue": "default", "user": "ada", "priority": 0,
+        "submitted": 0, "pods": 1, "requests": [1000], "largest": [1000], "state": "Waiting",
+    });
+
+    let response = exchange(json!({"changes": {"now": 1, "full": true, "groups": [group]}, "plan": true}));
+    assert_eq!(response["questions"], json!([{"step": {"op": "start", "group": 1}, "keep": true}]));
+
+    let response = exchange(json!({"answers": [{"possible": true}]}));
+    assert!(response["plan"].is_object(), "{response}");
 }

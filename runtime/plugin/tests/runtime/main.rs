@@ -7,6 +7,7 @@ mod frozen;
 mod manifest;
 mod misbehaviour;
 mod reloads;
+mod reserved_key;
 mod retired;
 mod scheduler;
 mod wasi;

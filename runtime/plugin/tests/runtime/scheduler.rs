@@ -275,3 +275,11 @@ fn a_module_of_another_kind_is_refused_with_the_missing_export() {
     let text = link(&wasm).err().unwrap().to_string();
     assert!(text.contains("but the plugin does not export orlop:scheduler/plugin@2.0.0"), "{text}");
 }
+
+#[test]
+fn calling_an_interface_that_is_not_exported_is_an_error() {
+    let plugin = link(&build(&manifest(r#"{"hooks": ["filter"]}"#), &[], &[])).unwrap();
+
+    let text = plugin.instantiate().unwrap().sort_key(b"{}").unwrap_err().to_string();
+    assert!(text.contains("does not export orlop:scheduler/queue@2"), "{text}");
+}

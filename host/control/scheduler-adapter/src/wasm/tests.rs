@@ -53,8 +53,9 @@ fn feasible(plugins: Vec<WasmPlugin>, pod: Value) -> Result<u64, String> {
 }
 
 #[test]
-fn a_version_1_plugin_works_beside_a_version_2_plugin() {
-    let frozen = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fixtures/frozen/node-name.wasm.gz");
+fn the_filters_of_two_plugins_are_combined() {
+    let frozen =
+        concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/fixtures/frozen/0.4.0/node-name.wasm.gz");
     let mut first = Vec::new();
     GzDecoder::new(std::fs::File::open(frozen).unwrap()).read_to_end(&mut first).unwrap();
     let answer = fixture::list(1, &[0b0000_0110, 0, 0, 0, 0, 0, 0, 0]);

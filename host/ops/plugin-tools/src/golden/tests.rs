@@ -40,7 +40,7 @@ fn golden(input: Value) -> Golden {
 #[test]
 fn an_admission_plugin_receives_requests_and_its_patch_is_applied() {
     let workbench = workbench();
-    let plugin = frozen(&workbench, "default-toleration-seconds.wasm.gz");
+    let plugin = frozen(&workbench, "0.4.0/default-toleration-seconds.wasm.gz");
     let pod = json!({ "apiVersion": "v1", "kind": "Pod", "metadata": { "name": "p", "namespace": "n" }, "spec": {} });
     let node = json!({ "apiVersion": "v1", "kind": "Node", "metadata": { "name": "x" } });
     let test = golden(json!({ "requests": [
@@ -101,7 +101,7 @@ fn host_rejections_appear_in_the_output() {
 fn invalid_inputs_are_reported_with_their_path() {
     let workbench = workbench();
     let controller = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
-    let admission = frozen(&workbench, "default-toleration-seconds.wasm.gz");
+    let admission = frozen(&workbench, "0.4.0/default-toleration-seconds.wasm.gz");
     let config = json!({ "rootCA": "-----BEGIN CERTIFICATE-----" });
     for (plugin, input, expected) in [
         (&controller, json!({ "request": [] }), "the input has the unknown field `request`"),
@@ -139,7 +139,7 @@ fn objects_and_the_names_of_inputs_are_checked() {
     };
     let workbench = Workbench::deterministic(host, None).unwrap();
     let controller = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
-    let admission = frozen(&workbench, "default-toleration-seconds.wasm.gz");
+    let admission = frozen(&workbench, "0.4.0/default-toleration-seconds.wasm.gz");
     let config = json!({ "rootCA": "-----BEGIN CERTIFICATE-----" });
     let reconcile = |fields: Value| {
         let mut request = json!({ "key": { "name": "a" } });
