@@ -165,6 +165,7 @@ impl Cluster {
             uid: String::new(),
             grants,
             namespaces: None,
+            is_strict: true,
         });
 
         let cancel = self.cancel.child_token();
