@@ -304,6 +304,14 @@ fn a_policy_sees_the_same_fields_as_in_kubernetes() {
 fn selecting_an_empty_field_of_the_request_is_an_error() {
     run(async {
         let f = start().await;
+        let roles = "/apis/rbac.authorization.k8s.io/v1/clusterroles";
+        // A certificate would give the user an extra attribute.
+        let jane = [
+            ("impersonate-user", "jane"),
+            ("impersonate-group", "system:masters"),
+            ("content-type", "application/json"),
+        ];
+
         for (field, optional) in [
             ("subResource", "request.?subResource.orValue('') == ''"),
             ("requestSubResource", "request.?requestSubResource.orValue('') == ''"),
@@ -319,7 +327,7 @@ fn selecting_an_empty_field_of_the_request_is_an_error() {
             check(&f, &name, spec, json!({"validationActions": ["Deny"]})).await;
 
             let role = json!({"metadata": {"name": name}});
-            let refused = f.post("/apis/rbac.authorization.k8s.io/v1/clusterroles", &role).await.refused(422);
+            let refused = f.call(Caller::Admin, "POST", roles, &jane, role.to_string()).await.refused(422);
             let expected = format!("'size(request.{field}) == 0' resulted in error: no such key: {key}");
             assert!(refused.ends_with(&expected), "{refused}");
         }
