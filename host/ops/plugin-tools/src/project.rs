@@ -102,8 +102,8 @@ pub enum ProjectError {
     /// This `orlop-plugin.json` has the key `interpreter`.
     #[error(
         "{} has the key `interpreter`, but a project can no longer build its own interpreter; to use Orlop's, delete \
-         the directories orlop, toolchain and wit, remove `interpreter`, `artifact` and the `build` command that uses \
-         toolchain, and set `main` to the source file, such as \"main\": \"plugin.py\"",
+         the directories orlop, toolchain and wit, remove `interpreter`, `artifact` and the template's entries in \
+         `build` and `requires`, and set `main` to the source file, such as \"main\": \"plugin.py\"",
         .0.display()
     )]
     OwnInterpreter(PathBuf),
