@@ -216,7 +216,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn joining_json_of_format_1_is_read_and_stays_readable_for_release_0_1() {
+    fn joining_json_keeps_format_1() {
         let fixture = include_bytes!("../testdata/format-1/joining.json");
         let joining = Joining::decode(fixture, Path::new("joining.json")).unwrap();
         assert_eq!(serde_json::from_slice::<Welcome>(&joining.encode().unwrap()).unwrap().member, 2);
