@@ -8,7 +8,7 @@ use orlop_plugin::admission::{AdmissionWorld, Message, Outcome, Request, Verdict
 use orlop_plugin::manifest::admission::{AdmissionManifest, Phase, Rule};
 use orlop_plugin::{PluginError, Slot};
 use orlop_plugin_set::ActivePlugin;
-use orlop_plugin_set::ignored::{self, ResultError};
+use orlop_plugin_set::results::{self, ResultError};
 use serde_json::{Value, json};
 use std::hash::{DefaultHasher, Hash, Hasher};
 
@@ -245,7 +245,7 @@ fn refusal(request: &AdmissionRequest, status: &[u8]) -> Result<Status, PluginEr
     }
 
     // As a failure of the plugin, the failure policy `Ignore` would turn the denial into an admission.
-    if let Err(error @ ResultError::UnknownField { .. }) = ignored::check_denial(status) {
+    if let Err(error @ ResultError::UnknownField { .. }) = results::check_denial(status) {
         let why = format!("denied by an admission plugin, which must be corrected: {error}");
         return Ok(Status::forbidden(&request.gvr, &request.name, &why));
     }

@@ -23,7 +23,7 @@ use orlop_plugin::manifest::admission::{AdmissionManifest, Phase};
 use orlop_plugin::{PluginError, Sample, Slot};
 use orlop_plugin_set::backlog::BacklogPermit;
 use orlop_plugin_set::health::{MemoryUse, ORDINARY_BYTES};
-use orlop_plugin_set::ignored;
+use orlop_plugin_set::results;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -608,7 +608,7 @@ impl Worker {
         // Parse all denials and patches first, so that an invalid one has no partial effect.
         let outcomes = cases.iter().zip(requests).zip(&verdicts).map(|((case, request), verdict)| {
             if !link.active.builtin && !case.is_external {
-                ignored::check_patch(request, verdict)?;
+                results::check_patch(request, verdict)?;
             }
             read(&case.request, verdict)
         });

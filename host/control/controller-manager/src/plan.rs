@@ -300,6 +300,6 @@ mod tests {
             );
         }
         let text = parse(&[plan(1, 1), r#"{"writes": [{"op": "explode"}]}"#.to_owned()]).unwrap_err();
-        assert!(text.to_string().contains("plan 1: writes[0].op: unknown variant `explode`"), "{text}");
+        assert!(text.to_string().contains("plan 1: writes[0]: unknown variant `explode`"), "{text}");
     }
 }

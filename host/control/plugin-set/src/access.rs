@@ -165,7 +165,7 @@ pub fn unrequested_write(asked: &[Grant], write: &Write) -> Option<String> {
 pub fn refused_write(asked: &[Grant], write: &[u8]) -> Option<String> {
     match serde_json::from_slice(write) {
         Ok(write) => unrequested_write(asked, &write)
-            .or_else(|| crate::ignored::check_scheduler_write(&write).err().map(|error| error.to_string())),
+            .or_else(|| crate::results::check_scheduler_write(&write).err().map(|error| error.to_string())),
         Err(error) => Some(format!("the plugin requested a malformed write: {error}")),
     }
 }

@@ -18,7 +18,7 @@
 //! - [`custom_metrics`]: the metrics that plugins report themselves
 //! - [`selection`]: the object and namespace selectors of admission plugins
 //! - [`manifest_names`], [`vocabulary`]: detection of misspelt names
-//! - [`ignored`]: the parts of results that have no effect
+//! - [`results`]: the checks of plugins' results for unknown fields
 //! - [`sections`]: the manifest sections of the scheduler and the controller manager
 //! - [`monitor`], [`tap`], [`record`]: logs and call recordings of running plugins
 //!
@@ -34,7 +34,6 @@ pub mod crds;
 pub mod custom_metrics;
 pub mod discovery;
 pub mod health;
-pub mod ignored;
 pub mod interpreter;
 pub mod latency;
 pub mod manifest_names;
@@ -48,6 +47,7 @@ pub mod program;
 mod provider;
 pub mod record;
 pub mod replacement;
+pub mod results;
 pub mod rollout;
 pub mod scope;
 pub mod sections;

@@ -9,7 +9,7 @@ use orlop_controller_manager::plan::{Op, PlannedWrite, Response, Write};
 use orlop_controller_manager::{Grant, PluginFailure};
 use orlop_plugin::{Compiled, Kind, Manifest, PluginOptions, Runtime};
 use orlop_plugin_set::vocabulary::{self, Known, NameError};
-use orlop_plugin_set::{access, ignored, sections};
+use orlop_plugin_set::{access, results, sections};
 use orlop_scheduler::framework::{PluginError, SchedulerPlugin};
 use orlop_scheduler_adapter::wasm::{Supervisor, WasmPlugin, convert_error};
 use serde_json::{Map, Value};
@@ -41,7 +41,7 @@ impl Supervisor for Unsupervised {
     }
 
     fn refuses(&self, write: &[u8]) -> Option<String> {
-        let rejected = || ignored::check_target(&serde_json::from_slice(write).ok()?).err();
+        let rejected = || results::check_target(&serde_json::from_slice(write).ok()?).err();
         access::refused_write(&self.permissions, write).or_else(|| rejected().map(|error| error.to_string()))
     }
 

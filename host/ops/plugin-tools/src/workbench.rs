@@ -12,10 +12,10 @@ use orlop_plugin::{
     Compiled, Kind, Manifest, ModuleParts, Observer, PluginError, PluginOptions, Runtime, RuntimeError,
     RuntimeOptions, Sample, Slot, World,
 };
-use orlop_plugin_set::ignored;
 use orlop_plugin_set::interpreter::Interpreters;
 use orlop_plugin_set::monitor::{answers, reconciled};
 use orlop_plugin_set::record::{Call, Failure, Outcome, perform};
+use orlop_plugin_set::results;
 use orlop_plugin_set::vocabulary::NameError;
 use orlop_scheduler::framework::{self, PluginFactory, SchedulerPlugin};
 use orlop_scheduler::{Engine, SchedulerError, standalone};
@@ -355,7 +355,7 @@ impl Workbench {
         if let Ok(response) = Response::parse(answer.to_string().as_bytes(), 1) {
             let writes = response.plans.iter().flat_map(|plan| &plan.writes);
             let errors = writes.filter_map(|write| {
-                check_write(write).map_err(Into::into).and_then(|()| ignored::check_target(write)).err()
+                check_write(write).map_err(Into::into).and_then(|()| results::check_target(write)).err()
             });
             self.meter.ignored.lock().extend(errors.map(|error| format!("refused: {error}")));
         }
@@ -468,7 +468,7 @@ impl Guest {
                 };
                 verdicts.map_or_else(failed, |verdicts| {
                     for (request, verdict) in requests.iter().zip(&verdicts) {
-                        if let Err(error) = ignored::check_verdict(request, verdict) {
+                        if let Err(error) = results::check_verdict(request, verdict) {
                             slot.plugin().report_ignored(&format!("refused: {error}"));
                         }
                     }

@@ -3,7 +3,7 @@
 use crate::wasm::{Supervisor, convert_error};
 use orlop_plugin::planner::PlannerWorld;
 use orlop_plugin::{Instance, Plugin, PluginError as RuntimeError};
-use orlop_plugin_set::ignored;
+use orlop_plugin_set::results;
 use orlop_scheduler::framework::PluginError;
 use orlop_scheduler::planner::Planner;
 use std::time::Instant;
@@ -50,7 +50,7 @@ impl Planner for WasmPlanner {
 
     fn exchange(&mut self, request: &[u8]) -> Result<Vec<u8>, PluginError> {
         let response = self.call(request).map_err(|error| self.fail(&error))?;
-        ignored::check_planner_response(&response).map_err(|error| self.fail(&error.into()))?;
+        results::check_planner_response(&response).map_err(|error| self.fail(&error.into()))?;
         self.supervisor.ended(Ok(()));
         Ok(response)
     }

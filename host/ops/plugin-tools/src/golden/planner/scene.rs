@@ -10,8 +10,8 @@ use orlop_apimachinery::patch::merge_patch;
 use orlop_batch::{AdvanceReservation, BatchQueue, QueueUsage, reason};
 use orlop_plugin::Slot;
 use orlop_plugin::planner::PlannerWorld;
-use orlop_plugin_set::ignored;
 use orlop_plugin_set::record::Failure;
+use orlop_plugin_set::results;
 use orlop_scheduler::Engine;
 use orlop_scheduler::batch::record_name;
 use orlop_scheduler::engine::BatchKind;
@@ -67,7 +67,7 @@ impl Planner for Observed {
         self.calls.lock().requests.push(request.to_vec());
         let response = self.planner.instance().and_then(|(instance, _)| instance.exchange(request));
         let response = response.map_err(|error| self.fail(&error))?;
-        ignored::check_planner_response(&response).map_err(|error| self.fail(&error.into()))?;
+        results::check_planner_response(&response).map_err(|error| self.fail(&error.into()))?;
         Ok(response)
     }
 
