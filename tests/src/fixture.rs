@@ -149,8 +149,7 @@ impl Guard {
     }
 }
 
-/// A plugin `Writer` that requests a ConfigMap before a pod is bound. `permissions` goes
-/// into its manifest.
+/// A plugin `Writer` that requests a ConfigMap before a pod is bound. `permissions` goes into its manifest.
 ///
 /// # Errors
 /// Fails if the WIT cannot be read.

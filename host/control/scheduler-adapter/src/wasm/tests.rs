@@ -156,7 +156,7 @@ fn a_user_plugin_writes_only_what_its_manifest_requests() {
         ..Record::new(health)
     };
     let write = |op: &str, resource: &str, subresource: &str| {
-        let body = (op == "create").then(|| json!({}));
+        let body = (op == "create").then(|| json!({ "metadata": { "name": "a" } }));
         json!({ "op": op, "apiVersion": "v1", "resource": resource, "subresource": subresource, "name": "a", "body": body })
             .to_string()
             .into_bytes()
