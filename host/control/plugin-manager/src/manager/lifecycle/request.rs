@@ -127,7 +127,12 @@ impl Request {
     }
 
     pub(super) fn is_for(&self, plugin: &ActivePlugin) -> bool {
-        self.record == Some(plugin.number())
+        self.is_recorded_as(plugin.number())
+    }
+
+    /// Whether the latest spec was known to equal the revision with this number.
+    pub(super) fn is_recorded_as(&self, number: u64) -> bool {
+        self.record == Some(number)
     }
 
     pub(super) const fn is_answered(&self) -> bool {

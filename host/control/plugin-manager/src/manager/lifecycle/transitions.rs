@@ -369,6 +369,14 @@ impl Lifecycle {
             self.revisions
                 .remove_active(|defaults| is_builtin && defaults.manifest().kind != Kind::Admission);
         }
+
+        // Catching up would fail in the same way, so the first refusal can already report that.
+        let agreed = self.agreement.agreed().number();
+        let is_unfetched =
+            matches!(refusal.error, StageError::Fetch(_)) && self.request.is_recorded_as(agreed);
+        if is_unfetched && self.is_behind() && !self.has_failed_to_load() {
+            self.catch_up.fail(agreed, &refusal.error, cx.now);
+        }
         self.reject(&refusal, staging.progress.passed(), cx);
     }
 

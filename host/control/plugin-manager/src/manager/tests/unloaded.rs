@@ -62,6 +62,7 @@ async fn restart_without(module: &[u8], builtins: Builtins) -> (Cluster, Value) 
 async fn pods_wait_for_a_rule_until_it_is_loaded() {
     let (cluster, _) = restart_without(&rule("spec"), &[]).await;
     assert_eq!(cluster.obstacle(), NOT_LOADED);
+    assert_eq!(cluster.manager.inspect("mine", Lifecycle::has_failed_to_load), Some(true));
     assert_eq!(cluster.factory().names(), ["Fixture"]);
     assert_eq!(cluster.factory().aliases()["mine"], "Fixture");
     cluster.await_message("mine", "the pods of its profiles stay Pending").await;
