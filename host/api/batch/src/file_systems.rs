@@ -94,7 +94,5 @@ pub fn overlap(one: &Path, other: &Path) -> bool {
 /// Returns the name of the PVC of a file system.
 #[must_use]
 pub fn claim(path: &Path) -> String {
-    let digits: Vec<_> =
-        path.as_os_str().as_encoded_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
-    format!("{CLAIM_PREFIX}{}", digits.concat())
+    format!("{CLAIM_PREFIX}{}", hex::encode(path.as_os_str().as_encoded_bytes()))
 }

@@ -10,11 +10,8 @@ pub(crate) const SERVICE_CHAINS: [&str; 6] =
 
 /// Returns the first 16 characters of the base32 SHA-256, because the kernel limits the length of chain names.
 pub(crate) fn short_hash(text: &str) -> String {
-    const ALPHABET: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-    let digest = Sha256::digest(text.as_bytes());
-    // 16 characters of 5 bits are 80 bits.
-    let bits = digest.iter().take(10).fold(0u128, |bits, byte| bits << 8 | u128::from(*byte));
-    (0..16).rev().map(|n| char::from(ALPHABET[(bits >> (5 * n)) as usize & 31])).collect()
+    // 16 characters of 5 bits are 10 bytes.
+    data_encoding::BASE32.encode(&Sha256::digest(text.as_bytes())[..10])
 }
 
 /// The chains of one Service port.

@@ -1,6 +1,6 @@
 //! Parses the JSON files that authors edit, in the encodings that editors and PowerShell write.
 
-use crate::text::{self, Decoded};
+use encoding_rs::UTF_8;
 use serde::de::{DeserializeOwned, Error};
 
 /// Parses JSON in UTF-8, with or without a byte order mark, or in UTF-16 with one.
@@ -8,8 +8,8 @@ use serde::de::{DeserializeOwned, Error};
 /// # Errors
 /// If the text is not JSON of this type.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> serde_json::Result<T> {
-    let Decoded { text, is_valid } = text::decode(bytes);
-    if !is_valid {
+    let (text, _, is_malformed) = UTF_8.decode(bytes);
+    if is_malformed {
         let line = text.split('\u{fffd}').next().unwrap_or_default().split('\n').count();
         return Err(Error::custom(format!("invalid text at line {line}; save the file as UTF-8")));
     }

@@ -22,5 +22,4 @@ pub mod resources;
 pub mod sections;
 pub mod sources;
 pub mod template;
-mod text;
 pub mod workbench;

@@ -29,8 +29,6 @@ pub struct Decl {
     pub items: Option<Arc<Decl>>,
     /// How lists are compared and concatenated.
     pub kind: ListKind,
-    /// Whether an empty value of this field counts as absent for `has()` and `.?`. A plain selection still returns it.
-    pub omit_empty: bool,
 }
 
 /// A field of an object that is declared in code.
@@ -71,13 +69,7 @@ impl Decl {
     /// Declares a type without further information.
     #[must_use]
     pub const fn plain(of: Type) -> Self {
-        Self { of, max_size: 0, min_size: 1, items: None, kind: ListKind::Atomic, omit_empty: false }
-    }
-
-    /// Declares a field that Go encodes with `omitempty`.
-    #[must_use]
-    pub fn omitting_empty(self) -> Self {
-        Self { omit_empty: true, ..self }
+        Self { of, max_size: 0, min_size: 1, items: None, kind: ListKind::Atomic }
     }
 
     /// A list without a bound.
@@ -85,14 +77,7 @@ impl Decl {
     pub fn list(items: Self) -> Self {
         let max_size = (MAX_REQUEST_SIZE - 2) / (items.min_size + 1);
         let of = Type::list(items.of.clone());
-        Self {
-            of,
-            max_size,
-            min_size: 2,
-            items: Some(Arc::new(items)),
-            kind: ListKind::Atomic,
-            omit_empty: false,
-        }
+        Self { of, max_size, min_size: 2, items: Some(Arc::new(items)), kind: ListKind::Atomic }
     }
 
     /// A map without a bound.
@@ -100,14 +85,7 @@ impl Decl {
     pub fn map(values: Self) -> Self {
         let max_size = (MAX_REQUEST_SIZE - 2) / (values.min_size + 6);
         let of = Type::map(Type::String, values.of.clone());
-        Self {
-            of,
-            max_size,
-            min_size: 2,
-            items: Some(Arc::new(values)),
-            kind: ListKind::Atomic,
-            omit_empty: false,
-        }
+        Self { of, max_size, min_size: 2, items: Some(Arc::new(values)), kind: ListKind::Atomic }
     }
 
     /// An object with these fields.

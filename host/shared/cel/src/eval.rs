@@ -192,7 +192,6 @@ impl<'a> Activation<'a> {
             other => (other, false),
         };
         let found = match &value {
-            Value::Map(map) if (was_optional || form != Form::Plain) && map.omits(field) => None,
             Value::Built(built) => built.fields.get(&unescape(field).unwrap_or_default()).cloned(),
             other => at(other, &Value::String(field.into()))?,
         };

@@ -196,13 +196,6 @@ impl<'a> Map<'a> {
         self.get(key).or_else(|| matches!(self, Self::Domains(_)).then(empty))
     }
 
-    /// Whether a field is empty and its declaration makes it count as absent.
-    pub(crate) fn omits(&self, field: &str) -> bool {
-        let Self::Json(_, Some(decl)) = self else { return false };
-        decl.field(field).is_some_and(|field| field.omit_empty)
-            && matches!(self.get(&Value::String(field.into())), Some(Ok(value)) if value.is_zero())
-    }
-
     pub(crate) fn keys(&self) -> Vec<Key> {
         match self {
             Self::Values(entries) | Self::Domains(entries) => entries.keys().cloned().collect(),

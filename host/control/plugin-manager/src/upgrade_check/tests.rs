@@ -22,11 +22,14 @@ fn inline(module: &[u8]) -> Value {
 /// Stores the Plugin `door`. Its revisions are numbered from 1, and hold their modules unless they have a `source`.
 fn cluster(spec: Value, status: Value, revisions: &[(Vec<u8>, Value)]) -> MemoryApi {
     let api = MemoryApi::new();
-    let plugin = api.put(&PLUGINS, json!({"metadata": {"name": "door"}, "spec": spec, "status": status})).unwrap();
-    let owner = json!({"apiVersion": "orlop.dev/v1", "kind": "Plugin", "name": "door", "uid": plugin.meta().uid});
+    let plugin =
+        api.put(&PLUGINS, json!({"metadata": {"name": "door"}, "spec": spec, "status": status})).unwrap();
+    let owner =
+        json!({"apiVersion": "orlop.dev/v1", "kind": "Plugin", "name": "door", "uid": plugin.meta().uid});
 
     for (number, (module, source)) in (1..).zip(revisions) {
-        let mut spec = json!({"plugin": "door", "revision": number, "digest": Digest::of(module).to_string()});
+        let mut spec =
+            json!({"plugin": "door", "revision": number, "digest": Digest::of(module).to_string()});
         match source {
             Value::Null => spec["module"] = inline(module)["inline"].take(),
             source => spec["source"] = source.clone(),
@@ -44,7 +47,10 @@ async fn findings(api: &MemoryApi, modules: Option<&Path>) -> Vec<Finding> {
 /// Returns the revision of each retired module, and whether it is in use.
 async fn retired_modules(api: &MemoryApi, modules: Option<&Path>) -> Vec<(Option<u64>, bool)> {
     let findings = findings(api, modules).await;
-    assert!(findings.iter().all(|it| matches!(it.problem, Problem::Retired(Retired::Admission1))), "{findings:?}");
+    assert!(
+        findings.iter().all(|it| matches!(it.problem, Problem::Retired(Retired::Admission1))),
+        "{findings:?}"
+    );
     findings.iter().map(|finding| (finding.revision, finding.is_in_use)).collect()
 }
 
@@ -72,10 +78,17 @@ async fn a_retired_module_is_in_use_if_it_is_requested_active_pinned_or_a_candid
 
 #[tokio::test]
 async fn a_finding_names_the_plugin_the_world_and_the_steps() {
-    let api = cluster(json!({"source": inline(&retired())}), json!({"activeRevision": 1}), &[(retired(), Value::Null)]);
+    let api = cluster(
+        json!({"source": inline(&retired())}),
+        json!({"activeRevision": 1}),
+        &[(retired(), Value::Null)],
+    );
 
     let text = findings(&api, None).await[0].to_string();
-    assert!(text.starts_with("plugin door, revision 1: the module was built for orlop:admission@1"), "{text}");
+    assert!(
+        text.starts_with("plugin door, revision 1: the module was built for orlop:admission@1"),
+        "{text}"
+    );
     assert!(text.ends_with(&Retired::Admission1.steps()), "{text}");
 }
 
@@ -91,7 +104,8 @@ async fn modules_are_read_from_chunks_and_from_the_masters_disk() {
     let directory = tempfile::tempdir().unwrap();
     let file = directory.path().join("door.wasm");
     std::fs::write(&file, current("Door")).unwrap();
-    std::fs::write(directory.path().join(format!("{}.wasm", Digest::of(&retired()).hex())), retired()).unwrap();
+    std::fs::write(directory.path().join(format!("{}.wasm", Digest::of(&retired()).hex())), retired())
+        .unwrap();
 
     let source = json!({"file": file});
     let api = cluster(json!({"source": source}), active, &[(retired(), source)]);
@@ -105,7 +119,10 @@ async fn an_unreadable_module_is_a_finding_only_while_it_is_in_use() {
 
     let api = cluster(json!({"source": source}), json!({"activeRevision": 1}), &revisions);
     let found = findings(&api, None).await;
-    assert!(matches!(found[..], [Finding { is_in_use: true, problem: Problem::Unreadable(_), .. }]), "{found:?}");
+    assert!(
+        matches!(found[..], [Finding { is_in_use: true, problem: Problem::Unreadable(_), .. }]),
+        "{found:?}"
+    );
 
     let api = cluster(json!({"source": source, "enabled": false}), json!({}), &revisions);
     assert!(findings(&api, None).await.is_empty());
@@ -117,7 +134,11 @@ async fn only_a_replacement_may_have_the_name_of_a_builtin_plugin() {
 
     for (name, conflicts) in [("Door", 0), ("Window", 1)] {
         let module = current(name);
-        let api = cluster(json!({"source": inline(&module)}), json!({"activeRevision": 1}), &[(module, Value::Null)]);
+        let api = cluster(
+            json!({"source": inline(&module)}),
+            json!({"activeRevision": 1}),
+            &[(module, Value::Null)],
+        );
 
         let found = UpgradeCheck { client: &api, builtins, modules: None }.run().await.unwrap();
         assert!(found.iter().all(|it| it.is_in_use && matches!(it.problem, Problem::NameConflict(_))));
@@ -133,6 +154,9 @@ async fn a_plugin_may_not_be_named_like_the_module_of_another() {
     api.put(&PLUGINS, json!({"metadata": {"name": "window"}, "spec": spec, "status": status})).unwrap();
 
     let found = findings(&api, None).await;
-    assert!(matches!(found[..], [Finding { is_in_use: true, problem: Problem::NameTaken(_), .. }]), "{found:?}");
+    assert!(
+        matches!(found[..], [Finding { is_in_use: true, problem: Problem::NameTaken(_), .. }]),
+        "{found:?}"
+    );
     assert_eq!(found[0].plugin, "door");
 }

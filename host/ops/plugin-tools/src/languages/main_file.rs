@@ -3,7 +3,7 @@
 use super::language_of;
 use crate::interpreters::Language;
 use crate::sources::is_ignored;
-use crate::text::decode;
+use encoding_rs::UTF_8;
 use std::fs;
 use std::path::Path;
 
@@ -36,13 +36,13 @@ pub(crate) fn find(directory: &Path) -> Vec<String> {
 /// Whether a script calls the SDK's `Plugin`.
 pub(crate) fn creates_plugin(path: &Path) -> bool {
     let bytes = fs::read(path).unwrap_or_default();
-    let text = decode(&bytes).text;
+    let text = UTF_8.decode(&bytes).0;
     text.contains(SDK) && ["Plugin(", "new Plugin<"].iter().any(|call| text.contains(call))
 }
 
 /// Whether a file has Rego or a ConstraintTemplate.
 pub(crate) fn is_policy(path: &Path) -> bool {
-    let has_template = |bytes: Vec<u8>| decode(&bytes).text.contains("templates.gatekeeper.sh/");
+    let has_template = |bytes: Vec<u8>| UTF_8.decode(&bytes).0.contains("templates.gatekeeper.sh/");
     language_of(path) == Some(Language::Rego)
         && path.is_file()
         && (path.extension().is_some_and(|it| it.eq_ignore_ascii_case("rego"))
@@ -61,7 +61,7 @@ impl Candidate {
         };
 
         let bytes = fs::read(&path).ok()?;
-        let text = decode(&bytes).text;
+        let text = UTF_8.decode(&bytes).0;
         let lines = text.lines().map(str::trim);
         Some(Self { name, imports: lines.flat_map(imported).map(str::to_owned).collect() })
     }

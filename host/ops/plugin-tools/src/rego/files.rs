@@ -5,7 +5,7 @@ use super::source::{self, GENERATED, Part};
 use super::suite::Suite;
 use crate::project::Format;
 use crate::sources::is_ignored;
-use crate::text::decode;
+use encoding_rs::UTF_8;
 use orlop_apimachinery::gvk::split_api_version;
 use orlop_apimachinery::json::pointer::text;
 use serde::de::DeserializeOwned;
@@ -253,7 +253,7 @@ impl Files {
 /// Whether a file has the text of an `apiVersion` of Gatekeeper.
 fn mentions_gatekeeper(path: &Path) -> bool {
     let is_searched = fs::metadata(path).is_ok_and(|it| it.is_file() && it.len() <= MAX_SEARCHED_BYTES);
-    is_searched && fs::read(path).is_ok_and(|bytes| decode(&bytes).text.contains(&format!("{DOMAIN}/v")))
+    is_searched && fs::read(path).is_ok_and(|bytes| UTF_8.decode(&bytes).0.contains(&format!("{DOMAIN}/v")))
 }
 
 /// Reads the objects of a file, including the items of a list as `kubectl get` prints it.
@@ -265,7 +265,7 @@ pub(super) fn read(root: &Path, path: &Path) -> Result<Vec<Document>, RegoError>
 
     let objects =
         source::objects(&bytes).map_err(|source| RegoError::Yaml { path: path.to_owned(), source })?;
-    let contents: Rc<str> = decode(&bytes).text.into();
+    let contents: Rc<str> = UTF_8.decode(&bytes).0.into();
 
     let document = |(index, Part { line, value })| Document {
         path: path.to_owned(),

@@ -186,7 +186,7 @@ impl<'a> Table<'a> {
 
 /// Splits a line into columns of these widths, with one space between them.
 ///
-/// sacct pads to a number of bytes. In a line that was Latin-1, or that an editor has aligned, characters count instead.
+/// sacct pads to a number of bytes. In a line that was converted from Latin-1, or that an editor has aligned, characters count instead.
 fn split_fixed<'a>(line: &'a str, widths: &[usize]) -> Vec<&'a str> {
     let split = |offset: fn(&str, usize) -> usize| {
         let mut rest = line;

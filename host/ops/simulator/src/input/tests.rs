@@ -94,10 +94,15 @@ fn sacct_values_can_contain_the_delimiter() {
 }
 
 #[test]
-fn sacct_names_stay_distinct_in_every_encoding_and_layout() {
+fn latin_1_is_refused() {
+    let bytes = b"Account|Submit|Elapsed|NCPUS\nren\xe9|2026-03-01T09:00:00|01:00|1\n";
+    assert!(read(bytes, Some(NODES)).unwrap_err().to_string().contains("iconv -f latin1"));
+}
+
+#[test]
+fn sacct_names_stay_distinct_in_every_layout() {
     let names = ["rené", "renè", "rene", "Rene", "rene-2", "renue9", "éèêëàç", "rené"];
-    let encodings: [fn(&str) -> Vec<u8>; 2] =
-        [|name| name.into(), |name| name.chars().map(|c| c as u8).collect()];
+    let widths: [fn(&str) -> usize; 2] = [str::len, |name| name.chars().count()];
     let fixed =
         "     Account              Submit Elapsed NCPUS\n------------ ------------------- ------- -----\n";
     let layouts = [
@@ -106,11 +111,10 @@ fn sacct_names_stay_distinct_in_every_encoding_and_layout() {
     ];
 
     for (header, rest) in layouts {
-        for used in [&encodings[..1], &encodings[1..], &encodings] {
+        for used in [&widths[..1], &widths[1..], &widths] {
             let mut bytes = Vec::from(header);
-            for (name, encode) in names.iter().zip(used.iter().cycle()) {
-                let name = encode(name);
-                bytes.extend([vec![b' '; 12 - name.len()], name, rest.into()].concat());
+            for (name, width) in names.iter().zip(used.iter().cycle()) {
+                bytes.extend([vec![b' '; 12 - width(name)], name.as_bytes().into(), rest.into()].concat());
             }
 
             let workload = read(bytes, Some(NODES)).unwrap();
@@ -178,7 +182,7 @@ fn encodings_line_endings_and_compression_do_not_matter() {
         let forms = [
             marked.clone().into_bytes(),
             marked.encode_utf16().flat_map(u16::to_le_bytes).collect(),
-            text.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+            marked.encode_utf16().flat_map(u16::to_be_bytes).collect(),
             text.replace('\n', "\r").into_bytes(),
             gzip.finish().unwrap(),
             zstd::bulk::compress(text.as_bytes(), 1).unwrap(),

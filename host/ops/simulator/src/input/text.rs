@@ -1,4 +1,4 @@
-//! Turns the bytes of a file into text, whatever its compression, encoding and line endings.
+//! Turns the bytes of a file into text, whatever its compression and line endings.
 
 use super::InputError;
 use crate::error::Error;
@@ -37,34 +37,21 @@ pub(super) fn decode(bytes: Vec<u8>) -> Result<String, InputError> {
         _ => Ok(bytes),
     };
     let bytes = unpacked.map_err(|error| InputError::new(format!("cannot decompress the file: {error}")))?;
-    let utf16 = |bytes: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&bytes.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
-    };
-    let mut text = match &bytes[..] {
-        [0xff, 0xfe, ..] | [1..=0x7f, 0, ..] => utf16(&bytes, u16::from_le_bytes),
-        [0xfe, 0xff, ..] | [0, 1..=0x7f, ..] => utf16(&bytes, u16::from_be_bytes),
-        _ => String::from_utf8(bytes).unwrap_or_else(|error| decode_mixed(error.as_bytes())),
-    };
-    if text.contains('\0') {
-        return Err(InputError::new("this is not a text file"));
+
+    // A byte order mark selects UTF-16. Replacing invalid bytes would merge the names of different users.
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(&bytes);
+    if is_malformed || text.contains('\0') {
+        return Err(InputError::new(
+            "this is not a text file in UTF-8; convert it, for example with `iconv -f latin1 -t utf-8`",
+        ));
     }
+
+    let mut text = text.into_owned();
     // Concatenated files have a byte order mark each, and DOS marks the end of a file.
     if text.contains(['\u{feff}', '\u{1a}', '\r']) {
         text = text.replace(['\u{feff}', '\u{1a}'], "").replace("\r\n", "\n").replace('\r', "\n");
     }
     Ok(text)
-}
-
-/// Takes each field that is not UTF-8 as Latin-1. A log has both encodings if its users have different locales.
-fn decode_mixed(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    for field in bytes.split_inclusive(|byte| b"|,;\t \r\n".contains(byte)) {
-        match str::from_utf8(field) {
-            Ok(field) => text.push_str(field),
-            Err(_) => text.extend(field.iter().copied().map(char::from)),
-        }
-    }
-    text
 }
 
 fn bounded(reader: impl Read) -> std::io::Result<Vec<u8>> {

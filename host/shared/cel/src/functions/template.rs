@@ -6,7 +6,6 @@ use super::strings::quote;
 use crate::eval::Failure;
 use crate::types::Type;
 use crate::value::{List, Map, Value};
-use std::fmt::Write;
 
 /// The default number of digits after the decimal point.
 const PRECISION: usize = 6;
@@ -198,11 +197,7 @@ fn special(number: f64) -> String {
 }
 
 fn hex(bytes: &[u8], is_upper: bool) -> String {
-    bytes.iter().fold(String::with_capacity(bytes.len() * 2), |mut out, byte| {
-        // Writing into a string does not fail.
-        let _ = if is_upper { write!(out, "{byte:02X}") } else { write!(out, "{byte:02x}") };
-        out
-    })
+    if is_upper { hex::encode_upper(bytes) } else { hex::encode(bytes) }
 }
 
 /// Formats a value for `%s`.

@@ -15,6 +15,8 @@ pub use encode::{EncodeError, around, put_bytes};
 
 use super::{Field, Resolved, SchemaSet, Shape, StructType, TypeId};
 use crate::gvk::Gvk;
+use base64::Engine;
+use base64::prelude::BASE64_STANDARD;
 use either::Either;
 use serde_json::{Map, Value};
 
@@ -354,18 +356,7 @@ fn int_or_string(raw: &[u8], name: &str) -> Result<Value, ProtobufError> {
 }
 
 pub(super) fn base64(bytes: &[u8]) -> String {
-    const ALPHABET: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let mut text = String::with_capacity(bytes.len().div_ceil(3) * 4);
-    for chunk in bytes.chunks(3) {
-        let byte = |at: usize| u32::from(chunk.get(at).copied().unwrap_or(0));
-        let bits = byte(0) << 16 | byte(1) << 8 | byte(2);
-        for at in 0..4 {
-            let index = usize::try_from(bits >> (18 - 6 * at) & 63).unwrap_or(0);
-            let known = at <= chunk.len();
-            text.push(if known { ALPHABET.get(index).copied().map_or('=', char::from) } else { '=' });
-        }
-    }
-    text
+    BASE64_STANDARD.encode(bytes)
 }
 
 #[cfg(test)]

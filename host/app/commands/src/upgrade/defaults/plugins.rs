@@ -2,17 +2,42 @@
 
 use anyhow::Result;
 use orlop_apimachinery::json::text;
+use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, HttpsClient, ListOptions};
 use orlop_plugin::manifest::Permission;
 use orlop_plugin_set::access;
 use orlop_plugin_set::object::PLUGINS;
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
 pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let plugins = client.list(&PLUGINS, &ListOptions::default()).await?.items;
     let plugins = plugins.iter().map(|plugin| plugin.to_value());
-    Ok(plugins.flat_map(|plugin| any_role(&plugin).into_iter().chain(claims(&plugin))).collect())
+    let mut warnings: Vec<_> =
+        plugins.flat_map(|plugin| any_role(&plugin).into_iter().chain(claims(&plugin))).collect();
+
+    let options = ListOptions { field_selector: "reason=FieldIgnored".to_owned(), ..ListOptions::default() };
+    warnings.extend(ignored_fields(&client.list(&EVENTS, &options).await?.items));
+    Ok(warnings)
+}
+
+/// Returns a warning for each controller that has recently lost a part of a write, with one of its Events.
+fn ignored_fields(events: &[Arc<Object>]) -> Vec<String> {
+    let by_controller: BTreeMap<_, _> =
+        events.iter().map(|event| (text(&event.value_at("source.component")).to_owned(), event)).collect();
+
+    let warning = |(controller, event): (String, &Arc<Object>)| {
+        format!(
+            "controller {controller}: a write will fail that now succeeds with the Event {}.\n  Change the plugin so \
+             that it writes this field separately",
+            event.value_at("message")
+        )
+    };
+    by_controller.into_iter().map(warning).collect()
 }
 
 fn any_role(plugin: &Value) -> Option<String> {
@@ -48,6 +73,20 @@ fn claims(plugin: &Value) -> Option<String> {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_controller_with_ignored_fields_is_named_once() {
+        let event = |name: &str| {
+            let message = "`status` in the write of services default/child";
+            let event =
+                json!({"metadata": {"name": name}, "source": {"component": "sites"}, "message": message});
+            Arc::new(Object::from_value(&event).unwrap())
+        };
+
+        let warnings = ignored_fields(&[event("a"), event("b")]);
+        assert_eq!(warnings.len(), 1);
+        assert!(warnings[0].starts_with("controller sites: ") && warnings[0].contains("default/child"));
+    }
 
     #[test]
     fn custom_writers_of_a_claims_status_are_named() {

@@ -4,7 +4,7 @@ use super::archive::{self, Archive};
 use super::metadata::{Metadata, package_name};
 use super::{PythonError, inaccessible, modules, read, version};
 use crate::languages::Source;
-use crate::text::decode;
+use encoding_rs::UTF_8;
 use orlop_durable::PRIVATE;
 use orlop_plugin::Digest;
 use serde_json::json;
@@ -70,7 +70,7 @@ pub(super) fn install(
 
 /// Returns the lines of a requirements file, without comments.
 fn requirements(bytes: &[u8]) -> Vec<String> {
-    let text = decode(bytes).text;
+    let text = UTF_8.decode(bytes).0;
     let lines = text.lines().filter_map(|line| line.split(" #").next()).map(str::trim);
     lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(str::to_owned).collect()
 }

@@ -7,6 +7,8 @@ use super::MAGIC;
 use super::either::{Either, SCHEMA};
 use crate::gvk::Gvk;
 use crate::schema::{Field, Resolved, SchemaSet, Shape, StructType, TypeId};
+use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
+use base64::{Engine, alphabet};
 use std::borrow::Cow;
 
 /// The input is not canonical JSON of the type. This is a bug in the server.
@@ -419,25 +421,13 @@ fn find<'a>(one: &'a StructType, next: &mut usize, key: &[u8]) -> Option<&'a Fie
 
 /// Ignores line breaks, which releases up to 0.2.1 stored.
 pub(in crate::schema) fn decode_base64(text: &[u8], out: &mut Vec<u8>) -> Option<()> {
-    let (mut bits, mut count) = (0_u32, 0);
-    for byte in text.iter().take_while(|byte| **byte != b'=') {
-        let digit = match byte {
-            b'A'..=b'Z' => byte - b'A',
-            b'a'..=b'z' => byte - b'a' + 26,
-            b'0'..=b'9' => byte - b'0' + 52,
-            b'+' => 62,
-            b'/' => 63,
-            b'\n' | b'\r' => continue,
-            _ => return None,
-        };
-        bits = bits << 6 | u32::from(digit);
-        count += 6;
-        if count >= 8 {
-            count -= 8;
-            out.push((bits >> count) as u8);
-        }
-    }
-    Some(())
+    const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
+        .with_decode_allow_trailing_bits(true)
+        .with_decode_padding_mode(DecodePaddingMode::Indifferent);
+    const ENGINE: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
+
+    let digits: Vec<u8> = text.iter().copied().filter(|byte| !matches!(byte, b'\n' | b'\r')).collect();
+    ENGINE.decode_vec(digits, out).ok()
 }
 
 #[cfg(test)]
