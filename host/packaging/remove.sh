@@ -10,11 +10,14 @@ data_dir() {
     echo "${said:-/var/lib/orlop}"
 }
 
-# Fails with the reasons if a service is running that the binary $1 must not replace.
+# Fails with the reasons if a service is running that the binary $1 must not replace. Otherwise prints what an
+# upgrade changes.
 check_upgrade() {
     [ -d /run/systemd/system ] || return 0
     systemctl is-active --quiet orlop-server.service orlop-agent.service orlop-supervisor.service || return 0
-    "$1" cluster fits --data-dir "$(data_dir)" >/dev/null
+    "$1" cluster fits --data-dir "$(data_dir)" >/dev/null || return
+    systemctl is-active --quiet orlop-server.service || return 0
+    "$1" cluster warnings --text --data-dir "$(data_dir)" >&2 || true
 }
 
 # Stops the node and its pods, and keeps objects, keys, images and volumes. $1 is the binary.

@@ -37,7 +37,13 @@ enum ClusterCommand {
     Ask(ApiAccess),
     /// Print what an upgrade to this binary changes, as JSON (used internally, on a master)
     #[command(hide = true)]
-    Warnings(ApiAccess),
+    Warnings {
+        #[command(flatten)]
+        api: ApiAccess,
+        /// Print them as text
+        #[arg(long)]
+        text: bool,
+    },
     /// Print this binary's version if it can replace the one that runs on this host (used internally)
     #[command(hide = true)]
     Fits(Directories),
@@ -154,13 +160,18 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
                 Ok(())
             })
         }
-        ClusterCommand::Warnings(api) => api.run(Effect::Read, async |client| {
+        ClusterCommand::Warnings { api, text } => api.run(Effect::Read, async |client| {
             let modules = Layout::existing(api.data_dir())?.plugin_modules();
             let of_plugins = upgrade::plugins::findings(&client, Some(&modules)).await?;
 
             let mut warnings: Vec<_> = of_plugins.iter().map(ToString::to_string).collect();
             warnings.extend(upgrade::defaults::warnings(&client).await?);
-            println!("{}", serde_json::Value::from(warnings));
+
+            if *text {
+                warnings.iter().for_each(|warning| println!("Warning: {warning}"));
+            } else {
+                println!("{}", serde_json::Value::from(warnings));
+            }
             Ok(())
         }),
         ClusterCommand::Fits(directories) => upgrade::fits::run(&directories.data_dir),

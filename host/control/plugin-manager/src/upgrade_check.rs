@@ -26,6 +26,8 @@ pub struct Finding {
     pub revision: Option<u64>,
     /// Whether the plugin runs the module or is about to. Otherwise only a rollback, or enabling the plugin, would.
     pub is_in_use: bool,
+    /// Whether the Plugin is the object of a built-in plugin, which disabling it would turn off too.
+    pub is_builtin_object: bool,
     pub problem: Problem,
 }
 
@@ -46,7 +48,22 @@ impl fmt::Display for Finding {
         if let Some(revision) = self.revision {
             write!(f, ", revision {revision}")?;
         }
+        self.write_problem(f)?;
 
+        match (self.is_in_use, self.is_builtin_object) {
+            (false, _) => Ok(()),
+            (true, false) => {
+                write!(f, ".\n  If you no longer need the plugin, set its `spec.enabled` to false")
+            }
+            (true, true) => {
+                write!(f, ".\n  To return to the built-in plugin, run `orlop plugin delete {}`", self.plugin)
+            }
+        }
+    }
+}
+
+impl Finding {
+    fn write_problem(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.problem {
             Problem::Retired(retired) if self.is_in_use => write!(
                 f,
@@ -136,6 +153,7 @@ impl UpgradeCheck<'_> {
             plugin: plugin.name().to_owned(),
             revision: None,
             is_in_use: PluginSpec::of(plugin).ok().is_none_or(|spec| spec.is_enabled()),
+            is_builtin_object: false,
             problem: Problem::NameTaken(error),
         })
     }
@@ -145,6 +163,7 @@ impl UpgradeCheck<'_> {
             plugin: plugin.name().to_owned(),
             revision,
             is_in_use,
+            is_builtin_object: self.is_builtin_object(plugin),
             problem,
         };
         let status = match plugin.parse::<PluginObject>() {
@@ -189,8 +208,11 @@ impl UpgradeCheck<'_> {
 
     /// The new binary brings its own built-in modules, and no interpreter of programs has a retired world.
     fn can_be_refused(&self, plugin: &Object, source: &Source) -> bool {
-        let has_builtin_name = self.builtins.iter().any(|(name, _)| *name == plugin.name());
-        source.builtin.is_none() && (source.program.is_none() || has_builtin_name)
+        source.builtin.is_none() && (source.program.is_none() || self.is_builtin_object(plugin))
+    }
+
+    fn is_builtin_object(&self, plugin: &Object) -> bool {
+        self.builtins.iter().any(|(name, _)| *name == plugin.name())
     }
 
     /// Returns `None` instead of asking a file or a registry for a module that is not in use.

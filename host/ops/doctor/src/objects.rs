@@ -103,14 +103,15 @@ pub(crate) fn plugins(all: &[Value], report: &mut Report) {
             "Refused" if reason == "RetiredWorld" => (
                 Error,
                 "plugin-retired",
-                "rebuild the plugin and apply it, or set its spec.enabled to false".to_owned(),
+                format!("rebuild the plugin and apply it, or {}", withdrawal(plugin)),
             ),
             "Refused" if is_unloaded => (
                 Error,
                 "plugin-not-loaded",
                 format!(
-                    "its failure policy applies until you apply it again or set its spec.enabled to false; {status} \
-                     names the masters that cannot load its active revision"
+                    "its failure policy applies until you apply it again or {}; {status} names the masters that \
+                     cannot load its active revision",
+                    withdrawal(plugin)
                 ),
             ),
             "Refused" => (
@@ -175,6 +176,18 @@ pub(crate) fn plugin_chunks(plugins: &[Value], stored: &[&str], report: &mut Rep
 }
 
 /// Reports a plugin that runs in place of a built-in one.
+/// Says how to stop using a plugin's module. Disabling the object of a built-in plugin would turn that one off too.
+fn withdrawal(plugin: &Value) -> String {
+    let name = text(plugin, "/metadata/name");
+    if plugin["spec"]["revision"].as_u64().is_some_and(|pinned| pinned > 0) {
+        format!("end its rollback with `orlop plugin rollback {name} --undo`")
+    } else if plugin["metadata"]["labels"]["orlop.dev/builtin"].is_string() {
+        format!("restore the built-in plugin with `orlop plugin delete {name}`")
+    } else {
+        "set its spec.enabled to false".to_owned()
+    }
+}
+
 fn plugin_replacement(plugin: &Value, subject: &str, report: &mut Report) {
     let replaces = condition(plugin, "ReplacesBuiltin");
     if !replaces.is_null() {
@@ -490,6 +503,14 @@ mod tests {
 
         assert_eq!(report.findings.len(), 1);
         assert!(report.findings[0].cause.contains("master m2"));
+    }
+
+    #[test]
+    fn a_built_in_or_pinned_plugin_is_not_withdrawn_by_disabling_it() {
+        let builtin = json!({"metadata": {"name": "node-name", "labels": {"orlop.dev/builtin": "true"}}});
+        assert!(withdrawal(&builtin).contains("`orlop plugin delete node-name`"));
+        assert!(withdrawal(&json!({"spec": {"revision": 1}})).contains("--undo"));
+        assert!(withdrawal(&json!({})).contains("spec.enabled"));
     }
 
     #[test]

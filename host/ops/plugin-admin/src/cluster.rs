@@ -11,9 +11,10 @@ use crate::{Session, Verdict, last_applied, replacement, stranded};
 use anyhow::{Context, Result, bail};
 use kube::api::{ListParams, Patch, PatchParams, PostParams};
 use kube::core::DynamicObject;
-use orlop_plugin::Inspection;
+use orlop_plugin::{Inspection, Retired};
 use orlop_plugin_manager::activations::{ActiveHistory, Previous};
 use orlop_plugin_set::object::controls::{self, ROLLBACK};
+use orlop_plugin_set::object::{embed_module, unpack_text};
 use serde_json::{Value, json};
 use std::time::{Duration, Instant};
 
@@ -365,6 +366,17 @@ pub async fn rollback(session: &Session, name: &str, to: Option<i64>, timeout: D
         }
     };
 
+    if let Some(revision) = revisions.iter().find(|revision| number(revision, "/spec/revision") == to)
+        && let Some(retired) = retired_form(session, revision).await
+    {
+        bail!(
+            "revision {to} of plugin.orlop.dev/{name} was built for {}, which this release no longer runs, so nothing \
+             was changed; its revisions are {}; choose one with --to",
+            retired.world(),
+            listed()
+        );
+    }
+
     let rollback = controls::rollback(to.unsigned_abs(), plugin.metadata.generation.unwrap_or(0));
     let pin = json!({ "metadata": { "annotations": { ROLLBACK: rollback } }, "spec": { "revision": to } });
     let generation = merge(session, name, REVISION_MANAGER, pin).await?;
@@ -379,6 +391,18 @@ pub async fn rollback(session: &Session, name: &str, to: Option<i64>, timeout: D
         ));
     }
     Ok(verdict)
+}
+
+/// Returns the form of a revision's module if the cluster would refuse it. The pin would otherwise stay in the spec.
+/// Only the masters can judge a module that the API does not hold.
+async fn retired_form(session: &Session, revision: &DynamicObject) -> Option<Retired> {
+    let mut spec = revision.data["spec"].clone();
+    if spec["source"]["chunks"].is_array() {
+        embed_module(&session.api_client, &mut spec).await.ok()?;
+    }
+
+    let module = unpack_text(spec["module"].as_str()?).ok()?;
+    orlop_plugin::retired(&module).ok()?
 }
 
 /// `orlop plugin grant` removes the RBAC rules of revisions that are not in use.

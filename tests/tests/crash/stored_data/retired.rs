@@ -32,7 +32,7 @@ pub(super) fn controller_keeps_its_children(c: &Cluster, rebuilt: &Project) -> R
     ensure!(password_is_the_original(c)? && secrets()? == stored);
 
     c.plugin("rollback passwords", 1, "which this release no longer runs")?;
-    c.wait_for(&PLUGIN, "{.status.activeRevision}", "2")
+    c.wait_for(&PLUGIN, "{.spec.revision}{.status.state} {.status.activeRevision}", "Active 2")
 }
 
 fn refusal_is_reported(c: &Cluster) -> Result<()> {

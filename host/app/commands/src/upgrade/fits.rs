@@ -34,7 +34,6 @@ fn check_plugins(data: &Path) -> Result<()> {
         let client = ClusterFlags::default().of_data_directory(data).https_client().await?;
         plugins::findings(&client, Some(&modules)).await
     });
-    let advice =
-        "this master's API must be available; to upgrade a master that cannot serve, stop its service first";
+    let advice = "this master's API must be available; if it cannot serve, stop its service, and install the package or tarball";
     plugins::ensure_none_in_use(&findings.context(advice)?)
 }

@@ -18,8 +18,7 @@ pub(crate) fn ensure_none_in_use(findings: &[Finding]) -> Result<()> {
 
     ensure!(
         in_use.is_empty(),
-        "Orlop {} would not run all of the cluster's plugins:\n{}\nCorrect these plugins, or turn them off with \
-         `spec.enabled: false`. Then upgrade again",
+        "Orlop {} would not run all of the cluster's plugins:\n{}\nCorrect these plugins, and upgrade again",
         env!("CARGO_PKG_VERSION"),
         in_use.join("\n")
     );

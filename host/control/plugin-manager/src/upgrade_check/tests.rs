@@ -89,7 +89,7 @@ async fn a_finding_names_the_plugin_the_world_and_the_steps() {
         text.starts_with("plugin door, revision 1: the module was built for orlop:admission@1"),
         "{text}"
     );
-    assert!(text.ends_with(&Retired::Admission1.steps()), "{text}");
+    assert!(text.contains(&Retired::Admission1.steps()) && text.contains("spec.enabled"), "{text}");
 }
 
 #[tokio::test]
@@ -142,6 +142,7 @@ async fn only_a_replacement_may_have_the_name_of_a_builtin_plugin() {
 
         let found = UpgradeCheck { client: &api, builtins, modules: None }.run().await.unwrap();
         assert!(found.iter().all(|it| it.is_in_use && matches!(it.problem, Problem::NameConflict(_))));
+        assert!(found.iter().all(|it| it.to_string().ends_with("run `orlop plugin delete door`")));
         assert_eq!(found.len(), conflicts);
     }
 }
