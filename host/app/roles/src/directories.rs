@@ -145,7 +145,7 @@ impl Layout {
     }
 
     /// Whether this master has a store with data, or has used an external etcd.
-    pub(crate) fn has_store(&self) -> bool {
+    pub fn has_store(&self) -> bool {
         orlop_raft::has_data(&self.store()) || self.external_store().exists()
     }
 

@@ -178,7 +178,8 @@ impl UpgradeCheck<'_> {
         let in_use = [status.active_revision, status.candidate_revision, pinned];
 
         let mut findings = Vec::new();
-        for revision in revisions.iter().filter(|revision| self.can_be_refused(plugin, &revision.source)) {
+        // The new binary brings its own built-in modules.
+        for revision in revisions.iter().filter(|revision| revision.source.builtin.is_none()) {
             let is_in_use = is_enabled && in_use.contains(&Some(revision.revision));
             let problem = match self.recorded_module(revision, is_in_use).await {
                 Ok(Some(module)) => self.check(plugin, &module),
@@ -188,8 +189,7 @@ impl UpgradeCheck<'_> {
             findings.extend(problem.map(|problem| finding(Some(revision.revision), is_in_use, problem)));
         }
 
-        if let Some(spec) = spec.filter(|spec| pinned.is_none() && self.can_be_refused(plugin, &spec.source))
-        {
+        if let Some(spec) = spec.filter(|spec| pinned.is_none() && !spec.is_builtin()) {
             let mut examined =
                 revisions.iter().filter(|it| !is_enabled || in_use.contains(&Some(it.revision)));
             if !examined.any(|revision| has_module_of(revision, &spec)) {
@@ -206,16 +206,11 @@ impl UpgradeCheck<'_> {
         findings
     }
 
-    /// The new binary brings its own built-in modules, and no interpreter of programs has a retired world.
-    fn can_be_refused(&self, plugin: &Object, source: &Source) -> bool {
-        source.builtin.is_none() && (source.program.is_none() || self.is_builtin_object(plugin))
-    }
-
     fn is_builtin_object(&self, plugin: &Object) -> bool {
         self.builtins.iter().any(|(name, _)| *name == plugin.name())
     }
 
-    /// Returns `None` instead of asking a file or a registry for a module that is not in use.
+    /// Returns `None` for a module that is not in use, instead of asking a file or a registry, or assembling a program.
     async fn recorded_module(
         &self,
         revision: &Revision,
@@ -227,7 +222,7 @@ impl UpgradeCheck<'_> {
         if let Some(stored) = self.modules.and_then(|directory| modules::peek(directory, &revision.digest)) {
             return Ok(Some(Module::Bytes(stored)));
         }
-        if revision.source.is_fetched() && !is_in_use {
+        if (revision.source.is_fetched() || revision.source.program.is_some()) && !is_in_use {
             return Ok(None);
         }
 

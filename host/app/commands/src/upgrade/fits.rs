@@ -24,12 +24,12 @@ pub(crate) fn run(data: &Path) -> Result<()> {
 }
 
 fn check_plugins(data: &Path) -> Result<()> {
-    let is_master = data.join("admin.kubeconfig").is_file();
-    if !is_master {
+    let layout = Layout::existing(data)?;
+    if !layout.has_store() {
         return Ok(());
     }
 
-    let modules = Layout::existing(data)?.plugin_modules();
+    let modules = layout.plugin_modules();
     let findings = block_on(async {
         let client = ClusterFlags::default().of_data_directory(data).https_client().await?;
         plugins::findings(&client, Some(&modules)).await

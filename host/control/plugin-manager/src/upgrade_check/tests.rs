@@ -161,3 +161,20 @@ async fn a_plugin_may_not_be_named_like_the_module_of_another() {
     );
     assert_eq!(found[0].plugin, "door");
 }
+
+#[tokio::test]
+async fn a_program_without_its_interpreter_is_unreadable() {
+    let source = json!({"program": {
+        "interpreter": Digest::of(b"deleted").to_string(),
+        "main": "door.py",
+        "files": {"door.py": ""},
+        "manifest": admission::manifest("Door"),
+    }});
+    let api = cluster(json!({"source": source}), json!({"activeRevision": 1}), &[(Vec::new(), source)]);
+
+    let found = findings(&api, None).await;
+    assert!(
+        matches!(found[..], [Finding { is_in_use: true, problem: Problem::Unreadable(_), .. }]),
+        "{found:?}"
+    );
+}
