@@ -25,13 +25,14 @@ mod publication;
 mod reconfiguration;
 mod replacement;
 mod report;
-mod revisions;
+pub(crate) mod revisions;
 mod runner;
 mod stage;
 mod status;
 
 pub(crate) use revisions::REVISIONS;
 pub(crate) use stage::check_settings;
+pub(crate) use stage::verify;
 
 use super::endpoints::Endpoints;
 use super::environment::Environment;

@@ -1,15 +1,19 @@
 //! Finds the stored modules that this release would refuse, in a cluster that still runs the previous one.
 //!
-//! It only reads, and compiles nothing, so the new binary can run it beside a master. Each master must be checked,
+//! A module passes only if the master's own stages fetch and verify it, so every way in which those fail is a finding.
+//!
+//! The check only reads, and compiles nothing, so the new binary can run it beside a master. Each master must be checked,
 //! because modules from files and registries are on its own disk.
 
-use crate::manager::REVISIONS;
+use crate::manager::revisions::{self, is_owned};
+use crate::manager::{REVISIONS, verify};
 use crate::modules;
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{ApiClient, ApiError, ListOptions};
-use orlop_plugin::{Digest, Retired};
+use orlop_plugin::{Digest, PluginError, Retired};
 use orlop_plugin_set::names;
-use orlop_plugin_set::object::{Builtins, Module, PLUGINS, PluginSpec, Source, StageError, unpack_text};
+use orlop_plugin_set::object::{Builtins, Fetched, PLUGINS, PluginSpec, StageError, unpack_text};
+use orlop_plugin_set::policy::{self, PluginPolicy};
 use orlop_plugin_set::replacement::{Builtin, NameConflict};
 use serde::Deserialize;
 use std::error::Error;
@@ -38,8 +42,17 @@ pub enum Problem {
     NameConflict(NameConflict),
     /// The Plugin is named like the module of another one.
     NameTaken(StageError),
-    /// The module may have either problem.
-    Unreadable(Box<dyn Error + Send + Sync>),
+    /// It cannot be fetched, or fails another check.
+    Unloadable(Box<dyn Error + Send + Sync>),
+}
+
+impl From<StageError> for Problem {
+    fn from(error: StageError) -> Self {
+        match error {
+            StageError::Plugin(PluginError::Retired(retired)) => Self::Retired(retired),
+            error => Self::Unloadable(error.into()),
+        }
+    }
 }
 
 impl fmt::Display for Finding {
@@ -83,29 +96,13 @@ impl Finding {
                  activated again after the upgrade"
             ),
             Problem::NameTaken(error) => write!(f, ": {error}"),
-            Problem::Unreadable(error) => write!(
+            Problem::Unloadable(error) => write!(
                 f,
-                ": cannot check whether the new release runs its module: {}.\n  Make the module available, or \
-                 apply the plugin again",
+                ": the new release could not load it after a restart: {}.\n  Correct that, or apply the plugin again",
                 ErrorChain(error.as_ref())
             ),
         }
     }
-}
-
-/// The part of a PluginRevision's spec that locates its module.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Revision {
-    revision: u64,
-    digest: String,
-    source: Source,
-    module: String,
-}
-
-#[derive(Deserialize)]
-struct RevisionObject {
-    spec: Revision,
 }
 
 #[derive(Default, Deserialize)]
@@ -141,7 +138,8 @@ impl UpgradeCheck<'_> {
 
         let mut findings = Vec::new();
         for plugin in &plugins {
-            findings.extend(self.of_plugin(plugin, &owned_revisions(plugin, &revisions)).await);
+            let owned = revisions.iter().filter(|revision| is_owned(revision, &plugin.meta().uid));
+            findings.extend(self.of_plugin(plugin, owned).await);
             findings.extend(self.of_name(plugin, &plugins));
         }
         Ok(findings)
@@ -158,7 +156,11 @@ impl UpgradeCheck<'_> {
         })
     }
 
-    async fn of_plugin(&self, plugin: &Object, revisions: &[Revision]) -> Vec<Finding> {
+    async fn of_plugin(
+        &self,
+        plugin: &Object,
+        revisions: impl Iterator<Item = &Arc<Object>>,
+    ) -> Vec<Finding> {
         let finding = |revision, is_in_use, problem| Finding {
             plugin: plugin.name().to_owned(),
             revision,
@@ -168,7 +170,7 @@ impl UpgradeCheck<'_> {
         };
         let status = match plugin.parse::<PluginObject>() {
             Ok(object) => object.status,
-            Err(error) => return vec![finding(None, true, Problem::Unreadable(error.into()))],
+            Err(error) => return vec![finding(None, true, Problem::Unloadable(error.into()))],
         };
 
         // An invalid spec requests no module, and leaves the active revision running.
@@ -178,31 +180,32 @@ impl UpgradeCheck<'_> {
         let in_use = [status.active_revision, status.candidate_revision, pinned];
 
         let mut findings = Vec::new();
-        // The new binary brings its own built-in modules.
-        for revision in revisions.iter().filter(|revision| revision.source.builtin.is_none()) {
-            let is_in_use = is_enabled && in_use.contains(&Some(revision.revision));
-            let problem = match self.recorded_module(revision, is_in_use).await {
-                Ok(Some(module)) => self.check(plugin, &module),
-                Ok(None) => None,
-                Err(error) => Some(Problem::Unreadable(error)),
-            };
-            findings.extend(problem.map(|problem| finding(Some(revision.revision), is_in_use, problem)));
-        }
+        let mut unexamined = spec.filter(|_| pinned.is_none());
+        for revision in revisions {
+            // A master also ignores a record that it cannot read, and loads the spec instead.
+            let Some((recorded, module)) = revisions::read(revision) else { continue };
+            let number = revisions::number_of(revision);
+            let is_in_use = is_enabled && in_use.contains(&Some(number));
+            if is_in_use || !is_enabled {
+                unexamined = unexamined.filter(|spec| !has_module_of(&recorded, spec));
+            }
 
-        if let Some(spec) = spec.filter(|spec| pinned.is_none() && !spec.is_builtin()) {
-            let mut examined =
-                revisions.iter().filter(|it| !is_enabled || in_use.contains(&Some(it.revision)));
-            if !examined.any(|revision| has_module_of(revision, &spec)) {
-                let problem = match self.fetch(&spec.source).await {
-                    Ok(module) => self.check(plugin, &module),
-                    Err(error) => Some(Problem::Unreadable(error)),
-                };
-                findings.extend(problem.map(|problem| finding(None, is_enabled, problem)));
+            // Only a module that is in use is worth a request to a registry, or assembling a program.
+            let module = module.or_else(|| self.stored_module(&recorded));
+            if is_in_use || module.is_some() || recorded.source.chunks.is_some() {
+                let problem = self.check(plugin, &recorded, module).await.err();
+                findings.extend(problem.map(|problem| finding(Some(number), is_in_use, problem)));
             }
         }
 
-        // A module that is neither used nor readable cannot be activated today either.
-        findings.retain(|finding| finding.is_in_use || !matches!(finding.problem, Problem::Unreadable(_)));
+        if let Some(spec) = unexamined {
+            let problem = self.check(plugin, &spec, None).await.err();
+            findings.extend(problem.map(|problem| finding(None, is_enabled, problem)));
+        }
+
+        // A module that is neither used nor loadable cannot be activated today either.
+        findings.retain(|finding| finding.is_in_use || !matches!(finding.problem, Problem::Unloadable(_)));
+        findings.sort_by_key(|finding| finding.revision.unwrap_or(u64::MAX));
         findings
     }
 
@@ -210,63 +213,38 @@ impl UpgradeCheck<'_> {
         self.builtins.iter().any(|(name, _)| *name == plugin.name())
     }
 
-    /// Returns `None` for a module that is not in use, instead of asking a file or a registry, or assembling a program.
-    async fn recorded_module(
-        &self,
-        revision: &Revision,
-        is_in_use: bool,
-    ) -> Result<Option<Module>, Box<dyn Error + Send + Sync>> {
-        if !revision.module.is_empty() {
-            return Ok(Some(Module::Bytes(unpack_text(&revision.module)?)));
-        }
-        if let Some(stored) = self.modules.and_then(|directory| modules::peek(directory, &revision.digest)) {
-            return Ok(Some(Module::Bytes(stored)));
-        }
-        if (revision.source.is_fetched() || revision.source.program.is_some()) && !is_in_use {
-            return Ok(None);
-        }
-
-        self.fetch(&revision.source).await.map(Some)
+    fn stored_module(&self, recorded: &PluginSpec) -> Option<Fetched> {
+        let directory = self.modules.filter(|_| recorded.source.is_fetched())?;
+        modules::peek(directory, &recorded.digest).map(Fetched::owned)
     }
 
-    async fn fetch(&self, source: &Source) -> Result<Module, Box<dyn Error + Send + Sync>> {
-        Ok(source.fetch(self.builtins, Some(self.client)).await?.module)
-    }
+    /// Runs the first stages of loading, as a master does. Signatures are left out, because their rules do not change.
+    async fn check(&self, plugin: &Object, spec: &PluginSpec, kept: Option<Fetched>) -> Result<(), Problem> {
+        let Fetched { module, .. } = match kept {
+            Some(kept) => kept,
+            None => spec.source.fetch(self.builtins, Some(self.client)).await?,
+        };
 
-    fn check(&self, plugin: &Object, module: &Module) -> Option<Problem> {
-        // A module that is invalid is refused by the running release too.
-        if let Ok(Some(retired)) = module.retired() {
-            return Some(Problem::Retired(retired));
-        }
+        let policy =
+            PluginPolicy::parse(policy::DEFAULT).map_err(|error| Problem::Unloadable(error.into()))?;
+        let (_, manifest) = verify(plugin.name(), spec, &policy, &module, None)?;
 
-        let builtin = Builtin::find(self.builtins, plugin.name())?;
-        builtin.check(&module.manifest().ok()?).err().map(Problem::NameConflict)
+        let builtin = Builtin::find(self.builtins, plugin.name());
+        builtin.map_or(Ok(()), |builtin| builtin.check(&manifest)).map_err(Problem::NameConflict)
     }
 }
 
-/// Returns the revisions that the plugin manager would accept for a Plugin, oldest first.
-fn owned_revisions(plugin: &Object, all: &[Arc<Object>]) -> Vec<Revision> {
-    let is_owned = |revision: &&Arc<Object>| {
-        revision.meta().owner_references.iter().any(|owner| *owner.uid == *plugin.meta().uid)
-    };
-    let parsed = all.iter().filter(is_owned).filter_map(|revision| revision.parse::<RevisionObject>().ok());
-
-    let mut revisions: Vec<_> = parsed.map(|object| object.spec).collect();
-    revisions.sort_by_key(|revision| revision.revision);
-    revisions
-}
-
-/// Whether a master would take the module of `spec` from this revision.
-fn has_module_of(revision: &Revision, spec: &PluginSpec) -> bool {
+/// Whether a master would take the module of `spec` from the revision that records `recorded`.
+fn has_module_of(recorded: &PluginSpec, spec: &PluginSpec) -> bool {
     if !spec.digest.is_empty() {
-        return spec.digest == revision.digest;
+        return spec.digest == recorded.digest;
     }
 
     match &spec.source.inline {
         Some(text) => {
-            unpack_text(text).is_ok_and(|module| Digest::of(&module).to_string() == revision.digest)
+            unpack_text(text).is_ok_and(|module| Digest::of(&module).to_string() == recorded.digest)
         }
-        None => spec.source == revision.source,
+        None => spec.source == recorded.source,
     }
 }
 

@@ -371,9 +371,8 @@ pub async fn rollback(session: &Session, name: &str, to: Option<i64>, timeout: D
     {
         bail!(
             "revision {to} of plugin.orlop.dev/{name} was built for {}, which this release no longer runs, so nothing \
-             was changed; its revisions are {}; choose one with --to",
-            retired.world(),
-            listed()
+             was changed; `orlop plugin history {name}` lists the other revisions",
+            retired.world()
         );
     }
 

@@ -97,7 +97,8 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
     hosts.says("upgrade --to far --only node-3", 1, "go one release at a time")?;
     hosts.says("upgrade --to machines.yaml", 1, "neither a Linux binary")?;
     hosts.says("upgrade --rollback", 1, "no earlier version is kept")?;
-    future_release(&hosts, "broken", &old, 1, "s/node-name/node-nome/g")?;
+    // This binary fails only when it starts. It cannot find the last version, and so does not check the flags before.
+    future_release(&hosts, "broken", &old, 1, "s/node-name/node-nome/g; s/version[.]json/version.lost/g")?;
     hosts.says("upgrade --to broken --only worker-1", 1, &format!("it is running {old} again"))?;
     hosts.says("upgrade --to orlop --only node-1 --dry-run", 0, &format!("node-1: {old} -> {OWN}"))?;
     hosts.says("upgrade --to orlop --dry-run", 0, "namespace blog gets the annotation")?;

@@ -31,7 +31,7 @@ pub(super) fn controller_keeps_its_children(c: &Cluster, rebuilt: &Project) -> R
     c.wait_for(&["-n", "kept", "password/database"], ready, "2 True")?;
     ensure!(password_is_the_original(c)? && secrets()? == stored);
 
-    c.plugin("rollback passwords", 1, "which this release no longer runs")?;
+    c.plugin("rollback passwords", 2, "which this release no longer runs")?;
     c.wait_for(&PLUGIN, "{.spec.revision}{.status.state} {.status.activeRevision}", "Active 2")
 }
 

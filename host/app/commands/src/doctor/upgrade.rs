@@ -24,7 +24,7 @@ async fn add_findings(client: &HttpsClient, modules: Option<&Path>, report: &mut
     for finding in plugins::findings(client, modules).await? {
         match finding.problem {
             // Only a master has the files of modules.
-            Problem::Unreadable(_) if modules.is_none() => {
+            Problem::Unloadable(_) if modules.is_none() => {
                 report
                     .not_examined
                     .push(format!("the module of plugin {}: run this on a master", finding.plugin));

@@ -112,51 +112,7 @@ impl RevisionStore {
     /// Returns the spec of a revision of the `Plugin` with this UID, and its module if it holds one.
     pub(super) fn find(&self, plugin: &str, uid: &str, number: u64) -> Option<(PluginSpec, Option<Fetched>)> {
         let object = self.owned(plugin, uid).remove(&number)?;
-        let mut value = object.to_value();
-        let spec = value.get_mut("spec")?.take();
-        let message =
-            (spec.get("plugin").and_then(Value::as_str), spec.get("revision").and_then(Value::as_u64));
-        if message != (Some(plugin), Some(number)) {
-            return None;
-        }
-        let field = |name: &str| spec.get(name).filter(|v| !v.is_null()).cloned();
-        let mut asked = json!({});
-        for name in [
-            "source",
-            "digest",
-            "config",
-            "grants",
-            "failurePolicy",
-            "limits",
-            "namespaceSelector",
-            "objectSelector",
-            "endpoints",
-            "namespaces",
-            "audit",
-        ] {
-            if let Some(value) = field(name) {
-                asked[name] = value;
-            }
-        }
-        if asked.get("namespaces").is_some()
-            && let Some(limits) = asked["limits"].as_object_mut()
-        {
-            limits.remove(CONFINED);
-        }
-        let signature = spec.pointer("/signature/value").and_then(Value::as_str).unwrap_or_default();
-        let mut spec_of =
-            PluginSpec { signature: signature.to_owned(), ..serde_json::from_value(asked).ok()? };
-        spec_of.check().ok()?;
-
-        // A built-in module is only ever taken from the binary, although another release may have recorded it.
-        if spec_of.is_builtin() {
-            spec_of.digest.clear();
-        }
-        let module = spec.get("module").and_then(Value::as_str);
-        let module =
-            module.filter(|m| !m.is_empty() && !spec_of.is_builtin() && !spec_of.source.has_chunks());
-        let kept = module.and_then(|text| unpack_text(text).ok()).map(Fetched::owned);
-        Some((spec_of, kept))
+        read(&object)
     }
 
     /// Whether any revision refers to this module, regardless of its owner.
@@ -374,8 +330,55 @@ fn parts(object: &Object) -> (&str, u64) {
     split.filter(|(plugin, n)| *n < MAX_NUMBER && name(plugin, *n) == object.name()).unwrap_or(("", 0))
 }
 
+/// Returns the spec that a revision records, and its module if it holds one.
+pub(crate) fn read(object: &Object) -> Option<(PluginSpec, Option<Fetched>)> {
+    let (plugin, number) = parts(object);
+    let mut value = object.to_value();
+    let spec = value.get_mut("spec")?.take();
+    let message = (spec.get("plugin").and_then(Value::as_str), spec.get("revision").and_then(Value::as_u64));
+    if message != (Some(plugin), Some(number)) {
+        return None;
+    }
+    let field = |name: &str| spec.get(name).filter(|v| !v.is_null()).cloned();
+    let mut asked = json!({});
+    for name in [
+        "source",
+        "digest",
+        "config",
+        "grants",
+        "failurePolicy",
+        "limits",
+        "namespaceSelector",
+        "objectSelector",
+        "endpoints",
+        "namespaces",
+        "audit",
+    ] {
+        if let Some(value) = field(name) {
+            asked[name] = value;
+        }
+    }
+    if asked.get("namespaces").is_some()
+        && let Some(limits) = asked["limits"].as_object_mut()
+    {
+        limits.remove(CONFINED);
+    }
+    let signature = spec.pointer("/signature/value").and_then(Value::as_str).unwrap_or_default();
+    let mut spec_of = PluginSpec { signature: signature.to_owned(), ..serde_json::from_value(asked).ok()? };
+    spec_of.check().ok()?;
+
+    // A built-in module is only ever taken from the binary, although another release may have recorded it.
+    if spec_of.is_builtin() {
+        spec_of.digest.clear();
+    }
+    let module = spec.get("module").and_then(Value::as_str);
+    let module = module.filter(|m| !m.is_empty() && !spec_of.is_builtin() && !spec_of.source.has_chunks());
+    let kept = module.and_then(|text| unpack_text(text).ok()).map(Fetched::owned);
+    Some((spec_of, kept))
+}
+
 /// Whether it belongs to the `Plugin` with this uid.
-fn is_owned(object: &Object, uid: &str) -> bool {
+pub(crate) fn is_owned(object: &Object, uid: &str) -> bool {
     let owners = &object.meta().owner_references;
     !uid.is_empty() && owners.iter().any(|o| &*o.kind == "Plugin" && &*o.uid == uid)
 }
@@ -397,7 +400,7 @@ fn digest_of(object: &Object) -> Option<String> {
     object.parse::<Revision>().ok().map(|revision| revision.spec.digest)
 }
 
-fn number_of(object: &Object) -> u64 {
+pub(crate) fn number_of(object: &Object) -> u64 {
     parts(object).1
 }
 

@@ -448,7 +448,7 @@ pub(super) async fn blocking<T: Send + 'static>(
 }
 
 /// Verifies the digest, signature and manifest. The manifest is all that is known about the module before it runs.
-fn verify(
+pub(crate) fn verify(
     object: &str,
     spec: &PluginSpec,
     policy: &PluginPolicy,

@@ -31,7 +31,10 @@ fn cluster(spec: Value, status: Value, revisions: &[(Vec<u8>, Value)]) -> Memory
         let mut spec =
             json!({"plugin": "door", "revision": number, "digest": Digest::of(module).to_string()});
         match source {
-            Value::Null => spec["module"] = inline(module)["inline"].take(),
+            Value::Null => {
+                spec["source"] = json!({"inline": ""});
+                spec["module"] = inline(module)["inline"].take();
+            }
             source => spec["source"] = source.clone(),
         }
         let metadata = json!({"name": format!("door-{number}"), "ownerReferences": [owner]});
@@ -120,7 +123,7 @@ async fn an_unreadable_module_is_a_finding_only_while_it_is_in_use() {
     let api = cluster(json!({"source": source}), json!({"activeRevision": 1}), &revisions);
     let found = findings(&api, None).await;
     assert!(
-        matches!(found[..], [Finding { is_in_use: true, problem: Problem::Unreadable(_), .. }]),
+        matches!(found[..], [Finding { is_in_use: true, problem: Problem::Unloadable(_), .. }]),
         "{found:?}"
     );
 
@@ -174,7 +177,35 @@ async fn a_program_without_its_interpreter_is_unreadable() {
 
     let found = findings(&api, None).await;
     assert!(
-        matches!(found[..], [Finding { is_in_use: true, problem: Problem::Unreadable(_), .. }]),
+        matches!(found[..], [Finding { is_in_use: true, problem: Problem::Unloadable(_), .. }]),
         "{found:?}"
     );
+}
+
+#[tokio::test]
+async fn a_file_that_no_longer_has_the_active_module_is_a_finding() {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let source = json!({"file": file.path()});
+    let api = cluster(json!({"source": source}), json!({"activeRevision": 1}), &[(current("Door"), source)]);
+
+    for (contents, expected) in [(current("Door"), 0), (current("Window"), 1), (Vec::new(), 1)] {
+        std::fs::write(&file, contents).unwrap();
+        let found = findings(&api, None).await;
+        assert!(found.iter().all(|it| it.is_in_use && matches!(it.problem, Problem::Unloadable(_))));
+        assert_eq!(found.len(), expected, "{found:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_builtin_plugin_may_not_require_the_digest_of_the_previous_release() {
+    let builtins = Vec::leak(vec![("door", EmbeddedModule::Plain(current("Door").leak()))]);
+    let source = json!({"builtin": "door"});
+
+    for (digest, expected) in [(String::new(), 0), (Digest::of(b"previous").to_string(), 1)] {
+        let spec = json!({"source": source, "digest": digest});
+        let api = cluster(spec, json!({"activeRevision": 1}), &[(b"previous".to_vec(), source.clone())]);
+
+        let found = UpgradeCheck { client: &api, builtins, modules: None }.run().await.unwrap();
+        assert_eq!(found.len(), expected, "{found:?}");
+    }
 }
