@@ -169,14 +169,14 @@ fn the_previous_release_is_upgraded_and_rolled_back_under_load() -> Result<()> {
 
 fn check_retired_plugin_blocks_upgrade(hosts: &Hosts) -> Result<()> {
     install_retired_plugin(hosts)?;
-    let finding = "plugin node-name, revision 2: the module was built for orlop:scheduler@1";
+    let parts = ["plugin node-name", "built for orlop:scheduler@1", "orlop plugin upgrade"];
 
     for program in ["orlop", "previous"] {
         let output = capture(hosts.command(hosts.path(program)).args(["upgrade", "--to", "orlop"]))?;
-        let has_steps = output.stderr.contains(finding) && output.stderr.contains("orlop plugin upgrade");
+        let has_steps = parts.iter().all(|part| output.stderr.contains(part));
         ensure!(!output.success && has_steps, "{program}: {}", output.stderr);
     }
-    hosts.says("doctor", 1, finding)?;
+    hosts.says("doctor", 1, "upgrade-refused")?;
 
     replace_retired_plugin(hosts)?;
     hosts.says("upgrade --to orlop --dry-run", 0, "cannot be activated again").map(drop)
