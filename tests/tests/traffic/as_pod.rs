@@ -130,11 +130,9 @@ fn policies_have_the_same_result_on_every_node(site: &Site) -> Result<()> {
     let pod = "curl -sS --max-time 2 $(kubectl get pod shop -o jsonpath={.status.podIP}):8080";
     site.say(MASTER, pod, OPEN)?;
 
-    for command in [&["doctor"][..], &["cluster", "warnings"]] {
-        let said = m.orlop(MASTER, command)?.stdout;
-        let parts = ["Ingress default/ipv4", "default/p", "master-1, worker-1", "orlop-ingress", "8080"];
-        ensure!(parts.iter().all(|part| said.contains(part)), "{said}");
-    }
+    let said = m.orlop(MASTER, &["doctor"])?.stdout;
+    let parts = ["Ingress default/ipv4", "default/p", "master-1, worker-1", "orlop-ingress", "8080"];
+    ensure!(parts.iter().all(|part| said.contains(part)), "{said}");
 
     // A policy in its own namespace does not isolate the ingress.
     let deny_all = "{podSelector: {}, policyTypes: [Ingress, Egress]}";
@@ -142,7 +140,7 @@ fn policies_have_the_same_result_on_every_node(site: &Site) -> Result<()> {
     site.policy(&format!("{{from: [{INGRESS}], ports: [{{port: web}}]}}"))?;
     site.expect_everywhere(OPEN)?;
     site.say(WORKER, pod, "timed out")?;
-    ensure!(m.orlop(MASTER, &["cluster", "warnings"])?.stdout.trim() == "[]");
+    ensure!(!m.orlop(MASTER, &["doctor"])?.stdout.contains("route-closed"));
 
     // A tenant's pod could have the label too.
     site.policy("{from: [{podSelector: {matchLabels: {app.kubernetes.io/name: orlop-ingress}}}]}")?;
@@ -253,7 +251,7 @@ fn egress_rules_see_every_ingress(site: &Site) -> Result<()> {
 
 fn a_closed_route_is_reported_without_a_ready_pod(site: &Site) -> Result<()> {
     let m = &site.m;
-    let warnings = || Ok::<_, anyhow::Error>(m.orlop(MASTER, &["cluster", "warnings"])?.stdout);
+    let warnings = || Ok::<_, anyhow::Error>(m.orlop(MASTER, &["doctor"])?.stdout);
     let slice = ["endpointslice", "-l", "kubernetes.io/service-name=ipv4"];
     site.policy("")?;
     m.kubectl(MASTER, &["exec", "shop", "--", "rm", "/index.html"])?;
@@ -265,7 +263,7 @@ fn a_closed_route_is_reported_without_a_ready_pod(site: &Site) -> Result<()> {
     ensure!(warnings()?.contains("{port: web}"), "{}", warnings()?);
 
     site.policy(&format!("{{from: [{INGRESS}], ports: [{{port: 8080}}]}}"))?;
-    ensure!(warnings()?.trim() == "[]", "{}", warnings()?);
+    ensure!(!warnings()?.contains("route-closed"), "{}", warnings()?);
     Ok(())
 }
 
@@ -293,11 +291,11 @@ fn the_reported_entry_opens_a_closed_http_route(site: &Site) -> Result<()> {
     site.policy("")?;
     site.expect(WORKER, "gate", CLOSED)?;
 
-    let warnings: Vec<String> =
-        serde_json::from_str(&site.m.orlop(MASTER, &["cluster", "warnings"])?.stdout)?;
-    let warning = warnings.iter().find(|warning| warning.starts_with("HTTPRoute default/it"));
+    let report = site.m.orlop(MASTER, &["doctor"])?.stdout;
+    let finding =
+        report.split("\n\n").find(|finding| finding.contains("HTTPRoute default/it [route-closed]"));
     let (_, entry) =
-        warning.and_then(|it| it.split_once("spec.ingress: ")).with_context(|| warnings.join("\n"))?;
+        finding.and_then(|it| it.split_once("spec.ingress: ")).with_context(|| report.clone())?;
     site.policy(entry)?;
     site.expect(WORKER, "gate", OPEN)
 }

@@ -34,7 +34,7 @@ fn names(all: &BTreeSet<impl ToString>) -> String {
 impl ClosedRoute {
     pub(crate) fn cause(&self) -> String {
         format!(
-            "the NetworkPolicy {} closes its pods to the ingress on {}; from release 0.4.0, requests get status 503, \
+            "the NetworkPolicy {} closes its pods to the ingress on {}, so requests get status 503, \
              also on the pod's own node",
             names(&self.policies),
             names(&self.nodes)
