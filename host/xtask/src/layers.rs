@@ -4,6 +4,7 @@
 const LAYERS: &[&[&str]] = &[
     &["host/node/netfilter", "host/shared/address-ranges", "host/shared/machinery"],
     &[
+        "host/api/types",
         "host/lib/config-schema",
         "host/shared/cron",
         "host/lib/durable",

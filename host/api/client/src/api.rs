@@ -3,7 +3,8 @@
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
-use orlop_apimachinery::{Gvk, Gvr, Object, Reason, Status};
+use orlop_apimachinery::{ErrorChain, Gvk, Gvr, Object, Reason, Status};
+use orlop_types::DecodeError;
 use std::sync::Arc;
 
 /// Why a call failed.
@@ -19,9 +20,35 @@ pub enum ApiError {
         /// The transport's error message.
         message: String,
     },
+    /// The server returned an object that does not match its type. Not retryable.
+    #[error("{}", ErrorChain(.0))]
+    Decode(DecodeError),
+}
+
+impl From<DecodeError> for ApiError {
+    fn from(error: DecodeError) -> Self {
+        Self::Decode(error)
+    }
 }
 
 impl ApiError {
+    /// Returns the error for a request that got no response in time.
+    #[must_use]
+    pub fn timed_out() -> Self {
+        Self::Transport { message: "the request timed out".into() }
+    }
+
+    /// Returns whether the API server is unreachable or temporarily unavailable, so that the same request may succeed
+    /// later.
+    #[must_use]
+    pub const fn is_transient(&self) -> bool {
+        match self {
+            Self::Status(status) => matches!(status.code, 429 | 500..),
+            Self::Transport { .. } => true,
+            Self::Decode(_) => false,
+        }
+    }
+
     /// Returns whether the server responded with `reason`.
     #[must_use]
     pub fn is(&self, reason: Reason) -> bool {
@@ -81,6 +108,26 @@ pub struct ListOptions {
     pub resource_version: Option<u64>,
 }
 
+impl ListOptions {
+    /// The objects that match a label selector.
+    #[must_use]
+    pub fn labels(selector: impl Into<String>) -> Self {
+        Self { label_selector: selector.into(), ..Self::default() }
+    }
+
+    /// The objects that match a field selector.
+    #[must_use]
+    pub fn fields(selector: impl Into<String>) -> Self {
+        Self { field_selector: selector.into(), ..Self::default() }
+    }
+
+    /// The objects of one namespace.
+    #[must_use]
+    pub fn within(self, namespace: impl Into<String>) -> Self {
+        Self { namespace: namespace.into(), ..self }
+    }
+}
+
 /// What to watch.
 #[derive(Clone, Debug, Default)]
 pub struct WatchOptions {
@@ -127,6 +174,14 @@ pub struct DeleteOptions {
     pub resource_version: Option<u64>,
     /// `None` uses the type's default (Background).
     pub propagation: Option<Propagation>,
+}
+
+impl DeleteOptions {
+    /// Deletes only the object with this uid, and not another one that has taken its name.
+    #[must_use]
+    pub fn if_uid(uid: &str) -> Self {
+        Self { uid: uid.to_owned(), ..Self::default() }
+    }
 }
 
 /// `propagationPolicy`

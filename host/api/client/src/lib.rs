@@ -1,7 +1,8 @@
 //! The client through which all other components use the API server.
 //!
-//! [`ApiClient`] is the only interface. In the API server's process it is a loopback client that shares `Arc<Object>`s
-//! with the watch cache; elsewhere it uses HTTPS. [`Informer`] builds a local cache of one resource on top of it.
+//! [`ApiClient`] is the transport. In the API server's process it is a loopback client that shares `Arc<Object>`s with
+//! the watch cache; elsewhere it uses HTTPS. Components do not call it themselves. They make requests with [`Api`], which
+//! returns the types of `orlop-types`, and they follow a resource with an [`Informer`], which keeps a [`Cache`] current.
 #![forbid(unsafe_code)]
 
 pub mod admission;
@@ -17,6 +18,7 @@ mod metrics;
 mod name;
 pub mod plugin_streams;
 pub mod transfer;
+mod typed;
 pub mod workqueue;
 pub mod write;
 
@@ -29,6 +31,7 @@ pub use https::{HttpsClient, HttpsConfig, ServerAddress};
 pub use informer::{Cache, Delta, IndexFn, Informer, ServiceCaches, ServiceInformers, ServiceSubscriber};
 pub use lease::{Fence, Leader, LeaderConfig, LeaderElector, Leadership};
 pub use name::{InvalidName, check_name};
+pub use typed::{Api, DynamicApi, Patch};
 pub use workqueue::{RateLimits, WorkQueue};
 
 /// The header in which a master tells a node the UID of the pod that a request for logs, exec, attach or port-forward is

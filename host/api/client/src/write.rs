@@ -4,21 +4,14 @@
 use crate::api::{ApiClient, ApiError, DeleteOptions, PatchType, Propagation, ResourceRef, WriteOptions};
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object, Status};
-use serde::{Deserialize, Deserializer, Serialize};
+use orlop_types::nullable;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The fields of a JSON object that its format does not define. They are kept so that they can be refused.
 pub type UnknownFields = BTreeMap<String, Value>;
-
-/// Reads `null` as an absent field. Go, for example, encodes an empty slice as `null`.
-///
-/// # Errors
-/// Fails if the value has another type.
-pub fn nullable<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
-    Option::<T>::deserialize(from).map(Option::unwrap_or_default)
-}
 
 /// One write.
 #[derive(Clone, Debug, Deserialize)]

@@ -228,6 +228,7 @@ pub(crate) fn status(error: ApiError) -> Status {
     match error {
         ApiError::Status(status) => status,
         ApiError::Transport { message } => Status::internal(message),
+        ApiError::Decode(_) => Status::internal(error.to_string()),
     }
 }
 

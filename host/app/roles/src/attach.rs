@@ -194,6 +194,7 @@ async fn retry<T, E: Into<anyhow::Error>, F: Future<Output = Result<T, E>>>(
             }
             ApiError::Status(status) => matches!(status.code, 409 | 429 | 500..),
             ApiError::Transport { .. } => true,
+            ApiError::Decode(_) => false,
         });
         if !is_temporary {
             return Err(error);

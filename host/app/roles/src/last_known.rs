@@ -155,6 +155,7 @@ fn is_outage(error: &ApiError) -> bool {
     match error {
         ApiError::Transport { .. } => true,
         ApiError::Status(status) => status.code >= 500,
+        ApiError::Decode(_) => false,
     }
 }
 

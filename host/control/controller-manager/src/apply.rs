@@ -421,7 +421,7 @@ impl<'w> Iterator for RepeatedWrites<'w> {
 pub(crate) fn failure(op: Op, resource: &str, error: &ApiError) -> Failure {
     let reason = match error {
         ApiError::Status(status) => status.reason.clone(),
-        ApiError::Transport { .. } => String::new(),
+        ApiError::Transport { .. } | ApiError::Decode(_) => String::new(),
     };
     Failure { op: op.verb(), resource: resource.to_owned(), reason, message: error.to_string() }
 }

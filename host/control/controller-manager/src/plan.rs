@@ -11,8 +11,9 @@ pub use write::PlannedWrite;
 
 use crate::framework::PluginFailure;
 use orlop_apimachinery::raw;
+use orlop_client::write::UnknownFields;
 pub use orlop_client::write::{Event, Op, Reference, Write};
-use orlop_client::write::{UnknownFields, nullable};
+use orlop_types::nullable;
 use serde::de::{Error as _, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::{Map, Value};

@@ -45,6 +45,7 @@ pub(crate) fn is_permanent(error: &ApiError) -> bool {
     match error {
         ApiError::Status(status) => (400..500).contains(&status.code) && status.code != 429,
         ApiError::Transport { .. } => false,
+        ApiError::Decode(_) => true,
     }
 }
 

@@ -242,5 +242,6 @@ pub(crate) fn is_transient(error: &anyhow::Error) -> bool {
     error.downcast_ref().is_some_and(|error| match error {
         ApiError::Transport { .. } => true,
         ApiError::Status(status) => status.code == 429 || status.code >= 500,
+        ApiError::Decode(_) => false,
     })
 }

@@ -95,7 +95,7 @@ fn parse_levels(text: &[u8], levels: usize) -> Value {
     }
 }
 
-/// The parsed part of `metadata`. Read other fields through [`Object::to_value`].
+/// The parsed part of `metadata`. To read other fields, decode the object.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct ObjectMeta {
     /// Empty only in a body that uses `generateName` and is not stored yet.
@@ -379,6 +379,12 @@ impl Object {
     pub fn to_unmanaged_value(&self) -> Value {
         let text = self.without_managed_fields();
         text.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_else(|| self.to_value())
+    }
+
+    /// Returns [`Self::bytes`] without `metadata.managedFields`.
+    #[must_use]
+    pub fn unmanaged_bytes(&self) -> Bytes {
+        self.without_managed_fields().map_or_else(|| self.bytes(), Bytes::from)
     }
 
     /// Returns `None` if the object has no `managedFields`, or if no field precedes them.

@@ -120,11 +120,7 @@ impl Reflector {
     /// Updates the state after an error and returns the delay before the next attempt.
     fn after(&mut self, error: &ApiError) -> Duration {
         self.has_failed_delta = self.hints.deltas && error.is(Reason::Conflict);
-        let may_resume = match error {
-            _ if self.has_failed_delta => true,
-            ApiError::Transport { .. } => true,
-            ApiError::Status(status) => matches!(status.code, 429 | 500..=599),
-        };
+        let may_resume = self.has_failed_delta || error.is_transient();
         if !may_resume || self.empty_watches >= MAX_EMPTY_WATCHES {
             self.revision = None;
         }

@@ -4,3 +4,4 @@
 mod events;
 mod https;
 mod lease;
+mod typed;

@@ -69,7 +69,7 @@ impl AuditedRequest {
                 record.answered(code, None);
             }
             Err(ApiError::Status(status)) => record.answered(status.code, Some(&status.to_json())),
-            Err(ApiError::Transport { .. }) => record.answered(503, None),
+            Err(ApiError::Transport { .. } | ApiError::Decode(_)) => record.answered(503, None),
         }
         result
     }

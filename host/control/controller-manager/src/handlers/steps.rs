@@ -159,7 +159,7 @@ fn rejection(error: ApiError) -> Rejection {
         ApiError::Status(status) => {
             Rejection { code: status.code, reason: status.reason, message: status.message }
         }
-        ApiError::Transport { .. } => {
+        ApiError::Transport { .. } | ApiError::Decode(_) => {
             Rejection { code: 0, reason: String::new(), message: error.to_string() }
         }
     }

@@ -343,6 +343,7 @@ fn is_transient(error: &ApiError) -> bool {
     match error {
         ApiError::Transport { .. } => true,
         ApiError::Status(status) => matches!(status.code, 429 | 500..=599),
+        ApiError::Decode(_) => false,
     }
 }
 

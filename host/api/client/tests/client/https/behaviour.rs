@@ -26,7 +26,7 @@ fn body(value: &Value) -> Bytes {
 fn refused(error: ApiError) -> orlop_apimachinery::Status {
     match error {
         ApiError::Status(status) => status,
-        ApiError::Transport { message } => panic!("no answer: {message}"),
+        other => panic!("no answer: {other}"),
     }
 }
 

@@ -39,7 +39,7 @@ async fn create(client: &HttpsClient) -> Result<(), ApiError> {
 fn message(error: &ApiError) -> &str {
     match error {
         ApiError::Transport { message } => message,
-        ApiError::Status(status) => panic!("an answer: {status}"),
+        other => panic!("an answer: {other}"),
     }
 }
 
