@@ -12,32 +12,39 @@ pub struct PodCounts {
 }
 
 impl PodCounts {
-    /// Reads a Job's `spec`.
+    /// Takes the fields of a Job's `spec`.
+    #[must_use]
+    pub fn new(parallelism: Option<i64>, completions: Option<i64>) -> Self {
+        let clamp = |count: i64| count.clamp(0, i32::MAX.into());
+        Self { parallelism: parallelism.map_or(1, clamp), completions: completions.map(clamp) }
+    }
+
+    /// Reads a `spec` in admission, where it is not validated yet.
     #[must_use]
     pub fn of(spec: &Value) -> Self {
-        let count = |field: &str| spec[field].as_i64().map(|it| it.clamp(0, i32::MAX.into()));
-        Self { parallelism: count("parallelism").unwrap_or(1), completions: count("completions") }
+        Self::new(spec["parallelism"].as_i64(), spec["completions"].as_i64())
     }
 
     /// Returns the number of pods that exist at a time before any has ended.
     #[must_use]
     pub fn initial(self) -> i64 {
-        self.remaining(&Value::Null)
+        self.remaining(JobProgress::default())
     }
 
-    /// Returns the number of pods that exist at a time in a Job with this `status`.
+    /// Returns the number of pods that exist at a time in a Job that has come this far.
     #[must_use]
-    pub fn remaining(self, status: &Value) -> i64 {
-        let uncounted = list(&status["uncountedTerminatedPods"]["succeeded"]).len();
-        let succeeded = number(&status["succeeded"]).saturating_add(i64::try_from(uncounted).unwrap_or(0));
+    pub fn remaining(self, progress: JobProgress<'_>) -> i64 {
+        let succeeded = progress.succeeded.saturating_add(i64::try_from(progress.uncounted).unwrap_or(0));
+        let timed_out =
+            || progress.timeout_message.and_then(TimedOutPods::decode).map_or(0, |pods| pods.count);
         // A Job that lists failed indexes includes those that timed out.
-        let failed = status["failedIndexes"].as_str().map_or_else(|| timed_out(status), count_indexes);
+        let failed = progress.failed_indexes.map_or_else(timed_out, count_indexes);
         let done = succeeded.saturating_add(failed);
 
         let remaining = match self.completions {
             Some(completions) => completions.saturating_sub(done),
             // The other pods may finish, but are not replaced.
-            None if done > 0 => number(&status["active"]),
+            None if done > 0 => progress.active,
             None => self.parallelism,
         };
         remaining.clamp(0, self.parallelism)
@@ -50,9 +57,34 @@ impl PodCounts {
     }
 }
 
-fn timed_out(status: &Value) -> i64 {
-    let condition = items(&status["conditions"]).find(|it| it["type"] == TIME_LIMIT_EXCEEDED);
-    condition.and_then(|it| TimedOutPods::decode(text(&it["message"]))).map_or(0, |pods| pods.count)
+/// The fields of a Job's `status` that say how many of its pods are done.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct JobProgress<'a> {
+    /// `active`
+    pub active: i64,
+    /// `succeeded`
+    pub succeeded: i64,
+    /// The length of `uncountedTerminatedPods.succeeded`.
+    pub uncounted: usize,
+    /// `failedIndexes`
+    pub failed_indexes: Option<&'a str>,
+    /// The message of the condition [`TIME_LIMIT_EXCEEDED`].
+    pub timeout_message: Option<&'a str>,
+}
+
+impl<'a> JobProgress<'a> {
+    /// Reads a `status` in admission, where it is not validated yet.
+    #[must_use]
+    pub fn of(status: &'a Value) -> Self {
+        let timeout = items(&status["conditions"]).find(|it| it["type"] == TIME_LIMIT_EXCEEDED);
+        Self {
+            active: number(&status["active"]),
+            succeeded: number(&status["succeeded"]),
+            uncounted: list(&status["uncountedTerminatedPods"]["succeeded"]).len(),
+            failed_indexes: status["failedIndexes"].as_str(),
+            timeout_message: timeout.map(|it| text(&it["message"])),
+        }
+    }
 }
 
 /// Counts a list such as `1,3-5`, which the API server has validated.

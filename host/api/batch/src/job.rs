@@ -4,13 +4,12 @@
 
 use crate::{Owner, Quantities, Span};
 use jiff::Timestamp;
-use orlop_apimachinery::Gvr;
+use orlop_types::kind;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::resources::QUEUED_JOBS;
 use serde::{Deserialize, Serialize};
 
-/// `queuedjobs`
-pub static QUEUED_JOBS: Gvr = Gvr::new("orlop.dev", "v1", "queuedjobs");
-
-/// The reasons that the host gives. The planner has its own.
+/// The reasons that the host gives. They are not an enum, because each planner plugin adds its own.
 pub mod reason {
     /// The planner has not reported on it yet.
     pub const QUEUED: &str = "Queued";
@@ -52,15 +51,20 @@ pub mod reason {
     pub const FAILED_CREATE: &str = "FailedCreate";
 }
 
-/// A QueuedJob without its metadata.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// The scheduler's record of one job.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QueuedJob {
+    /// Standard metadata. It is only read: a writer sends the metadata that it owns.
+    #[serde(skip_serializing)]
+    pub metadata: ObjectMeta,
     /// Written by users.
     pub spec: JobSpec,
     /// Written by the scheduler.
     pub status: JobStatus,
 }
+
+kind!(QueuedJob, QUEUED_JOBS, metadata);
 
 /// See [`QueuedJob`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,8 @@
 //! The API of the batch queue: its objects in `orlop.dev/v1`, and the labels and annotations that submit work to it.
 //!
+//! Administrators write a [`BatchQueue`] or an [`AdvanceReservation`]. The scheduler writes a [`QueuedJob`] for each job,
+//! and a [`QueueUsage`] for each user of a queue. Each of these types is shared by its writer and all its readers.
+//!
 //! Admission writes a [`Submission`] on each queued pod and Job. The scheduler reads no other kind of owner.
 #![forbid(unsafe_code)]
 
@@ -14,15 +17,17 @@ mod span;
 mod submission;
 mod usage;
 
-pub use counts::PodCounts;
+pub use counts::{JobProgress, PodCounts};
 pub use dependency::{After, Dependency, DependencyError, MAX_DEPENDENCIES};
 pub use hardware::{GPU_RESOURCE, GPU_TYPE_PREFIX, GpuType, NodeFeature};
-pub use job::{JobPhase, JobSpec, JobStatus, Outcome, QUEUED_JOBS, QueuedJob, reason};
+pub use job::{JobPhase, JobSpec, JobStatus, Outcome, QueuedJob, reason};
 pub use orlop_job_conditions as condition;
+pub use orlop_types::resources::{ADVANCE_RESERVATIONS, BATCH_QUEUES, QUEUE_USAGES, QUEUED_JOBS};
 pub use queue::{
-    BATCH_QUEUES, BatchQueue, Budget, DEFAULT_RETENTION, Homes, Period, Quantities, QueueSpec, QueueStatus,
+    BatchQueue, Budget, DEFAULT_RETENTION, Homes, Period, Quantities, QueueCondition, QueueReason, QueueSpec,
+    QueueStatus,
 };
-pub use reservation::{ADVANCE_RESERVATIONS, AdvanceReservation, ReservationSpec, Window};
+pub use reservation::{AdvanceReservation, ReservationSpec, Window};
 pub use span::{Span, SpanError};
 pub use submission::*;
-pub use usage::{Hours, QUEUE_USAGES, QueueUsage, UsageDay, UsageRecord, unit};
+pub use usage::{Hours, QueueUsage, UsageDay, UsageRecord, unit};

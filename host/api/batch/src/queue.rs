@@ -1,13 +1,13 @@
 //! BatchQueue, which is cluster-scoped.
 
 use crate::{GpuType, NodeFeature, Span};
-use orlop_apimachinery::Gvr;
+use jiff::Timestamp;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::resources::BATCH_QUEUES;
+use orlop_types::{ConditionRef, ConditionStatus, HasConditions, kind, string_enum};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
-
-/// `batchqueues`
-pub static BATCH_QUEUES: Gvr = Gvr::new("orlop.dev", "v1", "batchqueues");
 
 /// How long a finished job is kept if no queue sets `retention`: seven days.
 pub const DEFAULT_RETENTION: Span = Span(7 * 24 * 3_600_000);
@@ -15,15 +15,20 @@ pub const DEFAULT_RETENTION: Span = Span(7 * 24 * 3_600_000);
 /// Quantities by resource name.
 pub type Quantities = Map<String, Value>;
 
-/// A BatchQueue without its metadata.
+/// A queue of jobs, with its share of the cluster.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BatchQueue {
+    /// Standard metadata. It is only read: a writer sends the metadata that it owns.
+    #[serde(skip_serializing)]
+    pub metadata: ObjectMeta,
     /// Written by administrators.
     pub spec: QueueSpec,
     /// Written by the scheduler.
     pub status: QueueStatus,
 }
+
+kind!(BatchQueue, BATCH_QUEUES, metadata);
 
 /// The guarantee, limit, budgets and pause of a queue cover its descendants too.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize, ts_rs::TS)]
@@ -147,5 +152,76 @@ pub struct QueueStatus {
     pub allocated: Quantities,
     /// One `metav1.Condition` of the type `Ready`. If it is False, its reason is `Cycle`, `UnknownParent`, `Invalid` or
     /// `PlannerFailed`.
-    pub conditions: Vec<Value>,
+    #[ts(as = "Vec<Value>")]
+    pub conditions: Vec<QueueCondition>,
+}
+
+impl QueueStatus {
+    /// Returns the condition `Ready`, once the scheduler has checked the queue.
+    #[must_use]
+    pub fn ready(&self) -> Option<&QueueCondition> {
+        self.conditions.iter().find(|condition| condition.type_ == QueueCondition::READY)
+    }
+}
+
+impl HasConditions for BatchQueue {
+    fn conditions(&self) -> impl Iterator<Item = ConditionRef<'_>> {
+        self.status.conditions.iter().map(|condition| ConditionRef {
+            type_: &condition.type_,
+            status: condition.status.as_str(),
+            reason: condition.reason.as_ref().map_or("", QueueReason::as_str),
+            message: condition.message.as_deref().unwrap_or_default(),
+            last_transition_time: condition.last_transition_time,
+        })
+    }
+}
+
+/// A `metav1.Condition` of a queue. Its fields are in the order in which the API has them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub struct QueueCondition {
+    /// When the status last changed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_transition_time: Option<Timestamp>,
+    /// The reason, as a sentence.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub message: Option<String>,
+    /// The generation of the queue that it describes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub observed_generation: Option<i64>,
+    /// Why it has this status.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<QueueReason>,
+    /// Whether it holds.
+    pub status: ConditionStatus,
+    /// The scheduler writes only [`Self::READY`].
+    #[serde(rename = "type")]
+    pub type_: String,
+}
+
+impl QueueCondition {
+    /// The type of the condition that says whether a queue accepts jobs.
+    pub const READY: &str = "Ready";
+
+    /// Whether the status is `True`.
+    #[must_use]
+    pub fn is_true(&self) -> bool {
+        self.status == ConditionStatus::True
+    }
+}
+
+string_enum! {
+    /// Why a queue is ready or not.
+    pub enum QueueReason {
+        /// It accepts jobs.
+        Ready,
+        /// Its parents form a cycle.
+        Cycle,
+        /// One of its ancestors does not exist.
+        UnknownParent,
+        /// Its spec, or that of an ancestor, cannot be used.
+        Invalid,
+        /// There is no working planner.
+        PlannerFailed,
+    }
 }

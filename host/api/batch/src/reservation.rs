@@ -1,20 +1,24 @@
 //! AdvanceReservation, which is cluster-scoped and has no status.
 
 use jiff::Timestamp;
-use orlop_apimachinery::Gvr;
+use orlop_types::kind;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::resources::ADVANCE_RESERVATIONS;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-/// `advancereservations`
-pub static ADVANCE_RESERVATIONS: Gvr = Gvr::new("orlop.dev", "v1", "advancereservations");
-
-/// An AdvanceReservation without its metadata.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+/// A reservation of nodes for some periods.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct AdvanceReservation {
+    /// Standard metadata. It is only read: a writer sends the metadata that it owns.
+    #[serde(skip_serializing)]
+    pub metadata: ObjectMeta,
     /// Written by administrators.
     pub spec: ReservationSpec,
 }
+
+kind!(AdvanceReservation, ADVANCE_RESERVATIONS, metadata);
 
 /// Keeps whole nodes for some users during some windows. Without queues and namespaces, it is for maintenance.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

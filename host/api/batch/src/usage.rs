@@ -3,12 +3,11 @@
 use crate::{Quantities, Span};
 use jiff::Timestamp;
 use jiff::civil::Date;
-use orlop_apimachinery::Gvr;
+use orlop_types::kind;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::resources::QUEUE_USAGES;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
-
-/// `queueusages`
-pub static QUEUE_USAGES: Gvr = Gvr::new("orlop.dev", "v1", "queueusages");
 
 /// By resource name: the hours for which one [`unit`] was requested.
 pub type Hours = BTreeMap<String, f64>;
@@ -24,13 +23,18 @@ pub fn unit(resource: &str) -> f64 {
     }
 }
 
-/// A QueueUsage without its metadata. It has no subresources.
+/// The usage of one user in one queue. It has no subresources.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct QueueUsage {
+    /// Standard metadata. It is only read: a writer sends the metadata that it owns.
+    #[serde(skip_serializing)]
+    pub metadata: ObjectMeta,
     /// The record.
     pub usage: UsageRecord,
 }
+
+kind!(QueueUsage, QUEUE_USAGES, metadata);
 
 /// See the module. One write updates all fields, so no usage is counted twice.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

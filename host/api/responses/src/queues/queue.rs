@@ -1,8 +1,7 @@
 //! A BatchQueue, and its state in one word.
 
 use super::job::Metadata;
-use orlop_apimachinery::json::pointer::text;
-use orlop_batch::{Quantities, QueueSpec, QueueStatus};
+use orlop_batch::{Quantities, QueueReason, QueueSpec, QueueStatus};
 use serde::{Deserialize, Serialize};
 
 /// A BatchQueue. It deserializes from the API's object.
@@ -34,10 +33,13 @@ struct Stored {
 
 impl From<Stored> for Queue {
     fn from(Stored { metadata, spec, status }: Stored) -> Self {
-        let (state, problem) = match status.conditions.iter().find(|condition| condition["type"] == "Ready") {
+        let (state, problem) = match status.ready() {
             None => ("Pending", ""),
-            Some(ready) if ready["status"] == "True" => (if spec.paused { "Paused" } else { "Ready" }, ""),
-            Some(ready) => (ready["reason"].as_str().unwrap_or("NotReady"), text(ready, "/message")),
+            Some(ready) if ready.is_true() => (if spec.paused { "Paused" } else { "Ready" }, ""),
+            Some(ready) => (
+                ready.reason.as_ref().map_or("NotReady", QueueReason::as_str),
+                ready.message.as_deref().unwrap_or_default(),
+            ),
         };
 
         Self {

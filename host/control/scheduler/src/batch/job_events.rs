@@ -40,7 +40,7 @@ impl Jobs {
             }
         }
 
-        let Some(QueuedJob { spec, status }) = stored else {
+        let Some(QueuedJob { spec, status, .. }) = stored else {
             if !self.forget_if_finished(&key)
                 && let Some(job) = self.jobs.get_mut(&key)
             {

@@ -7,8 +7,8 @@ use super::{SECOND, millis, span};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::protocol::planner::{self, Amounts, Time};
 use orlop_batch::{
-    BatchQueue, DEFAULT_RETENTION, GPU_TYPE_PREFIX, GpuType, JobPhase, Period, QueueSpec, QueueStatus, Span,
-    Submission, reason,
+    BatchQueue, DEFAULT_RETENTION, GPU_TYPE_PREFIX, GpuType, JobPhase, Period, QueueReason, QueueSpec,
+    QueueStatus, Span, Submission, reason,
 };
 use std::collections::BTreeMap;
 use std::ops::RangeFrom;
@@ -26,7 +26,7 @@ pub(super) struct Block {
 }
 
 /// The reason and the message of a queue that is not ready.
-pub(super) type Problem = (&'static str, String);
+pub(super) type Problem = (QueueReason, String);
 
 pub(super) struct Queue {
     spec: QueueSpec,
@@ -53,7 +53,7 @@ impl Queues {
             self.is_stale |= self.all.remove(name).is_some();
             return;
         };
-        let (BatchQueue { spec, status: stored }, converted) = match object.parse::<BatchQueue>() {
+        let (BatchQueue { spec, status: stored, .. }, converted) = match object.parse::<BatchQueue>() {
             Ok(queue) => {
                 let converted = convert(name, &queue.spec, resources);
                 (queue, converted)
@@ -92,23 +92,26 @@ impl Queues {
             if path.iter().any(|seen| seen == next) {
                 let cycle = path.join(" -> ");
                 return Err((
-                    "Cycle",
+                    QueueReason::Cycle,
                     format!("its parents form a cycle ({cycle} -> {next}); change spec.parent"),
                 ));
             }
             let missing = || format!("the parent {next:?} does not exist; create it, or change spec.parent");
-            let queue = self.all.get(next).ok_or_else(|| ("UnknownParent", missing()))?;
+            let queue = self.all.get(next).ok_or_else(|| (QueueReason::UnknownParent, missing()))?;
             if let Err(error) = &queue.converted {
-                return Err(("Invalid", format!("the spec of {next:?} is invalid: {error}")));
+                return Err((QueueReason::Invalid, format!("the spec of {next:?} is invalid: {error}")));
             }
             if path.len() == MAX_DEPTH {
-                return Err(("Invalid", format!("it has more than {MAX_DEPTH} levels of parents")));
+                return Err((
+                    QueueReason::Invalid,
+                    format!("it has more than {MAX_DEPTH} levels of parents"),
+                ));
             }
             path.push(next.to_owned());
             next = &queue.spec.parent;
         }
 
-        self.check_limited_types(&path).map_err(|problem| ("Invalid", problem))?;
+        self.check_limited_types(&path).map_err(|problem| (QueueReason::Invalid, problem))?;
         Ok(path)
     }
 

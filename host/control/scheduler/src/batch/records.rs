@@ -67,7 +67,7 @@ impl Records {
     /// Adds a QueuedJob if it is finished, and removes it otherwise.
     pub(super) fn set(&mut self, key: &Key, job: Option<&QueuedJob>, queues: &Queues) {
         self.remove(key);
-        let Some(QueuedJob { spec, status }) = job else { return };
+        let Some(QueuedJob { spec, status, .. }) = job else { return };
         self.of_jobs.extend(Progress::of(key, status).map(|progress| (key.clone(), progress)));
         let Some(ended) = status.end_time.map(|time| time.as_millisecond()) else { return };
 

@@ -65,7 +65,7 @@ impl Reservations {
         (self.is_stale, self.has_nodes) = (true, false);
         self.all.remove(name);
         let Some(object) = object else { return };
-        let Ok(AdvanceReservation { spec }) = object.parse().inspect_err(|error| {
+        let Ok(AdvanceReservation { spec, .. }) = object.parse().inspect_err(|error| {
             tracing::warn!(name, %error, "ignoring an AdvanceReservation that cannot be parsed");
         }) else {
             return;

@@ -14,8 +14,8 @@ use crate::placement::Placer;
 use crate::pod::Uid;
 use jiff::Timestamp;
 use orlop_apimachinery::protocol::planner::{Amounts, Time};
-use orlop_batch::{JobPhase, QueueStatus, reason};
-use serde_json::json;
+use orlop_batch::{JobPhase, QueueCondition, QueueReason, QueueStatus};
+use orlop_types::ConditionStatus;
 use std::collections::{BTreeMap, BTreeSet, HashSet, VecDeque};
 
 /// The time between two rounds.
@@ -187,16 +187,20 @@ impl Outbox {
         let mut publications = Vec::new();
         for (name, queue) in &queues.all {
             let (is_ready, reason, message) = match (&queue.path, planner_failure) {
-                (Err((reason, message)), _) => ("False", *reason, message.as_str()),
-                (Ok(_), Some(failure)) => ("False", reason::PLANNER_FAILED, failure),
-                (Ok(_), None) => ("True", "Ready", "The queue accepts jobs."),
+                (Err((reason, message)), _) => (ConditionStatus::False, reason.clone(), message.as_str()),
+                (Ok(_), Some(failure)) => (ConditionStatus::False, QueueReason::PlannerFailed, failure),
+                (Ok(_), None) => (ConditionStatus::True, QueueReason::Ready, "The queue accepts jobs."),
             };
-            let before = queue.stored.conditions.first().filter(|condition| condition["status"] == is_ready);
-            let since = before.map_or_else(|| json!(timestamp(now)), |it| it["lastTransitionTime"].clone());
-            let condition = json!({
-                "type": "Ready", "status": is_ready, "reason": reason, "message": message,
-                "observedGeneration": queue.generation, "lastTransitionTime": since,
-            });
+            let before = queue.stored.conditions.first().filter(|condition| condition.status == is_ready);
+            let condition = QueueCondition {
+                type_: QueueCondition::READY.to_owned(),
+                status: is_ready,
+                reason: Some(reason),
+                message: Some(message.to_owned()),
+                observed_generation: Some(queue.generation),
+                last_transition_time: before.map_or_else(|| timestamp(now), |it| it.last_transition_time),
+            };
+
             let Tally { waiting, running, allocated } = sums.remove(name).unwrap_or_default();
             let allocated = resources.quantities(&allocated);
             let status = QueueStatus { waiting, running, allocated, conditions: vec![condition] };

@@ -13,7 +13,9 @@ use orlop_apimachinery::resources::{ResourceList, pod_limits, pod_requests};
 use orlop_batch::condition::{
     DEPENDENCIES_MET, PODS_REJECTED, PODS_WITHHELD, QuotaShortage, TIME_LIMIT_EXCEEDED,
 };
-use orlop_batch::{Outcome, PodCounts, RESTART_COUNT_ANNOTATION, Span, Submission, TIME_LIMIT_ANNOTATION};
+use orlop_batch::{
+    JobProgress, Outcome, PodCounts, RESTART_COUNT_ANNOTATION, Span, Submission, TIME_LIMIT_ANNOTATION,
+};
 use serde_json::{Value, json};
 
 /// Returns the condition of this type if it is true.
@@ -102,7 +104,11 @@ impl Workload {
             outcome,
             is_ending,
             initial: counts.initial().try_into().unwrap_or(0),
-            remaining: if is_ending { 0 } else { counts.remaining(&status).try_into().unwrap_or(0) },
+            remaining: if is_ending {
+                0
+            } else {
+                counts.remaining(JobProgress::of(&status)).try_into().unwrap_or(0)
+            },
             succeeded: number(&status["succeeded"]).try_into().unwrap_or(0),
             failed: number(&status["failed"]).try_into().unwrap_or(0),
             time_limit,

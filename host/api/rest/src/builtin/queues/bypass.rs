@@ -149,7 +149,7 @@ impl QueueAdmission {
         }
 
         for entry in self.reservations.iter().flat_map(|reservations| reservations.all()) {
-            let AdvanceReservation { spec } = parse("AdvanceReservation", entry.object())?;
+            let AdvanceReservation { spec, .. } = parse("AdvanceReservation", entry.object())?;
             let is_listed = spec.namespaces.iter().any(|listed| listed == namespace);
             if !is_listed && spec.windows.iter().any(|window| window.end > cx.now) {
                 return Ok(true);

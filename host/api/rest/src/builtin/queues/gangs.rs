@@ -7,7 +7,7 @@ use orlop_admission::metadata;
 use orlop_apimachinery::field::{Path, invalid};
 use orlop_apimachinery::json::path::{items, list, number, text};
 use orlop_apimachinery::status::Cause;
-use orlop_batch::{DEPENDENCIES_ANNOTATION, GANG_SIZE_ANNOTATION, MAX_GANG_SIZE, PodCounts};
+use orlop_batch::{DEPENDENCIES_ANNOTATION, GANG_SIZE_ANNOTATION, JobProgress, MAX_GANG_SIZE, PodCounts};
 use orlop_cacher::cache::WatchCache;
 use serde_json::Value;
 
@@ -89,7 +89,9 @@ fn active_in_set(cache: &WatchCache, set: &Source<'_>) -> i64 {
             job.controller_ref().filter(|owner| &*owner.uid == uid && !job.is_being_deleted())?;
             Some(job.value_at("status"))
         };
-        (0..part.replicas()).map(|index| counts.remaining(&status(index).unwrap_or(Value::Null))).sum()
+        (0..part.replicas())
+            .map(|index| counts.remaining(JobProgress::of(&status(index).unwrap_or(Value::Null))))
+            .sum()
     };
     ReplicatedJob::all(set).map(active).fold(0, i64::saturating_add)
 }
@@ -196,7 +198,7 @@ impl<'v> Gang<'v> {
             None => counts.is_array(),
             Some(size) => size == 1 && (counts.is_array() || counts.initial() > 1),
         };
-        let size = if is_task { 1 } else { limit(counts.remaining(&job.object["status"])) };
+        let size = if is_task { 1 } else { limit(counts.remaining(JobProgress::of(&job.object["status"]))) };
         Self { is_task, ..Self::new(job, size) }
     }
 }
