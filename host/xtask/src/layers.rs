@@ -20,6 +20,7 @@ const LAYERS: &[&[&str]] = &[
     ],
     &[
         "host/api/batch",
+        "host/api/plugins",
         "host/shared/cel",
         "host/api/queries",
         "host/api/retention",
