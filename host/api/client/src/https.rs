@@ -42,6 +42,7 @@ mod watch;
 pub use address::{AddressError, ServerAddress};
 pub use kubeconfig::KubeconfigError;
 pub use masters::former_masters;
+pub(crate) use objects::Page;
 pub use token::TokenSource;
 pub use transport::{ResponseBody, Transport, TransportError};
 pub use watch::{MAX_LINE, WatchDecoder};
@@ -152,6 +153,21 @@ impl Backend {
     }
 }
 
+/// The media types in which a client asks for an object and for a list.
+#[derive(Clone, Copy, Debug)]
+struct Accept {
+    object: &'static str,
+    list: &'static str,
+}
+
+impl Accept {
+    const OBJECTS: Self = Self { object: JSON, list: JSON };
+    const METADATA: Self = Self {
+        object: "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1",
+        list: "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1",
+    };
+}
+
 #[derive(Clone, Debug)]
 struct Shared {
     backend: Backend,
@@ -161,6 +177,7 @@ struct Shared {
     retry_timeout: Duration,
     deadline: Duration,
     managed_fields: ManagedFields,
+    accept: Accept,
 }
 
 /// An [`ApiClient`] over HTTPS. Cheap to clone; clones share their connections.
@@ -192,6 +209,7 @@ impl HttpsClient {
             retry_timeout: config.retry_timeout,
             deadline: config.deadline,
             managed_fields: ManagedFields::Keep,
+            accept: Accept::OBJECTS,
         })))
     }
 
@@ -208,6 +226,13 @@ impl HttpsClient {
     #[must_use]
     pub fn without_managed_fields(&self) -> Self {
         Self(Arc::new(Shared { managed_fields: ManagedFields::Discard, ..Shared::clone(&self.0) }))
+    }
+
+    /// Returns a client on the same connections to whose gets, lists and writes the server responds with only the metadata
+    /// of objects. Use it with an [undecoded](crate::Api::undecoded) `Api`.
+    #[must_use]
+    pub fn metadata_only(&self) -> Self {
+        Self(Arc::new(Shared { accept: Accept::METADATA, ..Shared::clone(&self.0) }))
     }
 
     /// Uses these TLS settings from the next request on. Also call it after the certificates in the current settings
@@ -234,7 +259,19 @@ impl HttpsClient {
         &self,
         target: &str,
     ) -> Result<BoxStream<'static, Result<Bytes, ApiError>>, ApiError> {
-        let body = self.0.open(&Request::get(target)).await?.body;
+        self.stream_with(Method::GET, target).await
+    }
+
+    /// Like [`Self::stream`], with another method. The request has no body.
+    ///
+    /// # Errors
+    /// [`ApiError`]
+    pub async fn stream_with(
+        &self,
+        method: Method,
+        target: &str,
+    ) -> Result<BoxStream<'static, Result<Bytes, ApiError>>, ApiError> {
+        let body = self.0.open(&Request { method, ..Request::get(target) }).await?.body;
         let interrupted = |error: TransportError| ApiError::Transport { message: error.to_string() };
         Ok(body.map(move |chunk| chunk.map_err(interrupted)).boxed())
     }
@@ -246,7 +283,8 @@ impl HttpsClient {
         content_type: &'static str,
         body: Bytes,
     ) -> Result<Arc<Object>, ApiError> {
-        let request = Request { method, target: target.as_str(), accept: JSON, content_type, body };
+        let request =
+            Request { method, target: target.as_str(), accept: self.0.accept.object, content_type, body };
         let response = self.0.whole(&request).await?;
         objects::object(&response).map(Arc::new).map_err(|e| objects::invalid_response("an object", &e))
     }
@@ -285,7 +323,8 @@ impl ApiClient for HttpsClient {
 
     async fn get(&self, at: ResourceRef<'_>) -> Result<Arc<Object>, ApiError> {
         let target = Target::object(&at)?;
-        let response = self.0.whole(&Request::get(target.as_str())).await?;
+        let request = Request { accept: self.0.accept.object, ..Request::get(target.as_str()) };
+        let response = self.0.whole(&request).await?;
         objects::object(&response).map(Arc::new).map_err(|e| objects::invalid_response("an object", &e))
     }
 
@@ -298,7 +337,8 @@ impl ApiClient for HttpsClient {
 
     async fn list(&self, gvr: &Gvr, options: &ListOptions) -> Result<ObjectList, ApiError> {
         let target = Target::collection(gvr, &options.namespace).listing(options);
-        objects::list(&self.0.whole(&Request::get(target.as_str())).await?, self.0.managed_fields)
+        let request = Request { accept: self.0.accept.list, ..Request::get(target.as_str()) };
+        objects::list(&self.0.whole(&request).await?, self.0.managed_fields)
     }
 
     async fn watch(&self, gvr: &Gvr, options: &WatchOptions) -> Result<WatchStream, ApiError> {

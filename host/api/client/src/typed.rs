@@ -3,6 +3,7 @@
 //! Reads return the kind. Writes return the stored [`Object`], because most callers need only its metadata, and because a
 //! write that has succeeded must not fail for its response.
 
+mod pages;
 mod patch;
 mod requests;
 

@@ -112,10 +112,29 @@ impl<'a> List<'a> {
 #[serde(rename_all = "camelCase", default)]
 struct ListMeta {
     resource_version: String,
+    #[serde(deserialize_with = "orlop_types::nullable")]
+    r#continue: String,
+}
+
+/// One response to a list request.
+pub(crate) struct Page {
+    pub(crate) list: ObjectList,
+    /// The token that requests the next page. Empty on the last one.
+    pub(crate) next: String,
+}
+
+impl Page {
+    pub(crate) fn read(text: &[u8]) -> Result<Self, ApiError> {
+        page(text, ManagedFields::Keep)
+    }
 }
 
 /// Reads a list.
 pub(super) fn list(text: &[u8], managed: ManagedFields) -> Result<ObjectList, ApiError> {
+    Ok(page(text, managed)?.list)
+}
+
+fn page(text: &[u8], managed: ManagedFields) -> Result<Page, ApiError> {
     let list = List::read(text).map_err(|e| invalid_response("a list", &e))?;
     let quoted = |text: &str| Value::from(text).to_string();
     let kind = list
@@ -131,7 +150,7 @@ pub(super) fn list(text: &[u8], managed: ManagedFields) -> Result<ObjectList, Ap
         list.items.into_iter().map(|item| read(item.as_bytes(), kind.as_ref(), managed).map(Arc::new));
     let items =
         items.collect::<Result<Vec<_>, _>>().map_err(|e| invalid_response("a list of objects", &e))?;
-    Ok(ObjectList { items, resource_version })
+    Ok(Page { list: ObjectList { items, resource_version }, next: list.metadata.r#continue })
 }
 
 /// Returns the error for a successful response that cannot be decoded. If the request was a write, it was applied.
@@ -236,6 +255,14 @@ mod tests {
                 "{wrong}"
             );
         }
+    }
+
+    #[test]
+    fn a_page_has_the_token_of_the_next_one() {
+        let next =
+            |metadata: Value| Page::read(json!({"metadata": metadata}).to_string().as_bytes()).unwrap().next;
+        assert_eq!(next(json!({"resourceVersion": "9", "continue": "more"})), "more");
+        assert_eq!(next(json!({"resourceVersion": "9"})), "");
     }
 
     #[test]

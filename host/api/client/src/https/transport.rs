@@ -3,7 +3,7 @@
 //! The command line uses this to support every kind of credential that a kubeconfig can specify. The client still builds
 //! the requests, retries them and decodes the responses. It does not fail over to other servers.
 
-use super::{Backend, HttpsClient, ManagedFields, Shared};
+use super::{Accept, Backend, HttpsClient, ManagedFields, Shared};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -56,6 +56,7 @@ impl HttpsClient {
             retry_timeout,
             deadline,
             managed_fields: ManagedFields::Keep,
+            accept: Accept::OBJECTS,
         }))
     }
 }

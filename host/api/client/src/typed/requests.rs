@@ -90,7 +90,7 @@ impl<'a> Requests<'a> {
         }
     }
 
-    fn limit<T: 'a>(self, response: Response<'a, T>) -> Response<'a, T> {
+    pub(super) fn limit<T: 'a>(self, response: Response<'a, T>) -> Response<'a, T> {
         let Some(timeout) = self.timeout else { return response };
         tokio::time::timeout(timeout, response)
             .map(|ended| ended.unwrap_or_else(|_| Err(ApiError::timed_out())))
