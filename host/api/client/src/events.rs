@@ -10,15 +10,15 @@
 mod correlator;
 mod throttle;
 
-use crate::api::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use crate::api::{ApiClient, ApiError};
+use crate::typed::{Api, Patch};
 use crate::write::Reference;
 use backon::{BackoffBuilder, ExponentialBuilder};
-use bytes::Bytes;
 use correlator::{Correlator, Entry};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use jiff::{SignedDuration, Timestamp};
-use orlop_apimachinery::Gvr;
+use orlop_types::core::v1::Event;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -27,8 +27,6 @@ use std::time::Duration;
 use throttle::Throttle;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
-
-static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
 /// Maximum number of attempts per Event while the API server is unreachable, and the pauses between them.
 const MAX_ATTEMPTS: usize = 12;
@@ -231,20 +229,19 @@ impl Writer {
 
     async fn send(&self, o: &Occurrence, entry: &Entry) -> Result<(), ApiError> {
         let namespace = if o.about.namespace.is_empty() { "default" } else { &o.about.namespace };
-        let options = WriteOptions::default();
+        let events = Api::<Event>::namespaced(&*self.client, namespace);
         let message = cut(&entry.message);
+
         if entry.count > 1 {
             let patch = json!({"count": entry.count, "message": message, "lastTimestamp": seconds(o.at)});
-            let at = ResourceRef::new(&EVENTS, namespace, &entry.name);
-            match self.client.patch(at, PatchType::Merge, Bytes::from(patch.to_string()), &options).await {
+            match events.patch(&entry.name, Patch::merge(patch)).await {
                 // The Event has expired or was never written. Create it again with the current count.
                 Err(error) if error.is_not_found() => {}
                 result => return result.map(drop),
             }
         }
-        let body = self.body(o, entry, namespace, &message);
-        let at = ResourceRef::new(&EVENTS, namespace, "");
-        match self.client.create(at, Bytes::from(body.to_string()), &options).await {
+
+        match events.create(&self.body(o, entry, namespace, &message)).await {
             // An earlier attempt succeeded, but its response was lost.
             Err(error) if error.is(orlop_apimachinery::Reason::AlreadyExists) => Ok(()),
             result => result.map(drop),

@@ -9,8 +9,8 @@
 //!
 //! ```no_run
 //! use orlop_client::https::{HttpsClient, HttpsConfig};
-//! use orlop_client::{ApiClient, ListOptions};
-//! use orlop_apimachinery::Gvr;
+//! use orlop_client::Api;
+//! use orlop_types::core::v1::Node;
 //! use tokio_util::sync::CancellationToken;
 //!
 //! # async fn example(tls: std::sync::Arc<rustls::ClientConfig>) -> Result<(), Box<dyn std::error::Error>> {
@@ -18,7 +18,7 @@
 //! let client = HttpsClient::new(HttpsConfig::new(servers, tls, "orlop-agent/0.1"))?;
 //! // Keeps the list of servers current. The agent saves it for its next start.
 //! let follow = client.follow_masters(|masters| println!("{masters:?}"), CancellationToken::new());
-//! let nodes = client.list(&Gvr::new("", "v1", "nodes"), &ListOptions::default()).await?;
+//! let nodes = Api::<Node>::all(&client).list().await?;
 //! # let _ = (follow, nodes);
 //! # Ok(())
 //! # }

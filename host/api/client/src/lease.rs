@@ -11,9 +11,12 @@
 //! The only master of a cluster has no competitor, and its renewals would be most of an idle cluster's disk writes. It
 //! announces a longer duration, and between renewals only checks that the Lease is unchanged.
 
-use crate::api::{ApiClient, ApiError, ResourceRef, WriteOptions};
-use bytes::Bytes;
-use orlop_apimachinery::{Gvr, Object};
+use crate::api::{ApiClient, ApiError};
+use crate::typed::{Api, DynamicApi};
+use orlop_apimachinery::Object;
+use orlop_types::coordination::v1::{Lease, LeaseSpec};
+use orlop_types::meta::v1::MicroTime;
+use orlop_types::prelude::*;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -22,8 +25,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-/// The Lease resource.
-pub static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
+pub use orlop_types::resources::LEASES;
 
 /// The Lease in `kube-system` with which each master announces its API server.
 pub mod apiserver {
@@ -152,7 +154,7 @@ pub struct LeaderElector {
     leadership: watch::Sender<Leadership>,
     valid_until: Arc<Mutex<Option<Instant>>>,
     /// The Lease as last seen, and when it last changed.
-    observed: Option<(Arc<Object>, Instant)>,
+    observed: Option<Arc<Observed>>,
     /// Until when the duration that this process has announced as the only master needs no renewal.
     covered_until: Option<Instant>,
     /// How long the observed Lease must stay unchanged before this process takes it.
@@ -236,7 +238,7 @@ impl LeaderElector {
     fn step_down(&self) {
         crate::metrics::leads(&self.config.name, false);
         *self.valid_until.lock() = None;
-        let holder = self.observed.as_ref().map(|(o, _)| holder(&o.to_value())).unwrap_or_default();
+        let holder = self.observed.as_ref().map(|it| it.holder().to_owned()).unwrap_or_default();
         let holder = if holder == self.config.identity { String::new() } else { holder };
         self.leadership.send_if_modified(|now| {
             let next = Leadership::Standby { holder };
@@ -250,9 +252,9 @@ impl LeaderElector {
     async fn attempt(&mut self, within: Duration) -> Result<bool, ApiError> {
         let began = Instant::now();
         let Ok(outcome) = tokio::time::timeout(within, self.acquire_or_renew()).await else {
-            return Err(ApiError::Transport { message: "the request timed out".into() });
+            return Err(ApiError::timed_out());
         };
-        let Some(object) = outcome? else {
+        let Some(fence) = outcome? else {
             self.step_down();
             return Ok(false);
         };
@@ -261,138 +263,152 @@ impl LeaderElector {
             if matches!(now, Leadership::Leading(_)) {
                 return false;
             }
-            let transitions =
-                object.to_value().pointer("/spec/leaseTransitions").and_then(Value::as_i64).unwrap_or(0);
-            *now =
-                Leadership::Leading(Fence { transitions, resource_version: object.meta().resource_version });
+            *now = Leadership::Leading(fence);
             true
         });
         Ok(true)
     }
 
-    async fn acquire_or_renew(&mut self) -> Result<Option<Arc<Object>>, ApiError> {
-        let leading = matches!(*self.leadership.borrow(), Leadership::Leading(_));
-        let (namespace, name) = (self.config.namespace.clone(), self.config.name.clone());
-        let at = ResourceRef::new(&LEASES, &namespace, &name);
+    /// Returns the state of the Lease that this process holds, or `None` if another one holds it.
+    async fn acquire_or_renew(&mut self) -> Result<Option<Fence>, ApiError> {
         // The leader renews the Lease that it last wrote without reading it again.
-        if leading && let Some((known, _)) = self.observed.clone() {
+        let is_leading = matches!(*self.leadership.borrow(), Leadership::Leading(_));
+        if is_leading && let Some(known) = self.observed.clone() {
             if self.is_sole()
                 && self.covered_until.is_some_and(|until| Instant::now() < until)
-                && self.client.get(at).await.is_ok_and(|current| current.meta() == known.meta())
+                && self.leases().get(&self.config.name).await.is_ok_and(|it| it.meta() == known.object.meta())
             {
-                return Ok(Some(known));
+                return Ok(Some(known.fence()));
             }
             match self.write(&known).await {
-                Ok(object) => return Ok(Some(self.observe(object))),
                 Err(error) if error.is_conflict() || error.is_not_found() => {}
-                Err(error) => return Err(error),
+                written => return written.map(Some),
             }
         }
-        let current = match self.client.get(at).await {
-            Ok(object) => object,
-            Err(error) if error.is_not_found() => {
-                let body = json!({
-                    "apiVersion": "coordination.k8s.io/v1", "kind": "Lease",
-                    "metadata": {"name": name, "namespace": namespace},
-                    "spec": self.spec(&Value::Null, self.config.lease_duration),
-                });
-                let created = self.client.create(at, encode(&body), &WriteOptions::default()).await?;
-                return Ok(Some(self.observe(created)));
-            }
-            Err(error) => return Err(error),
+
+        let Some(current) = self.leases().get_opt(&self.config.name).await? else {
+            let body = json!({
+                "apiVersion": LEASES.api_version(), "kind": "Lease",
+                "metadata": {"name": self.config.name, "namespace": self.config.namespace},
+                "spec": self.spec(None, self.config.lease_duration),
+            });
+            let created = self.leases().create(&body).await?;
+            return Ok(Some(self.observe(created)?.fence()));
         };
-        let current = self.observe(current);
-        let held_by = holder(&current.to_value());
-        let seen = self.observed.as_ref().map_or_else(Instant::now, |(_, at)| *at);
-        let expired = seen.elapsed() >= self.takeover_after;
-        if !held_by.is_empty() && held_by != self.config.identity && !expired {
+
+        let current = self.observe(current)?;
+        let is_of_another = !current.holder().is_empty() && current.holder() != self.config.identity;
+        if is_of_another && current.since.elapsed() < self.takeover_after {
             return Ok(None);
         }
         match self.write(&current).await {
-            Ok(object) => Ok(Some(self.observe(object))),
             Err(error) if error.is_conflict() => Ok(None),
-            Err(error) => Err(error),
+            written => written.map(Some),
         }
+    }
+
+    /// An update sends the Lease back with the fields that its type does not know, so it is read as it is.
+    fn leases(&self) -> DynamicApi<'_> {
+        Api::<Lease>::namespaced(&*self.client, &self.config.namespace).undecoded()
     }
 
     fn is_sole(&self) -> bool {
         (self.config.is_sole.0)()
     }
 
-    async fn write(&mut self, current: &Object) -> Result<Arc<Object>, ApiError> {
-        let (began, usual) = (Instant::now(), self.config.lease_duration);
+    async fn write(&mut self, current: &Observed) -> Result<Fence, ApiError> {
+        let began = Instant::now();
+        let usual = self.config.lease_duration;
         // The usual duration must remain at the last check before a renewal.
         let is_sole = self.is_sole() && SOLE_RENEWAL + usual <= SOLE_DURATION;
+        let spec = self.spec(current.spec.as_ref(), if is_sole { SOLE_DURATION } else { usual });
+
         self.covered_until = None;
-        let mut body = current.to_value();
-        body["spec"] = self.spec(&body["spec"], if is_sole { SOLE_DURATION } else { usual });
-        let at = ResourceRef::new(&LEASES, &self.config.namespace, &self.config.name);
-        let written = self.client.update(at, encode(&body), &WriteOptions::default()).await?;
+        let written = self.leases().replace(&self.config.name, &current.with_spec(&spec)).await?;
         self.covered_until = is_sole.then_some(began + SOLE_RENEWAL);
-        Ok(written)
+        Ok(self.observe(written)?.fence())
     }
 
-    fn spec(&self, old: &Value, duration: Duration) -> Value {
-        let now = micro_time();
-        let mine = old["holderIdentity"].as_str() == Some(self.config.identity.as_str());
-        let transitions = match old["leaseTransitions"].as_i64() {
-            Some(n) if mine => n,
-            Some(n) => n + 1,
-            None => i64::from(!old.is_null()),
+    fn spec(&self, old: Option<&LeaseSpec>, duration: Duration) -> LeaseSpec {
+        let now = MicroTime(jiff::Timestamp::now());
+        let own = old.filter(|old| old.holder_identity.as_ref() == Some(&self.config.identity));
+        let transitions = match old.and_then(|old| old.lease_transitions) {
+            Some(transitions) if own.is_some() => transitions,
+            Some(transitions) => transitions.saturating_add(1),
+            None => i32::from(old.is_some()),
         };
-        let acquired = old.get("acquireTime").filter(|_| mine).cloned().unwrap_or_else(|| json!(now));
-        json!({
-            "holderIdentity": self.config.identity,
-            "leaseDurationSeconds": duration.as_secs(),
-            "acquireTime": acquired,
-            "renewTime": now,
-            "leaseTransitions": transitions,
-        })
+
+        LeaseSpec {
+            holder_identity: Some(self.config.identity.clone()),
+            lease_duration_seconds: Some(duration.as_secs().try_into().unwrap_or(i32::MAX)),
+            acquire_time: own.and_then(|own| own.acquire_time.clone()).or_else(|| Some(now.clone())),
+            renew_time: Some(now),
+            lease_transitions: Some(transitions),
+            ..LeaseSpec::default()
+        }
     }
 
     /// Remembers a state of the Lease, and when it was first seen.
-    fn observe(&mut self, object: Arc<Object>) -> Arc<Object> {
-        let known = self.observed.as_ref().is_some_and(|(o, _)| {
-            o.uid() == object.uid() && o.meta().resource_version == object.meta().resource_version
-        });
-        if !known {
-            // The only master has succeeded any other holder, for example after a backup was restored.
-            let announced = object.written("spec.leaseDurationSeconds").filter(|_| !self.is_sole());
-            let seconds = announced.and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or(0);
-            self.takeover_after =
-                Duration::from_secs(seconds).min(SOLE_DURATION).max(self.config.lease_duration);
-            self.observed = Some((object.clone(), Instant::now()));
+    fn observe(&mut self, object: Arc<Object>) -> Result<Arc<Observed>, ApiError> {
+        if let Some(known) = &self.observed
+            && known.object.uid() == object.uid()
+            && known.object.meta().resource_version == object.meta().resource_version
+        {
+            return Ok(known.clone());
         }
-        object
+        let spec = Lease::decode(&object)?.spec;
+
+        // The only master has succeeded any other holder, for example after a backup was restored.
+        let announced =
+            spec.as_ref().and_then(|spec| spec.lease_duration_seconds).filter(|_| !self.is_sole());
+        let seconds = announced.and_then(|seconds| seconds.try_into().ok()).unwrap_or(0);
+        self.takeover_after = Duration::from_secs(seconds).min(SOLE_DURATION).max(self.config.lease_duration);
+
+        Ok(self.observed.insert(Arc::new(Observed { object, spec, since: Instant::now() })).clone())
     }
 
     async fn release(&self) {
-        let Some((known, _)) = &self.observed else { return };
-        let mut body = known.to_value();
-        let now = micro_time();
-        body["spec"]["holderIdentity"] = json!("");
-        body["spec"]["leaseDurationSeconds"] = json!(1);
-        body["spec"]["acquireTime"] = json!(now);
-        body["spec"]["renewTime"] = json!(now);
-        let at = ResourceRef::new(&LEASES, &self.config.namespace, &self.config.name);
-        let options = WriteOptions::default();
-        let write = self.client.update(at, encode(&body), &options);
-        match tokio::time::timeout(self.config.retry_period, write).await {
-            Ok(Ok(_)) => tracing::info!(name = %self.config.name, "released the leader lease"),
-            Ok(Err(error)) => {
-                tracing::warn!(name = %self.config.name, %error, "could not release the leader lease")
-            }
-            Err(_) => tracing::warn!(name = %self.config.name, "timed out releasing the leader lease"),
+        let Some(known) = &self.observed else { return };
+        let now = MicroTime(jiff::Timestamp::now());
+        let body = known.with_spec(&LeaseSpec {
+            holder_identity: Some(String::new()),
+            lease_duration_seconds: Some(1),
+            acquire_time: Some(now.clone()),
+            renew_time: Some(now),
+            ..known.spec.clone().unwrap_or_default()
+        });
+
+        let name = &self.config.name;
+        match self.leases().with_timeout(self.config.retry_period).replace(name, &body).await {
+            Ok(_) => tracing::info!(%name, "released the leader lease"),
+            Err(error) => tracing::warn!(%name, %error, "could not release the leader lease"),
         }
     }
 }
 
-fn holder(lease: &Value) -> String {
-    lease.pointer("/spec/holderIdentity").and_then(Value::as_str).unwrap_or_default().to_owned()
+/// One state of the Lease.
+struct Observed {
+    object: Arc<Object>,
+    spec: Option<LeaseSpec>,
+    /// When this process first saw it.
+    since: Instant,
 }
 
-fn encode(value: &Value) -> Bytes {
-    Bytes::from(value.to_string())
+impl Observed {
+    fn holder(&self) -> &str {
+        self.spec.as_ref().and_then(|spec| spec.holder_identity.as_deref()).unwrap_or_default()
+    }
+
+    fn fence(&self) -> Fence {
+        let transitions = self.spec.as_ref().and_then(|spec| spec.lease_transitions).unwrap_or(0);
+        Fence { transitions: transitions.into(), resource_version: self.object.meta().resource_version }
+    }
+
+    fn with_spec(&self, spec: &LeaseSpec) -> Value {
+        let mut lease = self.object.to_value();
+        lease["spec"] = json!(spec);
+        lease
+    }
 }
 
 /// Returns the current time as `meta/v1.MicroTime`.

@@ -6,7 +6,7 @@ use crate::builtin::pods::PodHooks;
 use crate::builtin::pods::binding::{Binding, Bindings};
 use crate::builtin::pods::eviction::Evictions;
 use crate::builtin::queues::JobHooks;
-use crate::builtin::resource_claims::{self, ResourceClaimHooks};
+use crate::builtin::resource_claims::ResourceClaimHooks;
 use crate::builtin::resource_quotas::ResourceQuotaHooks;
 use crate::builtin::reviews::Reviews;
 use crate::builtin::secrets::SecretHooks;
@@ -29,7 +29,7 @@ use orlop_admission::query::WriteQuery;
 use orlop_admission::quota::Quotas;
 use orlop_admission::schema::Kind;
 use orlop_admission::target::Target;
-use orlop_apimachinery::{Gvk, Gvr, Object, Status};
+use orlop_apimachinery::{Gvk, Object, Status};
 use orlop_auth::authn::Authenticator;
 use orlop_auth::authz::UnionAuthorizer;
 use orlop_cacher::cache::WatchCache;
@@ -39,6 +39,9 @@ use orlop_client::admission::Operation;
 use orlop_pki::token::TokenIssuer;
 use orlop_registry::{Backing, Resource, SubresourceKind};
 use orlop_store::Store;
+use orlop_types::resources::{
+    JOBS, PLUGIN_POLICIES, PLUGINS, PODS, RESOURCE_CLAIMS, RESOURCE_QUOTAS, SECRETS, SERVICES,
+};
 use serde_json::Value;
 use std::sync::Arc;
 
@@ -109,14 +112,14 @@ impl Rest {
             SecretHooks { reader: reader.clone(), authorizer: authorizer.clone(), tokens: tokens.clone() };
         let claims = ResourceClaimHooks::new(cache.clone(), &quotas);
         let hooks = Arc::new(HookTable(vec![
-            (Gvr::new("", "v1", "pods"), Box::new(PodHooks)),
-            (Gvr::new("", "v1", "resourcequotas"), Box::new(ResourceQuotaHooks(quotas.clone()))),
-            (Gvr::new("", "v1", "secrets"), Box::new(secrets)),
-            (Gvr::new("", "v1", "services"), Box::new(services)),
-            (Gvr::new("batch", "v1", "jobs"), Box::new(JobHooks)),
-            (Gvr::new(resource_claims::GROUP, "v1", "resourceclaims"), Box::new(claims)),
-            (Gvr::new("orlop.dev", "v1", "plugins"), Box::new(FenceHooks::Plugin)),
-            (Gvr::new("orlop.dev", "v1", "pluginpolicies"), Box::new(FenceHooks::PluginPolicy)),
+            (PODS.clone(), Box::new(PodHooks)),
+            (RESOURCE_QUOTAS.clone(), Box::new(ResourceQuotaHooks(quotas.clone()))),
+            (SECRETS.clone(), Box::new(secrets)),
+            (SERVICES.clone(), Box::new(services)),
+            (JOBS.clone(), Box::new(JobHooks)),
+            (RESOURCE_CLAIMS.clone(), Box::new(claims)),
+            (PLUGINS.clone(), Box::new(FenceHooks::Plugin)),
+            (PLUGIN_POLICIES.clone(), Box::new(FenceHooks::PluginPolicy)),
         ]));
         let transactions = Arc::new(Transactions {
             store,

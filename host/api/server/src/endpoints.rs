@@ -8,10 +8,14 @@
 //! Source: `pkg/controlplane/reconcilers/lease.go`.
 
 use crate::Config;
-use bytes::Bytes;
-use orlop_apimachinery::{Gvr, Status};
+use orlop_apimachinery::Status;
 use orlop_client::lease::apiserver::{ADDRESS, LABEL, LEAVING, NODE_NAME};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, ListOptions, Patch};
+use orlop_types::Kind;
+use orlop_types::coordination::v1::Lease;
+use orlop_types::core::v1::Endpoints;
+use orlop_types::discovery::v1::EndpointSlice;
+use orlop_types::resources::{ENDPOINT_SLICES, LEASES};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeSet, HashMap};
@@ -20,10 +24,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
-static ENDPOINTS: Gvr = Gvr::new("", "v1", "endpoints");
-static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 const NAMESPACE: &str = "kube-system";
 const ALIASES: &str = "orlop.dev/aliases";
@@ -51,7 +51,7 @@ pub(crate) struct Masters {
     /// Comma-separated.
     aliases: String,
     /// For each Lease by name: its last seen version, and when that changed.
-    seen: HashMap<String, (String, Instant)>,
+    seen: HashMap<String, (u64, Instant)>,
     /// Whether the mark that a previous process left in this master's Lease has been cleared.
     has_arrived: bool,
 }
@@ -70,37 +70,38 @@ impl Masters {
 
     async fn look(&mut self) -> Result<Vec<MasterLease>, ApiError> {
         let options = ListOptions {
-            namespace: NAMESPACE.to_owned(),
-            label_selector: format!("{LABEL}=kube-apiserver"),
             resource_version: Some(0),
-            ..ListOptions::default()
+            ..ListOptions::labels(format!("{LABEL}=kube-apiserver"))
         };
+        let leases = self.leases().undecoded().list_matching(&options).await?;
+
         let mut known = Vec::new();
-        for lease in self.client.list(&LEASES, &options).await?.items {
-            let object = lease.to_value();
+        for lease in leases {
             let name = lease.name().to_owned();
-            let version = object["metadata"]["resourceVersion"].as_str().unwrap_or_default().to_owned();
-            let seen = self.seen.entry(name.clone()).or_insert_with(|| (version.clone(), Instant::now()));
+            let version = lease.meta().resource_version;
+            let seen = self.seen.entry(name.clone()).or_insert_with(|| (version, Instant::now()));
             if seen.0 != version {
                 *seen = (version, Instant::now());
             }
-            let address = object["metadata"]["annotations"][ADDRESS].as_str().and_then(|a| a.parse().ok());
-            let is_leaving = object["metadata"]["annotations"][LEAVING].is_string();
+
+            let address = lease.annotation(ADDRESS).and_then(|address| address.parse().ok());
+            let is_leaving = lease.annotation(LEAVING).is_some();
             known.push(MasterLease { name, address, silent: seen.1.elapsed(), is_leaving });
         }
+
         self.seen.retain(|name, _| known.iter().any(|k| k.name == *name));
         Ok(known)
     }
 
+    fn leases(&self) -> Api<'_, Lease> {
+        Api::namespaced(&*self.client, NAMESPACE)
+    }
+
     /// Updates an object, or creates it if it does not exist.
-    async fn put(&self, gvr: &Gvr, namespace: &str, object: &Value) -> Result<(), ApiError> {
-        let name = object["metadata"]["name"].as_str().unwrap_or_default();
-        let (at, body) = (ResourceRef::new(gvr, namespace, name), Bytes::from(object.to_string()));
-        let options = WriteOptions { field_manager: "kube-apiserver".to_owned(), ..WriteOptions::default() };
-        match self.client.patch(at, PatchType::Merge, body.clone(), &options).await {
-            Err(error) if error.is_not_found() => {
-                self.client.create(ResourceRef { name: "", ..at }, body, &options).await.map(drop)
-            }
+    async fn put<K: Kind>(&self, namespace: &str, name: &str, object: Value) -> Result<(), ApiError> {
+        let api = Api::<K>::namespaced(&*self.client, namespace).with_field_manager("kube-apiserver");
+        match api.patch(name, Patch::merge(object.clone())).await {
+            Err(error) if error.is_not_found() => api.create(&object).await.map(drop),
             other => other.map(drop),
         }
     }
@@ -127,14 +128,10 @@ impl Masters {
                 },
                 "spec": {"holderIdentity": name, "leaseDurationSeconds": DEAD_AFTER.as_secs(), "renewTime": now},
             });
-            self.put(&LEASES, NAMESPACE, &lease).await?;
+            self.put::<Lease>(NAMESPACE, &name, lease).await?;
         }
         for lease in known.iter().filter(|k| k.silent > REMOVED_AFTER && k.name != name) {
-            let at = ResourceRef::new(&LEASES, NAMESPACE, &lease.name);
-            match self.client.delete(at, &DeleteOptions::default()).await {
-                Err(error) if !error.is_not_found() => return Err(error),
-                _ => {}
-            }
+            self.leases().delete(&lease.name).await?;
         }
         let alive = known
             .iter()
@@ -145,18 +142,12 @@ impl Masters {
     }
 
     async fn annotate_leaving(&self, word: Value) -> Result<(), ApiError> {
-        let patch = Bytes::from(json!({"metadata": {"annotations": {LEAVING: word}}}).to_string());
-        let name = self.lease();
-        let at = ResourceRef::new(&LEASES, NAMESPACE, &name);
-        self.client.patch(at, PatchType::Merge, patch, &WriteOptions::default()).await.map(drop)
+        let patch = Patch::merge(json!({"metadata": {"annotations": {LEAVING: word}}}));
+        self.leases().patch(&self.lease(), patch).await.map(drop)
     }
 
-    async fn slice(&self) -> Result<Value, ApiError> {
-        match self.client.get(ResourceRef::new(&SLICES, "default", "kubernetes")).await {
-            Ok(slice) => Ok(slice.to_value()),
-            Err(error) if error.is_not_found() => Ok(Value::Null),
-            Err(error) => Err(error),
-        }
+    async fn slice(&self) -> Result<EndpointSlice, ApiError> {
+        Ok(Api::namespaced(&*self.client, "default").get_opt("kubernetes").await?.unwrap_or_default())
     }
 
     /// Updates the endpoints, if necessary, to this master and the listed masters that are alive.
@@ -166,7 +157,9 @@ impl Masters {
         let mut masters: BTreeSet<IpAddr> = listed.intersection(alive).copied().collect();
         masters.insert(self.own);
         masters.retain(|ip| ip.is_ipv4() == self.own.is_ipv4());
-        if listed == masters && slice["ports"][0]["port"] == self.port {
+
+        let port = slice.ports.iter().flatten().next().and_then(|first| first.port);
+        if listed == masters && port == Some(self.port.into()) {
             return Ok(());
         }
         self.write(&masters).await
@@ -183,10 +176,10 @@ impl Masters {
             },
             "subsets": [{"addresses": ips, "ports": port}],
         });
-        self.put(&ENDPOINTS, "default", &endpoints).await?;
+        self.put::<Endpoints>("default", "kubernetes", endpoints).await?;
         let ready = |ip: &IpAddr| json!({"addresses": [ip.to_string()], "conditions": {"ready": true}});
         let slice = json!({
-            "apiVersion": SLICES.api_version(), "kind": "EndpointSlice",
+            "apiVersion": ENDPOINT_SLICES.api_version(), "kind": "EndpointSlice",
             "metadata": {
                 "name": "kubernetes", "namespace": "default",
                 "labels": {"kubernetes.io/service-name": "kubernetes"},
@@ -195,7 +188,7 @@ impl Masters {
             "endpoints": masters.iter().map(ready).collect::<Vec<Value>>(),
             "ports": port,
         });
-        self.put(&SLICES, "default", &slice).await
+        self.put::<EndpointSlice>("default", "kubernetes", slice).await
     }
 
     /// Reconciles the endpoints until `cancel` fires.
@@ -218,9 +211,8 @@ impl Masters {
     }
 }
 
-fn addresses(slice: &Value) -> impl Iterator<Item = IpAddr> {
-    let endpoints = slice["endpoints"].as_array().into_iter().flatten();
-    endpoints.filter_map(|endpoint| endpoint["addresses"][0].as_str()?.parse().ok())
+fn addresses(slice: &EndpointSlice) -> impl Iterator<Item = IpAddr> {
+    slice.endpoints.iter().flatten().filter_map(|endpoint| endpoint.addresses.first()?.parse().ok())
 }
 
 /// Converts the error for reporting at startup.

@@ -1,9 +1,12 @@
 //! What clients ask about a pod.
 
 use crate::core::v1::{Container, Pod, PodSpec, ResourceRequirements};
+use crate::meta::v1::ObjectMeta;
+use crate::resources::PODS;
 use crate::rules::resource_list;
-use crate::{HasConditions, HasSpec, HasStatus, string_enum};
+use crate::{HasConditions, HasMetadata, HasSpec, HasStatus, kind, string_enum};
 use orlop_apimachinery::resources::{Amount, ResourceList, aggregate, is_pod_level};
+use serde::Deserialize;
 
 string_enum! {
     /// `status.phase`
@@ -28,6 +31,34 @@ impl PodPhase {
     #[must_use]
     pub const fn is_finished(&self) -> bool {
         matches!(self, Self::Succeeded | Self::Failed)
+    }
+}
+
+/// A view of a pod that says who owns it and whether it has ended, which is enough to drain a node.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct PodProgress {
+    /// Standard metadata.
+    pub metadata: ObjectMeta,
+    /// The phase.
+    pub status: ProgressStatus,
+}
+
+kind!(PodProgress, PODS, metadata);
+
+/// The status of a [`PodProgress`].
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default)]
+pub struct ProgressStatus {
+    /// Where the pod is in its life.
+    pub phase: PodPhase,
+}
+
+impl PodProgress {
+    /// Whether the pod represents a static pod of a kubelet.
+    #[must_use]
+    pub fn is_mirror(&self) -> bool {
+        self.annotation("kubernetes.io/config.mirror").is_some()
     }
 }
 

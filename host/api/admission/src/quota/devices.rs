@@ -9,6 +9,7 @@ use orlop_apimachinery::{Gvr, Object, raw};
 use orlop_cacher::cache::{Entry, WatchCache};
 use orlop_registry::find;
 use orlop_registry::quota::Footprint;
+use orlop_types::resources::{PODS, RESOURCE_CLAIMS};
 use parking_lot::RwLock;
 use serde_json::Value;
 use std::collections::HashMap;
@@ -74,7 +75,7 @@ impl DeviceUsage {
         if gvr.group == GROUP
             && let Some(pod) = self.pod_of(object)
         {
-            let mut uncovered = Footprint::of(&Gvr::new("", "v1", "pods"), &pod, now);
+            let mut uncovered = Footprint::of(&PODS, &pod, now);
             self.discount_claims(&mut uncovered, &pod, metadata::text(object, "name"), now);
             footprint.discount(&uncovered);
         }
@@ -83,7 +84,7 @@ impl DeviceUsage {
 
     fn discount_claims(&self, footprint: &mut Footprint, pod: &Value, except: &str, now: jiff::Timestamp) {
         let Some(claims) = self.claims.read().get(metadata::text(pod, "uid")).cloned() else { return };
-        let gvr = Gvr::new(GROUP, "v1", "resourceclaims");
+        let gvr = RESOURCE_CLAIMS.clone();
         for claim in claims {
             let is_owned = claim.namespace() == metadata::text(pod, "namespace")
                 && claim.controller_ref().is_some_and(|owner| *owner.name == *metadata::text(pod, "name"));

@@ -4,15 +4,13 @@ use super::servers::MAX_FORMER_MASTERS;
 use super::{HttpsClient, HttpsConfig, ServerAddress};
 use crate::api::ListOptions;
 use crate::informer::Informer;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::Object;
+use orlop_types::resources::ENDPOINT_SLICES;
 use rustls::pki_types::ServerName;
 use serde::Deserialize;
 use std::net::IpAddr;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
-
-/// EndpointSlices.
-static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 #[derive(Deserialize)]
 struct Slice {
@@ -95,7 +93,8 @@ impl HttpsClient {
             ..ListOptions::default()
         };
         let shared = self.0.clone();
-        let (cache, run) = Informer::new(Arc::new(self.clone()), SLICES.clone(), options).start(cancel);
+        let (cache, run) =
+            Informer::new(Arc::new(self.clone()), ENDPOINT_SLICES.clone(), options).start(cancel);
         let learn = async move {
             let (mut known, mut seen) = (Vec::new(), 0);
             while cache.moved_from(seen).await {

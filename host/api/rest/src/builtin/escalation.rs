@@ -16,6 +16,7 @@ use orlop_auth::authz::{
 use orlop_cacher::cache::WatchCache;
 use orlop_cacher::status;
 use orlop_registry::{Guard, find};
+use orlop_types::resources::PLUGIN_REVISIONS;
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -218,7 +219,7 @@ impl Author for RbacAuthor<'_> {
     }
 
     async fn revision(&self, name: &str) -> Result<Value, Status> {
-        let absent = || Status::not_found(&Gvr::new("orlop.dev", "v1", "pluginrevisions"), name);
+        let absent = || Status::not_found(&PLUGIN_REVISIONS, name);
         let row = find("orlop.dev", "v1", "pluginrevisions").ok_or_else(absent)?;
         let found = self.guards.cache.read_from_store(row, "", name).await?.ok_or_else(absent)?;
         Ok(found.object().to_value())

@@ -8,18 +8,15 @@
 //! The Service does not block another DNS server. Helm may adopt it for the release `coredns`, no field manager owns
 //! the fields that a manifest sets, and a new Service in `kube-system` that requests its IP replaces it.
 
-use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Reason};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, DeleteOptions, DynamicApi};
 use orlop_rest::builtin::services::dns::{FIELD_MANAGER, LABEL, NAME, NAMESPACE, is_own};
+use orlop_types::resources::{ENDPOINT_SLICES, SERVICES};
 use serde_json::{Value, json};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
-static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 /// The label that names the manager of an EndpointSlice.
 const MANAGER_LABEL: &str = "endpointslice.kubernetes.io/managed-by";
@@ -88,23 +85,19 @@ fn slice(at: SocketAddr, service_uid: &Value) -> Value {
     })
 }
 
-fn write_options() -> WriteOptions {
-    WriteOptions { field_manager: FIELD_MANAGER.to_owned(), ..WriteOptions::default() }
-}
-
 impl ClusterDns {
+    /// Objects are not decoded, because an update must send all their fields back.
+    fn api<'a>(&'a self, resource: &'a Gvr) -> DynamicApi<'a> {
+        Api::dynamic(&*self.client, resource, NAMESPACE).with_field_manager(FIELD_MANAGER)
+    }
+
     async fn get(&self, gvr: &Gvr) -> Result<Option<Value>, ApiError> {
-        match self.client.get(ResourceRef::new(gvr, NAMESPACE, NAME)).await {
-            Ok(object) => Ok(Some(object.to_value())),
-            Err(error) if error.is_not_found() => Ok(None),
-            Err(error) => Err(error),
-        }
+        Ok(self.api(gvr).get_opt(NAME).await?.map(|object| object.to_value()))
     }
 
     /// Creates an object, unless another master has already created it.
     async fn create(&self, gvr: &Gvr, object: &Value) -> Result<(), ApiError> {
-        let at = ResourceRef::new(gvr, NAMESPACE, "");
-        match self.client.create(at, Bytes::from(object.to_string()), &write_options()).await {
+        match self.api(gvr).create(object).await {
             Err(error) if !error.is(Reason::AlreadyExists) => Err(error),
             _ => Ok(()),
         }
@@ -112,12 +105,8 @@ impl ClusterDns {
 
     /// Deletes the object that was just read, but not one that has replaced it.
     async fn delete(&self, gvr: &Gvr, seen: &Value) -> Result<(), ApiError> {
-        let uid = seen["metadata"]["uid"].as_str().unwrap_or_default().to_owned();
-        let options = DeleteOptions { uid, ..DeleteOptions::default() };
-        match self.client.delete(ResourceRef::new(gvr, NAMESPACE, NAME), &options).await {
-            Err(error) if !error.is_not_found() => Err(error),
-            _ => Ok(()),
-        }
+        let uid = seen["metadata"]["uid"].as_str().unwrap_or_default();
+        self.api(gvr).delete_with(NAME, &DeleteOptions::if_uid(uid)).await.map(drop)
     }
 
     /// Makes the built-in Service [`adoptable`]. An update that changes fields makes them ours, so it may take two.
@@ -127,8 +116,7 @@ impl ClusterDns {
             if wanted == service {
                 break;
             }
-            let (at, body) = (ResourceRef::new(&SERVICES, NAMESPACE, NAME), Bytes::from(wanted.to_string()));
-            match self.client.update(at, body, &write_options()).await {
+            match self.api(&SERVICES).replace(NAME, &wanted).await {
                 Ok(stored) => service = stored.to_value(),
                 Err(error) if error.is_conflict() || error.is_not_found() => break,
                 Err(error) => return Err(error),
@@ -159,11 +147,11 @@ impl ClusterDns {
             };
             owner(slice) == owner(desired) && places(slice) == places(desired)
         };
-        match (self.get(&SLICES).await?, desired) {
-            (None, Some(desired)) => self.create(&SLICES, &desired).await.map(|()| false),
+        match (self.get(&ENDPOINT_SLICES).await?, desired) {
+            (None, Some(desired)) => self.create(&ENDPOINT_SLICES, &desired).await.map(|()| false),
             (Some(slice), Some(desired)) if same(&slice, &desired) => self.offer(found).await.map(|()| true),
             (Some(slice), _) if slice["metadata"]["labels"][MANAGER_LABEL] == MANAGER => {
-                self.delete(&SLICES, &slice).await.map(|()| false)
+                self.delete(&ENDPOINT_SLICES, &slice).await.map(|()| false)
             }
             _ => Ok(true),
         }

@@ -38,20 +38,22 @@ pub struct InstanceSpec {
     pub user_data: String,
 }
 
-/// `status`. It serializes as a merge patch, in which an absent value removes its field.
+/// `status`. It serializes as a merge patch, which can remove only the message.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct InstanceStatus {
     /// Where the instance is in its life.
     pub phase: InstancePhase,
     /// When the phase began.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub last_transition_time: Option<Time>,
     /// What the instance waits for, or why it failed.
     pub message: Option<String>,
     /// The provider's name for the machine, once it exists.
-    #[serde(rename = "providerID")]
+    #[serde(rename = "providerID", skip_serializing_if = "Option::is_none")]
     pub provider_id: Option<String>,
     /// The name under which the machine joins.
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub node_name: Option<String>,
 }
 
