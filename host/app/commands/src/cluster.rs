@@ -4,7 +4,7 @@ use super::{ApiAccess, Args, Directories, Effect, Output, block_on, terminal, up
 use anyhow::{Context, Result, anyhow, ensure};
 use clap::Parser;
 use orlop_keys::wire::Change::RevokeUser;
-use orlop_machines::api::Query;
+use orlop_machines::query::Query;
 use orlop_machines::{File, Options};
 use orlop_roles::directories::Layout;
 use orlop_roles::flags::duration::duration;
@@ -156,7 +156,7 @@ pub(crate) fn run(args: &ClusterArgs) -> Result<()> {
                 if let Query::Forget { node } = &ask {
                     super::certs::request(&client, Some(RevokeUser(format!("system:node:{node}")))).await?;
                 }
-                println!("{}", orlop_machines::api::answer(&client, ask).await?);
+                println!("{}", orlop_machines::query::answer(&client, ask).await?);
                 Ok(())
             })
         }

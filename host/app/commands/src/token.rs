@@ -52,15 +52,13 @@ pub(crate) enum TokenCommand {
 pub(crate) fn run(command: TokenCommand) -> Result<()> {
     match command {
         TokenCommand::Create { master, ttl, description, api } => api.run(Effect::Change, async |client| {
-            let maps = Gvr::new("", "v1", "configmaps");
-            let info = client.get(ResourceRef::new(&maps, trust::NAMESPACE, trust::NAME)).await;
-            let info = info.context("cannot get the cluster's CA")?.to_value();
-            let ca = trust::ca_of(&info).context("the cluster does not publish its CA")?;
+            let ca = trust::published_ca(&client).await.context("cannot get the cluster's CA")?;
+            let ca = ca.context("the cluster does not publish its CA")?;
             let token = JoinToken::new(&ca).context("the cluster's CA is invalid")?;
             let role = if master { Role::Master } else { Role::Worker };
             let secret = token.secret(role, ttl, &description, jiff::Timestamp::now());
             let at = ResourceRef::new(&SECRETS, NAMESPACE, "");
-            client.create(at, Bytes::from(secret.to_string()), &WriteOptions::default()).await?;
+            client.create(at, Bytes::from(json!(secret).to_string()), &WriteOptions::default()).await?;
             println!("{token}");
             Ok(())
         }),
@@ -71,7 +69,7 @@ pub(crate) fn run(command: TokenCommand) -> Result<()> {
                 ..ListOptions::default()
             };
             let secrets = client.list(&SECRETS, &options).await?.items;
-            let tokens: Vec<_> = secrets.iter().filter_map(|secret| from_secret(&secret.to_value())).collect();
+            let tokens: Vec<_> = secrets.iter().filter_map(|secret| from_secret(&orlop_types::Decode::decode(secret).ok()?)).collect();
             let role = |role: Role| if role == Role::Master { "master" } else { "worker" };
 
             let items = tokens.iter().map(|token| {

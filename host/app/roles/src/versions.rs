@@ -11,7 +11,7 @@ use orlop_apimachinery::{ErrorChain, Gvr, UserInfo};
 use orlop_client::https::HttpsClient;
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_doctor::Code;
-use orlop_machines::api::nodes;
+use orlop_machines::query::nodes;
 use orlop_machines::version::{Version, claim_directory, last_version, mark_directory};
 use std::time::Duration;
 

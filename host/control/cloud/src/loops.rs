@@ -3,29 +3,36 @@
 //! An object gets a finalizer before anything is created for it at the provider, so nothing leaks if a master dies in
 //! between.
 
+mod attachments;
 mod balancers;
 mod drain;
+mod finalizer;
 mod instances;
 mod nodes;
+mod routes;
 mod tokens;
 mod volumes;
 mod watches;
 
-use crate::api::{Api, GROUPS, NAMESPACES, PLUGINS, SYSTEM};
+use crate::SYSTEM;
 use crate::provider::{Cloud, Incomplete, Provider};
 use crate::run::Options;
 use crate::session::IsLeader;
 use backon::{BackoffBuilder, ExponentialBuilder};
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::write::Reference;
-use orlop_client::{EventRecorder, EventSource, Occurrence, RateLimits, ResourceRef, WorkQueue};
+use orlop_client::{Api, DynamicApi, EventRecorder, EventSource, Occurrence, RateLimits, WorkQueue};
+use orlop_types::core::v1::Namespace;
+use orlop_types::orlop::NodeGroup;
+use orlop_types::resources::PLUGINS;
+use orlop_types::{Decode, HasMetadata, Kind};
 use parking_lot::Mutex;
 use serde_json::json;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-use watches::Caches;
+use watches::{WatchedObjects, Watcher};
 
 /// Operations of one cloud that run at once.
 const WORKERS: usize = 4;
@@ -58,10 +65,9 @@ type Requeue = Result<Option<Duration>, Incomplete>;
 
 /// What the loops share.
 struct Loops {
-    api: Api,
     provider: Provider,
     options: Options,
-    caches: Caches,
+    caches: WatchedObjects,
     queue: WorkQueue<Key>,
     events: EventRecorder,
     /// `NAME.cloud.orlop.dev`: the provisioner of its volumes.
@@ -75,29 +81,24 @@ struct Loops {
 }
 
 /// Runs until it is dropped; `cancel` ends its watches.
-pub(crate) async fn run(
-    api: Api,
-    options: Options,
-    cloud: Arc<Cloud>,
-    leads: IsLeader,
-    cancel: CancellationToken,
-) {
+pub(crate) async fn run(options: Options, cloud: Arc<Cloud>, leads: IsLeader, cancel: CancellationToken) {
     let cluster = loop {
-        if let Ok(Some(namespace)) = api.get(&NAMESPACES, "", SYSTEM).await {
+        if let Ok(Some(namespace)) = Api::<Namespace>::all(&*options.client).get_opt(SYSTEM).await {
             break namespace.uid().replace('-', "").chars().take(12).collect();
         }
         tokio::time::sleep(Duration::from_secs(1)).await;
     };
     tracing::info!(plugin = cloud.name, "started the cloud controller");
     let source = EventSource { component: crate::COMPONENT.to_owned(), host: String::new() };
-    let (events, writing) = EventRecorder::new(api.0.clone(), source);
+    let (events, writing) = EventRecorder::new(options.client.clone(), source);
     let queue = WorkQueue::new(RateLimits::default());
     let (domain, mark) =
         (format!("{}.cloud.orlop.dev", cloud.name), format!("cloud.orlop.dev/{}", cloud.name));
-    let caches = Caches::start(&options, &cloud, (&domain, &mark), &queue, &cancel).await;
+    let caches =
+        Watcher { options: &options, queue: &queue, cancel: &cancel }.start(&cloud, &domain, &mark).await;
     let provider = Provider { cloud, leads, cluster };
     let (choosing, stopped) = Default::default();
-    let loops = Loops { api, provider, options, caches, queue, events, domain, mark, choosing, stopped };
+    let loops = Loops { provider, options, caches, queue, events, domain, mark, choosing, stopped };
     loops.queue.add(Key::Nodes);
     loops.queue.add(Key::Routes);
     tokio::join!(writing, futures::future::join_all((0..WORKERS).map(|_| loops.work())));
@@ -114,7 +115,30 @@ fn pause(times: u32, failed: bool) -> Duration {
     growing.nth(times as usize).unwrap_or(longest)
 }
 
+/// Decodes a cached object. One that is unreadable is left out, so that it does not stop the work on the others.
+fn decoded<K: Kind>(object: &Object) -> Option<K> {
+    K::decode(object)
+        .inspect_err(|error| tracing::warn!(error = %ErrorChain(error), "ignoring an object"))
+        .ok()
+}
+
+/// Returns what an Event about the object refers to.
+fn reference<K: Kind + HasMetadata>(kind: &str, object: &K) -> Reference {
+    Reference {
+        api_version: K::RESOURCE.api_version(),
+        kind: kind.to_owned(),
+        namespace: object.namespace().to_owned(),
+        name: object.name().to_owned(),
+        uid: object.uid().to_owned(),
+        ..Reference::default()
+    }
+}
+
 impl Loops {
+    fn api<K: Kind>(&self) -> Api<'_, K> {
+        Api::all(&*self.options.client).with_field_manager(crate::COMPONENT)
+    }
+
     fn name(&self) -> &str {
         &self.provider.cloud.name
     }
@@ -173,31 +197,29 @@ impl Loops {
     /// Loads the autoscaler when it is first needed. An existing Plugin is left alone, even if it was replaced or
     /// disabled.
     async fn autoscaler(&self) -> Requeue {
-        let is_needed =
-            !self.api.0.list(&GROUPS, &orlop_client::ListOptions::default()).await?.items.is_empty();
-        if is_needed && self.api.get(&PLUGINS, "", AUTOSCALER).await?.is_none() {
+        if self.api::<NodeGroup>().undecoded().list().await?.is_empty() {
+            return Ok(None);
+        }
+
+        if self.plugins().get_opt(AUTOSCALER).await?.is_none() {
             let plugin = json!({ "apiVersion": "orlop.dev/v1", "kind": "Plugin",
                 "metadata": { "name": AUTOSCALER, "labels": { "orlop.dev/builtin": "true" } },
                 "spec": { "source": { "builtin": AUTOSCALER } } });
-            self.api.create(ResourceRef::new(&PLUGINS, "", ""), &plugin).await?;
+            self.plugins().create(&plugin).await?;
         }
-        Ok(is_needed.then_some(RESYNC))
+        Ok(Some(RESYNC))
     }
 
-    fn record(&self, (gvr, kind): (&Gvr, &str), object: &Object, level: &str, reason: &str, message: String) {
-        let group = if gvr.group.is_empty() { String::new() } else { format!("{}/", gvr.group) };
+    fn plugins(&self) -> DynamicApi<'_> {
+        Api::dynamic(&*self.options.client, &PLUGINS, "").with_field_manager(crate::COMPONENT)
+    }
+
+    fn record(&self, about: Reference, level: &str, reason: &str, message: &str) {
         self.events.record(Occurrence {
-            about: Reference {
-                api_version: format!("{group}{}", gvr.version),
-                kind: kind.to_owned(),
-                namespace: object.namespace().to_owned(),
-                name: object.name().to_owned(),
-                uid: object.uid().to_owned(),
-                ..Reference::default()
-            },
+            about,
             kind: level.to_owned(),
             reason: reason.to_owned(),
-            message,
+            message: message.to_owned(),
             at: jiff::Timestamp::now(),
             ..Occurrence::default()
         });
@@ -206,25 +228,31 @@ impl Loops {
     /// Returns the result unchanged, and records an Event if it is a failure.
     fn report_failure<T>(
         &self,
-        about: (&Gvr, &str),
-        object: &Object,
+        about: Reference,
         reason: &str,
         result: Result<T, Incomplete>,
     ) -> Result<T, Incomplete> {
         if let Err(Incomplete::Failed(cause)) = &result {
-            self.record(about, object, "Warning", reason, cause.clone());
+            self.record(about, "Warning", reason, cause);
         }
         result
     }
 
     /// Like [`Self::report_failure`], with the Plugin as the Event's object.
     async fn report_plugin_failure(&self, reason: &str, result: Requeue) -> Requeue {
-        if matches!(result, Err(Incomplete::Failed(_)))
-            && let Some(plugin) = self.api.get(&PLUGINS, "", self.name()).await?
-        {
-            return self.report_failure((&PLUGINS, "Plugin"), &plugin, reason, result);
+        if !matches!(result, Err(Incomplete::Failed(_))) {
+            return result;
         }
-        result
+        let Some(plugin) = self.plugins().get_opt(self.name()).await? else { return result };
+
+        let about = Reference {
+            api_version: PLUGINS.api_version(),
+            kind: "Plugin".to_owned(),
+            name: plugin.name().to_owned(),
+            uid: plugin.uid().to_owned(),
+            ..Reference::default()
+        };
+        self.report_failure(about, reason, result)
     }
 }
 

@@ -2,13 +2,15 @@
 
 use crate::session::{IsLeader, Session};
 use orlop_apimachinery::{ErrorChain, names};
+use orlop_client::ApiError;
 use orlop_gateway::CloudEndpoints;
 use orlop_plugin::PluginError;
 use orlop_plugin::cloud::Https;
 use orlop_plugin::manifest::cloud::Feature;
+use orlop_types::DecodeError;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio_util::sync::CancellationToken;
@@ -93,6 +95,18 @@ pub(crate) enum Incomplete {
     Stale,
 }
 
+impl From<ApiError> for Incomplete {
+    fn from(error: ApiError) -> Self {
+        if error.is_conflict() { Self::Stale } else { Self::Failed(error.to_string()) }
+    }
+}
+
+impl From<DecodeError> for Incomplete {
+    fn from(error: DecodeError) -> Self {
+        ApiError::from(error).into()
+    }
+}
+
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 enum Answer<T> {
@@ -156,7 +170,7 @@ pub(crate) struct Machine {
 
 impl Machine {
     /// Returns the labels for its Node.
-    pub(crate) fn labels(&self) -> impl Iterator<Item = (&'static str, &str)> {
+    pub(crate) fn labels(&self) -> impl Iterator<Item = (&str, &str)> {
         let all = [
             ("node.kubernetes.io/instance-type", self.kind.as_str()),
             ("topology.kubernetes.io/region", &self.region),
@@ -246,6 +260,16 @@ pub fn check_answer(operation: &str, answer: &[u8]) -> Result<(), ResponseError>
     }
 }
 
+/// What a plugin receives.
+#[derive(Serialize)]
+struct Request<'a> {
+    operation: &'a str,
+    cluster: &'a str,
+    endpoints: Value,
+    #[serde(flatten)]
+    fields: Value,
+}
+
 /// A plugin on the master that leads.
 pub(crate) struct Provider {
     pub(crate) cloud: Arc<Cloud>,
@@ -264,12 +288,12 @@ impl Provider {
     pub(crate) async fn call_with_token<T: Outcome>(
         &self,
         operation: &str,
-        mut fields: Value,
+        fields: Value,
         token: Option<String>,
     ) -> Result<T, Incomplete> {
-        fields["operation"] = operation.into();
-        fields["cluster"] = self.cluster.as_str().into();
-        fields["endpoints"] = self.cloud.endpoints.urls().into();
+        let endpoints = self.cloud.endpoints.urls().into();
+        let request = json!(Request { operation, cluster: &self.cluster, endpoints, fields });
+
         let cancel = CancellationToken::new();
         let cloud = self.cloud.clone();
         let https =
@@ -277,7 +301,7 @@ impl Provider {
         let _cancel_on_drop = cancel.drop_guard();
         let perform = move || {
             let check = |answer: &[u8]| read::<T>(answer).map(drop);
-            let response = cloud.sandbox.perform(fields.to_string().as_bytes(), https, &check)?;
+            let response = cloud.sandbox.perform(request.to_string().as_bytes(), https, &check)?;
             read::<T>(&response).map_err(SandboxError::from)
         };
         let answer = tokio::task::spawn_blocking(perform).await.unwrap_or_else(|e| Err(e.into()));

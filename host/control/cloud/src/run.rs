@@ -1,6 +1,5 @@
 //! Elects the master that runs the cloud loops, and starts them for each active plugin.
 
-use crate::api::Api;
 use crate::loops;
 use crate::provider::Cloud;
 use crate::session::IsLeader;
@@ -36,7 +35,7 @@ pub async fn run(options: Options, mut clouds: Clouds, cancel: CancellationToken
         return;
     }
     let lease = LeaderConfig {
-        namespace: crate::api::SYSTEM.into(),
+        namespace: crate::SYSTEM.into(),
         name: crate::COMPONENT.into(),
         ..options.election.clone()
     };
@@ -55,8 +54,7 @@ pub async fn run(options: Options, mut clouds: Clouds, cancel: CancellationToken
                 running.entry(name).or_insert_with(|| {
                     let (leader, own) = (leader.clone(), cancel.child_token());
                     let leads: IsLeader = Arc::new(move || leader.holds(fence));
-                    let api = Api(options.client.clone());
-                    let work = loops::run(api, options.clone(), cloud.clone(), leads, own.clone());
+                    let work = loops::run(options.clone(), cloud.clone(), leads, own.clone());
                     options.tasks.spawn(own.clone().run_until_cancelled_owned(work));
                     (cloud, own.drop_guard())
                 });
@@ -78,11 +76,12 @@ pub async fn run(options: Options, mut clouds: Clouds, cancel: CancellationToken
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::{INSTANCES, NAMESPACES, SYSTEM};
+    use crate::SYSTEM;
     use crate::provider::{Check, Sandbox};
     use orlop_plugin::cloud::Https;
     use orlop_plugin::manifest::cloud::Feature;
     use orlop_testkit::{MemoryApi, eventually};
+    use orlop_types::resources::{INSTANCES, NAMESPACES};
     use parking_lot::Mutex;
     use serde_json::{Value, json};
     use std::time::Duration;

@@ -1,6 +1,5 @@
 //! `orlop cluster apply` and `orlop cluster down`.
 
-use crate::api::{Query, View};
 use crate::configuration::Configuration;
 use crate::error::{Error, Result, Stage};
 use crate::file::File;
@@ -8,6 +7,7 @@ use crate::fleet::{Fleet, Options};
 use crate::lock::with_lock;
 use crate::machine::{Binary, DataState, Facts, Machine};
 use crate::plan::{Action, Step, plan};
+use crate::query::{Query, View};
 use orlop_apimachinery::ErrorChain;
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,6 @@
 //! `machines.yaml`, which lists a cluster's machines and how to reach them.
 
-use crate::api::Record;
+use crate::query::Record;
 use orlop_apimachinery::names::{dns1123_subdomain, label_value, qualified_name};
 use serde::Deserialize;
 use sha2::{Digest, Sha256};

@@ -1,10 +1,10 @@
 //! Operations on all machines of a file, and on their cluster.
 
-use crate::api::{Query, View};
 use crate::configuration::Configuration;
 use crate::error::{Error, Result, Stage};
 use crate::file::File;
 use crate::machine::{DataState, Facts, Machine, Started};
+use crate::query::{Query, View};
 use crate::ssh::quote;
 use crate::version::Version;
 use futures::StreamExt;

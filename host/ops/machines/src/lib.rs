@@ -2,6 +2,9 @@
 //!
 //! The commands keep no local state. Each inspects the machines and queries the cluster, so it can be run again after
 //! an interruption, from any computer.
+//!
+//! `plan` compares the cluster's [`File`] with what exists, and [`apply`] and [`upgrade`] carry out the steps. They reach
+//! each machine through `ssh`. A [`query`] is sent to a master, which answers it from its own API server.
 #![forbid(unsafe_code)]
 
 /// Prints a line, and ignores a closed standard output so that the work continues.
@@ -13,7 +16,6 @@ macro_rules! print_line {
     }};
 }
 
-pub mod api;
 mod apply;
 mod configuration;
 mod error;
@@ -22,6 +24,7 @@ mod fleet;
 mod lock;
 mod machine;
 mod plan;
+pub mod query;
 mod ssh;
 mod upgrade;
 pub mod version;

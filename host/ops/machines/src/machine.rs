@@ -1,8 +1,8 @@
 //! One machine: its facts and the operations on it, which `machine.sh` implements.
 
-use crate::api::Record;
 use crate::error::{Error, Result, Stage};
 use crate::file::{Ssh, Wanted};
+use crate::query::Record;
 use crate::ssh::{self, quote};
 use crate::version::Version;
 use jiff::Timestamp;

@@ -1,9 +1,9 @@
 //! Plans the steps that make a cluster match its file. Pure.
 
-use crate::api::View;
 use crate::error::PlanError;
 use crate::file::Wanted;
 use crate::machine::{DataState, Facts};
+use crate::query::View;
 
 /// An action on a machine. Actions are executed in this order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -159,7 +159,7 @@ pub(crate) fn plan(
         } else if view.node(name).is_none() {
             add(restart, name, "restart: it has no Node");
         }
-        let has_labels = |node: &crate::api::Node| {
+        let has_labels = |node: &crate::query::Node| {
             wanted.record.labels.iter().all(|(key, value)| node.labels.get(key) == Some(value))
         };
         if is_new
@@ -187,7 +187,7 @@ pub(crate) fn plan(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Node;
+    use crate::query::Node;
     use crate::version::Version;
     use orlop_join::master::Master;
 

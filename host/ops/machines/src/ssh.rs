@@ -2,8 +2,8 @@
 //!
 //! A script is sent on standard input, so that none of it appears on a command line or in sudo's log.
 
-use crate::api::Record;
 use crate::file::{Ssh, is_word};
+use crate::query::Record;
 use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;

@@ -1,11 +1,11 @@
 //! `orlop upgrade`: a rolling upgrade or rollback of all machines.
 
-use crate::api::{Query, View};
 use crate::error::{Error, Result, Stage, UpgradeError};
 use crate::file::File;
 use crate::fleet::{Fleet, Options};
 use crate::lock::with_lock;
 use crate::machine::{Binary, DataState, Facts, Machine};
+use crate::query::{Query, View};
 use crate::version::Version;
 use orlop_apimachinery::ErrorChain;
 use std::path::PathBuf;
@@ -268,7 +268,7 @@ async fn replace(fleet: &Fleet<'_>, staged: &Staged<'_>, who: &str, drain: bool)
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::api::Node;
+    use crate::query::Node;
 
     #[test]
     fn outdated_node_blocks_the_next_release() {

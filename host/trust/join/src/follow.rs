@@ -7,10 +7,13 @@ use crate::trust::{NAME, NAMESPACE};
 use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::Object;
 use orlop_client::https::HttpsClient;
-use orlop_client::{ApiClient, ApiError, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, Informer, ListOptions, Patch};
 use orlop_pki::{Description, NodeKeys, Trust};
+use orlop_types::core::v1::{ConfigMap, Node};
+use orlop_types::prelude::*;
+use orlop_types::resources::CONFIG_MAPS;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -51,14 +54,12 @@ impl Report {
     /// Reads the report from a Node's annotation.
     #[must_use]
     pub fn of(node: &Object) -> Option<Self> {
-        serde_json::from_str(node.to_value()["metadata"]["annotations"][ANNOTATION].as_str()?).ok()
+        serde_json::from_str(&node.annotation(ANNOTATION)?).ok()
     }
 
     pub(crate) async fn publish(&self, client: &dyn ApiClient, node: &str) -> Result<(), ApiError> {
         let patch = json!({"metadata": {"annotations": {ANNOTATION: json!(self).to_string()}}});
-        let nodes = Gvr::new("", "v1", "nodes");
-        let at = ResourceRef::new(&nodes, "", node);
-        client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await.map(drop)
+        Api::<Node>::all(client).patch(node, Patch::merge(patch)).await.map(drop)
     }
 }
 
@@ -71,6 +72,11 @@ pub async fn fetch_trust(client: &HttpsClient) -> Option<Trust> {
     .ok()
 }
 
+/// The generation is only a signal, so an unreadable ConfigMap is like one without it.
+fn announced_generation(info: &Object) -> Option<u64> {
+    ConfigMap::decode(info).ok()?.data?.get(orlop_pki::GENERATION)?.parse().ok()
+}
+
 /// Keeps a node's trusted CAs in sync with the masters until `cancel` fires.
 pub async fn follow(client: HttpsClient, keys: Arc<NodeKeys>, cancel: CancellationToken) {
     let (sign, mut signs) = watch::channel(0);
@@ -79,11 +85,10 @@ pub async fn follow(client: HttpsClient, keys: Arc<NodeKeys>, cancel: Cancellati
         field_selector: format!("metadata.name={NAME}"),
         ..ListOptions::default()
     };
-    let informer = Informer::new(Arc::new(client.clone()), Gvr::new("", "v1", "configmaps"), options);
+    let informer = Informer::new(Arc::new(client.clone()), CONFIG_MAPS.clone(), options);
     let informer = informer.with_handler(Box::new(move |delta| {
         if let Some(info) = &delta.new {
-            let said = info.to_value()["data"][orlop_pki::GENERATION].as_str().and_then(|it| it.parse().ok());
-            sign.send_replace(said.unwrap_or(0));
+            sign.send_replace(announced_generation(info).unwrap_or(0));
         }
     }));
     let (_cache, watching) = informer.start(cancel.clone());

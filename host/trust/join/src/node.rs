@@ -4,20 +4,19 @@
 
 use crate::follow::Report;
 use crate::trust::TrustError;
-use base64::Engine;
-use bytes::Bytes;
-use orlop_apimachinery::{Gvr, Object, Reason};
-use orlop_client::{ApiClient, ApiError, ResourceRef, WriteOptions};
+use orlop_apimachinery::{Object, Reason};
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_pki::{NodeCertificate, NodeKeys, PkiError, Signer};
-use serde_json::{Value, json};
+use orlop_types::ByteString;
+use orlop_types::certificates::v1::{CertificateSigningRequest, CertificateSigningRequestSpec};
+use orlop_types::core::v1::Node;
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-static REQUESTS: Gvr = Gvr::new("certificates.k8s.io", "v1", "certificatesigningrequests");
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 pub mod metrics;
 
@@ -100,30 +99,29 @@ fn checked_clock(created: &Object) -> Result<(), CertificateError> {
 }
 
 /// Returns a request's certificate, an error if it was denied, or `None` if it is pending.
-fn outcome(request: &Value, node: &str) -> Result<Option<String>, CertificateError> {
-    let conditions = request.pointer("/status/conditions").and_then(Value::as_array).into_iter().flatten();
-    for condition in conditions {
-        if matches!(condition["type"].as_str(), Some("Denied" | "Failed")) {
-            let why = condition["message"].as_str().unwrap_or("no reason was given").to_owned();
-            let reason = condition["reason"].as_str().unwrap_or_default().to_owned();
-            return Err(CertificateError::Denied { node: node.to_owned(), why, reason });
-        }
+fn outcome(request: &CertificateSigningRequest, node: &str) -> Result<Option<String>, CertificateError> {
+    if let Some(refusal) = request.conditions().find(|it| matches!(it.type_, "Denied" | "Failed")) {
+        let why = if refusal.message.is_empty() { "no reason was given" } else { refusal.message };
+        return Err(CertificateError::Denied {
+            node: node.to_owned(),
+            why: why.to_owned(),
+            reason: refusal.reason.to_owned(),
+        });
     }
-    let encoded = request.pointer("/status/certificate").and_then(Value::as_str);
-    let decoded = encoded.and_then(|text| base64::engine::general_purpose::STANDARD.decode(text).ok());
-    Ok(decoded.and_then(|bytes| String::from_utf8(bytes).ok()).filter(|pem| !pem.is_empty()))
+
+    let certificate = request.status().certificate.clone();
+    Ok(certificate.and_then(|pem| String::from_utf8(pem.0).ok()).filter(|pem| !pem.is_empty()))
 }
 
 /// Creates an object. Retries while the cluster is starting, because it rejects writes until its plugins are loaded.
 async fn create(
     client: &dyn ApiClient,
-    at: ResourceRef<'_>,
-    body: Bytes,
+    request: &CertificateSigningRequest,
 ) -> Result<Arc<Object>, CertificateError> {
     let until = Instant::now() + STARTUP_TIMEOUT;
     let mut said = false;
     loop {
-        match client.create(at, body.clone(), &WriteOptions::default()).await {
+        match Api::<CertificateSigningRequest>::all(client).create(request).await {
             Err(error) if error.is(Reason::ServiceUnavailable) && Instant::now() < until => {
                 if !said {
                     tracing::info!(%error, "waiting for the cluster");
@@ -152,31 +150,33 @@ pub async fn obtain(
         NodeCertificate::Client => (Signer::KubeletClient, "client auth"),
         NodeCertificate::Serving => (Signer::KubeletServing, "server auth"),
     };
-    let body = json!({
-        "apiVersion": REQUESTS.api_version(), "kind": "CertificateSigningRequest",
-        "metadata": {"generateName": "csr-"},
-        "spec": {
-            "request": base64::engine::general_purpose::STANDARD.encode(&request.request),
-            "signerName": signer.name(),
-            "usages": ["digital signature", usage],
+
+    let body = CertificateSigningRequest {
+        metadata: ObjectMeta { generate_name: Some("csr-".to_owned()), ..ObjectMeta::default() },
+        spec: CertificateSigningRequestSpec {
+            request: ByteString(request.request.clone().into()),
+            signer_name: signer.name().to_owned(),
+            usages: Some(vec!["digital signature".to_owned(), usage.to_owned()]),
+            ..CertificateSigningRequestSpec::default()
         },
-    });
-    let at = ResourceRef::new(&REQUESTS, "", "");
-    let created = create(client, at, Bytes::from(body.to_string())).await?;
+        status: None,
+    };
+    let created = create(client, &body).await?;
     checked_clock(&created)?;
+
     let began = Instant::now();
     let mut said = false;
     loop {
-        match client.get(ResourceRef::new(&REQUESTS, "", created.name())).await {
+        match Api::<CertificateSigningRequest>::all(client).get(created.name()).await {
             Ok(now) => {
-                if let Some(certificate) = outcome(&now.to_value(), node)? {
+                if let Some(certificate) = outcome(&now, node)? {
                     keys.accept(&request, &certificate)?;
                     return Ok(());
                 }
             }
-            Err(error @ ApiError::Status(_)) => return Err(error.into()),
             // This master is unreachable, but another one can serve the request.
             Err(ApiError::Transport { .. }) => {}
+            Err(error) => return Err(error.into()),
         }
         let waiting = || CertificateError::Waiting { request: created.name().to_owned() };
         if began.elapsed() > TIMEOUT {
@@ -192,15 +192,10 @@ pub async fn obtain(
 
 /// Returns whether the Node is registered with the addresses that a serving certificate would name.
 async fn registered(client: &dyn ApiClient, node: &str, addresses: &[IpAddr]) -> bool {
-    let Ok(object) = client.get(ResourceRef::new(&NODES, "", node)).await else { return false };
-    let object = object.to_value();
-    let known: Vec<IpAddr> = object
-        .pointer("/status/addresses")
-        .and_then(Value::as_array)
-        .into_iter()
-        .flatten()
-        .filter_map(|a| a["address"].as_str()?.parse().ok())
-        .collect();
+    let Ok(node) = Api::<Node>::all(client).get(node).await else { return false };
+
+    let known = node.status().addresses.iter().flatten();
+    let known: Vec<IpAddr> = known.filter_map(|it| it.address.parse().ok()).collect();
     addresses.iter().all(|address| known.contains(address))
 }
 
@@ -280,9 +275,13 @@ pub async fn keep(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::{Value, json};
 
     #[test]
     fn denial_reports_the_reason_of_the_condition() {
+        let outcome = |request: &Value, node| {
+            outcome(&CertificateSigningRequest::from_manifest(request).unwrap(), node)
+        };
         assert!(matches!(outcome(&json!({}), "n"), Ok(None)));
         let signed = json!({"status": {"certificate": "cGVt", "conditions": [{"type": "Approved"}]}});
         assert_eq!(outcome(&signed, "n").unwrap().as_deref(), Some("pem"));

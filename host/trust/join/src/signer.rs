@@ -5,18 +5,22 @@
 //!
 //! Source: `pkg/controller/certificates/signer/signer.go`.
 
-use base64::Engine;
-use bytes::Bytes;
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ApiError, Informer, ListOptions, PatchType, ResourceRef, WriteOptions};
+use jiff::Timestamp;
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{Api, ApiClient, ApiError, Informer, ListOptions, Patch};
 use orlop_pki::{SignError, Signer};
-use serde_json::{Value, json};
+use orlop_types::ByteString;
+use orlop_types::certificates::v1::{
+    CertificateSigningRequest, CertificateSigningRequestCondition, CertificateSigningRequestStatus,
+};
+use orlop_types::meta::v1::Time;
+use orlop_types::prelude::*;
+use orlop_types::resources::CERTIFICATE_SIGNING_REQUESTS;
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
-
-static REQUESTS: Gvr = Gvr::new("certificates.k8s.io", "v1", "certificatesigningrequests");
 
 /// Maximum number of queued requests. A dropped request is seen again on its next change or after a restart.
 const QUEUE: usize = 4096;
@@ -26,101 +30,102 @@ const QUEUE: usize = 4096;
 pub type Sign = dyn Fn(Signer, &str, &[String], Option<Duration>) -> Result<String, SignError> + Send + Sync;
 
 /// Whether a request is approved and has neither a certificate nor a failure.
-fn is_waiting(request: &Value) -> bool {
-    let has = |kind: &str| {
-        let conditions = request.pointer("/status/conditions").and_then(Value::as_array);
-        conditions.into_iter().flatten().any(|c| c["type"] == kind)
-    };
-    let signed =
-        request.pointer("/status/certificate").and_then(Value::as_str).is_some_and(|c| !c.is_empty());
-    has("Approved") && !has("Denied") && !has("Failed") && !signed
+fn is_waiting(request: &CertificateSigningRequest) -> bool {
+    let has = |type_: &str| request.condition(type_).is_some();
+    let is_signed = request.status().certificate.as_ref().is_some_and(|pem| !pem.0.is_empty());
+    has("Approved") && !has("Denied") && !has("Failed") && !is_signed
 }
 
-/// Returns the status to set on a request, or `None` if this signer does not handle it.
-fn answer(request: &Value, sign: &Sign, now: &str) -> Option<Value> {
-    let spec = request.get("spec")?;
-    let signer = Signer::named(spec["signerName"].as_str()?)?;
-    let usages: Vec<String> = spec["usages"]
-        .as_array()
-        .into_iter()
-        .flatten()
-        .filter_map(|u| Some(u.as_str()?.to_owned()))
-        .collect();
-    let life = spec["expirationSeconds"].as_u64().map(Duration::from_secs);
-    let decoded = base64::engine::general_purpose::STANDARD.decode(spec["request"].as_str()?).ok();
-    let pem = decoded.and_then(|bytes| String::from_utf8(bytes).ok()).unwrap_or_default();
-    let why = match sign(signer, &pem, &usages, life) {
+/// Returns the fields to set in the status of a request, or `None` if this signer does not handle it.
+fn answer(
+    request: &CertificateSigningRequest,
+    sign: &Sign,
+    now: Timestamp,
+) -> Option<CertificateSigningRequestStatus> {
+    let spec = &request.spec;
+    let signer = Signer::named(&spec.signer_name)?;
+    let pem = str::from_utf8(&spec.request.0).unwrap_or_default();
+    let life = spec.expiration_seconds.and_then(|seconds| seconds.try_into().ok()).map(Duration::from_secs);
+
+    let refusal = match sign(signer, pem, spec.usages.as_deref().unwrap_or_default(), life) {
         Ok(certificate) => {
-            let encoded = base64::engine::general_purpose::STANDARD.encode(certificate);
-            return Some(json!({"certificate": encoded}));
+            let certificate = Some(ByteString(certificate.into()));
+            return Some(CertificateSigningRequestStatus { certificate, conditions: None });
         }
         Err(error @ SignError::Pki(_)) => {
             tracing::error!(%error, "a certificate cannot be signed");
             return None;
         }
-        Err(error) => error.to_string(),
+        Err(error) => error,
     };
-    let mut conditions = request.pointer("/status/conditions").cloned().unwrap_or_else(|| json!([]));
-    if let Some(conditions) = conditions.as_array_mut() {
-        conditions.push(json!({
-            "type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": why,
-            "lastUpdateTime": now, "lastTransitionTime": now,
-        }));
+
+    let mut conditions = request.status().conditions.clone().unwrap_or_default();
+    conditions.push(CertificateSigningRequestCondition {
+        type_: "Failed".to_owned(),
+        status: "True".to_owned(),
+        reason: Some("SignerValidationFailure".to_owned()),
+        message: Some(refusal.to_string()),
+        last_update_time: Some(Time(now)),
+        last_transition_time: Some(Time(now)),
+    });
+    Some(CertificateSigningRequestStatus { certificate: None, conditions: Some(conditions) })
+}
+
+async fn handle(client: &dyn ApiClient, object: &Object, sign: &Sign) {
+    let request = match CertificateSigningRequest::decode(object) {
+        Ok(request) if is_waiting(&request) => request,
+        Ok(_) => return,
+        Err(error) => return tracing::warn!(error = %ErrorChain(&error), "ignoring a certificate request"),
+    };
+    let Some(status) = answer(&request, sign, Timestamp::now()) else { return };
+
+    let name = request.name();
+    let patch = Patch::merge(json!({"status": status})).if_unchanged(request.resource_version());
+    match Api::<CertificateSigningRequest>::all(client).patch_status(name, patch).await {
+        Ok(_) => tracing::info!(name, "answered a certificate request"),
+        // Another master was first, or the request changed and will be queued again.
+        Err(error) if error.is_conflict() || error.is_not_found() => {}
+        Err(error) => {
+            tracing::warn!(name, %error, "could not update a certificate request yet");
+            if matches!(error, ApiError::Transport { .. }) {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
     }
-    Some(json!({"conditions": conditions}))
 }
 
 /// Signs requests until `cancel` fires.
 pub async fn run(client: Arc<dyn ApiClient>, sign: Box<Sign>, cancel: CancellationToken) {
     let (queue, mut waiting) = mpsc::channel::<Arc<Object>>(QUEUE);
-    let informer = Informer::new(client.clone(), REQUESTS.clone(), ListOptions::default()).with_handler(
-        Box::new(move |delta| {
-            if let Some(object) = &delta.new {
-                let _ = queue.try_send(object.clone());
-            }
-        }),
-    );
+    let informer =
+        Informer::new(client.clone(), CERTIFICATE_SIGNING_REQUESTS.clone(), ListOptions::default());
+    let informer = informer.with_handler(Box::new(move |delta| {
+        if let Some(object) = &delta.new {
+            let _ = queue.try_send(object.clone());
+        }
+    }));
     let (_cache, follow) = informer.start(cancel.clone());
+
     let work = async {
         while let Some(object) = waiting.recv().await {
-            let request = object.to_value();
-            if !is_waiting(&request) {
-                continue;
-            }
-            let now = jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
-            let Some(status) = answer(&request, &*sign, &now) else { continue };
-            let version = &request["metadata"]["resourceVersion"];
-            let patch = json!({"metadata": {"resourceVersion": version}, "status": status});
-            let at = ResourceRef::new(&REQUESTS, "", object.name()).subresource("status");
-            let body = Bytes::from(patch.to_string());
-            match client.patch(at, PatchType::Merge, body, &WriteOptions::default()).await {
-                Ok(_) => tracing::info!(name = object.name(), "answered a certificate request"),
-                // Another master was first, or the request changed and will be queued again.
-                Err(error) if error.is_conflict() || error.is_not_found() => {}
-                Err(error) => {
-                    tracing::warn!(name = object.name(), %error, "could not update a certificate request yet");
-                    if matches!(error, ApiError::Transport { .. }) {
-                        tokio::time::sleep(Duration::from_secs(1)).await;
-                    }
-                }
-            }
+            handle(&*client, &object, &*sign).await;
         }
     };
-    tokio::join!(follow, async {
-        tokio::select! { () = cancel.cancelled() => {}, () = work => {} }
-    });
+    tokio::join!(follow, cancel.run_until_cancelled(work));
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
 
-    fn request(conditions: Value) -> Value {
-        json!({
+    fn request(conditions: Value) -> CertificateSigningRequest {
+        let request = json!({
             "spec": {"signerName": "kubernetes.io/kubelet-serving", "request": "cGVt", "usages": ["server auth"],
                 "expirationSeconds": 3600},
             "status": {"conditions": conditions},
-        })
+        });
+        CertificateSigningRequest::from_manifest(&request).unwrap()
     }
 
     #[test]
@@ -129,7 +134,7 @@ mod tests {
         assert!(is_waiting(&request(json!([{"type": "Approved"}]))));
         assert!(!is_waiting(&request(json!([{"type": "Approved"}, {"type": "Failed"}]))));
         let mut signed = request(json!([{"type": "Approved"}]));
-        signed["status"]["certificate"] = "eA==".into();
+        signed.status.as_mut().unwrap().certificate = Some(ByteString("x".into()));
         assert!(!is_waiting(&signed));
     }
 
@@ -140,15 +145,16 @@ mod tests {
             assert_eq!(life, Some(Duration::from_secs(3600)));
             Ok("certificate".to_owned())
         };
+        let now = Timestamp::UNIX_EPOCH;
         let waiting = request(json!([{"type": "Approved"}]));
-        assert_eq!(answer(&waiting, &good, "now").unwrap(), json!({"certificate": "Y2VydGlmaWNhdGU="}));
+        assert_eq!(json!(answer(&waiting, &good, now)), json!({"certificate": "Y2VydGlmaWNhdGU="}));
         let bad = |_: Signer, _: &str, _: &[String], _: Option<Duration>| {
             Err(SignError::Request { why: "no PEM".to_owned() })
         };
-        let refused = answer(&waiting, &bad, "now").unwrap();
+        let refused = json!(answer(&waiting, &bad, now));
         assert_eq!(refused["conditions"][1]["type"], "Failed");
         let mut foreign = waiting;
-        foreign["spec"]["signerName"] = "example.com/own".into();
-        assert!(answer(&foreign, &good, "now").is_none());
+        foreign.spec.signer_name = "example.com/own".into();
+        assert!(answer(&foreign, &good, now).is_none());
     }
 }

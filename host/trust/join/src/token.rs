@@ -3,11 +3,13 @@
 //! `ID.SECRET` is a Kubernetes bootstrap token, stored as a Secret in `kube-system`. `HASH` is the hash of the CA's
 //! public key, as in `kubeadm`.
 
-use base64::Engine;
-use orlop_apimachinery::{Gvr, UserInfo};
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::UserInfo;
+use orlop_client::{Api, ApiClient, ApiError, Patch};
 use orlop_pki::{pinned, public_key_hash};
-use serde_json::{Value, json};
+use orlop_types::ByteString;
+use orlop_types::core::v1::Secret;
+use orlop_types::meta::v1::ObjectMeta;
+use serde_json::json;
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
@@ -23,8 +25,6 @@ const WORKERS_GROUP: &str = "system:bootstrappers:orlop:workers";
 
 /// How long a master token stays valid after its first use, so that the masters of one cluster can share it.
 const TTL_AFTER_USE: jiff::SignedDuration = jiff::SignedDuration::from_mins(15);
-
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 const ID: usize = 6;
 const SECRET: usize = 16;
@@ -131,8 +131,7 @@ impl JoinToken {
 
     /// The Secret that makes the API server accept the token.
     #[must_use]
-    pub fn secret(&self, role: Role, life: Duration, description: &str, now: jiff::Timestamp) -> Value {
-        let encode = |text: &str| base64::engine::general_purpose::STANDARD.encode(text);
+    pub fn secret(&self, role: Role, life: Duration, description: &str, now: jiff::Timestamp) -> Secret {
         let until =
             now.saturating_add(jiff::SignedDuration::try_from(life).unwrap_or(jiff::SignedDuration::MAX));
         let until = until.unwrap_or(jiff::Timestamp::MAX).strftime("%Y-%m-%dT%H:%M:%SZ").to_string();
@@ -140,19 +139,40 @@ impl JoinToken {
             Role::Worker => WORKERS_GROUP,
             Role::Master => MASTERS_GROUP,
         };
-        json!({
-            "apiVersion": "v1", "kind": "Secret", "type": "bootstrap.kubernetes.io/token",
-            "metadata": {"name": format!("{SECRET_PREFIX}{}", self.id), "namespace": NAMESPACE},
-            "data": {
-                "token-id": encode(&self.id),
-                "token-secret": encode(&self.secret),
-                "expiration": encode(&until),
-                "usage-bootstrap-authentication": encode("true"),
-                "auth-extra-groups": encode(groups),
-                "description": encode(description),
+
+        let data = [
+            ("token-id", self.id.as_str()),
+            ("token-secret", &self.secret),
+            ("expiration", &until),
+            ("usage-bootstrap-authentication", "true"),
+            ("auth-extra-groups", groups),
+            ("description", description),
+        ];
+        Secret {
+            metadata: ObjectMeta {
+                name: Some(format!("{SECRET_PREFIX}{}", self.id)),
+                namespace: Some(NAMESPACE.to_owned()),
+                ..ObjectMeta::default()
             },
+            type_: Some("bootstrap.kubernetes.io/token".to_owned()),
+            data: Some(data.map(|(key, text)| (key.to_owned(), ByteString(text.into()))).into()),
+            ..Secret::default()
+        }
+    }
+
+    /// Returns the token of the same cluster that a Secret holds.
+    #[must_use]
+    pub fn stored_in(&self, secret: &Secret) -> Option<Self> {
+        Some(Self {
+            id: entry(secret, "token-id")?,
+            secret: entry(secret, "token-secret")?,
+            ca_hash: self.ca_hash.clone(),
         })
     }
+}
+
+fn entry(secret: &Secret, key: &str) -> Option<String> {
+    String::from_utf8(secret.data.as_ref()?.get(key)?.0.clone()).ok()
 }
 
 /// A token's public fields, for listings.
@@ -170,11 +190,8 @@ pub struct Listed {
 
 /// Reads a token's public fields from its Secret.
 #[must_use]
-pub fn from_secret(secret: &Value) -> Option<Listed> {
-    let data = |key: &str| {
-        let bytes = base64::engine::general_purpose::STANDARD.decode(secret["data"][key].as_str()?).ok()?;
-        String::from_utf8(bytes).ok()
-    };
+pub fn from_secret(secret: &Secret) -> Option<Listed> {
+    let data = |key: &str| entry(secret, key);
     let masters =
         data("auth-extra-groups").is_some_and(|groups| groups.split(',').any(|g| g == MASTERS_GROUP));
     Some(Listed {
@@ -193,17 +210,16 @@ pub fn from_secret(secret: &Value) -> Option<Listed> {
 pub async fn expire_after_use(client: &dyn ApiClient, user: &UserInfo) -> Result<(), ApiError> {
     let Some(id) = user.name.strip_prefix("system:bootstrap:") else { return Ok(()) };
     let name = format!("{SECRET_PREFIX}{id}");
-    let at = ResourceRef::new(&SECRETS, NAMESPACE, &name);
+    let secrets = Api::<Secret>::namespaced(client, NAMESPACE);
 
     let limit = jiff::Timestamp::now() + TTL_AFTER_USE;
-    let listed = from_secret(&client.get(at).await?.to_value());
+    let listed = from_secret(&secrets.get(&name).await?);
     if listed.is_some_and(|it| it.until.parse::<jiff::Timestamp>().is_ok_and(|until| until <= limit)) {
         return Ok(());
     }
 
-    let until = base64::engine::general_purpose::STANDARD.encode(format!("{limit:.0}"));
-    let patch = json!({"data": {"expiration": until}}).to_string();
-    client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await.map(drop)
+    let until = ByteString(format!("{limit:.0}").into());
+    secrets.patch(&name, Patch::merge(json!({"data": {"expiration": until}}))).await.map(drop)
 }
 
 #[cfg(test)]
@@ -235,7 +251,7 @@ mod tests {
             listed,
             Listed { id: "abcdef".into(), role: Role::Master, until, description: "for x".into() }
         );
-        assert_eq!(from_secret(&json!({"data": {}})), None);
+        assert_eq!(from_secret(&Secret::default()), None);
     }
 
     proptest! {

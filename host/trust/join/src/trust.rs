@@ -5,12 +5,11 @@
 
 use crate::token::JoinToken;
 use base64::Engine;
-use orlop_apimachinery::Gvr;
 use orlop_client::https::{HttpsClient, HttpsConfig, ServerAddress, TokenSource};
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_pki::{PkiError, trust_anyone, trusting};
+use orlop_types::core::v1::ConfigMap;
 use serde::Deserialize;
-use serde_json::Value;
 use std::time::Duration;
 
 /// The namespace of the ConfigMap that publishes the CA.
@@ -70,10 +69,16 @@ struct Cluster {
     certificate_authority_data: String,
 }
 
-/// The CA (PEM) in the ConfigMap.
-#[must_use]
-pub fn ca_of(info: &Value) -> Option<String> {
-    let text = info.pointer("/data/kubeconfig")?.as_str()?;
+/// Returns the CA (PEM) that the cluster publishes, if it does.
+///
+/// # Errors
+/// If the ConfigMap cannot be read.
+pub async fn published_ca(client: &dyn ApiClient) -> Result<Option<String>, ApiError> {
+    Ok(Api::<ConfigMap>::namespaced(client, NAMESPACE).get_opt(NAME).await?.as_ref().and_then(ca_of))
+}
+
+fn ca_of(info: &ConfigMap) -> Option<String> {
+    let text = info.data.as_ref()?.get("kubeconfig")?;
     let config: Kubeconfig = orlop_yaml::from_slice(text.as_bytes()).ok()?;
     let encoded = &config.clusters.first()?.cluster.certificate_authority_data;
     String::from_utf8(base64::engine::general_purpose::STANDARD.decode(encoded).ok()?).ok()
@@ -87,17 +92,19 @@ pub async fn authority(server: &ServerAddress, token: &JoinToken, agent: &str) -
     let mut config = HttpsConfig::new(vec![server.clone()], trust_anyone()?, agent);
     config.retry_timeout = TIMEOUT;
     let cancel = config.cancel.clone();
-    let maps = Gvr::new("", "v1", "configmaps");
-    let answer = HttpsClient::new(config)?.get(ResourceRef::new(&maps, NAMESPACE, NAME)).await;
+    let published = published_ca(&HttpsClient::new(config)?).await;
     cancel.cancel();
-    let info = match answer {
-        Ok(info) => info.to_value(),
-        Err(ApiError::Status(_)) => return Err(TrustError::NoClusterInfo { server: server.clone() }),
+
+    let ca = match published {
+        Ok(Some(ca)) => ca,
+        Ok(None) | Err(ApiError::Status(_) | ApiError::Decode(_)) => {
+            return Err(TrustError::NoClusterInfo { server: server.clone() });
+        }
         Err(error) => {
             return Err(TrustError::Unreachable { server: server.clone(), source: Box::new(error) });
         }
     };
-    let ca = ca_of(&info).ok_or_else(|| TrustError::NoClusterInfo { server: server.clone() })?;
+
     // Keep only the token's CA: an unverified server may have added its own next to it.
     token.authority(&ca).ok_or_else(|| TrustError::OtherCluster { server: server.clone() })
 }
@@ -122,16 +129,20 @@ pub fn client(
 mod tests {
     use super::*;
     use orlop_pki::cluster_info;
+    use orlop_types::prelude::*;
     use serde_json::json;
 
     #[test]
     fn ca_is_read_from_cluster_info() {
+        let ca_of = |info| ca_of(&ConfigMap::from_manifest(info).unwrap());
         let info = json!({"data": {"kubeconfig": cluster_info("https://10.0.0.1:6443", "the CA")}});
         assert_eq!(ca_of(&info).as_deref(), Some("the CA"));
-        for wrong in
-            [json!({}), json!({"data": {"kubeconfig": "clusters: []"}}), json!({"data": {"kubeconfig": "["}})]
-        {
-            assert_eq!(ca_of(&wrong), None);
+        for wrong in &[
+            json!({}),
+            json!({"data": {"kubeconfig": "clusters: []"}}),
+            json!({"data": {"kubeconfig": "["}}),
+        ] {
+            assert_eq!(ca_of(wrong), None);
         }
     }
 }

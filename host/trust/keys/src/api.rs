@@ -1,12 +1,11 @@
 //! Handles the requests of [`crate::wire`].
 
-use crate::manager::{Keys, KeysError, NODES};
+use crate::manager::{Keys, KeysError};
 use crate::wire::{
     CREDENTIALS_PATH, Change, CredentialsRequest, Listing, Machine, PATH, Shared, State, names,
 };
 use http::Method;
 use orlop_apimachinery::{ErrorChain, Reason, Status};
-use orlop_client::ListOptions;
 use orlop_join::follow::{Report, TRUST_PATH};
 use orlop_pki::{ChangeError, ID_LENGTH, Key, Keyring, Kind, Pair, SignError, describe};
 use serde::de::DeserializeOwned;
@@ -72,8 +71,8 @@ impl Keys {
         let keyring = self.current().await.map_err(refusal)?;
         let mut machines = self.masters().await.map_err(refusal)?;
         let masters: Vec<String> = machines.iter().map(|master| master.name.clone()).collect();
-        let nodes = self.client.list(&NODES, &ListOptions::default()).await;
-        for node in nodes.map_err(|error| refusal(Box::new(error).into()))?.items {
+        let nodes = self.nodes_api().list().await;
+        for node in nodes.map_err(|error| refusal(Box::new(error).into()))? {
             if !masters.iter().any(|master| master == node.name()) {
                 machines.push(Machine {
                     name: node.name().to_owned(),

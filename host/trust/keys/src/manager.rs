@@ -4,19 +4,18 @@ use crate::record::Record;
 use crate::wire::Machine;
 use async_trait::async_trait;
 use bytes::Bytes;
-use orlop_apimachinery::{ErrorChain, Gvr};
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use orlop_apimachinery::ErrorChain;
+use orlop_client::{Api, ApiClient, ApiError, DynamicApi};
 use orlop_join::follow::Report;
 use orlop_pki::{ChangeError, Keyring, Pki, PkiError};
 use orlop_store::{Compare, Op, Span, Store, StoreError, Txn};
+use orlop_types::core::v1::Node;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 use tokio::sync::Mutex;
 use tokio_util::sync::CancellationToken;
-
-pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 const ALL: &str = "/orlop/keys/";
 const KEYRING: &str = "/orlop/keys/keyring";
@@ -161,6 +160,11 @@ impl Keys {
         Ok(all.iter().filter_map(one).collect())
     }
 
+    /// Only the names and annotations of Nodes matter here.
+    pub(crate) fn nodes_api(&self) -> DynamicApi<'_> {
+        Api::<Node>::all(&*self.client).undecoded()
+    }
+
     pub(crate) async fn masters(&self) -> Result<Vec<Machine>, KeysError> {
         let mut reports = self.reports().await?;
         let mut names = vec![self.name.clone()];
@@ -168,9 +172,8 @@ impl Keys {
             Some(members) => names.extend(members.into_iter().filter(|name| !name.is_empty())),
             None => {
                 for name in reports.keys() {
-                    match self.client.get(ResourceRef::new(&NODES, "", name)).await {
-                        Err(error) if error.is_not_found() => {}
-                        found => names.push(found.map(|_| name.clone()).map_err(Box::new)?),
+                    if self.nodes_api().get_opt(name).await.map_err(Box::new)?.is_some() {
+                        names.push(name.clone());
                     }
                 }
             }

@@ -3,9 +3,8 @@
 //! Deleting a Node revokes nothing, because its host may register again. The store therefore remembers the names that
 //! have been in use. A join under a new name leaves the keyring alone, because each change of it reaches every node.
 
-use crate::manager::{Keys, KeysError, NODES};
+use crate::manager::{Keys, KeysError};
 use bytes::Bytes;
-use orlop_client::ListOptions;
 use orlop_store::{Op, Span, Txn};
 use serde::{Deserialize, Serialize};
 use std::collections::HashMap;
@@ -52,7 +51,7 @@ impl Keys {
             .filter_map(|kv| Some((kv.key, serde_json::from_slice(&kv.value).ok()?)))
             .collect();
 
-        for node in self.client.list(&NODES, &ListOptions::default()).await.map_err(Box::new)?.items {
+        for node in self.nodes_api().list().await.map_err(Box::new)? {
             let known = unused.remove(&key(node.name()));
             if known.is_none_or(|usage| usage.until < now + YEAR) {
                 let since = known.map_or(now, |usage| usage.since);

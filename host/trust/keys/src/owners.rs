@@ -3,18 +3,62 @@
 //! Every master does this, and a repetition changes nothing.
 
 use crate::manager::{Keys, KeysError, PERIOD, RETRY_DELAY};
-use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_client::{Informer, ListOptions};
 use orlop_pki::{ChangeError, ID_LENGTH, Revoked, Signer, describe, issued_at};
+use orlop_types::prelude::*;
+use orlop_types::resources::{CERTIFICATE_SIGNING_REQUESTS, NAMESPACES};
+use orlop_types::{ByteString, DecodeError, Kind, kind};
+use serde::Deserialize;
+use std::collections::BTreeMap;
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 /// A Namespace lists its user's certificates in annotations with this prefix and the ID. Each value is the expiry date.
 pub const CERTIFICATE_ANNOTATION_PREFIX: &str = "certificate.orlop.dev/";
 
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-static REQUESTS: Gvr = Gvr::new("certificates.k8s.io", "v1", "certificatesigningrequests");
+// These views have no times, so that nothing that a client writes can keep a certificate valid by being unreadable.
+
+#[derive(Deserialize)]
+struct AnnotatedNamespace {
+    metadata: Annotations,
+}
+
+kind!(AnnotatedNamespace, NAMESPACES);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Annotations {
+    annotations: BTreeMap<String, String>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SignedRequest {
+    spec: Requester,
+    status: Issued,
+}
+
+kind!(SignedRequest, CERTIFICATE_SIGNING_REQUESTS);
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Requester {
+    groups: Vec<String>,
+    signer_name: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Issued {
+    certificate: Option<ByteString>,
+}
+
+fn decoded<K: Kind>(object: &Object) -> Option<K> {
+    let report =
+        |error: &DecodeError| tracing::error!(error = %ErrorChain(error), "certificates may stay valid");
+    K::decode(object).inspect_err(report).ok()
+}
 
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -27,26 +71,26 @@ impl Event {
     pub(crate) fn of_namespace(namespace: &Object) -> Option<Self> {
         namespace.meta().deletion_timestamp.as_ref()?;
 
-        let annotations = namespace.value_at("metadata.annotations");
-        let certificate = |(key, expiry): (&String, &serde_json::Value)| {
+        let annotations = decoded::<AnnotatedNamespace>(namespace)?.metadata.annotations;
+        let certificate = |(key, expiry): (&String, &String)| {
             let id = key.strip_prefix(CERTIFICATE_ANNOTATION_PREFIX).filter(|id| id.len() == ID_LENGTH)?;
-            let until: jiff::Timestamp = format!("{}T23:59:59Z", expiry.as_str()?).parse().ok()?;
+            let until: jiff::Timestamp = format!("{expiry}T23:59:59Z").parse().ok()?;
             let subject = format!("the user of namespace {}", namespace.name());
             Some(Revoked { id: id.to_owned(), subject, until: until.as_second() })
         };
-        let certificates: Vec<Revoked> = annotations.as_object()?.iter().filter_map(certificate).collect();
+        let certificates: Vec<Revoked> = annotations.iter().filter_map(certificate).collect();
         (!certificates.is_empty()).then_some(Self::NamespaceDeleted(certificates))
     }
 
     /// A host has joined when a request that was made with a token has got a node's client certificate.
     pub(crate) fn of_request(request: &Object) -> Option<Self> {
-        let spec = request.value_at("spec");
-        let has_token = spec["groups"].as_array()?.iter().any(|group| group == "system:bootstrappers");
-        if !has_token || spec["signerName"] != Signer::KubeletClient.name() {
+        let SignedRequest { spec, status } = decoded(request)?;
+        let has_token = spec.groups.iter().any(|group| group == "system:bootstrappers");
+        if !has_token || spec.signer_name != Signer::KubeletClient.name() {
             return None;
         }
 
-        let pem = BASE64_STANDARD.decode(request.value_at("status.certificate").as_str()?).ok()?;
+        let ByteString(pem) = status.certificate?;
         let certificate = describe(std::str::from_utf8(&pem).ok()?)?;
         let node = certificate.subject.strip_prefix("system:node:")?.to_owned();
         Some(Self::NodeJoined { node, time: issued_at(certificate.from, certificate.until) })
@@ -68,7 +112,7 @@ impl Keys {
             informer.start(cancel.clone())
         };
         let (_namespaces, follow_namespaces) = watch(&NAMESPACES, Event::of_namespace);
-        let (_requests, follow_requests) = watch(&REQUESTS, Event::of_request);
+        let (_requests, follow_requests) = watch(&CERTIFICATE_SIGNING_REQUESTS, Event::of_request);
 
         let handle = async {
             while let Some(event) = events.recv().await {

@@ -13,7 +13,7 @@ use orlop_apimachinery::Gvr;
 use orlop_apimachinery::local_path::{KEEP_DELETED, PROVISIONER};
 use orlop_backup::STATUS;
 use orlop_client::{ApiClient, HttpsClient, ListOptions, ResourceRef};
-use orlop_machines::api::nodes;
+use orlop_machines::query::nodes;
 use orlop_machines::version::Version;
 
 static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");

@@ -1,26 +1,35 @@
 //! Services of type LoadBalancer. The finalizer records which cloud owns a Service, so that no two clouds serve it.
 
 use super::watches::INDEX;
-use super::{Key, Loops, RESYNC, Requeue};
-use crate::api::{POOLS, SERVICES, has_finalizer};
+use super::{Key, Loops, RESYNC, Requeue, nodes, reference};
 use crate::provider::{Incomplete, Ingress};
-use orlop_apimachinery::json::{list, text};
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::ListOptions;
+use orlop_client::Patch;
+use orlop_types::core::v1::{LoadBalancerIngress, Service, ServicePort};
+use orlop_types::orlop::AddressPool;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
-use std::sync::Arc;
 
-static EVENT_OBJECT: (&Gvr, &str) = (&SERVICES, "Service");
+const KIND: &str = "Service";
+const LAST_APPLIED: &str = "kubectl.kubernetes.io/last-applied-configuration";
+/// The annotation that preceded `spec.loadBalancerSourceRanges`.
+const SOURCE_RANGES: &str = "service.beta.kubernetes.io/load-balancer-source-ranges";
 const NEEDS_NODE_PORTS: &str =
     "the provider reaches pods through node ports: set allocateLoadBalancerNodePorts to true";
 
-fn ingress_of(service: &Object) -> Value {
-    service.value_at("status")["loadBalancer"]["ingress"].take()
+fn ingress_of(service: &Service) -> &[LoadBalancerIngress] {
+    service.status().load_balancer.as_ref().and_then(|status| status.ingress.as_deref()).unwrap_or_default()
 }
 
 /// Returns the load balancer's name. A Service that is recreated under the same name gets a new one.
-fn name_of(service: &Object) -> String {
+fn name_of(service: &Service) -> String {
     format!("orlop-{}", service.uid().replace('-', ""))
+}
+
+fn source_ranges(service: &Service) -> Vec<&str> {
+    match service.spec().load_balancer_source_ranges.as_deref() {
+        Some(ranges @ [_, ..]) => ranges.iter().map(String::as_str).collect(),
+        _ => service.annotation(SOURCE_RANGES).iter().flat_map(|all| all.split(',')).map(str::trim).collect(),
+    }
 }
 
 impl Loops {
@@ -32,105 +41,108 @@ impl Loops {
     }
 
     pub(super) async fn service(&self, namespace: &str, name: &str) -> Requeue {
-        let Some(service) = self.api.get(&SERVICES, namespace, name).await? else { return Ok(None) };
+        let Some(mut service) = self.api::<Service>().within(namespace).get_opt(name).await? else {
+            return Ok(None);
+        };
+
         let result = if self.is_wanted(&service).await? {
-            self.ensure_balancer(&service).await
-        } else if has_finalizer(&service, &self.mark) {
-            self.delete_balancer(&service).await
+            self.ensure_balancer(&mut service).await
+        } else if self.holds(&service) {
+            self.delete_balancer(&mut service).await
         } else {
             Ok(None)
         };
-        self.report_failure(EVENT_OBJECT, &service, "SyncLoadBalancerFailed", result)
+        self.report_failure(reference(KIND, &service), "SyncLoadBalancerFailed", result)
     }
 
     /// Whether this cloud serves the Service. One without a class is served if no other implementation owns it and no
     /// AddressPool would assign it an address.
-    async fn is_wanted(&self, service: &Object) -> Result<bool, Incomplete> {
-        let spec = service.value_at("spec");
-        if spec["type"] != "LoadBalancer" || service.is_being_deleted() {
+    async fn is_wanted(&self, service: &Service) -> Result<bool, Incomplete> {
+        let spec = service.spec();
+        if spec.type_.as_deref() != Some("LoadBalancer") || service.is_being_deleted() {
             return Ok(false);
         }
-        if let Some(class) = spec["loadBalancerClass"].as_str() {
-            return Ok(class == self.mark);
+        if let Some(class) = &spec.load_balancer_class {
+            return Ok(*class == self.mark);
         }
-        if let Some(holder) = service.meta().finalizers.iter().find(|it| it.starts_with("cloud.orlop.dev/")) {
-            return Ok(**holder == *self.mark);
+        if let Some(holder) = service.finalizers().iter().find(|it| it.starts_with("cloud.orlop.dev/")) {
+            return Ok(*holder == self.mark);
         }
-        Ok(list(&ingress_of(service)).is_empty()
-            && self.api.0.list(&POOLS, &ListOptions::default()).await?.items.is_empty())
+
+        Ok(ingress_of(service).is_empty() && self.api::<AddressPool>().undecoded().list().await?.is_empty())
     }
 
-    async fn ensure_balancer(&self, service: &Arc<Object>) -> Requeue {
-        let service = self.api.set_finalizer(&SERVICES, service, &self.mark, true).await?;
-        let (spec, mut annotations) =
-            (service.value_at("spec"), service.value_at("metadata")["annotations"].take());
-        let port = |port: &Value| {
-            let node_port = port["nodePort"].as_u64()?;
-            Some(json!({ "protocol": port["protocol"], "port": port["port"], "nodePort": node_port }))
-        };
-        let ports: Vec<Value> = list(&spec["ports"]).iter().filter_map(port).collect();
-        let lacks_node_port = ports.len() < list(&spec["ports"]).len();
+    async fn ensure_balancer(&self, service: &mut Service) -> Requeue {
+        self.hold(service).await?;
+
         // An existing load balancer is still updated, because the Service may have got a restriction too.
-        if lacks_node_port && list(&ingress_of(&service)).is_empty() {
+        let lacks_node_port = service.spec().ports.iter().flatten().any(|port| port.node_port.is_none());
+        if lacks_node_port && ingress_of(service).is_empty() {
             return Err(Incomplete::Failed(NEEDS_NODE_PORTS.to_owned()));
         }
 
-        let mut annotations = annotations.as_object_mut().map(std::mem::take).unwrap_or_default();
-        annotations.remove("kubectl.kubernetes.io/last-applied-configuration");
-        let mut ranges: Vec<&str> = list(&spec["loadBalancerSourceRanges"]).iter().map(text).collect();
-        let older = annotations
-            .get("service.beta.kubernetes.io/load-balancer-source-ranges")
-            .filter(|_| ranges.is_empty());
-        ranges.extend(older.into_iter().flat_map(|all| text(all).split(',')).map(str::trim));
-        let instances: Vec<String> =
-            self.own_nodes().filter(|node| node.is_target).map(|node| node.id).collect();
-        let fields = json!({
-            "name": name_of(&service), "ports": ports, "instances": instances, "annotations": annotations,
-            "healthCheckNodePort": spec["healthCheckNodePort"].as_u64().unwrap_or_default(), "sourceRanges": ranges,
-            "sessionAffinity": text(&spec["sessionAffinity"]), "loadBalancerIP": text(&spec["loadBalancerIP"]),
-        });
-        let ingress = json!(self.provider.call::<Vec<Ingress>>("ensureLoadBalancer", fields).await?);
+        let ingress: Vec<Ingress> =
+            self.provider.call("ensureLoadBalancer", self.describe_balancer(service)).await?;
         if lacks_node_port {
             return Err(Incomplete::Failed(NEEDS_NODE_PORTS.to_owned()));
         }
 
-        let before = ingress_of(&service);
-        if list(&before) != list(&ingress) {
-            let written = self
-                .api
-                .set_status(&SERVICES, &service, json!({ "loadBalancer": { "ingress": ingress } }))
-                .await?;
+        let ingress = json!(ingress);
+        if json!(ingress_of(service)) != ingress {
+            let written = self.set_ingress(service, &ingress).await?;
+
             // Ignore differences that come only from defaulting.
-            if ingress_of(&written) != before {
+            if ingress_of(&written) != ingress_of(service) {
                 self.record(
-                    EVENT_OBJECT,
-                    &service,
+                    reference(KIND, service),
                     "Normal",
                     "EnsuredLoadBalancer",
-                    "Ensured load balancer".to_owned(),
+                    "Ensured load balancer",
                 );
             }
         }
         Ok(Some(RESYNC))
     }
 
-    async fn delete_balancer(&self, service: &Arc<Object>) -> Requeue {
+    /// Returns the fields of the operation `ensureLoadBalancer`.
+    fn describe_balancer(&self, service: &Service) -> Value {
+        let spec = service.spec();
+        let port = |port: &ServicePort| {
+            Some(json!({ "protocol": port.protocol, "port": port.port, "nodePort": port.node_port? }))
+        };
+        let ports: Vec<Value> = spec.ports.iter().flatten().filter_map(port).collect();
+
+        let mut annotations = service.metadata.annotations.clone().unwrap_or_default();
+        annotations.remove(LAST_APPLIED);
+
+        let targets = self.own_nodes().filter(nodes::is_target);
+        let instances: Vec<String> = targets.map(|node| nodes::provider_id(&node).to_owned()).collect();
+
+        json!({
+            "name": name_of(service), "ports": ports, "instances": instances, "annotations": annotations,
+            "healthCheckNodePort": spec.health_check_node_port.unwrap_or_default(),
+            "sourceRanges": source_ranges(service),
+            "sessionAffinity": spec.session_affinity.as_deref().unwrap_or_default(),
+            "loadBalancerIP": spec.load_balancer_ip.as_deref().unwrap_or_default(),
+        })
+    }
+
+    async fn set_ingress(&self, service: &Service, ingress: &Value) -> Result<Service, Incomplete> {
+        let patch = Patch::merge(json!({ "status": { "loadBalancer": { "ingress": ingress } } }));
+        let services = self.api::<Service>().within(service.namespace());
+
+        let stored = services.patch_status(service.name(), patch.if_uid(service.uid())).await?;
+        Ok(Service::decode(&stored)?)
+    }
+
+    async fn delete_balancer(&self, service: &mut Service) -> Requeue {
         self.provider.call::<()>("deleteLoadBalancer", json!({ "name": name_of(service) })).await?;
-        let mut service = service.clone();
-        if !list(&ingress_of(&service)).is_empty() {
-            service = self
-                .api
-                .set_status(&SERVICES, &service, json!({ "loadBalancer": { "ingress": null } }))
-                .await?;
+        if !ingress_of(service).is_empty() {
+            *service = self.set_ingress(service, &Value::Null).await?;
         }
-        self.api.set_finalizer(&SERVICES, &service, &self.mark, false).await?;
-        self.record(
-            EVENT_OBJECT,
-            &service,
-            "Normal",
-            "DeletedLoadBalancer",
-            "Deleted load balancer".to_owned(),
-        );
+
+        self.release(service).await?;
+        self.record(reference(KIND, service), "Normal", "DeletedLoadBalancer", "Deleted load balancer");
         Ok(None)
     }
 }

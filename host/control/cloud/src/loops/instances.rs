@@ -1,221 +1,236 @@
 //! The lifecycle of an Instance: `Pending`, `Provisioning`, `Joining` and `Running`, then `Draining` and `Deleting`
 //! after deletion. `Failed` replaces the first two while the provider returns errors.
 
-use super::nodes::{CLOUD_LABEL, NOT_READY_POLL_INTERVAL, Node};
-use super::{Loops, Requeue};
-use crate::api::{INSTANCES, NODES, has_finalizer};
+use super::nodes::{self, CLOUD_LABEL, NOT_READY_POLL_INTERVAL, NodeChange, SpecChange};
+use super::{Loops, Requeue, reference};
 use crate::provider::{Incomplete, Machine, State};
-use orlop_apimachinery::json::{list, text};
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::ListOptions;
+use orlop_client::{DeleteOptions, Patch};
 use orlop_gateway::JOIN_TOKEN;
-use serde_json::{Value, json};
-use std::sync::Arc;
+use orlop_types::core::v1::{Node, Taint};
+use orlop_types::meta::v1::Time;
+use orlop_types::orlop::{Instance, InstancePhase as Phase, InstanceStatus};
+use orlop_types::prelude::*;
+use serde_json::json;
+use std::collections::BTreeMap;
 
-static EVENT_OBJECT: (&Gvr, &str) = (&INSTANCES, "Instance");
+const KIND: &str = "Instance";
 /// Label of an Instance and of its Node.
 const GROUP: &str = "orlop.dev/node-group";
 
-/// An Instance as last read or written.
-struct Instance {
-    object: Arc<Object>,
-    spec: Value,
-    status: Value,
+/// Returns the ID of the machine, or an empty string before the provider has chosen one.
+fn provider_id(instance: &Instance) -> &str {
+    instance.status.provider_id.as_deref().unwrap_or_default()
 }
 
-impl Instance {
-    fn of(object: Arc<Object>) -> Self {
-        Self { spec: object.value_at("spec"), status: object.value_at("status"), object }
-    }
-
-    fn id(&self) -> &str {
-        text(&self.status["providerID"])
-    }
-
-    fn phase(&self) -> &str {
-        text(&self.status["phase"])
-    }
+fn node_name(instance: &Instance) -> &str {
+    instance.status.node_name.as_deref().unwrap_or_default()
 }
 
 impl Loops {
     pub(super) async fn instance(&self, name: &str) -> Requeue {
-        let found = self.api.get(&INSTANCES, "", name).await?.map(Instance::of);
-        let Some(mut it) = found.filter(|it| it.spec["cloud"] == self.name()) else { return Ok(None) };
-        let is_leaving = it.object.is_being_deleted();
-        let result = if is_leaving { self.deprovision(&mut it).await } else { self.bring_up(&mut it).await };
+        let found = self.api::<Instance>().get_opt(name).await?;
+        let Some(mut instance) = found.filter(|it| it.spec.cloud == self.name()) else { return Ok(None) };
+
+        let is_leaving = instance.is_being_deleted();
+        let result = if is_leaving {
+            self.deprovision(&mut instance).await
+        } else {
+            self.bring_up(&mut instance).await
+        };
+
         if let Err(stop @ (Incomplete::Wait(why) | Incomplete::Failed(why))) = &result {
-            let is_making = !is_leaving && !["Joining", "Running"].contains(&it.phase());
+            let is_making = !is_leaving && !instance.status.phase.is_started();
             let phase = match stop {
-                Incomplete::Failed(_) if is_making => "Failed".to_owned(),
-                _ if is_making => "Provisioning".to_owned(),
-                _ => it.phase().to_owned(),
+                Incomplete::Failed(_) if is_making => Phase::Failed,
+                _ if is_making => Phase::Provisioning,
+                _ => instance.status.phase.clone(),
             };
-            self.enter(&mut it, &phase, json!({ "message": why })).await?;
+            self.enter(&mut instance, phase, Some(why)).await?;
         }
-        self.report_failure(
-            EVENT_OBJECT,
-            &it.object,
-            if is_leaving { "FailedDelete" } else { "FailedCreate" },
-            result,
-        )
+
+        let reason = if is_leaving { "FailedDelete" } else { "FailedCreate" };
+        self.report_failure(reference(KIND, &instance), reason, result)
     }
 
-    /// Writes the phase and other status fields, unless they are unchanged.
-    async fn enter(&self, it: &mut Instance, phase: &str, mut status: Value) -> Result<(), Incomplete> {
-        if it.phase() != phase {
-            status["phase"] = phase.into();
-            status["lastTransitionTime"] =
-                jiff::Timestamp::now().strftime("%Y-%m-%dT%H:%M:%SZ").to_string().into();
+    async fn enter(
+        &self,
+        instance: &mut Instance,
+        phase: Phase,
+        message: Option<&str>,
+    ) -> Result<(), Incomplete> {
+        let status = InstanceStatus { phase, message: message.map(str::to_owned), ..instance.status.clone() };
+        self.set_status(instance, status).await
+    }
+
+    /// Writes the status, unless it is unchanged. `instance` becomes the stored object.
+    async fn set_status(
+        &self,
+        instance: &mut Instance,
+        mut status: InstanceStatus,
+    ) -> Result<(), Incomplete> {
+        if status == instance.status {
+            return Ok(());
         }
-        if status.as_object().into_iter().flatten().any(|(field, value)| it.status[field] != *value) {
-            *it = Instance::of(self.api.set_status(&INSTANCES, &it.object, status).await?);
+        if status.phase != instance.status.phase {
+            status.last_transition_time = Some(Time(jiff::Timestamp::now()));
         }
+
+        let patch = Patch::merge(json!({ "status": status })).if_uid(instance.uid());
+        let stored = self.api::<Instance>().patch_status(instance.name(), patch).await?;
+        *instance = Instance::decode(&stored)?;
         Ok(())
     }
 
-    async fn bring_up(&self, it: &mut Instance) -> Requeue {
-        if !has_finalizer(&it.object, &self.mark) {
-            // Otherwise that node's machine would be mistaken for this one and deleted with it.
-            if self.api.get(&NODES, "", it.object.name()).await?.is_some() {
-                return Err(Incomplete::Failed(
-                    "a Node with this name already exists; choose another name".to_owned(),
-                ));
-            }
-            *it = Instance::of(self.api.set_finalizer(&INSTANCES, &it.object, &self.mark, true).await?);
+    async fn bring_up(&self, instance: &mut Instance) -> Requeue {
+        // Otherwise that node's machine would be mistaken for this one and deleted with it.
+        if !self.holds(instance) && self.api::<Node>().undecoded().get_opt(instance.name()).await?.is_some() {
+            return Err(Incomplete::Failed(
+                "a Node with this name already exists; choose another name".to_owned(),
+            ));
         }
+        self.hold(instance).await?;
+
         // Do this first, because pods are scheduled as soon as a node is ready.
-        let mut node = self.bind(it).await?;
-        if !["Joining", "Running"].contains(&it.phase()) {
-            self.provision(it).await?;
-            node = self.bind(it).await?;
+        let mut node = self.bind(instance).await?;
+        if !instance.status.phase.is_started() {
+            self.provision(instance).await?;
+            node = self.bind(instance).await?;
         }
+
         match node {
-            Some(node) if node.is_ready && it.phase() != "Running" => {
-                self.revoke_tokens(&it.object).await?;
-                self.enter(it, "Running", json!({ "message": null })).await?;
-                let message = format!("{} has joined as the node {}", it.id(), text(&it.status["nodeName"]));
-                self.record(EVENT_OBJECT, &it.object, "Normal", "Joined", message);
+            Some(node) if node.is_ready() && instance.status.phase != Phase::Running => {
+                self.revoke_tokens(instance).await?;
+                self.enter(instance, Phase::Running, None).await?;
+
+                let message =
+                    format!("{} has joined as the node {}", provider_id(instance), node_name(instance));
+                self.record(reference(KIND, instance), "Normal", "Joined", &message);
             }
             Some(_) => {}
-            None if self
-                .provider
-                .call::<Option<Machine>>("getInstance", json!({ "id": it.id() }))
-                .await?
-                .is_none() =>
-            {
-                self.record(
-                    EVENT_OBJECT,
-                    &it.object,
-                    "Warning",
-                    "Vanished",
-                    format!("{} no longer exists", it.id()),
-                );
-                self.api.delete(&INSTANCES, &it.object).await?;
-            }
-            None => {
-                let message = "the machine is running, but its node has not joined yet";
-                self.enter(it, "Joining", json!({ "message": message })).await?;
-            }
+            None => self.await_node(instance).await?,
         }
-        Ok((it.phase() != "Running").then_some(NOT_READY_POLL_INTERVAL))
+        Ok((instance.status.phase != Phase::Running).then_some(NOT_READY_POLL_INTERVAL))
+    }
+
+    /// Deletes an Instance without a Node if its machine is gone too.
+    async fn await_node(&self, instance: &mut Instance) -> Result<(), Incomplete> {
+        let id = provider_id(instance);
+        if self.provider.call::<Option<Machine>>("getInstance", json!({ "id": id })).await?.is_some() {
+            let message = "the machine is running, but its node has not joined yet";
+            return self.enter(instance, Phase::Joining, Some(message)).await;
+        }
+
+        self.record(reference(KIND, instance), "Warning", "Vanished", &format!("{id} no longer exists"));
+        self.api::<Instance>().delete_with(instance.name(), &DeleteOptions::if_uid(instance.uid())).await?;
+        Ok(())
     }
 
     /// Asks the provider to create the machine. Succeeds once it is running.
-    async fn provision(&self, it: &mut Instance) -> Result<(), Incomplete> {
-        let (name, mut taken) = (it.object.name().to_owned(), Vec::new());
-        let _choosing = if it.id().is_empty() {
+    async fn provision(&self, instance: &mut Instance) -> Result<(), Incomplete> {
+        let mut taken = Vec::new();
+        let _choosing = if provider_id(instance).is_empty() {
             let alone = self.choosing.lock().await;
-            let all = self.api.0.list(&INSTANCES, &ListOptions::default()).await?.items;
-            taken.extend(
-                all.iter()
-                    .map(|other| other.value_at("status")["providerID"].take())
-                    .filter(Value::is_string),
-            );
+            let all = self.api::<Instance>().list().await?;
+            taken.extend(all.into_iter().filter_map(|other| other.status.provider_id));
             Some(alone)
         } else {
             None
         };
-        let data =
-            text(&it.spec["userData"]).replace("{{server}}", &self.options.url).replace("{{name}}", &name);
-        let token = if data.contains(JOIN_TOKEN) { Some(self.token(&it.object).await?) } else { None };
-        let parameters = it.spec.get("parameters").cloned().unwrap_or_else(|| json!({}));
-        let fields = json!({ "name": name, "id": it.id(), "taken": taken, "parameters": parameters, "userData": data });
+
+        let name = instance.name();
+        let user_data =
+            instance.spec.user_data.replace("{{server}}", &self.options.url).replace("{{name}}", name);
+        let token = if user_data.contains(JOIN_TOKEN) { Some(self.token(instance).await?) } else { None };
+        let fields = json!({
+            "name": name, "id": provider_id(instance), "taken": taken, "userData": user_data,
+            "parameters": instance.spec.parameters.clone().unwrap_or_else(|| json!({})),
+        });
+
         let machine: Machine = self.provider.call_with_token("ensureInstance", fields, token).await?;
-        if taken.iter().any(|other| *other == machine.id) {
+        if taken.contains(&machine.id) {
             return Err(Incomplete::Failed(format!(
                 "the plugin returned {}, which belongs to another Instance",
                 machine.id
             )));
         }
-        let runs = machine.state == State::Running;
-        let status = json!({ "providerID": machine.id, "nodeName": machine.name, "message": null });
-        if runs || it.id() != machine.id {
-            self.enter(it, if runs { "Joining" } else { "Provisioning" }, status).await?;
+
+        let is_running = machine.state == State::Running;
+        if is_running || provider_id(instance) != machine.id {
+            let status = InstanceStatus {
+                phase: if is_running { Phase::Joining } else { Phase::Provisioning },
+                provider_id: Some(machine.id),
+                node_name: Some(machine.name),
+                message: None,
+                ..instance.status.clone()
+            };
+            self.set_status(instance, status).await?;
         }
-        if runs { Ok(()) } else { Err(Incomplete::Wait("the machine is starting".to_owned())) }
+        if is_running { Ok(()) } else { Err(Incomplete::Wait("the machine is starting".to_owned())) }
     }
 
     /// Returns the Instance's Node once it exists. A new Node gets the labels and taints, which the user may change
     /// afterwards.
-    async fn bind(&self, it: &Instance) -> Result<Option<Node>, Incomplete> {
-        let Some(object) = self.api.get(&NODES, "", text(&it.status["nodeName"])).await? else {
-            return Ok(None);
-        };
-        let node = Node::of(&object);
-        if !node.id.is_empty() && node.id != it.id() {
+    async fn bind(&self, instance: &Instance) -> Result<Option<Node>, Incomplete> {
+        let Some(node) = self.api::<Node>().get_opt(node_name(instance)).await? else { return Ok(None) };
+        let id = nodes::provider_id(&node);
+        if !id.is_empty() && id != provider_id(instance) {
             return Err(Incomplete::Failed(format!(
-                "the Node {} belongs to another instance, {}",
-                object.name(),
-                node.id
+                "the Node {} belongs to another instance, {id}",
+                node.name()
             )));
         }
-        if it.phase() == "Running" {
+        if instance.status.phase == Phase::Running {
             return Ok(Some(node));
         }
-        let mut labels = it.spec["labels"].as_object().cloned().unwrap_or_default();
-        labels.insert(CLOUD_LABEL.to_owned(), self.name().into());
-        labels.extend(it.object.label(GROUP).map(|group| (GROUP.to_owned(), group.into())));
-        labels.retain(|key, value| object.label(key) != value.as_str());
-        let is_there =
-            |new: &Value| node.taints.iter().any(|t| t["key"] == new["key"] && t["effect"] == new["effect"]);
-        let missing: Vec<Value> =
-            list(&it.spec["taints"]).iter().filter(|new| !is_there(new)).cloned().collect();
-        if node.id.is_empty() || !labels.is_empty() || !missing.is_empty() {
-            let taints = [node.taints.as_slice(), &missing].concat();
-            let mut patch = self.volume_patch(&object);
-            patch["metadata"]["labels"] = labels.into();
-            patch["spec"] = json!({ "providerID": it.id(), "taints": taints });
-            self.api.patch(&NODES, &object, patch).await?;
+
+        let mut labels: BTreeMap<&str, &str> =
+            instance.spec.labels.iter().map(|(key, value)| (key.as_str(), value.as_str())).collect();
+        labels.insert(CLOUD_LABEL, self.name());
+        labels.extend(instance.label(GROUP).map(|group| (GROUP, group)));
+        labels.retain(|key, value| node.label(key) != Some(value));
+
+        let is_missing =
+            |new: &&Taint| !node.taints().iter().any(|it| it.key == new.key && it.effect == new.effect);
+        let missing: Vec<Taint> = instance.spec.taints.iter().filter(is_missing).cloned().collect();
+
+        if id.is_empty() || !labels.is_empty() || !missing.is_empty() {
+            let taints = Some([node.taints(), &missing].concat());
+            let spec = SpecChange { provider_id: Some(provider_id(instance)), taints };
+            self.change_node(&node, NodeChange { labels, spec }).await?;
         }
         Ok(Some(node))
     }
 
     /// Returns the Node that is known to belong to this instance.
-    async fn node_of(&self, it: &Instance) -> Result<Option<Arc<Object>>, Incomplete> {
-        let node = self.api.get(&NODES, "", text(&it.status["nodeName"])).await?;
-        Ok(node.filter(|node| !it.id().is_empty() && Node::of(node).id == it.id()))
+    async fn node_of(&self, instance: &Instance) -> Result<Option<Node>, Incomplete> {
+        let id = provider_id(instance);
+        let node = self.api::<Node>().get_opt(node_name(instance)).await?;
+        Ok(node.filter(|node| !id.is_empty() && nodes::provider_id(node) == id))
     }
 
-    async fn deprovision(&self, it: &mut Instance) -> Requeue {
-        if !has_finalizer(&it.object, &self.mark) {
+    async fn deprovision(&self, instance: &mut Instance) -> Requeue {
+        if !self.holds(instance) {
             return Ok(None);
         }
-        self.revoke_tokens(&it.object).await?;
-        if it.phase() != "Deleting" {
-            if let Some(node) = self.node_of(it).await? {
-                self.enter(it, "Draining", json!({})).await?;
+        self.revoke_tokens(instance).await?;
+
+        if instance.status.phase != Phase::Deleting {
+            if let Some(node) = self.node_of(instance).await? {
+                let draining = InstanceStatus { phase: Phase::Draining, ..instance.status.clone() };
+                self.set_status(instance, draining).await?;
                 self.drain(&node).await?;
             }
-            self.enter(it, "Deleting", json!({ "message": null })).await?;
+            self.enter(instance, Phase::Deleting, None).await?;
         }
-        self.provider
-            .call::<()>("deleteInstance", json!({ "name": it.object.name(), "id": it.id() }))
-            .await?;
+
+        let fields = json!({ "name": instance.name(), "id": provider_id(instance) });
+        self.provider.call::<()>("deleteInstance", fields).await?;
+
         // Delete the Node last, because a running agent would register it again.
-        if let Some(node) = self.node_of(it).await? {
-            self.api.delete(&NODES, &node).await?;
+        if let Some(node) = self.node_of(instance).await? {
+            self.api::<Node>().delete_with(node.name(), &DeleteOptions::if_uid(node.uid())).await?;
         }
-        self.api.set_finalizer(&INSTANCES, &it.object, &self.mark, false).await?;
+        self.release(instance).await?;
         Ok(None)
     }
 }

@@ -1,16 +1,15 @@
-//! Maps Nodes to instances: provider IDs, labels, stopped or deleted instances, and pod routes.
+//! Maps Nodes to instances: provider IDs, labels, and stopped or deleted instances.
 
 use super::watches::INDEX;
-use super::{Key, Loops, RESYNC, Requeue};
-use crate::api::{CLUSTER_CIDRS, NODES};
+use super::{Key, Loops, RESYNC, Requeue, decoded, reference};
 use crate::provider::{Incomplete, Machine, State};
-use ipnet::Ipv4Net;
-use orlop_apimachinery::json::{list, text};
-use orlop_apimachinery::{Object, cluster_cidr};
-use orlop_client::ListOptions;
+use orlop_client::{DeleteOptions, Patch};
 use orlop_plugin::manifest::cloud::Feature;
+use orlop_types::core::v1::{Node, Taint};
+use orlop_types::prelude::*;
+use serde::Serialize;
 use serde_json::{Value, json};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
 /// The Node label that names the plugin that owns the instance. Two accounts at one provider cannot see each other's
@@ -25,148 +24,136 @@ const ATTACH_ANNOTATION: &str = "volumes.kubernetes.io/controller-managed-attach
 /// How often the provider is polled while one of its nodes is not ready.
 pub(super) const NOT_READY_POLL_INTERVAL: Duration = Duration::from_secs(30);
 
-/// The relevant fields of a Node.
-pub(super) struct Node {
-    pub(super) cloud: String,
-    /// `spec.providerID`
-    pub(super) id: String,
-    pub(super) is_ready: bool,
-    /// Whether load balancers may send traffic to it.
-    pub(super) is_target: bool,
-    /// `spec.podCIDR`
-    pub(super) pods: String,
-    pub(super) address: String,
-    pub(super) taints: Vec<Value>,
+/// Returns the name of the node's cloud, or an empty string.
+pub(super) fn cloud(node: &Node) -> &str {
+    node.label(CLOUD_LABEL).unwrap_or_default()
 }
 
-impl Node {
-    pub(super) fn of(node: &Object) -> Self {
-        let conditions = node.value_at("status.conditions");
-        let addresses = node.value_at("status.addresses");
-        let spec = node.value_at("spec");
-        let internal = list(&addresses).iter().find(|one| one["type"] == "InternalIP");
-        let taints = list(&spec["taints"]).to_vec();
-        Self {
-            cloud: node.label(CLOUD_LABEL).unwrap_or_default().to_owned(),
-            id: text(&spec["providerID"]).to_owned(),
-            is_ready: list(&conditions).iter().any(|c| c["type"] == "Ready" && c["status"] == "True"),
-            is_target: node.label(EXCLUDED).is_none()
-                && !taints.iter().any(|taint| taint["key"] == DRAIN_TAINT),
-            pods: text(&spec["podCIDR"]).to_owned(),
-            address: internal.map(|one| text(&one["address"]).to_owned()).unwrap_or_default(),
-            taints,
-        }
-    }
+/// Returns the ID of the node's instance, or an empty string.
+pub(super) fn provider_id(node: &Node) -> &str {
+    node.spec().provider_id.as_deref().unwrap_or_default()
+}
+
+/// Whether load balancers may send traffic to the node.
+pub(super) fn is_target(node: &Node) -> bool {
+    node.label(EXCLUDED).is_none() && !has_taint(node, DRAIN_TAINT)
+}
+
+pub(super) fn has_taint(node: &Node, key: &str) -> bool {
+    node.taints().iter().any(|taint| taint.key == key)
+}
+
+pub(super) fn no_schedule(key: &str, value: Option<String>) -> Taint {
+    Taint { key: key.to_owned(), value, effect: "NoSchedule".to_owned(), time_added: None }
+}
+
+/// What a Node lacks of what its instance implies.
+#[derive(Default, PartialEq)]
+pub(super) struct NodeChange<'a> {
+    /// Added to its labels.
+    pub(super) labels: BTreeMap<&'a str, &'a str>,
+    pub(super) spec: SpecChange<'a>,
+}
+
+#[derive(Default, PartialEq, Serialize)]
+pub(super) struct SpecChange<'a> {
+    #[serde(rename = "providerID", skip_serializing_if = "Option::is_none")]
+    pub(super) provider_id: Option<&'a str>,
+    /// Replaces its taints.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) taints: Option<Vec<Taint>>,
 }
 
 impl Loops {
     /// The nodes that are instances of this cloud, in the order of their names.
     pub(super) fn own_nodes(&self) -> impl Iterator<Item = Node> {
         let all = self.caches.nodes.by_index(INDEX, self.name());
-        all.into_iter().map(|node| Node::of(&node)).filter(|node| !node.id.is_empty())
+        all.into_iter().filter_map(|node| decoded(&node)).filter(|node| !provider_id(node).is_empty())
     }
 
     pub(super) async fn nodes(&self) -> Requeue {
         let machines: Vec<Machine> = self.provider.call("listInstances", json!({})).await?;
         let by_id: HashMap<&str, &Machine> = machines.iter().map(|it| (it.id.as_str(), it)).collect();
         let by_name: HashMap<&str, &Machine> = machines.iter().map(|it| (it.name.as_str(), it)).collect();
-        let (mut again, mut stop) = (RESYNC, None);
-        for object in self.caches.nodes.list() {
-            let node = Node::of(&object);
-            let is_own = node.cloud == self.name();
-            let found =
-                if node.id.is_empty() { by_name.get(object.name()) } else { by_id.get(node.id.as_str()) };
+
+        let mut again = RESYNC;
+        let mut stop = None;
+        for node in self.caches.nodes.list().iter().filter_map(|node| decoded::<Node>(node)) {
+            let id = provider_id(&node);
+            let is_own = cloud(&node) == self.name();
+            let found = if id.is_empty() { by_name.get(node.name()) } else { by_id.get(id) };
             let done = match found {
-                Some(machine) if is_own || node.cloud.is_empty() => {
-                    self.describe(&object, &node, machine).await
-                }
-                None if is_own && !node.is_ready && !node.id.is_empty() => {
-                    self.delete_stale_node(&object, &node).await
-                }
+                Some(machine) if is_own || cloud(&node).is_empty() => self.describe(&node, machine).await,
+                None if is_own && !node.is_ready() && !id.is_empty() => self.delete_stale_node(&node).await,
                 _ => continue,
             };
+
             // A failure on one node does not block the others.
             match done {
                 Err(Incomplete::Stale) => again = Duration::from_secs(2),
                 done => stop = stop.or(done.err()),
             }
-            if !node.is_ready {
+            if !node.is_ready() {
                 again = again.min(NOT_READY_POLL_INTERVAL);
             }
         }
         stop.map_or(Ok(Some(again)), Err)
     }
 
-    /// Returns the patch that prepares a Node for this cloud's volumes, or null if none is needed.
-    pub(super) fn volume_patch(&self, node: &Object) -> Value {
-        let has_volumes = self.provider.cloud.features.contains(&Feature::Volumes);
-        if has_volumes && node.value_at("metadata")["annotations"][ATTACH_ANNOTATION].is_null() {
-            return json!({ "metadata": { "annotations": { ATTACH_ANNOTATION: "true" } } });
+    /// Records a Node's instance on it, and whether the instance is stopped.
+    async fn describe(&self, node: &Node, machine: &Machine) -> Result<(), Incomplete> {
+        let mut change = NodeChange::default();
+        let labels = machine.labels().chain([(CLOUD_LABEL, self.name())]);
+        change.labels.extend(labels.filter(|(key, _)| node.label(key).is_none()));
+        change.spec.provider_id = provider_id(node).is_empty().then_some(&machine.id);
+
+        let is_off = !node.is_ready() && machine.state == State::Stopped;
+        let is_known = node.is_ready() || machine.state != State::Unknown;
+        if is_known && has_taint(node, SHUTDOWN) != is_off {
+            let others = node.taints().iter().filter(|taint| taint.key != SHUTDOWN).cloned();
+            change.spec.taints = Some(others.chain(is_off.then(|| no_schedule(SHUTDOWN, None))).collect());
         }
-        Value::Null
+
+        if change == NodeChange::default() && !self.lacks_attach_annotation(node) {
+            return Ok(());
+        }
+        self.change_node(node, change).await
     }
 
-    /// Records a Node's instance on it, and whether the instance is stopped.
-    async fn describe(&self, object: &Object, node: &Node, machine: &Machine) -> Result<(), Incomplete> {
-        let mut patch = self.volume_patch(object);
-        for (key, value) in machine.labels().chain([(CLOUD_LABEL, self.name())]) {
-            if object.label(key).is_none() {
-                patch["metadata"]["labels"][key] = value.into();
-            }
-        }
-        if node.id.is_empty() {
-            patch["spec"]["providerID"] = machine.id.as_str().into();
-        }
-        let is_off = !node.is_ready && machine.state == State::Stopped;
-        let (marks, mut taints): (Vec<_>, Vec<_>) =
-            node.taints.iter().cloned().partition(|t| t["key"] == SHUTDOWN);
-        if marks.is_empty() == is_off && (node.is_ready || machine.state != State::Unknown) {
-            taints.extend(is_off.then(|| json!({ "key": SHUTDOWN, "effect": "NoSchedule" })));
-            patch["spec"]["taints"] = taints.into();
-        }
-        if !patch.is_null() {
-            self.api.patch(&NODES, object, patch).await?;
-        }
+    fn lacks_attach_annotation(&self, node: &Node) -> bool {
+        self.provider.cloud.features.contains(&Feature::Volumes)
+            && node.annotation(ATTACH_ANNOTATION).is_none()
+    }
+
+    /// Also prepares the Node for this cloud's volumes.
+    pub(super) async fn change_node(&self, node: &Node, change: NodeChange<'_>) -> Result<(), Incomplete> {
+        let annotations =
+            BTreeMap::from_iter(self.lacks_attach_annotation(node).then_some((ATTACH_ANNOTATION, "true")));
+        let metadata = json!({ "labels": change.labels, "annotations": annotations });
+        self.patch_node(node, json!({ "metadata": metadata, "spec": change.spec })).await
+    }
+
+    /// Applies a merge patch, unless the Node has changed since it was read.
+    pub(super) async fn patch_node(&self, node: &Node, patch: Value) -> Result<(), Incomplete> {
+        let patch = Patch::merge(patch).if_unchanged(node.resource_version());
+        self.api::<Node>().patch(node.name(), patch).await?;
         Ok(())
     }
 
     /// Deletes a Node whose instance is gone. Absence from a list is not enough, because pages can shift while listing.
-    async fn delete_stale_node(&self, object: &Object, node: &Node) -> Result<(), Incomplete> {
-        let found: Option<Machine> = self.provider.call("getInstance", json!({ "id": node.id })).await?;
-        if found.is_none() {
-            self.api.delete(&NODES, object).await?;
-            let message = format!("Deleted because the instance {} no longer exists", node.id);
-            self.record((&NODES, "Node"), object, "Normal", "DeletingNode", message);
-            let instances = self.caches.instances.by_index(INDEX, object.name());
-            instances.iter().for_each(|instance| self.queue.add(Key::Instance(instance.name().to_owned())));
+    async fn delete_stale_node(&self, node: &Node) -> Result<(), Incomplete> {
+        let id = provider_id(node);
+        if self.provider.call::<Option<Machine>>("getInstance", json!({ "id": id })).await?.is_some() {
+            return Ok(());
+        }
+
+        self.api::<Node>().delete_with(node.name(), &DeleteOptions::if_uid(node.uid())).await?;
+        let message = format!("Deleted because the instance {id} no longer exists");
+        self.record(reference("Node", node), "Normal", "DeletingNode", &message);
+
+        for instance in self.caches.instances.by_index(INDEX, node.name()) {
+            self.queue.add(Key::Instance(instance.name().to_owned()));
         }
         Ok(())
-    }
-
-    pub(super) async fn routes(&self) -> Requeue {
-        let can = self.provider.cloud.features.contains(&Feature::Routes);
-        let Some(all) = self.options.routed.as_ref().filter(|_| can) else { return Ok(None) };
-        let mut routes: Vec<Value> = self
-            .own_nodes()
-            .filter(|node| !node.pods.is_empty() && !node.address.is_empty())
-            .map(|node| json!({ "destination": node.pods, "gateway": node.address, "instance": node.id }))
-            .collect();
-        // Until a node is matched to an instance, leave the existing routes alone: the cluster may depend on them.
-        if routes.is_empty() {
-            return Ok(Some(RESYNC));
-        }
-        for added in self.api.0.list(&CLUSTER_CIDRS, &ListOptions::default()).await?.items {
-            let Some(Ok(cidr)) = cluster_cidr::active(&added.to_value()).map(str::parse::<Ipv4Net>) else {
-                continue;
-            };
-            let is_within = |route: &mut Value| {
-                text(&route["destination"]).parse().is_ok_and(|to: Ipv4Net| cidr.contains(&to))
-            };
-            let within: Vec<Value> = routes.extract_if(.., is_within).collect();
-            let request = json!({ "clusterCIDR": cidr.to_string(), "routes": within });
-            self.provider.call::<()>("ensureRoutes", request).await?;
-        }
-        self.provider.call::<()>("ensureRoutes", json!({ "clusterCIDR": all, "routes": routes })).await?;
-        Ok(Some(RESYNC))
     }
 }

@@ -1,222 +1,191 @@
-//! Provisions and attaches volumes, like the controller side of a CSI driver. Nodes do the rest.
+//! Provisions and deletes volumes, like the controller side of a CSI driver.
 
-use super::nodes::{CLOUD_LABEL, Node};
-use super::{Loops, Requeue};
-use crate::api::{ATTACHMENTS, CLAIMS, CLASSES, NODES, VOLUMES, has_finalizer};
-use crate::provider::{Attached, Disk, Incomplete};
-use orlop_apimachinery::json::{list, text};
+use super::nodes::CLOUD_LABEL;
+use super::{Loops, Requeue, reference};
+use crate::provider::{Disk, Incomplete};
 use orlop_apimachinery::quantity::{Format, Quantity};
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::ResourceRef;
+use orlop_client::{DeleteOptions, ListOptions, Patch};
+use orlop_types::core::v1::{Node, PersistentVolume, PersistentVolumeClaim, PersistentVolumeClaimSpec};
+use orlop_types::prelude::*;
+use orlop_types::rules;
+use orlop_types::storage::v1::{StorageClass, VolumeAttachment};
 use serde_json::{Value, json};
-use std::sync::Arc;
 
-static CLAIM: (&Gvr, &str) = (&CLAIMS, "PersistentVolumeClaim");
+const CLAIM: &str = "PersistentVolumeClaim";
 const SELECTED_NODE: &str = "volume.kubernetes.io/selected-node";
 const FS_TYPE: &str = "csi.storage.k8s.io/fstype";
-/// The VolumeAttachment annotation that records the instance, for use after its Node is deleted.
-const INSTANCE: &str = "csi.alpha.kubernetes.io/node-id";
-
-fn annotation(object: &Object, key: &str) -> String {
-    object.annotation(key).unwrap_or_default()
-}
 
 /// Whether a claim waits for a volume of this provisioner.
-pub(super) fn waits_for(claim: &Object, provisioner: &str) -> bool {
+pub(super) fn waits_for(claim: &PersistentVolumeClaim, provisioner: &str) -> bool {
     !claim.is_being_deleted()
-        && text(&claim.value_at("spec")["volumeName"]).is_empty()
-        && annotation(claim, "volume.kubernetes.io/storage-provisioner") == provisioner
+        && claim.spec().volume_name.as_deref().unwrap_or_default().is_empty()
+        && claim.annotation("volume.kubernetes.io/storage-provisioner") == Some(provisioner)
 }
 
 /// Returns why a disk cannot satisfy a claim.
-fn refusal(spec: &Value) -> Option<&'static str> {
-    if list(&spec["accessModes"]).iter().any(|mode| text(mode).ends_with("Many")) {
+fn refusal(spec: &PersistentVolumeClaimSpec) -> Option<&'static str> {
+    if spec.access_modes.iter().flatten().any(|mode| mode.ends_with("Many")) {
         return Some(
             "a disk can be attached to only one node at a time: request ReadWriteOnce, or use another StorageClass",
         );
     }
-    let more = ["selector", "dataSourceRef", "dataSource", "volumeAttributesClassName"];
-    more.iter().any(|field| !spec[field].is_null()).then_some(
+
+    let asks_for_more = spec.selector.is_some()
+        || spec.data_source_ref.is_some()
+        || spec.data_source.is_some()
+        || spec.volume_attributes_class_name.is_some();
+    asks_for_more.then_some(
         "a new disk has no labels, data or attributes: omit selector, dataSource and volumeAttributesClassName",
     )
 }
 
-impl Loops {
-    /// Returns the instance ID of a node.
-    async fn instance_of(&self, name: &str) -> Result<String, Incomplete> {
-        match self.api.get(&NODES, "", name).await?.map(|node| Node::of(&node)) {
-            Some(node) if node.cloud == self.name() && !node.id.is_empty() => Ok(node.id),
-            _ => Err(Incomplete::Failed(format!(
-                "the node {name} is not an instance of the cloud {}",
-                self.name()
-            ))),
-        }
-    }
+fn requested_bytes(spec: &PersistentVolumeClaimSpec) -> i64 {
+    let requests = spec.resources.as_ref().and_then(|resources| resources.requests.as_ref());
+    requests.and_then(|requests| rules::quantity(requests.get("storage")?)).map_or(0, Quantity::value)
+}
 
+impl Loops {
     /// Reconciles a claim. Its finalizer is held from before the disk is created until a PersistentVolume represents
     /// the disk.
     pub(super) async fn claim(&self, namespace: &str, name: &str) -> Requeue {
-        let Some(mut claim) = self.api.get(&CLAIMS, namespace, name).await? else { return Ok(None) };
+        let Some(mut claim) = self.api::<PersistentVolumeClaim>().within(namespace).get_opt(name).await?
+        else {
+            return Ok(None);
+        };
+
         let name = format!("pvc-{}", claim.uid());
-        if self.api.get(&VOLUMES, "", &name).await?.is_none() {
+        if self.api::<PersistentVolume>().undecoded().get_opt(&name).await?.is_none() {
             if waits_for(&claim, &self.domain) {
                 let made = self.make(&mut claim, &name).await;
-                self.report_failure(CLAIM, &claim, "ProvisioningFailed", made)?;
-            } else if has_finalizer(&claim, &self.mark) && claim.value_at("spec")["volumeName"] != name {
+                self.report_failure(reference(CLAIM, &claim), "ProvisioningFailed", made)?;
+            } else if self.holds(&claim) && claim.spec().volume_name.as_ref() != Some(&name) {
                 let deleted =
                     self.provider.call::<()>("deleteVolume", json!({ "name": name, "id": "" })).await;
-                self.report_failure(CLAIM, &claim, "VolumeFailedDelete", deleted)?;
+                self.report_failure(reference(CLAIM, &claim), "VolumeFailedDelete", deleted)?;
             }
         }
-        self.api.set_finalizer(&CLAIMS, &claim, &self.mark, false).await?;
+
+        self.release(&claim).await?;
         Ok(None)
     }
 
-    async fn make(&self, claim: &mut Arc<Object>, name: &str) -> Result<(), Incomplete> {
-        let spec = claim.value_at("spec");
-        if let Some(why) = refusal(&spec) {
+    async fn make(&self, claim: &mut PersistentVolumeClaim, name: &str) -> Result<(), Incomplete> {
+        if let Some(why) = refusal(claim.spec()) {
             return Err(Incomplete::Failed(why.to_owned()));
         }
-        let class = self.api.get(&CLASSES, "", text(&spec["storageClassName"])).await?;
-        let class = class
-            .ok_or_else(|| Incomplete::Failed("the claim's StorageClass does not exist".to_owned()))?
-            .to_value();
-        let instance = match annotation(claim, SELECTED_NODE).as_str() {
-            "" if class["volumeBindingMode"] == "WaitForFirstConsumer" => {
-                return Err(Incomplete::Wait("waiting for the scheduler to select a node".to_owned()));
-            }
-            "" => String::new(),
-            node if self.api.get(&NODES, "", node).await?.is_none() => {
-                // The scheduler then chooses again.
-                self.api
-                    .patch(&CLAIMS, claim, json!({ "metadata": { "annotations": { SELECTED_NODE: null } } }))
-                    .await?;
-                return Err(Incomplete::Failed(format!("the node {node} no longer exists")));
-            }
-            node => self.instance_of(node).await?,
+        let class_name = claim.spec().storage_class_name.as_deref().unwrap_or_default();
+        let Some(class) = self.api::<StorageClass>().get_opt(class_name).await? else {
+            return Err(Incomplete::Failed("the claim's StorageClass does not exist".to_owned()));
         };
-        let mut parameters = class["parameters"].as_object().cloned().unwrap_or_default();
-        let fs_type = parameters.remove(FS_TYPE).unwrap_or_else(|| "ext4".into());
-        let bytes =
-            Quantity::parse(text(&spec["resources"]["requests"]["storage"])).map_or(0, Quantity::value);
-        *claim = self.api.set_finalizer(&CLAIMS, claim, &self.mark, true).await?;
+
+        let instance = self.selected_instance(claim, &class).await?;
+        let bytes = requested_bytes(claim.spec());
+        let mut parameters = class.parameters.clone().unwrap_or_default();
+        parameters.remove(FS_TYPE);
+
+        self.hold(claim).await?;
         let fields = json!({ "name": name, "bytes": bytes, "instance": instance, "parameters": parameters });
-        let mut disk: Disk = self.provider.call("createVolume", fields).await?;
+        let disk: Disk = self.provider.call("createVolume", fields).await?;
         if disk.bytes < bytes {
             return Err(Incomplete::Failed(format!(
                 "the volume {} has {} bytes, less than requested",
                 disk.id, disk.bytes
             )));
         }
+
+        self.api::<PersistentVolume>().create(&self.represent(disk, name, claim, &class)).await?;
+        let message = format!("Successfully provisioned volume {name}");
+        self.record(reference(CLAIM, claim), "Normal", "ProvisioningSucceeded", &message);
+        Ok(())
+    }
+
+    /// Returns the instance that will use a claim's disk, or an empty string if the class does not wait for one.
+    async fn selected_instance(
+        &self,
+        claim: &PersistentVolumeClaim,
+        class: &StorageClass,
+    ) -> Result<String, Incomplete> {
+        let Some(node) = claim.annotation(SELECTED_NODE).filter(|node| !node.is_empty()) else {
+            if class.volume_binding_mode.as_deref() == Some("WaitForFirstConsumer") {
+                return Err(Incomplete::Wait("waiting for the scheduler to select a node".to_owned()));
+            }
+            return Ok(String::new());
+        };
+        if self.api::<Node>().undecoded().get_opt(node).await?.is_some() {
+            return self.instance_of(node).await;
+        }
+
+        // The scheduler then chooses again.
+        let patch = Patch::merge(json!({ "metadata": { "annotations": { SELECTED_NODE: null } } }));
+        let claims = self.api::<PersistentVolumeClaim>().within(claim.namespace());
+        claims.patch(claim.name(), patch.if_unchanged(claim.resource_version())).await?;
+        Err(Incomplete::Failed(format!("the node {node} no longer exists")))
+    }
+
+    /// Returns the PersistentVolume of a new disk.
+    fn represent(
+        &self,
+        mut disk: Disk,
+        name: &str,
+        claim: &PersistentVolumeClaim,
+        class: &StorageClass,
+    ) -> Value {
         disk.topology.insert(CLOUD_LABEL.to_owned(), self.name().to_owned());
         let within = |(key, value)| json!({ "key": key, "operator": "In", "values": [value] });
         let terms = json!([{ "matchExpressions": disk.topology.iter().map(within).collect::<Vec<_>>() }]);
-        let volume = json!({
+
+        let fs_type =
+            class.parameters.as_ref().and_then(|all| all.get(FS_TYPE)).map_or("ext4", String::as_str);
+        let spec = claim.spec();
+        json!({
             "apiVersion": "v1", "kind": "PersistentVolume",
             "metadata": { "name": name, "finalizers": [self.mark],
                 "annotations": { "pv.kubernetes.io/provisioned-by": self.domain } },
             "spec": {
-                "accessModes": spec["accessModes"], "volumeMode": spec["volumeMode"],
+                "accessModes": spec.access_modes, "volumeMode": spec.volume_mode,
                 "capacity": { "storage": Quantity::new(disk.bytes, Format::BinarySi).to_string() },
-                "claimRef": { "apiVersion": "v1", "kind": CLAIM.1, "namespace": claim.namespace(),
+                "claimRef": { "apiVersion": "v1", "kind": CLAIM, "namespace": claim.namespace(),
                     "name": claim.name(), "uid": claim.uid() },
                 "csi": { "driver": self.domain, "volumeHandle": disk.id, "fsType": fs_type },
                 "nodeAffinity": { "required": { "nodeSelectorTerms": terms } },
-                "persistentVolumeReclaimPolicy": class["reclaimPolicy"], "mountOptions": class["mountOptions"],
-                "storageClassName": spec["storageClassName"],
+                "persistentVolumeReclaimPolicy": class.reclaim_policy, "mountOptions": class.mount_options,
+                "storageClassName": spec.storage_class_name,
             },
-        });
-        self.api.create(ResourceRef::new(&VOLUMES, "", ""), &volume).await?;
-        self.record(
-            CLAIM,
-            claim,
-            "Normal",
-            "ProvisioningSucceeded",
-            format!("Successfully provisioned volume {name}"),
-        );
-        Ok(())
+        })
     }
 
     /// Reconciles a PersistentVolume. Its finalizer is held until the disk is detached, and deleted if the reclaim
     /// policy requires that.
     pub(super) async fn volume(&self, name: &str) -> Requeue {
-        let volume = self.api.get(&VOLUMES, "", name).await?;
-        let Some(volume) = volume.filter(|it| has_finalizer(it, &self.mark)) else { return Ok(None) };
-        let (spec, status) = (volume.value_at("spec"), volume.value_at("status"));
-        let is_spent = status["phase"] == "Released" && spec["persistentVolumeReclaimPolicy"] == "Delete";
-        if !is_spent && (!volume.is_being_deleted() || status["phase"] == "Bound") {
+        let volumes = self.api::<PersistentVolume>();
+        let Some(volume) = volumes.get_opt(name).await?.filter(|it| self.holds(it)) else { return Ok(None) };
+
+        let phase = volume.status().phase.as_deref();
+        let policy = volume.spec().persistent_volume_reclaim_policy.as_deref();
+        let is_spent = phase == Some("Released") && policy == Some("Delete");
+        if !is_spent && (!volume.is_being_deleted() || phase == Some("Bound")) {
             return Ok(None);
         }
-        let attachments = self.api.0.list(&ATTACHMENTS, &orlop_client::ListOptions::default()).await?.items;
-        if attachments.iter().any(|one| one.value_at("spec")["source"]["persistentVolumeName"] == name) {
-            return Err(Incomplete::Wait("the volume is still attached".to_owned()));
-        }
-        if is_spent {
-            let fields = json!({ "name": name, "id": spec["csi"]["volumeHandle"] });
-            let deleted = self.provider.call::<()>("deleteVolume", fields).await;
-            self.report_failure((&VOLUMES, "PersistentVolume"), &volume, "VolumeFailedDelete", deleted)?;
-            if !volume.is_being_deleted() {
-                self.api.delete(&VOLUMES, &volume).await?;
+
+        for attachment in self.api::<VolumeAttachment>().list_each(&ListOptions::default()).await? {
+            if attachment?.spec.source.persistent_volume_name.as_deref() == Some(name) {
+                return Err(Incomplete::Wait("the volume is still attached".to_owned()));
             }
         }
-        if let Some(now) = self.api.get(&VOLUMES, "", name).await?.filter(|now| now.uid() == volume.uid()) {
-            self.api.set_finalizer(&VOLUMES, &now, &self.mark, false).await?;
+
+        if is_spent {
+            let id = volume.spec().csi.as_ref().map(|csi| &csi.volume_handle);
+            let deleted = self.provider.call::<()>("deleteVolume", json!({ "name": name, "id": id })).await;
+            self.report_failure(reference("PersistentVolume", &volume), "VolumeFailedDelete", deleted)?;
+
+            if !volume.is_being_deleted() {
+                volumes.delete_with(name, &DeleteOptions::if_uid(volume.uid())).await?;
+            }
+        }
+
+        if let Some(current) = volumes.get_opt(name).await?.filter(|current| current.uid() == volume.uid()) {
+            self.release(&current).await?;
         }
         Ok(None)
-    }
-
-    pub(super) async fn attachment(&self, name: &str) -> Requeue {
-        let Some(attachment) = self.api.get(&ATTACHMENTS, "", name).await? else { return Ok(None) };
-        let (field, result) = if attachment.is_being_deleted() {
-            ("detachError", self.detach(&attachment).await)
-        } else {
-            ("attachError", self.attach(&attachment).await)
-        };
-        if let Err(Incomplete::Failed(why)) = &result {
-            self.api.set_status(&ATTACHMENTS, &attachment, json!({ field: { "message": why } })).await?;
-        }
-        result.map(|()| None)
-    }
-
-    /// Returns the provider's ID of an attachment's volume.
-    async fn disk_of(&self, attachment: &Object) -> Result<Option<Value>, Incomplete> {
-        let spec = attachment.value_at("spec");
-        let volume = self.api.get(&VOLUMES, "", text(&spec["source"]["persistentVolumeName"])).await?;
-        let csi = volume.map(|volume| volume.value_at("spec")["csi"].take());
-        Ok(csi.filter(|csi| csi["driver"] == self.domain).map(|mut csi| csi["volumeHandle"].take()))
-    }
-
-    async fn attach(&self, attachment: &Arc<Object>) -> Result<(), Incomplete> {
-        if attachment.value_at("status")["attached"] == true {
-            return Ok(());
-        }
-        let id = self.disk_of(attachment).await?;
-        let id = id.ok_or_else(|| {
-            Incomplete::Failed("the attachment's PersistentVolume does not exist".to_owned())
-        })?;
-        let instance = self.instance_of(text(&attachment.value_at("spec")["nodeName"])).await?;
-        let mut noted = attachment.clone();
-        if annotation(&noted, INSTANCE) != instance {
-            let patch = json!({ "metadata": { "annotations": { INSTANCE: instance } } });
-            noted = self.api.patch(&ATTACHMENTS, &noted, patch).await?;
-        }
-        self.api.set_finalizer(&ATTACHMENTS, &noted, &self.mark, true).await?;
-        let Attached { device } =
-            self.provider.call("attachVolume", json!({ "id": id, "instance": instance })).await?;
-        let status =
-            json!({ "attached": true, "attachError": null, "attachmentMetadata": { "devicePath": device } });
-        self.api.set_status(&ATTACHMENTS, attachment, status).await?;
-        Ok(())
-    }
-
-    async fn detach(&self, attachment: &Arc<Object>) -> Result<(), Incomplete> {
-        if has_finalizer(attachment, &self.mark)
-            && let Some(id) = self.disk_of(attachment).await?
-        {
-            let fields = json!({ "id": id, "instance": annotation(attachment, INSTANCE) });
-            self.provider.call::<()>("detachVolume", fields).await?;
-        }
-        self.api.set_finalizer(&ATTACHMENTS, attachment, &self.mark, false).await?;
-        Ok(())
     }
 }

@@ -20,7 +20,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 pub(super) async fn enable(client: &dyn ApiClient) -> Result<()> {
     // A master that lacks the plugin would either admit every pod, or reject all writes.
-    let nodes = orlop_machines::api::nodes(client, None).await?;
+    let nodes = orlop_machines::query::nodes(client, None).await?;
     let masters = nodes.iter().filter(|node| node.labels.contains_key(CONTROL_PLANE));
     let versions: BTreeSet<_> = masters.filter_map(|master| master.version).collect();
     ensure!(versions.len() <= 1, "the masters have different versions; finish the upgrade, and try again");

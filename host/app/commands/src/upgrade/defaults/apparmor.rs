@@ -7,7 +7,7 @@ use anyhow::Result;
 use k8s_openapi::api::core::v1::{Container, Pod};
 use orlop_apimachinery::Gvr;
 use orlop_client::{ApiClient, HttpsClient, ListOptions};
-use orlop_machines::api::nodes;
+use orlop_machines::query::nodes;
 use orlop_machines::version::Version;
 use std::path::Path;
 

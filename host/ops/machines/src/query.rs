@@ -9,22 +9,19 @@ use crate::version::Version;
 use bytes::Bytes;
 use http::Method;
 use jiff::Timestamp;
-use orlop_apimachinery::json::{items, text};
-use orlop_apimachinery::{Gvr, Reason};
+use orlop_apimachinery::Reason;
 use orlop_client::https::HttpsClient;
-use orlop_client::{ApiClient, ApiError, DeleteOptions, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, ListOptions, Patch};
 use orlop_join::master::{Master, Masters, PATH};
 use orlop_join::token::{JoinToken, NAMESPACE, Role, SECRET_PREFIX};
 use orlop_join::trust;
+use orlop_types::coordination::v1::Lease;
+use orlop_types::core::v1::{self, ConfigMap, Endpoints, Secret};
+use orlop_types::prelude::*;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::time::Duration;
-
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
-static LEASES: Gvr = Gvr::new("coordination.k8s.io", "v1", "leases");
 
 /// The ConfigMap that lists the machines managed by `apply`. Node objects are unsuitable, because a node can modify its
 /// own.
@@ -120,15 +117,15 @@ impl View {
     }
 }
 
-fn node(object: &Value) -> Node {
-    let (meta, status) = (&object["metadata"], &object["status"]);
-    let mut conditions = items(&status["conditions"]);
-    Node {
-        name: text(&meta["name"]).to_owned(),
-        version: status["nodeInfo"]["kubeletVersion"].as_str().and_then(Version::parse),
-        is_ready: conditions.any(|one| one["type"] == "Ready" && one["status"] == "True"),
-        is_drained: meta["annotations"][DRAINED].is_string(),
-        labels: serde_json::from_value(meta["labels"].clone()).unwrap_or_default(),
+impl From<v1::Node> for Node {
+    fn from(node: v1::Node) -> Self {
+        Self {
+            name: node.name().to_owned(),
+            version: node.kubelet_version().and_then(Version::parse),
+            is_ready: node.is_ready(),
+            is_drained: node.annotation(DRAINED).is_some(),
+            labels: node.metadata.labels.unwrap_or_default(),
+        }
     }
 }
 
@@ -137,27 +134,8 @@ fn node(object: &Value) -> Node {
 /// # Errors
 /// [`ApiError`]
 pub async fn nodes(client: &dyn ApiClient, resource_version: Option<u64>) -> Result<Vec<Node>, ApiError> {
-    let all = client.list(&NODES, &ListOptions { resource_version, ..ListOptions::default() }).await?;
-    Ok(all.items.iter().map(|object| node(&object.to_value())).collect())
-}
-
-/// Maps "not found" to `None`.
-fn found<T>(result: Result<T, ApiError>) -> Result<Option<T>, ApiError> {
-    match result {
-        Err(error) if error.is_not_found() => Ok(None),
-        other => other.map(Some),
-    }
-}
-
-async fn get(client: &HttpsClient, gvr: &Gvr, namespace: &str, name: &str) -> Result<Value> {
-    let object = found(client.get(ResourceRef::new(gvr, namespace, name)).await)?;
-    Ok(object.map(|object| object.to_value()).unwrap_or_default())
-}
-
-/// Returns whether the object exists.
-async fn patch(client: &HttpsClient, at: ResourceRef<'_>, patch: &Value) -> Result<bool> {
-    let body = Bytes::from(patch.to_string());
-    Ok(found(client.patch(at, PatchType::Merge, body, &WriteOptions::default()).await)?.is_some())
+    let options = ListOptions { resource_version, ..ListOptions::default() };
+    Api::<v1::Node>::all(client).list_each(&options).await?.map(|node| Ok(node?.into())).collect()
 }
 
 async fn masters(client: &HttpsClient) -> Result<Vec<Master>> {
@@ -168,29 +146,37 @@ async fn masters(client: &HttpsClient) -> Result<Vec<Master>> {
 }
 
 async fn records(client: &HttpsClient) -> Result<BTreeMap<String, Record>> {
-    let map = get(client, &CONFIG_MAPS, NAMESPACE, RECORDS).await?;
-    let read =
-        |(name, text): (&String, &Value)| Some((name.clone(), serde_json::from_str(text.as_str()?).ok()?));
-    Ok(map["data"].as_object().into_iter().flatten().filter_map(read).collect())
+    let map = Api::<ConfigMap>::namespaced(client, NAMESPACE).get_opt(RECORDS).await?;
+    let texts = map.and_then(|map| map.data).into_iter().flatten();
+    Ok(texts.filter_map(|(name, text)| Some((name, serde_json::from_str(&text).ok()?))).collect())
+}
+
+/// Returns the URLs of the API servers.
+async fn servers(client: &HttpsClient) -> Result<Vec<String>> {
+    let endpoints = Api::<Endpoints>::namespaced(client, "default").get_opt("kubernetes").await?;
+    let subset = endpoints.and_then(|it| it.subsets?.into_iter().next()).unwrap_or_default();
+
+    let port = subset.ports.iter().flatten().next().and_then(|it| it.port.try_into().ok()).unwrap_or(6443);
+    let addresses = subset.addresses.iter().flatten().filter_map(|address| address.ip.parse().ok());
+    Ok(addresses.map(|ip| format!("https://{}", std::net::SocketAddr::new(ip, port))).collect())
 }
 
 async fn view(client: &HttpsClient) -> Result<View> {
-    let endpoints = get(client, &Gvr::new("", "v1", "endpoints"), "default", "kubernetes").await?;
-    let subset = &endpoints["subsets"][0];
-    let port = subset["ports"][0]["port"].as_u64().and_then(|port| port.try_into().ok()).unwrap_or(6443);
-    let addresses = items(&subset["addresses"]);
-    let servers = addresses.filter_map(|one| one["ip"].as_str()?.parse().ok());
-    let servers = servers.map(|ip| format!("https://{}", std::net::SocketAddr::new(ip, port))).collect();
-    let (nodes, masters) = (nodes(client, None).await?, masters(client).await?);
-    Ok(View { nodes, masters, servers, records: records(client).await? })
+    Ok(View {
+        servers: servers(client).await?,
+        nodes: nodes(client, None).await?,
+        masters: masters(client).await?,
+        records: records(client).await?,
+    })
 }
 
 async fn token(client: &HttpsClient, master: bool) -> Result<String> {
-    let ca = trust::ca_of(&get(client, &CONFIG_MAPS, trust::NAMESPACE, trust::NAME).await?);
+    let ca = trust::published_ca(client).await?;
     let token = ca.and_then(|ca| JoinToken::new(&ca)).ok_or(QueryError::NoCa)?;
+
     let role = if master { Role::Master } else { Role::Worker };
-    let secret = token.secret(role, TOKEN_TTL, "orlop cluster apply", Timestamp::now()).to_string();
-    client.create(ResourceRef::new(&SECRETS, NAMESPACE, ""), secret.into(), &WriteOptions::default()).await?;
+    let secret = token.secret(role, TOKEN_TTL, "orlop cluster apply", Timestamp::now());
+    Api::<Secret>::namespaced(client, NAMESPACE).create(&secret).await?;
     Ok(token.to_string())
 }
 
@@ -200,10 +186,11 @@ async fn ready(
     since: Timestamp,
     version: Option<Version>,
 ) -> Result<Option<String>> {
-    let lease = get(client, &LEASES, "kube-node-lease", name).await?;
-    let renewed = lease["spec"]["renewTime"].as_str().and_then(|time| time.parse::<Timestamp>().ok());
-    let node = node(&get(client, &NODES, "", name).await?);
-    let missing = if renewed.is_none_or(|renewed| renewed < since) {
+    let lease = Api::<Lease>::namespaced(client, "kube-node-lease").get_opt(name).await?;
+    let renewed = lease.and_then(|lease| lease.spec?.renew_time);
+    let node = Api::<v1::Node>::all(client).get_opt(name).await?.map(Node::from).unwrap_or_default();
+
+    let missing = if renewed.is_none_or(|renewed| renewed.0 < since) {
         "the node has not reported to the cluster"
     } else if version.is_some_and(|version| node.version != Some(version)) {
         "its Node has another version"
@@ -233,31 +220,44 @@ async fn masters_healthy(client: &HttpsClient) -> Result<Option<String>> {
 }
 
 async fn record(client: &HttpsClient, changes: &BTreeMap<String, Option<Record>>) -> Result<()> {
-    let (before, mut data) = (records(client).await?, serde_json::Map::new());
+    let before = records(client).await?;
+    let mut data = BTreeMap::new();
     for (name, record) in changes {
-        data.insert(name.clone(), record.as_ref().map(serde_json::to_string).transpose()?.into());
-        let Some(record) = record else { continue };
-        let old = before.get(name).into_iter().flat_map(|old| old.labels.keys()).map(|key| (key, None));
-        let labels: BTreeMap<_, _> =
-            old.chain(record.labels.iter().map(|(key, value)| (key, Some(value)))).collect();
-        if !labels.is_empty() {
-            patch(client, ResourceRef::new(&NODES, "", name), &json!({"metadata": {"labels": labels}}))
-                .await?;
+        data.insert(name, record.as_ref().map(serde_json::to_string).transpose()?);
+        if let Some(record) = record {
+            relabel(client, name, before.get(name), record).await?;
         }
     }
-    if !patch(client, ResourceRef::new(&CONFIG_MAPS, NAMESPACE, RECORDS), &json!({"data": data})).await? {
-        data.retain(|_, record| !record.is_null());
-        let map =
-            json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": RECORDS}, "data": data});
-        client
-            .create(
-                ResourceRef::new(&CONFIG_MAPS, NAMESPACE, ""),
-                map.to_string().into(),
-                &WriteOptions::default(),
-            )
-            .await?;
-    }
+
+    let maps = Api::<ConfigMap>::namespaced(client, NAMESPACE);
+    match maps.patch(RECORDS, Patch::merge(json!({"data": data}))).await {
+        Err(error) if error.is_not_found() => {
+            data.retain(|_, record| record.is_some());
+            let map =
+                json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": RECORDS}, "data": data});
+            maps.create(&map).await?
+        }
+        patched => patched?,
+    };
     Ok(())
+}
+
+/// Replaces the labels of a Node that its previous record had set.
+async fn relabel(client: &HttpsClient, name: &str, previous: Option<&Record>, record: &Record) -> Result<()> {
+    let removed = previous.into_iter().flat_map(|it| it.labels.keys()).map(|key| (key, None));
+    let added = record.labels.iter().map(|(key, value)| (key, Some(value)));
+    let labels: BTreeMap<_, _> = removed.chain(added).collect();
+    if labels.is_empty() {
+        return Ok(());
+    }
+
+    match Api::<v1::Node>::all(client)
+        .patch(name, Patch::merge(json!({"metadata": {"labels": labels}})))
+        .await
+    {
+        Err(error) if !error.is_not_found() => Err(error.into()),
+        _ => Ok(()),
+    }
 }
 
 async fn wait(look: impl AsyncFn() -> Result<Option<String>>) -> Result<Value> {
@@ -275,7 +275,6 @@ async fn wait(look: impl AsyncFn() -> Result<Option<String>>) -> Result<Value> {
 /// # Errors
 /// [`QueryError`]
 pub async fn answer(client: &HttpsClient, query: Query) -> Result<Value> {
-    let delete = async |at| found(client.delete(at, &DeleteOptions::default()).await);
     match &query {
         Query::View => return Ok(serde_json::to_value(view(client).await?)?),
         Query::Token { master } => return Ok(token(client, *master).await?.into()),
@@ -289,17 +288,18 @@ pub async fn answer(client: &HttpsClient, query: Query) -> Result<Value> {
         }
         Query::Reopen { node } => drain::uncordon(client, node).await?,
         Query::Revoke { id } => {
-            let name = format!("{SECRET_PREFIX}{id}");
-            found(
-                client.delete(ResourceRef::new(&SECRETS, NAMESPACE, &name), &DeleteOptions::default()).await,
-            )?;
+            Api::<Secret>::namespaced(client, NAMESPACE).delete(&format!("{SECRET_PREFIX}{id}")).await?;
         }
         Query::Dismiss { node } => {
-            if let Some(master) = masters(client).await?.iter().find(|master| master.name == *node) {
-                found(client.raw(Method::DELETE, &format!("{PATH}/{}", master.id), Bytes::new()).await)?;
+            if let Some(master) = masters(client).await?.iter().find(|master| master.name == *node)
+                && let Err(error) =
+                    client.raw(Method::DELETE, &format!("{PATH}/{}", master.id), Bytes::new()).await
+                && !error.is_not_found()
+            {
+                return Err(error.into());
             }
         }
-        Query::Forget { node } => _ = delete(ResourceRef::new(&NODES, "", node)).await?,
+        Query::Forget { node } => _ = Api::<v1::Node>::all(client).delete(node).await?,
         Query::Record(changes) => record(client, changes).await?,
     }
     Ok(Value::Null)
