@@ -2,6 +2,9 @@
 //!
 //! A master's [`Exporter`] serves these as files. [`take`] packs them into one archive and uploads it to a
 //! [`Location`]. The backup succeeds only after it has been downloaded again and restored in a temporary directory.
+//!
+//! A [`Plan`] takes backups on a schedule, and reports in a ConfigMap. Without one, each master keeps [`LocalBackups`].
+//! [`Volumes`] copies the data of the volumes in the [`inventory`] from their nodes, and a [`Placer`] puts it back.
 #![forbid(unsafe_code)]
 
 mod archive;

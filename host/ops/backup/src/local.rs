@@ -7,8 +7,9 @@ use crate::revocation::{self, ExtraBackup};
 use crate::take::Backup;
 use crate::{BackupError, Location, Source, Volumes};
 use jiff::{SignedDuration, Timestamp};
-use orlop_apimachinery::{ErrorChain, Gvr};
-use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::ErrorChain;
+use orlop_client::{Api, ApiClient, Patch};
+use orlop_types::core::v1::Node;
 use serde_json::json;
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -24,8 +25,6 @@ const POLL_INTERVAL: Duration = Duration::from_secs(60);
 const COPIES: u64 = 4;
 /// The annotation of the master's Node that says why its backups fail. `orlop doctor` reads it.
 const PROBLEM: &str = "orlop.dev/backup-problem";
-
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 /// The configuration of a master's own backups.
 pub struct LocalBackups {
@@ -55,9 +54,8 @@ impl LocalBackups {
                 if let Some(error) = &problem {
                     tracing::warn!(error, "cannot take a backup on this master's own disk; retrying");
                 }
-                let patch = json!({"metadata": {"annotations": {PROBLEM: problem}}}).to_string();
-                let at = ResourceRef::new(&NODES, "", &self.node);
-                let patched = api.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await;
+                let patch = Patch::merge(json!({"metadata": {"annotations": {PROBLEM: problem}}}));
+                let patched = Api::<Node>::all(api).patch(&self.node, patch).await;
                 reported = patched.ok().map(|_| problem);
             }
             tokio::time::sleep(POLL_INTERVAL).await;

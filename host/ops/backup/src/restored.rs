@@ -3,12 +3,17 @@
 //! The store has gone back in time, and the disks have not. A node may have volumes that the store does not know, and a
 //! new host lacks those that it knows.
 
+use crate::volumes::NodeState;
 use orlop_apimachinery::local_path::{
     ANY_NODE, EXPECTS_DATA, FOLDER, NOT_REPORTED, ORPHANS, PersistentVolume, Phase,
 };
 use orlop_cacher::storage::{self, StorageError};
 use orlop_store::{Op, Pages, Span, Store, StoreError, Txn};
-use serde_json::Value;
+use orlop_types::prelude::*;
+use orlop_types::resources::PERSISTENT_VOLUMES;
+use orlop_types::{kind, nullable};
+use serde::Deserialize;
+use serde_json::{Value, json};
 
 pub(crate) const VOLUMES: &str = "/registry/persistentvolumes/";
 const NODES: &str = "/registry/minions/";
@@ -22,9 +27,28 @@ pub enum ObjectsError {
     /// An object is not in the storage format.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// An object has a field of the wrong type.
+    /// The object with this key has a field of the wrong type.
+    #[error("invalid stored object {0}")]
+    Invalid(String, #[source] serde_json::Error),
+    /// An object is not valid JSON, or has a field of the wrong type.
     #[error("invalid stored object")]
     Decode(#[from] serde_json::Error),
+}
+
+/// How a PersistentVolume can be mounted.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct VolumeAccess {
+    spec: AccessSpec,
+}
+
+kind!(VolumeAccess, PERSISTENT_VOLUMES);
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct AccessSpec {
+    #[serde(deserialize_with = "nullable")]
+    access_modes: Vec<String>,
 }
 
 /// Returns the keys and objects below `prefix`.
@@ -44,6 +68,12 @@ pub(crate) async fn read(
     Ok(objects)
 }
 
+/// Decodes a stored object. It is still changed as JSON, which keeps the fields that its type does not know.
+fn decode<K: orlop_types::Decode>(key: &[u8], manifest: &Value) -> Result<K, ObjectsError> {
+    K::from_manifest(manifest)
+        .map_err(|error| ObjectsError::Invalid(String::from_utf8_lossy(key).into(), error))
+}
+
 async fn write(store: &dyn Store, key: Vec<u8>, object: &Value) -> Result<(), ObjectsError> {
     store.urgent_txn(Txn::of([Op::Put { key: key.into(), value: storage::encode(object)? }])).await?;
     Ok(())
@@ -61,17 +91,17 @@ pub async fn mark_restored(
 ) -> Result<(), ObjectsError> {
     // Nodes that cannot report have not recorded which volumes have data either.
     let mut is_recorded = true;
-    for (key, mut node) in read(store, NODES).await? {
-        if !node["metadata"]["annotations"][FOLDER].is_string() {
+    for (key, mut manifest) in read(store, NODES).await? {
+        let node: NodeState = decode(&key, &manifest)?;
+        if node.annotation(FOLDER).is_none() {
             continue;
         }
 
-        let is_current =
-            is_current(node["status"]["nodeInfo"]["kubeletVersion"].as_str().unwrap_or_default());
+        let is_current = is_current(node.kubelet_version().unwrap_or_default());
         is_recorded &= is_current;
-        if is_current || node["metadata"]["name"] == own_node {
-            node["metadata"]["labels"][ORPHANS] = NOT_REPORTED.into();
-            write(store, key, &node).await?;
+        if is_current || node.name() == own_node {
+            json_patch::merge(&mut manifest, &json!({"metadata": {"labels": {ORPHANS: NOT_REPORTED}}}));
+            write(store, key, &manifest).await?;
         }
     }
 
@@ -83,14 +113,14 @@ pub async fn mark_restored(
         }
 
         // A volume for one node waits on all others anyway.
-        let is_for_many = orlop_apimachinery::json::items(&manifest["spec"]["accessModes"])
-            .any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
+        let modes = decode::<VolumeAccess>(&key, &manifest)?.spec.access_modes;
+        let is_for_many = modes.iter().any(|mode| mode == "ReadWriteMany" || mode == "ReadOnlyMany");
         let waits_everywhere = match volume.annotation(EXPECTS_DATA) {
             Some(_) => is_for_many,
             None => !is_recorded && volume.phase() == Phase::Bound,
         };
         if waits_everywhere {
-            manifest["metadata"]["annotations"][EXPECTS_DATA] = ANY_NODE.into();
+            json_patch::merge(&mut manifest, &json!({"metadata": {"annotations": {EXPECTS_DATA: ANY_NODE}}}));
             write(store, key, &manifest).await?;
         }
     }

@@ -6,17 +6,17 @@ use crate::revocation::{self, ExtraBackup};
 use crate::take::Backup;
 use crate::{Entry, Location, Secret, Source, Volumes};
 use jiff::Timestamp;
-use orlop_apimachinery::{ErrorChain, Gvr, Reason};
-use orlop_client::{ApiClient, PatchType, ResourceRef, WriteOptions};
+use orlop_apimachinery::{ErrorChain, Reason};
+use orlop_client::{Api, ApiClient, Patch};
 use orlop_cron::Schedule;
 use orlop_polling::Backoff;
+use orlop_types::core::v1::ConfigMap;
 use serde_json::{Value, json};
 use std::path::PathBuf;
 use std::time::Duration;
 
 /// The namespace and name of the ConfigMap that reports the result of the last scheduled backup.
 pub const STATUS: (&str, &str) = ("kube-system", "orlop-backup");
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 /// Maximum time between two checks of the clock.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The retry delay doubles up to this limit.
@@ -102,9 +102,9 @@ impl Plan {
         let last = all.iter().rfind(|entry| entry.cluster == cluster && entry.time < horizon);
 
         // The failure may have been on another master, or before a restart.
-        let reported = api.get(ResourceRef::new(&CONFIG_MAPS, STATUS.0, STATUS.1)).await;
-        let reported = reported.map_or(Value::Null, |map| map.to_value());
-        if let Some(last) = last.filter(|last| !has_failed_since(&reported, last.time) && next(last) > now) {
+        let reported = status_api(api).get(STATUS.1).await;
+        let has_failed = |last: &Entry| reported.as_ref().is_ok_and(|map| has_failed_since(map, last.time));
+        if let Some(last) = last.filter(|last| !has_failed(last) && next(last) > now) {
             // The schedule may have changed, or the status may be that of a restored store.
             update_status(api, self.status_after(last)).await;
             if revocation::is_missing_from(last, source).await {
@@ -144,8 +144,7 @@ impl Plan {
         }
 
         let mut status = self.status_after(&entry);
-        status["error"] = problem.unwrap_or_default().into();
-        status["unfinished"] = "".into();
+        json_patch::merge(&mut status, &json!({"error": problem.unwrap_or_default(), "unfinished": ""}));
         update_status(api, status).await;
         Ok(next(&entry))
     }
@@ -187,8 +186,7 @@ impl Plan {
     /// whether it exists.
     async fn announce(&self, api: &dyn ApiClient) -> bool {
         let map = status_map(json!({"place": self.location.to_string(), "intervalSeconds": "0"}));
-        let at = ResourceRef::new(&CONFIG_MAPS, STATUS.0, "");
-        match api.create(at, map.into(), &WriteOptions::default()).await {
+        match status_api(api).create(&map).await {
             Ok(_) => true,
             Err(error) => error.is(Reason::AlreadyExists),
         }
@@ -196,23 +194,27 @@ impl Plan {
 }
 
 /// Whether the [`STATUS`] ConfigMap reports an attempt that was interrupted, or that failed after `time`.
-fn has_failed_since(map: &Value, time: Timestamp) -> bool {
-    let failure = map["data"]["lastFailure"].as_str().and_then(|text| text.parse::<Timestamp>().ok());
-    map["data"]["unfinished"] == "true" || failure.is_some_and(|failure| failure > time)
+fn has_failed_since(map: &ConfigMap, time: Timestamp) -> bool {
+    let Some(data) = &map.data else { return false };
+
+    let failure = data.get("lastFailure").and_then(|text| text.parse::<Timestamp>().ok());
+    data.get("unfinished").is_some_and(|it| it == "true") || failure.is_some_and(|failure| failure > time)
 }
 
-fn status_map(data: Value) -> String {
-    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": STATUS.1}, "data": data}).to_string()
+fn status_api(client: &dyn ApiClient) -> Api<'_, ConfigMap> {
+    Api::namespaced(client, STATUS.0)
+}
+
+fn status_map(data: Value) -> Value {
+    json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": STATUS.1}, "data": data})
 }
 
 /// Merges `data` into the [`STATUS`] ConfigMap.
 async fn update_status(api: &dyn ApiClient, data: Value) {
     let map = status_map(data);
-    let options = WriteOptions::default();
-    let at = |name| ResourceRef::new(&CONFIG_MAPS, STATUS.0, name);
 
-    let updated = match api.patch(at(STATUS.1), PatchType::Merge, map.clone().into(), &options).await {
-        Err(error) if error.is_not_found() => api.create(at(""), map.into(), &options).await,
+    let updated = match status_api(api).patch(STATUS.1, Patch::merge(map.clone())).await {
+        Err(error) if error.is_not_found() => status_api(api).create(&map).await,
         updated => updated,
     };
     if let Err(error) = updated {
@@ -223,12 +225,14 @@ async fn update_status(api: &dyn ApiClient, data: Value) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_types::Decode;
 
     #[test]
     fn a_reported_failure_counts_until_the_next_backup() {
-        let map = json!({"data": {"lastFailure": "2026-01-01T00:00:00Z"}});
+        let map =
+            ConfigMap::from_manifest(&json!({"data": {"lastFailure": "2026-01-01T00:00:00Z"}})).unwrap();
         assert!(has_failed_since(&map, Timestamp::MIN));
         assert!(!has_failed_since(&map, Timestamp::MAX));
-        assert!(!has_failed_since(&Value::Null, Timestamp::MIN));
+        assert!(!has_failed_since(&ConfigMap::default(), Timestamp::MIN));
     }
 }

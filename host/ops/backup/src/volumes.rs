@@ -17,12 +17,16 @@ pub(crate) use export::Progress;
 pub(crate) use inventory::record_data;
 pub use inventory::{Item, inventory};
 pub use placement::{Options, Placed, Placer};
+pub(crate) use successors::NodeState;
 
 use crate::archive;
 use crate::{BackupError, CipherError, Location, LocationError, Secret};
-use orlop_apimachinery::Gvr;
-use orlop_client::ApiError;
+use orlop_apimachinery::Object;
+use orlop_apimachinery::local_path::PersistentVolume;
 use orlop_client::transfer::{Operation, Transfer};
+use orlop_client::{ApiError, DynamicApi, HttpsClient};
+use orlop_types::DecodeError;
+use orlop_types::resources::PERSISTENT_VOLUMES;
 use segments::Segment;
 use serde::{Deserialize, Serialize};
 use std::io::{self, Read};
@@ -32,10 +36,6 @@ pub(crate) const INDEX: &str = "volumes.json";
 const MAX_INDEX_BYTES: u64 = 64 << 20;
 /// The size at which a segment ends. A segment is held in memory.
 const SEGMENT_BYTES: usize = 64 << 20;
-
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static CLAIMS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
-static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
 
 /// Why the data of a volume cannot be stored, read or restored.
 #[derive(Debug, thiserror::Error)]
@@ -52,6 +52,9 @@ pub enum VolumeError {
         source: Box<ApiError>,
     },
     /// An object has a field of the wrong type.
+    #[error(transparent)]
+    Unreadable(#[from] DecodeError),
+    /// The manifest of a volume has a field of the wrong type.
     #[error("invalid object from the API server")]
     Decode(#[from] serde_json::Error),
     /// There is nothing to move.
@@ -171,6 +174,14 @@ impl VolumeError {
     fn on(node: &str) -> impl FnOnce(ApiError) -> Self {
         move |source| Self::Node { node: node.to_owned(), source: Box::new(source) }
     }
+}
+
+fn volume_api(client: &HttpsClient) -> DynamicApi<'_> {
+    DynamicApi::dynamic(client, &PERSISTENT_VOLUMES, "")
+}
+
+fn decode_volume(object: &Object) -> Result<PersistentVolume, DecodeError> {
+    PersistentVolume::of(object).map_err(|error| DecodeError::new(&PERSISTENT_VOLUMES, object, error))
 }
 
 /// A volume in a backup.

@@ -4,15 +4,16 @@ use crate::error::{Result, SupervisorError};
 use crate::{ADMINS, directory};
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::{ErrorChain, Gvr, Reason};
+use orlop_apimachinery::{ErrorChain, Reason};
 use orlop_client::https::former_masters;
-use orlop_client::{ApiClient, ApiError, HttpsClient, HttpsConfig, ResourceRef, ServerAddress, WriteOptions};
+use orlop_client::{Api, ApiError, HttpsClient, HttpsConfig, ServerAddress};
 use orlop_join::follow::TRUST_PATH;
 use orlop_join::master::MasterError;
 use orlop_join::{JoinToken, trust};
 use orlop_keys::wire::{self, CREDENTIALS_PATH, Change, CredentialsRequest};
 use orlop_pki::{Pair, Revoked, Trust, describe, mutual};
 use orlop_record::Record;
+use orlop_types::rbac::v1::ClusterRoleBinding;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -136,12 +137,8 @@ impl Link {
             "roleRef": {"apiGroup": "rbac.authorization.k8s.io", "kind": "ClusterRole", "name": "cluster-admin"},
             "subjects": [{"apiGroup": "rbac.authorization.k8s.io", "kind": "Group", "name": ADMINS}],
         });
-        let bindings = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings");
-        match self
-            .client
-            .create(ResourceRef::new(&bindings, "", ""), binding.to_string().into(), &WriteOptions::default())
-            .await
-        {
+
+        match Api::<ClusterRoleBinding>::all(&self.client).create(&binding).await {
             Err(error) if !error.is(Reason::AlreadyExists) => Err(SupervisorError::BindAdmins(error)),
             _ => Ok(()),
         }

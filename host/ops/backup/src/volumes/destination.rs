@@ -1,13 +1,15 @@
 //! The PersistentVolume that receives restored data, and the changes that put it on a node.
 
 use super::inventory::{Claim, list_volumes};
-use super::{CLAIMS, VOLUMES, VolumeError};
+use super::{VolumeError, decode_volume, volume_api};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{
     CREATE_ON, EXPECTS_DATA, FOLDER, LIMIT_ON, PROVISIONER, PersistentVolume, Phase, REMOVE_ON, RESTORING_ON,
     SELECTED_NODE,
 };
-use orlop_client::{ApiClient, HttpsClient, ResourceRef};
+use orlop_client::{Api, HttpsClient};
+use orlop_types::prelude::*;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -24,19 +26,12 @@ pub struct Destination {
     pub(super) volume: Option<PersistentVolume>,
 }
 
-async fn get(client: &HttpsClient, at: ResourceRef<'_>) -> Result<Option<Arc<Object>>, VolumeError> {
-    match client.get(at).await {
-        Err(error) if error.is_not_found() => Ok(None),
-        found => Ok(Some(found?)),
-    }
-}
-
 pub(super) async fn get_volume(
     client: &HttpsClient,
     name: &str,
 ) -> Result<Option<PersistentVolume>, VolumeError> {
-    let object = get(client, ResourceRef::new(&VOLUMES, "", name)).await?;
-    Ok(object.as_deref().map(PersistentVolume::of).transpose()?)
+    let object = volume_api(client).get_opt(name).await?;
+    Ok(object.as_deref().map(decode_volume).transpose()?)
 }
 
 impl Destination {
@@ -53,7 +48,7 @@ impl Destination {
             return Ok(Self { name: name.to_owned(), claim: None, volume });
         };
 
-        let claim = get(client, ResourceRef::new(&CLAIMS, namespace, claim_name)).await?;
+        let claim = Api::<Claim>::namespaced(client, namespace).undecoded().get_opt(claim_name).await?;
         if claim.as_deref().is_some_and(Object::is_being_deleted) {
             return Err(VolumeError::Terminating);
         }
@@ -77,7 +72,7 @@ impl Destination {
     }
 
     fn spec(&self) -> Result<Option<Claim>, VolumeError> {
-        Ok(self.claim.as_deref().map(Object::parse).transpose()?)
+        Ok(self.claim.as_deref().map(Claim::decode).transpose()?)
     }
 
     fn named_volume(&self) -> Result<Option<String>, VolumeError> {
@@ -129,10 +124,11 @@ impl Destination {
 
     /// Returns the manifest of a volume like `template` that is waiting for its data on `node`.
     pub(super) fn manifest(&self, template: &Value, new: &NewVolume<'_>) -> Result<Value, VolumeError> {
-        let mut manifest = json!({"apiVersion": "v1", "kind": "PersistentVolume", "spec": template["spec"]});
-        let metadata = &template["metadata"];
-        manifest["metadata"] =
-            json!({"name": new.name, "labels": metadata["labels"], "annotations": metadata["annotations"]});
+        let Template { metadata: TemplateMeta { labels, annotations }, spec } =
+            Template::deserialize(template)?;
+        let metadata = json!({"name": new.name, "labels": labels, "annotations": annotations});
+        let mut manifest =
+            json!({"apiVersion": "v1", "kind": "PersistentVolume", "spec": spec, "metadata": metadata});
 
         let view = PersistentVolume::from_value(template)?;
         merge(&mut manifest, &relocation(&view, new.name, new.node, new.directory)?);
@@ -153,6 +149,21 @@ impl Destination {
         }
         Ok(manifest)
     }
+}
+
+/// What a new PersistentVolume copies from an earlier one. It stays JSON, so that no field is lost.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Template {
+    metadata: TemplateMeta,
+    spec: Value,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TemplateMeta {
+    labels: Value,
+    annotations: Value,
 }
 
 /// Where a new PersistentVolume is.

@@ -2,7 +2,7 @@
 
 use super::destination::get_volume;
 use super::inventory::{Item, Site, inspect, inventory, list_nodes, locate};
-use super::{CLAIMS, SEGMENT_BYTES, Segment, Volume, VolumeError, Volumes};
+use super::{SEGMENT_BYTES, Segment, Volume, VolumeError, Volumes};
 use crate::location::VOLUME_INFIX;
 use futures::StreamExt;
 use orlop_apimachinery::local_path::{EXPECTS_DATA, Phase, RESTORING_ON};
@@ -10,7 +10,8 @@ use orlop_apimachinery::{ErrorChain, Object, duration};
 use orlop_client::transfer::{
     DEFAULT_FREEZE_SECONDS, MAX_FREEZE_SECONDS, Operation, Transfer, VolumeContents, VolumeReport,
 };
-use orlop_client::{ApiClient, ApiError, HttpsClient, ResourceRef};
+use orlop_client::{Api, ApiError, HttpsClient};
+use orlop_types::core::v1::PersistentVolumeClaim;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -125,10 +126,11 @@ fn is_unreachable(error: &ApiError) -> bool {
 async fn is_deleted(client: &HttpsClient, item: &Item) -> bool {
     match (&item.claim, &item.volume) {
         (Some(claim), _) => {
-            match client.get(ResourceRef::new(&CLAIMS, claim.namespace(), claim.name())).await {
-                Ok(current) => current.uid() != claim.uid(),
-                Err(error) => error.is_not_found(),
-            }
+            let claims = Api::<PersistentVolumeClaim>::namespaced(client, claim.namespace()).undecoded();
+            claims
+                .get_opt(claim.name())
+                .await
+                .is_ok_and(|current| current.is_none_or(|it| it.uid() != claim.uid()))
         }
         (None, Some(volume)) => get_volume(client, volume.name()).await.is_ok_and(|current| {
             current.is_none_or(|it| it.uid() != volume.uid() || it.is_being_reclaimed())

@@ -1,11 +1,14 @@
 //! Which volumes a backup must contain, and on which node each has its data.
 
-use super::{CLAIMS, NODES, VOLUMES, VolumeError};
+use super::{VolumeError, decode_volume, volume_api};
 use futures::{StreamExt, TryStreamExt};
 use orlop_apimachinery::local_path::{ANY_NODE, EXPECTS_DATA, PersistentVolume, Phase};
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::transfer::{Operation, Transfer, VolumeContents};
-use orlop_client::{ApiClient, HttpsClient, ListOptions, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, DynamicApi, HttpsClient, ListOptions, Patch};
+use orlop_types::kind;
+use orlop_types::prelude::*;
+use orlop_types::resources::{NAMESPACES, NODES, PERSISTENT_VOLUME_CLAIMS, STORAGE_CLASSES};
 use serde::Deserialize;
 use serde_json::json;
 use std::collections::{HashMap, HashSet};
@@ -16,9 +19,6 @@ pub(crate) const LABEL: &str = "orlop.dev/backup";
 /// How many nodes are asked at a time.
 pub(super) const PARALLEL_NODES: usize = 16;
 
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-static CLASSES: Gvr = Gvr::new("storage.k8s.io", "v1", "storageclasses");
-
 /// A view of a PVC.
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -26,6 +26,8 @@ pub(super) struct Claim {
     pub(super) spec: ClaimSpec,
     status: ClaimStatus,
 }
+
+kind!(Claim, PERSISTENT_VOLUME_CLAIMS);
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -64,28 +66,29 @@ struct Objects {
 /// If the API server fails.
 pub async fn inventory(client: &HttpsClient) -> Result<Vec<Item>, VolumeError> {
     // A volume that is bound between the two lists is then known with its PVC.
-    let claims = client.list(&CLAIMS, &ListOptions::default()).await?.items;
+    let claims = Api::<Claim>::all(client).undecoded().list().await?;
     let objects = Objects {
         claims,
         volumes: list_volumes(client).await?,
         excluded_namespaces: list_excluded(client, &NAMESPACES).await?,
-        excluded_classes: list_excluded(client, &CLASSES).await?,
+        excluded_classes: list_excluded(client, &STORAGE_CLASSES).await?,
     };
     objects.into_items()
 }
 
 async fn list_excluded(client: &HttpsClient, gvr: &Gvr) -> Result<HashSet<String>, VolumeError> {
-    let options = ListOptions { label_selector: format!("{LABEL}=false"), ..ListOptions::default() };
-    Ok(client.list(gvr, &options).await?.items.iter().map(|object| object.name().to_owned()).collect())
+    let options = ListOptions::labels(format!("{LABEL}=false"));
+    let excluded = DynamicApi::dynamic(client, gvr, "").list_matching(&options).await?;
+    Ok(excluded.iter().map(|object| object.name().to_owned()).collect())
 }
 
 pub(super) async fn list_volumes(client: &HttpsClient) -> Result<Vec<PersistentVolume>, VolumeError> {
-    let listed = client.list(&VOLUMES, &ListOptions::default()).await?;
-    Ok(listed.items.iter().map(|object| PersistentVolume::of(object)).collect::<Result<_, _>>()?)
+    let listed = volume_api(client).list().await?;
+    Ok(listed.iter().map(|object| decode_volume(object)).collect::<Result<_, _>>()?)
 }
 
 pub(super) async fn list_nodes(client: &HttpsClient) -> Result<Vec<Arc<Object>>, VolumeError> {
-    Ok(client.list(&NODES, &ListOptions::default()).await?.items)
+    Ok(DynamicApi::dynamic(client, &NODES, "").list().await?)
 }
 
 impl Objects {
@@ -128,8 +131,7 @@ impl Objects {
 
         for claim in self.claims.iter().filter(|claim| !self.is_excluded(claim)) {
             let name = claim_name(claim);
-            if claim.parse::<Claim>()?.status.phase == Phase::Lost
-                && items.iter().all(|item| item.name != name)
+            if Claim::decode(claim)?.status.phase == Phase::Lost && items.iter().all(|item| item.name != name)
             {
                 items.push(Item { name, volume: None, claim: Some(claim.clone()) });
             }
@@ -256,10 +258,8 @@ pub(crate) async fn record_data(client: &HttpsClient) -> Result<(), VolumeError>
             Ok(VolumeContents::Files) if !is_ambiguous && volume.claim().is_some() => {}
             _ => continue,
         }
-        let patch =
-            json!({"metadata": {"uid": volume.uid(), "annotations": {EXPECTS_DATA: node}}}).to_string();
-        let at = ResourceRef::new(&VOLUMES, "", volume.name());
-        client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await?;
+        let patch = Patch::merge(json!({"metadata": {"annotations": {EXPECTS_DATA: node}}}));
+        volume_api(client).patch(volume.name(), patch.if_uid(volume.uid())).await?;
     }
     Ok(())
 }

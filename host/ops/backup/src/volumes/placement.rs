@@ -6,12 +6,13 @@
 
 use super::destination::{Destination, NewVolume, get_volume, relocation};
 use super::inventory::{Site, inspect, list_nodes, list_volumes, locate};
-use super::successors::{Node, Successors};
-use super::{VOLUMES, VolumeError, pods};
+use super::successors::{NodeState, Successors};
+use super::{VolumeError, decode_volume, pods, volume_api};
 use orlop_apimachinery::local_path::{ANY_NODE, EXPECTS_DATA, FOLDER, PersistentVolume, Phase, RESTORING_ON};
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::transfer::{KeptVolume, Operation, Transfer, VolumeContents};
-use orlop_client::{ApiClient, HttpsClient, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{HttpsClient, Patch};
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 use std::collections::HashMap;
 use std::path::Path;
@@ -112,7 +113,7 @@ impl<'a> Placer<'a> {
         let node = self.nodes.iter().find(|node| node.name() == name);
         let node = node.ok_or_else(|| VolumeError::UnknownNode(name.to_owned()))?;
 
-        if !node.parse::<Node>()?.is_ready() {
+        if !NodeState::decode(node)?.is_ready() {
             return Err(VolumeError::NodeNotReady(name.to_owned()));
         }
         Ok(node.clone())
@@ -199,10 +200,9 @@ impl<'a> Placer<'a> {
 
         let directory = kept.and_then(|kept| kept.parent()?.to_str());
         let manifest = destination.manifest(template, &NewVolume { name: &name, node: &node, directory })?;
-        let at = ResourceRef::new(&VOLUMES, "", "");
-        let created = self.client.create(at, manifest.to_string().into(), &WriteOptions::default()).await?;
+        let created = volume_api(self.client).create(&manifest).await?;
 
-        let volume = PersistentVolume::of(&created)?;
+        let volume = decode_volume(&created)?;
         Ok(Hold { destination, volume, node, former: None, relocates: false, ends_on_failure: false })
     }
 
@@ -257,11 +257,8 @@ impl<'a> Placer<'a> {
         Ok(Hold { destination, volume, node, former, relocates, ends_on_failure })
     }
 
-    async fn patch(&self, volume: &PersistentVolume, mut patch: Value) -> Result<(), VolumeError> {
-        patch["metadata"]["uid"] = volume.uid().into();
-
-        let at = ResourceRef::new(&VOLUMES, "", volume.name());
-        self.client.patch(at, PatchType::Merge, patch.to_string().into(), &WriteOptions::default()).await?;
+    async fn patch(&self, volume: &PersistentVolume, patch: Value) -> Result<(), VolumeError> {
+        volume_api(self.client).patch(volume.name(), Patch::merge(patch).if_uid(volume.uid())).await?;
         Ok(())
     }
 
@@ -507,9 +504,9 @@ impl<'a> Placer<'a> {
         let own =
             concat!("orlop-", env!("CARGO_PKG_VERSION_MAJOR"), ".", env!("CARGO_PKG_VERSION_MINOR"), ".");
         let differs = |node: &&Arc<Object>| {
-            let version = node.value_at("status.nodeInfo.kubeletVersion");
-            node.annotation(FOLDER).is_some()
-                && version.as_str().is_some_and(|version| !version.contains(own))
+            // An unreadable Node may be of any release.
+            let is_own = |node: NodeState| node.kubelet_version().is_none_or(|version| version.contains(own));
+            node.annotation(FOLDER).is_some() && !NodeState::decode(node).is_ok_and(is_own)
         };
         self.nodes.iter().filter(differs).map(|node| node.name()).collect()
     }

@@ -2,8 +2,12 @@
 
 use super::VolumeError;
 use orlop_apimachinery::local_path::ClaimRef;
-use orlop_apimachinery::{Gvr, NodeSelector, Object};
-use orlop_client::{ApiClient, DeleteOptions, HttpsClient, ListOptions, ResourceRef};
+use orlop_apimachinery::{NodeSelector, Object};
+use orlop_client::{Api, DeleteOptions, HttpsClient};
+use orlop_types::kind;
+use orlop_types::pods::PodPhase;
+use orlop_types::prelude::*;
+use orlop_types::resources::PODS;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -15,14 +19,15 @@ const DELETION_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long to wait for terminating pods.
 const TERMINATION_TIMEOUT: Duration = Duration::from_secs(120);
 
-static PODS: Gvr = Gvr::new("", "v1", "pods");
-
+/// Which volumes a pod uses, and where it can run.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Pod {
+struct PodVolumes {
     spec: Spec,
     status: Status,
 }
+
+kind!(PodVolumes, PODS);
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
@@ -65,16 +70,6 @@ struct Status {
     phase: PodPhase,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq, Deserialize)]
-enum PodPhase {
-    Running,
-    Succeeded,
-    Failed,
-    #[default]
-    #[serde(other)]
-    Pending,
-}
-
 /// A pod that has not ended.
 struct User {
     object: Arc<Object>,
@@ -114,17 +109,18 @@ impl Spec {
 }
 
 async fn users(client: &HttpsClient, claim: &ClaimRef) -> Result<Vec<User>, VolumeError> {
-    let options = ListOptions { namespace: claim.namespace.clone(), ..ListOptions::default() };
+    let pods = Api::<PodVolumes>::namespaced(client, &claim.namespace).undecoded();
 
     let mut users = Vec::new();
-    for object in client.list(&PODS, &options).await?.items {
-        let Pod { spec, status: Status { phase } } = object.parse()?;
+    for object in pods.list().await? {
+        // An unreadable pod fails the command, because it may be writing to the volume.
+        let PodVolumes { spec, status: Status { phase } } = PodVolumes::decode(&object)?;
         let uses_claim = spec.volumes.iter().any(|volume| match &volume.persistent_volume_claim {
             Some(source) => source.claim_name == claim.name,
             None => volume.ephemeral.is_some() && format!("{}-{}", object.name(), volume.name) == claim.name,
         });
 
-        if uses_claim && matches!(phase, PodPhase::Pending | PodPhase::Running) {
+        if uses_claim && !phase.is_finished() {
             users.push(User { object, spec, phase });
         }
     }
@@ -176,12 +172,14 @@ pub(super) async fn reschedule(
         }
 
         let options = DeleteOptions {
-            uid: object.uid().to_owned(),
             grace_period_seconds: is_node_gone.then_some(0),
-            ..DeleteOptions::default()
+            ..DeleteOptions::if_uid(object.uid())
         };
-        match client.delete(ResourceRef::new(&PODS, object.namespace(), object.name()), &options).await {
-            Err(error) if !error.is_not_found() && !error.is_conflict() => return Err(error.into()),
+        match Api::<PodVolumes>::namespaced(client, object.namespace())
+            .delete_with(object.name(), &options)
+            .await
+        {
+            Err(error) if !error.is_conflict() => return Err(error.into()),
             _ => {}
         }
     }

@@ -6,6 +6,11 @@
 use super::VolumeError;
 use orlop_apimachinery::Object;
 use orlop_apimachinery::local_path::{FOLDER, PersistentVolume};
+use orlop_types::core::v1::{NodeCondition, Taint};
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::prelude::*;
+use orlop_types::resources::NODES;
+use orlop_types::{kind, nullable};
 use serde::Deserialize;
 use serde_json::Value;
 use std::sync::Arc;
@@ -13,42 +18,46 @@ use std::sync::Arc;
 /// A new node has this taint for a moment after it has become ready.
 const NOT_READY: &str = "node.kubernetes.io/not-ready";
 
-/// A view of a Node.
+/// Whether a Node can receive volumes.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-pub(super) struct Node {
+pub(crate) struct NodeState {
+    metadata: ObjectMeta,
     spec: Spec,
     status: Status,
 }
 
+kind!(NodeState, NODES, metadata);
+
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct Spec {
+    #[serde(deserialize_with = "nullable")]
     taints: Vec<Taint>,
     unschedulable: bool,
 }
 
-#[derive(Deserialize)]
-struct Taint {
-    key: String,
-    effect: String,
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Status {
+    #[serde(deserialize_with = "nullable")]
+    conditions: Vec<NodeCondition>,
+    node_info: NodeInfo,
 }
 
 #[derive(Default, Deserialize)]
-#[serde(default)]
-struct Status {
-    conditions: Vec<Condition>,
+#[serde(default, rename_all = "camelCase")]
+struct NodeInfo {
+    kubelet_version: Option<String>,
 }
 
-#[derive(Deserialize)]
-struct Condition {
-    r#type: String,
-    status: String,
-}
-
-impl Node {
+impl NodeState {
     pub(super) fn is_ready(&self) -> bool {
-        self.status.conditions.iter().any(|it| it.r#type == "Ready" && it.status == "True")
+        self.status.conditions.is_condition_true("Ready")
+    }
+
+    pub(crate) fn kubelet_version(&self) -> Option<&str> {
+        self.status.node_info.kubelet_version.as_deref()
     }
 
     fn is_tainted(&self) -> bool {
@@ -73,7 +82,7 @@ impl Successors {
         let has_usable_node = nodes.iter().any(|node| volume.is_usable_on(node));
         let mut candidates = Vec::new();
         for object in nodes.iter().filter(|node| node.annotation(FOLDER).is_some()) {
-            let node: Node = object.parse()?;
+            let node = NodeState::decode(object)?;
             let takes_pods =
                 node.is_ready() && !node.spec.unschedulable && (is_selected(object) || !node.is_tainted());
 
