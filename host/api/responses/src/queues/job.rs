@@ -1,14 +1,16 @@
 //! A QueuedJob, and its place in the plan.
 
 use jiff::{SignedDuration, Timestamp};
-use orlop_batch::{JobPhase, JobSpec, JobStatus, Span};
+use orlop_batch::{JobPhase, JobStatus, QueuedJob, Span};
+use orlop_types::kind;
+use orlop_types::resources::QUEUED_JOBS;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
 /// A QueuedJob. It deserializes from the API's object, and serializes to one flat object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
-#[serde(from = "Stored")]
+#[serde(from = "QueuedJob")]
 pub struct Job {
     /// Its namespace.
     pub namespace: String,
@@ -21,24 +23,16 @@ pub struct Job {
     pub status: JobStatus,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Stored {
-    metadata: Metadata,
-    spec: JobSpec,
-    status: JobStatus,
-}
+kind!(Job, QUEUED_JOBS);
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct Metadata {
-    namespace: String,
-    pub(super) name: String,
-}
-
-impl From<Stored> for Job {
-    fn from(Stored { metadata, spec, status }: Stored) -> Self {
-        Self { namespace: metadata.namespace, name: metadata.name, hold: spec.hold, status }
+impl From<QueuedJob> for Job {
+    fn from(QueuedJob { metadata, spec, status }: QueuedJob) -> Self {
+        Self {
+            namespace: metadata.namespace.unwrap_or_default(),
+            name: metadata.name.unwrap_or_default(),
+            hold: spec.hold,
+            status,
+        }
     }
 }
 

@@ -1,13 +1,14 @@
 //! A BatchQueue, and its state in one word.
 
-use super::job::Metadata;
-use orlop_batch::{Quantities, QueueReason, QueueSpec, QueueStatus};
+use orlop_batch::{BatchQueue, Quantities, QueueReason, QueueSpec, QueueStatus};
+use orlop_types::kind;
+use orlop_types::resources::BATCH_QUEUES;
 use serde::{Deserialize, Serialize};
 
 /// A BatchQueue. It deserializes from the API's object.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(test, derive(ts_rs::TS))]
-#[serde(from = "Stored")]
+#[serde(from = "BatchQueue")]
 pub struct Queue {
     /// Its name.
     pub name: String,
@@ -23,16 +24,10 @@ pub struct Queue {
     pub status: QueueStatus,
 }
 
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct Stored {
-    metadata: Metadata,
-    spec: QueueSpec,
-    status: QueueStatus,
-}
+kind!(Queue, BATCH_QUEUES);
 
-impl From<Stored> for Queue {
-    fn from(Stored { metadata, spec, status }: Stored) -> Self {
+impl From<BatchQueue> for Queue {
+    fn from(BatchQueue { metadata, spec, status }: BatchQueue) -> Self {
         let (state, problem) = match status.ready() {
             None => ("Pending", ""),
             Some(ready) if ready.is_true() => (if spec.paused { "Paused" } else { "Ready" }, ""),
@@ -43,7 +38,7 @@ impl From<Stored> for Queue {
         };
 
         Self {
-            name: metadata.name,
+            name: metadata.name.unwrap_or_default(),
             depth: 0,
             state: state.to_owned(),
             problem: problem.to_owned(),
