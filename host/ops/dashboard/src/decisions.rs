@@ -18,23 +18,21 @@ pub(crate) mod secondary;
 mod tests;
 
 pub(crate) use explanation::counted;
-pub use explanation::explain_from_status;
+pub use explanation::{explain_from_status, read_pod};
 
 use crate::{Options, UserRequest, status};
 use explanation::SchedulerView;
 use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt, stream};
-use orlop_apimachinery::json::pointer::text;
-use orlop_apimachinery::{Gvr, Status};
-use orlop_client::ResourceRef;
+use orlop_apimachinery::Status;
 use orlop_responses::decisions::{PodDecisions, RecordedDecision};
 use orlop_scheduler::Decisions;
 use orlop_scheduler::decisions::Question;
-use serde_json::Value;
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
+use orlop_types::resources::NODES;
 use std::time::Duration;
 
-static PODS: Gvr = Gvr::new("", "v1", "pods");
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
 /// The number of nodes in one page of a replay.
 const PAGE: usize = 25;
 /// The timeout for a query to this master's scheduler, including the wait for earlier queries.
@@ -64,14 +62,14 @@ pub(crate) async fn answer(
         ));
     }
     let client = user_request.client();
-    let pod = client.get(ResourceRef::new(&PODS, namespace, name)).await.map_err(status)?.to_value();
+    let pod = read_pod(&*client, namespace, name).await.map_err(status)?;
     let sees_nodes = user_request.may_list(&NODES, "").await;
     let has = |parameter: &str| user_request.request.query.contains_key(parameter);
     let query = Query {
         pod: &pod,
         state: if has("here") { sees_nodes && has("state") } else { scheduling::is_pending(&pod) },
         question: Question {
-            uid: text(&pod, "/metadata/uid").to_owned(),
+            uid: pod.uid().to_owned(),
             containing: node.to_owned(),
             offset: user_request.number("offset")?,
             limit: if sees_nodes && has("now") { PAGE } else { 0 },
@@ -101,7 +99,7 @@ pub(crate) async fn answer(
 
 /// What a request needs from the masters.
 struct Query<'a> {
-    pod: &'a Value,
+    pod: &'a Pod,
     /// Whether it needs the pod's state in the scheduler.
     state: bool,
     question: Question,
@@ -114,7 +112,8 @@ impl Query<'_> {
 
     /// Returns whether a recorded decision led to the pod's binding.
     fn is_binding(&self, decision: &RecordedDecision) -> bool {
-        decision.node.as_deref() == Some(text(self.pod, "/spec/nodeName")) && decision.message.is_none()
+        decision.node.as_deref() == Some(self.pod.node_name().unwrap_or_default())
+            && decision.message.is_none()
     }
 
     /// Sorts decisions by time, and marks those that led to the pod's binding.
@@ -168,7 +167,9 @@ impl Query<'_> {
         if self.is_complete(answer, recorded) {
             return;
         }
-        let (namespace, name) = (text(self.pod, "/metadata/namespace"), text(self.pod, "/metadata/name"));
+
+        let namespace = self.pod.namespace();
+        let name = self.pod.name();
         let mut path = format!("/dashboard/api/decisions?here&namespace={namespace}&pod={name}");
         if self.state {
             path.push_str("&state");

@@ -4,6 +4,11 @@
 //! user. This crate serves the data that would take too many requests or is not in any object, to users who can read
 //! the underlying resources. The exceptions are a user's own queue usage, the cluster's free capacity, and the
 //! sizes of its nodes.
+//!
+//! [`serve`] routes each request to the module of its page, which reads objects with the user's own client and returns a
+//! type of `orlop-responses`. `overview` keeps its counts current from watch events, and `cached` shares the results that
+//! do not depend on the user. Pages that read all pods or nodes decode only their `views`. An object that cannot be
+//! decoded is logged and left out. The command line reuses [`queues`] and the explanations of pods.
 #![forbid(unsafe_code)]
 
 mod cached;
@@ -16,23 +21,25 @@ pub mod queues;
 mod replay;
 mod search;
 mod simulate;
+mod views;
 
-pub use decisions::explain_from_status;
 pub use decisions::secondary::{decision_source, explain_foreign_pod, explain_from_replicas};
+pub use decisions::{explain_from_status, read_pod};
 pub use orlop_responses::sessions::Issuer;
 
 use async_trait::async_trait;
 use bytes::Bytes;
 use cached::Cached;
 use http::{HeaderMap, Method, Response};
-use orlop_apimachinery::{Gvr, Reason, Status, UserInfo};
+use orlop_apimachinery::{ErrorChain, Gvr, Object, Reason, Status, UserInfo};
 use orlop_apiserver::{ApiServer, PageRequest, Pages};
-use orlop_batch::BATCH_QUEUES;
 use orlop_client::authorization::Attributes;
 use orlop_client::{ApiClient, ApiError};
 use orlop_responses::queues::ClusterCapacity;
 use orlop_responses::sessions::User;
 use orlop_scheduler::Decisions;
+use orlop_types::Decode;
+use orlop_types::resources::BATCH_QUEUES;
 use queues::nodes::NodeSizes;
 use queues::usage::Accounts;
 use serde::Serialize;
@@ -141,6 +148,13 @@ impl UserRequest<'_> {
     }
 }
 
+/// Decodes an object, or logs why that fails, so that the rest of the page is still made.
+fn readable<K: Decode>(object: &Object) -> Option<K> {
+    K::decode(object)
+        .inspect_err(|error| tracing::warn!(error = %ErrorChain(error), "leaving out an unreadable object"))
+        .ok()
+}
+
 fn to_json(response: impl Serialize) -> Result<Value, Status> {
     serde_json::to_value(response).map_err(internal)
 }
@@ -156,6 +170,7 @@ fn internal(error: impl ToString) -> Status {
 fn status(error: ApiError) -> Status {
     match error {
         ApiError::Status(status) => status,
+        ApiError::Decode(error) => internal(ErrorChain(&error)),
         other => unavailable(other.to_string()),
     }
 }

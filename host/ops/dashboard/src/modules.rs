@@ -3,16 +3,17 @@
 use crate::{Options, UserRequest, internal, status};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
-use orlop_apimachinery::{Gvr, Reason, Status};
-use orlop_client::ResourceRef;
+use orlop_apimachinery::{Reason, Status};
+use orlop_client::Api;
 use orlop_client::authorization::Attributes;
+use orlop_plugin_api::{PluginRevision, RevisionSpec, Stage};
 use orlop_plugin_set::chunks::ChunkError;
 use orlop_plugin_set::object::{EmbeddedModule, FetchError, embed_module, unpack_text};
 use orlop_responses::plugins::PluginModule;
-use serde_json::Value;
+use orlop_types::prelude::*;
+use orlop_types::resources::PLUGIN_REVISIONS;
+use serde::Deserialize;
 use std::path::PathBuf;
-
-static REVISIONS: Gvr = Gvr::new("orlop.dev", "v1", "pluginrevisions");
 
 /// Where this master keeps the modules that the API does not store.
 #[derive(Clone)]
@@ -27,10 +28,10 @@ impl Modules {
     }
 
     /// Returns a revision's module, which is inline, built in or on disk. Blocks.
-    pub(crate) fn of_revision(&self, spec: &Value) -> Result<Vec<u8>, Status> {
-        let module = match spec["module"].as_str().filter(|text| !text.is_empty()) {
-            Some(text) => unpack_text(text).ok(),
-            None => spec["digest"].as_str().and_then(|digest| self.find(digest)),
+    pub(crate) fn of_revision(&self, spec: &RevisionSpec) -> Result<Vec<u8>, Status> {
+        let module = match spec.module.as_str() {
+            "" => self.find(&spec.digest),
+            text => unpack_text(text).ok(),
         };
         module.ok_or_else(|| {
             Status::failure(Reason::NotFound, "this master no longer has the revision's module")
@@ -50,18 +51,23 @@ impl Modules {
     }
 }
 
-/// Returns the PluginRevision in `?revision=NAME`, if the user may run it on this master.
-pub(crate) async fn runnable_revision(user_request: &UserRequest<'_>) -> Result<Value, Status> {
-    let revision =
-        user_request.client().get(ResourceRef::new(&REVISIONS, "", user_request.text("revision"))).await;
-    let mut revision = revision.map_err(status)?.to_value();
+/// Returns the spec of the PluginRevision in `?revision=NAME`, if the user may run it on this master.
+pub(crate) async fn runnable_revision(user_request: &UserRequest<'_>) -> Result<RevisionSpec, Status> {
+    let client = user_request.client();
+    let object = Api::<PluginRevision>::all(&*client)
+        .undecoded()
+        .get(user_request.text("revision"))
+        .await
+        .map_err(status)?;
+    let revision = PluginRevision::decode(&object).map_err(|error| status(error.into()))?;
+
     let recording = Attributes {
         verb: "create",
         group: "orlop.dev",
         version: "v1",
         resource: "plugins",
         subresource: "recording",
-        name: revision["spec"]["plugin"].as_str().unwrap_or_default(),
+        name: &revision.spec.plugin,
         ..Attributes::default()
     };
     if !user_request.may(recording).await {
@@ -70,12 +76,13 @@ pub(crate) async fn runnable_revision(user_request: &UserRequest<'_>) -> Result<
             "a replay requires the permission to create plugins/recording",
         ));
     }
-    if revision["status"]["stage"] == "Refused" {
+    if revision.status.stage == Some(Stage::Refused) {
         return Err(Status::bad_request("the revision was rejected, so it cannot run on a master"));
     }
 
-    match embed_module(user_request.client().as_ref(), &mut revision["spec"]).await {
-        Ok(()) => Ok(revision),
+    let mut spec = object.value_at("spec");
+    match embed_module(&*client, &mut spec).await {
+        Ok(()) => RevisionSpec::deserialize(spec).map_err(internal),
         Err(FetchError::Chunks(ChunkError::Api(_, error))) => Err(status(*error)),
         Err(error) => Err(Status::failure(Reason::NotFound, error.to_string())),
     }
@@ -86,7 +93,7 @@ pub(crate) async fn answer(
     user_request: &UserRequest<'_>,
     options: &Options,
 ) -> Result<PluginModule, Status> {
-    if !user_request.may_list(&REVISIONS, "").await {
+    if !user_request.may_list(&PLUGIN_REVISIONS, "").await {
         return Err(Status::failure(
             Reason::Forbidden,
             "reading a module requires the permission to list pluginrevisions",

@@ -90,10 +90,10 @@ impl Tallies {
         let mut shown = Vec::new();
         for kind in &KINDS {
             let namespace = if kind.namespaced { user_request.text("namespace") } else { "" };
-            if user_request.may_list(&kind.gvr, namespace).await {
+            if user_request.may_list(kind.gvr, namespace).await {
                 let counter = self
                     .states
-                    .get(&kind.gvr, (user_request, options), move |counts, delta| count(kind, counts, delta));
+                    .get(kind.gvr, (user_request, options), move |counts, delta| count(kind, counts, delta));
                 shown.push((kind, namespace, counter));
             }
         }

@@ -17,22 +17,21 @@ pub use orlop_responses::queues::{Advice, Job, Queue};
 pub use tree::QueueTree;
 
 use orlop_apimachinery::{Gvr, Object, Status};
-use orlop_client::{ApiClient, ListOptions};
+use orlop_client::{ApiClient, DynamicApi, ListOptions};
 use std::sync::Arc;
 
 /// The field selector for the QueuedJobs that have not finished.
 pub const ACTIVE_JOBS: &str = "status.phase!=Finished";
 
+/// Lists objects without decoding them, which their callers do on a blocking thread.
 async fn list(
     client: &dyn ApiClient,
     gvr: &Gvr,
     namespace: &str,
     fields: &str,
 ) -> Result<Vec<Arc<Object>>, Status> {
-    let options = ListOptions {
-        namespace: namespace.to_owned(),
-        field_selector: fields.to_owned(),
-        ..ListOptions::default()
-    };
-    Ok(client.list(gvr, &options).await.map_err(crate::status)?.items)
+    DynamicApi::dynamic(client, gvr, namespace)
+        .list_matching(&ListOptions::fields(fields))
+        .await
+        .map_err(crate::status)
 }

@@ -26,7 +26,7 @@ pub(crate) async fn answer(
     let (packed, modules) = (user_request.request.body.clone(), Modules::of(options));
     let scratch = options.scratch.clone();
     let prepare = move || {
-        let module = modules.of_revision(&revision["spec"])?;
+        let module = modules.of_revision(&revision)?;
         let size =
             io::copy(&mut MultiGzDecoder::new(&*packed).take(MAX_RECORDING_BYTES + 1), &mut io::sink());
         if size.map_err(|e| Status::bad_request(format!("the recording is not valid gzip: {e}")))?

@@ -2,7 +2,7 @@
 
 use crate::{UserRequest, status};
 use orlop_apimachinery::{Object, Status};
-use orlop_client::{ApiResource, ListOptions};
+use orlop_client::{ApiResource, DynamicApi, ListOptions};
 use orlop_responses::search::{SearchMatch, SearchResults};
 
 const MAX_TEXT: usize = 256;
@@ -52,15 +52,13 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<SearchResul
             }
             false => continue,
         };
-        let options = ListOptions {
-            namespace: namespace.to_owned(),
-            resource_version: Some(0),
-            ..ListOptions::default()
-        };
+        let options = ListOptions { resource_version: Some(0), ..ListOptions::default() };
         // A type that was just deleted, or whose conversion fails, must not fail the whole search.
-        let Ok(list) = client.list(gvr, &options).await else { continue };
+        let Ok(list) = DynamicApi::dynamic(&*client, gvr, namespace).list_matching(&options).await else {
+            continue;
+        };
         let mut best: Vec<(u8, &Object)> = Vec::new();
-        for piece in list.items.chunks(CHUNK) {
+        for piece in list.chunks(CHUNK) {
             let before = best.len();
             best.extend(piece.iter().filter_map(|o| Some((rank(&words, &gvr.resource, o)?, &**o))));
             total += best.len() - before;

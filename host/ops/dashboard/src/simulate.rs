@@ -32,7 +32,7 @@ async fn simulate(
     user_request: &UserRequest<'_>,
     options: &Options,
 ) -> Result<SimulationReport<Value>, Status> {
-    let spec = runnable_revision(user_request).await?["spec"].take();
+    let spec = runnable_revision(user_request).await?;
     let window: Span =
         user_request.text("window").parse().map_err(|e| Status::bad_request(format!("window: {e}")))?;
     let (weight, is_without) = (user_request.number("weight")?, user_request.number("without")? != 0);
@@ -53,16 +53,17 @@ async fn simulate(
     let variant = if is_without {
         json!({ "name": "without", "disable": [name] })
     } else {
-        let mut config = spec["config"].as_object().cloned().unwrap_or_default();
+        let own_config = spec.config.unwrap_or_default();
+        let mut config = own_config.as_object().cloned().unwrap_or_default();
         config.extend(snapshot.profile_arguments(&name).as_object().cloned().unwrap_or_default());
         // An empty configuration would replace arguments from scheduler.yaml.
         let is_changed = snapshot
             .plugins
             .iter()
             .find(|it| it.name == name)
-            .map_or(!config.is_empty(), |it| it.config != spec["config"]);
+            .map_or(!config.is_empty(), |it| it.config != own_config);
         let plugin = json!({ "name": "module.wasm", "weight": (weight > 0).then_some(weight), "config": is_changed.then_some(config) });
-        json!({ "name": format!("revision {}", spec["revision"]), "plugins": [plugin] })
+        json!({ "name": format!("revision {}", spec.revision), "plugins": [plugin] })
     };
     let scratch = options.scratch.clone();
     let prepare = move || {

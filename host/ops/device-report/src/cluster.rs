@@ -1,21 +1,19 @@
 //! A snapshot, parsed and indexed.
 
 use crate::extended::{self, Amounts};
-use crate::pod;
 use crate::snapshot::Snapshot;
-use orlop_apimachinery::json::pointer::{items, text};
-use orlop_apimachinery::{Object, resources};
+use crate::users::object_uses_devices;
+use orlop_apimachinery::resources::ResourceList;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_devices::api::{DeviceRequestAllocationResult, ResourceClaim, ResourceSliceSpec};
 use orlop_devices::{Allocator, Inventory, NodeRef};
 use orlop_responses::devices::Requester;
-use serde::de::DeserializeOwned;
-use serde_json::Value;
+use orlop_types::core::v1::{NodeCondition, Pod};
+use orlop_types::prelude::*;
+use orlop_types::resources::NODES;
+use orlop_types::{DecodeError, kind, nullable};
+use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
-
-/// Parses the field at a dotted path.
-pub(crate) fn field<T: DeserializeOwned>(object: &Object, path: &str) -> Option<T> {
-    serde_json::from_slice(&object.written(path)?).ok()
-}
 
 /// Returns `driver/pool/device`.
 pub(crate) fn device_id(result: &DeviceRequestAllocationResult) -> String {
@@ -33,6 +31,26 @@ impl Claim<'_> {
     }
 }
 
+/// The resources of a Node, and whether it is ready.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeResources {
+    status: NodeStatus,
+}
+
+kind!(NodeResources, NODES);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeStatus {
+    #[serde(deserialize_with = "nullable")]
+    capacity: ResourceList,
+    #[serde(deserialize_with = "nullable")]
+    allocatable: ResourceList,
+    #[serde(deserialize_with = "nullable")]
+    conditions: Vec<NodeCondition>,
+}
+
 pub(crate) struct Node<'s> {
     pub(crate) object: &'s Object,
     pub(crate) is_ready: bool,
@@ -43,16 +61,15 @@ pub(crate) struct Node<'s> {
 }
 
 impl<'s> Node<'s> {
-    fn new(object: &'s Object) -> Self {
-        let amounts = |path| extended::amounts(resources::list(field::<Value>(object, path).as_ref()));
-        let conditions: Value = field(object, "status.conditions").unwrap_or_default();
-        Self {
+    fn decode(object: &'s Object) -> Result<Self, DecodeError> {
+        let status = NodeResources::decode(object)?.status;
+        Ok(Self {
             object,
-            is_ready: items(&conditions, "").any(|it| it["type"] == "Ready" && it["status"] == "True"),
-            capacity: amounts("status.capacity"),
-            allocatable: amounts("status.allocatable"),
+            is_ready: status.conditions.is_condition_true("Ready"),
+            capacity: extended::amounts(status.capacity),
+            allocatable: extended::amounts(status.allocatable),
             requesters: BTreeMap::new(),
-        }
+        })
     }
 
     /// Returns what the visible pods request of an extended resource.
@@ -69,7 +86,9 @@ pub(crate) struct Cluster<'s> {
     pub(crate) templates: BTreeSet<(&'s str, &'s str)>,
     pub(crate) nodes: BTreeMap<&'s str, Node<'s>>,
     /// The unfinished pods that use devices.
-    pub(crate) pods: Vec<Value>,
+    pub(crate) pods: Vec<Pod>,
+    /// The nodes and pods that are left out, each with its error.
+    pub(crate) unreadable: Vec<(String, String)>,
     /// The IDs of the devices that are allocated, and known not to be published.
     pub(crate) missing: HashSet<String>,
 }
@@ -81,10 +100,14 @@ impl<'s> Cluster<'s> {
             inventory: Inventory::default(),
             claims: BTreeMap::new(),
             templates: snapshot.templates.items.iter().map(|it| (it.namespace(), it.name())).collect(),
-            nodes: snapshot.nodes.items.iter().map(|node| (node.name(), Node::new(node))).collect(),
-            pods: snapshot.pods.items.iter().filter_map(|object| pod::parse(object)).collect(),
+            nodes: BTreeMap::new(),
+            pods: Vec::new(),
+            unreadable: Vec::new(),
             missing: HashSet::new(),
         };
+        this.add_nodes();
+        this.add_pods();
+
         for slice in &snapshot.slices.items {
             let spec = slice.written("spec").map(|json| {
                 serde_json::from_slice(&json)
@@ -92,6 +115,7 @@ impl<'s> Cluster<'s> {
             });
             this.inventory.set_slice(slice.name(), spec);
         }
+
         for object in &snapshot.claims.items {
             let key = format!("{}/{}", object.namespace(), object.name());
             let parsed =
@@ -101,6 +125,7 @@ impl<'s> Cluster<'s> {
             }
             this.claims.insert(key, Claim { object, parsed });
         }
+
         let devices = this.inventory.pools().flat_map(|(_, pool)| pool.devices());
         let published: HashSet<String> = devices.map(|located| located.id()).collect();
         // The device of an incomplete pool may be in a slice that is yet to come.
@@ -108,20 +133,49 @@ impl<'s> Cluster<'s> {
             let held = pool.holds().keys().map(|name| format!("{id}/{name}"));
             this.missing.extend(held.filter(|id| snapshot.slices.is_complete() && !published.contains(id)));
         }
-        for pod in &this.pods {
-            let Some(node) = this.nodes.get_mut(text(pod, "/spec/nodeName")) else { continue };
-            for (resource, count) in extended::requests(pod) {
-                let [namespace, pod] =
-                    ["/metadata/namespace", "/metadata/name"].map(|at| text(pod, at).to_owned());
-                node.requesters.entry(resource).or_default().push(Requester { namespace, pod, count });
-            }
-        }
         this
     }
 
+    fn add_nodes(&mut self) {
+        for object in &self.snapshot.nodes.items {
+            match Node::decode(object) {
+                Ok(node) => drop(self.nodes.insert(object.name(), node)),
+                Err(error) => {
+                    self.unreadable.push((format!("node {}", object.name()), ErrorChain(&error).to_string()))
+                }
+            }
+        }
+    }
+
+    fn add_pods(&mut self) {
+        for object in &self.snapshot.pods.items {
+            if let Err(error) = self.add_pod(object) {
+                let subject = format!("pod {}/{}", object.namespace(), object.name());
+                self.unreadable.push((subject, ErrorChain(&error).to_string()));
+            }
+        }
+    }
+
+    fn add_pod(&mut self, object: &Object) -> Result<(), DecodeError> {
+        if !object_uses_devices(object)? {
+            return Ok(());
+        }
+
+        let pod = Pod::decode(object)?;
+        if let Some(node) = pod.node_name().and_then(|name| self.nodes.get_mut(name)) {
+            for (resource, count) in extended::requests(&pod) {
+                let requester =
+                    Requester { namespace: pod.namespace().to_owned(), pod: pod.name().to_owned(), count };
+                node.requesters.entry(resource).or_default().push(requester);
+            }
+        }
+        self.pods.push(pod);
+        Ok(())
+    }
+
     /// Returns a claim of a pod's namespace.
-    pub(crate) fn claim(&self, pod: &Value, name: &str) -> Option<&Claim<'s>> {
-        self.claims.get(&format!("{}/{name}", text(pod, "/metadata/namespace")))
+    pub(crate) fn claim(&self, pod: &Pod, name: &str) -> Option<&Claim<'s>> {
+        self.claims.get(&format!("{}/{name}", pod.namespace()))
     }
 
     /// Passes a node to `action`. One that is hidden has no labels.

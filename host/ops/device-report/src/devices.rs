@@ -4,7 +4,6 @@ use crate::cluster::{Cluster, device_id};
 use crate::pod;
 use crate::problem::{Kind, Problem};
 use orlop_apimachinery::Quantity;
-use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::toleration::Taint;
 use orlop_devices::api::DeviceClass;
 use orlop_devices::{Classes, Located};
@@ -112,9 +111,8 @@ fn held(cluster: &Cluster<'_>) -> BTreeMap<String, Device> {
     }
     for (id, entry) in cluster.pods.iter().flat_map(|it| pod::health(cluster, it)) {
         if let Some(device) = held.get_mut(&id).filter(|it| it.health.as_deref() != Some("Unhealthy")) {
-            device.health = Some(text(entry, "/health").to_owned());
-            let message = entry["message"].as_str().filter(|_| entry["health"] == "Unhealthy");
-            device.notes.extend(message.map(str::to_owned));
+            device.health = Some(entry.health.clone().unwrap_or_default());
+            device.notes.extend(entry.message.clone().filter(|_| pod::is_unhealthy(entry)));
         }
     }
     held
@@ -145,7 +143,7 @@ fn overlapped(cluster: &Cluster<'_>) -> HashSet<String> {
     overlapped
 }
 
-/// Reports the pools that cannot be used, or that have lost allocated devices, and the claims that cannot be read.
+/// Reports the pools that cannot be used, or that have lost allocated devices, and the objects that cannot be read.
 pub(crate) fn problems(cluster: &Cluster<'_>, devices: &[Device]) -> Vec<Problem> {
     let mut missing: HashMap<(&str, &str), BTreeSet<&str>> = HashMap::new();
     for device in devices.iter().filter(|device| device.state == DeviceState::Missing) {
@@ -170,9 +168,11 @@ pub(crate) fn problems(cluster: &Cluster<'_>, devices: &[Device]) -> Vec<Problem
     let mut problems: Vec<_> = problems.collect();
     problems.dedup_by(|a, b| a.subject == b.subject && a.cause == b.cause);
 
-    problems.extend(cluster.claims.iter().filter_map(|(key, claim)| {
-        let cause = format!("it cannot be read: {}", claim.parsed.error.as_ref()?);
-        Some(Problem::new(format!("ResourceClaim {key}"), (Kind::Unreadable, cause)))
-    }));
+    let claims = cluster.claims.iter().filter_map(|(key, claim)| {
+        Some((format!("ResourceClaim {key}"), claim.parsed.error.as_ref()?.to_string()))
+    });
+    for (subject, error) in claims.chain(cluster.unreadable.iter().cloned()) {
+        problems.push(Problem::new(subject, (Kind::Unreadable, format!("it cannot be read: {error}"))));
+    }
     problems
 }

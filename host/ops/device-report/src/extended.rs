@@ -5,7 +5,8 @@ use crate::problem::{Kind, Problem};
 use orlop_apimachinery::resources::{self, ResourceList};
 use orlop_devices::extended::IMPLICIT_PREFIX;
 use orlop_responses::devices::ExtendedResource;
-use serde_json::Value;
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 use std::collections::BTreeMap;
 
 /// Positive numbers of devices, by resource.
@@ -27,8 +28,8 @@ pub(crate) fn amounts(list: ResourceList) -> Amounts {
     all.filter(|(name, count)| *count > 0 && is_device(name)).collect()
 }
 
-pub(crate) fn requests(pod: &Value) -> Amounts {
-    amounts(resources::pod_requests(&pod["spec"]))
+pub(crate) fn requests(pod: &Pod) -> Amounts {
+    amounts(orlop_types::pods::requests(pod.spec()))
 }
 
 pub(crate) fn list(cluster: &Cluster<'_>) -> Vec<ExtendedResource> {

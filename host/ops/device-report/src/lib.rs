@@ -4,6 +4,10 @@
 //! A [`Snapshot`] is read with the user's own client, and the [`Report`] is a pure function of it. The report therefore
 //! reveals nothing that the user could not list. It draws no conclusion from objects that are hidden: a device is free
 //! only for a user who can list the claims of all namespaces.
+//!
+//! `cluster` decodes and indexes the snapshot; an object that it cannot decode becomes a [`Problem`]. `devices` and
+//! `extended` list the devices of DRA drivers and of device plugins. `pod` diagnoses a pod with the scheduler's allocator
+//! (`search`), or else from the scheduler's `message`.
 #![forbid(unsafe_code)]
 
 mod cluster;
@@ -16,16 +20,18 @@ mod search;
 mod snapshot;
 #[cfg(test)]
 mod tests;
+mod users;
 
-pub use pod::{PodReport, uses_devices};
+pub use pod::PodReport;
 pub use problem::{Kind, Problem};
 pub use snapshot::Snapshot;
+pub use users::{object_uses_devices, uses_devices};
 
 use cluster::Cluster;
-use orlop_apimachinery::json::pointer::text;
 use orlop_responses::devices::{Device, ExtendedResource, Holder};
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 use search::Search;
-use serde_json::Value;
 
 /// See the crate.
 #[derive(Debug, Default)]
@@ -34,7 +40,7 @@ pub struct Report {
     pub devices: Vec<Device>,
     /// The devices of device plugins, by node.
     pub extended_resources: Vec<ExtendedResource>,
-    /// The problems of pools and nodes.
+    /// The problems of pools and nodes, and the objects that cannot be read.
     pub problems: Vec<Problem>,
     /// The unfinished pods that request devices.
     pub pods: Vec<PodReport>,
@@ -58,11 +64,11 @@ impl Report {
     /// Reports on one pod: the devices that it has, and those of the classes that it waits for. `message` replaces the
     /// scheduler's message in the pod's condition, if the caller has a newer one.
     #[must_use]
-    pub fn of_pod(snapshot: &Snapshot, pod: &Value, message: Option<&str>) -> Self {
+    pub fn of_pod(snapshot: &Snapshot, pod: &Pod, message: Option<&str>) -> Self {
         let (cluster, mut search) = (Cluster::new(snapshot), Search::new(snapshot));
         let (own, requests) = (PodReport::new(&cluster, &mut search, pod, message), extended::requests(pod));
         let mut devices = devices::list(&cluster, &mut search.classes);
-        let is_unplaced = text(pod, "/spec/nodeName").is_empty();
+        let is_unplaced = pod.node_name().is_none();
         let open = own.claims.iter().filter(|claim| !claim.allocated).flat_map(|claim| &claim.classes);
         let backing = requests.keys().filter(|_| is_unplaced).filter_map(|name| search.classes.backing(name));
         let wanted: Vec<&str> = open.map(String::as_str).chain(backing).collect();

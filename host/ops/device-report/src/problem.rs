@@ -38,7 +38,7 @@ pub enum Kind {
     NoClass,
     /// The ResourceClaim or its template does not exist.
     NoClaim,
-    /// A ResourceClaim or DeviceClass cannot be decoded.
+    /// A ResourceClaim, DeviceClass, Node or pod cannot be decoded.
     Unreadable,
 }
 

@@ -9,7 +9,9 @@ use crate::snapshot::Snapshot;
 use orlop_devices::api::DeviceClass;
 use orlop_devices::extended::ExtendedClaim;
 use orlop_devices::{Classes, Demand};
-use serde_json::Value;
+use orlop_types::core::v1::{Container, Pod};
+use orlop_types::prelude::*;
+use serde_json::{Value, json};
 use std::collections::HashMap;
 
 /// The number of different requests that one report searches for. The others rely on the scheduler's message.
@@ -39,7 +41,7 @@ impl Search {
     pub(crate) fn diagnose(
         &mut self,
         cluster: &Cluster<'_>,
-        pod: &Value,
+        pod: &Pod,
         specs: Vec<String>,
     ) -> Option<Diagnosis> {
         let key = (specs, extended::requests(pod));
@@ -66,7 +68,7 @@ impl Search {
     fn run(
         &mut self,
         cluster: &Cluster<'_>,
-        pod: &Value,
+        pod: &Pod,
         (specs, requests): &(Vec<String>, Amounts),
         budget: &mut u64,
     ) -> Result<(), Diagnosis> {
@@ -74,7 +76,7 @@ impl Search {
         if !cluster.snapshot.slices.is_complete() {
             return Ok(());
         }
-        let backed = ExtendedClaim::of(pod, &self.classes).unwrap_or_default();
+        let backed = ExtendedClaim::of(&container_requests(pod), &self.classes).unwrap_or_default();
         let mut on_node = |name: &str, node: &Node<'_>| {
             // A device plugin takes precedence over a DeviceClass.
             let uses_dra = |resource: &str| {
@@ -101,6 +103,18 @@ impl Search {
             _ => Err((kind, format!("no node fits; the closest is {node} ({reason})"))),
         })
     }
+}
+
+/// Returns the part of a pod from which the allocator derives a claim for its extended resources.
+fn container_requests(pod: &Pod) -> Value {
+    let describe = |container: &Container| {
+        let requests = container.resources.as_ref().map(|resources| &resources.requests);
+        json!({"name": container.name, "restartPolicy": container.restart_policy, "resources": {"requests": requests}})
+    };
+
+    let init: Value = pod.spec().init_containers.iter().flatten().map(describe).collect();
+    let regular: Value = pod.spec().containers.iter().map(describe).collect();
+    json!({"spec": {"initContainers": init, "containers": regular}})
 }
 
 /// Checks a resource of a device plugin.

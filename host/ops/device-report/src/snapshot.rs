@@ -1,15 +1,11 @@
 //! The objects that one user can list.
 
 use orlop_apimachinery::{Gvr, Object, Reason};
-use orlop_client::{ApiClient, ApiError, ListOptions};
+use orlop_client::{ApiClient, ApiError, DynamicApi, ListOptions};
+use orlop_types::resources::{
+    DEVICE_CLASSES, NODES, PODS, RESOURCE_CLAIM_TEMPLATES, RESOURCE_CLAIMS, RESOURCE_SLICES,
+};
 use std::sync::Arc;
-
-static SLICES: Gvr = Gvr::new("resource.k8s.io", "v1", "resourceslices");
-static CLASSES: Gvr = Gvr::new("resource.k8s.io", "v1", "deviceclasses");
-static CLAIMS: Gvr = Gvr::new("resource.k8s.io", "v1", "resourceclaims");
-static TEMPLATES: Gvr = Gvr::new("resource.k8s.io", "v1", "resourceclaimtemplates");
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
 
 /// Where the user may list a type.
 #[derive(Default)]
@@ -37,10 +33,11 @@ impl Listed {
     ) -> Result<Self, ApiError> {
         let own = (!namespace.is_empty()).then(|| (namespace, Scope::Namespace(namespace.to_owned())));
         for (namespace, scope) in [("", Scope::Cluster)].into_iter().chain(own) {
-            let (namespace, field_selector) = (namespace.to_owned(), fields.to_owned());
-            match client.list(gvr, &ListOptions { namespace, field_selector, ..ListOptions::default() }).await
+            match DynamicApi::dynamic(client, gvr, namespace)
+                .list_matching(&ListOptions::fields(fields))
+                .await
             {
-                Ok(list) => return Ok(Self { items: list.items, scope }),
+                Ok(items) => return Ok(Self { items, scope }),
                 Err(error) if error.is(Reason::Forbidden) => {}
                 Err(error) => return Err(error),
             }
@@ -101,7 +98,7 @@ impl Snapshot {
     }
 
     /// Like [`Self::read`], for a caller that has listed the pods of all namespaces, or has failed to. Only those that
-    /// [use devices](crate::uses_devices) are needed.
+    /// [use devices](crate::object_uses_devices) are needed.
     ///
     /// # Errors
     /// See there.
@@ -114,10 +111,10 @@ impl Snapshot {
         // Each type is read after those that refer to it, so that a new object does not seem to be missing.
         Ok(Self {
             pods,
-            templates: Listed::read(client, &TEMPLATES, namespace, "").await?,
-            claims: Listed::read(client, &CLAIMS, namespace, "").await?,
-            classes: Listed::read(client, &CLASSES, "", "").await?,
-            slices: Listed::read(client, &SLICES, "", "").await?,
+            templates: Listed::read(client, &RESOURCE_CLAIM_TEMPLATES, namespace, "").await?,
+            claims: Listed::read(client, &RESOURCE_CLAIMS, namespace, "").await?,
+            classes: Listed::read(client, &DEVICE_CLASSES, "", "").await?,
+            slices: Listed::read(client, &RESOURCE_SLICES, "", "").await?,
             nodes: Listed::read(client, &NODES, "", "").await?,
             only_nodes: None,
         })

@@ -3,6 +3,8 @@ use crate::{Kind, Report, Snapshot, message};
 use orlop_apimachinery::Object;
 use orlop_devices::{DemandError, PoolProblem, SelectorError, Unsatisfied};
 use orlop_responses::devices::DeviceState as State;
+use orlop_types::Decode;
+use orlop_types::core::v1::Pod;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -82,7 +84,11 @@ fn snapshot(objects: &[Value]) -> Snapshot {
 }
 
 fn diagnosis(snapshot: &Snapshot, pod: &Value) -> Option<Kind> {
-    Report::of_pod(snapshot, pod, None).pods.remove(0).problem.map(|problem| problem.kind)
+    Report::of_pod(snapshot, &Pod::from_manifest(pod).unwrap(), None)
+        .pods
+        .remove(0)
+        .problem
+        .map(|problem| problem.kind)
 }
 
 fn states(report: &Report) -> Vec<State> {
@@ -119,6 +125,17 @@ fn an_unreadable_claim_keeps_its_device_and_is_reported() {
 
     assert_eq!(states(&report), [State::Allocated]);
     assert_eq!(Vec::from_iter(report.problems.iter().map(|it| it.kind)), [Kind::Unreadable]);
+}
+
+#[test]
+fn an_unreadable_pod_or_node_is_named_and_hides_no_other() {
+    let pod = object("Pod", "team/odd", json!({"containers": 1}), json!({}));
+    let odd_node = object("Node", "odd", json!({}), json!({"capacity": 1}));
+    let report =
+        Report::of_cluster(&snapshot(&[pod, odd_node, node("d", 2, 2), requester("team/p", "d", 1)]));
+
+    assert_eq!(Vec::from_iter(report.problems.iter().map(|it| &it.subject)), ["node odd", "pod team/odd"]);
+    assert_eq!(report.extended_resources[0].free, Some(1));
 }
 
 #[test]

@@ -1,9 +1,10 @@
 //! Finds the addresses that a host or a cluster still uses after it has moved to another network.
 
 use crate::notes::{Member, Run};
+use crate::views::NodeHealth;
 use crate::{HERE, Report};
-use orlop_apimachinery::json::{items, pointer::text};
-use serde_json::Value;
+use orlop_types::orlop::AddressPool;
+use orlop_types::prelude::*;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 /// The code of the findings about this host's own address.
@@ -81,25 +82,29 @@ pub(crate) fn check_master(run: &Run, voters: &[Member], report: &mut Report) {
 }
 
 /// Checks that the IPv4 addresses of the AddressPools are on the nodes' link.
-pub(crate) fn check_pools(pools: &[Value], nodes: &[Value], host: &HostNetworks, report: &mut Report) {
+pub(crate) fn check_pools(
+    pools: &[AddressPool],
+    nodes: &[NodeHealth],
+    host: &HostNetworks,
+    report: &mut Report,
+) {
     let is_elsewhere = |address: &str| address.parse().is_ok_and(|ip: Ipv4Addr| !host.is_on_link(ip.into()));
 
     // A node on another link may be the one that announces a pool.
-    let ready = nodes.iter().filter(|node| crate::cluster::condition(node, "Ready")["status"] == "True");
-    let mut addresses = ready.flat_map(|node| items(&node["status"]["addresses"]));
-    if addresses.any(|it| it["type"] == "InternalIP" && is_elsewhere(text(it, "/address"))) {
+    let ready = nodes.iter().filter(|node| node.is_ready());
+    if ready.flat_map(|node| node.addresses("InternalIP")).any(is_elsewhere) {
         return;
     }
 
     for pool in pools {
-        let mut entries = items(&pool["spec"]["addresses"]).filter_map(Value::as_str);
+        let mut entries = pool.spec.addresses.iter();
         let Some(entry) = entries
             .find(|entry| entry.split(['-', '/']).next().is_some_and(|first| is_elsewhere(first.trim())))
         else {
             continue;
         };
 
-        let name = text(pool, "/metadata/name");
+        let name = pool.name();
         let cause = format!(
             "{entry} is on none of this host's networks, so clients reach it only through a route to the nodes"
         );
@@ -113,6 +118,7 @@ pub(crate) fn check_pools(pools: &[Value], nodes: &[Value], host: &HostNetworks,
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::decoded;
     use serde_json::json;
 
     fn ip(text: &str) -> IpAddr {
@@ -166,7 +172,7 @@ mod tests {
             }});
 
             let mut report = Report::default();
-            check_pools(&[pool], &[node], &host(), &mut report);
+            check_pools(&[decoded(pool)], &[decoded(node)], &host(), &mut report);
             assert_eq!(report.findings.len(), expected, "{entry}");
         }
     }

@@ -1,10 +1,12 @@
 //! Reports backups that fail, are overdue, are not encrypted, or would be lost together with the cluster.
 
 use crate::objects::{DAY, HOUR, age};
+use crate::read::entry;
+use crate::views::NodeHealth;
 use crate::{Notice, Report};
 use jiff::Timestamp;
-use orlop_apimachinery::json::pointer::text;
-use serde_json::Value;
+use orlop_types::core::v1::ConfigMap;
+use orlop_types::prelude::*;
 
 /// The annotation in which a master says why it cannot take its own backups.
 const LOCAL_PROBLEM: &str = "orlop.dev/backup-problem";
@@ -12,20 +14,20 @@ const LOCAL_PROBLEM: &str = "orlop.dev/backup-problem";
 const MASTER: &str = "node-role.kubernetes.io/control-plane";
 const SCHEDULE: &str = "the scheduled backup";
 
-/// Checks the ConfigMap in which a schedule reports, or is `null` without one.
-pub(crate) fn check_schedule(map: &Value, now: Timestamp, report: &mut Report) {
+/// Checks the ConfigMap in which a schedule reports.
+pub(crate) fn check_schedule(map: &ConfigMap, now: Timestamp, report: &mut Report) {
     check_overdue(map, now, report);
 
-    let error = text(map, "/data/error");
+    let error = entry(map, "error");
     if !error.is_empty() {
         report.error("backup-failing", SCHEDULE, error, "fix that, and test it with `orlop backup create`");
     }
 
-    if text(map, "/data/lacksKey") == "true" {
+    if entry(map, "lacksKey") == "true" {
         report.error(
             "backup-unencrypted",
             SCHEDULE,
-            &format!("anyone who can read {} gets the cluster's keys and all Secrets", text(map, "/data/place")),
+            &format!("anyone who can read {} gets the cluster's keys and all Secrets", entry(map, "place")),
             "set --backup-key to a file with a random key, and keep a copy outside the cluster; then delete the \
              earlier backups. To keep them in plain text, set --backup-unencrypted",
         );
@@ -33,15 +35,14 @@ pub(crate) fn check_schedule(map: &Value, now: Timestamp, report: &mut Report) {
 }
 
 /// Checks the masters' own backups, in a cluster without a schedule.
-pub(crate) fn check_local(nodes: &[Value], report: &mut Report) {
-    let masters: Vec<&Value> =
-        nodes.iter().filter(|node| node["metadata"]["labels"][MASTER].is_string()).collect();
+pub(crate) fn check_local(nodes: &[NodeHealth], report: &mut Report) {
+    let masters: Vec<_> = nodes.iter().filter(|node| node.label(MASTER).is_some()).collect();
 
     for master in &masters {
-        if let Some(problem) = master["metadata"]["annotations"][LOCAL_PROBLEM].as_str() {
+        if let Some(problem) = master.annotation(LOCAL_PROBLEM) {
             report.warning(
                 "backup-failing",
-                &format!("node {}", text(master, "/metadata/name")),
+                &format!("node {}", master.name()),
                 &format!("it cannot keep a backup on its own disk: {problem}"),
                 "fix that, or set --backup-to and --backup-key on every master",
             );
@@ -56,20 +57,18 @@ pub(crate) fn check_local(nodes: &[Value], report: &mut Report) {
 }
 
 /// Reports a schedule that has stopped without an error.
-fn check_overdue(map: &Value, now: Timestamp, report: &mut Report) {
-    let Some(elapsed) = age(map, "/data/last", now).or_else(|| age(map, "/metadata/creationTimestamp", now))
-    else {
-        return;
-    };
+fn check_overdue(map: &ConfigMap, now: Timestamp, report: &mut Report) {
+    let Some(since) = entry(map, "last").parse().ok().or_else(|| map.creation_timestamp()) else { return };
+    let elapsed = age(since, now);
 
-    let Ok(interval) = text(map, "/data/intervalSeconds").parse::<i64>() else { return };
+    let Ok(interval) = entry(map, "intervalSeconds").parse::<i64>() else { return };
 
     // The next backup may be running.
     if elapsed <= interval.saturating_add(interval.clamp(HOUR, DAY)) {
         return;
     }
 
-    let cause = match text(map, "/data/last") {
+    let cause = match entry(map, "last") {
         "" => format!("no backup has been taken since it was configured, {} h ago", elapsed / HOUR),
         last => format!("the last backup is from {last}, {} h ago", elapsed / HOUR),
     };
@@ -81,6 +80,7 @@ fn check_overdue(map: &Value, now: Timestamp, report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::decoded;
     use serde_json::json;
 
     #[test]
@@ -95,7 +95,7 @@ mod tests {
         ] {
             let map = json!({"metadata": {"creationTimestamp": "2029-01-01T00:00:00Z"}, "data": data});
             let mut report = Report::default();
-            check_schedule(&map, now, &mut report);
+            check_schedule(&decoded(map), now, &mut report);
             assert_eq!(report.has("backup-overdue"), is_overdue, "{data}");
         }
     }

@@ -1,25 +1,26 @@
 //! Finds problems in the batch queue. Pure.
 
 use crate::Report;
-use crate::cluster::condition;
 use crate::finding::Severity::{Error, Warning};
+use crate::views::PodHealth;
 use jiff::{SignedDuration, Timestamp};
-use orlop_apimachinery::json::pointer::text;
-use orlop_batch::reason;
-use serde_json::Value;
+use orlop_batch::{BatchQueue, JobPhase, Outcome, QueueReason, QueuedJob};
+use orlop_types::pods::PodPhase;
+use orlop_types::prelude::*;
 use std::collections::BTreeMap;
 
 /// Finished jobs and their pods are kept for days, but their failures are reported only for this long.
 const RECENT: SignedDuration = SignedDuration::from_hours(1);
 
 /// Reports a BatchQueue that is not ready. A failed planner affects all queues, and is reported once.
-pub(crate) fn queue(queue: &Value, report: &mut Report) {
-    let (name, ready) = (text(queue, "/metadata/name"), condition(queue, "Ready"));
-    let cause = format!("{}: {}", text(ready, "/reason"), text(ready, "/message"));
-    let (severity, code, remedy) = match text(ready, "/reason") {
-        _ if ready["status"] != "False" => return,
-        reason::PLANNER_FAILED if report.has("planner-failing") => return,
-        reason::PLANNER_FAILED => (
+pub(crate) fn queue(queue: &BatchQueue, report: &mut Report) {
+    let Some(ready) = queue.condition("Ready").filter(|it| it.is_false()) else { return };
+
+    let name = queue.name();
+    let cause = format!("{}: {}", ready.reason, ready.message);
+    let (severity, code, remedy) = match QueueReason::from(ready.reason) {
+        QueueReason::PlannerFailed if report.has("planner-failing") => return,
+        QueueReason::PlannerFailed => (
             Error,
             "planner-failing",
             "no job in any queue can start; `orlop plugin list` shows the planner's state".to_owned(),
@@ -39,25 +40,25 @@ pub(crate) fn queue(queue: &Value, report: &mut Report) {
 #[derive(Default)]
 pub(crate) struct BlockedJobs {
     /// By reason: the first job, and the number of jobs.
-    by_reason: BTreeMap<String, (Value, usize)>,
+    by_reason: BTreeMap<String, (QueuedJob, usize)>,
 }
 
 impl BlockedJobs {
-    pub(crate) fn observe(&mut self, job: &Value) {
-        if job["status"]["phase"] == "Blocked" {
-            let reason = text(job, "/status/reason").to_owned();
-            self.by_reason.entry(reason).or_insert_with(|| (job.clone(), 0)).1 += 1;
+    pub(crate) fn observe(&mut self, job: QueuedJob) {
+        if job.status.phase == JobPhase::Blocked {
+            self.by_reason.entry(job.status.reason.clone()).or_insert((job, 0)).1 += 1;
         }
     }
 
     pub(crate) fn add_findings(self, report: &mut Report) {
         for (reason, (job, count)) in self.by_reason {
-            let (namespace, name) = (text(&job, "/metadata/namespace"), text(&job, "/metadata/name"));
+            let namespace = job.namespace();
+            let name = job.name();
             let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
             report.warning(
                 "job-blocked",
                 &format!("queuedjob {namespace}/{name}{more}"),
-                &format!("{reason}: {}", text(&job, "/status/message")),
+                &format!("{reason}: {}", job.status.message),
                 &format!("`orlop queue explain {name} -n {namespace}` shows what to change"),
             );
         }
@@ -65,48 +66,49 @@ impl BlockedJobs {
 }
 
 /// Returns whether a pod of a queued job failed, and is only kept for its output.
-pub(crate) fn is_retained(pod: &Value, now: Timestamp) -> bool {
-    let since = pod["status"]["startTime"].as_str().unwrap_or(text(pod, "/metadata/creationTimestamp"));
-    pod["metadata"]["labels"][orlop_batch::JOB_LABEL].is_string()
-        && pod["status"]["phase"] == "Failed"
-        && pod["metadata"]["deletionTimestamp"].is_null()
+pub(crate) fn is_retained(pod: &PodHealth, now: Timestamp) -> bool {
+    let since = pod.status.start_time.as_ref().map(|time| time.0).or_else(|| pod.creation_timestamp());
+    pod.label(orlop_batch::JOB_LABEL).is_some()
+        && pod.status.phase == Some(PodPhase::Failed)
+        && !pod.is_being_deleted()
         && !is_recent(since, now)
 }
 
-fn is_recent(time: &str, now: Timestamp) -> bool {
-    time.parse().is_ok_and(|time| now.duration_since(time) < RECENT)
+fn is_recent(time: Option<Timestamp>, now: Timestamp) -> bool {
+    time.is_some_and(|time| now.duration_since(time) < RECENT)
 }
 
 /// Groups the QueuedJobs that recently failed or timed out into one finding, which describes the latest.
 #[derive(Default)]
 pub(crate) struct FailedJobs {
-    latest: Value,
+    latest: QueuedJob,
     count: usize,
 }
 
 impl FailedJobs {
-    pub(crate) fn observe(&mut self, job: &Value, now: Timestamp) {
-        let end = text(job, "/status/endTime");
-        if matches!(text(job, "/status/outcome"), "Failed" | "TimedOut") && is_recent(end, now) {
+    pub(crate) fn observe(&mut self, job: QueuedJob, now: Timestamp) {
+        let end = job.status.end_time;
+        if matches!(job.status.outcome, Some(Outcome::Failed | Outcome::TimedOut)) && is_recent(end, now) {
             self.count += 1;
-            if end > text(&self.latest, "/status/endTime") {
-                self.latest = job.clone();
+            if end > self.latest.status.end_time {
+                self.latest = job;
             }
         }
     }
 
     pub(crate) fn add_finding(self, report: &mut Report) {
         let Self { latest: job, count: count @ 1.. } = self else { return };
-        let namespace = text(&job, "/metadata/namespace");
-        let name = text(&job, "/metadata/name");
+        let namespace = job.namespace();
+        let name = job.name();
         let more = if count > 1 { format!(" and {} more", count - 1) } else { String::new() };
 
-        let mut cause = format!("it ended in the last hour as {}", text(&job, "/status/outcome"));
-        if let Some(code) = job["status"]["exitCode"].as_i64() {
+        let Some(outcome) = job.status.outcome else { return };
+        let mut cause = format!("it ended in the last hour as {outcome:?}");
+        if let Some(code) = job.status.exit_code {
             cause += &format!(", with exit code {code}");
         }
-        if let Some(message) = job["status"]["message"].as_str() {
-            cause += &format!(": {message}");
+        if !job.status.message.is_empty() {
+            cause += &format!(": {}", job.status.message);
         }
 
         report.warning(
@@ -121,6 +123,7 @@ impl FailedJobs {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::decoded;
     use serde_json::json;
 
     #[test]
@@ -132,7 +135,7 @@ mod tests {
         {
             let status = json!({"outcome": outcome, "endTime": minute(end)});
             jobs.observe(
-                &json!({"metadata": {"namespace": "n", "name": name}, "status": status}),
+                decoded(json!({"metadata": {"namespace": "n", "name": name}, "status": status})),
                 minute(90),
             );
         }
@@ -142,7 +145,7 @@ mod tests {
         assert_eq!(report.findings[0].subject, "queuedjob n/c and 1 more");
 
         let status = json!({"phase": "Failed", "startTime": minute(0)});
-        let pod = json!({"metadata": {"labels": {orlop_batch::JOB_LABEL: "a"}}, "status": status});
+        let pod = decoded(json!({"metadata": {"labels": {orlop_batch::JOB_LABEL: "a"}}, "status": status}));
         assert!(!is_retained(&pod, minute(10)) && is_retained(&pod, minute(90)));
     }
 
@@ -154,12 +157,15 @@ mod tests {
             [("a", ("True", "")), ("b", ("False", "Cycle")), ("c", failed), ("d", failed)]
         {
             let conditions = json!([{"type": "Ready", "status": status, "reason": reason}]);
-            queue(&json!({"metadata": {"name": name}, "status": {"conditions": conditions}}), &mut report);
+            queue(
+                &decoded(json!({"metadata": {"name": name}, "status": {"conditions": conditions}})),
+                &mut report,
+            );
         }
         let mut jobs = BlockedJobs::default();
         for (name, phase) in [("e", "Waiting"), ("f", "Blocked"), ("g", "Held"), ("h", "Blocked")] {
             let status = json!({"phase": phase, "reason": "CannotFit"});
-            jobs.observe(&json!({"metadata": {"namespace": "n", "name": name}, "status": status}));
+            jobs.observe(decoded(json!({"metadata": {"namespace": "n", "name": name}, "status": status})));
         }
         jobs.add_findings(&mut report);
         let found: Vec<_> = report.findings.iter().map(|it| format!("{} {}", it.code, it.subject)).collect();

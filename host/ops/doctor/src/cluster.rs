@@ -2,17 +2,28 @@
 
 use crate::addresses::HostNetworks;
 use crate::nodes::{self, VantagePoint};
+use crate::pods::Pods;
 use crate::probe::{ProbeResult, clock};
-use crate::{Report, batch, masters, objects};
+use crate::read::{self, entry};
+use crate::views::{DeploymentHealth, NodeHealth, PodHealth, WarningEvent};
+use crate::{Report, batch, masters, objects, plugins};
 use bytes::Bytes;
 use http::Method;
 use jiff::Timestamp;
-use orlop_apimachinery::json::{items, pointer::text};
-use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_apimachinery::local_path::PersistentVolume;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::https::{HttpsClient, HttpsConfig, ServerAddress};
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiError, DynamicApi, ListOptions, WriteOptions};
 use orlop_join::master::{Masters, PATH};
-use serde_json::{Value, json};
+use orlop_plugin_api::{Plugin, PluginPolicy, SchedulerProfile};
+use orlop_types::DecodeError;
+use orlop_types::core::v1::ConfigMap;
+use orlop_types::prelude::*;
+use orlop_types::resources::{
+    BATCH_QUEUES, DEPLOYMENTS, EVENTS, NODES, PERSISTENT_VOLUMES, PLUGIN_CHUNKS, PODS, QUEUED_JOBS,
+};
+use serde_json::json;
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
@@ -20,12 +31,6 @@ use std::time::Duration;
 
 /// A master that lost its quorum reports that within this time. One that started without a quorum never responds.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(6);
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-
-/// Returns the object's condition of type `kind`, or `null`.
-pub(crate) fn condition<'a>(object: &'a Value, kind: &str) -> &'a Value {
-    items(&object["status"]["conditions"]).find(|it| it["type"] == kind).unwrap_or(&Value::Null)
-}
 
 /// Connects to a cluster that is serving. Otherwise returns the code, cause and remedy of a finding.
 pub(crate) async fn connect(
@@ -70,6 +75,7 @@ pub(crate) async fn connect(
              here and on the masters; after a new CA, get a new kubeconfig: `orlop kubeconfig` on a master",
         )),
         Ok(Err(ApiError::Transport { message })) => Err(("api-unreachable", message, look)),
+        Ok(Err(ApiError::Decode(_))) => Ok(client),
         Err(_) => Err((
             "api-unreachable",
             "the API server is not responding; a starting master waits for a majority".to_owned(),
@@ -105,7 +111,7 @@ pub(crate) async fn store(clients: impl Iterator<Item = &HttpsClient>, report: &
 
 /// Probes the masters from a worker, which cannot read the cluster but knows their addresses. The `former` masters are
 /// reported only if no master responds.
-pub(crate) async fn masters_of_worker(urls: &[&str], former: &[&str], report: &mut Report) {
+pub(crate) async fn masters_of_worker(urls: &[String], former: &[String], report: &mut Report) {
     let addresses: Vec<&str> = urls.iter().filter_map(|url| url.strip_prefix("https://")).collect();
     let seen = futures::future::join_all(addresses.iter().map(|address| clock(address))).await;
     let is_cut_off = seen.iter().all(|(probe, _)| *probe != ProbeResult::Open);
@@ -144,29 +150,15 @@ pub(crate) async fn masters_of_worker(urls: &[&str], former: &[&str], report: &m
     report.mark_examined("connectivity from this worker to the masters");
 }
 
-/// Lists a resource. A failure is reported as not examined.
-async fn list(client: &HttpsClient, gvr: Gvr, options: ListOptions, report: &mut Report) -> Vec<Arc<Object>> {
-    match client.list(&gvr, &options).await {
-        Ok(list) => {
-            report.mark_examined(&gvr.resource);
-            list.items
-        }
-        Err(error) => {
-            report.not_examined.push(format!("{}: {error}", gvr.resource));
-            Vec::new()
-        }
-    }
-}
-
-async fn plugin_chunks(client: &HttpsClient, plugins: &[Value], report: &mut Report) {
-    if !plugins.iter().any(|plugin| objects::chunks_of(plugin).next().is_some()) {
+async fn plugin_chunks(client: &HttpsClient, all: &[Plugin], report: &mut Report) {
+    if !all.iter().any(|plugin| plugins::chunks_of(plugin).next().is_some()) {
         return;
     }
 
-    match client.list(&Gvr::new("orlop.dev", "v1", "pluginchunks"), &ListOptions::default()).await {
+    match DynamicApi::dynamic(client, &PLUGIN_CHUNKS, "").list().await {
         Ok(chunks) => {
-            let stored: Vec<_> = chunks.items.iter().map(|chunk| chunk.name()).collect();
-            objects::plugin_chunks(plugins, &stored, report);
+            let stored: Vec<_> = chunks.iter().map(|chunk| chunk.name()).collect();
+            plugins::check_chunks(all, &stored, report);
         }
         Err(error) => report.not_examined.push(format!("pluginchunks: {error}")),
     }
@@ -177,7 +169,7 @@ async fn admission(client: &HttpsClient, report: &mut Report) {
     let body =
         json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"generateName": "orlop-doctor-"}});
     let dry = WriteOptions { dry_run: true, ..WriteOptions::default() };
-    match client.create(ResourceRef::new(&CONFIG_MAPS, "default", ""), body.to_string().into(), &dry).await {
+    match Api::<ConfigMap>::namespaced(client, "default").with_options(&dry).create(&body).await {
         Err(ApiError::Status(status)) if status.code >= 500 || status.message.contains("failed calling") => {
             let remedy =
                 "fix or disable the plugin or webhook named in the cause, or set its failurePolicy to Ignore";
@@ -193,156 +185,147 @@ pub(crate) async fn examine(
     is_master: bool,
     is_node: bool,
     report: &mut Report,
-) -> Vec<Value> {
+) -> Vec<NodeHealth> {
     if let Ok(Ok(Masters { items })) =
         client.raw(Method::GET, PATH, Bytes::new()).await.map(|answer| serde_json::from_slice(&answer))
     {
         masters::check(&items, report);
     }
-    let map = async |namespace, name| {
-        client
-            .get(ResourceRef::new(&CONFIG_MAPS, namespace, name))
-            .await
-            .map(|it| it.to_value())
-            .unwrap_or_default()
-    };
-    let values = async |gvr, options, report: &mut Report| -> Vec<Value> {
-        list(client, gvr, options, report).await.iter().map(|it| it.to_value()).collect()
-    };
-    let (all, ours) = (ListOptions::default, |resource| Gvr::new("orlop.dev", "v1", resource));
 
-    let info = map("kube-public", "cluster-info").await;
+    let all = ListOptions::default();
+    let info = read::config_map(client, "kube-public", "cluster-info", report).await.unwrap_or_default();
+    let mut nodes = Vec::new();
+    // These include the Nodes that cannot be decoded.
+    let mut node_names = BTreeSet::new();
+    for node in read::objects(client, &NODES, &all, report).await {
+        node_names.insert(node.name().to_owned());
+        nodes.extend(read::readable(NodeHealth::decode(&node), report));
+    }
+
     // The other nodes have no route to the pods of a deleted Node.
     let is_in_pod_network = is_node && !report.has("node-deleted");
     let network = ["vxlan", "wireguard", "host-gw"]
         .into_iter()
-        .find(|mode| is_in_pod_network && text(&info, "/data/network") == *mode);
-    let nodes = values(Gvr::new("", "v1", "nodes"), all(), report).await;
+        .find(|mode| is_in_pod_network && entry(&info, "network") == *mode);
     nodes::examine(&nodes, VantagePoint { is_master, network }, report).await;
     nodes::check(&nodes, report);
     crate::volumes::check(&nodes, report);
     crate::policies::files(&nodes, report);
-    crate::network::check(&nodes, text(&info, "/data/network"), Timestamp::now(), report);
+
+    crate::network::check(&nodes, entry(&info, "network"), Timestamp::now(), report);
     crate::ranges::check(&info, &nodes, report);
-    crate::dns::examine(text(&info, "/data/cluster-dns"), is_node, report).await;
+    crate::dns::examine(entry(&info, "cluster-dns"), is_node, report).await;
     crate::network::tunnels(client, &nodes, report).await;
-    crate::network::cluster_cidrs(&values(ours("clustercidrs"), all(), report).await, report);
+    crate::network::cluster_cidrs(&read::list(client, &all, report).await, report);
     if is_node {
-        let pools = values(ours("addresspools"), all(), report).await;
+        let pools = read::list(client, &all, report).await;
         crate::addresses::check_pools(&pools, &nodes, &HostNetworks::read(), report);
     }
 
-    let plugins = values(ours("plugins"), all(), report).await;
-    objects::plugins(&plugins, report);
-    let stranded = ListOptions {
-        namespace: "kube-system".to_owned(),
-        label_selector: "orlop.dev/stranded-finalizers".to_owned(),
-        ..all()
-    };
-    objects::deleted_plugins(&values(Gvr::new("", "v1", "configmaps"), stranded, report).await, report);
-    plugin_chunks(client, &plugins, report).await;
-    crate::policies::admission(&plugins, report);
-    crate::policies::plugin_grants(&plugins, report);
-    crate::policies::authorization(client, report).await;
-    objects::policies("schedulerprofile", &values(ours("schedulerprofiles"), all(), report).await, report);
-    objects::policies("pluginpolicy", &values(ours("pluginpolicies"), all(), report).await, report);
+    plugins_and_policies(client, report).await;
     admission(client, report).await;
-    objects::extensions(
-        &values(Gvr::new("apiregistration.k8s.io", "v1", "apiservices"), all(), report).await,
-        report,
-    );
-    let system = ListOptions { namespace: "kube-system".to_owned(), ..all() };
-    let leases = values(Gvr::new("coordination.k8s.io", "v1", "leases"), system, report).await;
+    objects::extensions(&read::list(client, &all, report).await, report);
+    let leases = read::list(client, &all.within("kube-system"), report).await;
     objects::leaders(&leases, Timestamp::now(), report);
-    match map("kube-system", "orlop-backup").await {
-        Value::Null => crate::backups::check_local(&nodes, report),
-        status => crate::backups::check_schedule(&status, Timestamp::now(), report),
-    }
-    objects::manifests(&map("kube-system", "orlop-manifests").await, report);
 
-    let selected = |fields: &str| ListOptions { field_selector: fields.to_owned(), ..all() };
-    let events = values(Gvr::new("", "v1", "events"), selected("type=Warning"), report).await;
-    objects::events(&events, Timestamp::now(), report);
-    let mut pods = objects::Pods::new(&events, Timestamp::now());
-    let mut with_devices = Vec::new();
-    let observe = |pod: &Value| match orlop_device_report::uses_devices(pod) {
-        true => with_devices.extend(Object::from_value(pod).map(Arc::new)),
-        false => pods.observe(pod, None),
-    };
-    let listed = each(client, "/api/v1/pods", "status.phase!%3DSucceeded", observe).await;
-    crate::devices::examine(client, &with_devices, listed.is_ok(), &mut pods, report).await;
-    match listed {
-        Ok(()) => report.mark_examined("pods"),
-        Err(error) => report.not_examined.push(format!("pods: {}", ErrorChain(&error))),
+    match read::config_map(client, "kube-system", "orlop-backup", report).await {
+        None => crate::backups::check_local(&nodes, report),
+        Some(status) => crate::backups::check_schedule(&status, Timestamp::now(), report),
     }
-    pods.add_findings(report);
-
-    match each(client, "/apis/apps/v1/deployments", "", |it| objects::deployment(it, report)).await {
-        Ok(()) => report.mark_examined("deployments"),
-        Err(error) => report.not_examined.push(format!("deployments: {}", ErrorChain(&error))),
+    if let Some(status) = read::config_map(client, "kube-system", "orlop-manifests", report).await {
+        objects::manifests(&status, report);
     }
 
+    workloads(client, report).await;
     // A list of Nodes that could not be read is empty.
-    if !nodes.is_empty() {
-        let names = nodes.iter().map(|node| text(node, "/metadata/name")).collect();
-        let check = |volume: &Value| crate::volumes::check_volume(volume, &names, report);
-        match each(client, "/api/v1/persistentvolumes", "", check).await {
-            Ok(()) => report.mark_examined("persistentvolumes"),
-            Err(error) => report.not_examined.push(format!("persistentvolumes: {}", ErrorChain(&error))),
-        }
+    if !node_names.is_empty() {
+        volumes(client, &node_names, report).await;
     }
     batch_queue(client, report).await;
     nodes
 }
 
+async fn plugins_and_policies(client: &HttpsClient, report: &mut Report) {
+    let all = ListOptions::default();
+    let installed: Vec<Plugin> = read::list(client, &all, report).await;
+    plugins::check(&installed, report);
+
+    let stranded = ListOptions::labels("orlop.dev/stranded-finalizers").within("kube-system");
+    plugins::check_deleted(&read::list(client, &stranded, report).await, report);
+    plugin_chunks(client, &installed, report).await;
+
+    crate::policies::admission(&installed, report);
+    crate::policies::plugin_grants(&installed, report);
+    crate::policies::authorization(client, report).await;
+
+    for profile in read::list::<SchedulerProfile>(client, &all, report).await {
+        plugins::check_policy("schedulerprofile", profile.name(), &profile.status, report);
+    }
+    for policy in read::list::<PluginPolicy>(client, &all, report).await {
+        plugins::check_policy("pluginpolicy", policy.name(), &policy.status, report);
+    }
+}
+
+/// Checks Events, pods and Deployments. Only the Events that matter and the pods with devices stay in memory.
+async fn workloads(client: &HttpsClient, report: &mut Report) {
+    let mut events = Vec::new();
+    let keep = |event: WarningEvent, _: &mut Report| {
+        if objects::event_advice(&event).is_some() || crate::pods::is_setup_failure(&event) {
+            events.push(event);
+        }
+    };
+    let listed = read::each(Api::all(client), "type=Warning", report, keep).await;
+    read::note(&EVENTS, listed, report);
+    objects::events(&events, Timestamp::now(), report);
+
+    let mut pods = Pods::new(&events, Timestamp::now());
+    let mut with_devices = Vec::new();
+    let mut observe = |pod: Arc<Object>| {
+        match orlop_device_report::object_uses_devices(&pod)? {
+            true => with_devices.push(pod),
+            false => pods.observe(&PodHealth::decode(&pod)?, None),
+        }
+        Ok(())
+    };
+    let visit = |pod, report: &mut Report| read::readable(observe(pod), report).unwrap_or_default();
+    let listed =
+        read::each(DynamicApi::dynamic(client, &PODS, ""), "status.phase!=Succeeded", report, visit).await;
+    crate::devices::examine(client, &with_devices, listed.is_ok(), &mut pods, report).await;
+    read::note(&PODS, listed, report);
+    pods.add_findings(report);
+
+    let check = |deployment: DeploymentHealth, report: &mut Report| objects::deployment(&deployment, report);
+    let listed = read::each(Api::all(client), "", report, check).await;
+    read::note(&DEPLOYMENTS, listed, report);
+}
+
+async fn volumes(client: &HttpsClient, nodes: &BTreeSet<String>, report: &mut Report) {
+    let check = |object: Arc<Object>, report: &mut Report| {
+        let volume = PersistentVolume::of(&object)
+            .map_err(|error| DecodeError::new(&PERSISTENT_VOLUMES, &object, error));
+        if let Some(volume) = read::readable(volume, report) {
+            crate::volumes::check_volume(&volume, nodes, report);
+        }
+    };
+    let listed = read::each(DynamicApi::dynamic(client, &PERSISTENT_VOLUMES, ""), "", report, check).await;
+    read::note(&PERSISTENT_VOLUMES, listed, report);
+}
+
 async fn batch_queue(client: &HttpsClient, report: &mut Report) {
+    let queues = read::each(Api::all(client), "", report, |queue, report| batch::queue(&queue, report)).await;
+    read::note(&BATCH_QUEUES, queues, report);
+
     let mut blocked = batch::BlockedJobs::default();
-    let queues =
-        each(client, "/apis/orlop.dev/v1/batchqueues", "", |queue| batch::queue(queue, report)).await;
     let jobs =
-        each(client, "/apis/orlop.dev/v1/queuedjobs", "status.phase%3DBlocked", |job| blocked.observe(job))
-            .await;
+        read::each(Api::all(client), "status.phase=Blocked", report, |job, _| blocked.observe(job)).await;
 
     let mut failed = batch::FailedJobs::default();
     let now = Timestamp::now();
-    let observe = |job: &Value| failed.observe(job, now);
-    let finished = each(client, "/apis/orlop.dev/v1/queuedjobs", "status.phase%3DFinished", observe).await;
+    let finished =
+        read::each(Api::all(client), "status.phase=Finished", report, |job, _| failed.observe(job, now))
+            .await;
+    read::note(&QUEUED_JOBS, jobs.and(finished), report);
 
-    for (resource, result) in [("batchqueues", queues), ("queuedjobs", jobs.and(finished))] {
-        match result {
-            Ok(()) => report.mark_examined(resource),
-            Err(error) => report.not_examined.push(format!("{resource}: {}", ErrorChain(&error))),
-        }
-    }
     blocked.add_findings(report);
     failed.add_finding(report);
-}
-
-/// A page of a list could not be fetched.
-#[derive(Debug, thiserror::Error)]
-enum ListError {
-    #[error(transparent)]
-    Api(#[from] ApiError),
-    #[error(transparent)]
-    Json(#[from] serde_json::Error),
-}
-
-/// Visits objects page by page, because those of a large cluster do not fit in one response. `fields` is percent-encoded.
-async fn each(
-    client: &HttpsClient,
-    collection: &str,
-    fields: &str,
-    mut observe: impl FnMut(&Value),
-) -> Result<(), ListError> {
-    let mut token = String::new();
-    loop {
-        let path = format!("{collection}?fieldSelector={fields}&limit=1000&continue={token}");
-        let page = client.raw(Method::GET, &path, Bytes::new()).await?;
-        let page: Value = serde_json::from_slice(&page)?;
-        items(&page["items"]).for_each(&mut observe);
-        match text(&page, "/metadata/continue") {
-            "" => return Ok(()),
-            next => token = next.to_owned(),
-        }
-    }
 }

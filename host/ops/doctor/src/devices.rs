@@ -1,10 +1,13 @@
 //! Turns the report on devices into findings.
 
 use crate::Report;
-use crate::objects::Pods;
+use crate::pods::Pods;
+use crate::read::readable;
+use crate::views::PodHealth;
 use orlop_apimachinery::Object;
 use orlop_client::HttpsClient;
 use orlop_device_report::{Problem, Snapshot};
+use orlop_types::prelude::*;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
@@ -45,6 +48,8 @@ pub(crate) async fn examine(
         .filter_map(|pod| Some(((&*pod.namespace, &*pod.name), pod.problem.as_ref()?)))
         .collect();
     for user in users {
-        pods.observe(&user.to_value(), problems.get(&(user.namespace(), user.name())).copied());
+        if let Some(pod) = readable(PodHealth::decode(user), report) {
+            pods.observe(&pod, problems.get(&(user.namespace(), user.name())).copied());
+        }
     }
 }

@@ -2,6 +2,10 @@
 //!
 //! [`examine`] changes nothing. It starts with the checks that have the fewest prerequisites: the host and its data
 //! directory. It then probes the other masters, and finally queries the API if that responds.
+//!
+//! `cluster` makes those queries through `read`, which decodes each object into its type, or into one of the `views` if a
+//! cluster has many of them. The other modules judge the objects, and add their findings to one [`Report`]. An object
+//! that cannot be decoded is a finding too.
 #![forbid(unsafe_code)]
 
 pub mod addresses;
@@ -20,11 +24,15 @@ mod network;
 mod nodes;
 pub mod notes;
 mod objects;
+mod plugins;
+mod pods;
 mod policies;
 mod probe;
 pub mod probe_pods;
 mod ranges;
+mod read;
 pub mod store;
+mod views;
 pub mod volumes;
 
 pub use exits::{Code, Failure};
@@ -53,13 +61,24 @@ pub struct Target {
     pub client: Option<Result<orlop_client::HttpsClient, Box<dyn std::error::Error + Send + Sync>>>,
 }
 
+/// The addresses in a worker's `cluster.json`.
+#[derive(Default, serde::Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ClusterRecord {
+    /// As `https://HOST:PORT`.
+    masters: Vec<String>,
+    /// Those of `masters` that the cluster no longer lists.
+    former_masters: Vec<String>,
+    virtual_ip: Option<std::net::IpAddr>,
+}
+
 /// Returns `None` if the note is missing, or is unreadable, which is reported.
 fn read_note<N: Note>(target: &Target, report: &mut Report) -> Option<N> {
     let path = target.data.join(N::FILE);
     N::read_file(&path).inspect_err(|error| note_unreadable(target, &path, error, report)).ok()?
 }
 
-fn read_cluster_record(target: &Target, report: &mut Report) -> Option<serde_json::Value> {
+fn read_cluster_record(target: &Target, report: &mut Report) -> Option<ClusterRecord> {
     let path = target.data.join("cluster.json");
     let record = match std::fs::read(&path) {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return None,
@@ -106,7 +125,7 @@ pub async fn examine(target: &Target) -> Report {
         cluster::store(direct.iter().chain([client]), &mut report).await;
     }
     let mut members = Members::default();
-    let mut record = serde_json::Value::Null;
+    let mut record = ClusterRecord::default();
     if let Some(api) = run.api {
         let rollback = read_note::<Revision>(target, &mut report).and_then(|note| note.rollback);
         store::rolled_back(rollback, jiff::Timestamp::now(), &mut report);
@@ -118,10 +137,7 @@ pub async fn examine(target: &Target) -> Report {
             masters::examine(&members.voters, api.port(), matches!(client, Some(Ok(_))), &mut report).await;
         }
     } else if let Some(known) = read_cluster_record(target, &mut report) {
-        let urls = |key: &str| -> Vec<&str> {
-            known[key].as_array().into_iter().flatten().filter_map(|url| url.as_str()).collect()
-        };
-        cluster::masters_of_worker(&urls("masters"), &urls("formerMasters"), &mut report).await;
+        cluster::masters_of_worker(&known.masters, &known.former_masters, &mut report).await;
         record = known;
     }
     let mut nodes = Vec::new();

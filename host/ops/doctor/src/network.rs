@@ -1,34 +1,27 @@
 //! Checks pod address ranges, WireGuard, and the tunnels of workers behind NAT.
 
 use crate::Report;
-use crate::cluster::condition;
 use crate::nodes::{CONCURRENT_PROBES, MAX_PROBED};
+use crate::views::NodeHealth;
 use futures::StreamExt;
 use jiff::{SignedDuration, Timestamp};
-use orlop_apimachinery::cluster_cidr::REJECTED;
-use orlop_apimachinery::json::pointer::text;
-use orlop_apimachinery::node_network::{BEHIND_NAT, WIREGUARD_READY};
+use orlop_apimachinery::node_network::WIREGUARD_READY;
 use orlop_client::{ApiError, HttpsClient};
-use serde_json::Value;
+use orlop_types::orlop::{ClusterCidr, ClusterCidrPhase};
+use orlop_types::prelude::*;
 
 /// A new node gets its pod CIDR well within this time.
 const ALLOCATION_TIME: SignedDuration = SignedDuration::from_secs(10);
 
-pub(crate) fn is_behind_nat(node: &Value) -> bool {
-    node["metadata"]["labels"][BEHIND_NAT].is_string()
+fn ready(nodes: &[NodeHealth]) -> impl Iterator<Item = &NodeHealth> {
+    nodes.iter().filter(|node| node.is_ready())
 }
 
-fn ready(nodes: &[Value]) -> impl Iterator<Item = &Value> {
-    nodes.iter().filter(|node| condition(node, "Ready")["status"] == "True")
-}
-
-pub(crate) fn check(nodes: &[Value], mode: &str, now: Timestamp, report: &mut Report) {
+pub(crate) fn check(nodes: &[NodeHealth], mode: &str, now: Timestamp, report: &mut Report) {
     for node in ready(nodes) {
-        let subject = format!("node {}", text(node, "/metadata/name"));
-        let is_new = text(node, "/metadata/creationTimestamp")
-            .parse()
-            .is_ok_and(|at| now.duration_since(at) < ALLOCATION_TIME);
-        if text(node, "/spec/podCIDR").is_empty() && !is_new && mode != "none" {
+        let subject = format!("node {}", node.name());
+        let is_new = node.creation_timestamp().is_some_and(|at| now.duration_since(at) < ALLOCATION_TIME);
+        if node.spec.pod_cidr.is_empty() && !is_new && mode != "none" {
             report.error(
                 "pod-cidr-missing",
                 &subject,
@@ -36,34 +29,35 @@ pub(crate) fn check(nodes: &[Value], mode: &str, now: Timestamp, report: &mut Re
                 "create a ClusterCIDR object to add a range, or delete the Nodes of hosts that are gone",
             );
         }
-        let wireguard = condition(node, WIREGUARD_READY);
-        if wireguard["status"] == "False" {
-            let (code, remedy) = match text(wireguard, "/reason") {
+
+        if let Some(wireguard) = node.status.conditions.condition(WIREGUARD_READY).filter(|it| it.is_false())
+        {
+            let (code, remedy) = match wireguard.reason {
                 "PeerUnreachable" => (
                     "wireguard-peer-unreachable",
                     "open that port; if a worker behind NAT cannot reach the address, start the peer with --node-external-ip",
                 ),
                 _ => ("wireguard-failed", "fix the cause on that host; the node retries by itself"),
             };
-            report.error(code, &subject, text(wireguard, "/message"), remedy);
+            report.error(code, &subject, wireguard.message, remedy);
         }
     }
 }
 
-pub(crate) fn cluster_cidrs(all: &[Value], report: &mut Report) {
-    for range in all.iter().filter(|range| range["status"]["phase"] == REJECTED) {
+pub(crate) fn cluster_cidrs(all: &[ClusterCidr], report: &mut Report) {
+    for range in all.iter().filter(|range| range.status.phase == Some(ClusterCidrPhase::Rejected)) {
         report.warning(
             "cluster-cidr-rejected",
-            &format!("clustercidr {}", text(range, "/metadata/name")),
-            text(range, "/status/message"),
+            &format!("clustercidr {}", range.name()),
+            &range.status.message,
             "delete it, and create one with an unused range",
         );
     }
 }
 
 /// Sends a request to each worker behind NAT, through the master that `client` uses.
-pub(crate) async fn tunnels(client: &HttpsClient, nodes: &[Value], report: &mut Report) {
-    let names = ready(nodes).filter(|node| is_behind_nat(node)).map(|node| text(node, "/metadata/name"));
+pub(crate) async fn tunnels(client: &HttpsClient, nodes: &[NodeHealth], report: &mut Report) {
+    let names = ready(nodes).filter(|node| node.is_behind_nat()).map(|node| node.name());
     let probe = async |name| {
         (
             name,

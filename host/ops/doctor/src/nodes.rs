@@ -1,15 +1,13 @@
 //! Checks the status and reachability of the nodes.
 
 use crate::Report;
-use crate::cluster::condition;
 use crate::masters::check_clock;
-use crate::network::is_behind_nat;
 use crate::probe::{ProbeResult, clock, loses_large_packets, probe};
+use crate::views::NodeHealth;
 use futures::StreamExt;
-use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::node_labels::WARNINGS;
 use orlop_apimachinery::node_network::WIREGUARD_PORT;
-use serde_json::Value;
+use orlop_types::prelude::*;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -30,34 +28,33 @@ pub(crate) fn warn_of_setting(subject: &str, warning: &str, report: &mut Report)
     report.warning("node-settings", subject, warning, remedy);
 }
 
-pub(crate) fn check(nodes: &[Value], report: &mut Report) {
+pub(crate) fn check(nodes: &[NodeHealth], report: &mut Report) {
     for node in nodes {
-        let name = text(node, "/metadata/name");
+        let name = node.name();
         let subject = format!("node {name}");
-        for warning in node["metadata"]["annotations"][WARNINGS].as_str().unwrap_or_default().lines() {
+        for warning in node.annotation(WARNINGS).unwrap_or_default().lines() {
             if !report.findings.iter().any(|it| it.subject == crate::HERE && it.cause == warning) {
                 warn_of_setting(&subject, warning, report);
             }
         }
 
-        let ready = condition(node, "Ready");
-        if ready["status"] == "False" {
-            report.error("node-not-ready", &subject, text(ready, "/message"), "run `orlop doctor` there");
-        } else if ready["status"] != "True" {
+        let conditions = &node.status.conditions;
+        if let Some(ready) = conditions.condition("Ready").filter(|it| it.is_false()) {
+            report.error("node-not-ready", &subject, ready.message, "run `orlop doctor` there");
+        } else if !node.is_ready() {
             let remedy =
                 format!("run `orlop doctor` there; if the machine is gone, `kubectl delete node {name}`");
             report.error("node-not-ready", &subject, "it has stopped reporting to the masters", &remedy);
             continue;
         }
 
-        let disk = condition(node, "DiskPressure");
-        if disk["status"] == "True" {
+        if let Some(disk) = conditions.condition("DiskPressure").filter(|it| it.is_true()) {
             let remedy = "delete files or enlarge the disk; a pod that tolerates the taint \
                           node.kubernetes.io/disk-pressure can delete files in a volume";
-            report.error("node-pressure", &subject, text(disk, "/message"), remedy);
+            report.error("node-pressure", &subject, disk.message, remedy);
         }
         for (kind, what) in [("MemoryPressure", "memory"), ("PIDPressure", "process IDs")] {
-            if condition(node, kind)["status"] == "True" {
+            if conditions.is_condition_true(kind) {
                 let remedy = format!(
                     "free some, set limits on its pods, or add nodes; `kubectl describe node {name}` shows what runs there"
                 );
@@ -69,9 +66,8 @@ pub(crate) fn check(nodes: &[Value], report: &mut Report) {
                 );
             }
         }
-        if node["spec"]["unschedulable"] == true
-            && node["metadata"]["annotations"]["orlop.dev/drained"].is_string()
-        {
+
+        if node.spec.unschedulable && node.annotation("orlop.dev/drained").is_some() {
             let remedy =
                 format!("unless that command still runs, run it again, or `kubectl uncordon {name}`");
             report.warning(
@@ -81,10 +77,9 @@ pub(crate) fn check(nodes: &[Value], report: &mut Report) {
                 &remedy,
             );
         }
-        if let Ok(reported) = serde_json::from_str::<orlop_join::follow::Report>(text(
-            node,
-            "/metadata/annotations/orlop.dev~1certificates",
-        )) {
+
+        let certificates = node.annotation("orlop.dev/certificates");
+        if let Some(Ok(reported)) = certificates.map(serde_json::from_str::<orlop_join::follow::Report>) {
             for (file, it) in &reported.certificates {
                 crate::machine::certificate(
                     &format!("certificate {file} of {name}"),
@@ -95,8 +90,8 @@ pub(crate) fn check(nodes: &[Value], report: &mut Report) {
             }
         }
     }
-    let versions =
-        nodes.iter().filter_map(|node| text(node, "/status/nodeInfo/kubeletVersion").split_once("orlop-"));
+
+    let versions = nodes.iter().filter_map(|node| node.status.node_info.kubelet_version.split_once("orlop-"));
     let versions: BTreeSet<&str> = versions.map(|(_, version)| version).collect();
     if versions.len() > 1 {
         let cause = format!("the nodes run different versions: {}", Vec::from_iter(versions).join(", "));
@@ -110,13 +105,11 @@ pub(crate) fn check(nodes: &[Value], report: &mut Report) {
 }
 
 /// Returns the agent's port at the node's address, and at its address in the pod network.
-fn ports(node: &Value) -> Option<(SocketAddr, Option<SocketAddr>)> {
-    let addresses = node["status"]["addresses"].as_array()?;
-    let address: IpAddr =
-        text(addresses.iter().find(|it| it["type"] == "InternalIP")?, "/address").parse().ok()?;
-    let port = node.pointer("/status/daemonEndpoints/kubeletEndpoint/Port")?.as_u64()?.try_into().ok()?;
-    let base =
-        text(node, "/spec/podCIDR").split_once('/').and_then(|(base, _)| base.parse::<Ipv4Addr>().ok());
+fn ports(node: &NodeHealth) -> Option<(SocketAddr, Option<SocketAddr>)> {
+    let address: IpAddr = node.addresses("InternalIP").next()?.parse().ok()?;
+    let port = node.status.daemon_endpoints.kubelet_endpoint.as_ref()?.port.try_into().ok()?;
+
+    let base = node.spec.pod_cidr.split_once('/').and_then(|(base, _)| base.parse::<Ipv4Addr>().ok());
     Some(((address, port).into(), base.map(|base| (Ipv4Addr::from_bits(base.to_bits() | 1), port).into())))
 }
 
@@ -135,16 +128,16 @@ async fn pod_network_fault(address: &str) -> Option<PodNetworkFault> {
 }
 
 /// Probes the nodes that are reported as ready.
-pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Report) {
-    let ready = nodes.iter().filter(|node| condition(node, "Ready")["status"] == "True");
+pub(crate) async fn examine<'n>(nodes: &'n [NodeHealth], from: VantagePoint, report: &mut Report) {
+    let ready = nodes.iter().filter(|node| node.is_ready());
     let all: Vec<_> = ready.filter_map(|node| Some((node, ports(node)?))).collect();
     if all.len() > MAX_PROBED {
         report.not_examined.push(format!("ports and clocks of more than {MAX_PROBED} nodes"));
     }
-    let look = async |(node, (own, among_pods)): (_, (SocketAddr, Option<SocketAddr>))| {
+    let look = async |(node, (own, among_pods)): (&'n NodeHealth, (SocketAddr, Option<SocketAddr>))| {
         // The address of a node behind NAT may belong to an unrelated host here. Its tunnel is checked instead.
         let (probed, ahead) =
-            if is_behind_nat(node) { (ProbeResult::Open, None) } else { clock(&own.to_string()).await };
+            if node.is_behind_nat() { (ProbeResult::Open, None) } else { clock(&own.to_string()).await };
         let inner = match among_pods.filter(|_| from.network.is_some() && probed == ProbeResult::Open) {
             Some(address) => pod_network_fault(&address.to_string()).await,
             None => None,
@@ -155,7 +148,7 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
         futures::stream::iter(all).take(MAX_PROBED).map(look).buffered(CONCURRENT_PROBES).collect().await;
     let mut unread = 0;
     for (node, address, probed, ahead, inner) in seen {
-        let name = text(node, "/metadata/name");
+        let name = node.name();
         let subject = format!("node {name}");
         let is_known = report.findings.iter().any(|it| {
             matches!(&*it.code, "master-down" | "master-unresponsive")
@@ -211,7 +204,7 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
                     "open UDP {WIREGUARD_PORT} between all nodes; workers behind NAT need it only towards the masters, \
                      and a master with a private address needs --node-external-ip"
                 ),
-                _ if is_behind_nat(node) => {
+                _ if node.is_behind_nat() => {
                     "pods behind NAT need a cluster that was created with --network wireguard"
                 }
                 "vxlan" => "open UDP 8473 between all nodes",
@@ -236,6 +229,7 @@ pub(crate) async fn examine(nodes: &[Value], from: VantagePoint, report: &mut Re
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::decoded;
     use serde_json::json;
 
     #[test]
@@ -243,7 +237,10 @@ mod tests {
         let conditions =
             json!([{"type": "Ready", "status": "Unknown"}, {"type": "DiskPressure", "status": "True"}]);
         let mut report = Report::default();
-        check(&[json!({"metadata": {"name": "w"}, "status": {"conditions": conditions}})], &mut report);
+        check(
+            &[decoded(json!({"metadata": {"name": "w"}, "status": {"conditions": conditions}}))],
+            &mut report,
+        );
         let [only] = &report.findings[..] else { panic!("{report}") };
         assert!(only.code == "node-not-ready" && only.remedy.contains("kubectl delete node w"));
     }

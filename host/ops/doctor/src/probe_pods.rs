@@ -7,11 +7,11 @@ mod namespace;
 mod startup;
 
 use crate::Report;
-use crate::cluster::condition;
-use orlop_apimachinery::{ErrorChain, Gvr, Object};
-use orlop_client::{ApiClient, ApiError, HttpsClient, ListOptions, ResourceRef, WriteOptions};
-use serde_json::Value;
-use std::sync::Arc;
+use crate::read::readable;
+use crate::views::NodeHealth;
+use orlop_apimachinery::ErrorChain;
+use orlop_client::{Api, ApiError, HttpsClient, ListOptions};
+use orlop_types::prelude::*;
 use std::time::Duration;
 
 /// The code of the finding that the probe could not run.
@@ -27,9 +27,6 @@ const VOLUME_PATH: &str = "/volume";
 const MAX_LIFETIME: Duration = Duration::from_hours(1);
 const CONCURRENT_NODES: usize = 16;
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
-
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
 
 /// A command to run in a container.
 pub struct ExecRequest {
@@ -68,7 +65,7 @@ pub async fn run(
 ) {
     let probe = async {
         let nodes = ready_nodes(client, selector, report).await?;
-        namespace::delete_abandoned(client).await?;
+        namespace::delete_abandoned(client, report).await?;
         let namespace = namespace::create(client).await?;
 
         let test = async {
@@ -95,12 +92,13 @@ async fn ready_nodes(
     client: &HttpsClient,
     selector: &str,
     report: &mut Report,
-) -> Result<Vec<Arc<Object>>, ProbeError> {
-    let options = ListOptions { label_selector: selector.to_owned(), ..ListOptions::default() };
+) -> Result<Vec<NodeHealth>, ProbeError> {
+    let nodes = Api::<NodeHealth>::all(client).list_each(&ListOptions::labels(selector)).await?;
 
     let mut ready = Vec::new();
-    for node in client.list(&NODES, &options).await?.items {
-        if condition(&node.to_value(), "Ready")["status"] == "True" {
+    for node in nodes {
+        let Some(node) = readable(node, report) else { continue };
+        if node.is_ready() {
             ready.push(node);
         } else {
             let subject = format!("node {}", node.name());
@@ -109,14 +107,4 @@ async fn ready_nodes(
     }
 
     if ready.is_empty() { Err(ProbeError::NoNodes) } else { Ok(ready) }
-}
-
-async fn create(
-    client: &HttpsClient,
-    gvr: &Gvr,
-    namespace: &str,
-    object: &Value,
-) -> Result<Arc<Object>, ApiError> {
-    let collection = ResourceRef::new(gvr, namespace, "");
-    client.create(collection, object.to_string().into(), &WriteOptions::default()).await
 }

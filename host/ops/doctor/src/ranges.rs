@@ -1,8 +1,10 @@
 //! Finds overlaps between the cluster's address ranges and the addresses of its hosts. Pure.
 
 use crate::Report;
-use orlop_apimachinery::json::{items, pointer::text};
-use serde_json::Value;
+use crate::read::entry;
+use crate::views::NodeHealth;
+use orlop_types::core::v1::ConfigMap;
+use orlop_types::prelude::*;
 use std::net::IpAddr;
 
 /// The address ranges with which a cluster was created.
@@ -72,20 +74,20 @@ impl Ranges<'_> {
 }
 
 /// Checks the ranges in the ConfigMap `kube-public/cluster-info`.
-pub(crate) fn check(info: &Value, nodes: &[Value], report: &mut Report) {
+pub(crate) fn check(info: &ConfigMap, nodes: &[NodeHealth], report: &mut Report) {
     let mut addresses = Vec::new();
-    if let Ok(ip) = text(info, "/data/virtual-ip").parse() {
+    if let Ok(ip) = entry(info, "virtual-ip").parse() {
         addresses.push(("the virtual IP".to_owned(), ip));
     }
     for node in nodes {
-        let ips = items(&node["status"]["addresses"]).filter_map(|it| text(it, "/address").parse().ok());
-        addresses.extend(ips.map(|ip| (format!("node {}", text(node, "/metadata/name")), ip)));
+        let ips = node.status.addresses.iter().filter_map(|it| it.address.parse().ok());
+        addresses.extend(ips.map(|ip| (format!("node {}", node.name()), ip)));
     }
 
     let ranges = Ranges {
-        pods: text(info, "/data/cluster-cidr"),
-        services: text(info, "/data/service-cidr"),
-        has_pod_network: text(info, "/data/network") != "none",
+        pods: entry(info, "cluster-cidr"),
+        services: entry(info, "service-cidr"),
+        has_pod_network: entry(info, "network") != "none",
     };
     for overlap in ranges.overlaps(&addresses) {
         let remedy = "the ranges cannot be changed: give the host another address, or move the workloads to a new \
@@ -97,11 +99,13 @@ pub(crate) fn check(info: &Value, nodes: &[Value], report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::decoded;
     use serde_json::json;
 
     #[test]
     fn ranges_that_contain_each_other_or_a_node_are_reported() {
-        let nodes = [json!({"metadata": {"name": "a"}, "status": {"addresses": [{"address": "10.9.0.2"}]}})];
+        let nodes = [json!({"metadata": {"name": "a"}, "status": {"addresses": [{"address": "10.9.0.2"}]}})]
+            .map(decoded);
 
         for (pods, services, network, expected) in [
             ("10.244.0.0/16,fd00:244::/56", "10.96.0.0/16,fd00:96::/112", "vxlan", 0),
@@ -113,7 +117,7 @@ mod tests {
         ] {
             let info = json!({"data": {"cluster-cidr": pods, "service-cidr": services, "network": network}});
             let mut report = Report::default();
-            check(&info, &nodes, &mut report);
+            check(&decoded(info), &nodes, &mut report);
             assert_eq!(report.findings.len(), expected, "{pods} {services}");
         }
     }

@@ -1,10 +1,10 @@
 //! Reports local volumes that have two copies, no node or no PersistentVolume, and those that wait for their data.
 
+use crate::views::NodeHealth;
 use crate::{HERE, Report};
-use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::local_path::{NOT_REPORTED, ORPHANS, PersistentVolume, Phase, RESTORING_ON};
+use orlop_types::prelude::*;
 use serde::Deserialize;
-use serde_json::Value;
 use std::collections::BTreeSet;
 
 const CODE: &str = "volume-replaced";
@@ -18,12 +18,12 @@ struct Conflict {
 }
 
 /// Adds what the nodes have reported.
-pub(crate) fn check(nodes: &[Value], report: &mut Report) {
+pub(crate) fn check(nodes: &[NodeHealth], report: &mut Report) {
     for node in nodes {
         check_orphans(node, report);
 
-        let Some(listed) = node["metadata"]["annotations"][ANNOTATION].as_str() else { continue };
-        let subject = format!("node {}", text(node, "/metadata/name"));
+        let Some(listed) = node.annotation(ANNOTATION) else { continue };
+        let subject = format!("node {}", node.name());
 
         let conflicts = serde_json::from_str(listed).unwrap_or_else(|error| {
             let cause = format!("its annotation {ANNOTATION} is invalid: {error}");
@@ -35,10 +35,10 @@ pub(crate) fn check(nodes: &[Value], report: &mut Report) {
     }
 }
 
-fn check_orphans(node: &Value, report: &mut Report) {
-    let name = text(node, "/metadata/name");
+fn check_orphans(node: &NodeHealth, report: &mut Report) {
+    let name = node.name();
 
-    if node["metadata"]["labels"][ORPHANS] == NOT_REPORTED {
+    if node.label(ORPHANS) == Some(NOT_REPORTED) {
         report.warning(
             "volumes-not-reported",
             &format!("node {name}"),
@@ -51,8 +51,7 @@ fn check_orphans(node: &Value, report: &mut Report) {
         return;
     }
 
-    for claim in node["metadata"]["annotations"][ORPHANS].as_str().into_iter().flat_map(|all| all.split(','))
-    {
+    for claim in node.annotation(ORPHANS).into_iter().flat_map(|all| all.split(',')) {
         report.error(
             "volume-orphaned",
             &format!("persistentvolumeclaim {claim}"),
@@ -68,9 +67,7 @@ fn check_orphans(node: &Value, report: &mut Report) {
 
 /// Reports a volume that waits for its data, and a `local-path` volume whose node was deleted or renamed while a PVC is
 /// bound to it.
-pub(crate) fn check_volume(volume: &Value, nodes: &BTreeSet<&str>, report: &mut Report) {
-    // The API server has validated it.
-    let Ok(volume) = PersistentVolume::from_value(volume) else { return };
+pub(crate) fn check_volume(volume: &PersistentVolume, nodes: &BTreeSet<String>, report: &mut Report) {
     let subject = match volume.claim() {
         Some(claim) => format!("persistentvolumeclaim {claim}"),
         None => format!("persistentvolume {}", volume.name()),
@@ -107,6 +104,7 @@ pub fn add_local(cause: &str, remedy: &str, report: &mut Report) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::decoded;
     use orlop_apimachinery::local_path::PROVISIONER;
     use serde_json::json;
 
@@ -117,7 +115,11 @@ mod tests {
             let volume = json!({"metadata": {"annotations": annotations}, "status": {"phase": phase}});
             let mut report = Report::default();
 
-            check_volume(&volume, &BTreeSet::from(["new"]), &mut report);
+            check_volume(
+                &PersistentVolume::from_value(&volume).unwrap(),
+                &BTreeSet::from(["new".to_owned()]),
+                &mut report,
+            );
             assert_eq!(report.findings.len(), findings, "{node} {phase}");
         }
     }
@@ -127,7 +129,7 @@ mod tests {
         let node = |listed: &str| json!({"metadata": {"name": "w", "annotations": {ANNOTATION: listed}}});
         let mut report = Report::default();
 
-        check(&[node(r#"[{"cause": "c", "remedy": "r"}]"#), node("["), json!({})], &mut report);
+        check(&[node(r#"[{"cause": "c", "remedy": "r"}]"#), node("["), json!({})].map(decoded), &mut report);
         add_local("c", "r", &mut report);
         assert!(report.has_errors() && report.findings.len() == 2, "{report}");
     }

@@ -9,11 +9,11 @@ use orlop_client::ApiClient;
 use orlop_device_report::{Kind, PodReport, Problem, Report, Snapshot, uses_devices};
 use orlop_responses::devices::{DeviceState, PodDevices};
 use orlop_responses::explanation::{Explanation, PodState};
-use serde_json::Value;
+use orlop_types::core::v1::Pod;
 
 const MAX_DEVICES: usize = 16;
 
-pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
+pub(super) async fn add(client: &dyn ApiClient, pod: &Pod, explanation: &mut Explanation) {
     if !uses_devices(pod) {
         return;
     }
@@ -55,7 +55,7 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut E
     });
 }
 
-async fn read(client: &dyn ApiClient, pod: &Value, explanation: &Explanation) -> Result<Report, Status> {
+async fn read(client: &dyn ApiClient, pod: &Pod, explanation: &Explanation) -> Result<Report, Status> {
     let closest = explanation.fit.iter().flat_map(|fit| &fit.closest).map(|close| close.node.clone());
     let nodes = explanation.node.clone().map_or_else(|| closest.collect(), |node| vec![node]);
     let snapshot = Snapshot::read_nodes(client, &explanation.namespace, nodes).await.map_err(status)?;

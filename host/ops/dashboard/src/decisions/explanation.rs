@@ -1,12 +1,13 @@
 //! The answer to "why is this pod in this state?", as `orlop why` and the dashboard show it.
 
-use super::{PODS, batch, devices, placement, related, runtime, scheduling};
-use orlop_apimachinery::json::pointer::{items, text};
-use orlop_client::{ApiClient, ApiError, ResourceRef};
+use super::{batch, devices, placement, related, runtime, scheduling};
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_responses::decisions::RecordedDecision;
 use orlop_responses::explanation::Explanation;
 use orlop_scheduler::decisions::SchedulingState;
-use serde_json::Value;
+use orlop_types::Kind;
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 
 /// What the masters know about a pod, before it is reduced to what the user may see.
 #[derive(Default)]
@@ -21,6 +22,17 @@ pub(super) struct SchedulerView<'a> {
     pub(super) missing: Option<&'a str>,
 }
 
+/// Reads a pod with its `managedFields`, which show whether its creator chose its node.
+///
+/// # Errors
+/// The pod cannot be read.
+pub async fn read_pod(client: &dyn ApiClient, namespace: &str, name: &str) -> Result<Pod, ApiError> {
+    let object = Api::<Pod>::namespaced(client, namespace).undecoded().get(name).await?;
+
+    // Version 0.1.0 could store `managedFields` that are nested too deeply to be parsed.
+    Ok(Pod::from_json(&object.bytes()).or_else(|_| Pod::decode(&object))?)
+}
+
 /// Explains a pod from its status and Events alone, for an API server that does not serve explanations.
 ///
 /// # Errors
@@ -30,12 +42,12 @@ pub async fn explain_from_status(
     namespace: &str,
     name: &str,
 ) -> Result<Explanation, ApiError> {
-    let pod = client.get(ResourceRef::new(&PODS, namespace, name)).await?.to_value();
+    let pod = read_pod(client, namespace, name).await?;
     Ok(explain(client, &pod, &SchedulerView::default()).await)
 }
 
 /// `client` acts as the user.
-pub(super) async fn explain(client: &dyn ApiClient, pod: &Value, view: &SchedulerView<'_>) -> Explanation {
+pub(super) async fn explain(client: &dyn ApiClient, pod: &Pod, view: &SchedulerView<'_>) -> Explanation {
     let mut explanation = of_pod(pod, view);
     batch::add(client, pod, &mut explanation).await;
     related::add(client, pod, &mut explanation).await;
@@ -44,11 +56,11 @@ pub(super) async fn explain(client: &dyn ApiClient, pod: &Value, view: &Schedule
 }
 
 /// Builds the part of an explanation that needs no other objects.
-pub(super) fn of_pod(pod: &Value, view: &SchedulerView<'_>) -> Explanation {
+pub(super) fn of_pod(pod: &Pod, view: &SchedulerView<'_>) -> Explanation {
     let mut explanation = Explanation {
-        namespace: text(pod, "/metadata/namespace").to_owned(),
-        pod: text(pod, "/metadata/name").to_owned(),
-        node: Some(text(pod, "/spec/nodeName").to_owned()).filter(|node| !node.is_empty()),
+        namespace: pod.namespace().to_owned(),
+        pod: pod.name().to_owned(),
+        node: pod.node_name().map(str::to_owned),
         sees_nodes: view.sees_nodes,
         ..Explanation::default()
     };
@@ -59,11 +71,6 @@ pub(super) fn of_pod(pod: &Value, view: &SchedulerView<'_>) -> Explanation {
         placement::explain(pod, view, &mut explanation);
     }
     explanation
-}
-
-/// Returns a condition of a Pod or Node, or null.
-pub(super) fn condition<'v>(object: &'v Value, kind: &str) -> &'v Value {
-    items(object, "/status/conditions").find(|condition| condition["type"] == kind).unwrap_or(&Value::Null)
 }
 
 /// Formats a number with its noun, such as `2 nodes`.

@@ -3,7 +3,8 @@
 use super::explanation::{counted, sentence};
 use orlop_responses::explanation::{CloseNode, Explanation, Fit, PodState, Reason};
 use orlop_scheduler::decisions::{Diagnosis, ReasonCount, RejectedNode, Rejection, Shortage};
-use serde_json::Value;
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 
 /// The plugin that allocates the devices of claims.
 const DEVICES_PLUGIN: &str = "DynamicResources";
@@ -46,7 +47,7 @@ pub(super) fn lacks_only_amounts(fit: &Fit) -> bool {
 }
 
 /// Explains a pod that fits on no node.
-pub(super) fn explain(pod: &Value, diagnosis: &Diagnosis, explanation: &mut Explanation) {
+pub(super) fn explain(pod: &Pod, diagnosis: &Diagnosis, explanation: &mut Explanation) {
     explanation.conclude(PodState::Unschedulable, summary(diagnosis));
     let Some(large_enough) = diagnosis.large_enough.filter(|_| diagnosis.nodes > 0) else { return };
     let Explanation { details, hints, .. } = explanation;
@@ -79,9 +80,9 @@ pub(super) fn explain(pod: &Value, diagnosis: &Diagnosis, explanation: &mut Expl
         ));
     }
     if is_rejected_by("NodeAffinity")
-        && let Some(selector) = pod["spec"]["nodeSelector"].as_object().filter(|labels| !labels.is_empty())
+        && let Some(selector) = pod.spec().node_selector.as_ref().filter(|labels| !labels.is_empty())
     {
-        let label = |(key, value): (&String, &Value)| format!("{key}={}", value.as_str().unwrap_or_default());
+        let label = |(key, value)| format!("{key}={value}");
         details.push(sentence(
             "The pod's node selector",
             &selector.iter().map(label).collect::<Vec<_>>().join(", "),

@@ -1,26 +1,27 @@
 //! Queries other masters, with this master's credentials.
 
-use crate::{Options, UserRequest, status, unavailable};
+use crate::{Options, UserRequest, readable, status, unavailable};
 use bytes::Bytes;
 use http::Method;
-use orlop_apimachinery::{Gvr, Status};
-use orlop_client::{HttpsClient, HttpsConfig, ResourceRef, ServerAddress};
+use orlop_apimachinery::Status;
+use orlop_client::{Api, HttpsClient, HttpsConfig, ServerAddress};
 use orlop_responses::decisions::PodDecisions;
+use orlop_types::core::v1::{EndpointAddress, Endpoints};
 use rustls::pki_types::ServerName;
-use serde_json::Value;
 use std::time::Duration;
 
-static ENDPOINTS: Gvr = Gvr::new("", "v1", "endpoints");
 /// The timeout for a request to another master.
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) async fn addresses(user_request: &UserRequest<'_>) -> Vec<ServerAddress> {
-    let found = user_request.own_client().get(ResourceRef::new(&ENDPOINTS, "default", "kubernetes")).await;
-    let endpoints = found.map(|object| object.to_value()).unwrap_or_default();
-    let subset = &endpoints["subsets"][0];
-    let port = subset["ports"][0]["port"].as_u64().and_then(|port| u16::try_from(port).ok());
-    let address = |one: &Value| Some(ServerAddress::new(one["ip"].as_str()?.parse().ok()?, port?));
-    subset["addresses"].as_array().into_iter().flatten().take(16).filter_map(address).collect()
+    let client = user_request.own_client();
+    let found = Api::<Endpoints>::namespaced(&*client, "default").undecoded().get("kubernetes").await;
+    let endpoints = found.ok().and_then(|object| readable::<Endpoints>(&object));
+    let Some(subset) = endpoints.and_then(|it| it.subsets?.into_iter().next()) else { return Vec::new() };
+
+    let port = subset.ports.iter().flatten().next().and_then(|it| u16::try_from(it.port).ok());
+    let address = |one: &EndpointAddress| Some(ServerAddress::new(one.ip.parse().ok()?, port?));
+    subset.addresses.iter().flatten().take(16).filter_map(address).collect()
 }
 
 pub(super) async fn ask(

@@ -1,12 +1,12 @@
 //! Explains why a pod is on its node.
 
 use super::explanation::{SchedulerView, counted};
-use orlop_apimachinery::json::pointer::items;
 use orlop_responses::decisions::{VerdictColumn, VerdictRow};
 use orlop_responses::explanation::{Explanation, Placement, RunnerUp, Score};
-use serde_json::Value;
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 
-pub(super) fn explain(pod: &Value, view: &SchedulerView<'_>, explanation: &mut Explanation) {
+pub(super) fn explain(pod: &Pod, view: &SchedulerView<'_>, explanation: &mut Explanation) {
     let Some(node) = explanation.node.as_deref() else { return };
     let decision = view.recorded.iter().rfind(|decision| decision.bound);
     let own = decision.and_then(|decision| decision.verdicts.rows.iter().find(|row| row.node == node));
@@ -81,12 +81,13 @@ fn describe(placement: &Placement, is_sampled: bool, node: &str, decisive: &str)
     }
 }
 
-fn without_record<'a>(pod: &Value, cause: Option<&'a str>) -> &'a str {
+fn without_record<'a>(pod: &Pod, cause: Option<&'a str>) -> &'a str {
     // A binding records no field manager.
-    let sets_node = |manager: &Value| manager["fieldsV1"]["f:spec"].get("f:nodeName").is_some();
-    if pod["metadata"]["annotations"].get("kubernetes.io/config.mirror").is_some() {
+    let mut managed =
+        pod.metadata.managed_fields.iter().flatten().filter_map(|entry| entry.fields_v1.as_ref());
+    if pod.annotation("kubernetes.io/config.mirror").is_some() {
         "It is a static pod, which its node runs without a scheduler."
-    } else if items(pod, "/metadata/managedFields").any(sets_node) {
+    } else if managed.any(|fields| fields.0.pointer("/f:spec/f:nodeName").is_some()) {
         "The pod was created with `spec.nodeName`, so no scheduler chose its node."
     } else if let Some(cause) = cause {
         cause

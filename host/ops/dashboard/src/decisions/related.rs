@@ -2,23 +2,45 @@
 //!
 //! Everything is read as the user. An object that cannot be read is left out.
 
-use super::NODES;
-use super::explanation::{condition, sentence};
-use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::pointer::{items, number, text};
-use orlop_apimachinery::toleration::{Taint, any_tolerates};
-use orlop_client::{ApiClient, ListOptions, ResourceRef};
+use super::explanation::sentence;
+use crate::readable;
+use orlop_client::{Api, ApiClient, ListOptions};
 use orlop_responses::explanation::{Explanation, PodState, RelatedEvent};
-use serde_json::Value;
+use orlop_types::core::v1::{Node, PersistentVolumeClaim, Pod, Taint, Volume};
+use orlop_types::prelude::*;
+use orlop_types::resources::EVENTS;
+use orlop_types::{HasMetadata, kind, nullable, rules};
+use serde::Deserialize;
 
-static EVENTS: Gvr = Gvr::new("", "v1", "events");
-static CLAIMS: Gvr = Gvr::new("", "v1", "persistentvolumeclaims");
 const MAX_EVENTS: usize = 5;
 const MAX_CLAIMS: usize = 8;
 /// The reason of the TaintToleration plugin, which does not name the taints.
 const UNTOLERATED: &str = "node(s) had untolerated taint(s)";
 
-pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
+/// An Event, with its times as they were written.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct EventText {
+    r#type: String,
+    reason: String,
+    message: String,
+    count: i64,
+    #[serde(deserialize_with = "nullable")]
+    series: Series,
+    last_timestamp: Option<String>,
+    event_time: Option<String>,
+}
+
+kind!(EventText, EVENTS);
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Series {
+    count: i64,
+    last_observed_time: Option<String>,
+}
+
+pub(super) async fn add(client: &dyn ApiClient, pod: &Pod, explanation: &mut Explanation) {
     let reasons = explanation.fit.iter().flat_map(|fit| &fit.reasons).map(|reason| &reason.plugin);
     let waits = explanation.waiting.iter().map(|wait| &wait.plugin);
     if reasons.chain(waits).any(|plugin| plugin == "VolumeBinding") {
@@ -31,16 +53,16 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut E
         add_node(client, explanation).await;
     }
     // In the other states, Events would only repeat the scheduler's answer.
-    let lacks_claim = explanation.state == PodState::Gated && !pod["spec"]["resourceClaims"].is_null();
+    let lacks_claim = explanation.state == PodState::Gated && pod.spec().resource_claims.is_some();
     if is_on_node
         || lacks_claim
         || matches!(explanation.state, PodState::Failed | PodState::OtherScheduler | PodState::Unknown)
     {
         let is_placed = explanation.node.is_some();
-        let is_relevant = |event: &Value| match text(event, "/reason") {
+        let is_relevant = |event: &EventText| match event.reason.as_str() {
             "FailedScheduling" => !is_placed,
             "Pulling" => explanation.state == PodState::NotRunning,
-            _ => event["type"] == "Warning",
+            _ => event.r#type == "Warning",
         };
         explanation.events = events(client, "Pod", pod, is_relevant).await;
     }
@@ -48,8 +70,8 @@ pub(super) async fn add(client: &dyn ApiClient, pod: &Value, explanation: &mut E
 }
 
 /// Adds the warnings and unbound claims of a pending pod for which there is no diagnosis.
-pub(super) async fn add_undiagnosed(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
-    explanation.events = events(client, "Pod", pod, |event| event["type"] == "Warning").await;
+pub(super) async fn add_undiagnosed(client: &dyn ApiClient, pod: &Pod, explanation: &mut Explanation) {
+    explanation.events = events(client, "Pod", pod, |event| event.r#type == "Warning").await;
     add_claims(client, pod, explanation).await;
     explanation.events.drain(..explanation.events.len().saturating_sub(MAX_EVENTS));
 }
@@ -58,54 +80,49 @@ pub(super) async fn add_undiagnosed(client: &dyn ApiClient, pod: &Value, explana
 async fn events(
     client: &dyn ApiClient,
     kind: &str,
-    object: &Value,
-    is_relevant: impl Fn(&Value) -> bool,
+    object: &(impl HasMetadata + Sync),
+    is_relevant: impl Fn(&EventText) -> bool,
 ) -> Vec<RelatedEvent> {
     let options = ListOptions {
-        namespace: text(object, "/metadata/namespace").to_owned(),
-        field_selector: format!("involvedObject.uid={}", text(object, "/metadata/uid")),
         resource_version: Some(0),
-        ..ListOptions::default()
+        ..ListOptions::fields(format!("involvedObject.uid={}", object.uid()))
     };
-    let Ok(list) = client.list(&EVENTS, &options).await else { return Vec::new() };
-    let event = |event: Value| {
-        let times =
-            ["/series/lastObservedTime", "/lastTimestamp", "/eventTime", "/metadata/creationTimestamp"];
-        RelatedEvent {
-            object: format!("{kind}/{}", text(object, "/metadata/name")),
-            reason: text(&event, "/reason").to_owned(),
-            message: text(&event, "/message").to_owned(),
-            count: number(&event, "/series/count").max(number(&event, "/count")).max(1),
-            time: times
-                .into_iter()
-                .map(|at| text(&event, at))
-                .find(|it| !it.is_empty())
-                .unwrap_or("")
-                .to_owned(),
-        }
-    };
-    let mut events: Vec<RelatedEvent> =
-        list.items.iter().map(|it| it.to_value()).filter(is_relevant).map(event).collect();
+    let api = Api::<EventText>::namespaced(client, object.namespace()).undecoded();
+    let Ok(listed) = api.list_matching(&options).await else { return Vec::new() };
+
+    let mut events = Vec::new();
+    for stored in listed {
+        let Some(event) = readable(&stored).filter(&is_relevant) else { continue };
+        let time = event.series.last_observed_time.or(event.last_timestamp).or(event.event_time);
+        events.push(RelatedEvent {
+            object: format!("{kind}/{}", object.name()),
+            reason: event.reason,
+            message: event.message,
+            count: event.series.count.max(event.count).max(1),
+            time: time.unwrap_or_else(|| stored.meta().creation_timestamp.to_string()),
+        });
+    }
     events.sort_by(|a, b| a.time.cmp(&b.time));
     events
 }
 
 /// Reports the pod's unbound claims, each with its latest Event.
-async fn add_claims(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
-    let claim_name = |volume: &Value| match volume.get("ephemeral") {
-        Some(_) => Some(format!("{}-{}", text(pod, "/metadata/name"), text(volume, "/name"))),
-        None => volume["persistentVolumeClaim"]["claimName"].as_str().map(str::to_owned),
+async fn add_claims(client: &dyn ApiClient, pod: &Pod, explanation: &mut Explanation) {
+    let claim_name = |volume: &Volume| match volume.ephemeral {
+        Some(_) => Some(format!("{}-{}", pod.name(), volume.name)),
+        None => volume.persistent_volume_claim.as_ref().map(|source| source.claim_name.clone()),
     };
-    let names: Vec<String> = items(pod, "/spec/volumes").filter_map(claim_name).take(MAX_CLAIMS).collect();
+    let names: Vec<String> =
+        pod.spec().volumes.iter().flatten().filter_map(claim_name).take(MAX_CLAIMS).collect();
+
+    let claims = Api::<PersistentVolumeClaim>::namespaced(client, pod.namespace());
     for name in names {
-        let Ok(claim) = client.get(ResourceRef::new(&CLAIMS, &explanation.namespace, &name)).await else {
-            continue;
-        };
-        let claim = claim.to_value();
-        if claim["status"]["phase"] == "Bound" {
+        let Ok(claim) = claims.get(&name).await else { continue };
+        if claim.status().phase.as_deref() == Some("Bound") {
             continue;
         }
-        let class = match text(&claim, "/spec/storageClassName") {
+
+        let class = match claim.spec().storage_class_name.as_deref().unwrap_or_default() {
             "" => "no StorageClass".to_owned(),
             class => format!("the StorageClass {class}"),
         };
@@ -115,20 +132,21 @@ async fn add_claims(client: &dyn ApiClient, pod: &Value, explanation: &mut Expla
 }
 
 /// Names the untolerated taints of the closest nodes.
-async fn add_taints(client: &dyn ApiClient, pod: &Value, explanation: &mut Explanation) {
+async fn add_taints(client: &dyn ApiClient, pod: &Pod, explanation: &mut Explanation) {
     let Some(fit) = &mut explanation.fit else { return };
+    let tolerations = pod.spec().tolerations.as_deref().unwrap_or_default();
+
     for close in &mut fit.closest {
         let Some(reason) = close.reasons.iter_mut().find(|reason| *reason == UNTOLERATED) else { continue };
-        let Ok(node) = client.get(ResourceRef::new(&NODES, "", &close.node)).await else { continue };
-        let node = node.to_value();
-        let taints: Vec<String> = items(&node, "/spec/taints")
-            .map(Taint::from_value)
-            .filter(|taint| {
-                taint.effect != "PreferNoSchedule" && !any_tolerates(&pod["spec"]["tolerations"], taint)
-            })
-            .map(|Taint { key, value, effect }| match value {
+        let Ok(node) = Api::<Node>::all(client).get(&close.node).await else { continue };
+
+        let taints: Vec<String> = node
+            .taints()
+            .iter()
+            .filter(|taint| taint.effect != "PreferNoSchedule" && !rules::tolerates(tolerations, taint))
+            .map(|Taint { key, value, effect, .. }| match value.as_deref().unwrap_or_default() {
                 "" => format!("{key}:{effect}"),
-                _ => format!("{key}={value}:{effect}"),
+                value => format!("{key}={value}:{effect}"),
             })
             .collect();
         if !taints.is_empty() {
@@ -140,12 +158,13 @@ async fn add_taints(client: &dyn ApiClient, pod: &Value, explanation: &mut Expla
 /// Reports that the pod's node is missing or not ready.
 async fn add_node(client: &dyn ApiClient, explanation: &mut Explanation) {
     let Some(name) = &explanation.node else { return };
-    let detail = match client.get(ResourceRef::new(&NODES, "", name)).await.map(|node| node.to_value()) {
-        Ok(node) if condition(&node, "Ready")["status"] != "True" => {
-            sentence(&format!("Node {name} is not ready"), text(condition(&node, "Ready"), "/message"))
-        }
-        Err(error) if error.is_not_found() => format!("Node {name} does not exist."),
-        Ok(_) | Err(_) => return,
+    let detail = match Api::<Node>::all(client).get_opt(name).await {
+        Ok(Some(node)) if !node.is_ready() => sentence(
+            &format!("Node {name} is not ready"),
+            node.condition("Ready").map_or("", |it| it.message),
+        ),
+        Ok(None) => format!("Node {name} does not exist."),
+        Ok(Some(_)) | Err(_) => return,
     };
     explanation.details.insert(0, detail);
 }

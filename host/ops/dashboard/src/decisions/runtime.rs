@@ -1,56 +1,63 @@
 //! Explains a pod that no longer needs a scheduler, from its status.
 
-use super::explanation::{condition, counted, sentence};
-use orlop_apimachinery::json::pointer::{flag, items, number, text};
+use super::explanation::{counted, sentence};
 use orlop_responses::explanation::{Explanation, PodState};
-use serde_json::Value;
+use orlop_types::core::v1::{Container, ContainerStateTerminated, ContainerStatus, Pod};
+use orlop_types::pods::{PodPhase, is_sidecar};
+use orlop_types::prelude::*;
 
-pub(super) fn explain(pod: &Value, explanation: &mut Explanation) {
+pub(super) fn explain(pod: &Pod, explanation: &mut Explanation) {
     let on_node = explanation.node.as_ref().map(|node| format!(" on node {node}")).unwrap_or_default();
-    let (phase, ready) = (text(pod, "/status/phase"), condition(pod, "Ready"));
-    let is_deleted = !text(pod, "/metadata/deletionTimestamp").is_empty();
+    let phase = pod.phase();
+    let status = pod.status();
+    let status_message = status.message.as_deref().unwrap_or_default();
+    let is_deleted = pod.is_being_deleted();
+
     // Containers are expected to be killed at the end of a pod's life.
-    let problems =
-        if is_deleted || phase == "Succeeded" { Vec::new() } else { container_problems(pod, explanation) };
+    let problems = if is_deleted || phase == PodPhase::Succeeded {
+        Vec::new()
+    } else {
+        container_problems(pod, explanation)
+    };
     let mut problems = problems.into_iter();
+
     if is_deleted {
         terminating(pod, &on_node, explanation);
-    } else if phase == "Succeeded" {
+    } else if phase == PodPhase::Succeeded {
         explanation.conclude(PodState::Succeeded, format!("The pod has completed{on_node}."));
-    } else if phase == "Failed" {
-        let summary = match text(pod, "/status/reason") {
+    } else if phase == PodPhase::Failed {
+        let summary = match status.reason.as_deref().unwrap_or_default() {
             "" => followed_by(format!("The pod has failed{on_node}."), problems.next()),
-            reason => {
-                sentence(&format!("The pod has failed{on_node} ({reason})"), text(pod, "/status/message"))
-            }
+            reason => sentence(&format!("The pod has failed{on_node} ({reason})"), status_message),
         };
         explanation.conclude(PodState::Failed, summary);
-    } else if phase == "Running" && ready["status"] == "True" {
+    } else if phase == PodPhase::Running && pod.is_ready() {
         explanation.conclude(PodState::Running, format!("The pod is running and ready{on_node}."));
-    } else if phase == "Running" && items(pod, "/status/containerStatuses").any(is_running) {
+    } else if phase == PodPhase::Running && status.container_statuses.iter().flatten().any(is_running) {
         let summary = format!("The pod is running{on_node}, but is not ready.");
-        let cause = problems.next().unwrap_or_else(|| match text(ready, "/message") {
-            "" => "Its containers were last reported as ready, so its node may have stopped responding."
-                .to_owned(),
-            message => sentence("Its Ready condition reports", message),
-        });
+        let cause =
+            problems.next().unwrap_or_else(|| match pod.condition("Ready").map_or("", |it| it.message) {
+                "" => "Its containers were last reported as ready, so its node may have stopped responding."
+                    .to_owned(),
+                message => sentence("Its Ready condition reports", message),
+            });
         explanation.conclude(PodState::NotReady, format!("{summary} {cause}"));
     } else {
         let summary = format!("The pod is placed{on_node}, but is not running.");
-        let cause = problems.next().unwrap_or_else(|| match text(pod, "/status/message") {
+        let cause = problems.next().unwrap_or_else(|| match status_message {
             "" => "The node has not reported on its containers yet.".to_owned(),
             message => sentence("The node reports", message),
         });
         explanation.conclude(PodState::NotRunning, format!("{summary} {cause}"));
     }
     explanation.details.extend(problems);
+
     for (kind, start) in
         [("DisruptionTarget", "The pod is disrupted"), ("PodResizePending", "Its resize is pending")]
     {
-        let found = condition(pod, kind);
-        if found["status"] == "True" && found["message"] != pod["status"]["message"] {
-            let start = format!("{start} ({})", text(found, "/reason"));
-            explanation.details.push(sentence(&start, text(found, "/message")));
+        if let Some(found) = pod.condition(kind).filter(|it| it.is_true() && it.message != status_message) {
+            let start = format!("{start} ({})", found.reason);
+            explanation.details.push(sentence(&start, found.message));
         }
     }
 }
@@ -59,19 +66,21 @@ fn followed_by(first: String, second: Option<String>) -> String {
     std::iter::once(first).chain(second).collect::<Vec<_>>().join(" ")
 }
 
-fn is_running(container: &Value) -> bool {
-    container["state"]["running"].is_object()
+fn is_running(container: &ContainerStatus) -> bool {
+    container.state.as_ref().is_some_and(|state| state.running.is_some())
 }
 
-fn terminating(pod: &Value, on_node: &str, explanation: &mut Explanation) {
+fn terminating(pod: &Pod, on_node: &str, explanation: &mut Explanation) {
     explanation.conclude(PodState::Terminating, format!("The pod is being deleted{on_node}."));
-    if number(pod, "/metadata/deletionGracePeriodSeconds") > 0 {
-        let deadline = text(pod, "/metadata/deletionTimestamp");
+    if let Some(deadline) = pod.deletion_timestamp()
+        && pod.metadata.deletion_grace_period_seconds > Some(0)
+    {
         explanation.details.push(format!(
             "Its containers must stop by {deadline}, and its node must then confirm that they have stopped."
         ));
     }
-    let finalizers: Vec<&str> = items(pod, "/metadata/finalizers").filter_map(Value::as_str).collect();
+
+    let finalizers = pod.finalizers();
     if !finalizers.is_empty() {
         explanation
             .details
@@ -80,52 +89,57 @@ fn terminating(pod: &Value, on_node: &str, explanation: &mut Explanation) {
 }
 
 /// Describes the containers that have or had a problem, causes before their consequences. Adds hints for them.
-fn container_problems(pod: &Value, explanation: &mut Explanation) -> Vec<String> {
-    let init = items(pod, "/status/initContainerStatuses").map(|status| ("Init container", status));
-    let regular = items(pod, "/status/containerStatuses").map(|status| ("Container", status));
+fn container_problems(pod: &Pod, explanation: &mut Explanation) -> Vec<String> {
+    let init = pod.status().init_container_statuses.iter().flatten().map(|status| ("Init container", status));
+    let regular = pod.status().container_statuses.iter().flatten().map(|status| ("Container", status));
+
     let mut problems = Vec::new();
     for (kind, status) in init.chain(regular) {
-        let (name, state, last) =
-            (text(status, "/name"), &status["state"], &status["lastState"]["terminated"]);
-        let reason = text(state, "/waiting/reason");
-        let mut problem = if state["waiting"].is_object() {
+        let name = &status.name;
+        let waiting = status.state.as_ref().and_then(|state| state.waiting.as_ref());
+        let ended = status.state.as_ref().and_then(|state| state.terminated.as_ref());
+        let last = status.last_state.as_ref().and_then(|state| state.terminated.as_ref());
+
+        let mut problem = if let Some(waiting) = waiting {
+            let reason = waiting.reason.as_deref().unwrap_or_default();
             if reason == "PodInitializing" && !problems.is_empty() {
                 continue;
             }
             let start = format!("{kind} {name} is waiting{}", in_parentheses(reason));
-            sentence(&start, text(state, "/waiting/message"))
-        } else if number(state, "/terminated/exitCode") != 0 {
+            sentence(&start, waiting.message.as_deref().unwrap_or_default())
+        } else if let Some(failed) = ended.filter(|run| run.exit_code != 0) {
             sentence(
-                &format!("{kind} {name} {}", exit(&state["terminated"])),
-                text(state, "/terminated/message"),
+                &format!("{kind} {name} {}", exit(failed)),
+                failed.message.as_deref().unwrap_or_default(),
             )
-        } else if is_running(status) && !flag(status, "/ready") {
-            let is_sidecar = |spec: &Value| spec["name"] == name && spec["restartPolicy"] == "Always";
-            if kind == "Container" || items(pod, "/spec/initContainers").any(is_sidecar) {
-                let probe = if status["started"] == false { "startup" } else { "readiness" };
+        } else if is_running(status) && !status.ready {
+            let keeps_running = |spec: &Container| spec.name == *name && is_sidecar(spec);
+            if kind == "Container" || pod.spec().init_containers.iter().flatten().any(keeps_running) {
+                let probe = if status.started == Some(false) { "startup" } else { "readiness" };
                 format!("{kind} {name} has not passed its {probe} probe.")
             } else {
                 format!("{kind} {name} has not finished.")
             }
-        } else if kind == "Container"
-            && state["terminated"].is_object()
-            && pod["spec"]["restartPolicy"] == "Always"
+        } else if let Some(ended) = ended
+            && kind == "Container"
+            && pod.spec().restart_policy.as_deref() == Some("Always")
         {
-            format!("{kind} {name} {}.", exit(&state["terminated"]))
-        } else if is_running(status) && last.is_object() && condition(pod, "Ready")["status"] == "True" {
+            format!("{kind} {name} {}.", exit(ended))
+        } else if is_running(status) && last.is_some() && pod.is_ready() {
             format!("{kind} {name} was restarted.")
         } else {
             continue;
         };
-        if last.is_object() {
-            let restarts = counted(number(status, "/restartCount"), "restart");
+        if let Some(last) = last {
+            let restarts = counted(status.restart_count, "restart");
             problem.push_str(&format!(" Its previous run {}, and it has had {restarts}.", exit(last)));
         }
-        if [&state["terminated"], last].into_iter().any(|run| run["reason"] == "OOMKilled") {
+
+        if ended.into_iter().chain(last).any(|run| run.reason.as_deref() == Some("OOMKilled")) {
             explanation.hints.push(format!("Container {name} ran out of memory; raise its memory limit."));
-        } else if state["terminated"].is_object() || last.is_object() || is_running(status) {
+        } else if ended.is_some() || last.is_some() || is_running(status) {
             let Explanation { namespace, pod, hints, .. } = &mut *explanation;
-            let previous = if is_running(status) && last.is_object() { " --previous" } else { "" };
+            let previous = if is_running(status) && last.is_some() { " --previous" } else { "" };
             hints.push(format!("Read the log with `kubectl logs -n {namespace} {pod} -c {name}{previous}`."));
         }
         problems.push(problem);
@@ -133,12 +147,8 @@ fn container_problems(pod: &Value, explanation: &mut Explanation) -> Vec<String>
     problems
 }
 
-fn exit(terminated: &Value) -> String {
-    format!(
-        "exited with code {}{}",
-        number(terminated, "/exitCode"),
-        in_parentheses(text(terminated, "/reason"))
-    )
+fn exit(run: &ContainerStateTerminated) -> String {
+    format!("exited with code {}{}", run.exit_code, in_parentheses(run.reason.as_deref().unwrap_or_default()))
 }
 
 fn in_parentheses(reason: &str) -> String {

@@ -1,25 +1,31 @@
 //! Explains a pod that has no node yet.
 
-use super::explanation::{SchedulerView, condition, counted, sentence};
+use super::explanation::{SchedulerView, counted, sentence};
 use super::fit;
 use orlop_apimachinery::duration::GoDuration;
-use orlop_apimachinery::json::pointer::{items, text};
 use orlop_responses::explanation::{Explanation, PodState};
 use orlop_scheduler::decisions::{
     AttemptFailure, Diagnosis, ExtensionPoint, Nomination, SchedulingState, Wait,
 };
-use serde_json::Value;
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 use std::time::Duration;
 
 /// Returns whether the pod still needs a node.
-pub(super) fn is_pending(pod: &Value) -> bool {
-    text(pod, "/spec/nodeName").is_empty()
-        && text(pod, "/metadata/deletionTimestamp").is_empty()
-        && !matches!(text(pod, "/status/phase"), "Succeeded" | "Failed")
+pub(super) fn is_pending(pod: &Pod) -> bool {
+    pod.node_name().is_none() && !pod.is_being_deleted() && !pod.phase().is_finished()
 }
 
-pub(super) fn explain(pod: &Value, view: &SchedulerView<'_>, explanation: &mut Explanation) {
-    let gates: Vec<&str> = items(pod, "/spec/schedulingGates").map(|gate| text(gate, "/name")).collect();
+pub(super) fn gates(pod: &Pod) -> Vec<&str> {
+    pod.spec().scheduling_gates.iter().flatten().map(|gate| gate.name.as_str()).collect()
+}
+
+pub(super) fn scheduler_name(pod: &Pod) -> &str {
+    pod.spec().scheduler_name.as_deref().unwrap_or_default()
+}
+
+pub(super) fn explain(pod: &Pod, view: &SchedulerView<'_>, explanation: &mut Explanation) {
+    let gates = gates(pod);
     if !gates.is_empty() {
         explanation.conclude(PodState::Gated, sentence("The pod has scheduling gates", &gates.join(", ")));
         let hint = "The controller or user that added a gate must remove it from `spec.schedulingGates`.";
@@ -81,12 +87,12 @@ fn describe_wait(wait: &Wait) -> String {
     }
 }
 
-fn other_scheduler(pod: &Value, explanation: &mut Explanation) {
-    let name = text(pod, "/spec/schedulerName");
+fn other_scheduler(pod: &Pod, explanation: &mut Explanation) {
+    let name = scheduler_name(pod);
     let summary =
         format!("The pod uses the scheduler {name:?}, which is not one of Orlop's scheduler profiles.");
     explanation.conclude(PodState::OtherScheduler, summary);
-    match text(condition(pod, "PodScheduled"), "/message") {
+    match pod.condition("PodScheduled").map_or("", |it| it.message) {
         "" => explanation.details.push("No scheduler has reported on the pod.".to_owned()),
         message => explanation.details.push(sentence("The last report on the pod", message)),
     }
@@ -97,7 +103,7 @@ fn other_scheduler(pod: &Value, explanation: &mut Explanation) {
 }
 
 fn queued(
-    pod: &Value,
+    pod: &Pod,
     view: &SchedulerView<'_>,
     diagnosis: &Diagnosis,
     nomination: Option<&Nomination>,
@@ -105,11 +111,11 @@ fn queued(
 ) {
     explanation.fit = Some(fit::from_diagnosis(diagnosis, view.sees_nodes));
     explanation.node = nomination.map(|nomination| nomination.node.clone());
-    let scheduled = condition(pod, "PodScheduled");
+    let scheduled = pod.condition("PodScheduled");
     if diagnosis.feasible > 0 {
         let fits = format!("The pod fits on {} of {}", diagnosis.feasible, counted(diagnosis.nodes, "node"));
         let undone = view.recorded.last().filter(|decision| decision.node.is_some());
-        let error = (scheduled["reason"] == "SchedulerError").then(|| text(scheduled, "/message"));
+        let error = scheduled.filter(|it| it.reason == "SchedulerError").map(|it| it.message);
         let failure = match &diagnosis.last_failure {
             Some(AttemptFailure::Rejected { message }) => Some(message.as_str()),
             _ => undone.and_then(|decision| decision.message.as_deref()).or(error),
@@ -151,10 +157,12 @@ fn failed_preemption(failure: &AttemptFailure) -> Option<String> {
 }
 
 /// Explains a pod without the scheduler's help.
-fn from_status(pod: &Value, view: &SchedulerView<'_>, explanation: &mut Explanation) {
-    let scheduled = condition(pod, "PodScheduled");
-    let (message, nominated) = (text(scheduled, "/message"), text(pod, "/status/nominatedNodeName"));
-    match text(scheduled, "/reason") {
+fn from_status(pod: &Pod, view: &SchedulerView<'_>, explanation: &mut Explanation) {
+    let scheduled = pod.condition("PodScheduled");
+    let message = scheduled.map_or("", |it| it.message);
+    let nominated = pod.status().nominated_node_name.as_deref().unwrap_or_default();
+
+    match scheduled.map_or("", |it| it.reason) {
         _ if !nominated.is_empty() => {
             let summary = format!("Node {nominated} is nominated for the pod, which is not bound yet.");
             explanation.conclude(PodState::Nominated, summary);
@@ -167,8 +175,7 @@ fn from_status(pod: &Value, view: &SchedulerView<'_>, explanation: &mut Explanat
             explanation.conclude(PodState::SchedulerError, sentence("The last attempt failed", message))
         }
         _ => {
-            let summary =
-                format!("The scheduler {:?} has not reported on the pod.", text(pod, "/spec/schedulerName"));
+            let summary = format!("The scheduler {:?} has not reported on the pod.", scheduler_name(pod));
             explanation.conclude(PodState::Unknown, summary);
         }
     }

@@ -3,18 +3,20 @@
 //! A replica returns only what its scheduler knows. The command line builds the explanation, and reads all objects as
 //! its user.
 
-use super::explanation::{SchedulerView, condition, of_pod, sentence};
-use super::scheduling::is_pending;
-use super::{NODES, Query, devices, related};
+use super::explanation::{SchedulerView, of_pod, sentence};
+use super::scheduling::{gates, is_pending, scheduler_name};
+use super::{Query, devices, related};
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt, stream};
 use orlop_apimachinery::ErrorChain;
-use orlop_apimachinery::json::pointer::{list, text};
 use orlop_client::{ApiClient, ResourceRef};
 use orlop_responses::decisions::PodDecisions;
 use orlop_responses::explanation::{Explanation, PodState};
 use orlop_scheduler::Decisions;
 use orlop_scheduler::decisions::{Question, SchedulingState};
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
+use orlop_types::resources::NODES;
 use serde_json::{Value, json};
 use std::error::Error;
 
@@ -25,7 +27,7 @@ pub fn decision_source(
 ) -> Box<dyn Fn(String, bool) -> BoxFuture<'static, Value> + Send + Sync> {
     async fn respond(decisions: Decisions, uid: String, state: bool) -> Value {
         let recorded = decisions.of(&uid);
-        let query = Query { pod: &Value::Null, state, question: Question { uid, ..Question::default() } };
+        let query = Query { pod: &Pod::default(), state, question: Question { uid, ..Question::default() } };
         let answer = query.ask_here(&decisions).await;
         json!(PodDecisions { recorded, ..answer })
     }
@@ -35,10 +37,10 @@ pub fn decision_source(
 }
 
 /// Explains a pod of another scheduler.
-pub async fn explain_foreign_pod(client: &dyn ApiClient, pod: &Value) -> Explanation {
+pub async fn explain_foreign_pod(client: &dyn ApiClient, pod: &Pod) -> Explanation {
     let missing = format!(
         "The pod uses the scheduler {:?}, so Orlop has no record of why this node was chosen.",
-        text(pod, "/spec/schedulerName")
+        scheduler_name(pod)
     );
     let view = SchedulerView {
         state: Some(SchedulingState::Ignored),
@@ -52,10 +54,10 @@ pub async fn explain_foreign_pod(client: &dyn ApiClient, pod: &Value) -> Explana
 /// Explains a pod of Orlop's scheduler. It stops reading the replicas' responses when it has what it needs.
 pub async fn explain_from_replicas(
     client: &dyn ApiClient,
-    pod: &Value,
+    pod: &Pod,
     responses: impl Stream<Item = Result<PodDecisions, impl Error + 'static>> + Unpin,
 ) -> Explanation {
-    let question = Question { uid: text(pod, "/metadata/uid").to_owned(), ..Question::default() };
+    let question = Question { uid: pod.uid().to_owned(), ..Question::default() };
     let query = Query { pod, state: is_pending(pod), question };
 
     let mut errors = Vec::new();
@@ -81,7 +83,7 @@ async fn may_list_nodes(client: &dyn ApiClient) -> bool {
     client.query(ResourceRef::new(&NODES, "", ""), &[("limit", "1")]).await.is_ok()
 }
 
-fn describe_missing(pod: &Value, errors: &str) -> String {
+fn describe_missing(pod: &Pod, errors: &str) -> String {
     const FROM_STATUS: &str = "This is based only on the pod's status and Events";
     match (is_pending(pod), errors) {
         (true, "") => sentence(FROM_STATUS, "no replica of Orlop has taken over scheduling yet"),
@@ -95,7 +97,7 @@ fn describe_missing(pod: &Value, errors: &str) -> String {
     }
 }
 
-async fn explain(client: &dyn ApiClient, pod: &Value, view: &SchedulerView<'_>) -> Explanation {
+async fn explain(client: &dyn ApiClient, pod: &Pod, view: &SchedulerView<'_>) -> Explanation {
     let mut explanation = of_pod(pod, view);
     if let Some(message) = unsupported_feature(pod, view) {
         explanation.conclude(PodState::Gated, message);
@@ -105,7 +107,7 @@ async fn explain(client: &dyn ApiClient, pod: &Value, view: &SchedulerView<'_>) 
 
     match explanation.state {
         // That scheduler has reported on the pod, so the hint to start it would mislead.
-        PodState::OtherScheduler if !condition(pod, "PodScheduled").is_null() => explanation.hints.clear(),
+        PodState::OtherScheduler if pod.condition("PodScheduled").is_some() => explanation.hints.clear(),
         PodState::Unknown => explanation.hints.push(
             "The pod stays Pending until Orlop runs with its scheduler enabled, and has a profile of this name. To use \
              the default scheduler, create the pod again without `spec.schedulerName`."
@@ -128,15 +130,14 @@ async fn explain(client: &dyn ApiClient, pod: &Value, view: &SchedulerView<'_>) 
 }
 
 /// Returns the scheduler's message if the pod asks for the batch queue or DRA. The condition may be out of date.
-fn unsupported_feature<'a>(pod: &'a Value, view: &'a SchedulerView<'_>) -> Option<&'a str> {
-    let scheduled = condition(pod, "PodScheduled");
-    let has_gates = !list(pod, "/spec/schedulingGates").is_empty();
-    if !is_pending(pod) || has_gates || scheduled["reason"] != "UnsupportedFeature" {
+fn unsupported_feature<'a>(pod: &'a Pod, view: &'a SchedulerView<'_>) -> Option<&'a str> {
+    let scheduled = pod.condition("PodScheduled")?;
+    if !is_pending(pod) || !gates(pod).is_empty() || scheduled.reason != "UnsupportedFeature" {
         return None;
     }
 
     match &view.state {
-        None => Some(text(scheduled, "/message")),
+        None => Some(scheduled.message),
         Some(SchedulingState::Gated { message }) => Some(message),
         Some(_) => None,
     }
@@ -149,7 +150,7 @@ mod tests {
     #[test]
     fn the_schedulers_state_overrides_an_outdated_condition() {
         let scheduled = json!({"type": "PodScheduled", "reason": "UnsupportedFeature", "message": "old"});
-        let pod = json!({"status": {"conditions": [scheduled]}});
+        let pod = Pod::from_manifest(&json!({"status": {"conditions": [scheduled]}})).unwrap();
 
         for (state, expected) in [
             (None, Some("old")),

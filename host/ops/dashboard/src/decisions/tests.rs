@@ -4,6 +4,8 @@ use orlop_scheduler::decisions::{
     AttemptFailure, Diagnosis, ExtensionPoint, Nomination, ReasonCount, RejectedNode, Rejection,
     SchedulingState, Shortage, Wait,
 };
+use orlop_types::core::v1::Pod;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 
 fn pod(spec: Value, status: Value) -> Value {
@@ -16,7 +18,10 @@ fn explain(
     recorded: &[RecordedDecision],
     sees_nodes: bool,
 ) -> Value {
-    json!(of_pod(pod, &SchedulerView { state, recorded, sees_nodes, missing: None }))
+    json!(of_pod(
+        &Pod::from_manifest(pod).unwrap(),
+        &SchedulerView { state, recorded, sees_nodes, missing: None }
+    ))
 }
 
 fn pending(state: SchedulingState) -> Value {

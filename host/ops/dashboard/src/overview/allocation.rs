@@ -1,20 +1,20 @@
 //! The allocatable resources of each node, and the requests and limits of its pods, as in `kubectl describe node`.
 
 use super::counter::Counters;
+use crate::views::PodResources;
 use crate::{Options, UserRequest};
 use bytes::Bytes;
+use orlop_apimachinery::Object;
 use orlop_apimachinery::quantity::{Format, Quantity};
 use orlop_apimachinery::resources::{self, ResourceList};
-use orlop_apimachinery::{Gvr, Object};
 use orlop_client::Delta;
 use orlop_responses::overview::{Allocation, NodeAllocation};
+use orlop_types::resources::{NODES, PODS};
 use parking_lot::Mutex;
-use serde_json::Value;
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
 
-static NODES: Gvr = Gvr::new("", "v1", "nodes");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
 /// The label with which a pod requests a part of a GPU from the GpuPacking plugin. It is summed like a resource.
 const GPU_FRACTION: &str = "orlop.dev/gpu-fraction";
 
@@ -64,22 +64,32 @@ impl Ledger {
     }
 }
 
-/// What counts of an object: a JSON text, and one string from its metadata.
+/// What counts of an object: a JSON text, and one string from its metadata. Most watch events change neither, so the
+/// text is cut out of the object without parsing it.
 type Input<'a> = Option<(Bytes, &'a str)>;
 
 /// Applies a change. The input is parsed only if it has changed.
-fn count(
+fn count<T: DeserializeOwned>(
     ledger: &Mutex<Ledger>,
     delta: &Delta,
     input: fn(&Object) -> Input<'_>,
-    share: fn(&Value, &str) -> Option<Share>,
+    share: fn(T, &str) -> Option<Share>,
 ) {
     let inputs = [&delta.old, &delta.new].map(|state| state.as_deref().and_then(input));
     if inputs[0] == inputs[1] {
         return;
     }
-    let [old, new] =
-        inputs.map(|input| input.and_then(|(json, text)| share(&serde_json::from_slice(&json).ok()?, text)));
+
+    let parse = |(json, text): (Bytes, &str)| match serde_json::from_slice(&json) {
+        Ok(parsed) => share(parsed, text),
+        Err(error) => {
+            let object = delta.latest()?;
+            tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot count an object's resources");
+            None
+        }
+    };
+    let [old, new] = inputs.map(|input| input.and_then(parse));
+
     let mut ledger = ledger.lock();
     for (share, sign) in [(old, -1), (new, 1)] {
         if let Some(share) = share {
@@ -89,11 +99,8 @@ fn count(
 }
 
 fn count_node(ledger: &Mutex<Ledger>, delta: &Delta) {
-    let share = |allocatable: &Value, name: &str| {
-        Some(Share {
-            node: name.to_owned(),
-            fields: vec![("allocatable", resources::list(Some(allocatable)))],
-        })
+    let share = |allocatable: ResourceList, name: &str| {
+        Some(Share { node: name.to_owned(), fields: vec![("allocatable", allocatable)] })
     };
     count(ledger, delta, |node| Some((node.written("status.allocatable")?, node.name())), share);
 }
@@ -106,15 +113,18 @@ fn count_pod(ledger: &Mutex<Ledger>, delta: &Delta) {
             _ => Some((pod.part("spec")?, pod.label(GPU_FRACTION).unwrap_or_default())),
         }
     }
-    let share = |spec: &Value, fraction: &str| {
-        let node = spec["nodeName"].as_str().filter(|name| !name.is_empty())?.to_owned();
-        let mut requests = resources::pod_requests(spec);
+    let share = |spec: PodResources, fraction: &str| {
+        if spec.node_name.is_empty() {
+            return None;
+        }
+
+        let mut requests = spec.requests();
         requests.insert(resources::PODS.to_owned(), Quantity::new(1, Format::DecimalSi));
         let fraction = Quantity::parse(fraction).ok().filter(|_| fraction.starts_with("0."));
         requests.extend(
             fraction.filter(|part| part.approximate() < 1.0).map(|part| (GPU_FRACTION.to_owned(), part)),
         );
-        Some(Share { node, fields: vec![("requests", requests), ("limits", resources::pod_limits(spec))] })
+        Some(Share { fields: vec![("requests", requests), ("limits", spec.limits())], node: spec.node_name })
     };
     count(ledger, delta, input, share);
 }
@@ -169,7 +179,7 @@ impl Ledgers {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
+    use serde_json::{Value, json};
     use std::sync::Arc;
 
     fn delta(old: Option<&Value>, new: Option<&Value>) -> Delta {

@@ -1,6 +1,13 @@
 //! Summarizes an object's state in one word, with its problem if it has one.
 
-use orlop_apimachinery::{Gvr, Object, resources};
+use orlop_apimachinery::resources::ResourceList;
+use orlop_apimachinery::{ErrorChain, Gvr, Object};
+use orlop_plugin_api::{PluginState, PluginStatus};
+use orlop_types::nullable;
+use orlop_types::resources::{
+    DAEMON_SETS, DEPLOYMENTS, JOBS, NODES, PERSISTENT_VOLUME_CLAIMS, PLUGINS, PODS, RESOURCE_QUOTAS,
+    SERVICES, STATEFUL_SETS,
+};
 use serde::Deserialize;
 
 /// Messages are truncated to this many characters.
@@ -13,7 +20,7 @@ pub(super) struct Judged {
 }
 
 pub(super) struct Kind {
-    pub(super) gvr: Gvr,
+    pub(super) gvr: &'static Gvr,
     pub(super) namespaced: bool,
     health: fn(&Object, &Status) -> Judged,
 }
@@ -33,16 +40,16 @@ fn judge(health: fn(&Object, &Status) -> Judged, object: &Object) -> Judged {
 }
 
 pub(super) static KINDS: [Kind; 10] = [
-    Kind { gvr: Gvr::new("", "v1", "nodes"), namespaced: false, health: node },
-    Kind { gvr: Gvr::new("apps", "v1", "deployments"), namespaced: true, health: replicated },
-    Kind { gvr: Gvr::new("apps", "v1", "statefulsets"), namespaced: true, health: replicated },
-    Kind { gvr: Gvr::new("apps", "v1", "daemonsets"), namespaced: true, health: daemon_set },
-    Kind { gvr: Gvr::new("batch", "v1", "jobs"), namespaced: true, health: job },
-    Kind { gvr: Gvr::new("", "v1", "resourcequotas"), namespaced: true, health: quota },
-    Kind { gvr: Gvr::new("", "v1", "services"), namespaced: true, health: service },
-    Kind { gvr: Gvr::new("", "v1", "persistentvolumeclaims"), namespaced: true, health: claim },
-    Kind { gvr: Gvr::new("orlop.dev", "v1", "plugins"), namespaced: false, health: plugin },
-    Kind { gvr: Gvr::new("", "v1", "pods"), namespaced: true, health: pod },
+    Kind { gvr: &NODES, namespaced: false, health: node },
+    Kind { gvr: &DEPLOYMENTS, namespaced: true, health: replicated },
+    Kind { gvr: &STATEFUL_SETS, namespaced: true, health: replicated },
+    Kind { gvr: &DAEMON_SETS, namespaced: true, health: daemon_set },
+    Kind { gvr: &JOBS, namespaced: true, health: job },
+    Kind { gvr: &RESOURCE_QUOTAS, namespaced: true, health: quota },
+    Kind { gvr: &SERVICES, namespaced: true, health: service },
+    Kind { gvr: &PERSISTENT_VOLUME_CLAIMS, namespaced: true, health: claim },
+    Kind { gvr: &PLUGINS, namespaced: false, health: plugin },
+    Kind { gvr: &PODS, namespaced: true, health: pod },
 ];
 
 /// The status fields of all supported kinds.
@@ -50,8 +57,6 @@ pub(super) static KINDS: [Kind; 10] = [
 #[serde(default, rename_all = "camelCase")]
 struct Status {
     phase: String,
-    state: String,
-    message: String,
     conditions: Vec<Condition>,
     init_container_statuses: Vec<Container>,
     container_statuses: Vec<Container>,
@@ -60,6 +65,27 @@ struct Status {
     number_ready: u64,
     desired_number_scheduled: u64,
     load_balancer: LoadBalancer,
+    #[serde(deserialize_with = "nullable")]
+    hard: ResourceList,
+    #[serde(deserialize_with = "nullable")]
+    used: ResourceList,
+}
+
+/// The spec fields of all supported kinds.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Spec {
+    unschedulable: bool,
+    replicas: u64,
+    r#type: String,
+}
+
+/// Judges by the spec, which is parsed only where the status is not enough.
+fn by_spec(object: &Object, health: impl FnOnce(Spec) -> Judged) -> Judged {
+    match object.part("spec").map_or(Ok(None), |text| serde_json::from_slice(&text)) {
+        Ok(spec) => health(spec.unwrap_or_default()),
+        Err(error) => ill("Unreadable", &format!("cannot parse its spec: {error}")),
+    }
 }
 
 #[derive(Default, Deserialize)]
@@ -118,8 +144,7 @@ fn node(object: &Object, status: &Status) -> Judged {
     let pressures = ["MemoryPressure", "DiskPressure", "PIDPressure", "NetworkUnavailable"];
     match pressures.into_iter().find(|pressure| status.is(pressure)) {
         Some(pressure) => ill("Under pressure", pressure),
-        None if object.value_at("spec.unschedulable") == true => healthy("Cordoned"),
-        None => healthy("Ready"),
+        None => by_spec(object, |spec| healthy(if spec.unschedulable { "Cordoned" } else { "Ready" })),
     }
 }
 
@@ -162,7 +187,7 @@ fn ready(ready: u64, wanted: u64) -> Judged {
 fn replicated(object: &Object, status: &Status) -> Judged {
     match status.condition("Progressing").filter(|condition| condition.status == "False") {
         Some(stalled) => ill("Stalled", &stalled.message),
-        None => ready(status.ready_replicas, object.value_at("spec.replicas").as_u64().unwrap_or(0)),
+        None => by_spec(object, |spec| ready(status.ready_replicas, spec.replicas)),
     }
 }
 
@@ -182,20 +207,17 @@ fn job(_: &Object, status: &Status) -> Judged {
 }
 
 /// A full quota is not a problem by itself. A limit of zero forbids a resource, and does not make the quota full.
-fn quota(object: &Object, _: &Status) -> Judged {
-    let status = object.value_at("status");
-    let [hard, used] = ["hard", "used"].map(|field| resources::list(status.get(field)));
+fn quota(_: &Object, Status { hard, used, .. }: &Status) -> Judged {
     let is_full =
         used.iter().any(|(name, used)| !used.is_zero() && hard.get(name).is_some_and(|hard| used >= hard));
     healthy(if is_full { "Full" } else { "Available" })
 }
 
 fn service(object: &Object, status: &Status) -> Judged {
-    let is_balanced = object.value_at("spec.type") == "LoadBalancer";
-    if is_balanced && status.load_balancer.ingress.is_empty() {
-        return ill("No address", "its load balancer has no address");
-    }
-    healthy("Ready")
+    by_spec(object, |spec| match spec.r#type == "LoadBalancer" && status.load_balancer.ingress.is_empty() {
+        true => ill("No address", "its load balancer has no address"),
+        false => healthy("Ready"),
+    })
 }
 
 fn claim(_: &Object, status: &Status) -> Judged {
@@ -207,11 +229,22 @@ fn claim(_: &Object, status: &Status) -> Judged {
     }
 }
 
-fn plugin(_: &Object, status: &Status) -> Judged {
-    let named = |states: &[&'static str]| states.iter().copied().find(|state| *state == status.state);
-    match named(&["Degraded", "Refused", "RolledBack", "Suspended"]) {
-        Some(state) => ill(state, &status.message),
-        None => healthy(named(&["Active", "Shadow", "Canary", "Disabled"]).unwrap_or("Loading")),
+fn plugin(object: &Object, _: &Status) -> Judged {
+    let status = match PluginStatus::of(object) {
+        Ok(status) => status,
+        Err(error) => return ill("Unreadable", &ErrorChain(&error).to_string()),
+    };
+
+    match status.state.unwrap_or_default() {
+        PluginState::Degraded => ill("Degraded", &status.message),
+        PluginState::Refused => ill("Refused", &status.message),
+        PluginState::RolledBack => ill("RolledBack", &status.message),
+        PluginState::Suspended => ill("Suspended", &status.message),
+        PluginState::Active => healthy("Active"),
+        PluginState::Shadow => healthy("Shadow"),
+        PluginState::Canary => healthy("Canary"),
+        PluginState::Disabled => healthy("Disabled"),
+        PluginState::Loading | PluginState::Waiting | PluginState::Other(_) => healthy("Loading"),
     }
 }
 

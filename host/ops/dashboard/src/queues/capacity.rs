@@ -1,20 +1,18 @@
 //! Sums up the free resources of the cluster, for users who cannot list nodes. The result names no node or pod.
 
 use super::list;
-use crate::{internal, status};
-use orlop_apimachinery::json::pointer::{items, text};
-use orlop_apimachinery::{Gvr, Object, Status, resources};
-use orlop_batch::BATCH_QUEUES;
+use crate::views::{NodeOffer, PodDemand};
+use crate::{internal, readable, status};
+use orlop_apimachinery::{Object, Status, resources};
 use orlop_client::ApiClient;
 use orlop_device_report::{Report, Snapshot};
 use orlop_responses::devices::{Device, DeviceState};
 use orlop_responses::queues::ClusterCapacity;
+use orlop_types::resource::v1::DeviceClass;
+use orlop_types::resources::{BATCH_QUEUES, DEVICE_CLASSES, NODES, PODS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(super) static NODES: Gvr = Gvr::new("", "v1", "nodes");
-pub(super) static PODS: Gvr = Gvr::new("", "v1", "pods");
-pub(super) static CLASSES: Gvr = Gvr::new("resource.k8s.io", "v1", "deviceclasses");
 pub(super) const PLACED_PODS: &str = "spec.nodeName!=,status.phase!=Succeeded,status.phase!=Failed";
 
 /// One resource of one node, in thousandths.
@@ -36,7 +34,7 @@ pub(crate) async fn read(client: Arc<dyn ApiClient>) -> Result<ClusterCapacity, 
     let mut nodes = list(&*client, &NODES, "", "").await?;
     nodes.retain(|node| is_available(node));
     let pods = list(&*client, &PODS, "", PLACED_PODS).await?;
-    let classes = list(&*client, &CLASSES, "", "").await?;
+    let classes = list(&*client, &DEVICE_CLASSES, "", "").await?;
     let snapshot = match classes.is_empty() {
         true => Snapshot::default(),
         false => Snapshot::with_pods(&*client, None).await.map_err(status)?,
@@ -51,27 +49,24 @@ pub(crate) async fn read(client: Arc<dyn ApiClient>) -> Result<ClusterCapacity, 
     tokio::task::spawn_blocking(count).await.map_err(internal)
 }
 
-pub(super) fn is_available(node: &Object) -> bool {
-    let conditions = node.value_at("status.conditions");
-    node.value_at("spec.unschedulable") != true
-        && items(&conditions, "")
-            .any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
+fn is_available(node: &Object) -> bool {
+    readable::<NodeOffer>(node).is_some_and(|node| node.is_available())
 }
 
 /// Returns the resource as which queues count the devices of a DeviceClass.
 fn resource_name(class: &Object) -> String {
-    match class.value_at("spec.extendedResourceName").as_str() {
-        Some(name) => name.to_owned(),
-        None => format!("deviceclass.resource.kubernetes.io/{}", class.name()),
-    }
+    let extended = readable::<DeviceClass>(class).and_then(|class| class.spec.extended_resource_name);
+    extended.unwrap_or_else(|| format!("deviceclass.resource.kubernetes.io/{}", class.name()))
 }
 
 impl Nodes {
     pub(super) fn new(nodes: &[Arc<Object>]) -> Self {
         let mut all = BTreeMap::from([(String::new(), BTreeMap::new())]);
         for node in nodes {
+            let Some(offer) = readable::<NodeOffer>(node) else { continue };
+
             let amounts = all.entry(node.name().to_owned()).or_default();
-            for (name, quantity) in resources::list(Some(&node.value_at("status.allocatable"))) {
+            for (name, quantity) in offer.allocatable() {
                 let total = quantity.milli_value();
                 if total > 0 && name != resources::PODS {
                     amounts.insert(name, Amount { total, free: total });
@@ -82,11 +77,10 @@ impl Nodes {
     }
 
     pub(super) fn subtract_requests(&mut self, pods: &[Arc<Object>]) {
-        for pod in pods {
-            let spec = pod.value_at("spec");
-            let Some(node) = self.0.get_mut(text(&spec, "/nodeName")) else { continue };
+        for PodDemand { spec } in pods.iter().filter_map(|pod| readable(pod)) {
+            let Some(node) = self.0.get_mut(&spec.node_name) else { continue };
 
-            for (name, request) in resources::pod_requests(&spec) {
+            for (name, request) in spec.requests() {
                 if let Some(amount) = node.get_mut(&name) {
                     amount.free = amount.free.saturating_sub(request.milli_value()).max(0);
                 }

@@ -3,17 +3,18 @@
 //! Its users cannot list nodes. They learn only what their own pods would show them: a node's name, its size, and
 //! whether it matches their selector.
 
-use super::capacity::{CLASSES, NODES, Nodes, PLACED_PODS, PODS, is_available};
+use super::capacity::{Nodes, PLACED_PODS};
 use super::list;
-use crate::{UserRequest, internal, status};
-use orlop_apimachinery::json::pointer::items;
+use crate::views::NodeOffer;
+use crate::{UserRequest, internal, readable, status};
 use orlop_apimachinery::{Object, Selector, Status};
-use orlop_batch::{BATCH_QUEUES, JOB_LABEL};
+use orlop_batch::JOB_LABEL;
 use orlop_client::ApiClient;
 use orlop_client::authorization::Attributes;
 use orlop_device_report::{Report, Snapshot};
 use orlop_responses::devices::DeviceState;
 use orlop_responses::queues::QueueNode;
+use orlop_types::resources::{BATCH_QUEUES, DEVICE_CLASSES, NODES, PODS};
 use std::sync::Arc;
 
 const MAX_SELECTORS: usize = 64;
@@ -45,7 +46,7 @@ impl NodeSizes {
         let nodes = list(&*client, &NODES, "", "").await?;
         let mut pods = list(&*client, &PODS, "", PLACED_PODS).await?;
         pods.retain(|pod| pod.label(JOB_LABEL).is_none());
-        let classes = list(&*client, &CLASSES, "", "").await?;
+        let classes = list(&*client, &DEVICE_CLASSES, "", "").await?;
         let snapshot = match classes.is_empty() {
             true => Snapshot::default(),
             false => Snapshot::with_pods(&*client, None).await.map_err(status)?,
@@ -83,15 +84,14 @@ impl NodeSizes {
 }
 
 fn describe(node: &Object, amounts: &Nodes) -> QueueNode {
-    let taints = node.value_at("spec.taints");
-    let is_tainted = items(&taints, "").any(|taint| taint["effect"] != "PreferNoSchedule");
     let whole = |thousandths: i64| u64::try_from(thousandths / 1000).unwrap_or(0);
 
     QueueNode {
         name: node.name().to_owned(),
         hostname: node.label("kubernetes.io/hostname").unwrap_or(node.name()).to_owned(),
         is_selected: false,
-        is_schedulable: is_available(node) && !is_tainted,
+        is_schedulable: readable::<NodeOffer>(node)
+            .is_some_and(|offer| offer.is_available() && !offer.is_tainted()),
         total: amounts.of(node.name()).map(|(name, amount)| (name.clone(), whole(amount.total))).collect(),
         free: amounts.of(node.name()).map(|(name, amount)| (name.clone(), whole(amount.free))).collect(),
     }

@@ -2,12 +2,13 @@
 //! of the queue. The size of this response does not depend on the number of jobs.
 
 use super::{ACTIVE_JOBS, Job, QueueTree, advise, list};
-use crate::{UserRequest, internal};
+use crate::{UserRequest, internal, readable};
 use jiff::Timestamp;
 use orlop_apimachinery::{Object, Reason, Status};
-use orlop_batch::{ADVANCE_RESERVATIONS, AdvanceReservation, BATCH_QUEUES, JobPhase, QUEUED_JOBS, Window};
-use orlop_client::ResourceRef;
+use orlop_batch::{AdvanceReservation, JobPhase, Window};
+use orlop_client::Api;
 use orlop_responses::queues::{QueuePlan, SelectedJob, UpcomingReservation};
+use orlop_types::resources::{ADVANCE_RESERVATIONS, BATCH_QUEUES, QUEUED_JOBS};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -47,15 +48,17 @@ pub(crate) async fn answer(user_request: &UserRequest<'_>) -> Result<QueuePlan, 
         jobs => (jobs?, None),
     };
     let selected = match selection.job.split_once('/') {
-        Some((namespace, name)) => client.get(ResourceRef::new(&QUEUED_JOBS, namespace, name)).await.ok(),
+        Some((namespace, name)) => {
+            Api::<Job>::namespaced(&*client, namespace).undecoded().get(name).await.ok()
+        }
         None => None,
     };
 
     let build = move || {
-        let tree = QueueTree::new(queues.iter().filter_map(|queue| queue.parse().ok()));
-        let jobs: Vec<Job> = jobs.iter().filter_map(|job| job.parse().ok()).collect();
+        let tree = QueueTree::new(queues.iter().filter_map(|queue| readable(queue)));
+        let jobs: Vec<Job> = jobs.iter().filter_map(|job| readable(job)).collect();
         let now = Timestamp::now();
-        let selected = selected.and_then(|job| job.parse::<Job>().ok());
+        let selected = selected.and_then(|job| readable::<Job>(&job));
         QueuePlan {
             selected: selected.map(|job| SelectedJob { advice: advise(&job, &tree, now), job }),
             reservations: upcoming(&reservations, now),
@@ -126,7 +129,7 @@ fn timeline(jobs: &[&Job], selected: Option<&Job>) -> Vec<Job> {
 /// Returns the advance reservations that begin first, with their windows that have not ended.
 pub(super) fn upcoming(reservations: &[Arc<Object>], now: Timestamp) -> Vec<UpcomingReservation> {
     let with_windows = |object: &Arc<Object>| {
-        let spec = object.parse::<AdvanceReservation>().ok()?.spec;
+        let spec = readable::<AdvanceReservation>(object)?.spec;
         let mut windows: Vec<Window> = spec.windows.into_iter().filter(|window| window.end > now).collect();
         windows.sort_by_key(|window| window.start);
         windows.truncate(MAX_WINDOWS);

@@ -3,17 +3,17 @@
 //! Invariant: of other users' usage, a response has only the total of each budget that the user shares with them.
 
 use super::{QueueTree, budgets, list};
-use crate::{UserRequest, internal, status};
+use crate::{UserRequest, internal, readable, status};
 use jiff::Timestamp;
-use orlop_apimachinery::{Gvr, Object, Status};
-use orlop_batch::{BATCH_QUEUES, QUEUE_LABEL, QUEUE_USAGES, QUEUED_JOBS, QueueUsage, UsageRecord};
-use orlop_client::{ApiClient, ResourceRef};
+use orlop_apimachinery::{Object, Status};
+use orlop_batch::{QUEUE_LABEL, QueueUsage, UsageRecord};
+use orlop_client::{Api, ApiClient};
 use orlop_responses::queues::{BudgetUse, OwnUsage};
-use serde::de::DeserializeOwned;
+use orlop_types::Decode;
+use orlop_types::core::v1::Namespace;
+use orlop_types::resources::{BATCH_QUEUES, QUEUE_USAGES, QUEUED_JOBS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 /// The usage of all users.
 #[derive(Default)]
@@ -50,10 +50,8 @@ impl Accounts {
         let name = user_request.text("namespace");
         let mut namespace = None;
         if !name.is_empty() && user_request.may_list(&QUEUED_JOBS, name).await {
-            match user_request.own_client().get(ResourceRef::new(&NAMESPACES, "", name)).await {
-                Err(error) if error.is_not_found() => {}
-                found => namespace = Some(found.map_err(status)?),
-            }
+            let client = user_request.own_client();
+            namespace = Api::<Namespace>::all(&*client).undecoded().get_opt(name).await.map_err(status)?;
         }
 
         Ok(self.visible_to(&user_request.request.user.name, namespace.as_deref()))
@@ -87,12 +85,12 @@ impl Accounts {
     }
 }
 
-fn parse<T: DeserializeOwned>(objects: &[Arc<Object>]) -> Result<Vec<T>, Status> {
+/// Fails if any object is unreadable, because the use of a budget would then seem too low.
+fn parse<T: Decode>(objects: &[Arc<Object>]) -> Result<Vec<T>, Status> {
     // The parser's message could quote another user's record.
     let parse = |object: &Arc<Object>| {
-        object
-            .parse()
-            .map_err(|_| internal(format!("cannot parse the BatchQueue or QueueUsage {}", object.name())))
+        readable(object)
+            .ok_or_else(|| internal(format!("cannot parse the BatchQueue or QueueUsage {}", object.name())))
     };
     objects.iter().map(parse).collect()
 }

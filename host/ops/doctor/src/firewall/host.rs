@@ -4,7 +4,6 @@ use super::chains::{Family, Table};
 use super::flows::{BRIDGE, OWN_PORTS_CHAIN};
 use super::{iptables, nftables};
 use orlop_preflight::which;
-use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr};
 use std::process::Command;
 
@@ -135,7 +134,7 @@ fn nftables_tables() -> Result<Vec<Table>, ReadError> {
     if which("nft").is_none() {
         return Ok(Vec::new());
     }
-    let list = |what: &[&str]| -> Result<Value, ReadError> {
+    let list = |what: &[&str]| -> Result<nftables::Listing, ReadError> {
         serde_json::from_str(&output("nft", &[&["--json", "list"], what].concat())?)
             .map_err(ReadError::Invalid)
     };

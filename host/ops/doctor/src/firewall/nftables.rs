@@ -3,32 +3,161 @@
 use super::chains::{
     BaseChain, Condition, Family, Field, Hook, Pattern, Rule, Table, Tool, Verdict, to_number,
 };
-use orlop_apimachinery::json::{items, pointer::text};
-use serde_json::Value;
+use serde::Deserialize;
+use serde::de::IgnoredAny;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Orlop's own tables, which grow with the cluster and drop only what a Service or a NetworkPolicy excludes.
 const OWN_TABLES: [&str; 2] = ["orlop-proxy", "orlop-guard"];
 
-/// Returns the objects of one kind, such as `chain`.
-fn objects<'a>(listing: &'a Value, kind: &'a str) -> impl Iterator<Item = &'a Value> {
-    items(&listing["nftables"]).filter_map(move |object| object.get(kind))
+/// The output of `nft --json list`.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Listing {
+    nftables: Vec<Entry>,
+}
+
+/// One object. Those of other kinds have none of these fields.
+#[derive(Deserialize)]
+struct Entry {
+    table: Option<TableEntry>,
+    chain: Option<ChainEntry>,
+    rule: Option<RuleEntry>,
+    #[serde(alias = "map")]
+    set: Option<SetEntry>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct TableEntry {
+    family: String,
+    name: String,
+    flags: Option<Term>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ChainEntry {
+    family: String,
+    table: String,
+    name: String,
+    r#type: String,
+    hook: String,
+    policy: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct RuleEntry {
+    chain: String,
+    expr: Vec<Term>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SetEntry {
+    name: String,
+    elem: Option<Term>,
+}
+
+/// A statement or an expression.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Term {
+    Number(u64),
+    Text(String),
+    List(Vec<Self>),
+    Known(Box<Form>),
+    Unknown(IgnoredAny),
+}
+
+/// The statements and expressions that the doctor understands.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Form {
+    Match {
+        left: Term,
+        op: String,
+        right: Term,
+    },
+    Vmap {
+        key: Term,
+        data: Term,
+    },
+    Counter(IgnoredAny),
+    Log(IgnoredAny),
+    Accept(IgnoredAny),
+    Queue(IgnoredAny),
+    Drop(IgnoredAny),
+    Reject(IgnoredAny),
+    Return(IgnoredAny),
+    Jump {
+        target: String,
+    },
+    Goto {
+        target: String,
+    },
+    Payload {
+        protocol: String,
+        field: String,
+    },
+    Meta {
+        key: String,
+    },
+    Ct {
+        key: String,
+    },
+    Fib {
+        result: String,
+        flags: Term,
+    },
+    Set(Term),
+    /// An element with a comment, a counter or a timeout.
+    Elem {
+        val: Term,
+    },
+    Range(Term, Term),
+    Prefix {
+        addr: String,
+        len: Option<u32>,
+    },
+}
+
+impl Term {
+    fn form(&self) -> Option<&Form> {
+        if let Self::Known(form) = self { Some(form) } else { None }
+    }
+
+    fn text(&self) -> Option<&str> {
+        if let Self::Text(text) = self { Some(text) } else { None }
+    }
+
+    /// nft writes a list of one value as that value.
+    fn list(&self) -> &[Self] {
+        if let Self::List(list) = self { list } else { std::slice::from_ref(self) }
+    }
+}
+
+impl Listing {
+    fn chains(&self) -> impl Iterator<Item = &ChainEntry> {
+        self.nftables.iter().filter_map(|entry| entry.chain.as_ref())
+    }
 }
 
 /// Returns the hook of a chain that filters IP packets, unless iptables owns the chain.
-fn hook(chain: &Value) -> Option<Hook> {
-    let is_of_iptables = ["INPUT", "FORWARD", "OUTPUT"].contains(&text(chain, "/name"))
-        && ["filter", "mangle", "raw", "security"].contains(&text(chain, "/table"));
-    let is_native = match text(chain, "/family") {
+fn hook(chain: &ChainEntry) -> Option<Hook> {
+    let is_of_iptables = ["INPUT", "FORWARD", "OUTPUT"].contains(&chain.name.as_str())
+        && ["filter", "mangle", "raw", "security"].contains(&chain.table.as_str());
+    let is_native = match chain.family.as_str() {
         "inet" => true,
         "ip" | "ip6" => !is_of_iptables,
         _ => false,
     };
-    if !is_native || chain["type"] != "filter" || OWN_TABLES.contains(&text(chain, "/table")) {
+    if !is_native || chain.r#type != "filter" || OWN_TABLES.contains(&chain.table.as_str()) {
         return None;
     }
 
-    match text(chain, "/hook") {
+    match chain.hook.as_str() {
         "input" => Some(Hook::Input),
         "forward" => Some(Hook::Forward),
         "output" => Some(Hook::Output),
@@ -37,105 +166,102 @@ fn hook(chain: &Value) -> Option<Hook> {
 }
 
 /// Returns the family and name of each table in `nft list chains` that filters packets.
-pub(super) fn filtering_tables(chains: &Value) -> BTreeSet<(&str, &str)> {
-    let filtering = objects(chains, "chain").filter(|chain| hook(chain).is_some());
-    filtering.map(|chain| (text(chain, "/family"), text(chain, "/table"))).collect()
+pub(super) fn filtering_tables(listing: &Listing) -> BTreeSet<(&str, &str)> {
+    let filtering = listing.chains().filter(|chain| hook(chain).is_some());
+    filtering.map(|chain| (chain.family.as_str(), chain.table.as_str())).collect()
 }
 
 /// Parses `nft list table`. Returns `None` for a dormant table.
-pub(super) fn parse(listing: &Value) -> Option<Table> {
-    let table = objects(listing, "table").next()?;
-    if list(&table["flags"]).iter().any(|flag| flag == "dormant") {
+pub(super) fn parse(listing: &Listing) -> Option<Table> {
+    let table = listing.nftables.iter().find_map(|entry| entry.table.as_ref())?;
+    if table.flags.iter().flat_map(Term::list).any(|flag| flag.text() == Some("dormant")) {
         return None;
     }
 
-    let base_chain = |chain: &Value| {
-        let name = text(chain, "/name").to_owned();
-        Some(BaseChain { name, hook: hook(chain)?, drops_by_default: chain["policy"] == "drop" })
+    let base_chain = |chain: &ChainEntry| {
+        Some(BaseChain {
+            name: chain.name.clone(),
+            hook: hook(chain)?,
+            drops_by_default: chain.policy == "drop",
+        })
     };
     let mut chains: BTreeMap<String, Vec<Rule>> = BTreeMap::new();
-    for rule in objects(listing, "rule") {
-        chains.entry(text(rule, "/chain").to_owned()).or_default().extend(rules(&rule["expr"], listing));
+    for rule in listing.nftables.iter().filter_map(|entry| entry.rule.as_ref()) {
+        chains.entry(rule.chain.clone()).or_default().extend(rules(&rule.expr, listing));
     }
 
     Some(Table {
-        tool: Tool::Nftables(format!("{} {}", text(table, "/family"), text(table, "/name"))),
-        family: match text(table, "/family") {
+        tool: Tool::Nftables(format!("{} {}", table.family, table.name)),
+        family: match table.family.as_str() {
             "ip" => Some(Family::V4),
             "ip6" => Some(Family::V6),
             _ => None,
         },
         is_shared_with_orlop: false,
-        base_chains: objects(listing, "chain").filter_map(base_chain).collect(),
+        base_chains: listing.chains().filter_map(base_chain).collect(),
         chains,
     })
 }
 
-/// nft writes a list of one value as that value.
-fn list(value: &Value) -> &[Value] {
-    value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
-}
-
 /// Translates the statements of a rule. A verdict map becomes one rule for each element.
-fn rules(statements: &Value, listing: &Value) -> Vec<Rule> {
+fn rules(statements: &[Term], listing: &Listing) -> Vec<Rule> {
     let mut conditions = Vec::new();
-    for statement in items(statements) {
+    for statement in statements {
         if let Some(verdict) = verdict(statement) {
             return vec![Rule { conditions, verdict }];
         }
 
-        match statement.as_object().and_then(|it| it.iter().next()).map(|(kind, body)| (&**kind, body)) {
-            Some(("match", body)) => {
-                let patterns = elements(&body["right"], listing).iter().map(pattern).collect();
-                conditions.extend(comparison(&body["left"], text(body, "/op"), patterns));
+        match statement.form() {
+            Some(Form::Match { left, op, right }) => {
+                let patterns = elements(right, listing).iter().map(pattern).collect();
+                conditions.extend(comparison(left, op, patterns));
             }
-            Some(("vmap", body)) => {
-                let rule = |element: &Value| {
-                    let key = comparison(&body["key"], "==", vec![pattern(&element[0])]);
-                    Some(Rule {
-                        conditions: [conditions.clone(), key].concat(),
-                        verdict: verdict(&element[1])?,
-                    })
+            Some(Form::Vmap { key, data }) => {
+                let rule = |element: &Term| {
+                    let [value, outcome] = element.list() else { return None };
+                    let key = comparison(key, "==", vec![pattern(value)]);
+                    Some(Rule { conditions: [conditions.clone(), key].concat(), verdict: verdict(outcome)? })
                 };
-                return elements(&body["data"], listing).iter().filter_map(rule).collect();
+                return elements(data, listing).iter().filter_map(rule).collect();
             }
-            Some(("counter" | "log", _)) => {}
+            Some(Form::Counter(_) | Form::Log(_)) => {}
             _ => conditions.push(Condition::unknown()),
         }
     }
     Vec::new()
 }
 
-fn verdict(statement: &Value) -> Option<Verdict> {
-    let (kind, body) = statement.as_object()?.iter().next()?;
-    match kind.as_str() {
+fn verdict(statement: &Term) -> Option<Verdict> {
+    match statement.form()? {
         // The program behind a queue may accept the packet.
-        "accept" | "queue" => Some(Verdict::Accept),
-        "drop" | "reject" => Some(Verdict::Drop),
-        "return" => Some(Verdict::Return),
-        "jump" => Some(Verdict::Jump(text(body, "/target").to_owned())),
-        "goto" => Some(Verdict::Goto(text(body, "/target").to_owned())),
+        Form::Accept(_) | Form::Queue(_) => Some(Verdict::Accept),
+        Form::Drop(_) | Form::Reject(_) => Some(Verdict::Drop),
+        Form::Return(_) => Some(Verdict::Return),
+        Form::Jump { target } => Some(Verdict::Jump(target.clone())),
+        Form::Goto { target } => Some(Verdict::Goto(target.clone())),
         _ => None,
     }
 }
 
 /// Returns the elements of a named set or map, of an anonymous one, or of a list.
-fn elements<'a>(value: &'a Value, listing: &'a Value) -> &'a [Value] {
-    let Some(name) = value.as_str().and_then(|it| it.strip_prefix('@')) else {
-        return list(value.get("set").unwrap_or(value));
-    };
+fn elements<'a>(value: &'a Term, listing: &'a Listing) -> &'a [Term] {
+    if let Some(Form::Set(anonymous)) = value.form() {
+        return anonymous.list();
+    }
+    let Some(name) = value.text().and_then(|it| it.strip_prefix('@')) else { return value.list() };
 
-    let named = objects(listing, "set").chain(objects(listing, "map")).find(|set| set["name"] == name);
-    named.and_then(|set| set.get("elem")).map_or(&[], list)
+    let named = listing.nftables.iter().filter_map(|entry| entry.set.as_ref()).find(|set| set.name == name);
+    named.and_then(|set| set.elem.as_ref()).map_or(&[], Term::list)
 }
 
 /// Returns the condition of a match, after the one that its header implies, such as the protocol of `tcp dport`.
-fn comparison(left: &Value, operator: &str, patterns: Vec<Pattern>) -> Vec<Condition> {
-    let implied = match text(left, "/payload/protocol") {
+fn comparison(left: &Term, operator: &str, patterns: Vec<Pattern>) -> Vec<Condition> {
+    let header = if let Some(Form::Payload { protocol, .. }) = left.form() { protocol.as_str() } else { "" };
+    let implied = match header {
         "ip" => Some(Condition::named(Field::Family, "ipv4")),
         "ip6" => Some(Condition::named(Field::Family, "ipv6")),
-        protocol @ ("tcp" | "udp" | "sctp" | "icmp" | "icmpv6" | "igmp") => {
-            Some(Condition::named(Field::Protocol, protocol))
+        "tcp" | "udp" | "sctp" | "icmp" | "icmpv6" | "igmp" => {
+            Some(Condition::named(Field::Protocol, header))
         }
         _ => None,
     };
@@ -147,42 +273,48 @@ fn comparison(left: &Value, operator: &str, patterns: Vec<Pattern>) -> Vec<Condi
     implied.into_iter().chain([condition]).collect()
 }
 
-fn field(expression: &Value) -> Option<Field> {
-    let (kind, body) = expression.as_object()?.iter().next()?;
-    let key = ["key", "field", "result"].iter().find_map(|name| body[name].as_str())?;
-
-    match (kind.as_str(), key) {
-        ("meta", "nfproto") => Some(Field::Family),
-        ("meta", "iif" | "iifname") => Some(Field::InInterface),
-        ("meta", "oif" | "oifname") => Some(Field::OutInterface),
-        ("meta", "pkttype") => Some(Field::PacketType),
-        ("meta", "l4proto") | ("payload", "protocol" | "nexthdr") => Some(Field::Protocol),
-        ("payload", "saddr") => Some(Field::Source),
-        ("payload", "daddr") => Some(Field::Destination),
-        ("payload", "sport") => Some(Field::SourcePort),
-        ("payload", "dport") => Some(Field::Port),
-        ("ct", "state" | "status") => Some(Field::Connection),
-        ("fib", "type") if list(&body["flags"]) == ["daddr"] => Some(Field::DestinationType),
+fn field(expression: &Term) -> Option<Field> {
+    match expression.form()? {
+        Form::Meta { key } => match key.as_str() {
+            "nfproto" => Some(Field::Family),
+            "iif" | "iifname" => Some(Field::InInterface),
+            "oif" | "oifname" => Some(Field::OutInterface),
+            "pkttype" => Some(Field::PacketType),
+            "l4proto" => Some(Field::Protocol),
+            _ => None,
+        },
+        Form::Payload { field, .. } => match field.as_str() {
+            "protocol" | "nexthdr" => Some(Field::Protocol),
+            "saddr" => Some(Field::Source),
+            "daddr" => Some(Field::Destination),
+            "sport" => Some(Field::SourcePort),
+            "dport" => Some(Field::Port),
+            _ => None,
+        },
+        Form::Ct { key } if key == "state" || key == "status" => Some(Field::Connection),
+        Form::Fib { result, flags } if result == "type" => {
+            matches!(flags.list(), [only] if only.text() == Some("daddr")).then_some(Field::DestinationType)
+        }
         _ => None,
     }
 }
 
-fn number(value: &Value) -> Option<u128> {
-    value.as_u64().map(u128::from).or_else(|| Some(to_number(value.as_str()?.parse().ok()?)))
+fn number(value: &Term) -> Option<u128> {
+    match value {
+        Term::Number(number) => Some((*number).into()),
+        address => Some(to_number(address.text()?.parse().ok()?)),
+    }
 }
 
-fn pattern(element: &Value) -> Pattern {
-    // An element with a comment, a counter or a timeout is wrapped.
-    let value = element.pointer("/elem/val").unwrap_or(element);
-
-    let known = if let Some(number) = number(value) {
-        Some(Pattern::Range(number..=number))
-    } else if let Some(range) = value.get("range") {
-        number(&range[0]).zip(number(&range[1])).map(|(first, last)| Pattern::Range(first..=last))
-    } else if let Some(prefix) = value.get("prefix") {
-        Pattern::network(text(prefix, "/addr"), prefix["len"].as_u64().and_then(|it| it.try_into().ok()))
-    } else {
-        value.as_str().map(|name| Pattern::Name(name.to_owned()))
+fn pattern(value: &Term) -> Pattern {
+    let known = match (number(value), value.form()) {
+        (Some(number), _) => Some(Pattern::Range(number..=number)),
+        (_, Some(Form::Elem { val })) => Some(pattern(val)),
+        (_, Some(Form::Range(first, last))) => {
+            number(first).zip(number(last)).map(|(first, last)| Pattern::Range(first..=last))
+        }
+        (_, Some(Form::Prefix { addr, len })) => Pattern::network(addr, *len),
+        _ => value.text().map(|name| Pattern::Name(name.to_owned())),
     };
     known.unwrap_or(Pattern::Unknown)
 }

@@ -46,14 +46,15 @@ fn an_iptables_chain_is_reported_only_if_no_path_accepts() {
     }
 }
 
-fn listing(flags: &[&str], statements: &Value) -> Value {
-    json!({"nftables": [
+fn listing(flags: &[&str], statements: &Value) -> nftables::Listing {
+    let listing = json!({"nftables": [
         {"table": {"family": "inet", "name": "t", "flags": flags}},
         {"set": {"name": "pods", "elem": [{"prefix": {"addr": "10.244.0.0", "len": 16}}]}},
         {"set": {"name": "empty"}},
         {"chain": {"family": "inet", "table": "t", "name": "in", "type": "filter", "hook": "input", "policy": "drop"}},
         {"rule": {"chain": "in", "expr": statements}},
-    ]})
+    ]});
+    serde_json::from_value(listing).unwrap()
 }
 
 #[test]
@@ -100,6 +101,11 @@ fn peers_are_the_other_nodes_whose_source_address_is_known() {
     ];
 
     let peer = |ip: &str, is_master| Peer { address: ip.parse().ok(), is_master };
-    let peers = known_peers(&run, &Members::default(), &record, &nodes);
+    let peers = known_peers(
+        &run,
+        &Members::default(),
+        &serde_json::from_value(record).unwrap(),
+        &nodes.map(crate::read::decoded),
+    );
     assert_eq!(peers, [peer("10.0.0.2", true), peer("10.0.0.3", false)]);
 }

@@ -3,14 +3,15 @@
 //! `runtime/shim/src/probe.rs` describes the program in the pods.
 
 use super::startup::ProbePod;
-use super::{CONCURRENT_NODES, CONTAINER, ExecRequest, ExecResult, PORT, SERVICES, VOLUME_PATH};
+use super::{CONCURRENT_NODES, CONTAINER, ExecRequest, ExecResult, PORT, VOLUME_PATH};
 use crate::Report;
 use bytes::Bytes;
 use futures::StreamExt;
 use http::Method;
 use orlop_apimachinery::ErrorChain;
-use orlop_apimachinery::json::pointer::text;
-use orlop_client::{ApiClient, ApiError, HttpsClient, ResourceRef};
+use orlop_client::{Api, ApiError, HttpsClient};
+use orlop_types::core::v1::Service;
+use orlop_types::prelude::*;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
@@ -39,8 +40,9 @@ pub(super) async fn run(
     exec: &impl AsyncFn(ExecRequest) -> ExecResult,
     report: &mut Report,
 ) -> Result<(), ApiError> {
-    let api = client.get(ResourceRef::new(&SERVICES, "default", "kubernetes")).await?.to_value();
-    let api = text(&api, "/spec/clusterIP").parse().ok().map(|ip| SocketAddr::new(ip, 443));
+    let api = Api::<Service>::namespaced(client, "default").get("kubernetes").await?;
+    let api =
+        api.spec().cluster_ip.as_ref().and_then(|ip| ip.parse().ok()).map(|ip| SocketAddr::new(ip, 443));
 
     let nodes = pods.iter().enumerate().map(async |(index, pod)| {
         let peers: Vec<_> = pods[index + 1..].iter().chain(&pods[..index]).take(MAX_PEERS).collect();

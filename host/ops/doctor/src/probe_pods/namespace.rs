@@ -1,19 +1,19 @@
 //! Creates and deletes the probe's temporary namespace.
 
-use super::{LABEL, MAX_LIFETIME, POLL_INTERVAL};
+use super::{LABEL, MAX_LIFETIME};
 use crate::Report;
+use crate::read::readable;
 use jiff::Timestamp;
-use orlop_apimachinery::json::pointer::text;
-use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ApiError, DeleteOptions, HttpsClient, ListOptions, ResourceRef};
-use serde_json::{Value, json};
+use orlop_apimachinery::Object;
+use orlop_client::{Api, ApiError, DeleteOptions, HttpsClient, ListOptions};
+use orlop_types::core::v1::Namespace;
+use orlop_types::prelude::*;
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 
 const PREFIX: &str = "orlop-probe-";
 const DELETION_TIMEOUT: Duration = Duration::from_secs(60);
-
-static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
 
 pub(super) async fn create(client: &HttpsClient) -> Result<Arc<Object>, ApiError> {
     let namespace = json!({
@@ -24,7 +24,7 @@ pub(super) async fn create(client: &HttpsClient) -> Result<Arc<Object>, ApiError
             "labels": {LABEL: "true", "pod-security.kubernetes.io/enforce": "restricted"},
         },
     });
-    super::create(client, &NAMESPACES, "", &namespace).await
+    Api::<Namespace>::all(client).create(&namespace).await
 }
 
 /// Deletes the namespace, and waits until it is gone. `interrupted` ends the wait, but not the request.
@@ -36,9 +36,12 @@ pub(super) async fn delete(
 ) {
     let name = namespace.name();
     let is_gone = async {
-        request_deletion(client, namespace).await?;
+        request_deletion(client, name, namespace.uid()).await?;
+
+        let namespaces = Api::<Namespace>::all(client).undecoded();
         tokio::select! {
-            result = wait_until_gone(client, name) => result.map(|()| true),
+            // The timeout below also covers the request for the deletion.
+            result = namespaces.wait_until(name, Duration::MAX, |it| it.is_none().then_some(())) => result.map(|_| true),
             () = interrupted => Ok::<_, ApiError>(false),
         }
     };
@@ -54,49 +57,37 @@ pub(super) async fn delete(
     report.warning("probe-cleanup", &format!("namespace {name}"), &cause, &remedy);
 }
 
-async fn wait_until_gone(client: &HttpsClient, name: &str) -> Result<(), ApiError> {
-    loop {
-        match client.get(ResourceRef::new(&NAMESPACES, "", name)).await {
-            Ok(_) => tokio::time::sleep(POLL_INTERVAL).await,
-            Err(error) if error.is_not_found() => return Ok(()),
-            Err(error) => return Err(error),
-        }
-    }
-}
-
 /// Deletes the namespaces of doctors that were killed.
-pub(super) async fn delete_abandoned(client: &HttpsClient) -> Result<(), ApiError> {
-    let options = ListOptions { label_selector: format!("{LABEL}=true"), ..ListOptions::default() };
+pub(super) async fn delete_abandoned(client: &HttpsClient, report: &mut Report) -> Result<(), ApiError> {
+    let options = ListOptions::labels(format!("{LABEL}=true"));
 
-    for namespace in client.list(&NAMESPACES, &options).await?.items {
-        if !namespace.is_being_deleted() && is_abandoned(&namespace.to_value(), Timestamp::now()) {
-            request_deletion(client, &namespace).await?;
+    for namespace in Api::<Namespace>::all(client).list_each(&options).await? {
+        let Some(namespace) = readable(namespace, report) else { continue };
+        if !namespace.is_being_deleted() && is_abandoned(&namespace, Timestamp::now()) {
+            request_deletion(client, namespace.name(), namespace.uid()).await?;
         }
     }
     Ok(())
 }
 
 /// A label can be added to any namespace, so the name must also be one that a probe generates.
-fn is_abandoned(namespace: &Value, now: Timestamp) -> bool {
-    let created = text(namespace, "/metadata/creationTimestamp").parse::<Timestamp>();
-
-    text(namespace, "/metadata/generateName") == PREFIX
-        && text(namespace, "/metadata/name").starts_with(PREFIX)
-        && created.is_ok_and(|created| created < now - MAX_LIFETIME)
+fn is_abandoned(namespace: &Namespace, now: Timestamp) -> bool {
+    namespace.metadata.generate_name.as_deref() == Some(PREFIX)
+        && namespace.name().starts_with(PREFIX)
+        && namespace.creation_timestamp().is_some_and(|created| created < now - MAX_LIFETIME)
 }
 
-async fn request_deletion(client: &HttpsClient, namespace: &Object) -> Result<(), ApiError> {
-    let options = DeleteOptions { uid: namespace.uid().to_owned(), ..DeleteOptions::default() };
-
-    match client.delete(ResourceRef::new(&NAMESPACES, "", namespace.name()), &options).await {
-        Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
-        result => result,
+async fn request_deletion(client: &HttpsClient, name: &str, uid: &str) -> Result<(), ApiError> {
+    match Api::<Namespace>::all(client).delete_with(name, &DeleteOptions::if_uid(uid)).await {
+        Err(error) if !error.is_conflict() => Err(error),
+        _ => Ok(()),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::decoded;
 
     #[test]
     fn only_old_namespaces_of_a_probe_are_abandoned() {
@@ -109,8 +100,9 @@ mod tests {
             ("orlop-probe-results", "", "2025-01-01T00:00:00Z", false),
             ("database", PREFIX, "2025-01-01T00:00:00Z", false),
         ] {
+            let created = Some(created).filter(|time| !time.is_empty());
             let metadata = json!({"name": name, "generateName": prefix, "creationTimestamp": created});
-            assert_eq!(is_abandoned(&json!({"metadata": metadata}), now), expected, "{metadata}");
+            assert_eq!(is_abandoned(&decoded(json!({"metadata": metadata})), now), expected, "{metadata}");
         }
     }
 }

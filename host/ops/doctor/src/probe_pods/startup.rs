@@ -1,31 +1,27 @@
 //! Creates a pod, a volume and a Service for each node, and waits for the pods.
 
-use super::{
-    CONCURRENT_NODES, CONTAINER, LABEL, MAX_LIFETIME, POLL_INTERVAL, PORT, SERVICES, VOLUME_PATH, create,
-};
+use super::{CONCURRENT_NODES, CONTAINER, LABEL, MAX_LIFETIME, POLL_INTERVAL, PORT, VOLUME_PATH};
 use crate::Report;
-use crate::cluster::condition;
+use crate::views::{NodeHealth, WarningEvent};
 use bytes::Bytes;
 use futures::StreamExt;
 use http::Method;
-use orlop_apimachinery::json::pointer::{items, list, text};
 use orlop_apimachinery::local_path::PROVISIONER;
-use orlop_apimachinery::{ErrorChain, Gvr, Object};
-use orlop_client::{ApiClient, ApiError, HttpsClient, ListOptions, ResourceRef};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::{Api, ApiError, HttpsClient, ListOptions};
+use orlop_types::core::v1::{Pod, Service, TopologySelectorLabelRequirement};
+use orlop_types::pods::PodPhase;
+use orlop_types::prelude::*;
+use orlop_types::scheduling::v1::PriorityClass;
+use orlop_types::storage::v1::StorageClass;
 use serde_json::{Value, json};
 use std::net::IpAddr;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a pod may be rejected because admission has not seen its ServiceAccount or PriorityClass yet.
 const ADMISSION_TIMEOUT: Duration = Duration::from_secs(20);
-
-static EVENTS: Gvr = Gvr::new("", "v1", "events");
-static PODS: Gvr = Gvr::new("", "v1", "pods");
-static PRIORITY_CLASSES: Gvr = Gvr::new("scheduling.k8s.io", "v1", "priorityclasses");
-static STORAGE_CLASSES: Gvr = Gvr::new("storage.k8s.io", "v1", "storageclasses");
 
 /// A running pod, and the Service of the same name that selects only it.
 pub(super) struct ProbePod {
@@ -51,16 +47,13 @@ enum StartError {
 pub(super) async fn start(
     client: &HttpsClient,
     namespace: &Object,
-    nodes: &[Arc<Object>],
+    nodes: &[NodeHealth],
     report: &mut Report,
 ) -> Result<Vec<ProbePod>, ApiError> {
-    create(client, &PRIORITY_CLASSES, "", &priority_class(namespace)).await?;
+    Api::<PriorityClass>::all(client).create(&priority_class(namespace)).await?;
+    let classes = Api::<StorageClass>::all(client).list().await?;
 
-    let classes = client.list(&STORAGE_CLASSES, &ListOptions::default()).await?.items;
-    let classes: Vec<Value> = classes.iter().map(|class| class.to_value()).collect();
-
-    let without_class =
-        nodes.iter().filter(|node| storage_class(&classes, &node.to_value()).is_none()).count();
+    let without_class = nodes.iter().filter(|node| storage_class(&classes, node).is_none()).count();
     if without_class > 0 {
         report.not_examined.push(format!(
             "persistent volumes on {without_class} of {} nodes, which have no local-path StorageClass with the \
@@ -107,33 +100,33 @@ fn priority_class(namespace: &Object) -> Value {
 }
 
 /// Returns a class whose volumes can be on this node, cost nothing, and are deleted with their claims.
-fn storage_class<'c>(classes: &'c [Value], node: &Value) -> Option<&'c str> {
+fn storage_class<'c>(classes: &'c [StorageClass], node: &NodeHealth) -> Option<&'c str> {
     let suitable = classes.iter().filter(|class| {
-        class["provisioner"] == PROVISIONER
-            && class["reclaimPolicy"] == "Delete"
-            && class["volumeBindingMode"] == "WaitForFirstConsumer"
+        class.provisioner == PROVISIONER
+            && class.reclaim_policy.as_deref() == Some("Delete")
+            && class.volume_binding_mode.as_deref() == Some("WaitForFirstConsumer")
             && allows_node(class, node)
     });
-    suitable.map(|class| text(class, "/metadata/name")).min_by_key(|name| *name != "local-path")
+    suitable.map(|class| class.name()).min_by_key(|name| *name != "local-path")
 }
 
-fn allows_node(class: &Value, node: &Value) -> bool {
-    let labels = &node["metadata"]["labels"];
-    let matches =
-        |expression: &Value| list(expression, "/values").contains(&labels[text(expression, "/key")]);
+fn allows_node(class: &StorageClass, node: &NodeHealth) -> bool {
+    let matches = |expression: &TopologySelectorLabelRequirement| {
+        node.label(&expression.key).is_some_and(|label| expression.values.iter().any(|value| value == label))
+    };
 
-    let terms = list(class, "/allowedTopologies");
-    terms.is_empty() || terms.iter().any(|term| items(term, "/matchLabelExpressions").all(matches))
+    let terms = class.allowed_topologies.as_deref().unwrap_or_default();
+    terms.is_empty() || terms.iter().any(|term| term.match_label_expressions.iter().flatten().all(matches))
 }
 
 struct Starter<'a> {
     client: &'a HttpsClient,
     namespace: &'a str,
-    classes: Vec<Value>,
+    classes: Vec<StorageClass>,
 }
 
 impl Starter<'_> {
-    async fn start(&self, name: String, node: &Object) -> Result<ProbePod, StartError> {
+    async fn start(&self, name: String, node: &NodeHealth) -> Result<ProbePod, StartError> {
         let path = format!("/api/v1/nodes/{}/proxy/probe-image", node.name());
         let image = match self.client.raw(Method::POST, &path, Bytes::new()).await {
             Ok(image) => image,
@@ -147,7 +140,8 @@ impl Starter<'_> {
             "metadata": {"name": name},
             "spec": {"selector": {LABEL: name}, "ports": [{"port": PORT}], "ipFamilyPolicy": "PreferDualStack"},
         });
-        let service = create(self.client, &SERVICES, self.namespace, &service).await?.to_value();
+        let created = Api::<Service>::namespaced(self.client, self.namespace).create(&service).await?;
+        let service = Service::decode(&created).map_err(ApiError::from)?;
 
         self.create_pod(&self.manifest(&name, node, &String::from_utf8_lossy(&image))).await?;
         let pod = self.wait_until_ready(&name).await?;
@@ -155,15 +149,19 @@ impl Starter<'_> {
         Ok(ProbePod {
             name,
             node: node.name().to_owned(),
-            pod_ips: items(&pod, "/status/podIPs").filter_map(|ip| text(ip, "/ip").parse().ok()).collect(),
-            cluster_ips: items(&service, "/spec/clusterIPs")
-                .filter_map(|ip| ip.as_str()?.parse().ok())
+            pod_ips: pod.status().pod_ips.iter().flatten().filter_map(|it| it.ip.parse().ok()).collect(),
+            cluster_ips: service
+                .spec()
+                .cluster_ips
+                .iter()
+                .flatten()
+                .filter_map(|ip| ip.parse().ok())
                 .collect(),
         })
     }
 
-    fn manifest(&self, name: &str, node: &Object, image: &str) -> Value {
-        let volume = match storage_class(&self.classes, &node.to_value()) {
+    fn manifest(&self, name: &str, node: &NodeHealth, image: &str) -> Value {
+        let volume = match storage_class(&self.classes, node) {
             Some(class) => json!({"name": "volume", "ephemeral": {"volumeClaimTemplate": {
                 "metadata": {"labels": {"orlop.dev/backup": "false"}},
                 "spec": {
@@ -226,7 +224,7 @@ impl Starter<'_> {
     async fn create_pod(&self, pod: &Value) -> Result<(), ApiError> {
         let deadline = Instant::now() + ADMISSION_TIMEOUT;
         loop {
-            match create(self.client, &PODS, self.namespace, pod).await {
+            match Api::<Pod>::namespaced(self.client, self.namespace).create(pod).await {
                 Err(ApiError::Status(status)) if status.code == 403 && Instant::now() < deadline => {
                     sleep(POLL_INTERVAL).await;
                 }
@@ -235,44 +233,46 @@ impl Starter<'_> {
         }
     }
 
-    async fn wait_until_ready(&self, name: &str) -> Result<Value, StartError> {
-        let deadline = Instant::now() + START_TIMEOUT;
-        loop {
-            let pod = self.client.get(ResourceRef::new(&PODS, self.namespace, name)).await?.to_value();
-            if condition(&pod, "Ready")["status"] == "True" && !text(&pod, "/status/podIP").is_empty() {
-                return Ok(pod);
-            }
-            if pod["status"]["phase"] == "Failed" || Instant::now() >= deadline {
-                return Err(StartError::NotReady(self.explain(name, &pod).await?));
-            }
-            sleep(POLL_INTERVAL).await;
-        }
+    async fn wait_until_ready(&self, name: &str) -> Result<Pod, StartError> {
+        let pods = Api::<Pod>::namespaced(self.client, self.namespace);
+        let is_usable =
+            |pod: &Pod| pod.is_ready() && pod.status().pod_ip.as_ref().is_some_and(|ip| !ip.is_empty());
+        let has_settled = |pod: Pod| is_usable(&pod) || pod.phase() == PodPhase::Failed;
+        pods.wait_until(name, START_TIMEOUT, |pod| pod.is_none_or(has_settled).then_some(())).await?;
+
+        let pod = pods.get(name).await?;
+        if is_usable(&pod) { Ok(pod) } else { Err(StartError::NotReady(self.explain(name, &pod).await?)) }
     }
 
     /// Collects the reasons now, because the pod and its Events are deleted before the user can read them.
-    async fn explain(&self, name: &str, pod: &Value) -> Result<String, ApiError> {
+    async fn explain(&self, name: &str, pod: &Pod) -> Result<String, ApiError> {
         let mut events = Vec::new();
         for object in [name.to_owned(), format!("{name}-volume")] {
-            let options = ListOptions {
-                namespace: self.namespace.to_owned(),
-                field_selector: format!("type=Warning,reason!=FailedScheduling,involvedObject.name={object}"),
-                ..ListOptions::default()
-            };
-            events.extend(self.client.list(&EVENTS, &options).await?.items.last().map(|it| it.to_value()));
+            let options = ListOptions::fields(format!(
+                "type=Warning,reason!=FailedScheduling,involvedObject.name={object}"
+            ));
+            events.extend(
+                Api::<WarningEvent>::namespaced(self.client, self.namespace)
+                    .list_matching(&options)
+                    .await?
+                    .pop(),
+            );
         }
 
-        let mut reasons = vec![
-            text(pod, "/status/message"),
-            text(condition(pod, "PodScheduled"), "/message"),
-            text(pod, "/status/containerStatuses/0/state/waiting/message"),
-            text(pod, "/status/containerStatuses/0/state/terminated/message"),
+        let state = pod.status().container_statuses.iter().flatten().next().and_then(|it| it.state.as_ref());
+        let of_pod = [
+            pod.status().message.as_deref(),
+            pod.condition("PodScheduled").map(|it| it.message),
+            state.and_then(|state| state.waiting.as_ref()?.message.as_deref()),
+            state.and_then(|state| state.terminated.as_ref()?.message.as_deref()),
         ];
-        reasons.extend(events.iter().map(|event| text(event, "/message")));
+        let mut reasons: Vec<&str> = of_pod.into_iter().flatten().collect();
+        reasons.extend(events.iter().map(|event| event.message.as_str()));
         reasons.retain(|reason| !reason.is_empty());
         reasons.dedup();
 
         if reasons.is_empty() {
-            let state = if pod["spec"]["nodeName"].is_null() { "scheduled" } else { "ready" };
+            let state = if pod.node_name().is_none() { "scheduled" } else { "ready" };
             return Ok(format!("it was not {state} within {} s", START_TIMEOUT.as_secs()));
         }
         Ok(reasons.join("; "))
@@ -282,15 +282,16 @@ impl Starter<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::read::decoded;
 
-    fn class(name: &str, disks: &[&str]) -> Value {
-        json!({
+    fn class(name: &str, disks: &[&str]) -> StorageClass {
+        decoded(json!({
             "metadata": {"name": name},
             "provisioner": PROVISIONER,
             "reclaimPolicy": "Delete",
             "volumeBindingMode": "WaitForFirstConsumer",
             "allowedTopologies": [{"matchLabelExpressions": [{"key": "example.com/disk", "values": disks}]}],
-        })
+        }))
     }
 
     #[test]
@@ -299,12 +300,12 @@ mod tests {
 
         for (disk, expected) in [("ssd", Some("local-path")), ("hdd", Some("bulk")), ("sd-card", None)] {
             let node = json!({"metadata": {"labels": {"example.com/disk": disk}}});
-            assert_eq!(storage_class(&classes, &node), expected, "{disk}");
+            assert_eq!(storage_class(&classes, &decoded(node)), expected, "{disk}");
         }
 
-        let unlabelled = json!({"metadata": {}});
+        let unlabelled = NodeHealth::default();
         assert_eq!(storage_class(&classes, &unlabelled), None);
-        classes[0]["allowedTopologies"] = Value::Null;
+        classes[0].allowed_topologies = None;
         assert_eq!(storage_class(&classes, &unlabelled), Some("bulk"));
     }
 }

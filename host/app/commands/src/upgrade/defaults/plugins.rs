@@ -5,8 +5,10 @@ use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, HttpsClient, ListOptions};
 use orlop_plugin::manifest::Permission;
+use orlop_plugin_api::Plugin;
 use orlop_plugin_set::access;
 use orlop_plugin_set::object::PLUGINS;
+use orlop_types::prelude::*;
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -16,9 +18,11 @@ static EVENTS: Gvr = Gvr::new("", "v1", "events");
 
 pub(super) async fn warnings(client: &HttpsClient) -> Result<Vec<String>> {
     let plugins = client.list(&PLUGINS, &ListOptions::default()).await?.items;
-    let plugins = plugins.iter().map(|plugin| plugin.to_value());
-    let mut warnings: Vec<_> =
-        plugins.flat_map(|plugin| any_role(&plugin).into_iter().chain(claims(&plugin))).collect();
+    let mut warnings = Vec::new();
+    for plugin in plugins {
+        warnings.extend(any_role(&Plugin::decode(&plugin)?));
+        warnings.extend(claims(&plugin.to_value()));
+    }
 
     let options = ListOptions { field_selector: "reason=FieldIgnored".to_owned(), ..ListOptions::default() };
     warnings.extend(ignored_fields(&client.list(&EVENTS, &options).await?.items));
@@ -40,12 +44,12 @@ fn ignored_fields(events: &[Arc<Object>]) -> Vec<String> {
     by_controller.into_iter().map(warning).collect()
 }
 
-fn any_role(plugin: &Value) -> Option<String> {
+fn any_role(plugin: &Plugin) -> Option<String> {
     orlop_doctor::binds_any_role(plugin).then(|| {
         format!(
             "plugin {0}: it can bind any role. It keeps that grant, and `orlop doctor` will warn.\n  After the upgrade, \
              limit it with `orlop plugin grant {0} --bind clusterrole/NAME`",
-            text(&plugin["metadata"]["name"])
+            plugin.name()
         )
     })
 }
