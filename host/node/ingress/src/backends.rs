@@ -1,11 +1,17 @@
 //! The Service ports that routes point to, and their current endpoints.
 
+use crate::Key;
 use crate::network_policy::{AccessCache, NetworkPolicies};
 use crate::pool::Endpoint;
-use crate::{Key, items, port, text};
+use crate::views::{SliceView, decode_or_log};
 use arc_swap::ArcSwap;
+use orlop_apimachinery::ErrorChain;
 use orlop_client::ServiceCaches;
-use serde_json::Value;
+use orlop_types::core::v1::{Service, ServicePort};
+use orlop_types::discovery::v1::EndpointConditions;
+use orlop_types::prelude::*;
+use orlop_types::{DecodeError, IntOrString};
+use serde_json::json;
 use std::collections::{BTreeSet, HashMap};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -29,6 +35,13 @@ pub(crate) enum BackendError {
     ExternalName { service: String },
     #[error("the Service {service} has no TCP port {port}")]
     NoPort { service: String, port: String },
+    #[error("{}", ErrorChain(.0))]
+    Unreadable(DecodeError),
+}
+
+/// Returns the readable EndpointSlices of a Service.
+pub(crate) fn slices_of(caches: &ServiceCaches, namespace: &str, name: &str) -> Vec<SliceView> {
+    caches.slices_of(namespace, name).iter().filter_map(|slice| decode_or_log(slice)).collect()
 }
 
 /// One port of a Service.
@@ -36,7 +49,7 @@ pub(crate) struct Backend {
     service_uid: String,
     /// The name of the port.
     pub(crate) name: String,
-    family: Value,
+    family: Option<String>,
     pub(crate) protocol: Protocol,
     pub(crate) endpoints: ArcSwap<Vec<Arc<Endpoint>>>,
     pub(crate) turn: AtomicUsize,
@@ -46,24 +59,21 @@ impl Backend {
     /// Creates a backend that belongs to no Service.
     pub(crate) fn detached(protocol: Protocol) -> Self {
         let (endpoints, turn) = (ArcSwap::default(), AtomicUsize::new(0));
-        Self {
-            service_uid: String::new(),
-            name: String::new(),
-            family: Value::Null,
-            protocol,
-            endpoints,
-            turn,
-        }
+        Self { service_uid: String::new(), name: String::new(), family: None, protocol, endpoints, turn }
     }
 
     /// Returns its endpoints in the `slices` of its Service, with their conditions.
-    pub(crate) fn listed<'a>(&'a self, slices: &'a [Value]) -> impl Iterator<Item = (SocketAddr, &'a Value)> {
-        slices.iter().filter(|slice| slice["addressType"] == self.family).flat_map(|slice| {
-            let own = items(&slice["ports"]).find(|one| text(&one["name"]) == self.name);
-            let number = own.and_then(|one| port(&one["port"]));
-            items(&slice["endpoints"]).filter_map(move |endpoint| {
-                let ip = text(&endpoint["addresses"][0]).parse().ok()?;
-                Some((SocketAddr::new(ip, number?), &endpoint["conditions"]))
+    pub(crate) fn listed<'a>(
+        &'a self,
+        slices: &'a [SliceView],
+    ) -> impl Iterator<Item = (SocketAddr, &'a EndpointConditions)> {
+        slices.iter().filter(|slice| slice.address_type == self.family).flat_map(|slice| {
+            let own = slice.ports.iter().find(|port| port.name.as_deref().unwrap_or_default() == self.name);
+            let number = own.and_then(|own| u16::try_from(own.port?).ok());
+
+            slice.endpoints.iter().filter_map(move |endpoint| {
+                let ip = endpoint.addresses.first()?.parse().ok()?;
+                Some((SocketAddr::new(ip, number?), &endpoint.conditions))
             })
         })
     }
@@ -91,30 +101,37 @@ impl Backends {
     pub(crate) fn get(
         &mut self,
         key: Key,
-        wanted: &Value,
+        wanted: Option<&IntOrString>,
         protocol: Option<Protocol>,
     ) -> Result<Arc<Backend>, BackendError> {
         let service_name = || format!("{}/{}", key.0, key.1);
-        let service = self
-            .caches
-            .services
-            .get(&key.0, &key.1)
-            .ok_or_else(|| BackendError::NotFound { service: service_name() })?
-            .to_value();
-        if service["spec"]["type"] == "ExternalName" {
+        let service = self.caches.services.get(&key.0, &key.1);
+        let service = service.ok_or_else(|| BackendError::NotFound { service: service_name() })?;
+        let service = Service::decode(&service).map_err(BackendError::Unreadable)?;
+        let spec = service.spec();
+        if spec.type_.as_deref() == Some("ExternalName") {
             return Err(BackendError::ExternalName { service: service_name() });
         }
-        let found = items(&service["spec"]["ports"])
-            .find(|one| one["protocol"] == "TCP" && (one["name"] == *wanted || one["port"] == *wanted));
-        let found = found
-            .ok_or_else(|| BackendError::NoPort { service: service_name(), port: wanted.to_string() })?;
-        let declared = text(&found["appProtocol"]).to_lowercase();
+
+        let is_wanted = |port: &&ServicePort| match wanted {
+            Some(IntOrString::Int(number)) => port.port == *number,
+            Some(IntOrString::String(name)) => port.name.as_ref() == Some(name),
+            None => port.name.is_none(),
+        };
+        let mut tcp = spec.ports.iter().flatten().filter(|port| port.protocol.as_deref() == Some("TCP"));
+        let Some(found) = tcp.find(is_wanted) else {
+            return Err(BackendError::NoPort { service: service_name(), port: json!(wanted).to_string() });
+        };
+
+        let declared = found.app_protocol.as_deref().unwrap_or_default().to_lowercase();
         let protocol = protocol.unwrap_or(Protocol {
             is_http2: matches!(&*declared, "kubernetes.io/h2c" | "h2c" | "grpc" | "grpcs"),
             is_tls: matches!(&*declared, "https" | "kubernetes.io/wss" | "grpcs"),
         });
-        let (name, family) = (text(&found["name"]).to_owned(), service["spec"]["ipFamilies"][0].clone());
-        let service_uid = text(&service["metadata"]["uid"]).to_owned();
+        let name = found.name.clone().unwrap_or_default();
+        let family = spec.ip_families.iter().flatten().next().cloned();
+        let service_uid = service.uid().to_owned();
+
         let ports = self.known.entry(key.clone()).or_default();
         let is_same = |it: &&Arc<Backend>| {
             it.service_uid == service_uid && it.name == name && it.family == family && it.protocol == protocol
@@ -122,6 +139,7 @@ impl Backends {
         if let Some(same) = ports.iter().find(is_same) {
             return Ok(same.clone());
         }
+
         let backend = Arc::new(Backend { service_uid, name, family, ..Backend::detached(protocol) });
         ports.push(backend.clone());
         self.refresh(&key);
@@ -131,17 +149,18 @@ impl Backends {
     /// Reloads the endpoints of a Service. Unchanged endpoints keep their connections.
     pub(crate) fn refresh(&self, key: &Key) {
         let Some(ports) = self.known.get(key) else { return };
-        let slices: Vec<Value> =
-            self.caches.slices_of(&key.0, &key.1).iter().map(|slice| slice.to_value()).collect();
+        let slices = slices_of(&self.caches, &key.0, &key.1);
+
         for backend in ports {
             let (mut ready, mut ending) = (BTreeSet::new(), BTreeSet::new());
             for (at, conditions) in backend.listed(&slices) {
-                if conditions["ready"] != false {
+                if conditions.ready != Some(false) {
                     ready.insert(at);
-                } else if conditions["serving"] == true {
+                } else if conditions.serving == Some(true) {
                     ending.insert(at);
                 }
             }
+
             let old = backend.endpoints.load();
             let kept =
                 |at| old.get(old.binary_search_by_key(&at, |endpoint| endpoint.address).ok()?).cloned();

@@ -1,10 +1,10 @@
 //! TLS certificates loaded from Secrets.
 
 use crate::secrets::Content;
-use crate::text;
+use crate::views::decode_or_log;
 use arc_swap::ArcSwapOption;
-use base64::Engine as _;
 use orlop_apimachinery::Object;
+use orlop_types::core::v1::Secret;
 use parking_lot::Mutex;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -21,6 +21,8 @@ pub(crate) struct Certificate {
 /// Why a TLS Secret is unusable. The message follows the Secret's name in an Event and never quotes its contents.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
 enum CertificateError {
+    #[error("cannot be read")]
+    Unreadable,
     #[error("has no PEM certificate in tls.crt")]
     NoCertificate,
     #[error("has no unencrypted PEM key in tls.key")]
@@ -34,18 +36,20 @@ enum CertificateError {
 }
 
 fn read(secret: &Object) -> Result<CertifiedKey, CertificateError> {
-    let secret = secret.to_value();
+    let secret: Secret = decode_or_log(secret).ok_or(CertificateError::Unreadable)?;
+    let data = secret.data.unwrap_or_default();
     let [chain, key] = ["tls.crt", "tls.key"].map(|name| {
-        let pem =
-            base64::engine::general_purpose::STANDARD.decode(text(&secret["data"][name])).unwrap_or_default();
-        pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(&pem).to_vec()
+        let pem = data.get(name).map_or(&[][..], |bytes| &bytes.0);
+        pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem)
     });
-    let chain = CertificateDer::pem_slice_iter(&chain)
+
+    let chain = CertificateDer::pem_slice_iter(chain)
         .collect::<Result<Vec<_>, _>>()
         .ok()
         .filter(|all| !all.is_empty());
     let chain = chain.ok_or(CertificateError::NoCertificate)?;
-    let key = PrivateKeyDer::from_pem_slice(&key).map_err(|_| CertificateError::NoKey)?;
+    let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| CertificateError::NoKey)?;
+
     CertifiedKey::from_der(chain, key, &orlop_pki::crypto_provider()).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => CertificateError::KeyMismatch,
         rustls::Error::InvalidCertificate(_) => CertificateError::Version,

@@ -2,12 +2,14 @@
 
 mod shutdown;
 
+use crate::Key;
 use crate::backends::Backends;
 use crate::front::{self, Candidate};
+use crate::host_ports::PodPort;
 use crate::metrics::{self, RouteMetrics};
 use crate::network_policy::NetworkPolicies;
 use crate::nginx_config::{self, ConfigMaps};
-use crate::own_node::{self, OwnNode, PodPort, Ports};
+use crate::own_node::{OwnNode, Ports};
 use crate::pattern::Patterns;
 use crate::port_claims::{self, Workloads};
 use crate::report::{self, Findings, Reporter};
@@ -16,13 +18,15 @@ use crate::secrets::Secrets;
 use crate::server::{self, OpenPort, Served};
 use crate::settings::{CLASS, LOAD_BALANCER_SERVICE, Settings};
 use crate::table::Table;
-use crate::watches::{Watcher, Watches, internal_ip, ready_at};
-use crate::{Key, items};
+use crate::views::{NodeReport, decode_or_log};
+use crate::watches::{Watcher, Watches};
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::ingress_status::IngressStatus;
 use orlop_client::{ApiClient, Cache, Delta, EventRecorder, EventSource, ServiceCaches, ServiceSubscriber};
+use orlop_types::core::v1::Service;
+use orlop_types::networking::v1::IngressLoadBalancerIngress;
+use orlop_types::prelude::*;
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -269,7 +273,7 @@ impl Controller<'_> {
             of_pods,
             shared: &table.settings.shared_ports,
             claims: port_claims::recorded(class.as_deref()),
-            node_address: self.own_node.get().and_then(|node| internal_ip(&node)),
+            node_address: self.own_node.get().and_then(|node| NodeReport::of(&node).internal_ip),
         };
 
         let mut status =
@@ -281,10 +285,11 @@ impl Controller<'_> {
 
         // Without the IngressClass, the Service belongs to somebody else.
         let is_ours = class.is_some();
-        let may_hold = !(is_ours && front::would_drop_traffic(&self.front(), &status.ready));
+        let service = self.front();
+        let may_hold = !(is_ours && front::would_drop_traffic(&service, &status.ready));
         shared.may_hold_address.send_if_modified(|old| std::mem::replace(old, may_hold) != may_hold);
 
-        let own_ports = if is_ours { front::own_ports(&self.front(), &status) } else { BTreeMap::new() };
+        let own_ports = if is_ours { front::own_ports(&service, &status) } else { BTreeMap::new() };
         if *shared.endpoint_ports.borrow() != own_ports {
             shared.endpoint_ports.send_replace(own_ports);
         }
@@ -299,11 +304,11 @@ impl Controller<'_> {
         }
     }
 
-    /// Returns the Service in front of the nodes, or null.
-    fn front(&self) -> Value {
+    /// Returns the Service in front of the nodes. Without a readable one, the result has no ports and no address.
+    fn front(&self) -> Service {
         let service =
             self.backends.lock().caches.services.get(LOAD_BALANCER_SERVICE.0, LOAD_BALANCER_SERVICE.1);
-        service.map(|service| service.to_value()).unwrap_or_default()
+        service.and_then(|service| decode_or_log(&service)).unwrap_or_default()
     }
 
     /// Returns whether nothing is left to write.
@@ -387,22 +392,28 @@ impl Controller<'_> {
     }
 
     /// Returns the addresses of the load balancer in front of the nodes, or else those of the nodes.
-    fn addresses(&self, nodes: &[Arc<Object>]) -> Vec<Value> {
-        // As for the endpoints, a node that lacks a port is the last resort.
-        let lacks_port =
-            |node: &Object| own_node::status_of(node).is_some_and(|it| !it.unavailable.is_empty());
-        let has_choice = nodes.iter().any(|node| ready_at(node).is_some() && !lacks_port(node));
-        let ready =
-            nodes.iter().filter(|node| !(has_choice && lacks_port(node))).filter_map(|node| ready_at(node));
+    fn addresses(&self, nodes: &[Arc<Object>]) -> Vec<IngressLoadBalancerIngress> {
+        let at_ip = |ip: String| IngressLoadBalancerIngress { ip: Some(ip), ..Default::default() };
+        let at_hostname =
+            |name: String| IngressLoadBalancerIngress { hostname: Some(name), ..Default::default() };
 
         let front = self.front();
-        let given = items(&front["status"]["loadBalancer"]["ingress"]).filter_map(|one| {
-            ["ip", "hostname"].into_iter().find_map(|field| Some(json!({ field: one.get(field)? })))
-        });
-        match given.take(MAX_ADDRESSES).collect::<Vec<_>>() {
-            none if none.is_empty() => ready.take(MAX_ADDRESSES).map(|ip| json!({ "ip": ip })).collect(),
-            given => given,
+        let balancers = front.status().load_balancer.iter().flat_map(|it| it.ingress.iter().flatten());
+        let given = balancers
+            .filter_map(|it| it.ip.clone().map(at_ip).or_else(|| it.hostname.clone().map(at_hostname)));
+        let given: Vec<_> = given.take(MAX_ADDRESSES).collect();
+        if !given.is_empty() {
+            return given;
         }
+
+        // As for the endpoints, a node that lacks a port is the last resort.
+        let nodes: Vec<_> = nodes.iter().map(|node| NodeReport::of(node)).collect();
+        let lacks_port =
+            |node: &NodeReport| node.ingress.as_ref().is_some_and(|it| !it.unavailable.is_empty());
+        let has_choice = nodes.iter().any(|node| node.ready_at().is_some() && !lacks_port(node));
+
+        let chosen = nodes.iter().filter(|node| !(has_choice && lacks_port(node)));
+        chosen.filter_map(NodeReport::ready_at).take(MAX_ADDRESSES).map(|ip| at_ip(ip.to_string())).collect()
     }
 
     fn open_ports(&self) {

@@ -1,8 +1,7 @@
 //! Gateway API filters, which modify requests and responses.
 
-use crate::{items, port, text};
+use crate::gateway_api::{Destination, Filter, FilterType, HeaderModifier};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use serde_json::Value;
 
 /// A feature of an HTTPRoute that is not supported. The route is rejected until its owner removes the feature.
 #[derive(Debug, thiserror::Error)]
@@ -10,7 +9,7 @@ pub(crate) enum Unsupported {
     #[error("a header of {field} is not supported")]
     Header { field: &'static str },
     #[error("the filter {0} is not supported")]
-    Filter(String),
+    Filter(FilterType),
     #[error("filters on a single backend are not supported")]
     BackendFilter,
     #[error("a regular expression is not supported")]
@@ -19,6 +18,8 @@ pub(crate) enum Unsupported {
     Timeout(String),
     #[error("{0} is not supported")]
     Field(&'static str),
+    #[error("a rule has a field of an unexpected type")]
+    Unreadable,
 }
 
 #[derive(Default)]
@@ -42,18 +43,16 @@ pub(crate) struct Redirect {
 pub(crate) struct Headers(Vec<HeaderName>, Vec<(HeaderName, HeaderValue)>);
 
 impl Headers {
-    fn of(modifier: &Value) -> Option<Self> {
+    fn of(HeaderModifier { set, add, remove }: &HeaderModifier) -> Option<Self> {
         // The proxy decides the framing of a message.
-        let name = |name: &Value| {
-            text(name)
-                .parse::<HeaderName>()
+        let name = |name: &String| {
+            name.parse::<HeaderName>()
                 .ok()
                 .filter(|name| name != "content-length" && name != "transfer-encoding")
         };
-        let gone = items(&modifier["remove"]).chain(items(&modifier["set"]).map(|one| &one["name"]));
-        let new = items(&modifier["set"])
-            .chain(items(&modifier["add"]))
-            .map(|one| Some((name(&one["name"])?, text(&one["value"]).parse().ok()?)));
+
+        let gone = remove.iter().chain(set.iter().map(|header| &header.name));
+        let new = set.iter().chain(add).map(|header| Some((name(&header.name)?, header.value.parse().ok()?)));
         Some(Self(gone.map(name).collect::<Option<_>>()?, new.collect::<Option<_>>()?))
     }
 
@@ -64,27 +63,32 @@ impl Headers {
 }
 
 impl Filters {
-    pub(crate) fn of(list: &Value) -> Result<Self, Unsupported> {
+    pub(crate) fn of(list: &[Filter]) -> Result<Self, Unsupported> {
+        let headers = |modifier, field| Headers::of(modifier).ok_or(Unsupported::Header { field });
+
         let mut all = Self::default();
-        for filter in items(list) {
-            let headers = |field| Headers::of(&filter[field]).ok_or(Unsupported::Header { field });
-            match text(&filter["type"]) {
-                "RequestHeaderModifier" => all.request = headers("requestHeaderModifier")?,
-                "ResponseHeaderModifier" => all.response = headers("responseHeaderModifier")?,
-                "URLRewrite" => all.set_destination(&filter["urlRewrite"]),
-                "RequestRedirect" => {
-                    let to = &filter["requestRedirect"];
+        for filter in list {
+            match &filter.r#type {
+                FilterType::RequestHeaderModifier => {
+                    all.request = headers(&filter.request_header_modifier, "requestHeaderModifier")?;
+                }
+                FilterType::ResponseHeaderModifier => {
+                    all.response = headers(&filter.response_header_modifier, "responseHeaderModifier")?;
+                }
+                FilterType::UrlRewrite => all.set_destination(&filter.url_rewrite),
+                FilterType::RequestRedirect => {
+                    let to = &filter.request_redirect;
                     all.set_destination(to);
-                    let status = port(&to["statusCode"])
-                        .and_then(|code| code.try_into().ok())
-                        .unwrap_or(StatusCode::FOUND);
                     all.redirect = Some(Redirect {
-                        status,
-                        is_tls: to["scheme"].as_str().map(|scheme| scheme == "https"),
-                        port: port(&to["port"]),
+                        status: to
+                            .status_code
+                            .and_then(|code| code.try_into().ok())
+                            .unwrap_or(StatusCode::FOUND),
+                        is_tls: to.scheme.as_ref().map(|scheme| scheme == "https"),
+                        port: to.port,
                     });
                 }
-                other => return Err(Unsupported::Filter(other.to_owned())),
+                other => return Err(Unsupported::Filter(other.clone())),
             }
         }
         Ok(all)
@@ -95,10 +99,12 @@ impl Filters {
         Self { host, ..Self::default() }
     }
 
-    fn set_destination(&mut self, to: &Value) {
-        self.host = to["hostname"].as_str().map(str::to_owned);
-        let declared = |field: &str, is_prefix| Some((to["path"][field].as_str()?.to_owned(), is_prefix));
-        self.path = declared("replaceFullPath", false).or_else(|| declared("replacePrefixMatch", true));
+    fn set_destination(&mut self, to: &Destination) {
+        let whole = to.path.replace_full_path.clone().map(|path| (path, false));
+        let prefix = to.path.replace_prefix_match.clone().map(|path| (path, true));
+
+        self.host.clone_from(&to.hostname);
+        self.path = whole.or(prefix);
     }
 
     /// Returns the rewritten path and query, given that `path` matched `prefix`.

@@ -1,12 +1,14 @@
 //! The endpoints of the Service in front of the nodes: for each port, the nodes whose ingress is ready on it.
 
-use crate::own_node::status_of;
+use crate::backends::slices_of;
 use crate::settings::LOAD_BALANCER_SERVICE;
-use crate::watches::ready_at;
-use crate::{items, port, text};
+use crate::views::NodeReport;
 use orlop_apimachinery::Object;
 use orlop_client::ServiceCaches;
 use orlop_client::ingress_status::IngressStatus;
+use orlop_types::IntOrString;
+use orlop_types::core::v1::Service;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -24,16 +26,20 @@ pub(crate) struct Candidate<'a> {
 impl<'a> Candidate<'a> {
     /// Returns `None` unless the node is Ready and has reported a status.
     pub(crate) fn of(node: &'a Object) -> Option<Self> {
-        Some(Self { name: node.name(), address: ready_at(node)?, status: status_of(node)? })
+        let report = NodeReport::of(node);
+        Some(Self { name: node.name(), address: report.ready_at()?, status: report.ingress? })
     }
 }
 
-fn target_ports(service: &Value) -> impl Iterator<Item = (&str, u16)> {
-    items(&service["spec"]["ports"]).filter_map(|one| Some((text(&one["name"]), port(&one["targetPort"])?)))
+fn target_ports(service: &Service) -> impl Iterator<Item = (&str, u16)> {
+    service.spec().ports.iter().flatten().filter_map(|port| {
+        let Some(IntOrString::Int(number)) = port.target_port else { return None };
+        Some((port.name.as_deref().unwrap_or_default(), number.try_into().ok()?))
+    })
 }
 
 /// Returns the names, ports and endpoints of the Service's EndpointSlices. Ports with the same nodes share one.
-pub(crate) fn slices(service: &Value, nodes: &[Candidate<'_>]) -> Vec<(String, Value, Value)> {
+pub(crate) fn slices(service: &Service, nodes: &[Candidate<'_>]) -> Vec<(String, Value, Value)> {
     let has_all_ports = |node: &&Candidate<'_>| {
         !node.status.ready.is_empty()
             && target_ports(service).all(|(_, port)| !node.status.unavailable.contains(&port))
@@ -64,9 +70,9 @@ pub(crate) fn slices(service: &Value, nodes: &[Candidate<'_>]) -> Vec<(String, V
 }
 
 /// Returns the ports, by name, of which a node is an endpoint whatever the other nodes report.
-pub(crate) fn own_ports(service: &Value, status: &IngressStatus) -> BTreeMap<String, u16> {
+pub(crate) fn own_ports(service: &Service, status: &IngressStatus) -> BTreeMap<String, u16> {
     let lacks_port = target_ports(service).any(|(_, port)| status.unavailable.contains(&port));
-    if lacks_port || !service["spec"]["selector"].is_null() {
+    if lacks_port || service.spec().selector.is_some() {
         return BTreeMap::new();
     }
 
@@ -75,30 +81,28 @@ pub(crate) fn own_ports(service: &Value, status: &IngressStatus) -> BTreeMap<Str
 }
 
 /// Returns whether the holder of the Service's address gets all its traffic, and this node could serve none of it.
-pub(crate) fn would_drop_traffic(service: &Value, ready: &BTreeSet<u16>) -> bool {
-    service["spec"]["selector"].is_null()
-        && service["spec"]["externalTrafficPolicy"] == "Local"
+pub(crate) fn would_drop_traffic(service: &Service, ready: &BTreeSet<u16>) -> bool {
+    service.spec().selector.is_none()
+        && service.spec().external_traffic_policy.as_deref() == Some("Local")
         && !target_ports(service).any(|(_, port)| ready.contains(&port))
 }
 
 /// Returns the nodes that are endpoints of the Service.
 pub(crate) fn endpoint_nodes(caches: &ServiceCaches) -> BTreeSet<String> {
-    let mut nodes = BTreeSet::new();
-    for slice in caches.slices_of(LOAD_BALANCER_SERVICE.0, LOAD_BALANCER_SERVICE.1) {
-        let endpoints = slice.value_at("endpoints");
-        nodes.extend(items(&endpoints).map(|endpoint| text(&endpoint["nodeName"]).to_owned()));
-    }
-    nodes
+    let slices = slices_of(caches, LOAD_BALANCER_SERVICE.0, LOAD_BALANCER_SERVICE.1);
+    slices.into_iter().flat_map(|slice| slice.endpoints).map(|endpoint| endpoint.node_name).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_apimachinery::json::{items, text};
 
     /// Each node has its ready and its unavailable ports.
     fn check(nodes: &[(&str, &[u16], &[u16])], expected: &[&str]) {
         let service =
             json!({"spec": {"ports": [{"name": "a", "targetPort": 80}, {"name": "b", "targetPort": 443}]}});
+        let service = Service::from_manifest(&service).unwrap();
         let nodes = nodes.iter().map(|(name, ready, unavailable)| Candidate {
             name,
             address: [192, 0, 2, 1].into(),
@@ -137,6 +141,7 @@ mod tests {
             let node = Object::from_value(&node).unwrap();
 
             let service = json!({"spec": {"ports": [{"name": "http", "targetPort": 80}]}});
+            let service = Service::from_manifest(&service).unwrap();
             items(&slices(&service, Candidate::of(&node).as_slice())[0].2).count()
         };
 

@@ -1,7 +1,8 @@
 //! The ingress controller, which serves Ingresses and HTTPRoutes on the ports of each node.
 //!
 //! Every node builds the same routing table from the API objects (`routes`) and proxies requests (`server`, `forward`,
-//! `pool`). The leading master writes the status of each object (`report`).
+//! `pool`). The leading master writes the status of each object (`report`). Objects are cached as text (`watches`), and
+//! each is decoded on its own for each table (`views`, `gateway_api`), so an unreadable one does not affect the others.
 //!
 //! An endpoint change updates only its Service. Any other change rebuilds the table, without affecting requests in
 //! progress. A port is opened only when a route needs it.
@@ -20,6 +21,8 @@ mod cors;
 mod filters;
 mod forward;
 mod front;
+mod gateway_api;
+mod host_ports;
 mod hosts;
 mod http1;
 mod metrics;
@@ -43,6 +46,7 @@ mod template;
 #[cfg(test)]
 mod tests;
 mod tls;
+mod views;
 mod watches;
 mod workers;
 
@@ -53,15 +57,8 @@ pub use network_policy::{Access, NetworkPolicies};
 pub use settings::LOAD_BALANCER_SERVICE;
 pub use survey::{RefusedRoute, RouteBackend, Survey};
 
-use orlop_apimachinery::json::{items, text};
-use serde_json::Value;
-
 /// Namespace and name.
 type Key = (String, String);
-
-fn port(value: &Value) -> Option<u16> {
-    value.as_u64()?.try_into().ok()
-}
 
 /// Returns whether an annotation's value has only the characters of an object name. It is used in a field selector.
 fn is_name(text: &str) -> bool {

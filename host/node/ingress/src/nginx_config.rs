@@ -4,10 +4,15 @@
 //! the IngressClass `orlop` while the ConfigMap exists. The copy stays until the operator removes it.
 
 use crate::routes::snippet_restricts;
-use crate::text;
+use crate::views::decode_or_log;
 use crate::watches::Watcher;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::Cache;
+use orlop_types::core::v1::ConfigMap;
+use orlop_types::kind;
+use orlop_types::rbac::v1::Subject;
+use orlop_types::resources::{CLUSTER_ROLE_BINDINGS, CONFIG_MAPS};
+use serde::Deserialize;
 use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,8 +26,6 @@ pub(crate) const NGINX: &str = "nginx";
 const NAMESPACE: &str = "ingress-nginx";
 const RELEASE_NAMESPACE: &str = "meta.helm.sh/release-namespace";
 const INSTANCE: &str = "app.kubernetes.io/instance";
-
-static BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings");
 
 pub(crate) const ALLOW: &str = "whitelist-source-range";
 pub(crate) const DENY: &str = "denylist-source-range";
@@ -62,10 +65,18 @@ fn is_of_chart(object: &Object) -> bool {
     labels.any(|name| name.contains("ingress-nginx"))
 }
 
+/// Whom a ClusterRoleBinding binds.
+#[derive(Deserialize)]
+struct BindingView {
+    subjects: Option<Vec<Subject>>,
+}
+
+kind!(BindingView, CLUSTER_ROLE_BINDINGS);
+
 /// Argo CD and `helm template` do not annotate the class, but the chart binds its ServiceAccount.
 fn bound_namespace(class: &Object, bindings: &[Arc<Object>]) -> Option<String> {
     let mut own = bindings.iter().filter(|it| is_of_chart(it) && it.label(INSTANCE) == class.label(INSTANCE));
-    own.find_map(|binding| binding.value_at("subjects")[0]["namespace"].as_str().map(str::to_owned))
+    own.find_map(|binding| decode_or_log::<BindingView>(binding)?.subjects?.into_iter().next()?.namespace)
 }
 
 fn sources(classes: &[Arc<Object>], bindings: &[Arc<Object>]) -> BTreeMap<String, Source> {
@@ -93,10 +104,11 @@ impl Source {
             maps.retain(|map| map.name() == "ingress-nginx-controller");
         }
 
-        let data = maps.first()?.value_at("data");
-        let entries = data.as_object().into_iter().flatten();
+        // If it is unreadable, the recorded restrictions stay.
+        let map: ConfigMap = decode_or_log(maps.first()?)?;
+        let entries = map.data.iter().flatten();
         let restricting = entries
-            .filter_map(|(key, value)| Some((key.clone(), restriction(key, text(value).trim())?.to_owned())));
+            .filter_map(|(key, value)| Some((key.clone(), restriction(key, value.trim())?.to_owned())));
         Some(restricting.collect())
     }
 }
@@ -125,7 +137,8 @@ impl ConfigMaps {
         let needs_bindings =
             classes.iter().any(|it| is_of_chart(it) && it.annotation(RELEASE_NAMESPACE).is_none());
         let watched = self.bindings.take();
-        self.bindings = needs_bindings.then(|| watched.unwrap_or_else(|| watch(watcher, &BINDINGS, "")));
+        self.bindings =
+            needs_bindings.then(|| watched.unwrap_or_else(|| watch(watcher, &CLUSTER_ROLE_BINDINGS, "")));
 
         let bindings = self.bindings.as_ref().map(|(bindings, _)| bindings.list()).unwrap_or_default();
         let sources = sources(classes, &bindings);
@@ -137,7 +150,7 @@ impl ConfigMaps {
             return recorded;
         };
         for (class, source) in sources {
-            let start = || watch(watcher, &Gvr::new("", "v1", "configmaps"), &source.namespace);
+            let start = || watch(watcher, &CONFIG_MAPS, &source.namespace);
             let (maps, _) = self.by_namespace.entry(source.namespace.clone()).or_insert_with(start);
             configs.extend(source.config(maps.list()).map(|config| (class, config)));
         }

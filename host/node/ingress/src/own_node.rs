@@ -1,59 +1,21 @@
 //! Reports this node's [`IngressStatus`] in its Node, and follows the pods that compete for its ports.
 
+use crate::host_ports::{PodPort, pod_ports};
 use crate::port_claims::Claims;
-use crate::watches::{NODES, Watcher};
-use crate::{items, port, text};
-use orlop_apimachinery::{Gvr, Object};
+use crate::views::NodeReport;
+use crate::watches::Watcher;
+use orlop_apimachinery::Object;
 use orlop_client::ingress_status::{ANNOTATION, IngressStatus};
-use orlop_client::{ApiError, Cache, Delta, PatchType, ResourceRef, WriteOptions};
-use serde_json::{Value, json};
+use orlop_client::{Api, ApiError, Cache, Delta, Patch};
+use orlop_types::core::v1::Node;
+use orlop_types::resources::{NODES, PODS};
+use serde_json::json;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 
-/// A TCP host port of a pod that the node has admitted.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct PodPort {
-    pub(crate) number: u16,
-    /// `None` for all addresses.
-    pub(crate) address: Option<IpAddr>,
-    pub(crate) namespace: String,
-}
-
-/// Returns the TCP host ports of a pod's or a template's spec that clients can reach, with their addresses.
-pub(crate) fn host_ports(spec: &Value) -> Vec<(u16, Option<IpAddr>)> {
-    let sidecars = items(&spec["initContainers"]).filter(|container| container["restartPolicy"] == "Always");
-    let declared =
-        items(&spec["containers"]).chain(sidecars).flat_map(|container| items(&container["ports"]));
-    // A template lacks the default that its pods get.
-    let field = if spec["hostNetwork"] == true { "containerPort" } else { "hostPort" };
-
-    let tcp = declared.filter(|one| matches!(text(&one["protocol"]), "" | "TCP"));
-    let all = tcp.filter_map(|one| {
-        let address = text(&one["hostIP"]).parse().ok().filter(|ip: &IpAddr| !ip.is_unspecified());
-        Some((port(&one[field])?, address))
-    });
-    all.filter(|(_, address)| !address.is_some_and(|ip| ip.is_loopback())).collect()
-}
-
-fn pod_ports(pod: &Object) -> Vec<PodPort> {
-    let phase = pod.value_at("status.phase");
-    if pod.value_at("status.startTime").is_null() || phase == "Failed" || phase == "Succeeded" {
-        return Vec::new();
-    }
-
-    let ports = host_ports(&pod.value_at("spec")).into_iter();
-    ports
-        .map(|(number, address)| PodPort { number, address, namespace: pod.namespace().to_owned() })
-        .collect()
-}
-
 fn version(node: &Object) -> String {
-    text(&node.value_at("status.nodeInfo.kubeletVersion")).to_owned()
-}
-
-pub(crate) fn status_of(node: &Object) -> Option<IngressStatus> {
-    IngressStatus::parse(node.annotation(ANNOTATION).as_deref(), Some(&version(node)))
+    NodeReport::of(node).kubelet_version
 }
 
 /// The inputs of a node's status.
@@ -117,7 +79,7 @@ impl OwnNode {
             let ports = |pod: &Option<Arc<Object>>| pod.as_deref().map(pod_ports).unwrap_or_default();
             let matters = move |delta: &Delta| ports(&delta.old) != ports(&delta.new);
             let own = format!("spec.nodeName={}", self.name);
-            self.pods = Some(watcher.watch_fields(&Gvr::new("", "v1", "pods"), "", own, matters));
+            self.pods = Some(watcher.watch_fields(&PODS, "", own, matters));
         }
         self.pods.iter().chain([&self.node]).all(|cache| cache.resource_version() > 0)
     }
@@ -143,9 +105,8 @@ impl OwnNode {
             return Ok(());
         }
 
-        let patch = json!({"metadata": {"annotations": {ANNOTATION: wanted}}}).to_string();
-        let at = ResourceRef::new(&NODES, "", &self.name);
-        watcher.client.patch(at, PatchType::Merge, patch.into(), &WriteOptions::default()).await.map(drop)
+        let patch = Patch::merge(json!({"metadata": {"annotations": {ANNOTATION: wanted}}}));
+        Api::<Node>::all(&*watcher.client).patch(&self.name, patch).await.map(drop)
     }
 }
 
@@ -172,19 +133,5 @@ mod tests {
         assert_eq!(status.closed_to("a"), [4].into());
         assert_eq!(status.closed_to("b"), [4, 6].into());
         assert_eq!(status.claimed.into_keys().collect::<Vec<_>>(), [2, 3, 4]);
-    }
-
-    #[test]
-    fn a_port_on_loopback_is_no_claim() {
-        let ports = json!([
-            {"containerPort": 1, "hostPort": 443, "hostIP": "127.0.0.1"},
-            {"containerPort": 2, "hostPort": 80, "hostIP": "0.0.0.0"},
-            {"containerPort": 3},
-        ]);
-        let mut spec = json!({"containers": [{"ports": ports}]});
-        assert_eq!(host_ports(&spec), [(80, None)]);
-
-        spec["hostNetwork"] = true.into();
-        assert_eq!(host_ports(&spec), [(2, None), (3, None)]);
     }
 }

@@ -3,10 +3,12 @@
 //! Every node leaves them to those namespaces, so that replacements can start. A node reports the claim of a
 //! running pod. The leader keeps it in the IngressClass while a workload of that namespace asks for the port.
 
-use crate::own_node::{host_ports, status_of};
+use crate::host_ports::template_ports;
+use crate::views::NodeReport;
 use crate::watches::Watcher;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::Object;
 use orlop_client::{Cache, Delta};
+use orlop_types::resources::{DAEMON_SETS, DEPLOYMENTS, STATEFUL_SETS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio_util::sync::DropGuard;
@@ -23,10 +25,6 @@ pub(crate) fn recorded(class: Option<&Object>) -> Claims {
     annotation.and_then(|text| serde_json::from_str(&text).ok()).unwrap_or_default()
 }
 
-fn template_ports(workload: &Object) -> Vec<u16> {
-    host_ports(&workload.value_at("spec.template.spec")).into_iter().map(|(number, _)| number).collect()
-}
-
 /// The workloads of one namespace.
 struct Namespace {
     caches: [Cache; 3],
@@ -39,8 +37,8 @@ impl Namespace {
         let matters = |delta: &Delta| {
             delta.old.as_deref().map(template_ports) != delta.new.as_deref().map(template_ports)
         };
-        let caches = ["daemonsets", "deployments", "statefulsets"]
-            .map(|resource| watcher.watch_with(&Gvr::new("apps", "v1", resource), name, "", matters));
+        let caches = [&DAEMON_SETS, &DEPLOYMENTS, &STATEFUL_SETS]
+            .map(|resource| watcher.watch_with(resource, name, "", matters));
         Self { caches, _ends: ends }
     }
 
@@ -66,7 +64,9 @@ impl Workloads {
     ) -> Claims {
         let recorded = recorded(class);
         let mut claims = recorded.clone();
-        for (port, namespaces) in nodes.iter().filter_map(|node| status_of(node)).flat_map(|it| it.claimed) {
+        for (port, namespaces) in
+            nodes.iter().filter_map(|node| NodeReport::of(node).ingress).flat_map(|it| it.claimed)
+        {
             claims.entry(port).or_default().extend(namespaces);
         }
 

@@ -1,19 +1,20 @@
 //! The writes of the leading master: statuses, Events, and the objects that the nodes need.
 
+use crate::Key;
 use crate::backends::Backend;
 use crate::front::{self, Candidate};
 use crate::hosts::CLAIMED_HOSTS;
 use crate::nginx_config;
 use crate::port_claims::{self, Claims};
 use crate::settings::{CLASS, CONTROLLER, LOAD_BALANCER_SERVICE};
-use crate::watches::{CLASSES, INGRESSES, NAMESPACES};
-use crate::{Key, text};
+use orlop_apimachinery::json::text;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::write::Reference;
-use orlop_client::{
-    ApiClient, ApiError, DeleteOptions, EventRecorder, ListOptions, Occurrence, PatchType, ResourceRef,
-    WriteOptions,
-};
+use orlop_client::{Api, ApiClient, ApiError, DynamicApi, EventRecorder, ListOptions, Occurrence, Patch};
+use orlop_types::core::v1::{Namespace, Service};
+use orlop_types::meta::v1::ObjectMeta;
+use orlop_types::networking::v1::Ingress;
+use orlop_types::resources::{ENDPOINT_SLICES, INGRESS_CLASSES, INGRESSES, ROLE_BINDINGS, ROLES};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
@@ -24,9 +25,6 @@ const MANAGED_BY: &str = "app.kubernetes.io/managed-by";
 const ROLE: &str = "system:orlop:ingress";
 /// The Events with one reason that an object gets. It can have thousands of rules, each with a problem.
 const MAX_WARNINGS: usize = 25;
-static ROLES: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "roles");
-static BINDINGS: Gvr = Gvr::new("rbac.authorization.k8s.io", "v1", "rolebindings");
-static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
 
 /// The statuses, warnings and managed objects that result from building the table.
 #[derive(Default)]
@@ -48,11 +46,13 @@ pub(crate) struct Findings {
 }
 
 impl Findings {
-    pub(crate) fn status(&mut self, gvr: &'static Gvr, object: &Arc<Object>, old: &Value, status: Value) {
+    pub(crate) fn status(&mut self, gvr: &'static Gvr, object: &Arc<Object>, status: Value) {
         if *gvr == INGRESSES {
             self.served.insert((object.namespace().to_owned(), object.name().to_owned()), status.clone());
         }
-        if old["status"] != status {
+
+        // The write replaces the whole status, so fields that no type knows count too.
+        if object.value_at("status") != status {
             self.statuses.push((gvr, object.clone(), status));
         }
     }
@@ -72,22 +72,27 @@ impl Findings {
         self.refusals.extend(position..self.warnings.len());
     }
 
-    fn keep(&mut self, gvr: &'static Gvr, (namespace, name): (&str, &str), mut object: Value) {
-        object["apiVersion"] = gvr.api_version().into();
-        object["metadata"]["name"] = name.into();
-        object["metadata"]["labels"][MANAGED_BY] = MANAGER.into();
+    fn keep(&mut self, gvr: &'static Gvr, (namespace, name): (&str, &str), object: Value) {
         self.objects.insert((gvr, (namespace.to_owned(), name.to_owned())), object);
     }
 
     pub(crate) fn class(&mut self, claims: &Claims, nginx_config: Option<String>) {
-        let mut class = json!({ "kind": "IngressClass", "spec": { "controller": CONTROLLER } });
+        let mut annotations = BTreeMap::new();
         if !claims.is_empty() {
-            class["metadata"]["annotations"][port_claims::ANNOTATION] = json!(claims).to_string().into();
+            annotations.insert(port_claims::ANNOTATION.to_owned(), json!(claims).to_string());
         }
         if let Some(config) = nginx_config {
-            class["metadata"]["annotations"][nginx_config::ANNOTATION] = config.into();
+            annotations.insert(nginx_config::ANNOTATION.to_owned(), config);
         }
-        self.keep(&CLASSES, ("", CLASS), class);
+
+        let annotations = Some(annotations).filter(|all| !all.is_empty());
+        let class = json!({
+            "apiVersion": INGRESS_CLASSES.api_version(),
+            "kind": "IngressClass",
+            "metadata": ObjectMeta { annotations, ..managed_metadata(CLASS, &[]) },
+            "spec": { "controller": CONTROLLER },
+        });
+        self.keep(&INGRESS_CLASSES, ("", CLASS), class);
     }
 
     /// Grants these nodes, or all nodes, read access to these Secrets.
@@ -104,28 +109,51 @@ impl Findings {
             || json!([{ "kind": "Group", "name": "system:nodes" }]),
             |nodes| nodes.iter().map(user).collect(),
         );
+
+        let metadata = managed_metadata(ROLE, &[]);
         for (namespace, names) in by_namespace {
             let rule = json!({ "apiGroups": [""], "resources": ["secrets"], "resourceNames": names, "verbs": ["list", "watch"] });
-            self.keep(&ROLES, (namespace, ROLE), json!({ "kind": "Role", "rules": [rule] }));
-            let role = json!({ "apiGroup": ROLES.group, "kind": "Role", "name": ROLE });
-            self.keep(
-                &BINDINGS,
-                (namespace, ROLE),
-                json!({ "kind": "RoleBinding", "roleRef": role, "subjects": subjects }),
-            );
+            let role = json!({ "apiVersion": ROLES.api_version(), "kind": "Role", "metadata": metadata, "rules": [rule] });
+            self.keep(&ROLES, (namespace, ROLE), role);
+
+            let binding = json!({
+                "apiVersion": ROLE_BINDINGS.api_version(),
+                "kind": "RoleBinding",
+                "metadata": metadata,
+                "roleRef": { "apiGroup": ROLES.group, "kind": "Role", "name": ROLE },
+                "subjects": subjects,
+            });
+            self.keep(&ROLE_BINDINGS, (namespace, ROLE), binding);
         }
     }
 
     /// Sets the nodes as the endpoints of the Service in front of them.
-    pub(crate) fn front(&mut self, service: &Value, nodes: &[Candidate<'_>]) {
-        let labels = json!({ "kubernetes.io/service-name": LOAD_BALANCER_SERVICE.1, "endpointslice.kubernetes.io/managed-by": MANAGER });
+    pub(crate) fn front(&mut self, service: &Service, nodes: &[Candidate<'_>]) {
+        let labels = [
+            ("kubernetes.io/service-name", LOAD_BALANCER_SERVICE.1),
+            ("endpointslice.kubernetes.io/managed-by", MANAGER),
+        ];
         for (name, ports, endpoints) in front::slices(service, nodes) {
             let slice = json!({
-                "kind": "EndpointSlice", "metadata": { "labels": labels },
-                "addressType": "IPv4", "ports": ports, "endpoints": endpoints,
+                "apiVersion": ENDPOINT_SLICES.api_version(),
+                "kind": "EndpointSlice",
+                "metadata": managed_metadata(&name, &labels),
+                "addressType": "IPv4",
+                "ports": ports,
+                "endpoints": endpoints,
             });
-            self.keep(&SLICES, (LOAD_BALANCER_SERVICE.0, &name), slice);
+            self.keep(&ENDPOINT_SLICES, (LOAD_BALANCER_SERVICE.0, &name), slice);
         }
+    }
+}
+
+/// Returns the metadata of a managed object, which has the label by which a new leader finds it.
+fn managed_metadata(name: &str, labels: &[(&str, &str)]) -> ObjectMeta {
+    let labels = labels.iter().copied().chain([(MANAGED_BY, MANAGER)]);
+    ObjectMeta {
+        name: Some(name.to_owned()),
+        labels: Some(labels.map(|(key, value)| (key.to_owned(), value.to_owned())).collect()),
+        ..ObjectMeta::default()
     }
 }
 
@@ -156,10 +184,6 @@ pub(crate) struct Reporter {
     objects: Option<HashMap<(&'static Gvr, Key), Value>>,
 }
 
-fn options() -> WriteOptions {
-    WriteOptions { field_manager: MANAGER.to_owned(), ..WriteOptions::default() }
-}
-
 impl Reporter {
     /// Makes the next publish check the managed objects again, in case they were changed.
     pub(crate) fn invalidate(&mut self) {
@@ -180,35 +204,35 @@ impl Reporter {
                 warn(events, &object, reason, message);
             }
         }
+
         let mut result = Ok(());
+        let namespaces = Api::<Namespace>::all(client).with_field_manager(MANAGER);
         for (namespace, hosts) in findings.claimed_hosts {
-            let patch = json!({ "metadata": { "annotations": { CLAIMED_HOSTS: hosts } } }).to_string();
-            let at = ResourceRef::new(&NAMESPACES, "", &namespace);
-            result = result.and(client.patch(at, PatchType::Merge, patch.into(), &options()).await.map(drop));
+            let patch = Patch::merge(json!({ "metadata": { "annotations": { CLAIMED_HOSTS: hosts } } }));
+            result = result.and(namespaces.patch(&namespace, patch).await.map(drop));
         }
 
         result = result.and(self.keep(client, findings.objects).await);
+
         for (gvr, object, status) in findings.statuses {
-            let (mut value, at) =
-                (object.to_value(), ResourceRef::new(gvr, object.namespace(), object.name()));
+            // The resourceVersion protects the entries that other controllers have written meanwhile.
+            let mut value = object.to_value();
             value["status"] = status;
-            result = result.and(
-                client.update(at.subresource("status"), value.to_string().into(), &options()).await.map(drop),
-            );
+            let api = DynamicApi::dynamic(client, gvr, object.namespace()).with_field_manager(MANAGER);
+            result = result.and(api.subresource("status").replace(object.name(), &value).await.map(drop));
         }
-        for (key, status) in std::mem::replace(&mut self.served, findings.served)
-            .into_iter()
-            .filter(|(key, _)| !self.served.contains_key(key))
-        {
-            let patch = json!([{ "op": "test", "path": "/status", "value": status }, { "op": "add", "path": "/status/loadBalancer", "value": {} }]);
+
+        let mut released = std::mem::replace(&mut self.served, findings.served);
+        released.retain(|key, _| !self.served.contains_key(key));
+        for ((namespace, name), status) in released {
+            let patch = Patch::json(json!([
+                { "op": "test", "path": "/status", "value": status },
+                { "op": "add", "path": "/status/loadBalancer", "value": {} },
+            ]));
             // This fails if the Ingress is deleted or another controller has taken it over.
-            _ = client
-                .patch(
-                    ResourceRef::new(&INGRESSES, &key.0, &key.1).subresource("status"),
-                    PatchType::Json,
-                    patch.to_string().into(),
-                    &options(),
-                )
+            _ = Api::<Ingress>::namespaced(client, &namespace)
+                .with_field_manager(MANAGER)
+                .patch_status(&name, patch)
                 .await;
         }
         result
@@ -223,37 +247,28 @@ impl Reporter {
             Some(known) => known,
             None => managed(client).await?,
         };
-        let (mut result, apply) = (Ok(()), WriteOptions { force: true, ..options() });
+
+        let mut result = Ok(());
         for ((gvr, (namespace, name)), object) in
             wanted.iter().filter(|(at, object)| there.get(*at) != Some(object))
         {
-            result = result.and(
-                client
-                    .patch(
-                        ResourceRef::new(gvr, namespace, name),
-                        PatchType::Apply,
-                        object.to_string().into(),
-                        &apply,
-                    )
-                    .await
-                    .map(drop),
-            );
+            let api = DynamicApi::dynamic(client, gvr, namespace).with_field_manager(MANAGER);
+            result = result.and(api.apply(name, object).await.map(drop));
         }
+
         for (gvr, (namespace, name)) in there.keys().filter(|at| !wanted.contains_key(*at)) {
-            result = result
-                .and(client.delete(ResourceRef::new(gvr, namespace, name), &DeleteOptions::default()).await);
+            result = result.and(DynamicApi::dynamic(client, gvr, namespace).delete(name).await.map(drop));
         }
         result.map(|()| self.objects = Some(wanted))
     }
 }
 
 async fn managed(client: &dyn ApiClient) -> Result<HashMap<(&'static Gvr, Key), Value>, ApiError> {
-    let (mut all, ours) = (
-        HashMap::new(),
-        ListOptions { label_selector: format!("{MANAGED_BY}={MANAGER}"), ..ListOptions::default() },
-    );
-    for gvr in [&CLASSES, &ROLES, &BINDINGS, &SLICES] {
-        let found = client.list(gvr, &ours).await?.items;
+    let ours = ListOptions::labels(format!("{MANAGED_BY}={MANAGER}"));
+
+    let mut all = HashMap::new();
+    for gvr in [&INGRESS_CLASSES, &ROLES, &ROLE_BINDINGS, &ENDPOINT_SLICES] {
+        let found = DynamicApi::dynamic(client, gvr, "").list_matching(&ours).await?;
         all.extend(
             found.iter().map(|it| ((gvr, (it.namespace().to_owned(), it.name().to_owned())), Value::Null)),
         );

@@ -27,11 +27,13 @@ use crate::pattern::Patterns;
 use crate::report::Findings;
 use crate::secrets::Secrets;
 use crate::table::Table;
+use crate::views::Decoded;
 use crate::watches::{GatewayApi, Watcher, Watches};
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::Cache;
+use orlop_types::networking::v1::IngressLoadBalancerIngress;
+use orlop_types::{Decode, IntOrString};
 use parking_lot::Mutex;
-use serde_json::Value;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -48,17 +50,10 @@ pub(crate) struct Builder<'a> {
     pub(crate) counts: &'a mut BTreeMap<String, Arc<RouteMetrics>>,
     /// The Services that routes refer to, whether they exist or not.
     pub(crate) named: &'a Mutex<HashSet<Key>>,
-    /// The addresses of the ingress, in the form of `status.loadBalancer.ingress`.
-    pub(crate) addresses: Vec<Value>,
+    /// The addresses of the ingress.
+    pub(crate) addresses: Vec<IngressLoadBalancerIngress>,
     pub(crate) table: &'a mut Table,
     pub(crate) findings: &'a mut Findings,
-}
-
-/// Returns the objects of a cache, oldest first.
-fn by_age(cache: &Cache) -> Vec<(Arc<Object>, Value)> {
-    let mut all = cache.list();
-    all.sort_by(|a, b| age(a).cmp(&age(b)));
-    all.into_iter().map(|object| (object.clone(), object.to_unmanaged_value())).collect()
 }
 
 /// Parses a timeout such as `90s` or `1h30m`, capped at one year. Zero means no limit and returns `Ok(None)`.
@@ -97,6 +92,21 @@ impl Builder<'_> {
         }
     }
 
+    /// Returns the objects of a cache, oldest first. An unreadable one gets an Event, and has no effect.
+    fn by_age<K: Decode>(&mut self, cache: &Cache) -> Vec<Decoded<K>> {
+        let mut objects = cache.list();
+        objects.sort_by(|a, b| age(a).cmp(&age(b)));
+
+        let mut all = Vec::new();
+        for object in objects {
+            match K::decode(&object) {
+                Ok(decoded) => all.push((object, decoded)),
+                Err(error) => self.findings.warn(&object, "Unreadable", ErrorChain(&error).to_string()),
+            }
+        }
+        all
+    }
+
     fn counts(&mut self, kind: &str, object: &Object) -> Arc<RouteMetrics> {
         let route = format!("{kind} {}/{}", object.namespace(), object.name());
         self.counts.entry(route.clone()).or_insert_with(|| Arc::new(RouteMetrics::new(route))).clone()
@@ -106,7 +116,7 @@ impl Builder<'_> {
         &mut self,
         route: &Arc<Object>,
         key: Key,
-        port: &Value,
+        port: Option<&IntOrString>,
         protocol: Option<Protocol>,
     ) -> Result<Arc<Backend>, BackendError> {
         self.named.lock().insert(key.clone());

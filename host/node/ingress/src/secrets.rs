@@ -3,9 +3,10 @@
 use crate::Key;
 use crate::access::htpasswd::Passwords;
 use crate::certificates::Certificate;
-use crate::watches::{SECRETS, Watcher};
+use crate::watches::Watcher;
 use orlop_apimachinery::Object;
 use orlop_client::Cache;
+use orlop_types::resources::SECRETS;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use tokio_util::sync::DropGuard;

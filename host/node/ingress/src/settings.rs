@@ -83,12 +83,12 @@ pub(crate) fn cidrs(list: &str) -> Result<Vec<IpNet>, InvalidCidr> {
 
 impl Settings {
     pub(crate) fn of(class: &Object) -> Result<Self, SettingsError> {
-        let class = class.to_value();
-        let declared = |name: &str| crate::text(&class["metadata"]["annotations"][name]);
+        let declared = |name: &str| class.annotation(name).unwrap_or_default();
         let list = |annotation| {
-            cidrs(declared(annotation)).map_err(|source| SettingsError::Cidrs { annotation, source })
+            cidrs(&declared(annotation)).map_err(|source| SettingsError::Cidrs { annotation, source })
         };
-        let default_certificate = match declared(DEFAULT_CERTIFICATE) {
+
+        let default_certificate = match declared(DEFAULT_CERTIFICATE).as_str() {
             "" => None,
             reference => {
                 let key =
@@ -97,16 +97,18 @@ impl Settings {
                 Some((namespace.to_owned(), name.to_owned()))
             }
         };
-        let shared_ports = declared(SHARED_PORTS).split(',').map(str::trim).filter(|entry| !entry.is_empty());
-        let nginx_configs =
-            class["metadata"]["annotations"][nginx_config::ANNOTATION].as_str().unwrap_or("{}");
+
+        let shared_ports = declared(SHARED_PORTS);
+        let shared_ports = shared_ports.split(',').map(str::trim).filter(|entry| !entry.is_empty());
+        let nginx_configs = class.annotation(nginx_config::ANNOTATION);
         Ok(Self {
-            nginx_configs: serde_json::from_str(nginx_configs).map_err(SettingsError::NginxConfig)?,
+            nginx_configs: serde_json::from_str(nginx_configs.as_deref().unwrap_or("{}"))
+                .map_err(SettingsError::NginxConfig)?,
             shared_ports: shared_ports
                 .map(str::parse)
                 .collect::<Result<_, _>>()
                 .map_err(|_| SettingsError::SharedPorts)?,
-            nodes: Selector::parse(declared("orlop.dev/node-selector"))
+            nodes: Selector::parse(&declared("orlop.dev/node-selector"))
                 .map_err(SettingsError::NodeSelector)?,
             proxies: list("orlop.dev/proxy-protocol-from")?,
             trusted_proxies: list("orlop.dev/forwarded-headers-from")?,

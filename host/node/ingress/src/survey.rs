@@ -1,17 +1,19 @@
 //! Builds a cluster's routes once, as its nodes do, without serving or writing anything.
 
-use crate::backends::{Backend, Backends};
+use crate::Key;
+use crate::backends::{Backend, Backends, slices_of};
 use crate::nginx_config::{self, ConfigMaps};
-use crate::own_node::status_of;
 use crate::report::Findings;
 use crate::routes::Builder;
 use crate::settings::{CLASS, Settings};
 use crate::table::Table;
+use crate::views::{NodeReport, decode_or_log};
 use crate::watches::{GatewayApi, Watcher, Watches};
-use crate::{Key, items, text};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::json::text;
 use orlop_client::{ApiClient, Cache, Delta, ServiceCaches, ServiceInformers, ServiceSubscriber};
-use serde_json::Value;
+use orlop_types::core::v1::Service;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -49,17 +51,18 @@ fn describe(route: &Object) -> String {
 
 impl RouteBackend {
     fn of(route: &Object, (namespace, name): Key, backend: &Backend, caches: &ServiceCaches) -> Self {
-        let slices: Vec<Value> = caches.slices_of(&namespace, &name).iter().map(|it| it.to_value()).collect();
-        let spec = caches.services.get(&namespace, &name).map(|it| it.value_at("spec")).unwrap_or_default();
-        let port = items(&spec["ports"]).find(|one| text(&one["name"]) == backend.name);
-        let selector = spec["selector"].as_object().into_iter().flatten();
+        let slices = slices_of(caches, &namespace, &name);
+        let service = caches.services.get(&namespace, &name).and_then(|it| decode_or_log::<Service>(&it));
+        let spec = service.and_then(|it| it.spec).unwrap_or_default();
+        let port =
+            spec.ports.iter().flatten().find(|port| port.name.as_deref().unwrap_or_default() == backend.name);
 
         Self {
             route: describe(route),
             namespace,
             endpoints: backend.listed(&slices).map(|(at, _)| at).collect(),
-            selector: selector.map(|(key, value)| (key.clone(), text(value).to_owned())).collect(),
-            target_port: port.map(|one| one["targetPort"].clone()).unwrap_or_default(),
+            selector: spec.selector.unwrap_or_default(),
+            target_port: json!(port.and_then(|port| port.target_port.as_ref())),
         }
     }
 }
@@ -121,7 +124,7 @@ impl Survey {
         // With invalid settings, any node may still be serving with its earlier ones.
         let mut nodes = watches.nodes.as_ref().map(Cache::list).unwrap_or_default();
         nodes.retain(|node| settings.as_ref().is_none_or(|it| it.nodes.matches(&node.meta().labels)));
-        nodes.retain(|node| !status_of(node).is_some_and(|status| status.ignores_policies));
+        nodes.retain(|node| !NodeReport::of(node).ingress.is_some_and(|status| status.ignores_policies));
         nodes.sort_by(|a, b| a.name().cmp(b.name()));
 
         let mut table = Table { settings: settings.unwrap_or_default(), ..Table::default() };

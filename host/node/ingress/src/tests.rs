@@ -1,6 +1,7 @@
 //! End-to-end tests from API objects to responses, over real sockets.
 
 use crate::backends::Backends;
+use crate::gateway_api::GATEWAY_API;
 use crate::pattern::Patterns;
 use crate::report::Findings;
 use crate::routes::Builder;
@@ -8,12 +9,16 @@ use crate::secrets::Secrets;
 use crate::server::{self, Served};
 use crate::settings::Settings;
 use crate::table::Table;
-use crate::watches::{CLASSES, GATEWAY_API, GATEWAY_CLASSES, INGRESSES, SECRETS, Watcher, Watches};
+use crate::watches::{Watcher, Watches};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{Informer, ListOptions, ResourceRef};
 use orlop_testkit::{MemoryApi, eventually, eventually_async};
+use orlop_types::resources::{
+    CUSTOM_RESOURCE_DEFINITIONS, ENDPOINT_SLICES, GATEWAY_CLASSES, INGRESS_CLASSES, INGRESSES, SECRETS,
+    SERVICES,
+};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,18 +28,20 @@ use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWrite
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-static SERVICES: Gvr = Gvr::new("", "v1", "services");
-static SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
-
 pub(crate) struct Built(pub(crate) Table, pub(crate) Findings, Secrets, pub(crate) MemoryApi);
 
 /// Objects are created in order, so their names sort by age too.
 pub(crate) async fn build(objects: Vec<(&Gvr, Value)>) -> Built {
     let api = MemoryApi::new();
-    let definitions = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
     let fixed = [
-        (&definitions, json!({"metadata": {"name": format!("gatewayclasses.{GATEWAY_API}")}})),
-        (&CLASSES, json!({"metadata": {"name": "orlop"}, "spec": {"controller": "orlop.dev/ingress"}})),
+        (
+            &CUSTOM_RESOURCE_DEFINITIONS,
+            json!({"metadata": {"name": format!("gatewayclasses.{GATEWAY_API}")}}),
+        ),
+        (
+            &INGRESS_CLASSES,
+            json!({"metadata": {"name": "orlop"}, "spec": {"controller": "orlop.dev/ingress"}}),
+        ),
         (
             &GATEWAY_CLASSES,
             json!({"metadata": {"name": "orlop"}, "spec": {"controllerName": "orlop.dev/ingress"}}),
@@ -60,7 +67,7 @@ pub(crate) async fn build(objects: Vec<(&Gvr, Value)>) -> Built {
     eventually("the objects are known", &mut known).await.unwrap();
     let services = watcher.watch_with(&SERVICES, "", "", |_| false);
     let by_service = |slice: &Object| vec![format!("a/{}", slice.name().trim_end_matches(char::is_numeric))];
-    let (slices, following) = Informer::new(api.client(), SLICES.clone(), ListOptions::default())
+    let (slices, following) = Informer::new(api.client(), ENDPOINT_SLICES.clone(), ListOptions::default())
         .with_index("service", Box::new(by_service))
         .start(watcher.cancel.clone());
     tokio::spawn(following);
@@ -146,7 +153,7 @@ async fn service(name: &str, port: u16, endpoints: usize) -> Vec<(&'static Gvr, 
             }
         });
         objects.push((
-            &SLICES,
+            &ENDPOINT_SLICES,
             json!({
                 "metadata": {"namespace": "a", "name": format!("{name}{own}")}, "addressType": "IPv4",
                 "ports": [{"name": "web", "port": own}], "endpoints": [{"addresses": ["127.0.0.1"]}],
@@ -312,7 +319,7 @@ async fn https_works_before_the_first_certificate() {
         ingress("d", "d.test/", "ssl-redirect=true"),
         ingress("e", "e.test/", "force-ssl-redirect=true"),
     ];
-    let site = Site::start(ingresses, vec![(&CLASSES, class)]).await;
+    let site = Site::start(ingresses, vec![(&INGRESS_CLASSES, class)]).await;
     site.check(&[
         ("a.test:80/x?y", "X-Forwarded-Proto: https", "HTTP/1.1 308 | location: https://a.test/x?y"),
         ("a.test/.well-known/acme-challenge/token", "", "HTTP/1.1 200"),
@@ -331,7 +338,7 @@ async fn a_trusted_proxy_reports_the_client() {
     let class = json!({"metadata": {"name": "orlop", "annotations": trust}, "spec": {"controller": "orlop.dev/ingress"}});
     let lists =
         "force-ssl-redirect=true | whitelist-source-range=192.0.2.0/24 | denylist-source-range=192.0.2.9";
-    let site = Site::start(vec![ingress("a", "a.test/", lists)], vec![(&CLASSES, class)]).await;
+    let site = Site::start(vec![ingress("a", "a.test/", lists)], vec![(&INGRESS_CLASSES, class)]).await;
     let from = |chain: &str| format!("X-Forwarded-Proto: https | X-Forwarded-For: {chain}");
     site.check(&[
         (
@@ -429,8 +436,9 @@ async fn no_password_is_asked_for_over_http_if_the_host_has_tls() {
 async fn the_global_lists_of_ingress_nginx_apply() {
     let config = json!({"nginx": {"whitelist-source-range": "10.0.0.0/8", "block-cidrs": "10.0.0.9"}});
     let settings = json!({"orlop.dev/forwarded-headers-from": "127.0.0.1", "orlop.dev/ingress-nginx-config": config.to_string()});
-    let class =
-        |metadata| (&CLASSES, json!({"metadata": metadata, "spec": {"controller": "orlop.dev/ingress"}}));
+    let class = |metadata| {
+        (&INGRESS_CLASSES, json!({"metadata": metadata, "spec": {"controller": "orlop.dev/ingress"}}))
+    };
     let classes =
         vec![class(json!({"name": "orlop", "annotations": settings})), class(json!({"name": "nginx"}))];
     let mut ingresses =

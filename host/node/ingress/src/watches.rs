@@ -1,26 +1,19 @@
 //! Watches the objects that routes are built from. Gateway API objects are watched once their CRDs are installed.
 
+use crate::gateway_api::GATEWAY_API;
 use crate::hosts::uses::RoutingObjects;
 use crate::hosts::{ALLOWED_HOSTS, CLAIMED_HOSTS};
-use crate::items;
-use crate::own_node::status_of;
+use crate::views::NodeReport;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
-use std::net::IpAddr;
+use orlop_types::resources::{
+    CUSTOM_RESOURCE_DEFINITIONS, GATEWAY_CLASSES, GATEWAYS, HTTP_ROUTES, INGRESS_CLASSES, INGRESSES,
+    NAMESPACES, NODES, REFERENCE_GRANTS,
+};
 use std::sync::Arc;
 use tokio::sync::Notify;
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tokio_util::task::TaskTracker;
-
-pub(crate) const GATEWAY_API: &str = "gateway.networking.k8s.io";
-pub(crate) static CLASSES: Gvr = Gvr::new("networking.k8s.io", "v1", "ingressclasses");
-pub(crate) static INGRESSES: Gvr = Gvr::new("networking.k8s.io", "v1", "ingresses");
-pub(crate) static GATEWAY_CLASSES: Gvr = Gvr::new(GATEWAY_API, "v1", "gatewayclasses");
-pub(crate) static GATEWAYS: Gvr = Gvr::new(GATEWAY_API, "v1", "gateways");
-pub(crate) static HTTP_ROUTES: Gvr = Gvr::new(GATEWAY_API, "v1", "httproutes");
-pub(crate) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
-pub(crate) static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
 
 /// Starts informers, which all wake the same task.
 #[derive(Clone)]
@@ -100,25 +93,16 @@ pub(crate) struct Watches {
     definition: Cache,
 }
 
-/// Returns the address of a node if it is Ready.
-pub(crate) fn ready_at(node: &Object) -> Option<IpAddr> {
-    let status = node.value_at("status");
-    items(&status["conditions"]).find(|c| c["type"] == "Ready" && c["status"] == "True")?;
-    internal_ip(node)
-}
-
-pub(crate) fn internal_ip(node: &Object) -> Option<IpAddr> {
-    let addresses = node.value_at("status.addresses");
-    items(&addresses).find(|one| one["type"] == "InternalIP")?["address"].as_str()?.parse().ok()
-}
-
 impl Watches {
     pub(crate) fn new(watcher: &Watcher) -> Self {
-        let definitions = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
-        let definition =
-            watcher.watch_with(&definitions, "", &format!("gatewayclasses.{GATEWAY_API}"), |_| true);
+        let definition = watcher.watch_with(
+            &CUSTOM_RESOURCE_DEFINITIONS,
+            "",
+            &format!("gatewayclasses.{GATEWAY_API}"),
+            |_| true,
+        );
         Self {
-            classes: watcher.watch(&CLASSES),
+            classes: watcher.watch(&INGRESS_CLASSES),
             ingresses: watcher.watch(&INGRESSES),
             gateway_api: None,
             nodes: None,
@@ -146,7 +130,7 @@ impl Watches {
                 classes: watcher.watch(&GATEWAY_CLASSES),
                 gateways: watcher.watch(&GATEWAYS),
                 routes: watcher.watch(&HTTP_ROUTES),
-                grants: watcher.watch(&Gvr::new(GATEWAY_API, "v1beta1", "referencegrants")),
+                grants: watcher.watch(&REFERENCE_GRANTS),
                 namespaces: namespaces.clone(),
                 _ends: ends,
             }
@@ -160,7 +144,9 @@ impl Watches {
 
         if self.nodes.is_none() && self.namespaces.is_some() {
             let facts = |node: &Option<Arc<Object>>| {
-                node.as_ref().map(|node| (node.meta().labels.clone(), ready_at(node), status_of(node)))
+                let node = node.as_ref()?;
+                let report = NodeReport::of(node);
+                Some((node.meta().labels.clone(), report.ready_at(), report.ingress))
             };
             self.nodes = Some(
                 watcher.watch_with(&NODES, "", node, move |delta| facts(&delta.old) != facts(&delta.new)),

@@ -2,12 +2,13 @@
 
 use super::crypt::{Hash, sha256};
 use crate::secrets::Content;
-use crate::text;
+use crate::views::decode_or_log;
 use arc_swap::ArcSwapOption;
 use base64::Engine as _;
-use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use http::HeaderValue;
 use orlop_apimachinery::Object;
+use orlop_types::core::v1::Secret;
 use parking_lot::Mutex;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -100,17 +101,15 @@ pub(crate) struct Passwords {
 
 impl Content for Passwords {
     fn update(&self, secret: Option<&Object>) {
-        let secret = secret.map(Object::to_value).unwrap_or_default();
-        let decode =
-            |value| String::from_utf8_lossy(&STANDARD.decode(text(value)).unwrap_or_default()).into_owned();
-        let data: HashMap<&str, String> = secret["data"]
-            .as_object()
-            .into_iter()
-            .flatten()
-            .map(|(key, value)| (key.as_str(), decode(value)))
-            .collect();
-        let file = Users::of_file(data.get("auth").map_or("", String::as_str));
-        let map = Users::new(data.iter().map(|(name, hash)| (*name, hash.as_str())));
+        // An unreadable Secret has no users, so nobody is authenticated.
+        let secret = secret.and_then(decode_or_log::<Secret>);
+        let entries = secret.iter().flat_map(|secret| secret.data.iter().flatten());
+        let data: HashMap<_, _> =
+            entries.map(|(key, value)| (key.as_str(), String::from_utf8_lossy(&value.0))).collect();
+
+        let file = Users::of_file(data.get("auth").map_or("", |file| file));
+        let map = Users::new(data.iter().map(|(name, hash)| (*name, &**hash)));
+
         self.had_users.fetch_or(!file.by_name.is_empty() || !map.by_name.is_empty(), Ordering::Relaxed);
         self.file.store(Some(Arc::new(file)));
         self.map.store(Some(Arc::new(map)));
@@ -196,6 +195,7 @@ impl Passwords {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use base64::engine::general_purpose::STANDARD;
 
     #[test]
     fn files_may_have_comments_and_windows_line_ends() {

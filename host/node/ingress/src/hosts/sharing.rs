@@ -3,11 +3,9 @@
 use super::uses::{Kind, RoutingObjects, Use, age};
 use super::{ALLOWED_HOSTS, Api, Names, Owners, by_namespace, join, suffixes};
 use crate::settings::{CLASS, DEFAULT_CERTIFICATE};
-use crate::{items, text};
+use crate::views::{Decoded, IngressView};
 use orlop_apimachinery::Object;
-use serde_json::Value;
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 
 /// An annotation to set on a Namespace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -118,7 +116,7 @@ fn reaches(broader: &Use, host: &str) -> bool {
 /// Returns the objects with certificates, if there is a default certificate, which precedes those of other namespaces.
 fn displaced_certificates<'a>(
     objects: &RoutingObjects,
-    ingresses: &'a [(Arc<Object>, Value)],
+    ingresses: &'a [Decoded<IngressView>],
     uses: &'a [Use],
 ) -> ByHost<'a, (&'a Object, Api)> {
     let mut certificates = ByHost::<(&Object, Api)>::new();
@@ -128,10 +126,8 @@ fn displaced_certificates<'a>(
     }
 
     for (object, ingress) in ingresses {
-        for tls in items(&ingress["spec"]["tls"]).filter(|tls| !text(&tls["secretName"]).is_empty()) {
-            for host in items(&tls["hosts"]).map(text).chain(tls["hosts"][0].is_null().then_some("")) {
-                certificates.entry(key(host)).or_default().push((object, Api::Ingress));
-            }
+        for host in ingress.certificates().flat_map(|(_, hosts)| hosts) {
+            certificates.entry(key(host)).or_default().push((object, Api::Ingress));
         }
     }
     for it in uses.iter().filter(|it| it.kind == Kind::Listener { port: 443, is_tls: true }) {

@@ -5,9 +5,8 @@ use super::annotations::{Foreign, classify};
 use super::ingress::{HTTP, HTTPS, rules};
 use super::nginx::Reader;
 use crate::table::Route;
-use crate::text;
+use crate::views::{Annotations, Decoded, IngressView};
 use orlop_apimachinery::Object;
-use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -21,11 +20,16 @@ struct RuleKey {
 }
 
 impl Builder<'_> {
-    /// Attaches the canaries, oldest first, to the rules that the table already has.
-    pub(super) fn canaries(&mut self, canaries: &[&(Arc<Object>, Value)]) {
+    /// Attaches the canaries, oldest first, to the rules of the `main` Ingresses, which the table already has.
+    pub(super) fn canaries(&mut self, canaries: &[&Decoded<IngressView>], main: &[&Decoded<IngressView>]) {
         if canaries.is_empty() {
             return;
         }
+
+        let annotations: HashMap<_, _> = main
+            .iter()
+            .map(|(object, it)| ((object.namespace(), object.name()), &it.metadata.annotations))
+            .collect();
 
         let mut main_rules = HashMap::new();
         for number in [HTTPS, HTTP] {
@@ -39,7 +43,10 @@ impl Builder<'_> {
                         path: route.action.path.clone(),
                         is_default: route.when.is_default,
                     };
-                    main_rules.entry(key).or_insert_with(|| route.clone());
+                    if let Some(inherited) = annotations.get(&(route.source.namespace(), route.source.name()))
+                    {
+                        main_rules.entry(key).or_insert_with(|| (route.clone(), *inherited));
+                    }
                 }
             }
         }
@@ -49,21 +56,26 @@ impl Builder<'_> {
         }
     }
 
-    fn canary(&mut self, object: &Arc<Object>, ingress: &Value, main_rules: &HashMap<RuleKey, Route>) {
-        let annotations = &ingress["metadata"]["annotations"];
+    fn canary(
+        &mut self,
+        object: &Arc<Object>,
+        ingress: &IngressView,
+        main_rules: &HashMap<RuleKey, (Route, &Annotations)>,
+    ) {
+        let annotations = &ingress.metadata.annotations;
         let mut reader = Reader::new(annotations);
         reader.flag("canary");
         let canary = Arc::new(reader.canary(object.namespace(), self.patterns));
 
         let mut agrees_with = HashMap::new();
-        for rule in rules(&ingress["spec"]) {
+        for rule in rules(ingress) {
             let key = RuleKey {
                 namespace: object.namespace().to_owned(),
                 host: rule.host.to_owned(),
                 path: rule.path.to_owned(),
                 is_default: rule.is_default,
             };
-            let Some(main) = main_rules.get(&key) else {
+            let Some((main, inherited)) = main_rules.get(&key) else {
                 let message = format!(
                     "no other Ingress in this namespace has the rule {}{}; the canary has no effect",
                     rule.host, rule.path
@@ -74,7 +86,7 @@ impl Builder<'_> {
 
             let agrees = *agrees_with
                 .entry(main.source.name())
-                .or_insert_with(|| self.check_inherited(object, annotations, &reader, &main.source));
+                .or_insert_with(|| self.check_inherited(object, annotations, &reader, inherited));
             if agrees
                 && reader.fatal.is_empty()
                 && let Some(backend) = self.ingress_backend(object, rule.backend, main.action.policy.protocol)
@@ -96,16 +108,16 @@ impl Builder<'_> {
     fn check_inherited(
         &mut self,
         object: &Arc<Object>,
-        annotations: &Value,
+        annotations: &Annotations,
         reader: &Reader<'_>,
-        main: &Object,
+        inherited: &Annotations,
     ) -> bool {
-        let inherited = main.value_at("metadata.annotations");
-        let own = annotations.as_object().into_iter().flatten();
+        let differs =
+            |(key, value): &(&String, &String)| !reader.was_read(key) && inherited.get(*key) != Some(*value);
 
         let mut agrees = true;
-        for (key, value) in own.filter(|(key, value)| !reader.was_read(key) && inherited[*key] != **value) {
-            let Some(foreign) = classify(key, text(value)) else { continue };
+        for (key, value) in annotations.iter().filter(differs) {
+            let Some(foreign) = classify(key, value) else { continue };
             let is_harmless = foreign == Foreign::Ignored;
             agrees &= is_harmless;
 

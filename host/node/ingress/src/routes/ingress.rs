@@ -7,18 +7,20 @@ use super::{Builder, DEFAULT_IDLE_TIMEOUT, timeout};
 use crate::backends::{Backend, BackendError, Protocol};
 use crate::certificates::Certificate;
 use crate::filters::Filters;
-use crate::hosts::uses::class;
 use crate::hosts::{Api, Owners};
 use crate::nginx_config::NGINX;
 use crate::policy::Policy;
 use crate::settings::{CLASS, CONTROLLER};
 use crate::table::{Action, HostCertificate, Match, Port, Route, Spellings, Syntax, pattern_start};
 use crate::template::Template;
-use crate::watches::{INGRESSES, Watches};
-use crate::{items, text};
+use crate::views::{Annotations, Decoded, IngressView};
+use crate::watches::Watches;
 use http::StatusCode;
 use orlop_apimachinery::Object;
-use serde_json::{Value, json};
+use orlop_types::IntOrString;
+use orlop_types::networking::v1::IngressBackend;
+use orlop_types::resources::INGRESSES;
+use serde_json::json;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -31,23 +33,24 @@ pub(super) struct Rule<'a> {
     pub(super) path: &'a str,
     path_type: &'a str,
     pub(super) is_default: bool,
-    pub(super) backend: &'a Value,
+    pub(super) backend: &'a IngressBackend,
 }
 
 /// A default backend serves the hosts of its own Ingress, and all hosts without any rule.
-pub(super) fn rules(spec: &Value) -> Vec<Rule<'_>> {
+pub(super) fn rules(ingress: &IngressView) -> Vec<Rule<'_>> {
     let mut all = Vec::new();
-    for rule in items(&spec["rules"]) {
-        all.extend(items(&rule["http"]["paths"]).map(|path| Rule {
-            host: text(&rule["host"]),
-            path: Some(text(&path["path"])).filter(|path| !path.is_empty()).unwrap_or("/"),
-            path_type: text(&path["pathType"]),
+    for (host, paths) in ingress.rules() {
+        all.extend(paths.iter().map(|it| Rule {
+            host,
+            path: it.path.as_deref().filter(|path| !path.is_empty()).unwrap_or("/"),
+            path_type: &it.path_type,
             is_default: false,
-            backend: &path["backend"],
+            backend: &it.backend,
         }));
     }
-    if let Some(backend) = spec.get("defaultBackend") {
-        all.extend(hosts(spec).chain([""]).map(|host| Rule {
+
+    if let Some(backend) = &ingress.spec.default_backend {
+        all.extend(ingress.hosts().chain([""]).map(|host| Rule {
             host,
             path: "/",
             path_type: "",
@@ -58,16 +61,12 @@ pub(super) fn rules(spec: &Value) -> Vec<Rule<'_>> {
     all
 }
 
-fn hosts(spec: &Value) -> impl Iterator<Item = &str> {
-    items(&spec["rules"]).map(|rule| text(&rule["host"]))
-}
-
-pub(crate) fn is_canary(ingress: &Value) -> bool {
-    Reader::new(&ingress["metadata"]["annotations"]).flag("canary") == Some(true)
+pub(crate) fn is_canary(ingress: &IngressView) -> bool {
+    Reader::new(&ingress.metadata.annotations).flag("canary") == Some(true)
 }
 
 /// Returns a function from a host to the one that `from-to-www-redirect` redirects to it, if there is one.
-pub(crate) fn www_alias(annotations: &Value) -> impl Fn(&str) -> Option<String> {
+pub(crate) fn www_alias(annotations: &Annotations) -> impl Fn(&str) -> Option<String> {
     let redirects = Reader::new(annotations).flag("from-to-www-redirect") == Some(true);
     move |host| {
         (redirects && !host.is_empty() && !host.starts_with('*'))
@@ -97,23 +96,22 @@ impl<'a> HostModes<'a> {
         Self { owners, tls: HashMap::new(), regex: HashSet::new(), closed: HashMap::new() }
     }
 
-    fn add(&mut self, object: &'a Object, ingress: &'a Value) {
+    fn add(&mut self, object: &'a Object, ingress: &'a IngressView) {
         let namespace = object.namespace();
-        let (spec, annotations) = (&ingress["spec"], &ingress["metadata"]["annotations"]);
+        let annotations = &ingress.metadata.annotations;
 
-        let named = items(&spec["tls"]).flat_map(|tls| items(&tls["hosts"])).map(text);
-        let covers_all = items(&spec["tls"]).any(|tls| tls["hosts"][0].is_null());
-        for host in named.chain(hosts(spec).filter(|_| covers_all)) {
+        let covers_all = ingress.tls().iter().any(|tls| tls.hosts.as_ref().is_none_or(Vec::is_empty));
+        for host in ingress.tls_hosts().chain(ingress.hosts().filter(|_| covers_all)) {
             self.tls.entry(host).or_default().insert(namespace);
         }
 
         let mut reader = Reader::new(annotations);
-        let regex = rules(spec).into_iter().filter(|rule| !rule.is_default && reader.uses_regex(rule.path));
+        let regex =
+            rules(ingress).into_iter().filter(|rule| !rule.is_default && reader.uses_regex(rule.path));
         self.regex.extend(regex.map(|rule| (namespace, rule.host)));
 
-        let mut annotations = annotations.as_object().into_iter().flatten();
-        if let Some((key, _)) = annotations.find(|(key, value)| restricts_host(key, text(value))) {
-            for host in hosts(spec).filter(|host| self.owners.admits(host, namespace, Api::Ingress)) {
+        if let Some((key, _)) = annotations.iter().find(|(key, value)| restricts_host(key, value)) {
+            for host in ingress.hosts().filter(|host| self.owners.admits(host, namespace, Api::Ingress)) {
                 self.closed.entry(closed_key(namespace, host)).or_insert((object, key));
             }
         }
@@ -199,7 +197,7 @@ fn guard(schemes: &Schemes<'_>, host: &str, route: Route) -> Option<Guard> {
 
 impl Builder<'_> {
     /// `all` has the Ingresses of our classes, oldest first.
-    pub(super) fn ingresses(&mut self, watches: &Watches, all: &[(Arc<Object>, Value)], owners: &Owners) {
+    pub(super) fn ingresses(&mut self, watches: &Watches, all: &[Decoded<IngressView>], owners: &Owners) {
         let (canaries, main): (Vec<_>, Vec<_>) = all.iter().partition(|(_, it)| is_canary(it));
         let mut modes = HostModes::new(owners);
         for (object, ingress) in main.iter().copied() {
@@ -224,7 +222,8 @@ impl Builder<'_> {
             .map(|class| (class.name().to_owned(), ClassAccess::new(class, configs.get(class.name()))))
             .collect();
         let unrestricted = ClassAccess::default();
-        let access = |ingress| classes.get(class(ingress).unwrap_or(CLASS)).unwrap_or(&unrestricted);
+        let access =
+            |ingress: &IngressView| classes.get(ingress.class().unwrap_or(CLASS)).unwrap_or(&unrestricted);
         if main.iter().any(|(_, ingress)| access(ingress).forces_https) {
             self.https_port();
         }
@@ -233,26 +232,26 @@ impl Builder<'_> {
         for (object, ingress) in main.iter().copied() {
             guards.extend(self.ingress(object, ingress, access(ingress), &modes));
         }
-        self.canaries(&canaries);
+        self.canaries(&canaries, &main);
         for Guard { port, host, route } in guards {
             if let Some(port) = self.table.ports.get_mut(&port) {
                 port.add(&host, route);
             }
         }
 
-        for (object, ingress) in all {
+        for (object, _) in all {
             let balancer =
                 if self.addresses.is_empty() { json!({}) } else { json!({ "ingress": self.addresses }) };
-            self.findings.status(&INGRESSES, object, ingress, json!({ "loadBalancer": balancer }));
+            self.findings.status(&INGRESSES, object, json!({ "loadBalancer": balancer }));
         }
     }
 
     /// Reports the Ingresses whose class does not exist.
-    pub(super) fn unknown_classes(&mut self, watches: &Watches, foreign: &[(Arc<Object>, Value)]) {
+    pub(super) fn unknown_classes(&mut self, watches: &Watches, foreign: &[Decoded<IngressView>]) {
         for (object, ingress) in foreign {
-            let Some(class) = class(ingress) else { continue };
+            let Some(class) = ingress.class() else { continue };
             // The annotation needs no IngressClass, so another controller may serve the other names in it.
-            let needs_class = class == NGINX || ingress["spec"]["ingressClassName"].is_string();
+            let needs_class = class == NGINX || ingress.spec.ingress_class_name.is_some();
             if needs_class && watches.classes.get("", class).is_none() {
                 let message = format!(
                     "the IngressClass {class} does not exist; install its controller, or let Orlop serve the class: \
@@ -271,15 +270,16 @@ impl Builder<'_> {
         })
     }
 
-    fn secure(&mut self, object: &Arc<Object>, ingress: &Value) {
-        let annotations = &ingress["metadata"]["annotations"];
+    fn secure(&mut self, object: &Arc<Object>, ingress: &IngressView) {
+        let annotations = &ingress.metadata.annotations;
         let is_forced = Reader::new(annotations).flag("force-ssl-redirect") == Some(true)
             || Schemes::of(annotations).excludes_http;
-        if is_forced || class(ingress) == Some(NGINX) || !ingress["spec"]["tls"][0].is_null() {
+        if is_forced || ingress.class() == Some(NGINX) || !ingress.tls().is_empty() {
             self.https_port();
         }
-        for tls in items(&ingress["spec"]["tls"]).filter(|tls| !text(&tls["secretName"]).is_empty()) {
-            let key = (object.namespace().to_owned(), text(&tls["secretName"]).to_owned());
+
+        for (secret, hosts) in ingress.certificates() {
+            let key = (object.namespace().to_owned(), secret.to_owned());
             let (certificate, problem) =
                 self.secrets.certificates.get(self.watcher, &key, Certificate::problem);
             if let Some(problem) = problem {
@@ -288,7 +288,8 @@ impl Builder<'_> {
                 );
                 self.findings.warn(object, "InvalidCertificate", message);
             }
-            for host in items(&tls["hosts"]).map(text).chain(tls["hosts"][0].is_null().then_some("")) {
+
+            for host in hosts {
                 let certificate = certificate.clone();
                 let entry = HostCertificate { certificate, source: object.clone(), api: Api::Ingress };
                 self.https_port().certificates.at(host).push(entry);
@@ -299,15 +300,20 @@ impl Builder<'_> {
     fn ingress(
         &mut self,
         object: &Arc<Object>,
-        ingress: &Value,
+        ingress: &IngressView,
         access: &ClassAccess,
         modes: &HostModes<'_>,
     ) -> Vec<Guard> {
-        let (annotations, spec) = (&ingress["metadata"]["annotations"], &ingress["spec"]);
-        let (mut reader, is_nginx_class) = (Reader::new(annotations), class(ingress) == Some(NGINX));
+        let annotations = &ingress.metadata.annotations;
+        let is_nginx_class = ingress.class() == Some(NGINX);
+        let mut reader = Reader::new(annotations);
         let mut policy = self.policy(object, &mut reader, is_nginx_class, access);
-        let own_timeout =
-            annotations["orlop.dev/timeout"].as_str().map(timeout).transpose().unwrap_or_else(|which| {
+
+        let own_timeout = annotations
+            .get("orlop.dev/timeout")
+            .map(|declared| timeout(declared))
+            .transpose()
+            .unwrap_or_else(|which| {
                 reader.ignored.push(format!("{which} is ignored; write it as 90s or 5m"));
                 None
             });
@@ -316,13 +322,14 @@ impl Builder<'_> {
                 .ignored
                 .push(format!("{PREFIX}proxy-read-timeout is ignored: orlop.dev/timeout takes precedence"));
         }
+
         reader.flag("canary");
         reader.flag("use-regex");
         reader.flag("from-to-www-redirect");
         let is_admitted = |host: &str| modes.owners.admits(host, object.namespace(), Api::Ingress);
-        let rules: Vec<_> = rules(spec)
+        let rules: Vec<_> = rules(ingress)
             .into_iter()
-            .map(|rule| (reader.upstream_host(object.namespace(), &rule.backend["service"]), rule))
+            .map(|rule| (reader.upstream_host(object.namespace(), rule.backend.service.as_ref()), rule))
             .collect();
         let app_root = reader.app_root();
 
@@ -334,12 +341,12 @@ impl Builder<'_> {
             is_nginx_class,
             is_closed: false,
             redirects_always: reader.flag("force-ssl-redirect").unwrap_or(access.forces_https)
-                || annotations["orlop.dev/redirect-to-https"] == "true"
+                || annotations.get("orlop.dev/redirect-to-https").is_some_and(|it| it == "true")
                 || schemes.excludes_http,
             redirects_with_tls: ssl_redirect.unwrap_or(is_nginx_class) || schemes.redirects_with_tls,
             protects_credentials: policy.access.authenticates() && ssl_redirect != Some(false),
             has_default_certificate: self.table.settings.default_certificate.is_some(),
-            has_tls_section: !spec["tls"][0].is_null(),
+            has_tls_section: !ingress.tls().is_empty(),
             policy: Arc::new(policy),
             schemes,
         };
@@ -350,7 +357,7 @@ impl Builder<'_> {
                     "{keys} allows neither HTTP nor HTTPS; the only entry points are web and websecure"
                 ));
             } else if common.protects_credentials
-                && hosts(spec).any(|host| common.requires_https(modes, host))
+                && ingress.hosts().any(|host| common.requires_https(modes, host))
             {
                 reader.fatal.push(format!("{keys} allows only HTTP, but passwords need HTTPS; allow HTTPS"));
             }
@@ -358,7 +365,7 @@ impl Builder<'_> {
         common.is_closed = self.check_annotations(&common, annotations, &reader);
 
         let alias = www_alias(annotations);
-        for host in hosts(spec).filter(|host| is_admitted(host)) {
+        for host in ingress.hosts().filter(|host| is_admitted(host)) {
             if let Some(location) = app_root.clone() {
                 self.redirect(&common, host, Match::path("/", true), (StatusCode::FOUND, location));
             }
@@ -496,17 +503,20 @@ impl Builder<'_> {
     pub(super) fn ingress_backend(
         &mut self,
         object: &Arc<Object>,
-        to: &Value,
+        to: &IngressBackend,
         protocol: Option<Protocol>,
     ) -> Option<Arc<Backend>> {
-        let (service, port) = (&to["service"]["name"], &to["service"]["port"]);
-        let backend = match service.as_str() {
-            Some(name) => {
-                let key = (object.namespace().to_owned(), name.to_owned());
-                self.backend(object, key, port.get("number").unwrap_or(&port["name"]), protocol)
+        let backend = match &to.service {
+            Some(service) => {
+                let key = (object.namespace().to_owned(), service.name.clone());
+                let port = service.port.as_ref().and_then(|port| {
+                    port.number.map(IntOrString::Int).or_else(|| port.name.clone().map(IntOrString::String))
+                });
+                self.backend(object, key, port.as_ref(), protocol)
             }
             None => Err(BackendError::NotAService),
         };
+
         backend
             .map_err(|why| {
                 self.findings.warn(object, "InvalidBackend", format!("{why}; its requests get status 500"))
@@ -515,7 +525,12 @@ impl Builder<'_> {
     }
 
     /// Reports the annotations that are invalid or not implemented. Returns whether one of them closes the Ingress.
-    fn check_annotations(&mut self, common: &Common<'_>, annotations: &Value, reader: &Reader<'_>) -> bool {
+    fn check_annotations(
+        &mut self,
+        common: &Common<'_>,
+        annotations: &Annotations,
+        reader: &Reader<'_>,
+    ) -> bool {
         let object = common.object;
         for error in &reader.fatal {
             self.findings.refuse(
@@ -530,10 +545,10 @@ impl Builder<'_> {
 
         let schemes: HashSet<&str> = common.schemes.read.iter().copied().collect();
         let mut restricting = Vec::new();
-        for (key, value) in annotations.as_object().into_iter().flatten() {
+        for (key, value) in annotations {
             let is_unread =
-                !reader.was_read(key) && !schemes.contains(key.as_str()) && !text(value).trim().is_empty();
-            match classify(key, text(value)).filter(|_| is_unread) {
+                !reader.was_read(key) && !schemes.contains(key.as_str()) && !value.trim().is_empty();
+            match classify(key, value).filter(|_| is_unread) {
                 Some(Foreign::RestrictsAccess) => restricting.push(key.as_str()),
                 Some(Foreign::Ignored) => {
                     let why = if key.starts_with(PREFIX) {

@@ -11,13 +11,15 @@ use crate::cors::Cors;
 use crate::pattern::{Patterns, Rewrite};
 use crate::policy::Policy;
 use crate::template::Template;
+use crate::views::Annotations;
 use http::header::{
     ACCESS_CONTROL_ALLOW_CREDENTIALS, ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS,
     ACCESS_CONTROL_EXPOSE_HEADERS, ACCESS_CONTROL_MAX_AGE,
 };
 use http::{HeaderName, HeaderValue, StatusCode};
 use orlop_apimachinery::Object;
-use serde_json::Value;
+use orlop_types::networking::v1::IngressServiceBackend;
+use serde_json::json;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,10 +39,9 @@ pub(super) struct Reader<'a> {
 }
 
 impl<'a> Reader<'a> {
-    pub(super) fn new(all: &'a Value) -> Self {
-        let annotations = all.as_object().into_iter().flatten();
+    pub(super) fn new(annotations: &'a Annotations) -> Self {
         let values =
-            annotations.filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.as_str()?.trim())));
+            annotations.iter().filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?, value.trim())));
         Self { values: values.collect(), read: HashSet::new(), ignored: Vec::new(), fatal: Vec::new() }
     }
 
@@ -223,7 +224,11 @@ impl<'a> Reader<'a> {
     }
 
     /// The `Host` header for the Service of one rule.
-    pub(super) fn upstream_host(&mut self, namespace: &str, service: &Value) -> Option<String> {
+    pub(super) fn upstream_host(
+        &mut self,
+        namespace: &str,
+        service: Option<&IngressServiceBackend>,
+    ) -> Option<String> {
         self.optional(
             "upstream-vhost",
             "a host of at most 300 characters, with no variables but $service_name, $service_port and $namespace",
@@ -232,11 +237,11 @@ impl<'a> Reader<'a> {
                 if host.len() > 300 {
                     return None;
                 }
-                let port = service["port"]["name"]
-                    .as_str()
-                    .map_or_else(|| service["port"]["number"].to_string(), str::to_owned);
+
+                let port = service.and_then(|it| it.port.clone()).unwrap_or_default();
+                let port = port.name.unwrap_or_else(|| json!(port.number).to_string());
                 let host = host
-                    .replace("$service_name", crate::text(&service["name"]))
+                    .replace("$service_name", service.map_or("", |it| &it.name))
                     .replace("$service_port", &port)
                     .replace("$namespace", namespace);
                 (host.parse::<http::uri::Authority>().is_ok() && !host.contains(['$', '@'])).then_some(host)

@@ -2,8 +2,7 @@
 
 use super::annotations::foreign_name;
 use super::nginx::PREFIX;
-use crate::text;
-use serde_json::Value;
+use crate::views::Annotations;
 
 /// The schemes on which an Ingress is served.
 #[derive(Default)]
@@ -17,15 +16,15 @@ pub(super) struct Schemes<'a> {
 }
 
 impl<'a> Schemes<'a> {
-    pub(super) fn of(annotations: &'a Value) -> Self {
+    pub(super) fn of(annotations: &'a Annotations) -> Self {
         let mut schemes = Self::default();
-        for (key, value) in annotations.as_object().into_iter().flatten() {
+        for (key, value) in annotations {
             let name = match key.as_str() {
                 "kubernetes.io/ingress.allow-http" => Some("allow-http".to_owned()),
                 key if key.starts_with(PREFIX) => None,
                 key => foreign_name(key),
             };
-            let value = text(value).trim().to_ascii_lowercase();
+            let value = value.trim().to_ascii_lowercase();
             if name.is_some_and(|name| !value.is_empty() && schemes.apply(&name, &value)) {
                 schemes.read.push(key);
             }

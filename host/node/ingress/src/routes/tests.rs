@@ -1,11 +1,13 @@
 //! Tests which route a request matches for a given set of objects.
 
+mod gateway_api;
 mod hosts;
 mod restrictions;
 
 use crate::tests::{Built, build};
-use crate::watches::{CLASSES, GATEWAYS, HTTP_ROUTES, INGRESSES};
 use orlop_apimachinery::Gvr;
+use orlop_apimachinery::json::{items, text};
+use orlop_types::resources::{GATEWAYS, HTTP_ROUTES, INGRESS_CLASSES, INGRESSES};
 use serde_json::{Value, json};
 
 impl Built {
@@ -233,7 +235,7 @@ async fn the_class_nginx_is_served_on_request() {
             .all(|namespace| built.events(namespace, "UnknownClass")[0].contains("orlop.dev/ingress"))
     );
     let class = json!({"metadata": {"name": "nginx"}, "spec": {"controller": "orlop.dev/ingress"}});
-    let built = build(vec![named, legacy, (&CLASSES, class)]).await;
+    let built = build(vec![named, legacy, (&INGRESS_CLASSES, class)]).await;
     assert_eq!(["a.test/apple", "b.test/"].map(|url| built.serves(url)), ["a/named", "b/legacy"]);
 }
 
@@ -246,12 +248,11 @@ async fn listeners_that_are_not_distinct_are_conflicted() {
     let built =
         build(vec![gateway("a/g", &[("a.test", "Same")]), gateway("b/g", &[("a.test", "Same")]), mixed])
             .await;
-    let listeners = built.1.statuses.iter().flat_map(|(.., status)| crate::items(&status["listeners"]));
+    let listeners = built.1.statuses.iter().flat_map(|(.., status)| items(&status["listeners"]));
     let conditions =
-        listeners.flat_map(|it| crate::items(&it["conditions"])).filter(|it| it["type"] == "Conflicted");
-    let found: Vec<String> = conditions
-        .map(|it| format!("{} {}", crate::text(&it["status"]), crate::text(&it["reason"])))
-        .collect();
+        listeners.flat_map(|it| items(&it["conditions"])).filter(|it| it["type"] == "Conflicted");
+    let found: Vec<String> =
+        conditions.map(|it| format!("{} {}", text(&it["status"]), text(&it["reason"]))).collect();
     let (none, protocol) = ("False NoConflicts", "True ProtocolConflict");
     assert_eq!(found, [none, "True HostnameConflict", protocol, protocol, none]);
     assert!(!built.0.ports.contains_key(&81));

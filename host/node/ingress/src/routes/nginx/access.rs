@@ -10,10 +10,13 @@ use crate::nginx_config::{self, ALLOW, AUTH_URL, BLOCK, Config, DENY, FORCE_HTTP
 use crate::routes::Builder;
 use crate::settings::{CLASS, cidrs};
 use crate::template::Template;
+use crate::views::ClassView;
 use http::uri::Authority;
 use http::{HeaderName, HeaderValue, Method};
 use ipnet::IpNet;
-use orlop_apimachinery::Object;
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_types::IntOrString;
+use orlop_types::prelude::*;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -35,11 +38,13 @@ pub(in crate::routes) struct ClassAccess {
 impl ClassAccess {
     pub(in crate::routes) fn new(class: &Object, config: Option<&Config>) -> Self {
         let mut access = Self::default();
-        if class.value_at("spec.parameters").is_object() {
-            access.errors.push(format!(
+        match ClassView::decode(class) {
+            Ok(view) if view.spec.parameters.is_none() => {}
+            Ok(_) => access.errors.push(format!(
                 "the parameters of the IngressClass {} are not supported, and may restrict access; remove them",
                 class.name()
-            ));
+            )),
+            Err(error) => access.errors.push(ErrorChain(&error).to_string()),
         }
 
         for (key, value) in config.into_iter().flatten() {
@@ -278,8 +283,9 @@ impl Builder<'_> {
             relative.strip_suffix(".svc").and_then(|service| service.split_once('.'))
         {
             let protocol = Some(Protocol { is_http2: false, is_tls });
+            let port = IntOrString::Int(port.into());
             let backend =
-                self.backend(object, (namespace.to_owned(), name.to_owned()), &port.into(), protocol);
+                self.backend(object, (namespace.to_owned(), name.to_owned()), Some(&port), protocol);
             if let Err(why) = &backend {
                 self.findings.warn(
                     object,

@@ -2,11 +2,11 @@
 
 use super::{annotated, gateway, ingress, metadata, route};
 use crate::tests::build;
-use crate::watches::{CLASSES, NAMESPACES, SECRETS};
 use crate::{RoutingObjects, host_sharing};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use orlop_apimachinery::Gvr;
+use orlop_types::resources::{INGRESS_CLASSES, NAMESPACES, SECRETS};
 use serde_json::{Value, json};
 
 type Stored = (&'static Gvr, Value);
@@ -30,7 +30,7 @@ fn with_tls(mut ingress: Stored, hosts: &[&str]) -> Stored {
 
 fn class_with_default_certificate() -> Stored {
     let metadata = json!({"name": "orlop", "annotations": {"orlop.dev/default-certificate": "z/tls"}});
-    (&CLASSES, json!({"metadata": metadata, "spec": {"controller": "orlop.dev/ingress"}}))
+    (&INGRESS_CLASSES, json!({"metadata": metadata, "spec": {"controller": "orlop.dev/ingress"}}))
 }
 
 async fn assert_served(objects: Vec<Stored>, rows: &[(&str, &str)]) {

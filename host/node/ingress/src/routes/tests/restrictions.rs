@@ -3,9 +3,10 @@
 use super::{annotated, gateway, ingress, route};
 use crate::nginx_config::{ANNOTATION, ConfigMaps};
 use crate::tests::build;
-use crate::watches::{CLASSES, Watcher};
+use crate::watches::Watcher;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_testkit::{MemoryApi, eventually};
+use orlop_types::resources::{CLUSTER_ROLE_BINDINGS, CONFIG_MAPS, INGRESS_CLASSES};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -21,7 +22,7 @@ fn traefik(id: &str, url: &str, annotations: &[(&str, &str)]) -> (&'static Gvr, 
 
 fn class(name: &str, annotations: &Value) -> (&'static Gvr, Value) {
     let metadata = json!({"name": name, "annotations": annotations});
-    (&CLASSES, json!({"metadata": metadata, "spec": {"controller": "orlop.dev/ingress"}}))
+    (&INGRESS_CLASSES, json!({"metadata": metadata, "spec": {"controller": "orlop.dev/ingress"}}))
 }
 
 #[tokio::test]
@@ -122,7 +123,6 @@ async fn a_global_setting_that_is_not_implemented_closes_its_class() {
 
 #[tokio::test]
 async fn the_restrictions_of_an_administrators_config_map_are_copied_and_kept() {
-    static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
     let api = MemoryApi::new();
     let labels = json!({"app.kubernetes.io/name": "ingress-nginx", "app.kubernetes.io/instance": "office"});
     for (namespace, name, data) in [
@@ -163,7 +163,7 @@ async fn the_restrictions_of_an_administrators_config_map_are_copied_and_kept() 
     // Without Helm's annotation, the chart's ClusterRoleBinding names the namespace.
     let binding =
         json!({"metadata": {"name": "office", "labels": labels}, "subjects": [{"namespace": "edge"}]});
-    api.put(&Gvr::new("rbac.authorization.k8s.io", "v1", "clusterrolebindings"), binding).unwrap();
+    api.put(&CLUSTER_ROLE_BINDINGS, binding).unwrap();
     let office = json!({"metadata": {"name": "office", "labels": labels}});
     let classes = [Arc::new(Object::from_value(&office).unwrap())];
     eventually("the same settings", || maps.record(&watcher, &classes, None) == recorded).await.unwrap();
