@@ -4,7 +4,6 @@
 //! client can reach a real host by mistake or wait for a timeout. Private, reserved and documentation ranges would be
 //! routed to the default gateway, and loopback addresses are invalid in EndpointSlices.
 
-use serde_json::Value;
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicU32, Ordering};
 
@@ -25,8 +24,8 @@ impl Range {
     }
 
     /// Returns the address in a field, if it is in this range.
-    pub(crate) fn read(self, field: &Value) -> Option<Ipv4Addr> {
-        let address: Ipv4Addr = field.as_str()?.parse().ok()?;
+    pub(crate) fn read(self, field: &str) -> Option<Ipv4Addr> {
+        let address: Ipv4Addr = field.parse().ok()?;
         (self.at(address.to_bits()) == address).then_some(address)
     }
 }
@@ -68,7 +67,7 @@ mod tests {
     fn no_address_can_belong_to_a_host() {
         for range in [PODS, NODES, LOAD_BALANCERS] {
             assert!(range.at(u32::MAX).is_multicast());
-            assert_eq!(range.read(&"10.0.0.1".into()), None);
+            assert_eq!(range.read("10.0.0.1"), None);
         }
     }
 }

@@ -1,10 +1,12 @@
 //! The `simulation.orlop.dev` annotations of pods and nodes.
 
 use orlop_apimachinery::duration;
-use orlop_apimachinery::json::text;
-use serde_json::Value;
+use orlop_types::meta::v1::ObjectMeta;
+use std::collections::BTreeMap;
 
 const PREFIX: &str = "simulation.orlop.dev/";
+/// A Node on which this is `false` has failed.
+pub(crate) const READY: &str = "simulation.orlop.dev/ready";
 const NANOS_PER_SECOND: u64 = 1_000_000_000;
 
 /// An annotation that its author must correct.
@@ -26,9 +28,9 @@ pub(crate) struct Behavior {
 }
 
 impl Behavior {
-    pub(crate) fn of(pod: &Value) -> Result<Self, AnnotationError> {
+    pub(crate) fn of(pod: &ObjectMeta) -> Result<Self, AnnotationError> {
         let mut behavior = Self::default();
-        for annotation in annotations(&pod["metadata"]["annotations"]) {
+        for annotation in pod.annotations.iter().flat_map(annotations) {
             match annotation.name {
                 "start-delay" => behavior.start_delay = annotation.seconds()?,
                 "run-time" => behavior.run_time = Some(annotation.seconds()?),
@@ -41,12 +43,7 @@ impl Behavior {
     }
 }
 
-/// Returns whether a Node with these annotations has failed.
-pub(crate) fn has_failed(node_annotations: &Value) -> bool {
-    annotations(node_annotations).any(|it| it.name == "ready" && it.value == "false")
-}
-
-pub(crate) fn check_node(node_annotations: &Value) -> Result<(), AnnotationError> {
+pub(crate) fn check_node(node_annotations: &BTreeMap<String, String>) -> Result<(), AnnotationError> {
     annotations(node_annotations).try_for_each(|annotation| match annotation.name {
         "ready" => annotation.flag().map(drop),
         _ => Err(annotation.unknown("ready")),
@@ -58,9 +55,8 @@ struct Annotation<'a> {
     value: &'a str,
 }
 
-fn annotations(all: &Value) -> impl Iterator<Item = Annotation<'_>> {
-    let all = all.as_object().into_iter().flatten();
-    all.filter_map(|(key, value)| Some(Annotation { name: key.strip_prefix(PREFIX)?, value: text(value) }))
+fn annotations(all: &BTreeMap<String, String>) -> impl Iterator<Item = Annotation<'_>> {
+    all.iter().filter_map(|(key, value)| Some(Annotation { name: key.strip_prefix(PREFIX)?, value }))
 }
 
 impl Annotation<'_> {

@@ -1,14 +1,17 @@
 //! Creates, changes and deletes nodes and objects at the start, so that they match the flags or the scenario.
 
-use crate::conditions::set_field;
-use crate::controller::{BY_NODE, Context, NODES, PODS, WORKERS, write_options};
+use crate::controller::{BY_NODE, Context, FIELD_MANAGER, WORKERS};
+use crate::node::draft::NodeDraft;
+use crate::node::template::Template;
 use crate::node::{self, status, template};
 use crate::{Error, SIMULATED_LABEL};
 use futures::{StreamExt, TryStreamExt, stream};
 use jiff::Timestamp;
 use orlop_apimachinery::Gvk;
-use orlop_apimachinery::json::text;
-use orlop_client::{ApiClient, ApiError, ApiResource, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{ApiClient, ApiError, ApiResource, DynamicApi};
+use orlop_types::prelude::*;
+use orlop_types::resources::{NODES, PODS};
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::HashSet;
 use std::time::Duration;
@@ -38,41 +41,49 @@ impl Cluster {
     pub fn uniform(nodes: usize, zones: usize, gpus: u32) -> Self {
         let mut resources = status::default_resources();
         if gpus > 0 {
-            resources["nvidia.com/gpu"] = gpus.to_string().into();
+            resources.insert("nvidia.com/gpu".to_owned(), gpus.to_string().into());
         }
 
         let node = |number: usize| {
-            let mut metadata = json!({"name": format!("node-{number}")});
-            if let Some(zone) = number.checked_rem(zones) {
-                metadata["labels"]["topology.kubernetes.io/zone"] = format!("zone-{}", letters(zone)).into();
-            }
+            let name = format!("node-{number}");
+            let metadata = match number.checked_rem(zones).map(|zone| format!("zone-{}", letters(zone))) {
+                Some(zone) => json!({"name": name, "labels": {"topology.kubernetes.io/zone": zone}}),
+                None => json!({"name": name}),
+            };
             json!({"metadata": metadata, "status": {"allocatable": resources}})
         };
         Self { nodes: (0..nodes).map(node).collect(), ..Self::default() }
     }
 
-    pub(crate) async fn apply(mut self, context: &Context) -> Result<(), Error> {
-        let wanted: HashSet<&str> = self.nodes.iter().map(|node| text(&node["metadata"]["name"])).collect();
+    pub(crate) async fn apply(self, context: &Context) -> Result<(), Error> {
+        let templates = self.nodes.into_iter().map(|node| Template::new(&node));
+        let templates: Vec<_> = templates.collect::<Result<_, _>>().map_err(Error::Invalid)?;
+
+        let wanted: HashSet<&str> = templates.iter().map(Template::name).collect();
         let mut surplus = context.nodes.list();
         surplus.retain(|node| !wanted.contains(node.name()) && template::is_managed(node));
         if self.has_default_count && !surplus.is_empty() {
             return Err(Error::WouldDeleteNodes(surplus.len()));
         }
 
-        let register = |template: Value| async move {
-            let name = text(&template["metadata"]["name"]);
+        let register = |template: Template| async move {
+            let name = template.name();
             loop {
-                match apply_node(context, name, &template).await {
+                match apply_node(context, &template).await {
                     Err(error) if error.is_conflict() => {}
                     applied => return applied.map_err(|error| write_error("Node", name, error)),
                 }
             }
         };
-        stream::iter(self.nodes).map(Ok).try_for_each_concurrent(WORKERS, register).await?;
+        stream::iter(templates).map(Ok).try_for_each_concurrent(WORKERS, register).await?;
 
-        self.objects.sort_by_key(|it| !matches!(text(&it["kind"]), "Namespace" | "CustomResourceDefinition"));
+        let mut objects = Vec::new();
         for object in self.objects {
-            apply_object(&*context.client, object).await?;
+            objects.push((Head::deserialize(&object).map_err(Error::Invalid)?, object));
+        }
+        objects.sort_by_key(|(head, _)| !matches!(&*head.kind, "Namespace" | "CustomResourceDefinition"));
+        for (head, object) in objects {
+            apply_object(&*context.client, &head, object).await?;
         }
 
         // Last, so that a scenario that is rejected deletes nothing.
@@ -91,6 +102,22 @@ impl Cluster {
     }
 }
 
+/// The fields that identify an object of any kind.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Head {
+    api_version: String,
+    kind: String,
+    metadata: HeadMetadata,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct HeadMetadata {
+    name: String,
+    namespace: Option<String>,
+}
+
 /// Counts `a` to `z`, then `aa`, `ab` and so on.
 fn letters(number: usize) -> String {
     let mut name = (number / 26).checked_sub(1).map(letters).unwrap_or_default();
@@ -98,22 +125,18 @@ fn letters(number: usize) -> String {
     name
 }
 
-async fn apply_node(context: &Context, name: &str, template: &Value) -> Result<(), ApiError> {
-    let at = ResourceRef::new(&NODES, "", name);
-    let complete = |mut node: Value, address: Option<_>| {
-        template::apply(&mut node, template);
+async fn apply_node(context: &Context, template: &Template) -> Result<(), ApiError> {
+    let api = context.api::<NodeDraft>("");
+    let name = template.name();
+    let complete = |mut node: NodeDraft, address: Option<_>| {
+        template.apply(&mut node);
         let address = address.unwrap_or_else(|| node::allocate_address(context));
         status::report(&mut node, address, Timestamp::now().as_second());
         node
     };
 
-    let stored = match context.client.get(at).await {
-        Err(error) if error.is_not_found() => {
-            let node =
-                complete(json!({"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}}), None);
-            return context.client.create(at, node.to_string().into(), &write_options()).await.map(drop);
-        }
-        stored => stored?,
+    let Some(stored) = api.undecoded().get_opt(name).await? else {
+        return api.create(&complete(NodeDraft::new(name), None)).await.map(drop);
     };
     if stored.label(SIMULATED_LABEL) != Some("true") {
         tracing::warn!(
@@ -123,33 +146,31 @@ async fn apply_node(context: &Context, name: &str, template: &Value) -> Result<(
         return Ok(());
     }
 
-    let mut old = stored.to_unmanaged_value();
+    let mut old = NodeDraft::decode(&stored)?;
     let mut new = complete(old.clone(), node::address(&stored));
 
     // The last write records the template, so that an interrupted change is repeated.
-    if new["status"] != old["status"] {
-        old["status"] = new["status"].clone();
-        let written = context.update(at.subresource("status"), &old).await?;
-        new["metadata"]["resourceVersion"] = written.meta().resource_version.to_string().into();
+    if new.status != old.status {
+        old.status = new.status.clone();
+        let written = api.subresource("status").replace(name, &old).await?;
+        new.metadata.resource_version = Some(written.meta().resource_version.to_string());
     }
     if new != old {
-        context.update(at, &new).await?;
+        api.replace(name, &new).await?;
     }
     Ok(())
 }
 
-async fn apply_object(client: &dyn ApiClient, mut object: Value) -> Result<(), Error> {
-    set_field(&mut object, "status", Value::Null);
-    let kind = text(&object["kind"]);
-    let resource = discover(client, text(&object["apiVersion"]), kind).await?;
+async fn apply_object(client: &dyn ApiClient, head: &Head, mut object: Value) -> Result<(), Error> {
+    let Head { api_version, kind, metadata: HeadMetadata { name, namespace } } = head;
+    let resource = discover(client, api_version, kind).await?;
+    let namespace = if resource.namespaced { namespace.as_deref().unwrap_or("default") } else { "" };
 
-    let name = text(&object["metadata"]["name"]);
-    let namespace = object["metadata"]["namespace"].as_str().unwrap_or("default");
-    let at = ResourceRef::new(&resource.gvr, if resource.namespaced { namespace } else { "" }, name);
-
-    let options = WriteOptions { force: true, ..write_options() };
-    let applied = client.patch(at, PatchType::Apply, object.to_string().into(), &options).await;
-    applied.map(drop).map_err(|error| write_error(kind, name, error))
+    if let Some(fields) = object.as_object_mut() {
+        fields.remove("status");
+    }
+    let api = DynamicApi::dynamic(client, &resource.gvr, namespace).with_field_manager(FIELD_MANAGER);
+    api.apply(name, &object).await.map(drop).map_err(|error| write_error(kind, name, error))
 }
 
 async fn discover(client: &dyn ApiClient, api_version: &str, kind: &str) -> Result<ApiResource, Error> {
@@ -170,6 +191,7 @@ fn write_error(kind: &str, name: &str, source: ApiError) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_apimachinery::json::text;
 
     #[test]
     fn nodes_take_the_zones_in_turn() {

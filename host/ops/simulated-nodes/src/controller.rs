@@ -6,22 +6,18 @@ use orlop_apimachinery::local_path::{CREATE_ON, REMOVE_ON};
 use orlop_apimachinery::{ErrorChain, Gvr, Object};
 use orlop_client::informer::{Handler, Key};
 use orlop_client::{
-    ApiClient, ApiError, Cache, DeleteOptions, EventRecorder, EventSource, Informer, ListOptions, RateLimits,
-    ResourceRef, WorkQueue, WriteOptions,
+    Api, ApiClient, ApiError, Cache, DeleteOptions, DynamicApi, EventRecorder, EventSource, Informer,
+    ListOptions, RateLimits, WorkQueue,
 };
-use serde_json::Value;
+use orlop_types::resources::{
+    ADDRESS_POOLS, CONFIG_MAPS, NODES, PERSISTENT_VOLUMES, PODS, SECRETS, SERVICES,
+};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
-pub(crate) static NODES: Gvr = Gvr::new("", "v1", "nodes");
-pub(crate) static PODS: Gvr = Gvr::new("", "v1", "pods");
-pub(crate) static SERVICES: Gvr = Gvr::new("", "v1", "services");
-pub(crate) static VOLUMES: Gvr = Gvr::new("", "v1", "persistentvolumes");
-static ADDRESS_POOLS: Gvr = Gvr::new("orlop.dev", "v1", "addresspools");
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
-static SECRETS: Gvr = Gvr::new("", "v1", "secrets");
+pub(crate) const FIELD_MANAGER: &str = "simulated-nodes";
 
 pub(crate) const BY_ADDRESS: &str = "address";
 pub(crate) const BY_NODE: &str = "node";
@@ -152,7 +148,7 @@ impl Context {
             .with_index(BY_REFERENCE, Box::new(pod::pending_references));
         let pods = run(pods, queues.on_change(Kind::Pod));
 
-        let volumes = all(&VOLUMES).with_index(BY_NODE, Box::new(requested_nodes));
+        let volumes = all(&PERSISTENT_VOLUMES).with_index(BY_NODE, Box::new(requested_nodes));
         let volumes = run(volumes, queues.on_change(Kind::Volume));
         let services = run(all(&SERVICES), queues.on_change(Kind::Service));
 
@@ -248,25 +244,24 @@ impl Context {
 
     /// Deletes an object without a grace period, unless it is gone or its name has been reused. Finalizers stay.
     pub(crate) async fn delete(&self, gvr: &Gvr, object: &Object) -> Result<(), ApiError> {
-        let uid = object.uid().to_owned();
-        let options = DeleteOptions { grace_period_seconds: Some(0), uid, ..DeleteOptions::default() };
+        let options = DeleteOptions { grace_period_seconds: Some(0), ..DeleteOptions::if_uid(object.uid()) };
 
-        match self.client.delete(ResourceRef::new(gvr, object.namespace(), object.name()), &options).await {
-            Err(error) if error.is_not_found() || error.is_conflict() => Ok(()),
-            deleted => deleted,
+        match DynamicApi::dynamic(&*self.client, gvr, object.namespace())
+            .delete_with(object.name(), &options)
+            .await
+        {
+            Err(error) if !error.is_conflict() => Err(error),
+            _ => Ok(()),
         }
     }
 
-    /// Replaces an object. Its resourceVersion protects concurrent changes, and a new object of the same name.
-    pub(crate) async fn update(&self, at: ResourceRef<'_>, object: &Value) -> Result<Arc<Object>, ApiError> {
-        self.client.update(at, object.to_string().into(), &write_options()).await
+    /// Returns a client that writes as the simulation's field manager.
+    pub(crate) fn api<'a, K: orlop_types::Kind>(&'a self, namespace: &'a str) -> Api<'a, K> {
+        Api::namespaced(&*self.client, namespace).with_field_manager(FIELD_MANAGER)
     }
 }
 
-pub(crate) fn write_options() -> WriteOptions {
-    WriteOptions { field_manager: "simulated-nodes".to_owned(), ..WriteOptions::default() }
-}
-
+/// An index runs twice for each change of each pod, so it reads one field from the text instead of decoding a view.
 fn field(object: &Object, path: &str) -> Vec<String> {
     object.value_at(path).as_str().map(str::to_owned).into_iter().collect()
 }

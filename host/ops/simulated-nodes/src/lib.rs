@@ -1,7 +1,8 @@
 //! Simulated nodes: reports the status of nodes, pods and volumes as kubelets would, without running anything.
 //!
 //! One set of informers and work queues serves all nodes. Each status is a pure function of the stored object and the
-//! time, so a restart loses nothing.
+//! time, so a restart loses nothing. `cluster` creates the nodes at the start. `controller` then passes each changed
+//! object to `node`, `pod`, `volume` or `load_balancer`, which decodes it, and writes only if its status must change.
 //!
 //! Invariant: this crate only makes API requests. It opens no file and no port, and starts no process.
 #![forbid(unsafe_code)]
@@ -9,12 +10,12 @@
 mod addresses;
 mod annotations;
 mod cluster;
-mod conditions;
 mod controller;
 mod events;
 mod load_balancer;
 mod node;
 mod pod;
+mod time;
 mod volume;
 
 pub use cluster::Cluster;
@@ -48,6 +49,9 @@ pub enum Error {
         /// The object's `kind`.
         kind: String,
     },
+    /// A node or an object of the scenario has a field of the wrong type.
+    #[error("the scenario has an invalid node or object")]
+    Invalid(#[source] serde_json::Error),
     /// A write was rejected.
     #[error("cannot write the {kind} {name:?}")]
     Write {

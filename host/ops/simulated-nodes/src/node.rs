@@ -1,15 +1,21 @@
 //! Keeps the status and the Lease of each simulated Node current.
 
+pub(crate) mod draft;
 pub(crate) mod status;
 pub(crate) mod template;
 
-use crate::controller::{BY_ADDRESS, Context, NODES, Synced, write_options};
+use crate::controller::{BY_ADDRESS, Context, Synced};
 use crate::{addresses, annotations, events};
+use draft::NodeDraft;
 use jiff::Timestamp;
-use orlop_apimachinery::Object;
-use orlop_apimachinery::json::items;
-use orlop_client::lease::LEASES;
-use orlop_client::{PatchType, ResourceRef};
+use orlop_apimachinery::{ErrorChain, Object};
+use orlop_client::Patch;
+use orlop_types::coordination::v1::Lease;
+use orlop_types::core::v1::NodeAddress;
+use orlop_types::prelude::*;
+use orlop_types::resources::NODES;
+use orlop_types::{kind, nullable};
+use serde::Deserialize;
 use serde_json::json;
 use std::net::Ipv4Addr;
 use std::time::Duration;
@@ -18,13 +24,35 @@ use std::time::Duration;
 const LEASE_INTERVAL: Duration = Duration::from_secs(20);
 const LEASE_NAMESPACE: &str = "kube-node-lease";
 
+/// The addresses of a Node, which each sync of a pod needs.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeAddresses {
+    status: AddressStatus,
+}
+
+kind!(NodeAddresses, NODES);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct AddressStatus {
+    #[serde(deserialize_with = "nullable")]
+    addresses: Vec<NodeAddress>,
+}
+
 pub(crate) fn address(node: &Object) -> Option<Ipv4Addr> {
-    items(&node.value_at("status.addresses")).find_map(|entry| addresses::NODES.read(&entry["address"]))
+    match NodeAddresses::decode(node) {
+        Ok(view) => view.status.addresses.iter().find_map(|entry| addresses::NODES.read(&entry.address)),
+        Err(error) => {
+            tracing::warn!(error = %ErrorChain(&error), "cannot simulate a node");
+            None
+        }
+    }
 }
 
 /// Returns the address of a node that has started and has not failed.
 pub(crate) fn working_address(node: &Object) -> Option<Ipv4Addr> {
-    address(node).filter(|_| !annotations::has_failed(&node.value_at("metadata.annotations")))
+    address(node).filter(|_| node.annotation(annotations::READY).as_deref() != Some("false"))
 }
 
 pub(crate) fn allocate_address(context: &Context) -> Ipv4Addr {
@@ -32,8 +60,8 @@ pub(crate) fn allocate_address(context: &Context) -> Ipv4Addr {
 }
 
 pub(crate) async fn sync(context: &Context, object: &Object) -> Synced {
-    let old = object.to_unmanaged_value();
-    if let Err(error) = annotations::check_node(&old["metadata"]["annotations"]) {
+    let old = NodeDraft::decode(object)?;
+    if let Err(error) = annotations::check_node(&old.metadata.annotations) {
         let event = events::warning("InvalidAnnotation", error.to_string());
         context.events.record(events::about("Node", object, event));
     }
@@ -51,7 +79,7 @@ pub(crate) async fn sync(context: &Context, object: &Object) -> Synced {
     status::report(&mut node, address, Timestamp::now().as_second());
     if node != old {
         // A Node's status subresource also accepts labels and annotations.
-        context.update(ResourceRef::new(&NODES, "", object.name()).subresource("status"), &node).await?;
+        context.api::<NodeDraft>("").subresource("status").replace(object.name(), &node).await?;
     }
     Ok(None)
 }
@@ -71,12 +99,9 @@ pub(crate) async fn renew_lease(context: &Context, node: &Object) -> Synced {
         },
     });
 
-    let at = ResourceRef::new(&LEASES, LEASE_NAMESPACE, node.name());
-    let options = write_options();
-    match context.client.patch(at, PatchType::Merge, lease.to_string().into(), &options).await {
-        Err(error) if error.is_not_found() => {
-            context.client.create(at, lease.to_string().into(), &options).await?
-        }
+    let api = context.api::<Lease>(LEASE_NAMESPACE);
+    match api.patch(node.name(), Patch::merge(lease.clone())).await {
+        Err(error) if error.is_not_found() => api.create(&lease).await?,
         renewed => renewed?,
     };
     Ok(Some(LEASE_INTERVAL))

@@ -6,34 +6,36 @@ mod references;
 mod status;
 #[cfg(test)]
 mod tests;
+mod view;
 
-use crate::controller::{BY_ADDRESS, Context, PODS, Synced};
+use crate::controller::{BY_ADDRESS, Context, Synced};
 use crate::{addresses, events};
 use jiff::Timestamp;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::{flag, number, text};
-use orlop_client::ResourceRef;
+use orlop_types::prelude::*;
+use orlop_types::resources::PODS;
 use references::Source;
 pub(crate) use references::pending_references;
 use status::Inputs;
 use std::time::Duration;
+use view::PodView;
 
 /// Timers do not count the time in which the host is suspended, and a deleted pod's timer stays queued.
 const MAX_DELAY: Duration = Duration::from_secs(60);
 
 pub(crate) async fn sync(context: &Context, object: &Object) -> Synced {
-    let mut pod = object.to_unmanaged_value();
-    let Some(host_ip) = context.working_node(text(&pod["spec"]["nodeName"])) else { return Ok(None) };
+    let pod = PodView::decode(object)?;
+    let Some(host_ip) = context.working_node(&pod.spec.node_name) else { return Ok(None) };
 
-    if status::is_terminal(&pod["status"]) {
-        if number(&pod["metadata"]["deletionGracePeriodSeconds"]) > 0 {
+    if pod.status.phase.is_finished() {
+        if pod.metadata.deletion_grace_period_seconds.is_some_and(|seconds| seconds > 0) {
             context.delete(&PODS, object).await?;
         }
         return Ok(None);
     }
 
-    let pod_ip = match addresses::PODS.read(&pod["status"]["podIP"]) {
-        _ if flag(&pod["spec"]["hostNetwork"]) => host_ip,
+    let pod_ip = match pod.status.pod_ip.as_ref().and_then(|ip| addresses::PODS.read(ip)) {
+        _ if pod.spec.host_network => host_ip,
         Some(address) => address,
         None => {
             context.pod_addresses.allocate(|address| !context.pods.by_index(BY_ADDRESS, address).is_empty())
@@ -48,12 +50,17 @@ pub(crate) async fn sync(context: &Context, object: &Object) -> Synced {
     let step =
         status::next(&Inputs { pod: &pod, host_ip, pod_ip, lookup: &lookup, ignores_missing_secrets, now });
 
-    if step.status != pod["status"] {
-        let starts_or_ends = pod["status"]["phase"] != step.status["phase"];
-        pod["status"] = step.status;
-        let at = ResourceRef::new(&PODS, object.namespace(), object.name());
-        context.update(at.subresource("status"), &pod).await?;
+    if step.status != pod.status {
+        // The resourceVersion protects concurrent changes, and a new pod of the same name.
+        let mut body = object.to_unmanaged_value();
+        step.status.write_to(&mut body);
+        context
+            .api::<PodView>(object.namespace())
+            .subresource("status")
+            .replace(object.name(), &body)
+            .await?;
 
+        let starts_or_ends = pod.status.phase != step.status.phase;
         for event in step.events {
             // The routine Events of a large rollout must not displace warnings.
             if starts_or_ends && event.kind == "Normal" {

@@ -1,46 +1,15 @@
-//! Reads and writes the conditions and times in a status.
+//! Converts between the times in a status, which have no fractions, and the seconds that the simulation counts in.
 
 use jiff::Timestamp;
-use orlop_apimachinery::json::{items, text};
-use serde_json::{Value, json};
+use orlop_types::meta::v1;
 
 /// Seconds since the Unix epoch.
 pub(crate) type Time = i64;
 
-pub(crate) fn format_time(time: Time) -> Value {
-    Timestamp::from_second(time).unwrap_or(Timestamp::MAX).to_string().into()
+pub(crate) fn to_field(time: Time) -> v1::Time {
+    v1::Time(Timestamp::from_second(time).unwrap_or(Timestamp::MAX))
 }
 
-pub(crate) fn parse_time(field: &Value) -> Option<Time> {
-    field.as_str()?.parse().ok().map(Timestamp::as_second)
-}
-
-/// Returns the condition of a type, or null.
-pub(crate) fn find<'a>(status: &'a Value, kind: &str) -> &'a Value {
-    items(&status["conditions"]).find(|condition| condition["type"] == kind).unwrap_or(&Value::Null)
-}
-
-/// Adds or replaces a condition. It keeps its position, and its transition time unless its status changes.
-pub(crate) fn set(status: &mut Value, mut condition: Value, now: Time) {
-    let old = find(status, text(&condition["type"]));
-    let since = parse_time(&old["lastTransitionTime"]).filter(|_| old["status"] == condition["status"]);
-    condition["lastTransitionTime"] = format_time(since.unwrap_or(now));
-
-    let Some(conditions) = status["conditions"].as_array_mut() else {
-        status["conditions"] = json!([condition]);
-        return;
-    };
-    match conditions.iter_mut().find(|old| old["type"] == condition["type"]) {
-        Some(old) => *old = condition,
-        None => conditions.push(condition),
-    }
-}
-
-/// Sets a field, or removes it if the value is null, as the API server would store it.
-pub(crate) fn set_field(object: &mut Value, key: &str, value: Value) {
-    if !value.is_null() {
-        object[key] = value;
-    } else if let Some(fields) = object.as_object_mut() {
-        fields.remove(key);
-    }
+pub(crate) fn from_field(field: &Option<v1::Time>) -> Option<Time> {
+    field.as_ref().map(|time| time.0.as_second())
 }

@@ -1,9 +1,10 @@
 //! What a kubelet reports about its Node, as a pure function.
 
+use super::draft::{NodeDraft, Resources, Status};
 use crate::annotations;
-use crate::conditions::{self, Time, format_time};
+use crate::time::{self, Time};
 use orlop_apimachinery::local_path::{FOLDER, PROVISIONER};
-use serde_json::{Value, json};
+use orlop_types::core::v1::{NodeAddress, NodeCondition};
 use std::net::Ipv4Addr;
 
 const ARCHITECTURE: &str = if cfg!(target_arch = "aarch64") { "arm64" } else { "amd64" };
@@ -23,80 +24,90 @@ const HEALTHY: [[&str; 4]; 4] = [
     ["Ready", "True", "KubeletReady", "kubelet is posting ready status"],
 ];
 
-pub(crate) fn default_resources() -> Value {
-    json!({"cpu": "32", "memory": "128Gi", "ephemeral-storage": "1Ti", "pods": "110"})
+pub(crate) fn default_resources() -> Resources {
+    let all = [("cpu", "32"), ("memory", "128Gi"), ("ephemeral-storage", "1Ti"), ("pods", "110")];
+    all.into_iter().map(|(name, amount)| (name.to_owned(), amount.into())).collect()
+}
+
+/// Sets a field if it is empty, and returns its value.
+fn or_set(field: &mut String, default: &str) -> String {
+    if field.is_empty() {
+        default.clone_into(field);
+    }
+    field.clone()
 }
 
 /// Sets the addresses and conditions. Labels, resources and system information are only added where they are missing.
-pub(crate) fn report(node: &mut Value, address: Ipv4Addr, now: Time) {
-    let metadata = &mut node["metadata"];
-    let name = metadata["name"].clone();
-    let has_failed = annotations::has_failed(&metadata["annotations"]);
-    add_missing(&mut metadata["annotations"], json!({FOLDER: "/simulated"}));
+pub(crate) fn report(NodeDraft { metadata, status, .. }: &mut NodeDraft, address: Ipv4Addr, now: Time) {
+    let has_failed = metadata.annotations.get(annotations::READY).is_some_and(|ready| ready == "false");
+    or_set(metadata.annotations.entry(FOLDER.to_owned()).or_default(), "/simulated");
 
-    let labels = &mut metadata["labels"];
-    add_missing(labels, json!({"kubernetes.io/hostname": name, PROVISIONER: "true"}));
-    add_missing(labels, json!({"kubernetes.io/os": "linux", "kubernetes.io/arch": ARCHITECTURE}));
-    let os = labels["kubernetes.io/os"].clone();
-    let architecture = labels["kubernetes.io/arch"].clone();
-    add_missing(labels, json!({"beta.kubernetes.io/os": os, "beta.kubernetes.io/arch": architecture}));
+    let mut label =
+        |key: &str, default: &str| or_set(metadata.labels.entry(key.to_owned()).or_default(), default);
+    label("kubernetes.io/hostname", &metadata.name);
+    label(PROVISIONER, "true");
+    let os = label("kubernetes.io/os", "linux");
+    let architecture = label("kubernetes.io/arch", ARCHITECTURE);
+    label("beta.kubernetes.io/os", &os);
+    label("beta.kubernetes.io/arch", &architecture);
 
-    let status = &mut node["status"];
-    let info = json!({
-        "architecture": architecture,
-        "operatingSystem": os,
-        "osImage": "Simulated",
-        "containerRuntimeVersion": concat!("simulated://", env!("CARGO_PKG_VERSION")),
-    });
-    add_missing(&mut status["nodeInfo"], info);
-    status["nodeInfo"]["kubeletVersion"] = concat!("v1.36.0+orlop.", env!("CARGO_PKG_VERSION")).into();
-    status["declaredFeatures"] = json!(DECLARED_FEATURES);
-    status["addresses"] =
-        json!([{"type": "InternalIP", "address": address}, {"type": "Hostname", "address": name}]);
+    let info = &mut status.node_info;
+    or_set(&mut info.architecture, &architecture);
+    or_set(&mut info.operating_system, &os);
+    or_set(&mut info.os_image, "Simulated");
+    or_set(&mut info.container_runtime_version, concat!("simulated://", env!("CARGO_PKG_VERSION")));
+    info.kubelet_version = concat!("v1.36.0+orlop.", env!("CARGO_PKG_VERSION")).to_owned();
 
-    set_resources(status);
+    status.declared_features = DECLARED_FEATURES.map(str::to_owned).into();
+    status.addresses = vec![
+        NodeAddress { type_: "InternalIP".to_owned(), address: address.to_string() },
+        NodeAddress { type_: "Hostname".to_owned(), address: metadata.name.clone() },
+    ];
+
+    add_missing(&mut status.capacity, &status.allocatable);
+    add_missing(&mut status.capacity, &default_resources());
+    add_missing(&mut status.allocatable, &status.capacity);
     set_conditions(status, has_failed, now);
 }
 
-fn set_resources(status: &mut Value) {
-    let allocatable = status["allocatable"].clone();
-    add_missing(&mut status["capacity"], allocatable);
-    add_missing(&mut status["capacity"], default_resources());
-
-    let capacity = status["capacity"].clone();
-    add_missing(&mut status["allocatable"], capacity);
-}
-
 /// A failed node gets at once what the node lifecycle controller would write after its grace period.
-fn set_conditions(status: &mut Value, has_failed: bool, now: Time) {
+fn set_conditions(status: &mut Status, has_failed: bool, now: Time) {
     for [kind, healthy @ ..] in HEALTHY {
         let unknown = ["Unknown", "NodeStatusUnknown", "Kubelet stopped posting node status."];
         let [value, reason, message] = if has_failed { unknown } else { healthy };
 
-        if conditions::find(status, kind)["status"] != value {
-            let mut condition = json!({"type": kind, "status": value, "reason": reason, "message": message});
-            condition["lastHeartbeatTime"] = format_time(now);
-            conditions::set(status, condition, now);
+        let condition = NodeCondition {
+            type_: kind.to_owned(),
+            status: value.to_owned(),
+            reason: Some(reason.to_owned()),
+            message: Some(message.to_owned()),
+            last_heartbeat_time: Some(time::to_field(now)),
+            last_transition_time: Some(time::to_field(now)),
+        };
+        match status.conditions.iter_mut().find(|old| old.type_ == kind) {
+            Some(old) if old.status == value => {}
+            Some(old) => *old = condition,
+            None => status.conditions.push(condition),
         }
     }
 }
 
-fn add_missing(object: &mut Value, defaults: Value) {
-    let Value::Object(defaults) = defaults else { return };
-    for (key, value) in defaults {
-        if object.get(&key).is_none_or(|old| old == "") {
-            object[key] = value;
-        }
+fn add_missing(resources: &mut Resources, defaults: &Resources) {
+    for (name, amount) in defaults {
+        resources.entry(name.clone()).or_insert_with(|| amount.clone());
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_types::prelude::*;
+    use serde_json::{Value, json};
 
-    fn reported(mut node: Value, now: Time) -> Value {
+    fn reported(node: Value, now: Time) -> Value {
+        let mut node = NodeDraft::from_manifest(&node).unwrap();
         report(&mut node, Ipv4Addr::new(239, 64, 0, 1), now);
-        node
+        json!(node)
     }
 
     #[test]
@@ -119,7 +130,8 @@ mod tests {
         for (annotation, expected) in [("true", "True"), ("false", "Unknown"), ("true", "True")] {
             node["metadata"]["annotations"]["simulation.orlop.dev/ready"] = annotation.into();
             node = reported(node, 0);
-            assert_eq!(conditions::find(&node["status"], "Ready")["status"], expected);
+            let conditions = NodeDraft::from_manifest(&node).unwrap().status.conditions;
+            assert_eq!(conditions.condition("Ready").unwrap().status, expected);
         }
     }
 }

@@ -1,14 +1,19 @@
 //! The states of one container, which are kept in its status, and the transitions between them.
 
+use super::view::{ContainerSpec, PodView, RestartPolicy};
 use crate::annotations::Behavior;
-use crate::conditions::{Time, format_time, parse_time, set_field};
 use crate::events::{normal, warning};
+use crate::time::{self, Time};
 use orlop_apimachinery::duration::GoDuration;
-use orlop_apimachinery::json::{flag, items, number, text};
 use orlop_batch::QUEUE_LABEL;
 use orlop_client::Occurrence;
 use orlop_polling::backoff;
-use serde_json::{Value, json};
+use orlop_types::QuantityText;
+use orlop_types::core::v1::{
+    ContainerResizePolicy, ContainerRestartRule, ContainerState, ContainerStateRunning,
+    ContainerStateTerminated, ContainerStateWaiting, ContainerStatus, ResourceRequirements,
+};
+use orlop_types::prelude::*;
 use std::time::Duration;
 
 const INITIAL_BACKOFF: Duration = Duration::from_secs(10);
@@ -24,58 +29,87 @@ pub(super) enum Role {
     Ephemeral,
 }
 
+impl Role {
+    /// Returns the list in the pod's spec that has such containers.
+    const fn field(self) -> &'static str {
+        match self {
+            Self::Init | Self::Sidecar => "initContainers",
+            Self::Main => "containers",
+            Self::Ephemeral => "ephemeralContainers",
+        }
+    }
+}
+
 pub(super) struct Container<'a> {
-    pod: &'a Value,
-    pub(super) spec: &'a Value,
-    /// The list in the pod's spec that has it.
-    pub(super) field: &'static str,
+    pod: &'a PodView,
+    pub(super) spec: &'a ContainerSpec,
     pub(super) role: Role,
-    pub(super) status: Value,
+    pub(super) status: ContainerStatus,
     pub(super) events: Vec<Occurrence>,
 }
 
 /// Returns whether a pod is like that of `kubectl run --restart=Never`: no owner, hook or queue waits for its end.
-fn is_fixture(pod: &Value) -> bool {
-    let metadata = &pod["metadata"];
-    let is_hook = HOOK_ANNOTATIONS.iter().any(|key| metadata["annotations"][key].is_string());
-    let is_awaited =
-        is_hook || metadata["labels"][QUEUE_LABEL].is_string() || metadata["ownerReferences"][0].is_object();
+fn is_fixture(pod: &PodView) -> bool {
+    let is_hook = HOOK_ANNOTATIONS.iter().any(|key| pod.annotation(key).is_some());
+    let is_awaited = is_hook || pod.label(QUEUE_LABEL).is_some() || !pod.owner_references().is_empty();
 
-    pod["spec"]["restartPolicy"] == "Never" && !is_awaited
+    pod.spec.restart_policy == RestartPolicy::Never && !is_awaited
+}
+
+/// Returns the request and the limit for one resource.
+fn amounts<'a>(resources: &'a Option<ResourceRequirements>, name: &str) -> [Option<&'a QuantityText>; 2] {
+    let Some(resources) = resources else { return [None, None] };
+    [&resources.requests, &resources.limits].map(|list| list.as_ref()?.get(name))
 }
 
 impl<'a> Container<'a> {
-    pub(super) fn new(pod: &'a Value, field: &'static str, spec: &'a Value, status: Option<&Value>) -> Self {
-        let role = match field {
-            "initContainers" if orlop_apimachinery::resources::is_sidecar(spec) => Role::Sidecar,
-            "initContainers" => Role::Init,
-            "containers" => Role::Main,
-            _ => Role::Ephemeral,
-        };
-        let status = status.cloned().unwrap_or_else(|| {
-            json!({"name": spec["name"], "image": spec["image"], "imageID": "", "restartCount": 0, "lastState": {}})
+    /// An init container that always restarts gets the role of a sidecar.
+    pub(super) fn new(
+        pod: &'a PodView,
+        role: Role,
+        spec: &'a ContainerSpec,
+        status: Option<ContainerStatus>,
+    ) -> Self {
+        let is_sidecar = role == Role::Init && spec.restart_policy == Some(RestartPolicy::Always);
+        let status = status.unwrap_or_else(|| ContainerStatus {
+            name: spec.name.clone(),
+            image: spec.image.clone(),
+            last_state: Some(ContainerState::default()),
+            ..ContainerStatus::default()
         });
-        Self { pod, spec, field, role, status, events: Vec::new() }
+        Self { pod, spec, role: if is_sidecar { Role::Sidecar } else { role }, status, events: Vec::new() }
     }
 
     pub(super) fn name(&self) -> &'a str {
-        text(&self.spec["name"])
+        &self.spec.name
+    }
+
+    fn running(&self) -> Option<&ContainerStateRunning> {
+        self.status.state.as_ref()?.running.as_ref()
+    }
+
+    fn terminated(&self) -> Option<&ContainerStateTerminated> {
+        self.status.state.as_ref()?.terminated.as_ref()
+    }
+
+    fn previous_run(&self) -> Option<&ContainerStateTerminated> {
+        self.status.last_state.as_ref()?.terminated.as_ref()
     }
 
     pub(super) fn has_started(&self) -> bool {
-        self.status["containerID"].is_string() || self.is_running()
+        self.status.container_id.is_some() || self.is_running()
     }
 
     pub(super) fn is_running(&self) -> bool {
-        self.status["state"]["running"].is_object()
+        self.running().is_some()
     }
 
     pub(super) fn is_ready(&self) -> bool {
-        flag(&self.status["ready"])
+        self.status.ready
     }
 
-    pub(super) fn exit_code(&self) -> Option<i64> {
-        self.status["state"]["terminated"]["exitCode"].as_i64()
+    pub(super) fn exit_code(&self) -> Option<i32> {
+        self.terminated().map(|it| it.exit_code)
     }
 
     /// Whether it has exited and will not be restarted.
@@ -83,23 +117,24 @@ impl<'a> Container<'a> {
         self.exit_code().is_some_and(|code| !self.restarts_after(code))
     }
 
-    fn restart_policy(&self) -> &str {
+    fn restart_policy(&self) -> RestartPolicy {
         match self.role {
-            Role::Init | Role::Ephemeral => "Never",
-            _ => self.spec["restartPolicy"].as_str().unwrap_or(text(&self.pod["spec"]["restartPolicy"])),
+            Role::Init | Role::Ephemeral => RestartPolicy::Never,
+            _ => self.spec.restart_policy.as_ref().unwrap_or(&self.pod.spec.restart_policy).clone(),
         }
     }
 
-    fn restarts_after(&self, code: i64) -> bool {
-        let matches = |rule: &Value| {
-            let codes = &rule["exitCodes"];
-            items(&codes["values"]).any(|value| *value == code) == (codes["operator"] == "In")
+    fn restarts_after(&self, code: i32) -> bool {
+        let matches = |rule: &ContainerRestartRule| {
+            rule.exit_codes.as_ref().is_none_or(|codes| {
+                codes.values.iter().flatten().any(|value| *value == code) == (codes.operator == "In")
+            })
         };
 
         match self.restart_policy() {
-            _ if self.role == Role::Main && items(&self.spec["restartPolicyRules"]).any(matches) => true,
-            "Never" => false,
-            "OnFailure" => code != 0,
+            _ if self.role == Role::Main && self.spec.restart_policy_rules.iter().any(matches) => true,
+            RestartPolicy::Never => false,
+            RestartPolicy::OnFailure => code != 0,
             _ => true,
         }
     }
@@ -107,37 +142,36 @@ impl<'a> Container<'a> {
     /// Returns after how many seconds a main container exits by itself.
     fn run_time(&self, behavior: Behavior) -> Option<i64> {
         // With `stdinOnce`, it serves one attached client. None can attach, and `kubectl run -i` waits for its exit.
-        let is_kept = is_fixture(self.pod) && !flag(&self.spec["stdinOnce"]);
-        let is_server = self.restart_policy() == "Always" || is_kept;
+        let is_kept = is_fixture(self.pod) && !self.spec.stdin_once;
+        let is_server = self.restart_policy() == RestartPolicy::Always || is_kept;
         let exits = behavior.exit_code.is_some() || !is_server;
         behavior.run_time.or(exits.then_some(0)).filter(|_| self.role == Role::Main)
     }
 
     /// Returns when a running container exits by itself.
     pub(super) fn exit_time(&self, behavior: Behavior) -> Option<Time> {
-        Some(parse_time(&self.status["state"]["running"]["startedAt"])? + self.run_time(behavior)?)
+        Some(time::from_field(&self.running()?.started_at)? + self.run_time(behavior)?)
     }
 
     /// Whether a new image or a resize requires a restart.
     pub(super) fn is_outdated(&self) -> bool {
-        let is_resized = |policy: &Value| {
-            let name = text(&policy["resourceName"]);
-            let differs = |list| self.spec["resources"][list][name] != self.status["resources"][list][name];
-            policy["restartPolicy"] == "RestartContainer" && (differs("requests") || differs("limits"))
+        let is_resized = |policy: &ContainerResizePolicy| {
+            let name = &policy.resource_name;
+            policy.restart_policy == "RestartContainer"
+                && amounts(&self.spec.resources, name) != amounts(&self.status.resources, name)
         };
-        self.spec["image"] != self.status["image"] || items(&self.spec["resizePolicy"]).any(is_resized)
+        self.spec.image != self.status.image || self.spec.resize_policy.iter().any(is_resized)
     }
 
     pub(super) fn start(&mut self, now: Time) {
-        let restarts = number(&self.status["restartCount"]) + i64::from(self.has_started());
-        let image = text(&self.spec["image"]);
-        let uid = text(&self.pod["metadata"]["uid"]);
+        let restarts = self.status.restart_count.saturating_add(self.has_started().into());
+        let running = ContainerStateRunning { started_at: Some(time::to_field(now)) };
 
-        self.set_state(json!({"running": {"startedAt": format_time(now)}}));
-        self.status["restartCount"] = restarts.into();
-        self.status["containerID"] = format!("simulated://{uid}-{}-{restarts}", self.name()).into();
-        self.status["image"] = image.into();
-        self.status["imageID"] = format!("simulated://{image}").into();
+        self.set_state(ContainerState { running: Some(running), ..ContainerState::default() });
+        self.status.restart_count = restarts;
+        self.status.container_id = Some(format!("simulated://{}-{}-{restarts}", self.pod.uid(), self.name()));
+        self.status.image.clone_from(&self.spec.image);
+        self.status.image_id = format!("simulated://{}", self.spec.image);
 
         self.record(normal("Started", format!("Started simulated container {}", self.name())));
         if self.role == Role::Init {
@@ -146,18 +180,19 @@ impl<'a> Container<'a> {
     }
 
     pub(super) fn exit(&mut self, code: u8, at: Time) {
-        self.set_state(json!({"terminated": {
-            "containerID": self.status["containerID"],
-            "exitCode": code,
-            "reason": if code == 0 { "Completed" } else { "Error" },
-            "startedAt": self.status["state"]["running"]["startedAt"],
-            "finishedAt": format_time(at),
-        }}));
+        self.set_terminated(ContainerStateTerminated {
+            container_id: self.status.container_id.clone(),
+            exit_code: code.into(),
+            reason: Some(if code == 0 { "Completed" } else { "Error" }.to_owned()),
+            started_at: self.running().and_then(|running| running.started_at.clone()),
+            finished_at: Some(time::to_field(at)),
+            ..ContainerStateTerminated::default()
+        });
     }
 
     /// Stops a running container. A server exits cleanly, and unfinished work fails.
     pub(super) fn kill(&mut self, now: Time) {
-        let is_server = self.restart_policy() == "Always";
+        let is_server = self.restart_policy() == RestartPolicy::Always;
         self.record(normal("Killing", format!("Stopping container {}", self.name())));
         self.exit(if is_server { 0 } else { EXIT_BY_SIGTERM }, now);
     }
@@ -166,44 +201,45 @@ impl<'a> Container<'a> {
     pub(super) fn terminate(&mut self, now: Time) {
         if self.is_running() {
             self.kill(now);
-        } else if self.exit_code().is_none() && self.status["lastState"]["terminated"].is_object() {
-            self.status["state"] = std::mem::replace(&mut self.status["lastState"], json!({}));
+        } else if self.exit_code().is_none() && self.previous_run().is_some() {
+            self.status.state = self.status.last_state.replace(ContainerState::default());
         } else if self.exit_code().is_none() {
-            self.set_state(json!({"terminated": {
-                "exitCode": 137,
-                "reason": "ContainerStatusUnknown",
-                "message": "The container could not be located when the pod was terminated",
-            }}));
+            self.set_terminated(ContainerStateTerminated {
+                exit_code: 137,
+                reason: Some("ContainerStatusUnknown".to_owned()),
+                message: Some("The container could not be located when the pod was terminated".to_owned()),
+                ..ContainerStateTerminated::default()
+            });
         }
     }
 
     /// Sets a waiting state, and returns whether it is new.
     pub(super) fn wait(&mut self, reason: &str, message: Option<&str>) -> bool {
-        let mut waiting = json!({"reason": reason});
-        set_field(&mut waiting, "message", message.into());
+        let waiting = Some(ContainerStateWaiting {
+            reason: Some(reason.to_owned()),
+            message: message.map(str::to_owned),
+        });
 
-        let is_new = self.status["state"]["waiting"] != waiting;
-        self.set_state(json!({"waiting": waiting}));
+        let is_new = self.status.state.as_ref().is_none_or(|state| state.waiting != waiting);
+        self.set_state(ContainerState { waiting, ..ContainerState::default() });
         is_new
     }
 
     /// Enters `CrashLoopBackOff` if it is too early for a restart, and returns when that ends.
     pub(super) fn back_off(&mut self, now: Time) -> Option<Time> {
-        let last_run =
-            self.status["state"].get("terminated").unwrap_or(&self.status["lastState"]["terminated"]);
-        let finished = parse_time(&last_run["finishedAt"])?;
+        let last_run = self.terminated().or(self.previous_run())?;
+        let finished = time::from_field(&last_run.finished_at)?;
         let ran_long =
-            finished - parse_time(&last_run["startedAt"])? > 2 * MAX_BACKOFF.as_secs().cast_signed();
+            finished - time::from_field(&last_run.started_at)? > 2 * MAX_BACKOFF.as_secs().cast_signed();
 
-        let restarts = number(&self.status["restartCount"]);
+        let restarts = i64::from(self.status.restart_count);
         let delay = backoff::delay(INITIAL_BACKOFF, MAX_BACKOFF, u32::try_from(restarts - 1).unwrap_or(0));
         let seconds = delay.as_secs().cast_signed();
         if restarts == 0 || ran_long || self.is_outdated() || finished + seconds <= now {
             return None;
         }
 
-        let [pod, namespace, uid] = ["name", "namespace", "uid"].map(|key| text(&self.pod["metadata"][key]));
-        let pod = format!("{pod}_{namespace}({uid})");
+        let pod = format!("{}_{}({})", self.pod.name(), self.pod.namespace(), self.pod.uid());
         let name = self.name();
         let delay = GoDuration::from(delay);
         let message = format!("back-off {delay} restarting failed container={name} pod={pod}");
@@ -227,29 +263,33 @@ impl<'a> Container<'a> {
             Role::Main => self.is_running() && passes_probe,
             Role::Ephemeral => false,
         };
-        self.status["ready"] = is_ready.into();
+        self.status.ready = is_ready;
         if self.role == Role::Ephemeral {
             return;
         }
 
-        self.status["started"] = self.is_running().into();
+        self.status.started = Some(self.is_running());
         if self.has_started() {
-            let mut resources = self.spec["resources"].clone();
-            set_field(&mut resources, "claims", Value::Null);
-            set_field(&mut self.status, "allocatedResources", resources["requests"].clone());
-            set_field(&mut self.status, "resources", resources);
+            let resources = self.spec.resources.clone().map(|it| ResourceRequirements { claims: None, ..it });
+            self.status.allocated_resources = resources.as_ref().and_then(|it| it.requests.clone());
+            self.status.resources = resources;
         }
     }
 
     pub(super) fn record(&mut self, event: Occurrence) {
-        self.events
-            .push(Occurrence { field_path: format!("spec.{}{{{}}}", self.field, self.name()), ..event });
+        self.events.push(Occurrence {
+            field_path: format!("spec.{}{{{}}}", self.role.field(), self.name()),
+            ..event
+        });
     }
 
-    fn set_state(&mut self, state: Value) {
-        let previous = std::mem::replace(&mut self.status["state"], state);
-        if previous["terminated"].is_object() {
-            self.status["lastState"] = previous;
+    fn set_terminated(&mut self, terminated: ContainerStateTerminated) {
+        self.set_state(ContainerState { terminated: Some(terminated), ..ContainerState::default() });
+    }
+
+    fn set_state(&mut self, state: ContainerState) {
+        if let Some(previous) = self.status.state.replace(state).filter(|it| it.terminated.is_some()) {
+            self.status.last_state = Some(previous);
         }
     }
 }

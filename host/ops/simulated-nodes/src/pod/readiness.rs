@@ -3,42 +3,71 @@
 //! Source of the reasons and messages: `pkg/kubelet/status/generate.go`.
 
 use super::container::{Container, Role};
-use super::status::is_terminal;
-use crate::conditions::{self, Time, set_field};
-use orlop_apimachinery::json::{items, text};
-use serde_json::{Value, json};
+use super::view::{KubeletStatus, PodView};
+use crate::time::{self, Time};
+use orlop_types::ConditionStatus::{self, False, True};
+use orlop_types::core::v1::PodCondition;
+use orlop_types::pods::PodPhase;
 use std::collections::HashMap;
 
-pub(super) fn set_conditions(status: &mut Value, pod: &Value, containers: &[Container<'_>], now: Time) {
-    let has_sandbox = status["podIP"].is_string() && !is_terminal(status);
+pub(super) fn set_conditions(
+    status: &mut KubeletStatus,
+    pod: &PodView,
+    containers: &[Container<'_>],
+    now: Time,
+) {
+    let has_sandbox = status.pod_ip.is_some() && !status.phase.is_finished();
 
     let incomplete =
         containers.iter().filter(|it| matches!(it.role, Role::Init | Role::Sidecar) && !it.has_started());
-    let initialized = match text(&status["phase"]) {
-        "Succeeded" => json!({"status": "True", "reason": "PodCompleted"}),
+    let initialized = match status.phase {
+        PodPhase::Succeeded => condition(&True, Some("PodCompleted")),
         _ => true_without(incomplete, "ContainersNotInitialized", "incomplete"),
     };
 
     let unready =
         containers.iter().filter(|it| matches!(it.role, Role::Main | Role::Sidecar) && !it.is_ready());
-    let containers_ready = match text(&status["phase"]) {
-        "Succeeded" => json!({"status": "False", "reason": "PodCompleted"}),
-        "Failed" => json!({"status": "False", "reason": "PodFailed"}),
+    let containers_ready = match status.phase {
+        PodPhase::Succeeded => condition(&False, Some("PodCompleted")),
+        PodPhase::Failed => condition(&False, Some("PodFailed")),
         _ => true_without(unready, "ContainersNotReady", "unready"),
     };
-    let ready = if containers_ready["status"] == "True" { gates(pod) } else { containers_ready.clone() };
+    let ready = if containers_ready.status == True.as_str() { gates(pod) } else { containers_ready.clone() };
 
-    for (kind, mut condition) in [
-        ("PodReadyToStartContainers", json!({"status": if has_sandbox { "True" } else { "False" }})),
+    for (kind, condition) in [
+        ("PodReadyToStartContainers", condition(if has_sandbox { &True } else { &False }, None)),
         ("Initialized", initialized),
         ("Ready", ready),
         ("ContainersReady", containers_ready),
-        ("PodScheduled", json!({"status": "True"})),
+        ("PodScheduled", condition(&True, None)),
     ] {
-        condition["type"] = kind.into();
-        condition["lastProbeTime"] = Value::Null;
-        set_field(&mut condition, "observedGeneration", pod["metadata"]["generation"].clone());
-        conditions::set(status, condition, now);
+        let observed_generation = pod.metadata.generation;
+        set(
+            &mut status.conditions,
+            PodCondition { type_: kind.to_owned(), observed_generation, ..condition },
+            now,
+        );
+    }
+}
+
+fn condition(status: &ConditionStatus, reason: Option<&str>) -> PodCondition {
+    PodCondition {
+        status: status.as_str().to_owned(),
+        reason: reason.map(str::to_owned),
+        ..PodCondition::default()
+    }
+}
+
+/// Adds or replaces a condition. It keeps its position, and its transition time unless its status changes.
+pub(super) fn set(conditions: &mut Vec<PodCondition>, mut new: PodCondition, now: Time) {
+    let old = conditions.iter_mut().find(|old| old.type_ == new.type_);
+    let unchanged = old.as_ref().filter(|old| old.status == new.status);
+    let since = unchanged.and_then(|old| time::from_field(&old.last_transition_time));
+    new.last_transition_time = Some(time::to_field(since.unwrap_or(now)));
+
+    match old {
+        Some(old) => *old = new,
+        None => conditions.push(new),
     }
 }
 
@@ -47,19 +76,19 @@ fn true_without<'a>(
     containers: impl Iterator<Item = &'a Container<'a>>,
     reason: &str,
     adjective: &str,
-) -> Value {
+) -> PodCondition {
     let names: Vec<&str> = containers.map(Container::name).collect();
     if names.is_empty() {
-        return json!({"status": "True"});
+        return condition(&True, None);
     }
 
     let message = format!("containers with {adjective} status: [{}]", names.join(" "));
-    json!({"status": "False", "reason": reason, "message": message})
+    PodCondition { message: Some(message), ..condition(&False, Some(reason)) }
 }
 
-fn gates(pod: &Value) -> Value {
+fn gates(pod: &PodView) -> PodCondition {
     let statuses: HashMap<&str, &str> =
-        items(&pod["status"]["conditions"]).map(|it| (text(&it["type"]), text(&it["status"]))).collect();
+        pod.status.conditions.iter().map(|it| (&*it.type_, &*it.status)).collect();
     let error = |kind: &str| match statuses.get(kind) {
         Some(&"True") => None,
         Some(other) => {
@@ -68,10 +97,10 @@ fn gates(pod: &Value) -> Value {
         None => Some(format!("corresponding condition of pod readiness gate {kind:?} does not exist.")),
     };
 
-    let gates = items(&pod["spec"]["readinessGates"]);
-    let errors: Vec<String> = gates.filter_map(|gate| error(text(&gate["conditionType"]))).collect();
+    let gates = pod.spec.readiness_gates.iter();
+    let errors: Vec<String> = gates.filter_map(|gate| error(&gate.condition_type)).collect();
     if errors.is_empty() {
-        return json!({"status": "True"});
+        return condition(&True, None);
     }
-    json!({"status": "False", "reason": "ReadinessGatesNotReady", "message": errors.join(", ")})
+    PodCondition { message: Some(errors.join(", ")), ..condition(&False, Some("ReadinessGatesNotReady")) }
 }

@@ -5,27 +5,23 @@
 use super::container::{Container, Role};
 use super::readiness;
 use super::references::{Lookup, Resolver};
+use super::view::{KubeletStatus, PodView};
 use crate::annotations::Behavior;
-use crate::conditions::{Time, format_time, parse_time, set_field};
 use crate::events::{normal, warning};
-use orlop_apimachinery::json::{items, list, text};
+use crate::time::{self, Time};
 use orlop_client::Occurrence;
-use serde_json::{Value, json};
+use orlop_types::core::v1::{HostIP, PodIP};
+use orlop_types::pods::PodPhase;
+use orlop_types::prelude::*;
 use std::collections::HashMap;
 use std::net::Ipv4Addr;
 
-/// The lists of containers in the spec and in the status, in the order in which they start.
-const LISTS: [[&str; 2]; 3] = [
-    ["initContainers", "initContainerStatuses"],
-    ["containers", "containerStatuses"],
-    ["ephemeralContainers", "ephemeralContainerStatuses"],
-];
 /// Only pending pods are notified of their ConfigMaps and Secrets. Others check again after this time.
 const CONFIG_RETRY_SECONDS: i64 = 10;
 const DEADLINE_MESSAGE: &str = "Pod was active on the node longer than the specified deadline";
 
 pub(super) struct Inputs<'a> {
-    pub(super) pod: &'a Value,
+    pub(super) pod: &'a PodView,
     pub(super) host_ip: Ipv4Addr,
     pub(super) pod_ip: Ipv4Addr,
     pub(super) lookup: Lookup<'a>,
@@ -34,21 +30,17 @@ pub(super) struct Inputs<'a> {
 }
 
 pub(super) struct Step {
-    pub(super) status: Value,
+    pub(super) status: KubeletStatus,
     pub(super) events: Vec<Occurrence>,
     /// When the status changes by itself.
     pub(super) due: Option<Time>,
-}
-
-pub(super) fn is_terminal(status: &Value) -> bool {
-    matches!(text(&status["phase"]), "Succeeded" | "Failed")
 }
 
 /// Advances a pod that is not in a terminal phase.
 pub(super) fn next(inputs: &Inputs<'_>) -> Step {
     let Inputs { pod, now, .. } = *inputs;
     let mut sync = PodSync::new(inputs);
-    let deadline = pod["spec"]["activeDeadlineSeconds"].as_i64().map(|it| sync.start_time.saturating_add(it));
+    let deadline = pod.spec.active_deadline_seconds.map(|it| sync.start_time.saturating_add(it));
     sync.due.extend(deadline);
 
     // After a pause of the cluster, the earlier of a container's exit and the deadline decides.
@@ -56,7 +48,7 @@ pub(super) fn next(inputs: &Inputs<'_>) -> Step {
     let is_finished = sync.main_containers().all(Container::is_finished);
     let is_overdue = !is_finished && deadline.is_some_and(|deadline| deadline <= now);
 
-    if is_finished || is_overdue || pod["metadata"]["deletionTimestamp"].is_string() {
+    if is_finished || is_overdue || pod.is_being_deleted() {
         sync.terminate(is_overdue);
     } else if sync.start_sandbox() {
         sync.start_containers();
@@ -72,7 +64,7 @@ struct PodSync<'a> {
     annotation_error: Option<String>,
     start_time: Time,
     containers: Vec<Container<'a>>,
-    status: Value,
+    status: KubeletStatus,
     events: Vec<Occurrence>,
     due: Vec<Time>,
 }
@@ -80,29 +72,34 @@ struct PodSync<'a> {
 impl<'a> PodSync<'a> {
     fn new(inputs: &'a Inputs<'a>) -> Self {
         let pod = inputs.pod;
-        let mut status = pod["status"].clone();
+        let mut status = pod.status.clone();
 
+        // In the order in which they start. `finish` puts their statuses back.
         let mut containers = Vec::new();
-        for [field, statuses] in LISTS {
-            let old: HashMap<_, _> = items(&status[statuses]).map(|it| (text(&it["name"]), it)).collect();
-            for spec in items(&pod["spec"][field]) {
-                containers.push(Container::new(pod, field, spec, old.get(text(&spec["name"])).copied()));
-            }
+        for (role, specs, statuses) in [
+            (Role::Init, &pod.spec.init_containers, status.init_container_statuses.take()),
+            (Role::Main, &pod.spec.containers, status.container_statuses.take()),
+            (Role::Ephemeral, &pod.spec.ephemeral_containers, status.ephemeral_container_statuses.take()),
+        ] {
+            let mut old: HashMap<_, _> =
+                statuses.into_iter().flatten().map(|it| (it.name.clone(), it)).collect();
+            containers
+                .extend(specs.iter().map(|spec| Container::new(pod, role, spec, old.remove(&spec.name))));
         }
 
-        let behavior = Behavior::of(pod);
+        let behavior = Behavior::of(&pod.metadata);
         let annotation_error = behavior.as_ref().err().map(ToString::to_string);
-        let new_error = annotation_error.iter().filter(|error| status["message"] != **error);
+        let new_error = annotation_error.iter().filter(|_| status.message != annotation_error);
         let events = new_error.map(|error| warning("InvalidAnnotation", error)).collect();
-        set_field(&mut status, "message", annotation_error.as_deref().into());
-        set_field(&mut status, "reason", Value::Null);
+        status.message.clone_from(&annotation_error);
+        status.reason = None;
 
         Self {
             inputs,
             resolver: Resolver::new(inputs.lookup, inputs.ignores_missing_secrets),
             behavior: behavior.ok(),
             annotation_error,
-            start_time: parse_time(&status["startTime"]).unwrap_or(inputs.now),
+            start_time: time::from_field(&status.start_time).unwrap_or(inputs.now),
             containers,
             status,
             events,
@@ -130,10 +127,10 @@ impl<'a> PodSync<'a> {
         self.due.clear();
 
         let has_succeeded = !is_overdue && self.main_containers().all(|it| it.exit_code() == Some(0));
-        self.status["phase"] = if has_succeeded { "Succeeded" } else { "Failed" }.into();
+        self.status.phase = if has_succeeded { PodPhase::Succeeded } else { PodPhase::Failed };
         if is_overdue {
-            self.status["reason"] = "DeadlineExceeded".into();
-            self.status["message"] = DEADLINE_MESSAGE.into();
+            self.status.reason = Some("DeadlineExceeded".to_owned());
+            self.status.message = Some(DEADLINE_MESSAGE.to_owned());
             self.events.push(normal("DeadlineExceeded", DEADLINE_MESSAGE));
         }
     }
@@ -142,17 +139,17 @@ impl<'a> PodSync<'a> {
     fn start_sandbox(&mut self) -> bool {
         let Inputs { pod, pod_ip, now, .. } = *self.inputs;
         let is_new = !self.containers.iter().any(Container::has_started);
-        let mount_error = if is_new { self.resolver.mount_error(&pod["spec"]) } else { None };
+        let mount_error = if is_new { self.resolver.mount_error(&pod.spec) } else { None };
         let delay =
             self.behavior.map(|it| self.start_time + it.start_delay).filter(|end| is_new && *end > now);
 
         if mount_error.is_none() && delay.is_none() {
-            self.status["podIP"] = json!(pod_ip);
-            self.status["podIPs"] = json!([{"ip": pod_ip}]);
+            self.status.pod_ip = Some(pod_ip.to_string());
+            self.status.pod_ips = Some(vec![PodIP { ip: pod_ip.to_string() }]);
             return true;
         }
 
-        let has_init = !list(&pod["spec"]["initContainers"]).is_empty();
+        let has_init = !pod.spec.init_containers.is_empty();
         let reason = if has_init { "PodInitializing" } else { "ContainerCreating" };
         let mut has_changed = false;
         for container in &mut self.containers {
@@ -200,7 +197,7 @@ impl<'a> PodSync<'a> {
         }
 
         if self.main_containers().all(Container::has_started) {
-            self.status["phase"] = "Running".into();
+            self.status.phase = PodPhase::Running;
         }
     }
 
@@ -212,23 +209,24 @@ impl<'a> PodSync<'a> {
             due.extend(behavior.and_then(|behavior| container.exit_time(behavior)));
         }
 
-        status["startTime"] = format_time(start_time);
-        status["hostIP"] = json!(inputs.host_ip);
-        status["hostIPs"] = json!([{"ip": inputs.host_ip}]);
-        set_field(&mut status, "observedGeneration", inputs.pod["metadata"]["generation"].clone());
-        set_field(&mut status, "resources", inputs.pod["spec"]["resources"].clone());
+        status.start_time = Some(time::to_field(start_time));
+        status.host_ip = Some(inputs.host_ip.to_string());
+        status.host_ips = Some(vec![HostIP { ip: inputs.host_ip.to_string() }]);
+        status.observed_generation = inputs.pod.metadata.generation;
+        status.resources.clone_from(&inputs.pod.spec.resources);
         readiness::set_conditions(&mut status, inputs.pod, &containers, inputs.now);
 
-        for [field, statuses] in LISTS {
-            let members = containers.iter_mut().filter(|container| container.field == field);
-            let mut members: Vec<Value> = members.map(|container| container.status.take()).collect();
-            // As on a kubelet, only init containers keep the order of the spec.
-            if field != "initContainers" {
-                members.sort_by(|a, b| text(&a["name"]).cmp(text(&b["name"])));
-            }
-            if !members.is_empty() {
-                status[statuses] = members.into();
-            }
+        for container in containers {
+            let list = match container.role {
+                Role::Init | Role::Sidecar => &mut status.init_container_statuses,
+                Role::Main => &mut status.container_statuses,
+                Role::Ephemeral => &mut status.ephemeral_container_statuses,
+            };
+            list.get_or_insert_default().push(container.status);
+        }
+        // As on a kubelet, only init containers keep the order of the spec.
+        for list in status.container_statuses.iter_mut().chain(&mut status.ephemeral_container_statuses) {
+            list.sort_by(|a, b| a.name.cmp(&b.name));
         }
         Step { status, events, due: due.into_iter().min() }
     }

@@ -1,10 +1,14 @@
 //! The life of pods, step by step in virtual time.
 
-use super::status::{Inputs, is_terminal, next};
+use super::readiness;
+use super::status::{Inputs, next};
+use super::view::PodView;
 use crate::addresses::{NODES, PODS};
-use crate::conditions::{self, Time, format_time};
+use crate::time::{self, Time};
 use orlop_apimachinery::Object;
 use orlop_apimachinery::json::text;
+use orlop_types::core::v1::PodCondition;
+use orlop_types::prelude::*;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
@@ -41,11 +45,23 @@ impl Case {
         self.source = Some(Arc::new(Object::from_value(&source).unwrap()));
     }
 
+    fn view(&self) -> PodView {
+        PodView::from_manifest(&self.pod).unwrap()
+    }
+
+    fn set_condition(&mut self, kind: &str, value: &str, now: Time) {
+        let mut status = self.view().status;
+        let condition = PodCondition { type_: kind.into(), status: value.into(), ..PodCondition::default() };
+        readiness::set(&mut status.conditions, condition, now);
+        status.write_to(&mut self.pod);
+    }
+
     /// Returns whether the status changed.
     fn step(&mut self, now: Time) -> bool {
+        let pod = self.view();
         let lookup = |_, _: &str| self.source.clone();
         let step = next(&Inputs {
-            pod: &self.pod,
+            pod: &pod,
             host_ip: NODES.at(1),
             pod_ip: PODS.at(1),
             lookup: &lookup,
@@ -55,19 +71,24 @@ impl Case {
 
         self.due = step.due;
         self.events.extend(step.events.into_iter().map(|event| event.reason));
-        std::mem::replace(&mut self.pod["status"], step.status) != self.pod["status"]
+        step.status.write_to(&mut self.pod);
+        step.status != pod.status
     }
 
     /// Settles, and compares the phase, the container's state, its restarts and the Ready condition.
     #[track_caller]
     fn check(&mut self, now: Time, expected: &str) {
-        assert!((0..5).any(|_| !self.step(now) || is_terminal(&self.pod["status"])), "it does not settle");
+        assert!(
+            (0..5).any(|_| !self.step(now) || self.view().status.phase.is_finished()),
+            "it does not settle"
+        );
 
         let status = &self.pod["status"];
         let container = &status["containerStatuses"][0];
         let (state, details) = container["state"].as_object().unwrap().iter().next().unwrap();
         let state = details["reason"].as_str().unwrap_or(state);
-        let ready = text(&conditions::find(status, "Ready")["status"]);
+        let conditions = self.view().status.conditions;
+        let ready = conditions.condition("Ready").unwrap().status;
         assert_eq!(
             format!("{} {state} {} {ready}", text(&status["phase"]), container["restartCount"]),
             expected
@@ -186,7 +207,7 @@ fn a_deleted_pod_reaches_a_terminal_phase() {
     ] {
         let mut case = Case::new(policy, &[annotation]);
         case.step(0);
-        case.pod["metadata"]["deletionTimestamp"] = format_time(31);
+        case.pod["metadata"]["deletionTimestamp"] = json!(time::to_field(31));
         case.check(1, expected);
     }
 }
@@ -197,11 +218,11 @@ fn readiness_follows_gates_and_the_annotation() {
     case.pod["spec"]["readinessGates"] = json!([{"conditionType": "gate"}]);
     case.check(0, "Running running 0 False");
 
-    conditions::set(&mut case.pod["status"], json!({"type": "gate", "status": "True"}), 1);
+    case.set_condition("gate", "True", 1);
     case.check(1, "Running running 0 True");
 
     // The node lifecycle controller does this while the node is unreachable.
-    conditions::set(&mut case.pod["status"], json!({"type": "Ready", "status": "False"}), 2);
+    case.set_condition("Ready", "False", 2);
     case.check(2, "Running running 0 True");
 
     case.annotate("ready", "false");
@@ -271,4 +292,15 @@ fn container_statuses_are_sorted_by_name() {
 
     case.check(0, "Running running 0 True");
     assert_eq!(case.pod["status"]["containerStatuses"][0]["name"], "agent");
+}
+
+#[test]
+fn a_write_keeps_the_fields_that_others_own() {
+    let mut case = Case::new("Always", &[]);
+    case.pod["status"] = json!({"phase": "Pending", "qosClass": "BestEffort", "reason": "Old"});
+
+    case.check(0, "Running running 0 True");
+    assert_eq!(case.pod["status"]["qosClass"], "BestEffort");
+    assert_eq!(case.pod["status"].get("reason"), None);
+    assert_eq!(case.pod["status"]["conditions"][0].get("lastProbeTime"), Some(&Value::Null));
 }
