@@ -7,15 +7,15 @@
 //! | `errors.MASTER`, `kept.MASTER` | One message on each line |
 
 use crate::directory::Source;
-use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ApiError, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{Api, ApiClient, ApiError, Patch};
+use orlop_types::core::v1::ConfigMap;
+use orlop_types::prelude::*;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value, json};
+use serde_json::json;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-static CONFIG_MAPS: Gvr = Gvr::new("", "v1", "configmaps");
 const NAMESPACE: &str = "kube-system";
 const NAME: &str = "orlop-manifests";
 const OBJECTS: &str = "objects.";
@@ -56,18 +56,18 @@ pub(crate) enum InventoryError {
 
 /// The ConfigMap as one master has last read or written it.
 pub(crate) struct Inventory<'a> {
-    client: &'a dyn ApiClient,
+    api: Api<'a, ConfigMap>,
     master: &'a str,
-    /// Null until there is something to record.
-    map: Value,
+    /// Empty, and without a resourceVersion, until there is something to record.
+    map: ConfigMap,
 }
 
-fn at() -> ResourceRef<'static> {
-    ResourceRef::new(&CONFIG_MAPS, NAMESPACE, NAME)
+fn entry<'m>(map: &'m ConfigMap, key: &str) -> Option<&'m String> {
+    map.data.as_ref()?.get(key)
 }
 
-fn decode<T: DeserializeOwned>(map: &Value, key: &str) -> Result<Vec<T>, InventoryError> {
-    let Some(text) = map["data"][key].as_str() else { return Ok(Vec::new()) };
+fn decode<T: DeserializeOwned>(map: &ConfigMap, key: &str) -> Result<Vec<T>, InventoryError> {
+    let Some(text) = entry(map, key) else { return Ok(Vec::new()) };
     serde_json::from_str(text).map_err(|source| InventoryError::Damaged { key: key.to_owned(), source })
 }
 
@@ -76,7 +76,7 @@ fn encode<T: Serialize>(items: impl IntoIterator<Item = T>) -> Option<String> {
     (!items.is_empty()).then(|| json!(items).to_string())
 }
 
-fn decode_sources(map: &Value, master: &str) -> Result<Sources, InventoryError> {
+fn decode_sources(map: &ConfigMap, master: &str) -> Result<Sources, InventoryError> {
     // Release 0.2 recorded no sources.
     let listed = decode(map, &format!("{OBJECTS}{master}"))?;
     let mut all: Sources = listed.into_iter().map(|id| (id, Source::default())).collect();
@@ -106,11 +106,9 @@ fn encode_messages(messages: &[String]) -> Option<String> {
 
 impl<'a> Inventory<'a> {
     pub(crate) async fn open(client: &'a dyn ApiClient, master: &'a str) -> Result<Self, InventoryError> {
-        let map = match client.get(at()).await {
-            Err(error) if error.is_not_found() => Value::Null,
-            map => map.map_err(InventoryError::Api)?.to_value(),
-        };
-        Ok(Self { client, master, map })
+        let api = Api::<ConfigMap>::namespaced(client, NAMESPACE);
+        let map = api.get_opt(NAME).await.map_err(InventoryError::Api)?.unwrap_or_default();
+        Ok(Self { api, master, map })
     }
 
     /// Returns the objects that this master lists or has kept.
@@ -120,7 +118,7 @@ impl<'a> Inventory<'a> {
 
     pub(crate) fn of_other_masters(&self) -> Result<BTreeSet<ObjectId>, InventoryError> {
         let mut all = BTreeSet::new();
-        for (key, _) in self.map["data"].as_object().into_iter().flatten() {
+        for (key, _) in self.map.data.iter().flatten() {
             if key.strip_prefix(OBJECTS).is_some_and(|master| master != self.master) {
                 all.extend(decode::<ObjectId>(&self.map, key)?);
             }
@@ -135,7 +133,7 @@ impl<'a> Inventory<'a> {
 
         let mut all = self.own()?;
         all.extend(wanted.clone());
-        self.write([(OBJECTS, encode(listed)), (SOURCES, encode_sources(all))], Value::Null).await
+        self.write([(OBJECTS, encode(listed)), (SOURCES, encode_sources(all))], None).await
     }
 
     /// Replaces this master's objects. Fails if another master has written meanwhile: two masters that drop an object
@@ -145,45 +143,43 @@ impl<'a> Inventory<'a> {
         wanted: &Sources,
         mut kept: Sources,
     ) -> Result<(), InventoryError> {
-        let version = self.map["metadata"]["resourceVersion"].clone();
+        let version = self.map.metadata.resource_version.clone();
         kept.extend(wanted.clone());
         self.write([(OBJECTS, encode(wanted.keys())), (SOURCES, encode_sources(kept))], version).await
     }
 
     /// Publishes the messages for `orlop doctor`.
     pub(crate) async fn report(&mut self, errors: &[String], kept: &[String]) -> Result<(), InventoryError> {
-        self.write([("errors.", encode_messages(errors)), ("kept.", encode_messages(kept))], Value::Null)
-            .await
+        self.write([("errors.", encode_messages(errors)), ("kept.", encode_messages(kept))], None).await
     }
 
     async fn write(
         &mut self,
         values: [(&str, Option<String>); 2],
-        version: Value,
+        version: Option<String>,
     ) -> Result<(), InventoryError> {
-        let data: Map<String, Value> = values
+        let data: BTreeMap<_, _> = values
             .into_iter()
-            .map(|(prefix, value)| (format!("{prefix}{}", self.master), Value::from(value)))
-            .filter(|(key, value)| self.map["data"][key] != *value)
+            .map(|(prefix, value)| (format!("{prefix}{}", self.master), value))
+            .filter(|(key, value)| entry(&self.map, key) != value.as_ref())
             .collect();
         if data.is_empty() {
             return Ok(());
         }
 
-        let options = WriteOptions::default();
-        let written = if self.map.is_null() {
+        let written = if self.map.resource_version().is_empty() {
             let map =
                 json!({"apiVersion": "v1", "kind": "ConfigMap", "metadata": {"name": NAME}, "data": data});
-            self.client.create(at(), map.to_string().into(), &options).await
+            self.api.create(&map).await
         } else {
-            let mut patch = json!({"data": data});
-            if !version.is_null() {
-                patch["metadata"] = json!({"resourceVersion": version});
+            let mut patch = Patch::merge(json!({"data": data}));
+            if let Some(version) = version {
+                patch = patch.if_unchanged(version);
             }
-            self.client.patch(at(), PatchType::Merge, patch.to_string().into(), &options).await
+            self.api.patch(NAME, patch).await
         };
 
-        self.map = written.map_err(InventoryError::Api)?.to_value();
+        self.map = written.and_then(|stored| Ok(ConfigMap::decode(&stored)?)).map_err(InventoryError::Api)?;
         Ok(())
     }
 }
@@ -192,20 +188,23 @@ impl<'a> Inventory<'a> {
 mod tests {
     use super::*;
 
+    fn map(json: &str) -> ConfigMap {
+        orlop_types::Kind::from_json(json.as_bytes()).unwrap()
+    }
+
     #[test]
     fn both_formats_are_read_and_damage_is_an_error() {
-        let first: Value = serde_json::from_str(include_str!("../testdata/format-1/inventory.json")).unwrap();
+        let first = map(include_str!("../testdata/format-1/inventory.json"));
         let (id, source) = decode_sources(&first, "m1").unwrap().pop_first().unwrap();
         assert_eq!(id.to_string(), "Namespace shop");
         assert_eq!(source, Source::default());
 
-        let second: Value =
-            serde_json::from_str(include_str!("../testdata/format-2/inventory.json")).unwrap();
+        let second = map(include_str!("../testdata/format-2/inventory.json"));
         let sources = decode_sources(&second, "m1").unwrap();
         assert_eq!(sources[&id].file, "shop.yaml");
         let written = json!({"data": {"sources.m1": encode_sources(sources.clone())}});
-        assert_eq!(decode_sources(&written, "m1").unwrap(), sources);
+        assert_eq!(decode_sources(&map(&written.to_string()), "m1").unwrap(), sources);
 
-        assert!(decode_sources(&json!({"data": {"objects.m1": "[["}}), "m1").is_err());
+        assert!(decode_sources(&map(r#"{"data": {"objects.m1": "[["}}"#), "m1").is_err());
     }
 }

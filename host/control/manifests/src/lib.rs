@@ -1,5 +1,9 @@
 //! Applies, updates and prunes the objects in a directory of manifests on a master.
 //!
+//! `directory` reads the files, and `manifest` parses them. `sync` records their objects in the `inventory` and applies
+//! them. `prune` then deletes what no master lists any more, unless `retention` finds a reason to keep it. A manifest
+//! can be of any kind, so it stays JSON.
+//!
 //! Invariants:
 //! - An object is in the inventory before it is created, so none is forgotten after a power failure.
 //! - An object is deleted only if it was created from a manifest and no master lists it any more.

@@ -5,7 +5,7 @@ use crate::inventory::{ObjectId, Sources};
 use crate::manifest::{PRUNE, SOURCE};
 use crate::retention::{Graph, Live, Retention};
 use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, Propagation, ResourceRef};
+use orlop_client::{ApiClient, ApiError, ApiResource, DeleteOptions, DynamicApi, Propagation};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -74,16 +74,16 @@ impl Pruner<'_> {
     }
 
     /// Returns `None` if the type is not served: its objects were deleted with its CRD.
-    fn locate<'a>(&'a self, ObjectId(group, kind, namespace, name): &'a ObjectId) -> Option<ResourceRef<'a>> {
+    fn resource_of(&self, ObjectId(group, kind, ..): &ObjectId) -> Option<&Gvr> {
         let is_it = |it: &&ApiResource| it.preferred && it.gvk.group == **group && it.gvk.kind == **kind;
-        Some(ResourceRef::new(&self.resources.iter().find(is_it)?.gvr, namespace, name))
+        Some(&self.resources.iter().find(is_it)?.gvr)
     }
 
     /// Returns the object, unless it is gone, no manifest created it, or the user has chosen to keep it.
     async fn get_managed(&self, id: &ObjectId) -> Result<Option<Live>, PruneError> {
-        let Some(at) = self.locate(id) else { return Ok(None) };
-        let get = |gvr| self.client.get(ResourceRef::new(gvr, &id.2, &id.3));
-        let object = match self.in_any_version(at.gvr, get).await {
+        let Some(gvr) = self.resource_of(id) else { return Ok(None) };
+        let get = |gvr| async move { DynamicApi::dynamic(self.client, gvr, &id.2).get(&id.3).await };
+        let object = match self.in_any_version(gvr, get).await {
             Err(error) if error.is_not_found() => return Ok(None),
             object => object.map_err(|source| PruneError::Read { what: id.to_string(), source })?,
         };
@@ -91,12 +91,11 @@ impl Pruner<'_> {
         let is_managed = object.annotation(SOURCE).is_some()
             && object.annotation(PRUNE).as_deref() != Some("false")
             && !object.is_being_deleted();
-        Ok(is_managed.then(|| Live { id: id.clone(), resource: at.gvr.resource.to_string(), object }))
+        Ok(is_managed.then(|| Live { id: id.clone(), resource: gvr.resource.to_string(), object }))
     }
 
     /// Lists everything that a deletion could cascade to, except Events.
     async fn list_all(&self) -> Result<Vec<Live>, PruneError> {
-        let options = ListOptions::default();
         let mut all = Vec::new();
         for ApiResource { gvr, gvk, verbs, preferred, .. } in self.resources {
             let can = |verb: &str| verbs.iter().any(|it| it == verb);
@@ -105,9 +104,10 @@ impl Pruner<'_> {
                 continue;
             }
 
-            let list = self.in_any_version(gvr, |gvr| self.client.list(gvr, &options)).await;
+            let list = |gvr| async move { DynamicApi::dynamic(self.client, gvr, "").list().await };
+            let list = self.in_any_version(gvr, list).await;
             for object in
-                list.map_err(|source| PruneError::Read { what: gvr.resource.to_string(), source })?.items
+                list.map_err(|source| PruneError::Read { what: gvr.resource.to_string(), source })?
             {
                 let id = ObjectId(
                     gvk.group.to_string(),
@@ -141,19 +141,16 @@ impl Pruner<'_> {
     }
 
     async fn delete(&self, Live { id, object, .. }: &Live) -> Result<(), ApiError> {
-        let Some(at) = self.locate(id) else { return Ok(()) };
+        let Some(gvr) = self.resource_of(id) else { return Ok(()) };
         let options = DeleteOptions {
-            uid: object.uid().to_owned(),
             // The decision holds only for this version.
             resource_version: Some(object.meta().resource_version),
             propagation: Some(Propagation::Background),
-            ..DeleteOptions::default()
+            ..DeleteOptions::if_uid(object.uid())
         };
 
-        match self.client.delete(at, &options).await {
-            Ok(_) => tracing::info!(object = %id, "deleted an object whose manifest is gone"),
-            Err(error) if error.is_not_found() => {}
-            Err(error) => return Err(error),
+        if DynamicApi::dynamic(self.client, gvr, &id.2).delete_with(&id.3, &options).await? {
+            tracing::info!(object = %id, "deleted an object whose manifest is gone");
         }
         Ok(())
     }

@@ -1,14 +1,16 @@
 //! Decides whether deleting an object would lose data or relax a policy. Pure.
 
+mod dependencies;
 #[cfg(test)]
 mod tests;
 
 use crate::inventory::ObjectId;
-use crate::manifest::{FIELD_MANAGER, PRUNE, SOURCE};
-use orlop_apimachinery::json::pointer::{items, text};
-use orlop_apimachinery::{Gvk, Gvr, Object};
+use crate::manifest::{FIELD_MANAGER, PRUNE};
+use orlop_apimachinery::Object;
 use orlop_retention::{has_foreign_data, is_disposable};
-use serde_json::Value;
+use orlop_types::Kind;
+use orlop_types::definition::Definition;
+use serde::de::DeserializeOwned;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -54,8 +56,12 @@ impl Live {
         self.is("apiextensions.k8s.io", "CustomResourceDefinition")
     }
 
-    fn parse(&self) -> Result<Value, Box<Retention>> {
-        self.object.parse().map_err(|error| Retention::Unreadable(self.id.clone(), error).into())
+    fn unreadable(&self, error: serde_json::Error) -> Box<Retention> {
+        Retention::Unreadable(self.id.clone(), error).into()
+    }
+
+    fn parse<T: DeserializeOwned>(&self) -> Result<T, Box<Retention>> {
+        self.object.parse().map_err(|error| self.unreadable(error))
     }
 
     /// Checks the object alone.
@@ -103,11 +109,10 @@ impl<'a> Graph<'a> {
                 graph.owned.entry(&owner.uid).or_default().push(live);
             }
 
-            if live.id.0 == "admissionregistration.k8s.io" || live.is_crd() || live.is("orlop.dev", "Plugin")
-            {
-                let needed = dependencies(&live.parse()?, all, removed)?;
-                graph.needed_by.extend(needed.into_iter().map(|id| (id, &live.id)));
-            }
+            // An object with the prune annotation is decided by that alone.
+            let needed = dependencies::needed_by(live, all, removed)?.into_iter();
+            let needed = needed.filter(|it| it.object.annotation(PRUNE).is_none());
+            graph.needed_by.extend(needed.map(|it| (&it.id, &live.id)));
         }
         Ok(graph)
     }
@@ -142,93 +147,13 @@ impl<'a> Graph<'a> {
         if of.is("", "Namespace") {
             found.extend(self.all.iter().filter(|live| live.object.namespace() == of.object.name()));
         } else if of.is_crd() {
-            let crd = of.parse()?;
-            if !items(&crd, "/spec/versions").any(|version| version["served"] == true) {
+            let spec = Definition::from_json(&of.object.bytes()).map_err(|error| of.unreadable(error))?.spec;
+            if !spec.versions.iter().any(|version| version.served) {
                 return Err(Retention::NotServed.into());
             }
 
-            let group = text(&crd, "/spec/group");
-            found.extend(self.all.iter().filter(|live| live.is(group, text(&crd, "/spec/names/kind"))));
+            found.extend(self.all.iter().filter(|live| live.is(&spec.group, &spec.names.kind)));
         }
         Ok(found)
     }
-}
-
-/// Returns the objects without which a webhook, a policy binding or a plugin would admit everything, or nothing. An
-/// object with the prune annotation is decided by that alone.
-fn dependencies<'a>(
-    policy: &Value,
-    all: &[Live],
-    removed: &'a [Live],
-) -> Result<Vec<&'a ObjectId>, Box<Retention>> {
-    let webhooks = items(policy, "/webhooks").chain(policy.pointer("/spec/conversion/webhook"));
-    let services: Vec<&Live> = webhooks
-        .map(|webhook| &webhook["clientConfig"]["service"])
-        .filter_map(|to| {
-            removed.iter().find(|it| {
-                it.is("", "Service")
-                    && to["namespace"] == it.object.namespace()
-                    && to["name"] == it.object.name()
-            })
-        })
-        .collect();
-
-    // Nothing records which workloads, settings and roles stand behind a Service, so its neighbors stay with it.
-    let serves = |live: &Live| {
-        services.iter().any(|service| {
-            service.object.namespace() == live.object.namespace()
-                || service.object.annotation(SOURCE) == live.object.annotation(SOURCE)
-        })
-    };
-    let kinds = parameter_kinds(policy, all)?;
-    let is_parameter = |live: &Live| {
-        let matches = |field, actual| ["", actual].contains(&text(policy, field));
-        policy["spec"]["paramRef"].is_object()
-            && (live.is("", "ConfigMap") || kinds.iter().any(|it| live.is(&it.group, &it.kind)))
-            && matches("/spec/paramRef/namespace", live.object.namespace())
-            && matches("/spec/paramRef/name", live.object.name())
-    };
-
-    let needed =
-        removed.iter().filter(|live| serves(live) || is_parameter(live) || is_plugin_input(policy, live));
-    Ok(needed.filter(|live| live.object.annotation(PRUNE).is_none()).map(|live| &live.id).collect())
-}
-
-/// Returns the `paramKind` of the policies that a binding may refer to.
-fn parameter_kinds(binding: &Value, all: &[Live]) -> Result<Vec<Gvk>, Box<Retention>> {
-    let Some(name) = binding["spec"]["policyName"].as_str() else { return Ok(Vec::new()) };
-
-    let mut kinds = Vec::new();
-    for live in all.iter().filter(|it| it.id.0 == "admissionregistration.k8s.io" && it.id.3 == name) {
-        let policy = live.parse()?;
-        let api_version = text(&policy, "/spec/paramKind/apiVersion");
-        kinds.push(Gvk::from_api_version(api_version, text(&policy, "/spec/paramKind/kind")));
-    }
-    Ok(kinds)
-}
-
-/// Whether a custom plugin may read its policy from the object: a ConfigMap, or an object that it looks up by name.
-fn is_plugin_input(plugin: &Value, live: &Live) -> bool {
-    let status = &plugin["status"];
-    let is_builtin = plugin["spec"]["source"]["builtin"].is_string() && status["needs"].is_null();
-    if is_builtin || !matches!(text(status, "/kind"), "admission" | "scheduler") {
-        return false;
-    }
-
-    let is_config_map = live.is("", "ConfigMap");
-    let is_context = items(status, "/admission/context").any(|context| {
-        let gvr = Gvr::from_api_version(text(context, "/apiVersion"), text(context, "/resource"));
-        let may_be_named = |name: &str| name.contains('{') || name == live.object.name();
-        *gvr.group == *live.id.0
-            && *gvr.resource == *live.resource
-            && context["objectName"].as_str().map_or(is_config_map, may_be_named)
-    });
-
-    // Only the permissions are recorded for a candidate, for a scheduler plugin, and by release 0.2.0.
-    let has_context = status["admission"]["context"].is_array()
-        && status["admission"]["revision"] == status["activeRevision"]
-        && status["candidateRevision"].is_null();
-    let reads_config_maps =
-        items(status, "/needs").any(|rule| items(rule, "/resources").any(|it| *it == "configmaps"));
-    is_context || !has_context && is_config_map && reads_config_maps
 }

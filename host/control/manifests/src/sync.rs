@@ -6,7 +6,7 @@ use crate::manifest::{FIELD_MANAGER, Manifest, SOURCE};
 use crate::prune::{PruneError, Pruner, Remaining};
 use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::{ErrorChain, Object};
-use orlop_client::{ApiClient, ApiError, ApiResource, PatchType, ResourceRef, WriteOptions};
+use orlop_client::{ApiClient, ApiError, ApiResource, DynamicApi};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -174,15 +174,12 @@ fn resolve<'a>(
 
 async fn apply(client: &dyn ApiClient, target: &mut Target<'_>) -> Result<Arc<Object>, ApiError> {
     let Target { manifest, resource, id: ObjectId(_, _, namespace, name) } = target;
-    let at = ResourceRef::new(&resource.gvr, namespace, name);
-    let is_own = match client.get(at).await {
-        Err(error) if error.is_not_found() => true,
-        existing => existing?.annotation(SOURCE).is_some(),
-    };
+    let api = DynamicApi::dynamic(client, &resource.gvr, namespace).with_field_manager(FIELD_MANAGER);
+
+    // An object that existed before its manifest is not marked, so it is never pruned.
+    let is_own = api.get_opt(name).await?.is_none_or(|existing| existing.annotation(SOURCE).is_some());
     if is_own {
         manifest.object["metadata"]["annotations"][SOURCE] = manifest.file.as_str().into();
     }
-    let options =
-        WriteOptions { field_manager: FIELD_MANAGER.to_owned(), force: true, dry_run: false, strict: false };
-    client.patch(at, PatchType::Apply, manifest.object.to_string().into(), &options).await
+    api.apply(name, &manifest.object).await
 }

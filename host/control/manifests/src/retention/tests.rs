@@ -1,5 +1,6 @@
 use super::*;
-use serde_json::json;
+use crate::manifest::SOURCE;
+use serde_json::{Value, json};
 
 /// `id` is `GROUP/KIND/NAMESPACE/NAME`. The name is also the UID.
 fn live(id: &str, mut object: Value) -> Live {
