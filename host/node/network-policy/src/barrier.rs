@@ -5,8 +5,9 @@
 
 use crate::model::{self, Labels, Policy};
 use crate::state::Key;
-use crate::watches::{PODS, POLICIES};
-use orlop_client::{ApiClient, ListOptions, ResourceRef};
+use orlop_client::{Api, ApiClient};
+use orlop_types::core::v1::Pod;
+use orlop_types::networking::v1::NetworkPolicy;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,14 +25,13 @@ impl Current {
     /// Returns `None` if no master answers.
     pub(crate) async fn read(client: &dyn ApiClient, (namespace, name): &Key) -> Option<Self> {
         let read = async {
-            let options = ListOptions { namespace: namespace.to_string(), ..ListOptions::default() };
-            let listed = client.list(&POLICIES, &options).await.ok()?.items;
+            let listed = Api::<NetworkPolicy>::namespaced(client, namespace).undecoded().list().await.ok()?;
             let policies =
                 listed.iter().map(|object| (object.name().into(), model::policy(object))).collect();
 
             let pod = match listed.is_empty() {
                 true => None,
-                false => client.get(ResourceRef::new(&PODS, namespace, name)).await.ok(),
+                false => Api::<Pod>::namespaced(client, namespace).undecoded().get(name).await.ok(),
             };
             Some(Self { policies, labels: pod.map(|pod| pod.meta().labels.clone()) })
         };

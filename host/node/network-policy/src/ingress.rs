@@ -8,10 +8,13 @@
 
 use crate::model::{Group, Labels, NamedPort, Peer, Pod, Port, Protocol, Rule, is_in_block};
 use ipnet::Ipv4Net;
-use orlop_apimachinery::Object;
-use orlop_apimachinery::json::items;
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::ingress_status::{ANNOTATION, IngressStatus};
 use orlop_netfilter::AddressMapping;
+use orlop_types::core::v1::NodeAddress;
+use orlop_types::resources::NODES;
+use orlop_types::{Decode, kind, nullable};
+use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -26,11 +29,70 @@ pub const NODE_MARK: u32 = 0x002c_0000;
 /// Matches [`NODE_MARK`], whatever bits the proxy and the policies have added.
 pub(crate) const NODE_MARK_MATCH: &str = "0x2c0000/0xfe0000";
 
-/// Returns the ports on which the ingress of a Node serves.
-pub(crate) fn ready_ports(node: &Object) -> BTreeSet<u16> {
-    let version = node.value_at("status.nodeInfo.kubeletVersion");
-    let status = IngressStatus::parse(node.annotation(ANNOTATION).as_deref(), version.as_str());
-    status.map(|status| status.ready).unwrap_or_default()
+/// The addresses and the version of a Node.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeView {
+    spec: NodeSpec,
+    status: NodeStatus,
+}
+
+kind!(NodeView, NODES);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NodeSpec {
+    #[serde(rename = "podCIDR", deserialize_with = "nullable")]
+    pod_cidr: String,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NodeStatus {
+    #[serde(deserialize_with = "nullable")]
+    addresses: Vec<NodeAddress>,
+    node_info: NodeInfo,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NodeInfo {
+    kubelet_version: Option<String>,
+}
+
+/// Where the ingress of a Node is, and the ports on which it serves.
+#[derive(Default)]
+pub(crate) struct IngressNode {
+    pub(crate) host: Option<IngressHost>,
+    pub(crate) ready_ports: BTreeSet<u16>,
+}
+
+impl IngressNode {
+    /// The ingress of an unreadable Node has no identity, so no policy admits it.
+    pub(crate) fn of(node: &Object) -> Self {
+        let NodeView { spec, status } = match NodeView::decode(node) {
+            Ok(view) => view,
+            Err(error) => {
+                tracing::warn!(error = %ErrorChain(&error), "cannot find the ingress of a node");
+                return Self::default();
+            }
+        };
+
+        let internal = status.addresses.iter().find(|entry| entry.type_ == "InternalIP");
+        let address = internal.and_then(|entry| entry.address.parse().ok());
+        let host = spec
+            .pod_cidr
+            .parse()
+            .ok()
+            .zip(address)
+            .map(|(pod_cidr, address)| IngressHost { pod_cidr, address });
+
+        let reported = IngressStatus::parse(
+            node.annotation(ANNOTATION).as_deref(),
+            status.node_info.kubelet_version.as_deref(),
+        );
+        Self { host, ready_ports: reported.map(|it| it.ready).unwrap_or_default() }
+    }
 }
 
 /// Returns whether a peer of a policy in `namespace` selects the ingress.
@@ -85,12 +147,7 @@ impl IngressHost {
     /// Reads a Node. Returns `None` while it has no podCIDR or no address.
     #[must_use]
     pub fn of(node: &Object) -> Option<Self> {
-        let addresses = node.value_at("status.addresses");
-        let internal = items(&addresses).find(|entry| entry["type"] == "InternalIP")?;
-        Some(Self {
-            pod_cidr: node.value_at("spec.podCIDR").as_str()?.parse().ok()?,
-            address: internal["address"].as_str()?.parse().ok()?,
-        })
+        IngressNode::of(node).host
     }
 
     fn source(self) -> Ipv4Addr {

@@ -4,6 +4,9 @@
 //! the sender's node and ingress rules on the receiver's node. [`PolicyController`] watches the API and maintains the
 //! rules. [`Isolation`] lets the runtime delay a pod's start until its policies are enforced.
 //!
+//! `watches` reduces each changed object to the few fields of `model`, and keeps them in `state`. `render` turns that
+//! state into chains, and `controller` writes those that have changed.
+//!
 //! - Policies are evaluated when a connection starts. Established connections continue.
 //! - While another tool has removed the rules, isolated pods get no new connections; see [`orlop_netfilter::Guard`].
 //!   Afterwards, their established connections are evaluated again.

@@ -4,7 +4,11 @@ use crate::ingress::IngressHost;
 use ipnet::IpNet;
 use orlop_apimachinery::selector::{Selector, SelectorError};
 use orlop_apimachinery::{ErrorChain, Object};
+use orlop_types::core::v1::PodIP;
+use orlop_types::nullable;
+use orlop_types::pods::PodPhase;
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr};
 
@@ -152,17 +156,32 @@ struct RawBlock {
     except: Option<Vec<String>>,
 }
 
+/// The addresses of a pod, and its containers as `C`.
 #[derive(Deserialize, Default)]
 #[serde(default)]
-struct RawPod {
-    spec: RawPodSpec,
+struct RawPod<C: Default> {
+    spec: RawPodSpec<C>,
+    #[serde(deserialize_with = "nullable")]
+    status: RawPodStatus,
 }
 
 #[derive(Deserialize, Default)]
 #[serde(default, rename_all = "camelCase")]
-struct RawPodSpec {
-    containers: Vec<RawContainer>,
-    init_containers: Option<Vec<RawContainer>>,
+struct RawPodSpec<C: Default> {
+    host_network: bool,
+    containers: Option<Vec<C>>,
+    init_containers: Option<Vec<C>>,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct RawPodStatus {
+    #[serde(deserialize_with = "nullable")]
+    phase: PodPhase,
+    #[serde(rename = "podIP")]
+    pod_ip: Option<String>,
+    #[serde(rename = "podIPs", deserialize_with = "nullable")]
+    pod_ips: Vec<PodIP>,
 }
 
 #[derive(Deserialize, Default)]
@@ -258,38 +277,38 @@ pub(crate) fn policy(object: &Object) -> Policy {
 ///
 /// Policies apply to a pod even if its ports cannot be parsed. Rules for named ports then do not match it.
 pub(crate) fn pod(object: &Object) -> Option<Pod> {
-    let phase = object.value_at("status.phase");
-    if object.value_at("spec.hostNetwork") == true || phase == "Succeeded" || phase == "Failed" {
+    let raw = object.parse::<RawPod<RawContainer>>().or_else(|error| {
+        tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot parse the ports of a pod");
+        let RawPod { spec, status } = object.parse::<RawPod<IgnoredAny>>()?;
+        Ok(RawPod { spec: RawPodSpec { host_network: spec.host_network, ..RawPodSpec::default() }, status })
+    });
+    let RawPod { spec, status } = raw.unwrap_or_else(|error: serde_json::Error| {
+        // Its labels still count, but without an address, no rule admits it.
+        tracing::error!(namespace = object.namespace(), name = object.name(), %error, "cannot parse a pod");
+        RawPod::default()
+    });
+    if spec.host_network || status.phase.is_finished() {
         return None;
     }
 
-    let all_ips = object.value_at("status.podIPs");
-    let first_ip = object.value_at("status.podIP");
-    let mut addresses = all_ips.as_array().into_iter().flatten().map(|entry| &entry["ip"]).chain([&first_ip]);
-
-    let ports = named_ports(object).unwrap_or_else(|error| {
-        let namespace = object.namespace();
-        tracing::warn!(namespace, name = object.name(), %error, "cannot parse the ports of a pod");
-        Vec::new()
-    });
+    let mut addresses = status.pod_ips.iter().map(|entry| &entry.ip).chain(&status.pod_ip);
     Some(Pod {
         labels: object.meta().labels.clone(),
-        address: addresses.find_map(|address| address.as_str()?.parse().ok()),
-        ports,
+        address: addresses.find_map(|address| address.parse().ok()),
+        ports: named_ports(spec),
         ingress_of: None,
     })
 }
 
-fn named_ports(pod: &Object) -> Result<Vec<NamedPort>, serde_json::Error> {
-    let spec = pod.parse::<RawPod>()?.spec;
-    let containers = spec.containers.into_iter().chain(spec.init_containers.unwrap_or_default());
+fn named_ports(spec: RawPodSpec<RawContainer>) -> Vec<NamedPort> {
+    let containers = spec.containers.into_iter().chain(spec.init_containers).flatten();
     let ports = containers.flat_map(|container| container.ports.unwrap_or_default());
 
     let named = ports.filter_map(|port| {
         let name = port.name.filter(|name| !name.is_empty())?;
         Some(NamedPort { name, protocol: port.protocol.unwrap_or_default(), number: port.container_port })
     });
-    Ok(named.collect())
+    named.collect()
 }
 
 #[cfg(test)]

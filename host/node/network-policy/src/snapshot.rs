@@ -3,9 +3,11 @@
 use crate::ingress::{Access, IngressHost, NAMESPACE};
 use crate::model::{self, Labels};
 use crate::state::State;
-use crate::watches::{NAMESPACES, PODS, POLICIES, key};
-use orlop_client::{ApiClient, ApiError, ListOptions, ResourceRef};
+use crate::watches::key;
+use orlop_client::{Api, ApiClient, ApiError};
 use orlop_netfilter::AddressMapping;
+use orlop_types::core::v1::{Namespace, Pod};
+use orlop_types::networking::v1::NetworkPolicy;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
@@ -33,7 +35,7 @@ impl Snapshot {
     pub async fn read(client: &dyn ApiClient) -> Result<Option<Self>, ApiError> {
         let mut state = State::new(AddressMapping::default());
         let mut namespaces = BTreeSet::new();
-        for object in client.list(&POLICIES, &ListOptions::default()).await?.items {
+        for object in Api::<NetworkPolicy>::all(client).undecoded().list().await? {
             let policy = model::policy(&object);
             if policy.ingress.is_some() {
                 namespaces.insert(object.namespace().to_owned());
@@ -44,10 +46,10 @@ impl Snapshot {
             return Ok(None);
         }
 
-        let system = client.get(ResourceRef::new(&NAMESPACES, "", NAMESPACE)).await?;
+        let system = Api::<Namespace>::all(client).undecoded().get(NAMESPACE).await?;
         state.set_namespace(NAMESPACE, Some(system.meta().labels.clone()));
         for namespace in namespaces {
-            for pod in client.list(&PODS, &ListOptions { namespace, ..ListOptions::default() }).await?.items {
+            for pod in Api::<Pod>::namespaced(client, &namespace).undecoded().list().await? {
                 state.set_pod(key(&pod), model::pod(&pod));
             }
         }

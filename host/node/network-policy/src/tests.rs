@@ -1,10 +1,10 @@
 //! Tests policies on a real kernel, with the pods `a` and `b` in namespace `x` and `c` in `y`, all on one host.
 
 use crate::{Isolation, PolicyController};
-use orlop_apimachinery::Gvr;
 use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_testkit::MemoryApi;
 use orlop_testkit::netns::{Host, Netns, at, wait_until};
+use orlop_types::resources::{NAMESPACES, NETWORK_POLICIES, PODS};
 use serde_json::{Value, json};
 use socket2::{Domain, Protocol, Socket, Type};
 use std::io::Read;
@@ -13,8 +13,6 @@ use std::process::Command;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
 
-const PODS: Gvr = Gvr::new("", "v1", "pods");
-const POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
 const NAMES: [&str; 3] = ["a", "b", "c"];
 /// Local packets are handled within the system call that sends them.
 const SHORT: Duration = Duration::from_millis(20);
@@ -39,11 +37,7 @@ impl World {
     fn new() -> Self {
         let (host, api, cancel) = (Host::new(), MemoryApi::new(), CancellationToken::new());
         for name in ["x", "y"] {
-            api.put(
-                &Gvr::new("", "v1", "namespaces"),
-                json!({"metadata": {"name": name, "labels": {"is": name}}}),
-            )
-            .unwrap();
+            api.put(&NAMESPACES, json!({"metadata": {"name": name, "labels": {"is": name}}})).unwrap();
         }
         let pods = [(0, "x", 80), (1, "x", 81), (2, "y", 80)].map(|(n, namespace, web)| {
             let (name, ip) = (NAMES[n], address(n, 0).ip());
@@ -59,7 +53,8 @@ impl World {
             pod
         });
         let open = json!({"podSelector": {}, "policyTypes": ["Ingress"], "ingress": [{}]});
-        api.put(&POLICIES, json!({"metadata": {"name": "p", "namespace": "x"}, "spec": open})).unwrap();
+        api.put(&NETWORK_POLICIES, json!({"metadata": {"name": "p", "namespace": "x"}, "spec": open}))
+            .unwrap();
         let isolation = Isolation::new(Default::default());
         host.spawn(PolicyController::new(api.client(), "here", &isolation).run(cancel.clone()));
         wait_until("flows are tracked", || host.netns.command("iptables-save").contains("-j ORLOP-NETPOL"));
@@ -71,7 +66,7 @@ impl World {
         let mut spec = pods("a");
         spec["policyTypes"] = json!([direction]);
         spec[direction.to_lowercase()] = rules.clone();
-        self.api.modify(&POLICIES, "x", "p", |policy| policy["spec"] = spec).unwrap();
+        self.api.modify(&NETWORK_POLICIES, "x", "p", |policy| policy["spec"] = spec).unwrap();
     }
 
     /// Returns the blocked paths, each as sender, receiver and port.
@@ -231,7 +226,10 @@ fn the_guard_ends_with_the_last_policy_after_a_reload() {
     world.host.netns.command("nft flush ruleset");
     let client = world.api.client();
     world.host.block(async move {
-        client.delete(ResourceRef::new(&POLICIES, "x", "p"), &DeleteOptions::default()).await.unwrap();
+        client
+            .delete(ResourceRef::new(&NETWORK_POLICIES, "x", "p"), &DeleteOptions::default())
+            .await
+            .unwrap();
     });
     wait_until("a is open", || world.closed().is_empty());
 }
@@ -252,7 +250,7 @@ fn a_pod_does_not_start_without_its_rules() {
     assert!(starts("y", "c"), "its namespace has no policy");
 
     let policy = json!({"metadata": {"name": "p", "namespace": "y"}, "spec": {"podSelector": {}}});
-    world.api.put(&POLICIES, policy).unwrap();
+    world.api.put(&NETWORK_POLICIES, policy).unwrap();
     assert!(!starts("y", "c"), "the watch has not delivered the new policy");
 
     world

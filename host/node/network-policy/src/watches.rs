@@ -1,22 +1,18 @@
 //! Watches only the API objects that this node's rules need.
 
-use crate::ingress::{self, IngressHost};
+use crate::ingress::{self, IngressNode};
 use crate::isolation::Shared;
 use crate::model;
 use crate::state::{Key, Needed};
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::Object;
 use orlop_client::{ApiClient, Cache, Delta, Informer, ListOptions};
+use orlop_types::resources::{NAMESPACES, NETWORK_POLICIES, NODES, PODS};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-pub(crate) const POLICIES: Gvr = Gvr::new("networking.k8s.io", "v1", "networkpolicies");
-pub(crate) const NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-const NODES: Gvr = Gvr::new("", "v1", "nodes");
-pub(crate) const PODS: Gvr = Gvr::new("", "v1", "pods");
 
 /// How long to wait for new watches before writing the rules without their data. An unreachable API server must not
 /// prevent known policies from being enforced.
@@ -75,11 +71,10 @@ fn note(shared: &Shared, node: &str, subject: &Subject, delta: &Delta) -> bool {
             shared.state.lock().set_local(key(latest), pod)
         }
         Subject::Nodes => {
-            let host = new.and_then(IngressHost::of);
-            let ports = new.map(ingress::ready_ports).unwrap_or_default();
+            let IngressNode { host, ready_ports } = new.map(IngressNode::of).unwrap_or_default();
             let mut state = shared.state.lock();
             let has_moved = latest.name() == node && state.set_own_host(host);
-            state.set_ingress(latest.name(), host, ports) || has_moved
+            state.set_ingress(latest.name(), host, ready_ports) || has_moved
         }
         Subject::In(_) | Subject::All => {
             let pod = new.and_then(model::pod);
@@ -159,23 +154,23 @@ impl Watches {
         }
         let mut which = ListOptions::default();
         let gvr = match &subject {
-            Subject::Policies => POLICIES,
-            Subject::Namespaces => NAMESPACES,
+            Subject::Policies => &NETWORK_POLICIES,
+            Subject::Namespaces => &NAMESPACES,
             Subject::Own => {
                 which.field_selector = format!("spec.nodeName={}", self.node);
-                PODS
+                &PODS
             }
             Subject::In(namespace) => {
                 which.namespace = namespace.to_string();
-                PODS
+                &PODS
             }
-            Subject::All => PODS,
-            Subject::Nodes => NODES,
+            Subject::All => &PODS,
+            Subject::Nodes => &NODES,
         };
         let (shared, about) = (self.shared.clone(), subject.clone());
         let node = self.node.clone();
         let mut informer =
-            Informer::new(self.client.clone(), gvr, which).with_handler(Box::new(move |delta| {
+            Informer::new(self.client.clone(), gvr.clone(), which).with_handler(Box::new(move |delta| {
                 if note(&shared, &node, &about, delta) {
                     shared.notify();
                 }

@@ -2,8 +2,11 @@
 
 use crate::external_ips::Port;
 use crate::model::Protocol;
-use orlop_apimachinery::{Gvr, Object};
+use orlop_apimachinery::{ErrorChain, Object};
 use orlop_client::{ApiClient, Cache, Informer, ListOptions};
+use orlop_types::core::v1::NodeAddress;
+use orlop_types::resources::{NODES, PODS};
+use orlop_types::{Decode, kind, nullable};
 use serde::Deserialize;
 use std::collections::{BTreeSet, HashSet};
 use std::fs::File;
@@ -87,10 +90,28 @@ struct Pod {
     spec: PodSpec,
 }
 
+/// The addresses of a Node.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct NodeAddresses {
+    status: NodeStatus,
+}
+
+kind!(NodeAddresses, NODES);
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct NodeStatus {
+    #[serde(deserialize_with = "nullable")]
+    addresses: Vec<NodeAddress>,
+}
+
 fn node_addresses(node: &Object) -> Vec<String> {
-    let addresses = node.value_at("status.addresses");
-    let addresses = addresses.as_array().into_iter().flatten();
-    addresses.filter_map(|it| Some(it["address"].as_str()?.parse::<IpAddr>().ok()?.to_string())).collect()
+    let NodeAddresses { status } = NodeAddresses::decode(node).unwrap_or_else(|error| {
+        tracing::warn!(error = %ErrorChain(&error), "cannot parse the addresses of a node");
+        NodeAddresses::default()
+    });
+    status.addresses.iter().filter_map(|it| Some(it.address.parse::<IpAddr>().ok()?.to_string())).collect()
 }
 
 fn host_ports(pod: &Object) -> impl Iterator<Item = Bound> + use<> {
@@ -116,13 +137,12 @@ impl HostWatch {
         cancel: &CancellationToken,
     ) -> Self {
         let cancel = cancel.child_token();
-        let (nodes, run) = Informer::new(client.clone(), Gvr::new("", "v1", "nodes"), ListOptions::default())
+        let (nodes, run) = Informer::new(client.clone(), NODES.clone(), ListOptions::default())
             .with_index("address", Box::new(node_addresses))
             .start(cancel.clone());
         tracker.spawn(run);
         let own = ListOptions { field_selector: format!("spec.nodeName={node}"), ..ListOptions::default() };
-        let (pods, run) =
-            Informer::new(client.clone(), Gvr::new("", "v1", "pods"), own).start(cancel.clone());
+        let (pods, run) = Informer::new(client.clone(), PODS.clone(), own).start(cancel.clone());
         tracker.spawn(run);
         if tokio::time::timeout(SYNC_TIMEOUT, async { nodes.synced().await && pods.synced().await })
             .await

@@ -3,6 +3,7 @@
 pub use orlop_netfilter::Family;
 
 use orlop_apimachinery::{ErrorChain, Object};
+use orlop_types::nullable;
 use serde::Deserialize;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -233,6 +234,7 @@ struct RawCondition {
 #[derive(Deserialize, Default)]
 #[serde(default)]
 struct RawLoadBalancer {
+    #[serde(deserialize_with = "nullable")]
     ingress: Vec<RawIngress>,
 }
 
@@ -241,6 +243,23 @@ struct RawLoadBalancer {
 struct RawIngress {
     ip: String,
     ip_mode: String,
+}
+
+/// Only the addresses of a Service, which stay reserved even if its other fields cannot be parsed.
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ServiceAddresses {
+    spec: ClusterIps,
+    status: RawStatus,
+}
+
+#[derive(Deserialize, Default)]
+#[serde(default)]
+struct ClusterIps {
+    #[serde(rename = "clusterIP")]
+    first: Option<String>,
+    #[serde(rename = "clusterIPs", deserialize_with = "nullable")]
+    all: Vec<String>,
 }
 
 #[derive(Deserialize, Default)]
@@ -357,12 +376,13 @@ pub fn service(object: &Object) -> Option<Service> {
 
 /// Returns the addresses that the cluster has assigned to a Service, even if this proxy has no rules for them.
 pub(crate) fn assigned_addresses(object: &Object) -> Vec<IpAddr> {
-    let spec = object.value_at("spec");
-    let balancers = object.value_at("status.loadBalancer.ingress");
+    let ServiceAddresses { spec, status } = object.parse().unwrap_or_else(|error| {
+        tracing::warn!(namespace = object.namespace(), name = object.name(), %error, "cannot parse the addresses of a Service");
+        ServiceAddresses::default()
+    });
 
-    let cluster_ips = spec["clusterIPs"].as_array().into_iter().flatten().chain([&spec["clusterIP"]]);
-    let balancer_ips = balancers.as_array().into_iter().flatten().map(|ingress| &ingress["ip"]);
-    cluster_ips.chain(balancer_ips).filter_map(|ip| ip.as_str()?.parse().ok()).collect()
+    let balancer_ips = status.load_balancer.ingress.iter().map(|ingress| &ingress.ip);
+    addresses(spec.all.iter().chain(&spec.first).chain(balancer_ips))
 }
 
 /// Returns the Service that a slice belongs to, or `None` if there is none or it gets no rules.

@@ -11,7 +11,7 @@ use crate::node_ports::NodePortAddresses;
 use crate::render::{Fragment, Settings, render};
 use ipnet::{IpNet, Ipv4Net};
 
-use orlop_apimachinery::{ErrorChain, Gvr, json};
+use orlop_apimachinery::ErrorChain;
 use orlop_client::write::Reference;
 use orlop_client::{
     ApiClient, Cache, Delta, EventRecorder, EventSource, Informer, ListOptions, Occurrence, ServiceCaches,
@@ -19,6 +19,9 @@ use orlop_client::{
 };
 use orlop_netfilter::NetfilterError;
 use orlop_polling::{Backoff, TokenBucket};
+use orlop_types::networking::v1::ServiceCIDR;
+use orlop_types::prelude::*;
+use orlop_types::resources::{NODES, SERVICE_CIDRS};
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::borrow::Cow;
@@ -39,9 +42,6 @@ const PAUSE_FACTOR: u32 = 50;
 /// The sum of those pauses that is waived after a quiet period.
 const BURST: Duration = Duration::from_secs(60);
 
-const NODES: Gvr = Gvr::new("", "v1", "nodes");
-
-const RANGES: Gvr = Gvr::new("networking.k8s.io", "v1", "servicecidrs");
 const EXCLUDE_LABEL: &str = "node.kubernetes.io/exclude-from-external-load-balancers";
 const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
 /// The taint of a node that an autoscaler is about to remove.
@@ -270,13 +270,17 @@ impl ServiceSubscriber for Shared {
 impl Shared {
     fn on_service_cidr(&self, delta: &Delta) {
         let Some(object) = delta.latest() else { return };
-        let range = object.to_value();
-        let cidrs: Vec<&str> =
-            json::items(&range["spec"]["cidrs"]).filter_map(|cidr| cidr.as_str()).collect();
-        match delta.new {
-            Some(_) => self.state.lock().ranges.insert(object.name().into(), cidrs.join(",")),
-            None => self.state.lock().ranges.remove(object.name()),
-        };
+
+        match delta.new.as_deref().map(ServiceCIDR::decode) {
+            Some(Ok(range)) => {
+                let cidrs = range.spec().cidrs.as_deref().unwrap_or_default().join(",");
+                self.state.lock().ranges.insert(object.name().into(), cidrs);
+            }
+            Some(Err(error)) => {
+                tracing::warn!(error = %ErrorChain(&error), "keeping the previous CIDRs of a ServiceCIDR")
+            }
+            None => _ = self.state.lock().ranges.remove(object.name()),
+        }
         self.changed.notify_one();
     }
 
@@ -373,12 +377,12 @@ impl Proxy {
             field_selector: format!("metadata.name={}", self.config.node),
             ..ListOptions::default()
         };
-        let nodes = Informer::new(self.client.clone(), NODES, own)
+        let nodes = Informer::new(self.client.clone(), NODES.clone(), own)
             .with_handler(Box::new(move |delta| shared.on_node(delta, take_cidr)));
         let (nodes, run) = nodes.start(cancel.clone());
         tracker.spawn(run);
         let shared = self.shared.clone();
-        let ranges = Informer::new(self.client.clone(), RANGES, ListOptions::default());
+        let ranges = Informer::new(self.client.clone(), SERVICE_CIDRS.clone(), ListOptions::default());
         tracker.spawn(
             ranges.with_handler(Box::new(move |delta| shared.on_service_cidr(delta))).start(cancel.clone()).1,
         );

@@ -5,16 +5,13 @@ use orlop_apimachinery::Gvr;
 use orlop_client::{DeleteOptions, ResourceRef};
 use orlop_testkit::MemoryApi;
 use orlop_testkit::netns::{Host, Netns, at, wait_until};
+use orlop_types::resources::{ENDPOINT_SLICES, EVENTS, NODES, SERVICES};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, HashSet};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 use tokio_util::sync::CancellationToken;
-
-const SERVICES: Gvr = Gvr::new("", "v1", "services");
-const SLICES: Gvr = Gvr::new("discovery.k8s.io", "v1", "endpointslices");
-const NODES: Gvr = Gvr::new("", "v1", "nodes");
 
 /// A host with three pods and a proxy, and an external host.
 struct World {
@@ -90,10 +87,10 @@ impl World {
         }
     }
 
-    fn delete(&self, gvr: Gvr, name: &'static str) {
+    fn delete(&self, gvr: &'static Gvr, name: &'static str) {
         let client = self.api.client();
         self.host.block(async move {
-            client.delete(ResourceRef::new(&gvr, "default", name), &DeleteOptions::default()).await.unwrap();
+            client.delete(ResourceRef::new(gvr, "default", name), &DeleteOptions::default()).await.unwrap();
         });
     }
 
@@ -120,7 +117,7 @@ impl World {
             .collect();
         let labels = json!({"kubernetes.io/service-name": service});
         self.set(
-            &SLICES,
+            &ENDPOINT_SLICES,
             json!({
                 "metadata": {"name": format!("{service}-1"), "namespace": "default", "labels": labels},
                 "addressType": "IPv4", "endpoints": endpoints,
@@ -208,8 +205,8 @@ fn tcp_services(mode: Mode) {
     world.endpoints("web", "TCP", &[("a", "t")]);
     world.wait_for_rule("10.88.0.2:8080");
     assert_eq!(world.servers(c, "10.96.0.10", 80), set(&[("a", "10.88.2.2")]));
-    world.delete(SLICES, "web-1");
-    world.delete(SERVICES, "web");
+    world.delete(&ENDPOINT_SLICES, "web-1");
+    world.delete(&SERVICES, "web");
     world.wait_for_no_rule("default/web");
     assert!(c.dial(at("10.96.0.10", 80)).is_err());
 }
@@ -317,7 +314,7 @@ fn external_ips_shadow_nothing(mode: Mode) {
     }
     assert_eq!(world.host.netns.dial(at("192.0.2.9", 80)).unwrap().server, "other-node");
     wait_until("the conflict is reported", || {
-        let events = world.api.peek_all(&Gvr::new("", "v1", "events"));
+        let events = world.api.peek_all(&EVENTS);
         events.iter().any(|event| event.to_value()["reason"] == "ExternalIPConflict")
     });
     world.host.netns.serve("later", 81);
@@ -369,7 +366,7 @@ fn udp_clients_follow_the_endpoints(mode: Mode) {
     wait_until("the last endpoint is used while it terminates", || {
         world.pods["a"].ask_udp(4006, at("10.96.0.14", 53), 1).as_deref() == Some("c")
     });
-    world.delete(SERVICES, "dns");
+    world.delete(&SERVICES, "dns");
     wait_until("the Service's clients see no answer", || {
         world.pods["a"].ask_udp(4006, at("10.96.0.14", 53), 1).is_none()
     });
@@ -385,7 +382,7 @@ fn restarts_flushes_and_cleanup() {
     // Services work while the proxy is stopped. The next proxy applies the changes made meanwhile.
     world.cancel.cancel();
     assert_eq!(names(world.servers(&world.pods["c"], "10.96.0.10", 80)).len(), 1);
-    world.delete(SERVICES, "web");
+    world.delete(&SERVICES, "web");
     world.service("web", json!({"clusterIP": "10.96.0.20"}));
     world.endpoints("web", "TCP", &[("b", "")]);
     world.start();
