@@ -46,31 +46,31 @@ mod effects;
 mod error;
 mod failures;
 mod fixtures;
+pub(crate) mod format;
 mod normal_form;
 mod objects;
 mod planner;
 mod policy;
-mod primaries;
 pub(crate) mod scenario;
 mod scheduler;
+mod summary;
 
-pub(crate) use controller::request as reconcile_request;
+pub(crate) use controller::{ControllerInput, ControllerRequest};
 pub use diff::difference;
 pub use error::InputError;
-pub use failures::{TestFailure, unexpected as unexpected_failures};
-pub(crate) use fixtures::Fixtures;
-pub use normal_form::{decision_errors, shorten_errors};
-pub(crate) use planner::Scene;
-pub use policy::denies_or_warns;
-pub(crate) use scheduler::{SchedulerTest, open_profiles};
+pub use failures::{TestFailure, decision_errors, denies_or_warns, unexpected as unexpected_failures};
+pub(crate) use fixtures::{Fixtures, HttpsResponse, ScriptedResponse};
+pub use normal_form::shorten_errors;
+pub(crate) use planner::{PlannerInput, Scene, WaitingJob};
+pub(crate) use scheduler::{SchedulerInput, SchedulerTest, open_profiles};
 
 use crate::json_file;
 use crate::project::Format;
-use crate::resources::Resources;
-use crate::workbench::Workbench;
+use crate::workbench::{CheckObject, Workbench};
 use orlop_apimachinery::ErrorChain;
-use orlop_plugin::{Compiled, Kind, Manifest, did_you_mean};
+use orlop_plugin::{Compiled, Kind, Manifest};
 use orlop_plugin_set::record::{Call, Failure};
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::fs;
 use std::io;
@@ -108,6 +108,12 @@ pub enum GoldenError {
         #[source]
         source: Box<InputError>,
     },
+}
+
+/// The format of the tests of one kind of plugin.
+pub(crate) trait TestInput: DeserializeOwned {
+    /// Checks the input against the manifest, and gives its objects the form in which a cluster passes them to the plugin.
+    fn prepare(&mut self, manifest: &Manifest, check: CheckObject) -> Result<(), InputError>;
 }
 
 /// One golden test.
@@ -249,134 +255,50 @@ impl Golden {
         plugin: &Compiled,
         decisions: &mut Vec<Vec<Call>>,
     ) -> Result<Value, GoldenError> {
+        let config = &self.config();
+        match plugin.manifest().kind {
+            Kind::Scheduler => {
+                self.play_with(workbench, plugin, |input| scheduler::run(input, config, workbench, plugin))
+            }
+            Kind::Controller => self.play_with(workbench, plugin, |input| {
+                controller::run(input, config, workbench, plugin, decisions)
+            }),
+            Kind::Planner => {
+                self.play_with(workbench, plugin, |input| planner::run(input, config, workbench, plugin))
+            }
+            Kind::Cloud => {
+                self.play_with(workbench, plugin, |input| cloud::run(input, config, workbench, plugin))
+            }
+            Kind::Admission => self.play_with(workbench, plugin, |input| {
+                policy::run(input, config, workbench, plugin, decisions)
+            }),
+        }
+    }
+
+    /// Calls `run` with the prepared input, unless a host would reject the configuration.
+    fn play_with<T: TestInput>(
+        &self,
+        workbench: &Workbench,
+        plugin: &Compiled,
+        run: impl FnOnce(&T) -> Result<Value, InputError>,
+    ) -> Result<Value, GoldenError> {
         let input = self.prepared(workbench, plugin.manifest())?;
         if let Err(error) = workbench.check_config(plugin.manifest(), &self.config()) {
             let message = ErrorChain(&error).to_string();
             return Ok(failure(&Failure { reason: "InvalidSpec".to_owned(), message }));
         }
-        match plugin.manifest().kind {
-            Kind::Scheduler => scheduler::run(&input, &self.config(), workbench, plugin),
-            Kind::Controller => {
-                controller::run(&input, &self.input, &self.config(), workbench, plugin, decisions)
-            }
-            Kind::Planner => planner::run(&input, &self.config(), workbench, plugin),
-            Kind::Cloud => cloud::run(&input, &self.config(), workbench, plugin),
-            Kind::Admission => policy::run(&input, &self.input, &self.config(), workbench, plugin, decisions),
-        }
-        .map_err(|error| self.invalid(error))
+        run(&input).map_err(|error| self.invalid(error))
     }
 
     /// Checks the input, and returns it with its objects as a cluster would pass them to the plugin.
-    pub(crate) fn prepared(&self, workbench: &Workbench, manifest: &Manifest) -> Result<Value, GoldenError> {
-        let mut input = self.input.clone();
-        let resources = Resources::of(manifest);
-        check_fields(&input, manifest.kind)
-            .and_then(|()| fixtures::prepare(&mut input, manifest, &resources, workbench.object_check()))
-            .and_then(|()| primaries::prepare(&mut input, manifest, &resources, workbench.object_check()))
-            .and_then(|()| objects::prepare(&mut input, manifest, workbench.object_check()))
-            .map_err(|error| self.invalid(error))?;
+    pub(crate) fn prepared<T: TestInput>(
+        &self,
+        workbench: &Workbench,
+        manifest: &Manifest,
+    ) -> Result<T, GoldenError> {
+        let mut input: T = format::read(format::ROOT, &self.input).map_err(|error| self.invalid(error))?;
+        input.prepare(manifest, workbench.object_check()).map_err(|error| self.invalid(error))?;
         Ok(input)
-    }
-}
-
-/// Returns the input's `now`, which is in RFC 3339, in milliseconds since 1970.
-fn time(input: &Value) -> Result<Option<u64>, InputError> {
-    let parse = |now: &Value| {
-        let time = now.as_str().and_then(|text| text.parse::<jiff::Timestamp>().ok());
-        time.and_then(|time| u64::try_from(time.as_millisecond()).ok())
-            .ok_or_else(|| InputError::mismatch("now", "a time, such as 2026-03-02T09:00:00Z"))
-    };
-    input.get("now").map(parse).transpose()
-}
-
-/// Rejects unknown fields, because a misspelled field would silently test nothing.
-fn check_fields(input: &Value, kind: Kind) -> Result<(), InputError> {
-    let known: &[&str] = match kind {
-        Kind::Scheduler => &[
-            "config",
-            "now",
-            "nodes",
-            "placed",
-            "objects",
-            "pods",
-            "place",
-            "usage",
-            "moves",
-            "namespaces",
-            "services",
-            "replicationcontrollers",
-            "replicasets",
-            "statefulsets",
-            "deviceclasses",
-            "devices",
-        ],
-        Kind::Controller => {
-            &["config", "now", "requests", "objects", "changes", "https", "images", "collections", "remains"]
-        }
-        Kind::Admission => &["config", "requests", "now", "objects", "https", "images"],
-        Kind::Planner => &["config", "now", "nodes", "queues", "reservations", "usage", "running", "waiting"],
-        Kind::Cloud => &["config", "now", "endpoints", "requests"],
-    };
-    let of_requests: &[&str] = match kind {
-        Kind::Scheduler | Kind::Planner => return check_names(input, "the input", known),
-        Kind::Controller => &[
-            "title",
-            "key",
-            "object",
-            "inputs",
-            "attempt",
-            "failure",
-            "memo",
-            "children",
-            "finalizing",
-            "collections",
-            "remains",
-            "objects",
-            "https",
-            "images",
-        ],
-        Kind::Cloud => &["title", "operation", "fields", "responses"],
-        Kind::Admission => &[
-            "title",
-            "operation",
-            "resource",
-            "subresource",
-            "object",
-            "oldObject",
-            "namespace",
-            "name",
-            "user",
-            "options",
-            "dryRun",
-            "seed",
-            "context",
-            "objects",
-            "https",
-            "images",
-        ],
-    };
-    check_names(input, "the input", known)?;
-    let mut requests = list(input, "requests")?.iter().enumerate();
-    requests.try_for_each(|(i, request)| check_names(request, &format!("requests[{i}]"), of_requests))
-}
-
-fn check_names(object: &Value, at: &str, known: &'static [&'static str]) -> Result<(), InputError> {
-    let fields = object.as_object().ok_or_else(|| InputError::mismatch(at, "an object"))?;
-    match fields.keys().find(|k| !known.contains(&k.as_str())) {
-        Some(field) => {
-            let suggestion = did_you_mean(field, known.iter().copied());
-            Err(InputError::UnknownField { at: at.to_owned(), field: field.clone(), known, suggestion })
-        }
-        None => Ok(()),
-    }
-}
-
-/// Returns the items of a list field, or none if the field is absent.
-pub(crate) fn list<'v>(input: &'v Value, field: &str) -> Result<&'v [Value], InputError> {
-    match input.get(field) {
-        None | Some(Value::Null) => Ok(&[]),
-        Some(Value::Array(items)) => Ok(items),
-        Some(_) => Err(InputError::mismatch(field, "a list")),
     }
 }
 

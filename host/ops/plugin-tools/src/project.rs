@@ -19,6 +19,7 @@
 
 mod discovery;
 
+use crate::head::Head;
 use crate::interpreters::Language;
 use crate::json_file;
 use crate::languages::{Source, find_plugins, language_of};
@@ -238,7 +239,7 @@ pub fn read_crds(directory: &Path) -> Result<Vec<Value>, ProjectError> {
     let mut definitions = Vec::new();
     for document in orlop_yaml::documents(&text) {
         let object: Value = document.and_then(|document| document.parse()).map_err(ProjectError::Yaml)?;
-        if object["kind"] != "CustomResourceDefinition" {
+        if Head::of(&object).kind != "CustomResourceDefinition" {
             return Err(ProjectError::NotACrd(object["kind"].clone()));
         }
         definitions.push(object);

@@ -2,10 +2,12 @@
 //!
 //! Admission plugins, quotas and allocation do not run.
 
+use crate::head::Metadata;
 use orlop_admission::change::{Change, Part};
 use orlop_admission::target::{Target, set_type};
 use orlop_admission::{metadata, schema};
 use orlop_apimachinery::gvk::split_api_version;
+use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::status::Cause;
 use orlop_apimachinery::{Status, UserInfo, names};
 use orlop_plugin::Manifest;
@@ -140,7 +142,7 @@ fn check_difference(
     if added.is_empty() {
         return Ok(());
     }
-    Err(Status::invalid(&row.gvr.group, &row.kind, metadata::text(after, "name"), added).into())
+    Err(Status::invalid(&row.gvr.group, &row.kind, Metadata::of(after).name, added).into())
 }
 
 /// Returns a decoded copy, with the metadata that the API server generates.
@@ -148,9 +150,10 @@ fn decoded(row: &Row, object: &Value) -> Result<Value, InvalidObject> {
     let mut object = object.clone();
     decode(row, &mut object)?;
 
-    let base = metadata::text(&object, "generateName");
-    if metadata::text(&object, "name").is_empty() && !base.is_empty() {
-        object["metadata"]["name"] = names::generate_name(base, 0).into();
+    let Metadata { name, generate_name, .. } = Metadata::of(&object);
+    if name.is_empty() && !generate_name.is_empty() {
+        let name = names::generate_name(generate_name, 0);
+        merge_patch(&mut object, &json!({ "metadata": { "name": name } }));
     }
     metadata::of(&mut object)?.entry("uid").or_insert_with(|| UID.into());
     Ok(object)

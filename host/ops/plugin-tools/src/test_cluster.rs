@@ -1,18 +1,18 @@
 //! The cluster of a plugin's test: a real API server in this process, which has only the test's objects.
 
+use crate::head::Metadata;
 use crate::resources::Resources;
 use async_trait::async_trait;
-use orlop_apimachinery::gvk::split_api_version;
-use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, UserInfo};
 use orlop_apiserver::{ApiServer, Config, Parts};
 use orlop_cacher::storage;
 use orlop_client::authorization::{Attributes, Authorizer, Decision};
-use orlop_client::{ApiClient, ResourceRef, WriteOptions};
+use orlop_client::{ApiClient, DynamicApi};
 use orlop_pki::{Names, Pki};
 use orlop_registry::Row;
 use orlop_store::{MemoryStore, Op, Store, Txn};
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -24,8 +24,6 @@ use tokio_util::task::TaskTracker;
 /// The time limit for a step that waits for nothing outside this process.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
-
-static CRDS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
 
 /// Why the cluster of a test cannot be set up.
 #[derive(Debug, thiserror::Error)]
@@ -138,12 +136,10 @@ impl TestCluster {
     /// Creates CRDs, and waits until they are served.
     pub(crate) async fn define(&self, crds: &[Value]) -> Result<(), ClusterError> {
         for crd in crds {
-            let name = text(crd, "/metadata/name");
+            let name = Metadata::of(crd).name;
             let action = format!("install the CRD {name}");
-            let options = WriteOptions::default();
-            let created =
-                self.client.create(ResourceRef::new(&CRDS, "", name), crd.to_string().into(), &options);
-            created.await.map_err(cannot(&action))?;
+            let definitions = DynamicApi::dynamic(&*self.client, &CUSTOM_RESOURCE_DEFINITIONS, "");
+            definitions.create(crd).await.map_err(cannot(&action))?;
 
             let served = async {
                 while !self.serves(name).await {
@@ -165,13 +161,13 @@ impl TestCluster {
     ///
     /// The object gets its `apiVersion` and `kind`, and the UID and the namespace that it lacks.
     pub(crate) async fn store(&self, gvr: &Gvr, object: &Value) -> Result<u64, ClusterError> {
-        let name = text(object, "/metadata/name");
+        let given = Metadata::of(object);
+        let name = given.name;
         let action = format!("store {} {name}", gvr.resource);
         let row = self.row(gvr).map_err(cannot(&action))?;
 
-        let namespace = Some(text(object, "/metadata/namespace")).filter(|it| !it.is_empty());
-        let namespace = row.namespaced.then(|| namespace.unwrap_or("default"));
-        let uid = match text(object, "/metadata/uid") {
+        let namespace = row.namespaced.then(|| given.namespace_or("default"));
+        let uid = match given.uid {
             "" => format!("00000000-0000-0000-0000-{:012}", self.uids.fetch_add(1, Ordering::Relaxed)),
             given => given.to_owned(),
         };
@@ -217,24 +213,4 @@ impl Drop for TestCluster {
     fn drop(&mut self) {
         self.cancel.cancel();
     }
-}
-
-/// Returns a CRD that accepts any object, for a custom resource whose real CRD belongs to another project.
-pub(crate) fn schemaless_crd(gvr: &Gvr, kind: &str, is_namespaced: bool) -> Value {
-    let api_version = gvr.api_version();
-    let (group, version) = split_api_version(&api_version);
-    json!({
-        "apiVersion": "apiextensions.k8s.io/v1",
-        "kind": "CustomResourceDefinition",
-        "metadata": { "name": gvr.group_resource(), "annotations": { "api-approved.kubernetes.io": "unapproved, a test" } },
-        "spec": {
-            "group": group,
-            "scope": if is_namespaced { "Namespaced" } else { "Cluster" },
-            "names": { "kind": kind, "plural": gvr.resource },
-            "versions": [{
-                "name": version, "served": true, "storage": true, "subresources": { "status": {} },
-                "schema": { "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } },
-            }],
-        },
-    })
 }

@@ -1,7 +1,7 @@
 //! Makes and measures the calls of a benchmark.
 
 use super::{BenchError, synthetic};
-use crate::golden::{Golden, SchedulerTest, list, open_profiles};
+use crate::golden::{ControllerInput, Golden, SchedulerTest, open_profiles};
 use crate::workbench::{CallMode, Guest, Workbench};
 use orlop_plugin::{Compiled, Kind};
 use orlop_plugin_set::record::{Call, Delta, Outcome};
@@ -9,7 +9,6 @@ use orlop_plugin_set::tap::{Sink, Tap};
 use orlop_scheduler::engine::Evaluation;
 use orlop_scheduler::framework::{Cost, Hooks, Normalize, PluginError, Rows, SchedulerPlugin};
 use parking_lot::Mutex;
-use serde_json::json;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -85,7 +84,7 @@ impl Set {
         nodes: u32,
         mode: CallMode,
     ) -> Result<Self, BenchError> {
-        let input = synthetic::multiply(&test.prepared(workbench, plugin.manifest())?, nodes);
+        let input = synthetic::multiply(test.prepared(workbench, plugin.manifest())?, nodes);
         let full = FullSync::default();
         let profiles = open_profiles(&input, || {
             let opened = workbench.open_scheduler(plugin, &test.config(), mode)?;
@@ -106,12 +105,11 @@ impl Set {
                 && evaluated.failures.is_empty()
                 && !out.iter().any(|known| known.nodes.class == evaluated.nodes.class)
             {
-                let rejected = !evaluated.prepared["rejected"].is_null();
-                let skips = |field: &str| rejected || evaluated.prepared[field] == true;
+                let is_rejected = !evaluated.prepared.rejected.is_null();
                 out.push(Class {
                     pod: self.stage.fields(pod).map_err(|e| test.invalid(e))?,
-                    skips_filter: skips("skipFilter"),
-                    skips_score: skips("skipScore"),
+                    skips_filter: is_rejected || evaluated.prepared.skip_filter,
+                    skips_score: is_rejected || evaluated.prepared.skip_score,
                     nodes: evaluated.nodes,
                 });
             }
@@ -334,11 +332,12 @@ pub(super) fn requests(
 }
 
 fn calls(workbench: &Workbench, plugin: &Compiled, test: &Golden) -> Result<Vec<Call>, BenchError> {
-    use crate::golden::reconcile_request;
-    let prepared = test.prepared(workbench, plugin.manifest())?;
-    let inputs = list(&prepared, "requests").map_err(|e| test.invalid(e))?;
-    let now = prepared.get("now").cloned().unwrap_or_else(|| json!(0));
-    Ok(inputs.iter().map(|input| Call::Reconcile { request: reconcile_request(&now, input) }).collect())
+    let input: ControllerInput = test.prepared(workbench, plugin.manifest())?;
+    Ok(input
+        .requests
+        .iter()
+        .map(|request| Call::Reconcile { request: request.to_batch(input.now) })
+        .collect())
 }
 
 /// A call already converted to the runtime's types, so that the conversion is not measured.

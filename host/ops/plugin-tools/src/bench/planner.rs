@@ -2,11 +2,9 @@
 
 use super::BenchError;
 use super::measure::{MIN_CALLS, failed, per};
-use crate::golden::{Golden, Scene, list};
+use crate::golden::{Golden, PlannerInput, Scene, WaitingJob};
 use crate::workbench::Workbench;
-use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::Compiled;
-use serde_json::{Value, json};
 use std::time::Instant;
 
 /// The pass that receives the full state, and the pass after one more job has arrived.
@@ -24,20 +22,20 @@ pub(super) fn passes(
     let open = |workbench: &Workbench, plugin| {
         workbench.open_planner(plugin, &test.config()).map_err(|failure| failed("init", failure))
     };
-    let mut input = test.prepared(metered, exact.manifest())?;
-    let models = list(&input, "waiting").map_err(invalid)?.iter().filter(|job| job.is_object());
-    let mut waiting: Vec<Value> = models.cycle().take(jobs as usize + 1).cloned().collect();
+    let mut input: PlannerInput = test.prepared(metered, exact.manifest())?;
+    let mut waiting: Vec<WaitingJob> =
+        input.waiting.iter().cycle().take(jobs as usize + 1).cloned().collect();
     for (i, job) in waiting.iter_mut().enumerate() {
-        job["name"] = json!(format!("{}-{i}", text(job, "/name")));
+        job.name = format!("{}-{i}", job.name);
     }
     let Some(latest) = waiting.pop() else { return Ok(()) };
-    input["waiting"] = waiting.into();
+    input.waiting = waiting;
 
     let mut scene = Scene::new(&input, metered, open(metered, exact)?).map_err(invalid)?;
     let mut recorded = Vec::new();
     for name in PASSES {
         if !recorded.is_empty() {
-            scene.submit(&latest).map_err(invalid)?;
+            scene.submit(latest.clone()).map_err(invalid)?;
         }
         metered.take_fuel();
         let pass = scene.pass().map_err(invalid)?.map_err(|failure| failed(name, failure))?;

@@ -1,7 +1,8 @@
 //! Counts and describes the differences in individual decisions.
 
 use super::Part;
-use orlop_apimachinery::json::pointer::text;
+use crate::reconcile::{Batch, Item};
+use crate::verdict::RecordedVerdict;
 use orlop_plugin_set::record::{Call, Outcome, unpack_bits};
 use serde_json::Value;
 use std::collections::HashMap;
@@ -207,13 +208,14 @@ fn each(part: &mut Part, titles: &[String], a: &[Value], b: &[Value]) {
             continue;
         }
         part.different += 1;
-        match (a["allowed"].as_bool(), b["allowed"].as_bool()) {
+
+        let [old, new] = [a, b].map(RecordedVerdict::of);
+        match (old.allowed, new.allowed) {
             (Some(true), Some(false)) => add(part, "denied now", 1),
             (Some(false), Some(true)) => add(part, "allowed now", 1),
             _ => {}
         }
-        let patch = |v: &Value| v.get("patch").cloned().unwrap_or(Value::Null);
-        add(part, "patches that changed", usize::from(patch(a) != patch(b)));
+        add(part, "patches that changed", usize::from(old.patch != new.patch));
         part.examples.push(format!("{title}: {} -> {}", cut(&a.to_string()), cut(&b.to_string())));
     }
 }
@@ -226,9 +228,7 @@ fn reconcile(
     old: &Outcome,
     new: &Outcome,
 ) {
-    let request: Value = serde_json::from_str(request).unwrap_or(Value::Null);
-    let items = request.get("items").and_then(Value::as_array).map(Vec::as_slice).unwrap_or_default();
-    let (Some(a), Some(b)) = (a, b) else {
+    let (Ok(Batch { items }), Some(a), Some(b)) = (Batch::parse(request.as_bytes()), a, b) else {
         part.asked += 1;
         if !old.same_as(new) {
             part.different += 1;
@@ -236,7 +236,7 @@ fn reconcile(
         }
         return;
     };
-    for (i, item) in items.iter().enumerate() {
+    for (i, Item { key, .. }) in items.iter().enumerate() {
         let (a, b) = (a.get(i).unwrap_or(&Value::Null), b.get(i).unwrap_or(&Value::Null));
         part.asked += 1;
         if a == b {
@@ -246,12 +246,6 @@ fn reconcile(
         let writes = |v: &Value| v.get("writes").and_then(Value::as_array).map_or(0, Vec::len);
         add(part, "writes of the old version in these plans", writes(a));
         add(part, "writes of the new version in these plans", writes(b));
-        let key = format!("{}/{}", text(item, "/key/namespace"), text(item, "/key/name"));
-        part.examples.push(format!(
-            "{}: {} -> {}",
-            key.trim_start_matches('/'),
-            cut(&a.to_string()),
-            cut(&b.to_string())
-        ));
+        part.examples.push(format!("{}: {} -> {}", key.path(), cut(&a.to_string()), cut(&b.to_string())));
     }
 }

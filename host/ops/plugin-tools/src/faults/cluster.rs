@@ -5,7 +5,7 @@ use super::journal::Journal;
 use crate::golden::scenario::{ObjectId, Scenario, USER};
 use crate::test_cluster::{ClusterError, TestCluster, cannot};
 use orlop_apimachinery::{Gvr, Object};
-use orlop_client::{ApiClient, ListOptions, ObjectList, ResourceRef};
+use orlop_client::{ApiClient, DynamicApi, ListOptions, ObjectList};
 use orlop_controller_manager::{ControllerManager, ManagerOptions};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -35,12 +35,9 @@ impl Cluster {
         let ids: Vec<_> = journal.lock().written.keys().cloned().collect();
         let mut objects = BTreeMap::new();
         for id in ids {
-            match self.0.client.get(ResourceRef::new(&id.gvr, &id.namespace, &id.name)).await {
-                Err(error) if error.is_not_found() => {}
-                result => {
-                    let object = result.map_err(cannot(format!("read {id}")))?;
-                    objects.insert(id, object);
-                }
+            let api = DynamicApi::dynamic(&*self.0.client, &id.gvr, &id.namespace);
+            if let Some(object) = api.get_opt(&id.name).await.map_err(cannot(format!("read {id}")))? {
+                objects.insert(id, object);
             }
         }
         Ok(objects)

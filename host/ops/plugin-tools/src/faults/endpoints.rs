@@ -2,10 +2,9 @@
 //!
 //! A response in the test's `https` takes precedence over the default endpoint, but its request changes the same state.
 
-use crate::golden::Fixtures;
 use crate::golden::collections::{Collections, Item, decode, idempotency_key, not_found, path, scalar};
-use orlop_apimachinery::json::pointer::text;
-use orlop_queries::{Https, Outcome};
+use crate::golden::{Fixtures, HttpsResponse, ScriptedResponse};
+use orlop_queries::Https;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -33,14 +32,19 @@ pub(super) struct Endpoints {
 }
 
 impl Endpoints {
-    /// Answers a request whose method and URL were used `repeats` times before.
-    pub(super) fn respond(&mut self, fixtures: Fixtures<'_>, query: &Https, repeats: usize) -> Outcome {
+    /// Answers a request whose method and URL were used `repeats` times before. The error is a scripted one.
+    pub(super) fn respond(
+        &mut self,
+        fixtures: Fixtures<'_>,
+        query: &Https,
+        repeats: usize,
+    ) -> Result<HttpsResponse, String> {
         self.has_unmodeled_request |= !fixtures.is_in_collection(query);
         let before = self.count_by_request();
 
         let outcome = match fixtures.https(query, repeats) {
             Ok(scripted) => self.follow_script(fixtures, query, scripted),
-            Err(_unanswered) => self.collections.serve(fixtures, query),
+            Err(_unanswered) => Ok(self.collections.serve(fixtures, query)),
         };
 
         let after = self.count_by_request();
@@ -57,11 +61,13 @@ impl Endpoints {
         counts
     }
 
-    fn follow_script(&mut self, fixtures: Fixtures<'_>, query: &Https, scripted: Outcome) -> Outcome {
-        let success = match &scripted {
-            Outcome::Result(response) if response["status"].as_u64() < Some(300) => Some(response),
-            _ => None,
-        };
+    fn follow_script(
+        &mut self,
+        fixtures: Fixtures<'_>,
+        query: &Https,
+        scripted: Result<HttpsResponse, String>,
+    ) -> Result<HttpsResponse, String> {
+        let success = scripted.as_ref().ok().filter(|response| response.status < 300);
         let exists = self.collections.find(query).is_some();
 
         let is_read = matches!(query.method.as_str(), "GET" | "HEAD");
@@ -77,7 +83,7 @@ impl Endpoints {
         match query.method.as_str() {
             "POST" => {
                 let key = if is_repeatable { Some("") } else { idempotency_key(query) };
-                let issued = decode(text(response, "/body"));
+                let issued = decode(&response.body);
                 self.collections.create(query, key, names(query, response), &issued);
                 self.gone.remove(&url);
             }
@@ -85,7 +91,7 @@ impl Endpoints {
                 self.collections.put(query);
                 self.gone.remove(&url);
             }
-            _ if !exists && !is_repeatable && self.gone.contains(&url) => return not_found(),
+            _ if !exists && !is_repeatable && self.gone.contains(&url) => return Ok(not_found()),
             "PATCH" => {
                 self.collections.patch(query);
             }
@@ -114,21 +120,20 @@ impl Endpoints {
 
 fn is_resource(fixtures: Fixtures<'_>, item: &Item) -> bool {
     let Https { endpoint, .. } = &item.request;
-    let deletes_it = |response: &Value| {
-        let path = text(response, "/url").split('?').next().unwrap_or_default();
-        response["method"] == "DELETE"
-            && response.get("endpoint").is_none_or(|it| it == endpoint)
-            && item.is_at(endpoint, path)
+    let deletes_it = |response: &ScriptedResponse| {
+        let path = response.url.split('?').next().unwrap_or_default();
+        response.is_for(endpoint, "DELETE") && item.is_at(endpoint, path)
     };
     fixtures.is_in_collection(&item.request) || fixtures.responses().any(deletes_it)
 }
 
 /// Returns every value of a request and its scripted response, since any of them can be the ID.
-fn names(query: &Https, response: &Value) -> BTreeSet<String> {
-    let location = text(response, "/headers/location").rsplit('/').next().filter(|it| !it.is_empty());
+fn names(query: &Https, response: &HttpsResponse) -> BTreeSet<String> {
+    let location =
+        response.headers.get("location").and_then(|url| url.rsplit('/').next()).filter(|it| !it.is_empty());
     let mut names: BTreeSet<String> = location.map(str::to_owned).into_iter().collect();
 
-    let mut pending = vec![decode(&query.body), decode(text(response, "/body"))];
+    let mut pending = vec![decode(&query.body), decode(&response.body)];
     while let Some(value) = pending.pop() {
         match value {
             Value::Object(fields) => pending.extend(fields.into_values()),

@@ -4,6 +4,7 @@
 
 use super::journal::{Injection, Journal, Sent};
 use crate::golden::scenario::ObjectId;
+use crate::head::Head;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::patch::merge_patch;
@@ -63,7 +64,7 @@ impl Run {
 
 /// Lets a generated value in a Secret be recognized elsewhere.
 fn decode_secret(object: &mut Value) {
-    if object["kind"] != "Secret" {
+    if Head::of(object).kind != "Secret" {
         return;
     }
     for value in object.get_mut("data").and_then(Value::as_object_mut).into_iter().flat_map(Map::values_mut) {

@@ -2,12 +2,13 @@
 
 use super::endpoints::describe;
 use super::journal::{Fault, Journal};
+use crate::golden::HttpsResponse;
 use crate::golden::collections::{decode, idempotency_key};
 use crate::golden::scenario::{ObjectId, Scenario};
+use crate::reconcile::{Batch, Key};
 use async_trait::async_trait;
 use bytes::Bytes;
 use futures::{StreamExt, stream};
-use orlop_apimachinery::json::pointer::{items, text};
 use orlop_apimachinery::{Gvr, Object, Reason, Status};
 use orlop_client::{
     ApiClient, ApiError, ApiResource, DeleteOptions, ListOptions, ObjectList, PatchType, ResourceRef,
@@ -20,7 +21,7 @@ use orlop_plugin::{PluginError, Slot};
 use orlop_queries::steps::{Perform, Reply, Step};
 use orlop_queries::{Https, Image, Origin, Outbound, Outcome, Query};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
+use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -101,7 +102,7 @@ impl Outbound for Host {
             self.journal.lock().step(&describe(query), "", if is_read { READ_FAULTS } else { CREATE_FAULTS });
         if fault == Some(Fault::Error) {
             self.requests.lock().failed.push(query.clone());
-            return Outcome::Result(json!({ "status": 503, "headers": {}, "body": "" }));
+            return HttpsResponse::outcome(Ok(HttpsResponse::empty(503)));
         }
 
         // A DELETE has an effect on the responses of later decisions.
@@ -114,13 +115,17 @@ impl Outbound for Host {
                 .filter(|earlier| describe(earlier) == describe(query))
                 .count()
         });
-        let outcome = self.journal.lock().endpoints.respond(self.scenario.fixtures(), query, repeats);
-        if !is_read && matches!(&outcome, Outcome::Result(result) if result["status"].as_u64() < Some(400)) {
+        let response = self.journal.lock().endpoints.respond(self.scenario.fixtures(), query, repeats);
+        if !is_read && response.as_ref().is_ok_and(|response| response.status < 400) {
             self.record_request(query);
         }
         self.requests.lock().answered.push(query.clone());
 
-        if self.loses_response(fault) { Outcome::Error(INJECTED.to_owned()) } else { outcome }
+        if self.loses_response(fault) {
+            Outcome::Error(INJECTED.to_owned())
+        } else {
+            HttpsResponse::outcome(response)
+        }
     }
 
     async fn image(&self, query: &Image, _origin: Origin<'_>) -> Outcome {
@@ -164,12 +169,11 @@ impl Instance {
         request: &[u8],
         call: impl FnOnce(&mut Slot<ControllerWorld>) -> Result<Vec<u8>, PluginError>,
     ) -> Result<Vec<u8>, PluginFailure> {
-        let request: Value = serde_json::from_slice(request).unwrap_or_default();
-        let beginning: Vec<_> = items(&request, "/items").filter(|it| it["answers"][0].is_null()).collect();
+        let Batch { items } = Batch::parse(request)?;
 
         // Only a stopped host is certain to see the deletion before it decides again.
         let mut journal = self.host.journal.lock();
-        if journal.awaits_deletion() && !beginning.is_empty() {
+        if journal.awaits_deletion() && !items.is_empty() {
             journal.generation = self.host.generation + 1;
         }
         if journal.generation != self.host.generation {
@@ -177,8 +181,8 @@ impl Instance {
         }
 
         journal.calls_in_progress += 1;
-        for item in beginning {
-            journal.begin_decision(&key(item));
+        for item in &items {
+            journal.begin_decision(&key(&item.key));
             *self.host.requests.lock() = Requests::default();
         }
         drop(journal);
@@ -194,9 +198,9 @@ impl Instance {
         // A controller must expect to run early, and the test cannot wait for minutes.
         let Ok(mut response) = serde_json::from_slice::<Value>(&text) else { return Ok(text) };
         let plans = response.get_mut("plans").and_then(Value::as_array_mut).into_iter().flatten();
-        for (item, plan) in items(&request, "/items").zip(plans) {
+        for (item, plan) in items.iter().zip(plans) {
             let delay = plan["afterMilliseconds"].as_u64().filter(|it| *it > EARLY_REQUEUE_MILLISECONDS);
-            if journal.end_call(&key(item), delay) {
+            if journal.end_call(&key(&item.key), delay) {
                 plan["afterMilliseconds"] = EARLY_REQUEUE_MILLISECONDS.into();
             }
         }
@@ -204,9 +208,8 @@ impl Instance {
     }
 }
 
-fn key(item: &Value) -> String {
-    let path = format!("{}/{}", text(item, "/key/namespace"), text(item, "/key/name"));
-    format!("{} {}", text(item, "/key/resource"), path.trim_start_matches('/')).trim_start().to_owned()
+fn key(key: &Key) -> String {
+    format!("{} {}", key.resource(), key.path()).trim_start().to_owned()
 }
 
 impl ControllerInstance for Instance {

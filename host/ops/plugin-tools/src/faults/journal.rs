@@ -2,7 +2,9 @@
 
 use super::endpoints::Endpoints;
 use crate::golden::scenario::ObjectId;
+use crate::head::Head;
 use orlop_apimachinery::{Gvr, Object};
+use serde::Deserialize;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Instant;
@@ -73,6 +75,12 @@ pub(super) struct Sent {
     pub(super) body: Option<Value>,
     idempotency_keys: BTreeSet<String>,
     decisions_by_body: BTreeMap<String, usize>,
+}
+
+/// A view of a Secret that has data.
+#[derive(Deserialize)]
+struct SecretData {
+    data: BTreeMap<String, Value>,
 }
 
 pub(super) struct Journal {
@@ -223,10 +231,12 @@ impl Journal {
     }
 
     pub(super) fn note_secret(&mut self, id: &ObjectId, object: &Value) {
-        for (key, value) in
-            object["data"].as_object().filter(|_| object["kind"] == "Secret").into_iter().flatten()
-        {
-            self.secret_values.entry((id.clone(), key.clone())).or_default().insert(value.to_string());
+        if Head::of(object).kind != "Secret" {
+            return;
+        }
+
+        for (key, value) in SecretData::deserialize(object).into_iter().flat_map(|secret| secret.data) {
+            self.secret_values.entry((id.clone(), key)).or_default().insert(value.to_string());
         }
     }
 

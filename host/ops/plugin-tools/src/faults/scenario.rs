@@ -1,13 +1,14 @@
 //! What the fault tests need to know about a scenario.
 
 use crate::golden::scenario::{Hints, ObjectId, Scenario};
-use crate::golden::{Golden, GoldenError};
+use crate::golden::{ControllerInput, ControllerRequest, Golden, GoldenError};
+use crate::head::Metadata;
 use crate::workbench::Workbench;
-use orlop_apimachinery::json::pointer::items;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_controller_manager::Declaration;
 use orlop_plugin::Compiled;
 use orlop_plugin::controller::ControllerWorld;
+use orlop_types::resources::NAMESPACES;
 use std::sync::Arc;
 
 impl Scenario {
@@ -17,17 +18,17 @@ impl Scenario {
         compiled: &Compiled,
         test: &Golden,
     ) -> Result<Vec<(String, Arc<Self>)>, GoldenError> {
-        let input = test.prepared(workbench, compiled.manifest())?;
+        let input: ControllerInput = test.prepared(workbench, compiled.manifest())?;
         let slot = workbench.open_slot::<ControllerWorld>(compiled, &test.config());
 
         // The golden test fails, or it expects that the plugin does not start.
         let Ok(slot) = slot else { return Ok(Vec::new()) };
-        let read = |request| {
+        let read = |request: &ControllerRequest| {
             let scenario = Self::new(slot.plugin(), &input, request, &Hints::default());
             let scenario = scenario.map_err(|error| test.invalid(error))?;
-            Ok((format!("{}: {}", test.name(), scenario.title()), Arc::new(scenario)))
+            Ok((format!("{}: {}", test.name(), request.title()), Arc::new(scenario)))
         };
-        items(&input, "/requests").map(read).collect()
+        input.requests.iter().map(read).collect()
     }
 
     /// Only a controller with `primaries` has objects whose deletion ends its work.
@@ -42,20 +43,16 @@ impl Scenario {
     /// Whether the object is a primary of the test, and not one that the controller has created in its place.
     pub(super) fn is_given_primary(&self, id: &ObjectId, object: &Object) -> bool {
         self.is_primary_resource(&id.gvr)
-            && self.objects.get(id).is_some_and(|given| given["metadata"]["uid"] == object.uid())
+            && self.objects.get(id).is_some_and(|given| Metadata::of(given).uid == object.uid())
     }
 
     pub(super) fn deletes_namespace(&self, name: &str) -> bool {
-        let id = ObjectId {
-            gvr: Gvr::new("", "v1", "namespaces"),
-            namespace: String::new(),
-            name: name.to_owned(),
-        };
+        let id = ObjectId { gvr: NAMESPACES.clone(), namespace: String::new(), name: name.to_owned() };
         self.is_primary_resource(&id.gvr) && self.objects.contains_key(&id)
     }
 
     pub(super) fn begins_with_deletion(&self) -> bool {
-        self.request["finalizing"] == true
+        self.request.is_finalizing()
     }
 
     /// The resources whose objects may reach the controller after its primary. It always sees its own children.

@@ -4,10 +4,10 @@ use super::cluster::Cluster;
 use super::deletion::{Blocked, Deletion};
 use super::journal::Journal;
 use crate::golden::scenario::{ObjectId, Scenario, USER};
+use crate::head::Metadata;
 use crate::test_cluster::{ClusterError, cannot};
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::pointer::{items, text};
-use orlop_client::{DeleteOptions, ResourceRef};
+use orlop_client::DynamicApi;
 use orlop_controller_manager::simulation;
 use parking_lot::Mutex;
 use std::collections::{BTreeMap, BTreeSet};
@@ -25,7 +25,7 @@ pub(super) struct Sweeper<'a> {
 
 impl<'a> Sweeper<'a> {
     pub(super) fn new(cluster: &'a Cluster, scenario: &'a Scenario, journal: &'a Mutex<Journal>) -> Self {
-        let seen = scenario.objects.values().map(|it| text(it, "/metadata/uid").to_owned()).collect();
+        let seen = scenario.objects.values().map(|it| Metadata::of(it).uid.to_owned()).collect();
         Self { cluster, scenario, journal, seen }
     }
 
@@ -59,9 +59,8 @@ impl<'a> Sweeper<'a> {
             if self.own_finalizer(id, object).is_none() {
                 self.cluster.0.remove(&id.gvr, &id.namespace, &id.name).await?;
             } else if !object.is_being_deleted() {
-                let at = ResourceRef::new(&id.gvr, &id.namespace, &id.name);
-                let deleted = self.cluster.0.client.delete(at, &DeleteOptions::default()).await;
-                deleted.map_err(cannot(format!("delete {id}")))?;
+                let api = DynamicApi::dynamic(&*self.cluster.0.client, &id.gvr, &id.namespace);
+                api.delete(&id.name).await.map_err(cannot(format!("delete {id}")))?;
             } else {
                 continue;
             }
@@ -74,8 +73,7 @@ impl<'a> Sweeper<'a> {
     fn own_finalizer(&self, id: &ObjectId, object: &Object) -> Option<String> {
         let primary = self.scenario.declaration.primaries.iter().find(|it| it.gvr() == id.gvr)?;
         let given = self.scenario.objects.get(id);
-        let is_given =
-            |name: &str| given.is_some_and(|it| items(it, "/metadata/finalizers").any(|it| it == name));
+        let is_given = |name: &str| given.is_some_and(|it| Metadata::of(it).finalizers.contains(&name));
 
         let mut finalizers = object.meta().finalizers.iter().map(ToString::to_string);
         finalizers.find(|name| *name == primary.finalizer || !is_given(name))

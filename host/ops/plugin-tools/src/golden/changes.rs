@@ -1,20 +1,37 @@
 //! Stores the changes of a test, and reports which keys the controller's watches enqueue for each.
 
 use super::definitions::ForeignResources;
-use super::{InputError, check_names, list, objects};
+use super::format::present;
+use super::objects::{self, Objects};
+use super::{ControllerInput, InputError};
+use crate::head::Metadata;
+use crate::reconcile::Key;
 use crate::resources::Resources;
 use crate::test_cluster::TestCluster;
 use crate::workbench::Workbench;
-use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_controller_manager::Declaration;
 use orlop_controller_manager::simulation::{self, EnqueuedKey, Watcher};
 use orlop_plugin::{Manifest, did_you_mean};
 use orlop_plugin_set::sections;
-use serde_json::{Map, Value, json};
+use serde::Deserialize;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
-const VERBS: [&str; 3] = ["add", "update", "delete"];
+/// An item of `changes`.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct GivenChange {
+    title: String,
+    resource: String,
+    #[serde(deserialize_with = "present")]
+    add: Option<Value>,
+    #[serde(deserialize_with = "present")]
+    update: Option<Value>,
+    #[serde(deserialize_with = "present")]
+    delete: Option<Value>,
+}
 
 struct Change {
     title: String,
@@ -43,7 +60,7 @@ impl World {
     ) -> Result<Change, InputError> {
         let gvr = self.watched_resource(&at, resource)?;
         let parsed = Object::from_value(&object);
-        let name = text(&object, "/metadata/name").to_owned();
+        let name = Metadata::of(&object).name.to_owned();
         if name.is_empty() {
             return Err(InputError::missing(format!("{at}.metadata.name")));
         }
@@ -54,14 +71,14 @@ impl World {
         let uid = match (verb, self.objects.remove(&key)) {
             ("add", Some(_)) => return Err(InputError::AlreadyExists { at, object: described }),
             ("update" | "delete", None) => return Err(InputError::NotFound { at, object: described }),
-            (_, Some(old)) => old["metadata"]["uid"].clone(),
+            (_, Some(old)) => Metadata::of(&old).uid.to_owned(),
             (_, None) => {
                 self.additions += 1;
-                format!("00000000-0000-0000-0000-{:012}", self.additions).into()
+                format!("00000000-0000-0000-0000-{:012}", self.additions)
             }
         };
         if parsed.uid().is_empty() {
-            object["metadata"]["uid"] = uid;
+            merge_patch(&mut object, &json!({ "metadata": { "uid": uid } }));
         }
 
         let is_deletion = verb == "delete";
@@ -86,16 +103,14 @@ impl World {
     }
 
     /// Adds the input's `objects`.
-    fn add_existing(&mut self, input: &Value) -> Result<Vec<Change>, InputError> {
-        let lists = match input.get("objects") {
-            None | Some(Value::Null) => &Map::new(),
-            Some(Value::Object(lists)) => lists,
-            Some(_) => return Err(InputError::invalid_objects()),
-        };
+    fn add_existing(&mut self, objects: &Objects) -> Result<Vec<Change>, InputError> {
+        if !objects.listed.is_empty() {
+            return Err(InputError::invalid_objects());
+        }
 
         let mut added = Vec::new();
-        for resource in lists.keys() {
-            for (i, object) in list(&input["objects"], resource)?.iter().enumerate() {
+        for (resource, objects) in &objects.by_resource {
+            for (i, object) in objects.iter().enumerate() {
                 added.push(self.change(
                     format!("objects.{resource}[{i}]"),
                     "add",
@@ -108,13 +123,18 @@ impl World {
     }
 
     /// Applies an entry of the input's `changes`.
-    fn apply(&mut self, at: String, entry: &Value, workbench: &Workbench) -> Result<Change, InputError> {
-        check_names(entry, &at, &["title", "resource", "add", "update", "delete"])?;
-        let resource = text(entry, "/resource");
+    fn apply(
+        &mut self,
+        at: String,
+        entry: &GivenChange,
+        workbench: &Workbench,
+    ) -> Result<Change, InputError> {
+        let GivenChange { title, resource, add, update, delete } = entry;
         if resource.is_empty() {
             return Err(InputError::missing(format!("{at}.resource")));
         }
-        let mut given = VERBS.iter().filter_map(|verb| Some((*verb, entry.get(verb)?)));
+        let verbs = [("add", add), ("update", update), ("delete", delete)];
+        let mut given = verbs.into_iter().filter_map(|(verb, object)| Some((verb, object.as_ref()?)));
         let (Some((verb, object)), None) = (given.next(), given.next()) else {
             return Err(InputError::AmbiguousChange { at });
         };
@@ -127,8 +147,8 @@ impl World {
         objects::one(&at, parts, &mut object, workbench.object_check())?;
 
         let mut change = self.change(at, verb, resource, object)?;
-        if !text(entry, "/title").is_empty() {
-            text(entry, "/title").clone_into(&mut change.title);
+        if !title.is_empty() {
+            change.title.clone_from(title);
         }
         Ok(change)
     }
@@ -136,11 +156,11 @@ impl World {
 
 /// Returns the output for `changes`, or `None` if the input has none.
 pub(super) async fn run(
-    input: &Value,
+    input: &ControllerInput,
     workbench: &Workbench,
     manifest: &Manifest,
 ) -> Result<Option<Value>, InputError> {
-    let entries = list(input, "changes")?;
+    let entries = &input.changes;
     if entries.is_empty() {
         return Ok(None);
     }
@@ -148,7 +168,7 @@ pub(super) async fn run(
     let declaration = sections::declaration(manifest)?;
     let mut world =
         World { watched: simulation::named_resources(&declaration), objects: BTreeMap::new(), additions: 0 };
-    let existing = world.add_existing(input)?;
+    let existing = world.add_existing(&input.objects)?;
     let changes =
         entries.iter().enumerate().map(|(i, entry)| world.apply(format!("changes[{i}]"), entry, workbench));
     let changes = changes.collect::<Result<Vec<_>, _>>()?;
@@ -176,7 +196,7 @@ async fn watch(
     let namespace = |Change { gvr, object, .. }: &Change| {
         let is_namespaced =
             resources.find(&gvr.api_version(), &gvr.resource).is_some_and(|row| row.namespaced);
-        is_namespaced.then(|| text(object, "/metadata/namespace").to_owned())
+        is_namespaced.then(|| Metadata::of(object).namespace.to_owned())
     };
     let omits_namespace = existing.iter().chain(changes).filter_map(namespace).any(|it| it.is_empty());
 
@@ -190,7 +210,7 @@ async fn watch(
         let Change { title, gvr, object, is_deletion } = change;
         let revision = if *is_deletion {
             let namespace = namespace(change).map(|it| if it.is_empty() { "default".to_owned() } else { it });
-            cluster.remove(gvr, &namespace.unwrap_or_default(), text(object, "/metadata/name")).await?
+            cluster.remove(gvr, &namespace.unwrap_or_default(), Metadata::of(object).name).await?
         } else {
             cluster.store(gvr, object).await?
         };
@@ -203,15 +223,12 @@ async fn watch(
 }
 
 /// Formats a key as in a request, so that it can be copied into one.
-fn show_key(key: &EnqueuedKey, omits_namespace: bool) -> Value {
-    let mut shown = json!({ "name": key.name });
+fn show_key(key: &EnqueuedKey, omits_namespace: bool) -> Key {
     let is_implied = omits_namespace && key.namespace == "default";
-    if !key.namespace.is_empty() && !is_implied {
-        shown["namespace"] = key.namespace.as_str().into();
+    Key {
+        namespace: (!key.namespace.is_empty() && !is_implied).then(|| key.namespace.clone()),
+        name: Some(key.name.clone()),
+        api_version: key.resource.as_ref().map(Gvr::api_version),
+        resource: key.resource.as_ref().map(|gvr| gvr.resource.to_string()),
     }
-    if let Some(resource) = &key.resource {
-        shown["apiVersion"] = resource.api_version().into();
-        shown["resource"] = resource.resource.as_ref().into();
-    }
-    shown
 }

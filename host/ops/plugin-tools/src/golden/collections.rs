@@ -1,9 +1,9 @@
 //! The default endpoint of a controller's test: REST collections in memory. Pure.
 
-use super::Fixtures;
+use super::{Fixtures, HttpsResponse};
 use base64::prelude::{BASE64_STANDARD, Engine};
 use orlop_apimachinery::patch::merge_patch;
-use orlop_queries::{Https, Outcome};
+use orlop_queries::Https;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 
@@ -62,26 +62,30 @@ impl Collections {
     }
 
     /// Performs a request, and returns the response.
-    pub(crate) fn serve(&mut self, fixtures: Fixtures<'_>, query: &Https) -> Outcome {
+    pub(crate) fn serve(&mut self, fixtures: Fixtures<'_>, query: &Https) -> HttpsResponse {
         match query.method.as_str() {
             "POST" => {
                 self.issued += 1;
-                let issued = json!({ "id": format!("id-{}", self.issued) });
-                let names = [&issued["id"], &body(query)["name"]].into_iter().filter_map(scalar).collect();
+                let id = format!("id-{}", self.issued);
+                let issued = json!({ "id": id });
+                let names = [id].into_iter().chain(scalar(&body(query)["name"])).collect();
 
+                // A repeated request gets the item that the first one has created.
                 let item = self.create(query, idempotency_key(query), names, &issued);
                 let location =
                     format!("{}/{}", item.collection, scalar(&item.body["id"]).unwrap_or_default());
-                response(201, &item.body, Some(location))
+                let mut created = response(201, &item.body);
+                created.headers.insert("location".to_owned(), location);
+                created
             }
             "PUT" => {
                 let status = if self.find(query).is_some() { 200 } else { 201 };
-                response(status, self.put(query), None)
+                response(status, self.put(query))
             }
-            "PATCH" => self.patch(query).map_or_else(not_found, |body| response(200, body, None)),
+            "PATCH" => self.patch(query).map_or_else(not_found, |body| response(200, body)),
             "DELETE" if self.delete(query).is_empty() => not_found(),
-            "DELETE" => Outcome::Result(json!({ "status": 204, "headers": {}, "body": "" })),
-            _ => self.read(fixtures, query).map_or_else(not_found, |body| response(200, &body, None)),
+            "DELETE" => HttpsResponse::empty(204),
+            _ => self.read(fixtures, query).map_or_else(not_found, |body| response(200, &body)),
         }
     }
 
@@ -209,15 +213,10 @@ pub(crate) fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-fn response(status: u16, body: &Value, location: Option<String>) -> Outcome {
-    let mut headers = json!({ "content-type": "application/json" });
-    if let Some(location) = location {
-        headers["location"] = location.into();
-    }
-    let body = BASE64_STANDARD.encode(body.to_string());
-    Outcome::Result(json!({ "status": status, "headers": headers, "body": body }))
+fn response(status: u16, body: &Value) -> HttpsResponse {
+    HttpsResponse::empty(status).with_json(body)
 }
 
-pub(crate) fn not_found() -> Outcome {
-    response(404, &json!({ "error": "not found" }), None)
+pub(crate) fn not_found() -> HttpsResponse {
+    response(404, &json!({ "error": "not found" }))
 }

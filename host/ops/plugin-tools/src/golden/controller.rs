@@ -1,48 +1,62 @@
 //! Runs the requests of a controller's test. Each gets a new cluster, with the real controller manager and API server.
 
 mod handler;
+mod input;
 mod plans;
 mod recorder;
 mod view;
 
+pub(crate) use input::{ControllerInput, ControllerRequest};
+
+use super::effects::Effects;
 use super::scenario::Scenario;
-use super::{InputError, changes, failure, list};
+use super::{InputError, changes, failure};
 use crate::test_cluster::{self, TestCluster};
 use crate::workbench::{PlanRejection, Workbench};
-use orlop_apimachinery::json::pointer::text;
 use orlop_controller_manager::simulation::Simulation;
 use orlop_plugin::controller::ControllerWorld;
 use orlop_plugin::{Compiled, Plugin, PluginError, Slot};
 use orlop_plugin_set::record::{Call, Failure};
 use parking_lot::Mutex;
 use recorder::Recorder;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use view::View;
 
-/// Builds the request for one item, as the host sends it to a controller that returns plans.
-pub(crate) fn request(now: &Value, item: &Value) -> String {
-    json!({ "now": now, "items": [as_sent(item)] }).to_string()
+/// The output for a request.
+#[derive(Default, Serialize)]
+struct Output {
+    title: String,
+    /// `false` if the host has not called the plugin.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    asked: Option<bool>,
+    /// As the plugin wrote it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    plan: Option<Value>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    failure: Option<Failure>,
+    /// A response that is not a plan.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    nonsense: Option<Value>,
+    #[serde(flatten)]
+    effects: Effects,
 }
 
-fn as_sent(item: &Value) -> Value {
-    let mut item = item.clone();
-    if let Some(fields) = item.as_object_mut() {
-        let of_test = ["title", "objects", "https", "images", "collections", "remains"];
-        fields.retain(|name, _| !of_test.contains(&name.as_str()));
-        for (field, default) in
-            [("object", Value::Null), ("inputs", json!({})), ("attempt", json!(0)), ("memo", Value::Null)]
-        {
-            fields.entry(field).or_insert(default);
-        }
+impl Output {
+    fn failed(failure: Failure) -> Self {
+        Self { failure: Some(failure), ..Self::default() }
     }
-    item
 }
 
-/// `written` is the input as it is in the file.
+/// A controller's response to one key, with the plan as the plugin wrote it.
+#[derive(Deserialize)]
+struct WrittenResponse {
+    plans: (Value,),
+}
+
 pub(super) fn run(
-    input: &Value,
-    written: &Value,
+    input: &ControllerInput,
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
@@ -55,7 +69,7 @@ pub(super) fn run(
     let runner = Runner { workbench, input, plugin: slot.plugin().clone(), slot: Arc::new(Mutex::new(slot)) };
 
     test_cluster::block_on(async || {
-        let requests = runner.run_requests(written, decisions).await?;
+        let requests = runner.run_requests(decisions).await?;
         Ok(match changes::run(input, workbench, runner.plugin.manifest()).await? {
             None => json!({ "requests": requests }),
             Some(changes) if requests.is_empty() => json!({ "changes": changes }),
@@ -66,36 +80,30 @@ pub(super) fn run(
 
 struct Runner<'a> {
     workbench: &'a Workbench,
-    input: &'a Value,
+    input: &'a ControllerInput,
     plugin: Arc<Plugin<ControllerWorld>>,
     /// One instance decides all requests, as in a cluster.
     slot: Arc<Mutex<Slot<ControllerWorld>>>,
 }
 
 impl Runner<'_> {
-    async fn run_requests(
-        &self,
-        written: &Value,
-        decisions: &mut Vec<Vec<Call>>,
-    ) -> Result<Vec<Value>, InputError> {
+    async fn run_requests(&self, decisions: &mut Vec<Vec<Call>>) -> Result<Vec<Output>, InputError> {
         let mut outputs = Vec::new();
-        for (index, item) in list(self.input, "requests")?.iter().enumerate() {
-            let name = text(item, "/key/name");
-            if name.is_empty() {
+        for (index, item) in self.input.requests.iter().enumerate() {
+            if item.key.name().is_empty() {
                 return Err(InputError::missing(format!("requests[{index}].key.name")));
             }
 
             let result = if self.plugin.manifest().is_handler() {
-                self.run_handler(item, &written["requests"][index]).await
+                self.run_handler(item).await
             } else {
                 self.run_plan(item).await.map(|output| (output, None))
             };
-            let (mut output, call) =
+            let (output, call) =
                 result.map_err(|error| InputError::Request { index, source: Box::new(error) })?;
 
             decisions.extend(call.map(|call| vec![call]));
-            output["title"] = Some(text(item, "/title")).filter(|it| !it.is_empty()).unwrap_or(name).into();
-            outputs.push(output);
+            outputs.push(Output { title: item.title().to_owned(), ..output });
         }
         Ok(outputs)
     }
@@ -123,19 +131,23 @@ impl Runner<'_> {
     }
 
     /// Returns the output for a response, with a failure if it is not a plan that the manifest permits.
-    fn checked(&self, response: &[u8]) -> Value {
-        let answer =
+    fn checked(&self, response: &[u8]) -> Output {
+        let answer: Value =
             serde_json::from_slice(response).unwrap_or_else(|_| json!(String::from_utf8_lossy(response)));
         let because = |reason: &str, message| Failure { reason: reason.to_owned(), message };
+        let plan = WrittenResponse::deserialize(&answer).ok().map(|response| response.plans.0);
 
         match self.workbench.check_plan(self.plugin.manifest(), &answer) {
-            Ok(()) => json!({ "plan": answer["plans"][0] }),
+            Ok(()) => Output { plan, ..Output::default() },
             Err(PlanRejection::Refused(message)) => {
-                json!({ "plan": answer["plans"][0], "failure": because("Forbidden", message) })
+                Output { plan, ..Output::failed(because("Forbidden", message)) }
             }
             Err(PlanRejection::Invalid(message)) => {
                 let error = PluginError::bad_output(message);
-                json!({ "failure": because(error.reason(), error.to_string()), "nonsense": answer })
+                Output {
+                    nonsense: Some(answer),
+                    ..Output::failed(because(error.reason(), error.to_string()))
+                }
             }
         }
     }

@@ -1,12 +1,12 @@
 //! The CRDs of a controller's test. Pure.
 
-use crate::test_cluster::schemaless_crd;
+use crate::head::{Head, Metadata};
 use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::pointer::text;
+use orlop_apimachinery::json::text;
 use orlop_controller_manager::{Declaration, simulation};
 use orlop_plugin::Manifest;
 use orlop_plugin::manifest::KindScope;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 /// What a test shows about a custom resource.
@@ -38,8 +38,8 @@ impl ForeignResources {
 
     /// Notes an object of the test.
     pub(super) fn note_object(&mut self, manifest: &Manifest, gvr: &Gvr, object: &Value) {
-        let is_namespaced = !text(object, "/metadata/namespace").is_empty();
-        self.note(manifest, gvr, text(object, "/kind"), object.is_object().then_some(is_namespaced));
+        let Head { kind, metadata, .. } = Head::of(object);
+        self.note(manifest, gvr, kind, object.is_object().then_some(!metadata.namespace.is_empty()));
     }
 
     /// Notes that the plugin addresses an object, and returns whether that changes a CRD. `kind` may be empty. A namespace
@@ -54,7 +54,7 @@ impl ForeignResources {
         let name = gvr.group_resource();
         let is_known = !gvr.group.contains('.')
             || orlop_registry::built_in().any(|row| row.gvr.group == gvr.group)
-            || manifest.custom_resource_definitions.iter().any(|crd| crd["metadata"]["name"] == name);
+            || manifest.custom_resource_definitions.iter().any(|crd| Metadata::of(crd).name == name);
         if is_known {
             return;
         }
@@ -70,26 +70,44 @@ impl ForeignResources {
     pub(super) fn crds(&self, manifest: &Manifest) -> Vec<Value> {
         let mut crds = manifest.custom_resource_definitions.clone();
         for (gvr, shape) in &self.0 {
-            let kind = shape.kind.as_deref().unwrap_or(&gvr.resource);
-            let mut crd = schemaless_crd(gvr, kind, shape.is_namespaced.unwrap_or(true));
-
-            let other_version = crds.iter_mut().find(|it| it["metadata"]["name"] == crd["metadata"]["name"]);
-            match other_version.and_then(|it| it["spec"]["versions"].as_array_mut()) {
-                Some(versions) => {
-                    crd["spec"]["versions"][0]["storage"] = false.into();
-                    versions.push(crd["spec"]["versions"][0].take());
-                }
-                None => crds.push(crd),
+            // One CRD has all versions of a resource. The first version decides about its kind and scope.
+            let same =
+                self.0.keys().filter(|other| other.group == gvr.group && other.resource == gvr.resource);
+            let versions: Vec<&str> = same.map(|other| &*other.version).collect();
+            if versions.first() == Some(&&*gvr.version) {
+                crds.push(schemaless_crd(gvr, shape, &versions));
             }
         }
         crds
     }
 }
 
+/// Returns a CRD that accepts any object. `gvr` has its storage version.
+fn schemaless_crd(gvr: &Gvr, shape: &Shape, versions: &[&str]) -> Value {
+    let version = |name: &&str| {
+        json!({
+            "name": name, "served": true, "storage": *name == gvr.version, "subresources": { "status": {} },
+            "schema": { "openAPIV3Schema": { "type": "object", "x-kubernetes-preserve-unknown-fields": true } },
+        })
+    };
+
+    json!({
+        "apiVersion": "apiextensions.k8s.io/v1",
+        "kind": "CustomResourceDefinition",
+        "metadata": { "name": gvr.group_resource(), "annotations": { "api-approved.kubernetes.io": "unapproved, a test" } },
+        "spec": {
+            "group": gvr.group,
+            "scope": if shape.is_namespaced.unwrap_or(true) { "Namespaced" } else { "Cluster" },
+            "names": { "kind": shape.kind.as_deref().unwrap_or(&gvr.resource), "plural": gvr.resource },
+            "versions": Vec::from_iter(versions.iter().map(version)),
+        },
+    })
+}
+
 /// Makes the fields optional that an object of the test omits, so that the plugin can change its other fields. The API server
 /// already allows that for built-in resources.
 pub(super) fn allow_omissions(crds: &mut [Value], gvr: &Gvr, object: &Value) {
-    let crd = crds.iter_mut().find(|crd| crd["metadata"]["name"] == gvr.group_resource());
+    let crd = crds.iter_mut().find(|crd| Metadata::of(crd).name == gvr.group_resource());
     let versions = crd.and_then(|crd| crd["spec"]["versions"].as_array_mut()).into_iter().flatten();
     for schema in versions.filter_map(|version| version.pointer_mut("/schema/openAPIV3Schema")) {
         relax(schema, object);
@@ -101,7 +119,7 @@ fn relax(schema: &mut Value, value: &Value) {
     let Some(fields) = value.as_object() else { return };
 
     if let Some(Value::Array(required)) = schema.get_mut("required") {
-        required.retain(|name| fields.contains_key(text(name, "")));
+        required.retain(|name| fields.contains_key(text(name)));
     }
     for (name, value) in fields {
         if let Some(schema) = schema.get_mut("properties").and_then(|it| it.get_mut(name)) {

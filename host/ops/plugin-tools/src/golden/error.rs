@@ -11,6 +11,8 @@ use orlop_controller_manager::simulation::SimulationError;
 use orlop_plugin::Kind;
 use orlop_plugin_set::vocabulary::NameError;
 
+pub(super) const OBJECTS_BY_RESOURCE: &str = "a map from apiVersion/resource, such as `v1/pods`, to lists";
+
 /// Why the input of a golden test is invalid. The author must fix it.
 #[derive(Debug, thiserror::Error)]
 pub enum InputError {
@@ -32,7 +34,7 @@ pub enum InputError {
         /// The value's path.
         at: String,
         /// A description of a valid value.
-        expected: &'static str,
+        expected: String,
     },
     /// An object of the test format has an unknown field.
     #[error("{at} has the unknown field `{field}`; valid fields are {}{suggestion}", .known.join(", "))]
@@ -206,8 +208,8 @@ impl InputError {
         Self::Missing { at: at.into() }
     }
 
-    pub(crate) fn mismatch(at: impl Into<String>, expected: &'static str) -> Self {
-        Self::Mismatch { at: at.into(), expected }
+    pub(crate) fn mismatch(at: impl Into<String>, expected: impl Into<String>) -> Self {
+        Self::Mismatch { at: at.into(), expected: expected.into() }
     }
 
     pub(crate) fn invalid_resource(at: impl Into<String>) -> Self {
@@ -215,7 +217,7 @@ impl InputError {
     }
 
     pub(crate) fn invalid_objects() -> Self {
-        Self::mismatch("objects", "a map from apiVersion/resource, such as `v1/pods`, to lists")
+        Self::mismatch("objects", OBJECTS_BY_RESOURCE)
     }
 
     pub(crate) fn schema(at: impl Into<String>, source: NameError) -> Self {

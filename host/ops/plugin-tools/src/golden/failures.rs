@@ -1,7 +1,8 @@
 //! Finds the failures in the output of a golden test, so that none is saved as expected by accident.
 
-use orlop_apimachinery::json::pointer::{list, text};
+use super::summary::{FailureSummary, PodSummary, Summary};
 use orlop_scheduler::framework::PluginError;
+use serde::Deserialize;
 use serde_json::Value;
 use std::fmt;
 
@@ -30,27 +31,47 @@ pub fn unexpected(output: &Value, expected: Option<&Value>) -> Vec<TestFailure> 
     found
 }
 
-fn all(output: &Value) -> Vec<TestFailure> {
-    let requests =
-        list(output, "/requests").iter().map(|request| (text(request, "/title"), message(request)));
-    let pods = list(output, "/pods").iter().map(|pod| (text(pod, "/pod"), of_pod(pod)));
-    let found = [("", message(output)), ("the pass", message(&output["plan"]))]
-        .into_iter()
-        .chain(requests)
-        .chain(pods);
-    let failure = |(subject, message): (&str, Option<&str>)| {
-        Some(TestFailure { subject: subject.to_owned(), message: message?.to_owned() })
-    };
-    found.filter_map(failure).collect()
+/// Returns the requests for which the plugin could not decide, for example because of an exception.
+pub fn decision_errors(output: &Value) -> impl Iterator<Item = TestFailure> {
+    Summary::of(output).requests.into_iter().filter_map(|request| {
+        let message = request.errors().into_iter().find(|error| !error.is_empty());
+        failure(request.title, message)
+    })
 }
 
-fn message(result: &Value) -> Option<&str> {
-    result["failure"]["message"].as_str()
+/// Whether the output of a test has a denial or a warning.
+#[must_use]
+pub fn denies_or_warns(output: &Value) -> bool {
+    Summary::of(output)
+        .requests
+        .iter()
+        .any(|request| request.allowed == Some(false) || request.warnings.is_some())
+}
+
+fn all(output: &Value) -> Vec<TestFailure> {
+    let output = Summary::of(output);
+    let of_start = failure("", output.failure_message());
+    let of_pass = failure("the pass", output.plan.and_then(|plan| plan.failure_message()));
+    let of_requests =
+        output.requests.iter().filter_map(|request| failure(request.title, request.failure_message()));
+
+    of_start
+        .into_iter()
+        .chain(of_pass)
+        .chain(of_requests)
+        .chain(output.pods.iter().filter_map(of_pod))
+        .collect()
+}
+
+fn failure(subject: &str, message: Option<&str>) -> Option<TestFailure> {
+    Some(TestFailure { subject: subject.to_owned(), message: message?.to_owned() })
 }
 
 /// Returns the first failure of any hook. A plugin's own error for a pod is a decision, not a failure.
-fn of_pod(pod: &Value) -> Option<&str> {
-    let message_of = |result| Some(message(result)?).filter(|_| !is_own_error(result));
+fn of_pod(output: &Value) -> Option<TestFailure> {
+    let fields = output.as_object()?;
+    let pod = PodSummary::deserialize(fields).ok()?;
+
     let faults = [
         PluginError::Trap { message: String::new() },
         PluginError::BadOutput { message: String::new() },
@@ -59,16 +80,19 @@ fn of_pod(pod: &Value) -> Option<&str> {
         PluginError::MemoryLimit,
     ];
     let is_fault = |message: &&str| faults.iter().any(|fault| message.contains(&fault.to_string()));
-    let hooks = pod.as_object()?.values();
-    let nested = ["rejected", "placing"].into_iter().filter_map(|field| pod[field].as_object()).flatten();
-    let mut results = hooks.chain(nested.map(|(_, result)| result));
-    pod["failure"].as_str().filter(is_fault).or_else(|| results.find_map(message_of))
+    if let Some(message) = pod.failure.as_deref().filter(is_fault) {
+        return failure(&pod.pod, Some(message));
+    }
+
+    let results = fields.values().chain(pod.rejected.values()).chain(pod.placing.values());
+    let found =
+        results.filter_map(|result| Summary::of(result).failure).find(|failure| !is_own_error(failure));
+    failure(&pod.pod, found.map(|found| found.message))
 }
 
 /// Whether a hook returned an error itself. The host uses the same reason when it rejects a write.
-fn is_own_error(result: &Value) -> bool {
-    result["failure"]["reason"] == "Refused"
-        && !text(result, "/failure/message").ends_with("does not request in permissions")
+fn is_own_error(failure: &FailureSummary<'_>) -> bool {
+    failure.reason == "Refused" && !failure.message.ends_with("does not request in permissions")
 }
 
 #[cfg(test)]

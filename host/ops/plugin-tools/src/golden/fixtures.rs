@@ -1,221 +1,200 @@
-//! The `objects`, `https` and `images` of a test, which answer a plugin's queries in place of a cluster and a network.
+//! The `https`, `images` and `collections` of a test, which answer a plugin's queries in place of a network.
 
-use super::{InputError, check_names, collections, objects};
-use crate::resources::Resources;
-use crate::workbench::CheckObject;
+use super::format::{described, present, string_map};
+use super::{InputError, collections};
 use base64::prelude::{BASE64_STANDARD, Engine};
-use orlop_apimachinery::json::pointer::{items, text};
-use orlop_plugin::{Kind, Manifest};
-use orlop_queries::{DeclaredQueries, Https, Image, Outcome};
-use serde_json::{Map, Value, json};
+use orlop_plugin::Manifest;
+use orlop_queries::{Https, Image, Outcome};
+use serde::de::value::MapAccessDeserializer;
+use serde::de::{Error, MapAccess, Visitor};
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
+use std::fmt;
 
-/// Checks the fixtures of an input and of its requests, and groups their `objects` by `apiVersion/resource`.
-pub(crate) fn prepare(
-    input: &mut Value,
-    manifest: &Manifest,
-    resources: &Resources,
-    check: CheckObject,
-) -> Result<(), InputError> {
-    let prepare_scope = |prefix: &str, scope: &mut Value, only_for_queries: &[&str]| {
-        check_paths(prefix, scope)?;
-        if let Some(declared) = &manifest.queries {
-            check_responses(prefix, scope)?;
-            return prepare_objects(prefix, scope, declared, resources, check);
+described! {
+    body = "a string; use `json` for other values";
+}
+
+/// An item of `https`.
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct ScriptedResponse {
+    /// `None` matches any endpoint.
+    endpoint: Option<String>,
+    method: Option<String>,
+    pub(crate) url: String,
+    #[serde(deserialize_with = "status_code")]
+    status: Option<u16>,
+    #[serde(deserialize_with = "string_map")]
+    headers: BTreeMap<String, String>,
+    #[serde(deserialize_with = "body")]
+    body: Option<String>,
+    #[serde(deserialize_with = "present")]
+    json: Option<Value>,
+    error: Option<String>,
+    repeatable: bool,
+}
+
+fn status_code<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u16>, D::Error> {
+    match u16::deserialize(from) {
+        Ok(code @ 100..=599) => Ok(Some(code)),
+        _ => Err(D::Error::custom("an HTTP status code")),
+    }
+}
+
+impl ScriptedResponse {
+    /// Whether it is for requests with this endpoint and method.
+    pub(crate) fn is_for(&self, endpoint: &str, method: &str) -> bool {
+        self.endpoint.as_deref().is_none_or(|own| own == endpoint)
+            && self.method.as_deref().unwrap_or("GET") == method
+    }
+
+    fn answers(&self, query: &Https) -> bool {
+        self.is_for(&query.endpoint, &query.method) && self.url == query.url
+    }
+
+    fn response(&self) -> Result<HttpsResponse, String> {
+        if let Some(error) = &self.error {
+            return Err(error.clone());
         }
-        if manifest.kind == Kind::Controller && super::list(scope, "changes")?.is_empty() {
-            prepare_objects(prefix, scope, &DeclaredQueries::default(), resources, check)?;
+
+        let headers = self.headers.iter().map(|(name, value)| (name.to_lowercase(), value.clone()));
+        let mut response =
+            HttpsResponse { headers: headers.collect(), ..HttpsResponse::empty(self.status.unwrap_or(200)) };
+        match &self.json {
+            Some(json) => response = response.with_json(json),
+            None => response.body = BASE64_STANDARD.encode(self.body.as_deref().unwrap_or_default()),
         }
-        match only_for_queries.iter().find(|field| scope.get(field).is_some()) {
-            Some(field) => Err(InputError::Unused { at: format!("{prefix}{field}"), needs: "queries" }),
+        Ok(response)
+    }
+}
+
+/// The result of an `https` query.
+#[derive(Serialize)]
+pub(crate) struct HttpsResponse {
+    pub(crate) status: u16,
+    /// The names are in lower case.
+    pub(crate) headers: BTreeMap<String, String>,
+    /// In base64.
+    pub(crate) body: String,
+}
+
+impl HttpsResponse {
+    pub(crate) const fn empty(status: u16) -> Self {
+        Self { status, headers: BTreeMap::new(), body: String::new() }
+    }
+
+    pub(super) fn with_json(mut self, body: &Value) -> Self {
+        self.headers.entry("content-type".to_owned()).or_insert_with(|| "application/json".to_owned());
+        Self { body: BASE64_STANDARD.encode(body.to_string()), ..self }
+    }
+
+    /// Returns the answer to a query that has this response, or a network error.
+    pub(crate) fn outcome(result: Result<Self, String>) -> Outcome {
+        result.map_or_else(Outcome::Error, |response| Outcome::Result(json!(response)))
+    }
+}
+
+/// `images`, by reference.
+#[derive(Clone)]
+pub(super) struct Images(BTreeMap<String, ScriptedImage>);
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+struct ScriptedImage {
+    digest: Option<String>,
+    verified: bool,
+    error: Option<String>,
+}
+
+impl<'de> Deserialize<'de> for Images {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(ImagesVisitor)
+    }
+}
+
+/// Describes the map, but leaves the errors of its entries as they are.
+struct ImagesVisitor;
+
+impl<'de> Visitor<'de> for ImagesVisitor {
+    type Value = Images;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a map from image references to results")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, images: A) -> Result<Images, A::Error> {
+        BTreeMap::deserialize(MapAccessDeserializer::new(images)).map(Images)
+    }
+}
+
+/// The fixtures of an input, or of one of its requests.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Scope<'a> {
+    pub(super) https: Option<&'a [ScriptedResponse]>,
+    pub(super) images: Option<&'a Images>,
+    pub(super) collections: Option<&'a [String]>,
+    pub(super) remains: &'a [String],
+}
+
+impl Scope<'_> {
+    /// `prefix` starts the paths of its fields.
+    pub(super) fn check(self, prefix: &str, manifest: &Manifest) -> Result<(), InputError> {
+        if !self.collections.into_iter().flatten().all(|path| path.starts_with('/')) {
+            return Err(InputError::mismatch(
+                format!("{prefix}collections"),
+                "a list of paths, such as /buckets",
+            ));
+        }
+        if self.remains.iter().any(String::is_empty) {
+            let expected =
+                "a list of paths, resources or objects, such as /audit, jobs or `jobs shop/backup`";
+            return Err(InputError::mismatch(format!("{prefix}remains"), expected));
+        }
+
+        let fields = [
+            ("https", self.https.is_some()),
+            ("images", self.images.is_some()),
+            ("collections", self.collections.is_some()),
+        ];
+        if let Some((field, _)) = fields.iter().find(|(_, is_set)| *is_set && manifest.queries.is_none()) {
+            return Err(InputError::Unused { at: format!("{prefix}{field}"), needs: "queries" });
+        }
+
+        if let Some(i) =
+            self.https.into_iter().flatten().position(|it| it.body.is_some() && it.json.is_some())
+        {
+            return Err(InputError::mismatch(
+                format!("{prefix}https[{i}]"),
+                "a response with either `body` or `json`",
+            ));
+        }
+        let mut images = self.images.into_iter().flat_map(|images| &images.0);
+        match images.find(|(_, image)| image.digest.is_none() && image.error.is_none()) {
+            Some((reference, _)) => Err(InputError::missing(format!("{prefix}images.{reference}.digest"))),
             None => Ok(()),
         }
-    };
-
-    match manifest.kind {
-        Kind::Controller => prepare_scope("", input, &["https", "images", "collections"])?,
-        Kind::Admission => prepare_scope("", input, &["objects", "https", "images"])?,
-        _ => return Ok(()),
-    }
-    let checks_time = manifest.queries.is_some() || manifest.kind == Kind::Admission;
-    if checks_time && input.get("now").is_some_and(|now| !now.is_u64()) {
-        return Err(InputError::mismatch("now", "milliseconds since the Unix epoch"));
-    }
-
-    let only_for_queries: &[&str] = match manifest.kind {
-        Kind::Controller => &["https", "images", "collections"],
-        _ => &["objects", "https", "images"],
-    };
-    for (i, request) in objects::items(input, "requests", "requests")?.iter_mut().enumerate() {
-        prepare_scope(&format!("requests[{i}]."), request, only_for_queries)?;
-    }
-    Ok(())
-}
-
-fn check_paths(prefix: &str, scope: &Value) -> Result<(), InputError> {
-    if !super::list(scope, "collections")?.iter().all(|it| text(it, "").starts_with('/')) {
-        return Err(InputError::mismatch(
-            format!("{prefix}collections"),
-            "a list of paths, such as /buckets",
-        ));
-    }
-    if super::list(scope, "remains")?.iter().any(|it| text(it, "").is_empty()) {
-        let expected = "a list of paths, resources or objects, such as /audit, jobs or `jobs shop/backup`";
-        return Err(InputError::mismatch(format!("{prefix}remains"), expected));
-    }
-    Ok(())
-}
-
-fn check_responses(prefix: &str, scope: &Value) -> Result<(), InputError> {
-    for (i, response) in super::list(scope, "https")?.iter().enumerate() {
-        let at = format!("{prefix}https[{i}]");
-        check_names(
-            response,
-            &at,
-            &["endpoint", "method", "url", "status", "headers", "body", "json", "error", "repeatable"],
-        )?;
-        check_types(&at, response)?;
-        if response.get("body").is_some() && response.get("json").is_some() {
-            return Err(InputError::mismatch(at, "a response with either `body` or `json`"));
-        }
-    }
-
-    let Some(images) = scope.get("images") else { return Ok(()) };
-    let invalid =
-        || InputError::mismatch(format!("{prefix}images"), "a map from image references to results");
-    for (reference, image) in images.as_object().ok_or_else(invalid)? {
-        let at = format!("{prefix}images.{reference}");
-        check_names(image, &at, &["digest", "verified", "error"])?;
-        check_types(&at, image)?;
-        if image.get("digest").or(image.get("error")).is_none() {
-            return Err(InputError::missing(format!("{at}.digest")));
-        }
-    }
-    Ok(())
-}
-
-fn check_types(at: &str, response: &Value) -> Result<(), InputError> {
-    for (field, value) in response.as_object().into_iter().flatten() {
-        let (is_valid, expected) = match field.as_str() {
-            "json" => continue,
-            "status" => (matches!(value.as_u64(), Some(100..=599)), "an HTTP status code"),
-            "verified" | "repeatable" => (value.is_boolean(), "true or false"),
-            "headers" => {
-                (value.as_object().is_some_and(|map| map.values().all(Value::is_string)), "a map of strings")
-            }
-            "body" => (value.is_string(), "a string; use `json` for other values"),
-            _ => (value.is_string(), "a string"),
-        };
-        if !is_valid {
-            return Err(InputError::mismatch(format!("{at}.{field}"), expected));
-        }
-    }
-    Ok(())
-}
-
-fn prepare_objects(
-    prefix: &str,
-    scope: &mut Value,
-    declared: &DeclaredQueries,
-    resources: &Resources,
-    check: CheckObject,
-) -> Result<(), InputError> {
-    let Some(given) = scope.get_mut("objects") else { return Ok(()) };
-    let mut grouped: BTreeMap<String, Vec<Value>> = BTreeMap::new();
-    let mut add = |at: String, key: String, object: &Value| {
-        let resource =
-            key.rsplit_once('/').ok_or_else(|| InputError::invalid_resource(format!("the key of {at}")))?;
-        if text(object, "/metadata/name").is_empty() {
-            return Err(InputError::missing(format!("{at}.metadata.name")));
-        }
-        let mut object = object.clone();
-        objects::complete(&at, resource, &mut object, resources, check)?;
-        grouped.entry(key).or_default().push(object);
-        Ok(())
-    };
-
-    match &*given {
-        Value::Array(objects) => {
-            for (i, object) in objects.iter().enumerate() {
-                let at = format!("{prefix}objects[{i}]");
-                let key = resource_key(&at, object, declared, resources)?;
-                add(at, key, object)?;
-            }
-        }
-        Value::Object(lists) => {
-            for key in lists.keys() {
-                for (i, object) in super::list(given, key)?.iter().enumerate() {
-                    add(format!("{prefix}objects.{key}[{i}]"), key.clone(), object)?;
-                }
-            }
-        }
-        _ => return Err(InputError::mismatch(format!("{prefix}objects"), "a list")),
-    }
-    *given = json!(grouped);
-    Ok(())
-}
-
-/// Returns the `apiVersion/resource` of an object.
-fn resource_key(
-    at: &str,
-    object: &Value,
-    declared: &DeclaredQueries,
-    resources: &Resources,
-) -> Result<String, InputError> {
-    let required = |field| object[field].as_str().ok_or_else(|| InputError::missing(format!("{at}.{field}")));
-    let api_version = required("apiVersion")?;
-    let kind = required("kind")?;
-    if let Some(row) = resources.find_kind(api_version, kind) {
-        return Ok(format!("{api_version}/{}", row.gvr.resource));
-    }
-
-    // Without the CRD, only the spelling relates a kind to its resource.
-    let singular = kind.to_lowercase();
-    let stem = singular.trim_end_matches('y');
-    let reads = declared
-        .reads
-        .iter()
-        .filter(|read| read.api_version == api_version && read.resource.starts_with(stem));
-    match reads.min_by_key(|read| read.resource.len()) {
-        Some(read) => Ok(format!("{api_version}/{}", read.resource)),
-        None => Err(InputError::UndeclaredKind {
-            at: at.to_owned(),
-            kind: format!("{api_version} {kind}"),
-            list: "queries.reads",
-        }),
     }
 }
 
-fn answers(response: &Value, query: &Https) -> bool {
-    response.get("endpoint").is_none_or(|endpoint| *endpoint == query.endpoint)
-        && response["method"].as_str().unwrap_or("GET") == query.method
-        && text(response, "/url") == query.url
-}
-
-/// The prepared fixtures of one request. Its own take precedence over those of the input.
+/// The fixtures of one request, and then those of the input, over which they take precedence.
 #[derive(Clone, Copy)]
-pub(crate) struct Fixtures<'a> {
-    input: &'a Value,
-    request: &'a Value,
-}
+pub(crate) struct Fixtures<'a>([Scope<'a>; 2]);
 
 impl<'a> Fixtures<'a> {
-    pub(crate) const fn new(input: &'a Value, request: &'a Value) -> Self {
-        Self { input, request }
-    }
-
-    fn entries(self, pointer: &'static str) -> impl Iterator<Item = &'a Value> {
-        [self.request, self.input].into_iter().flat_map(move |scope| items(scope, pointer))
+    pub(crate) const fn new(input: Scope<'a>, request: Scope<'a>) -> Self {
+        Self([request, input])
     }
 
     /// Returns the scripted responses.
-    pub(crate) fn responses(self) -> impl Iterator<Item = &'a Value> {
-        self.entries("/https")
+    pub(crate) fn responses(self) -> impl Iterator<Item = &'a ScriptedResponse> {
+        self.0.into_iter().filter_map(|scope| scope.https).flatten()
     }
 
     /// Returns the paths of the REST collections.
     pub(crate) fn collections(self) -> impl Iterator<Item = &'a str> {
-        self.entries("/collections").map(|it| text(it, "").trim_end_matches('/'))
+        self.0.into_iter().filter_map(|scope| scope.collections).flatten().map(|it| it.trim_end_matches('/'))
     }
 
     pub(crate) fn is_in_collection(self, query: &Https) -> bool {
@@ -224,57 +203,40 @@ impl<'a> Fixtures<'a> {
 
     /// Returns the paths, resources and objects that may outlive the primary.
     pub(crate) fn remains(self) -> impl Iterator<Item = &'a str> {
-        self.entries("/remains").map(|it| text(it, "").trim_end_matches('/'))
+        self.0.into_iter().flat_map(|scope| scope.remains).map(|it| it.trim_end_matches('/'))
     }
 
     /// Whether the test says that sending a request twice does no harm.
     pub(crate) fn is_repeatable(self, query: &Https) -> bool {
-        self.responses().any(|response| answers(response, query) && response["repeatable"] == true)
+        self.responses().any(|response| response.answers(query) && response.repeatable)
     }
 
-    /// Answers a request whose method and URL were used `repeats` times before.
-    pub(crate) fn https(self, query: &Https, repeats: usize) -> Result<Outcome, InputError> {
-        let nth = |scope| items(scope, "/https").filter(|it| answers(it, query)).take(repeats + 1).last();
-        let response =
-            nth(self.request).or_else(|| nth(self.input)).ok_or_else(|| InputError::Unanswered {
-                query: format!("`{} {}` from the endpoint {}", query.method, query.url, query.endpoint),
-                field: "https",
-            })?;
-        if let Some(error) = response["error"].as_str() {
-            return Ok(Outcome::Error(error.to_owned()));
-        }
-
-        let given = response["headers"].as_object().into_iter().flatten();
-        let mut headers: Map<String, Value> =
-            given.map(|(name, value)| (name.to_lowercase(), value.clone())).collect();
-        let body = match response.get("json") {
-            Some(value) => {
-                headers.entry("content-type").or_insert_with(|| "application/json".into());
-                value.to_string()
-            }
-            None => text(response, "/body").to_owned(),
-        };
-        let status = response["status"].as_u64().unwrap_or(200);
-        Ok(Outcome::Result(
-            json!({ "status": status, "headers": headers, "body": BASE64_STANDARD.encode(body) }),
-        ))
+    /// Answers a request whose method and URL were used `repeats` times before. The inner error is a scripted one.
+    pub(crate) fn https(
+        self,
+        query: &Https,
+        repeats: usize,
+    ) -> Result<Result<HttpsResponse, String>, InputError> {
+        let nth =
+            |scope: Scope<'a>| scope.https?.iter().filter(|it| it.answers(query)).take(repeats + 1).last();
+        let scripted = self.0.into_iter().find_map(nth).ok_or_else(|| InputError::Unanswered {
+            query: format!("`{} {}` from the endpoint {}", query.method, query.url, query.endpoint),
+            field: "https",
+        })?;
+        Ok(scripted.response())
     }
 
     pub(crate) fn image(self, query: &Image) -> Result<Outcome, InputError> {
-        let found =
-            [self.request, self.input].into_iter().find_map(|scope| scope["images"].get(&query.reference));
-        let image = found.ok_or_else(|| InputError::Unanswered {
+        let found = self.0.into_iter().find_map(|scope| scope.images?.0.get(&query.reference));
+        let ScriptedImage { digest, verified, error } = found.ok_or_else(|| InputError::Unanswered {
             query: format!("the image `{}`", query.reference),
             field: "images",
         })?;
-        if let Some(error) = image["error"].as_str() {
-            return Ok(Outcome::Error(error.to_owned()));
-        }
 
-        let mut result = json!({ "digest": image["digest"] });
-        if !query.public_keys.is_empty() {
-            result["verified"] = (image["verified"] == true).into();
-        }
-        Ok(Outcome::Result(result))
+        Ok(match error {
+            Some(error) => Outcome::Error(error.clone()),
+            None if query.public_keys.is_empty() => Outcome::Result(json!({ "digest": digest })),
+            None => Outcome::Result(json!({ "digest": digest, "verified": verified })),
+        })
     }
 }

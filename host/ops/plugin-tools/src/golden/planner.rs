@@ -1,10 +1,12 @@
 //! Golden tests of planners: one pass in the scheduler's own engine, with the built-in scheduler plugins.
 
+mod input;
 mod jobs;
 mod scene;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use input::{PlannerInput, WaitingJob};
 pub(crate) use scene::{Pass, Scene};
 
 use super::{InputError, failure};
@@ -16,7 +18,7 @@ use orlop_scheduler::planner::PassRecord;
 use serde_json::{Value, json};
 
 pub(super) fn run(
-    input: &Value,
+    input: &PlannerInput,
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,

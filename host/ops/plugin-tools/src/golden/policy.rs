@@ -3,18 +3,18 @@
 //! The chain matches rules, converts versions, looks up contexts, answers queries and applies patches. It reads from a
 //! [`TestCluster`]. A request does not pass the API server's own validation, so that its object may be incomplete.
 
+pub(super) mod input;
 mod outbound;
 mod output;
 mod request;
 mod stored;
 
-pub use output::denies_or_warns;
-
 use super::{DEFAULT_NOW, SEED};
-use super::{InputError, defaults, failure, list, objects};
+use super::{InputError, defaults, failure};
 use crate::resources::Resources;
 use crate::test_cluster::{self, TestCluster, cannot};
 use crate::workbench::Workbench;
+use input::{AdmissionInput, GivenRequest};
 use orlop_admission_adapter::standalone::{self, Admitting, Fixed, Round, Standalone};
 use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::admission::AdmissionWorld;
@@ -27,10 +27,8 @@ use output::Output;
 use serde_json::{Value, json};
 use std::sync::Arc;
 
-/// Runs the requests of `input`. `written` is the same input without defaults.
 pub(super) fn run(
-    input: &Value,
-    written: &Value,
+    input: &AdmissionInput,
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
@@ -57,8 +55,8 @@ pub(super) fn run(
 
         let mut test = Test { plugin: &linked, input, resources, cluster, stored: Vec::new(), decisions };
         let mut outputs = Vec::new();
-        for (index, given) in list(input, "requests")?.iter().enumerate() {
-            let output = test.play(&chain, given, &written["requests"][index]["object"]).await;
+        for (index, given) in input.requests.iter().enumerate() {
+            let output = test.play(&chain, given).await;
             outputs.push(output.map_err(|error| InputError::Request { index, source: Box::new(error) })?);
         }
         Ok(json!({ "requests": outputs }))
@@ -67,7 +65,7 @@ pub(super) fn run(
 
 struct Test<'a> {
     plugin: &'a orlop_plugin::Plugin<AdmissionWorld>,
-    input: &'a Value,
+    input: &'a AdmissionInput,
     resources: Resources,
     cluster: TestCluster,
     /// The objects in the cluster.
@@ -77,13 +75,8 @@ struct Test<'a> {
 }
 
 impl Test<'_> {
-    /// Returns the output for one request. `written` is its object without defaults.
-    async fn play(
-        &mut self,
-        chain: &Standalone,
-        given: &Value,
-        written: &Value,
-    ) -> Result<Value, InputError> {
+    /// Returns the output for one request.
+    async fn play(&mut self, chain: &Standalone, given: &GivenRequest) -> Result<Value, InputError> {
         let manifest = self.plugin.manifest().clone();
         let mut request = request::parse(given, &manifest, &self.resources)?;
         let mut output = Output::new(given, &request);
@@ -99,13 +92,13 @@ impl Test<'_> {
         self.admit(&admitting, given, &mut request, &mut output).await;
 
         let sent = outbound.finish()?;
-        Ok(output.finish(&manifest, &self.resources, written, &sent))
+        Ok(output.finish(&manifest, &self.resources, &sent))
     }
 
-    fn fixed(&self, manifest: &Manifest, given: &Value) -> Fixed {
+    fn fixed(&self, manifest: &Manifest, given: &GivenRequest) -> Fixed {
         Fixed {
-            now: self.input["now"].as_u64().or(manifest.queries.as_ref().map(|_| DEFAULT_NOW)),
-            seed: given["seed"].as_u64().unwrap_or(0),
+            now: self.input.now.or(manifest.queries.as_ref().map(|_| DEFAULT_NOW)),
+            seed: given.seed,
             secret_seed: SEED.to_owned(),
         }
     }
@@ -113,7 +106,7 @@ impl Test<'_> {
     async fn admit(
         &mut self,
         admitting: &Admitting<'_>,
-        given: &Value,
+        given: &GivenRequest,
         request: &mut AdmissionRequest,
         output: &mut Output<'_>,
     ) {
@@ -128,8 +121,8 @@ impl Test<'_> {
 
             // The API server applies its defaults between the phases.
             if let Some(object) = request.object.as_mut().filter(|_| has_changed)
-                && let Some((api_version, resource)) = objects::admitted_type(given, "object")
-                && let Err(error) = defaults::apply(&api_version, &resource, object)
+                && let Some(api_version) = given.api_version_of(&given.object)
+                && let Err(error) = defaults::apply(&api_version, &given.resource, object)
             {
                 return output
                     .fail(&PluginError::bad_output(format!("the patched object is invalid: {error}")));

@@ -1,10 +1,13 @@
 //! Turns a request of a controller's test into the objects of a cluster, for a golden test or for fault tests.
 
+use super::controller::{ControllerInput, ControllerRequest};
 use super::definitions::{self, ForeignResources};
+use super::objects::Objects;
 use super::{DEFAULT_NOW, Fixtures, InputError};
+use crate::head::Metadata;
 use crate::resources::Resources;
 use crate::test_cluster::{ClusterError, TestCluster};
-use orlop_apimachinery::json::pointer::{items, text};
+use orlop_admission::metadata;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_apimachinery::{Gvr, Object};
 use orlop_controller_manager::{ControllerPlugin, ControllerSpec, Declaration, simulation};
@@ -54,25 +57,25 @@ pub(crate) struct Scenario {
     pub(super) primary: Option<ObjectId>,
     /// Milliseconds since the Unix epoch.
     pub(crate) now: i64,
-    input: Value,
-    pub(crate) request: Value,
+    input: ControllerInput,
+    pub(crate) request: ControllerRequest,
 }
 
 impl Scenario {
     /// `input` and its `request` are prepared.
     pub(crate) fn new(
         plugin: &Arc<Plugin<ControllerWorld>>,
-        input: &Value,
-        request: &Value,
+        input: &ControllerInput,
+        request: &ControllerRequest,
         hints: &Hints,
     ) -> Result<Self, InputError> {
         let manifest = plugin.manifest();
         let declaration = sections::declaration(manifest)?;
 
         // The `changes` of a controller that returns plans start from other objects than its requests.
-        let is_shared = manifest.is_handler() || items(input, "/changes").next().is_none();
-        let scopes = is_shared.then_some(input).into_iter().chain([request]);
-        let given: Vec<_> = scopes.flat_map(objects_of).collect();
+        let is_shared = manifest.is_handler() || input.changes.is_empty();
+        let scopes = is_shared.then_some(&input.objects).into_iter().chain([&request.objects]);
+        let given: Vec<_> = scopes.flat_map(Objects::iter).collect();
         let primary = primary_resource(&declaration, request);
 
         let mut foreign = hints.foreign.clone();
@@ -81,7 +84,7 @@ impl Scenario {
             foreign.note_object(manifest, gvr, object);
         }
         if let Some(gvr) = &primary {
-            foreign.note_object(manifest, gvr, &request["object"]);
+            foreign.note_object(manifest, gvr, &request.object);
         }
 
         let crds = foreign.crds(manifest);
@@ -94,7 +97,7 @@ impl Scenario {
             objects: BTreeMap::new(),
             given: BTreeMap::new(),
             primary: None,
-            now: input["now"].as_i64().unwrap_or(DEFAULT_NOW.cast_signed()),
+            now: input.now.unwrap_or(DEFAULT_NOW).cast_signed(),
             input: input.clone(),
             request: request.clone(),
         };
@@ -111,19 +114,19 @@ impl Scenario {
     fn add(&mut self, gvr: Gvr, given: &Value, mut object: Value) -> Option<ObjectId> {
         let row =
             self.resources.find(&gvr.api_version(), &gvr.resource).filter(|row| row.storage().is_some())?;
-        let own = Some(text(&object, "/metadata/namespace")).filter(|it| !it.is_empty());
-        let namespace = row.namespaced.then(|| own.unwrap_or(self.namespace()).to_owned());
-        let name = object["metadata"]["name"].as_str()?.to_owned();
+        let own = Metadata::of(&object);
+        let namespace = row.namespaced.then(|| own.namespace_or(self.namespace()).to_owned());
+        let name = Some(own.name).filter(|name| !name.is_empty())?.to_owned();
         let id = ObjectId { gvr, namespace: namespace.clone().unwrap_or_default(), name };
 
-        let earlier = self.objects.get(&id).map(|earlier| text(earlier, "/metadata/uid").to_owned());
+        let earlier = self.objects.get(&id).map(|earlier| Metadata::of(earlier).uid.to_owned());
         let defaults = json!({
             "uid": earlier.unwrap_or_else(|| format!("00000000-0000-0000-0000-{:012}", self.objects.len())),
             "creationTimestamp": self.timestamp(),
             "generation": 1,
         });
         for (field, value) in defaults.as_object()? {
-            object["metadata"].as_object_mut()?.entry(field).or_insert_with(|| value.clone());
+            metadata::of(&mut object).ok()?.entry(field).or_insert_with(|| value.clone());
         }
         let metadata = json!({ "namespace": namespace, "resourceVersion": null });
         merge_patch(
@@ -139,7 +142,7 @@ impl Scenario {
 
     /// Returns the namespace of the objects for which the test names none.
     pub(super) fn namespace(&self) -> &str {
-        Some(text(&self.request, "/key/namespace")).filter(|it| !it.is_empty()).unwrap_or("default")
+        Some(self.request.key.namespace()).filter(|it| !it.is_empty()).unwrap_or("default")
     }
 
     fn timestamp(&self) -> String {
@@ -147,29 +150,36 @@ impl Scenario {
     }
 
     /// Adds the request's object with its finalizer, and marks its children.
-    fn add_primary(&mut self, gvr: Gvr, request: &Value, hints: &Hints) -> Result<(), InputError> {
-        let given = &request["object"];
+    fn add_primary(
+        &mut self,
+        gvr: Gvr,
+        request: &ControllerRequest,
+        hints: &Hints,
+    ) -> Result<(), InputError> {
+        let given = &request.object;
         if !given.is_object() {
             return Ok(());
         }
-        let mut object = json!({ "metadata": { "name": request["key"]["name"] } });
+        let mut object = json!({ "metadata": { "name": request.key.name } });
 
         let declared = self.declaration.finalizers().find(|primary| primary.gvr() == gvr);
-        let finalizer = declared.filter(|_| request["finalizing"] == true).map(|it| json!(it.finalizer));
+        let finalizer = declared.filter(|_| request.is_finalizing()).map(|it| it.finalizer.as_str());
         if finalizer.is_some() {
-            object["metadata"]["deletionTimestamp"] = self.timestamp().into();
+            merge_patch(&mut object, &json!({ "metadata": { "deletionTimestamp": self.timestamp() } }));
         }
         merge_patch(&mut object, given);
         if let Some(finalizer) = finalizer {
-            let others = items(given, "/metadata/finalizers").filter(|it| **it != finalizer);
-            object["metadata"]["finalizers"] = others.chain([&finalizer]).cloned().collect();
+            let mut finalizers = Metadata::of(given).finalizers;
+            finalizers.retain(|other| *other != finalizer);
+            finalizers.push(finalizer);
+            merge_patch(&mut object, &json!({ "metadata": { "finalizers": finalizers } }));
         }
 
         let Some(id) = self.add(gvr, given, object) else { return Ok(()) };
         let primary = Object::from_value(&self.objects[&id])
             .map_err(|source| InputError::Object { at: "object".to_owned(), source })?;
 
-        for (position, child) in items(request, "/children").enumerate() {
+        for (position, child) in request.children.iter().flatten().enumerate() {
             let Some(gvr) = self.declaration.owned(child).map(|owned| owned.gvr()) else { continue };
             let complete = hints.children.get(&position).unwrap_or(child).clone();
             if let Some(child) =
@@ -182,14 +192,8 @@ impl Scenario {
         Ok(())
     }
 
-    pub(crate) fn title(&self) -> &str {
-        Some(text(&self.request, "/title"))
-            .filter(|it| !it.is_empty())
-            .unwrap_or(text(&self.request, "/key/name"))
-    }
-
     pub(crate) fn fixtures(&self) -> Fixtures<'_> {
-        Fixtures::new(&self.input, &self.request)
+        Fixtures::new(self.input.fixtures(), self.request.fixtures())
     }
 
     /// Starts a cluster that has the CRDs, but no objects yet.
@@ -221,17 +225,9 @@ impl Scenario {
     }
 }
 
-fn primary_resource(declaration: &Declaration, request: &Value) -> Option<Gvr> {
-    match (text(request, "/key/apiVersion"), text(request, "/key/resource")) {
+fn primary_resource(declaration: &Declaration, request: &ControllerRequest) -> Option<Gvr> {
+    match (request.key.api_version(), request.key.resource()) {
         (_, "") => declaration.primary.as_ref().map(|primary| primary.gvr()),
         (api_version, resource) => Some(Gvr::from_api_version(api_version, resource)),
     }
-}
-
-/// Returns the `objects` of an input or a request.
-fn objects_of(scope: &Value) -> impl Iterator<Item = (Gvr, &Value)> {
-    scope["objects"].as_object().into_iter().flatten().flat_map(|(key, objects)| {
-        let (api_version, resource) = key.rsplit_once('/').unwrap_or_default();
-        items(objects, "").map(move |object| (Gvr::from_api_version(api_version, resource), object))
-    })
 }

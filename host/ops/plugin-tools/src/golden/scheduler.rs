@@ -11,9 +11,9 @@ mod moves;
 mod tests;
 
 pub(crate) use cluster::{SchedulerTest, open_profiles};
-pub(super) use input::merge_repeated_objects;
+pub(crate) use input::SchedulerInput;
 
-use super::{InputError, failure, list};
+use super::{InputError, failure};
 use crate::workbench::{CallMode, Workbench};
 use cluster::TestPod;
 use orlop_plugin::Compiled;
@@ -23,7 +23,7 @@ use orlop_scheduler::framework::Hooks;
 use serde_json::{Map, Value, json};
 
 pub(super) fn run(
-    input: &Value,
+    input: &SchedulerInput,
     config: &Value,
     workbench: &Workbench,
     plugin: &Compiled,
@@ -40,7 +40,7 @@ pub(super) fn run(
     }
 
     if !test.has(Hooks::REBALANCE) {
-        if !list(input, "moves")?.is_empty() {
+        if !input.moves.is_empty() {
             return Err(InputError::mismatch(
                 "moves",
                 "omitted, because the manifest lacks the hook `rebalance`",
@@ -63,7 +63,7 @@ pub(super) fn run(
 }
 
 /// Gives a pod its turn, and returns all of the plugin's decisions about it.
-fn schedule(test: &mut SchedulerTest, pod: &TestPod, input: &Value) -> Result<Value, InputError> {
+fn schedule(test: &mut SchedulerTest, pod: &TestPod, input: &SchedulerInput) -> Result<Value, InputError> {
     let mut out = Map::new();
     out.insert("pod".to_owned(), pod.full_name().into());
 
@@ -79,13 +79,13 @@ fn schedule(test: &mut SchedulerTest, pod: &TestPod, input: &Value) -> Result<Va
                 out.insert("skips".to_owned(), json!(evaluated.skips));
             }
 
-            if !evaluated.prepared["rejected"].is_null() {
-                out.insert("rejected".to_owned(), evaluated.prepared["rejected"].clone());
+            if !evaluated.prepared.rejected.is_null() {
+                out.insert("rejected".to_owned(), evaluated.prepared.rejected);
             } else if test.has(Hooks::FILTER) || test.has(Hooks::SCORE) {
                 describe_nodes(test, pod, &evaluated.nodes, &mut out);
             }
 
-            let devices = list(input, "devices")?;
+            let devices = &input.devices;
             if let Some(slot) = evaluated.nodes.best {
                 if test.has(Hooks::SCORE_DEVICES) && !devices.is_empty() {
                     let call = Call::ScoreDevices { pod: fields, slot, offer: json!(devices).to_string() };

@@ -1,3 +1,4 @@
+use super::policy::input::AdmissionInput;
 use super::*;
 use crate::replay::replay;
 use crate::workbench::{ConfigRejection, Host, PlanRejection};
@@ -262,10 +263,8 @@ fn replay_detects_a_changed_response() {
     let workbench = workbench();
     let plugin = frozen(&workbench, "root-ca-certificate-publisher.wasm.gz");
     let config = json!({ "rootCA": "-----BEGIN CERTIFICATE-----" });
-    let request = controller::request(
-        &json!(0),
-        &json!({ "key": { "name": "shop" }, "object": { "metadata": { "name": "shop" } } }),
-    );
+    let request = json!({ "key": { "name": "shop" }, "object": { "metadata": { "name": "shop" } } });
+    let request = format::read::<ControllerRequest>("request", &request).unwrap().to_batch(None);
     let call = orlop_plugin_set::record::Call::Reconcile { request };
     let outcome = workbench.open(&plugin, &config).unwrap().perform(&call);
     assert!(matches!(&outcome, Outcome::Answer(a) if a["plans"][0]["writes"].is_array()), "{outcome:?}");
@@ -290,7 +289,7 @@ fn replay_detects_a_changed_response() {
 }
 
 /// Returns an input as a plugin with this manifest section receives it.
-fn prepared(kind: &str, section: Value, input: Value) -> Result<Value, String> {
+fn prepared<T: TestInput>(kind: &str, section: Value, input: Value) -> Result<T, String> {
     let version = if kind == "scheduler" { "2.0.0" } else { "1.0.0" };
     let manifest = json!({ "manifestVersion": 1, "name": "m", "kind": kind,
         "world": format!("orlop:{kind}/{kind}@{version}"), kind: section });
@@ -308,18 +307,18 @@ fn objects_get_the_defaults_of_the_api_server() {
     let expected = json!({ "example.com/gpu": "2", "cpu": "500m" });
 
     let node = json!({ "metadata": { "name": "a" }, "status": { "capacity": { "cpu": 4 } } });
-    let scheduler = |input| prepared("scheduler", json!({ "hooks": ["filter"] }), input);
+    let scheduler = |input| prepared::<SchedulerInput>("scheduler", json!({ "hooks": ["filter"] }), input);
     let input = scheduler(
         json!({ "nodes": [node], "pods": [pod], "placed": [pod], "objects": { "v1/pods": [pod] } }),
     )
     .unwrap();
-    for pointer in ["/pods/0", "/placed/0", "/objects/v1~1pods/0"] {
-        assert_eq!(requests(input.pointer(pointer).unwrap()), expected, "{pointer}");
+    for pods in [&input.pods, &input.placed, &input.objects["v1/pods"]] {
+        assert_eq!(requests(&pods[0]), expected);
     }
-    assert_eq!(input["nodes"][0]["status"]["allocatable"], json!({ "cpu": "4" }));
-    let selector = &input["pods"][0]["spec"]["topologySpreadConstraints"][0]["labelSelector"];
+    assert_eq!(input.nodes[0]["status"]["allocatable"], json!({ "cpu": "4" }));
+    let selector = &input.pods[0]["spec"]["topologySpreadConstraints"][0]["labelSelector"];
     assert_eq!(selector["matchExpressions"][0]["values"], json!(["a"]));
-    let error = scheduler(json!({ "nodes": [{ "metadata": { "labels": { "tier": 3 } } }] })).unwrap_err();
+    let error = scheduler(json!({ "nodes": [{ "metadata": { "labels": { "tier": 3 } } }] })).err().unwrap();
     assert!(error.contains("nodes[0]") && error.contains("labels"), "{error}");
 
     let all = json!({ "name": "all", "apiVersion": "v1", "resource": "pods", "by": "namespace" });
@@ -331,7 +330,8 @@ fn objects_get_the_defaults_of_the_api_server() {
         "inputs": [all, few, counts] });
     let inputs = json!({ "all": [pod], "few": [pod], "counts": [pod, pod] });
     let request = json!({ "key": { "name": "p" }, "object": pod, "inputs": inputs });
-    let request = &prepared("controller", section, json!({ "requests": [request] })).unwrap()["requests"][0];
+    let input: ControllerInput = prepared("controller", section, json!({ "requests": [request] })).unwrap();
+    let request = json!(input.requests[0]);
     assert_eq!(
         [requests(&request["object"]), requests(&request["inputs"]["all"][0])],
         [expected.clone(), expected.clone()]
@@ -344,8 +344,9 @@ fn objects_get_the_defaults_of_the_api_server() {
     let rule = json!({ "operations": ["UPDATE"], "apiGroups": [""], "resources": ["pods"] });
     let request = json!({ "operation": "UPDATE", "resource": "pods", "object": pod, "oldObject": pod });
     let section = json!({ "phases": ["validate"], "rules": [rule] });
-    let request = &prepared("admission", section, json!({ "requests": [request] })).unwrap()["requests"][0];
-    assert_eq!([requests(&request["object"]), requests(&request["oldObject"])], [expected.clone(), expected]);
+    let input: AdmissionInput = prepared("admission", section, json!({ "requests": [request] })).unwrap();
+    let request = &input.requests[0];
+    assert_eq!([requests(&request.object), requests(&request.old_object)], [expected.clone(), expected]);
 }
 
 #[test]

@@ -7,7 +7,10 @@ use super::files::{Document, RegoFile};
 use super::schema::{self, SPECS};
 use super::template::{self, Template};
 use super::{RegoError, constraint, program, source};
-use serde_json::{Value, json};
+use crate::head::lenient;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+use std::collections::BTreeMap;
 
 const EXAMPLE: &str = "# METADATA
 # custom:
@@ -26,6 +29,27 @@ const DOCUMENTATION: [&str; 8] = [
     "scope",
     "title",
 ];
+
+/// A view of any annotation.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Annotation {
+    /// OPA allows anything here.
+    #[serde(deserialize_with = "lenient")]
+    custom: Map<String, Value>,
+}
+
+/// The field `custom` of a policy's annotation, after it has passed its schema.
+#[derive(Deserialize)]
+struct Settings {
+    matchers: program::Match,
+    enforcement: program::Action,
+    operations: Vec<String>,
+    /// The schema of each one.
+    parameters: Map<String, Value>,
+    #[serde(default)]
+    annotations: BTreeMap<String, String>,
+}
 
 /// A template with its only constraint.
 pub(super) struct Policy {
@@ -81,11 +105,13 @@ fn read_annotation(file: &RegoFile, package: &Package) -> Result<Option<Document
     let malformed = |source| RegoError::Yaml { path: file.path.clone(), source };
     let mut found = None;
 
-    for source::Part { line, mut value } in source::annotations(&file.text).map_err(malformed)? {
+    for source::Part { line, value } in source::annotations(&file.text).map_err(malformed)? {
+        let custom = Annotation::deserialize(&value).map(|annotation| annotation.custom).unwrap_or_default();
+
         let is_policy = line < package.line && !package.is_library && found.is_none();
         if !is_policy {
             let settings = ["enforcement", "matchers", "operations", "parameters"];
-            if let Some(name) = settings.iter().find(|name| value["custom"].get(name).is_some()) {
+            if let Some(name) = settings.iter().find(|name| custom.contains_key(**name)) {
                 let reason =
                     format!("custom.{name} must be in the first annotation above a policy's `package`");
                 return Err(file.invalid(line, reason));
@@ -99,10 +125,9 @@ fn read_annotation(file: &RegoFile, package: &Package) -> Result<Option<Document
                 file.invalid(line, format!("unknown field \"{name}\"; settings belong under `custom`"))
             );
         }
-        if value["custom"]["matchers"].as_object().is_some_and(|matchers| !matchers.is_empty()) {
+        if custom.get("matchers").and_then(Value::as_object).is_some_and(|matchers| !matchers.is_empty()) {
             let name = file.name.rsplit_once('.').map_or(&*file.name, |(stem, _)| stem);
-            let object =
-                json!({"kind": "policy", "metadata": {"name": name}, "custom": value["custom"].take()});
+            let object = json!({"kind": "policy", "metadata": {"name": name}, "custom": custom});
             found = Some(file.document(line, object));
         } else {
             return Err(
@@ -114,12 +139,14 @@ fn read_annotation(file: &RegoFile, package: &Package) -> Result<Option<Document
 }
 
 fn policy(file: &RegoFile, document: Document, libraries: &[&RegoFile]) -> Result<Policy, RegoError> {
-    let custom = schema::validate_field(&document, "custom", &SPECS["Annotation"])?;
-    let spec = json!({
-        "enforcementAction": custom["enforcement"],
-        "match": custom["matchers"],
-        "parameters": parameters(&document, &custom["parameters"])?,
-    });
+    let settings: Settings =
+        document.decode(&schema::validate_field(&document, "custom", &SPECS.annotation)?)?;
+    let spec = constraint::Spec {
+        enforcement_action: constraint::Enforcement::Everywhere(settings.enforcement),
+        scoped_enforcement_actions: Vec::new(),
+        criteria: settings.matchers,
+        parameters: Some(parameters(&document, &settings.parameters)?),
+    };
 
     let module =
         |file: &RegoFile| program::Module { file: file.name.clone(), field: None, text: file.text.clone() };
@@ -127,11 +154,14 @@ fn policy(file: &RegoFile, document: Document, libraries: &[&RegoFile]) -> Resul
         file: file.name.clone(),
         is_rego_v1: None,
         modules: std::iter::once(file).chain(libraries.iter().copied()).map(module).collect(),
-        operations: template::operations(&document, &custom["operations"], &template::DEFAULT_OPERATIONS)?,
-        constraints: vec![constraint::from_spec(&document, &spec)?],
+        operations: template::operations(&document, settings.operations, &template::DEFAULT_OPERATIONS)?,
+        constraints: vec![constraint::from_spec(&document, spec)?],
     };
 
-    let synced = template::required_kinds(&document, &custom["annotations"])?;
+    let synced = template::required_kinds(
+        &document,
+        settings.annotations.get(template::SYNC_ANNOTATION).map(String::as_str),
+    )?;
     Ok(Policy {
         template: Template { kind: file.name.clone(), schema: Value::Null, synced, compiled },
         document,
@@ -139,9 +169,8 @@ fn policy(file: &RegoFile, document: Document, libraries: &[&RegoFile]) -> Resul
 }
 
 /// The annotation has the schema of each parameter. There is no Constraint to set one, so its value is its default.
-fn parameters(document: &Document, schemas: &Value) -> Result<Value, RegoError> {
-    let mut declared = schemas.as_object().into_iter().flatten();
-    if let Some((name, _)) = declared.find(|(_, schema)| schema["default"].is_null()) {
+fn parameters(document: &Document, schemas: &Map<String, Value>) -> Result<Value, RegoError> {
+    if let Some((name, _)) = schemas.iter().find(|(_, schema)| schema["default"].is_null()) {
         return Err(
             document.invalid(format!("custom.parameters.{name} needs a `default`, which is its value"))
         );
@@ -149,6 +178,6 @@ fn parameters(document: &Document, schemas: &Value) -> Result<Value, RegoError> 
 
     let mut defaults = document.clone();
     defaults.value =
-        json!({"kind": document.kind(), "metadata": document.value["metadata"], "parameters": {}});
+        json!({"kind": document.kind(), "metadata": {"name": document.name()}, "parameters": {}});
     schema::validate_field(&defaults, "parameters", &json!({"type": "object", "properties": schemas}))
 }

@@ -3,11 +3,11 @@
 use super::RegoError;
 use super::source::{self, GENERATED, Part};
 use super::suite::Suite;
+use crate::head::Head;
 use crate::project::Format;
 use crate::sources::is_ignored;
 use encoding_rs::UTF_8;
 use orlop_apimachinery::gvk::split_api_version;
-use orlop_apimachinery::json::pointer::text;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -64,15 +64,15 @@ pub(super) struct Sources {
 
 impl Document {
     pub(super) fn group(&self) -> &str {
-        split_api_version(text(&self.value, "/apiVersion")).0
+        split_api_version(Head::of(&self.value).api_version).0
     }
 
     pub(super) fn kind(&self) -> &str {
-        text(&self.value, "/kind")
+        Head::of(&self.value).kind
     }
 
     pub(super) fn name(&self) -> &str {
-        text(&self.value, "/metadata/name")
+        Head::of(&self.value).metadata.name
     }
 
     pub(super) fn invalid(&self, reason: impl fmt::Display) -> RegoError {

@@ -3,18 +3,85 @@
 use super::files::{Document, Sources};
 use super::program::{self, Action, EnforcementPoint, Kinds, Program};
 use super::resources::{self, GroupResource, Resources};
-use super::schema::{self, SPECS, items};
+use super::schema::{self, SPECS};
 use super::template::{DEFAULT_OPERATIONS, Template};
 use super::{RegoError, annotation, constraint, source};
 use orlop_apimachinery::Gvk;
-use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::manifest::MAX_ITEMS;
 use orlop_plugin::manifest::admission::Filter;
+use orlop_types::definition::Definition;
+use orlop_types::{Decode as _, nullable};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Larger rules lose their filters, so that they fit in a webhook.
 const MAX_FILTERED_BYTES: usize = 24 << 10;
+
+/// The `spec` of a Config.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct ConfigSpec {
+    sync: ConfigSync,
+    validation: Option<IgnoredAny>,
+    readiness: Option<IgnoredAny>,
+    #[serde(rename = "match")]
+    exclusions: Vec<Exclusion>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct ConfigSync {
+    sync_only: Vec<NamedKind>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Exclusion {
+    excluded_namespaces: Vec<String>,
+    processes: Vec<String>,
+}
+
+/// The `spec` of a SyncSet.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct SyncSetSpec {
+    gvks: Vec<NamedKind>,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NamedKind {
+    group: String,
+    version: String,
+    kind: String,
+}
+
+/// A kustomization that only lists files and directories.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Kustomization {
+    #[serde(rename = "apiVersion")]
+    _api_version: IgnoredAny,
+    #[serde(rename = "kind")]
+    _kind: IgnoredAny,
+    #[serde(deserialize_with = "nullable")]
+    resources: Vec<String>,
+}
+
+/// A rule of the generated manifest, without the fields that have their defaults.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Rule<'a> {
+    operations: Vec<&'a str>,
+    api_groups: [String; 1],
+    resources: BTreeSet<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    fails_open: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    filter: Option<&'a Filter>,
+}
 
 #[derive(Default)]
 pub(super) struct Policies {
@@ -48,10 +115,12 @@ impl Policies {
                 }
                 ("config.gatekeeper.sh", "Config") => synced.extend(policies.read_config(document)?),
                 ("syncset.gatekeeper.sh", "SyncSet") => {
-                    synced.extend(gvks(&schema::validate(document, &SPECS["SyncSet"])?["gvks"]));
+                    let spec: SyncSetSpec = schema::validate(document, &SPECS.sync_set)?;
+                    synced.extend(gvks(&spec.gvks));
                 }
                 ("apiextensions.k8s.io", "CustomResourceDefinition") => {
-                    resources.definitions.push(&document.value)
+                    let definition = Definition::from_manifest(&document.value);
+                    resources.definitions.push(definition.map_err(|error| document.invalid(error))?);
                 }
                 _ if is_plain_kustomization(document) => {}
                 _ => return Err(unsupported(document)),
@@ -105,8 +174,9 @@ impl Policies {
 
     /// Adds the excluded namespaces, and returns the synced kinds.
     fn read_config(&mut self, document: &Document) -> Result<Vec<Gvk>, RegoError> {
-        let spec = schema::validate(document, &SPECS["Config"])?;
-        for field in ["validation", "readiness"].into_iter().filter(|field| !spec[field].is_null()) {
+        let spec: ConfigSpec = schema::validate(document, &SPECS.config)?;
+        let diagnostics = [("validation", spec.validation), ("readiness", spec.readiness)];
+        for (field, _) in diagnostics.into_iter().filter(|(_, value)| value.is_some()) {
             self.warnings.push(format!(
                 "{document}: spec.{field} has no effect, because it configures Gatekeeper's own diagnostics"
             ));
@@ -114,16 +184,16 @@ impl Policies {
         let program::ExcludedNamespaces { webhook, audit, sync } = &mut self.program.excluded;
 
         for (process, excluded) in [("webhook", webhook), ("audit", audit), ("sync", sync)] {
-            for entry in items(&spec["match"]) {
-                if items(&entry["processes"]).iter().any(|name| name == process || name == "*") {
-                    excluded.extend(document.decode::<Vec<String>>(&entry["excludedNamespaces"])?);
+            for entry in &spec.exclusions {
+                if entry.processes.iter().any(|name| name == process || name == "*") {
+                    excluded.extend_from_slice(&entry.excluded_namespaces);
                 }
             }
         }
-        Ok(gvks(&spec["sync"]["syncOnly"]))
+        Ok(gvks(&spec.sync.sync_only))
     }
 
-    fn check_kinds(&mut self, document: &Document, entries: &[Kinds], resources: &Resources<'_>) {
+    fn check_kinds(&mut self, document: &Document, entries: &[Kinds], resources: &Resources) {
         for Kinds { api_groups, kinds } in entries {
             for kind in kinds {
                 if resources
@@ -148,19 +218,16 @@ fn uncalled_operations(template: &program::Template) -> impl Iterator<Item = &'s
     })
 }
 
-fn gvks(list: &Value) -> Vec<Gvk> {
-    let gvk = |item| resources::gvk(text(item, "/group"), text(item, "/version"), text(item, "/kind"));
-    items(list).iter().map(gvk).collect()
+fn gvks(list: &[NamedKind]) -> Vec<Gvk> {
+    list.iter().map(|it| resources::gvk(&it.group, &it.version, &it.kind)).collect()
 }
 
 /// Whether this is a kustomization that only lists files and directories next to it, which are read anyway.
 fn is_plain_kustomization(document: &Document) -> bool {
-    let mut fields = document.value.as_object().into_iter().flatten().map(|(name, _)| name.as_str());
-    let is_local = |name: &str| !name.contains("..") && document.path.with_file_name(name).exists();
+    let is_local = |name: &String| !name.contains("..") && document.path.with_file_name(name).exists();
 
     document.path.file_stem().is_some_and(|stem| stem == "kustomization")
-        && fields.all(|name| ["apiVersion", "kind", "resources"].contains(&name))
-        && items(&document.value["resources"]).iter().all(|name| name.as_str().is_some_and(is_local))
+        && Kustomization::deserialize(&document.value).is_ok_and(|it| it.resources.iter().all(is_local))
 }
 
 fn unsupported(document: &Document) -> RegoError {
@@ -176,7 +243,7 @@ fn unsupported(document: &Document) -> RegoError {
 }
 
 /// Returns one rule for each API group, list of operations and filter, and separate ones for constraints that deny nothing.
-fn rules(program: &program::Program, resources: &Resources<'_>, has_filters: bool) -> Vec<Value> {
+fn rules(program: &program::Program, resources: &Resources, has_filters: bool) -> Vec<Value> {
     let mut filters = vec![Filter::default()];
     let mut rules: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
     for template in &program.templates {
@@ -202,14 +269,8 @@ fn rules(program: &program::Program, resources: &Resources<'_>, has_filters: boo
     }
 
     let rule = |((fails_open, filter, group, operations), resources)| {
-        let mut rule = json!({"operations": operations, "apiGroups": [group], "resources": resources});
-        if fails_open {
-            rule["failsOpen"] = true.into();
-        }
-        if filter > 0 {
-            rule["filter"] = json!(filters.get::<usize>(filter));
-        }
-        rule
+        let filter = filters.get::<usize>(filter).filter(|_| filter > 0);
+        json!(Rule { operations, api_groups: [group], resources, fails_open, filter })
     };
     rules.into_iter().map(rule).collect()
 }

@@ -3,10 +3,8 @@
 //! Invariant: a plural is never guessed. A wrong one would let requests bypass a constraint.
 
 use super::program::{Kinds, SyncedKind, is_any};
-use super::schema::items;
 use orlop_apimachinery::Gvk;
-use orlop_apimachinery::json::pointer::text;
-use serde_json::Value;
+use orlop_types::definition::{Definition, DefinitionSpec};
 use std::collections::BTreeSet;
 
 /// The subresources that Gatekeeper's webhook receives.
@@ -30,8 +28,8 @@ const SUBRESOURCES: [&str; 15] = [
 
 /// The built-in resources, and those of a project's CRDs.
 #[derive(Default)]
-pub(super) struct Resources<'a> {
-    pub(super) definitions: Vec<&'a Value>,
+pub(super) struct Resources {
+    pub(super) definitions: Vec<Definition>,
 }
 
 /// The names in a rule. Either can be `*`.
@@ -58,7 +56,7 @@ pub(super) fn gvk(group: &str, version: &str, kind: &str) -> Gvk {
     Gvk { group: group.to_owned().into(), version: version.to_owned().into(), kind: kind.to_owned().into() }
 }
 
-impl Resources<'_> {
+impl Resources {
     /// Returns every resource whose requests can have an object of these kinds.
     pub(super) fn matching(&self, kinds: &Kinds) -> BTreeSet<GroupResource> {
         let mut found = BTreeSet::new();
@@ -92,7 +90,7 @@ impl Resources<'_> {
                 .chain(wildcard)
                 .filter(|kind| can_be_custom(group, kind))
             {
-                add(group, self.definition(group, kind).map_or("*", plural));
+                add(group, self.definition(group, kind).map_or("*", |definition| &definition.names.plural));
             }
         }
         found
@@ -103,23 +101,20 @@ impl Resources<'_> {
         let resource = if !can_be_custom(&gvk.group, &gvk.kind) {
             Some(orlop_registry::built_in().find(|row| row.gvk() == *gvk)?.gvr.resource.to_string())
         } else if let Some(definition) = self.definition(&gvk.group, &gvk.kind) {
-            let versions = items(&definition["spec"]["versions"]);
-            versions.iter().find(|version| version["name"] == *gvk.version && version["served"] == true)?;
-            Some(plural(definition).to_owned())
+            definition.versions.iter().find(|version| version.name == gvk.version && version.served)?;
+            Some(definition.names.plural.clone())
         } else {
             None
         };
         Some(SyncedKind { api_version: gvk.api_version(), kind: gvk.kind.to_string(), resource })
     }
 
-    fn definition(&self, group: &str, kind: &str) -> Option<&Value> {
-        let defines = |crd: &&Value| crd["spec"]["group"] == group && crd["spec"]["names"]["kind"] == kind;
-        self.definitions.iter().copied().find(defines).filter(|crd| !plural(crd).is_empty())
+    fn definition(&self, group: &str, kind: &str) -> Option<&DefinitionSpec> {
+        let mut specs = self.definitions.iter().map(|definition| &definition.spec);
+        specs
+            .find(|spec| spec.group == group && spec.names.kind == kind)
+            .filter(|spec| !spec.names.plural.is_empty())
     }
-}
-
-fn plural(definition: &Value) -> &str {
-    text(definition, "/spec/names/plural")
 }
 
 /// The group of a CRD must contain a dot.

@@ -5,19 +5,33 @@ use super::files::Document;
 use orlop_apimachinery::UserInfo;
 use orlop_registry::Context;
 use orlop_registry::apiextensions::{self, custom::structural};
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::sync::LazyLock;
 
 /// The schema of each kind's `spec`.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+pub(super) struct Specs {
+    pub(super) constraint_template: Value,
+    pub(super) constraint: Value,
+    pub(super) annotation: Value,
+    pub(super) config: Value,
+    pub(super) sync_set: Value,
+}
+
 #[expect(clippy::expect_used, reason = "the file is a constant, which every test parses")]
-pub(super) static SPECS: LazyLock<Value> =
-    LazyLock::new(|| orlop_yaml::from_str(include_str!("schemas.yaml")).expect("valid YAML"));
+pub(super) static SPECS: LazyLock<Specs> = LazyLock::new(|| {
+    let specs: Value = orlop_yaml::from_str(include_str!("schemas.yaml")).expect("valid YAML");
+    serde_json::from_value(specs).expect("a schema for each kind")
+});
 
 const PRESERVE: &str = "x-kubernetes-preserve-unknown-fields";
 
 /// Returns the object's `spec` with its defaults.
-pub(super) fn validate(document: &Document, spec: &Value) -> Result<Value, RegoError> {
-    validate_field(document, "spec", spec)
+pub(super) fn validate<T: DeserializeOwned>(document: &Document, spec: &Value) -> Result<T, RegoError> {
+    document.decode(&validate_field(document, "spec", spec)?)
 }
 
 /// Returns a field with its defaults. The object can have no other one, except for its metadata and status.
@@ -67,9 +81,4 @@ pub(super) fn preserve_unknown_fields(schema: &mut Value) {
             _ => {}
         }
     }
-}
-
-/// The items of an optional list.
-pub(super) fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
 }

@@ -9,12 +9,12 @@ use super::files::{self, Document, Files};
 use super::program::{Program, SyncedKind};
 use super::template::Template;
 use super::{RegoError, constraint};
+use crate::head::Head;
 use crate::project::BuildPlan;
 use crate::sections;
 use crate::workbench::Workbench;
 use assertion::Assertion;
 use orlop_apimachinery::ErrorChain;
-use orlop_apimachinery::json::pointer::text;
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::{Compiled, Slot};
 use serde::Deserialize;
@@ -224,11 +224,14 @@ impl<'a> Runner<'a> {
         // Every object of an inventory is synced. Its kind serves as the name of its resource.
         let mut synced = BTreeSet::new();
         for case in test.cases.iter().filter(|case| !case.skip) {
-            synced.extend(suite.inventory(case)?.iter().map(|object| SyncedKind {
-                api_version: text(object, "/apiVersion").to_owned(),
-                kind: text(object, "/kind").to_owned(),
-                resource: Some(text(object, "/kind").to_owned()),
-            }));
+            for object in suite.inventory(case)? {
+                let Head { api_version, kind, .. } = Head::of(&object);
+                synced.insert(SyncedKind {
+                    api_version: api_version.to_owned(),
+                    kind: kind.to_owned(),
+                    resource: Some(kind.to_owned()),
+                });
+            }
         }
 
         let program = Program {

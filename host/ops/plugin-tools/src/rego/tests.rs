@@ -136,7 +136,7 @@ fn rules_cover_every_resource_that_can_have_the_kind() {
             found
                 .entry(rule["apiGroups"][0].as_str().unwrap())
                 .or_default()
-                .extend(schema::items(&rule["resources"]));
+                .extend(orlop_apimachinery::json::list(&rule["resources"]));
         }
         assert_eq!(json!(found), yaml(&format!("{{{expected}}}")), "{kinds}");
         assert_eq!(warnings.len(), usize::from(expected.is_empty()), "{kinds}");

@@ -1,15 +1,16 @@
 use super::*;
+use crate::golden::ControllerInput;
 use base64::prelude::{BASE64_STANDARD, Engine};
 use serde_json::json;
 
 struct Test {
-    input: Value,
+    input: ControllerInput,
     endpoints: Endpoints,
 }
 
 impl Test {
     fn new(input: Value) -> Self {
-        Self { input, endpoints: Endpoints::default() }
+        Self { input: serde_json::from_value(input).unwrap(), endpoints: Endpoints::default() }
     }
 
     /// Sends `METHOD URL [IDEMPOTENCY_KEY]`, and returns the status and the body.
@@ -23,9 +24,9 @@ impl Test {
             body: BASE64_STANDARD.encode(body.to_string()),
         };
 
-        let fixtures = Fixtures::new(&self.input, &Value::Null);
-        let Outcome::Result(response) = self.endpoints.respond(fixtures, &query, 0) else { panic!("{line}") };
-        (response["status"].as_u64().unwrap(), decode(text(&response, "/body")))
+        let fixtures = Fixtures::new(self.input.fixtures(), Default::default());
+        let Ok(response) = self.endpoints.respond(fixtures, &query, 0) else { panic!("{line}") };
+        (response.status.into(), decode(&response.body))
     }
 
     fn statuses(&mut self, lines: &[&str]) -> Vec<u64> {
@@ -33,7 +34,7 @@ impl Test {
     }
 
     fn remainders(&self) -> Vec<Remainder> {
-        self.endpoints.remainders(Fixtures::new(&self.input, &Value::Null))
+        self.endpoints.remainders(Fixtures::new(self.input.fixtures(), Default::default()))
     }
 }
 

@@ -1,31 +1,46 @@
 //! Has the controller manager reconcile the key of a request once.
 
 use super::recorder::{Recorder, Recording};
-use super::{Runner, rejected_write};
-use crate::golden::effects::{show_request, show_sample};
+use super::{ControllerRequest, Output, Runner, rejected_write};
+use crate::golden::effects::Effects;
 use crate::golden::scenario::{Hints, Scenario};
-use crate::golden::{DEFAULT_NOW, InputError, SEED, defaults, failure, normal_form};
+use crate::golden::{DEFAULT_NOW, InputError, SEED, defaults, normal_form};
+use crate::head::{Head, Metadata};
 use crate::workbench;
 use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::pointer::{items, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_controller_manager::simulation::{EnqueuedKey, Rejected};
 use orlop_plugin::controller::with_steps;
 use orlop_plugin_set::record::{Call, Failure};
 use orlop_queries::steps::Reply;
+use serde::Deserialize;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+/// What a test needs to know about a plan.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct PlanSummary {
+    error: Option<String>,
+    children: Option<Vec<Value>>,
+}
+
+impl Output {
+    /// A plan in the output has passed the host's checks, so its fields have these types.
+    fn plan_summary(&self) -> PlanSummary {
+        self.plan.as_ref().and_then(|plan| PlanSummary::deserialize(plan).ok()).unwrap_or_default()
+    }
+}
+
 impl Runner<'_> {
-    /// Returns the output for a request, and the call if there was one. `written` is the request as it is in the file.
+    /// Returns the output for a request, and the call if there was one.
     pub(super) async fn run_handler(
         &self,
-        item: &Value,
-        written: &Value,
-    ) -> Result<(Value, Option<Call>), InputError> {
-        let now = self.input["now"].as_u64().unwrap_or(DEFAULT_NOW);
-        let request = json!({ "now": now, "seed": SEED, "items": [super::as_sent(item)] }).to_string();
+        item: &ControllerRequest,
+    ) -> Result<(Output, Option<Call>), InputError> {
+        let now = self.input.now.unwrap_or(DEFAULT_NOW);
+        let request = json!({ "now": now, "seed": SEED, "items": [item] }).to_string();
 
         // Each hint is given once, so this ends.
         let mut hints = Hints::default();
@@ -44,7 +59,7 @@ impl Runner<'_> {
 
             let is_rejected = rejected.is_some();
             let output = self.output(&recording, rejected);
-            if is_rejected && add_hints(&mut hints, &scenario, written, &output["plan"]) {
+            if is_rejected && add_hints(&mut hints, &scenario, &output.plan_summary()) {
                 continue;
             }
 
@@ -66,41 +81,37 @@ impl Runner<'_> {
         Ok((std::mem::take(&mut *recording.lock()), rejected))
     }
 
-    fn output(&self, recording: &Recording, rejected: Option<Rejected>) -> Value {
+    fn output(&self, recording: &Recording, rejected: Option<Rejected>) -> Output {
         let rejected = rejected.map(|Rejected { reason, message }| Failure { reason, message });
         let reported =
             recording.reported.clone().map(|message| Failure { reason: "Invalid".to_owned(), message });
 
         let mut output = match &recording.response {
-            None => return rejected.as_ref().map_or_else(|| json!({ "asked": false }), failure),
-            Some(Err(error)) => failure(&workbench::failure(error)),
+            None => {
+                return rejected
+                    .map_or_else(|| Output { asked: Some(false), ..Output::default() }, Output::failed);
+            }
+            Some(Err(error)) => Output::failed(workbench::failure(error)),
             Some(Ok(response)) => self.checked(response),
         };
-        if let Some(plan) = output.get_mut("plan") {
+        if let Some(plan) = &mut output.plan {
             normal_form::plan(plan);
         }
 
-        let found = mistaken_write(recording, !output["plan"]["error"].is_null()).or(rejected).or(reported);
-        if let Some(found) = found.filter(|_| output.get("failure").is_none()) {
-            output["failure"] = json!(found);
+        let mistake = mistaken_write(recording, output.plan_summary().error.is_some());
+        Output {
+            failure: output.failure.or(mistake).or(rejected).or(reported),
+            effects: Effects::new(self.plugin.manifest(), &recording.sent, &recording.samples),
+            ..output
         }
-
-        if !recording.sent.is_empty() {
-            output["sent"] = recording.sent.iter().map(show_request).collect();
-        }
-        if !recording.samples.is_empty() {
-            let manifest = self.plugin.manifest();
-            output["metrics"] = recording.samples.iter().filter_map(|it| show_sample(manifest, it)).collect();
-        }
-        output
     }
 }
 
 fn key(scenario: &Scenario) -> EnqueuedKey {
-    let key = &scenario.request["key"];
-    let resource = key["resource"].as_str().map(|it| Gvr::from_api_version(text(key, "/apiVersion"), it));
-    let namespace = scenario.primary.as_ref().map_or(text(key, "/namespace"), |id| &id.namespace);
-    EnqueuedKey { resource, namespace: namespace.to_owned(), name: text(key, "/name").to_owned() }
+    let key = &scenario.request.key;
+    let resource = key.resource.as_ref().map(|resource| Gvr::from_api_version(key.api_version(), resource));
+    let namespace = scenario.primary.as_ref().map_or(key.namespace(), |id| &id.namespace);
+    EnqueuedKey { resource, namespace: namespace.to_owned(), name: key.name().to_owned() }
 }
 
 /// Returns a rejected write that every cluster would reject, or whose missing target has ended the handler with an error.
@@ -120,24 +131,23 @@ fn mistaken_write(recording: &Recording, has_error: bool) -> Option<Failure> {
 ///
 /// An existing child that the test describes only in part gets the other fields of the returned one, because some of them
 /// cannot be added later.
-fn add_hints(hints: &mut Hints, scenario: &Scenario, written: &Value, plan: &Value) -> bool {
-    let namespace = |child: &'_ Value| match text(child, "/metadata/namespace") {
-        "" => text(&scenario.request, "/key/namespace").to_owned(),
-        own => own.to_owned(),
+fn add_hints(hints: &mut Hints, scenario: &Scenario, plan: &PlanSummary) -> bool {
+    let request = &scenario.request;
+    let identity = |child: &Value| {
+        let Head { kind, metadata, .. } = Head::of(child);
+        [kind, metadata.namespace_or(request.key.namespace()), metadata.name].map(str::to_owned)
     };
-    let identity =
-        |child: &Value| (child["kind"].clone(), namespace(child), child["metadata"]["name"].clone());
 
     let mut has_new_scope = false;
     let mut children = BTreeMap::new();
     hints.foreign.clone_from(&scenario.foreign);
-    for returned in items(plan, "/children") {
+    for returned in plan.children.iter().flatten() {
         let Some(owned) = scenario.declaration.owned(returned) else { continue };
-        has_new_scope |=
-            hints.foreign.note_use(scenario.plugin.manifest(), &owned.gvr(), "", &namespace(returned));
+        let namespace = Metadata::of(returned).namespace_or(request.key.namespace());
+        has_new_scope |= hints.foreign.note_use(scenario.plugin.manifest(), &owned.gvr(), "", namespace);
 
         let existing =
-            items(written, "/children").enumerate().find(|(_, it)| identity(it) == identity(returned));
+            request.written_children.iter().enumerate().find(|(_, it)| identity(it) == identity(returned));
         let Some((position, existing)) = existing else { continue };
         let mut complete = returned.clone();
         merge_patch(&mut complete, existing);

@@ -1,55 +1,48 @@
 //! Calls a controller that returns plans with the inputs of a request, and has the controller manager perform the writes.
 
 use super::view::View;
-use super::{Runner, rejected_write, request};
-use crate::golden::effects::show_sample;
+use super::{ControllerRequest, Output, Runner, rejected_write};
+use crate::golden::InputError;
+use crate::golden::effects::Effects;
 use crate::golden::scenario::{Hints, Scenario};
-use crate::golden::{InputError, failure};
+use crate::head::{Head, Metadata};
 use crate::workbench;
-use orlop_apimachinery::json::pointer::text;
 use orlop_controller_manager::plan::{Op, PlannedWrite, Response, Write};
 use orlop_plugin_set::record::Failure;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 impl Runner<'_> {
     /// Returns the output for a request.
-    pub(super) async fn run_plan(&self, item: &Value) -> Result<Value, InputError> {
-        let request = request(self.input.get("now").unwrap_or(&json!(0)), item);
+    pub(super) async fn run_plan(&self, item: &ControllerRequest) -> Result<Output, InputError> {
+        let request = item.to_batch(self.input.now);
         let response = self.slot.lock().reconcile(request.as_bytes());
         let response = match response {
             Ok(response) => response,
-            Err(error) => return Ok(failure(&workbench::failure(&error))),
+            Err(error) => return Ok(Output::failed(workbench::failure(&error))),
         };
 
         let mut output = self.checked(&response);
         let plans = Response::parse(&response, 1).into_iter().flat_map(|response| response.plans);
         let writes: Vec<_> = plans.flat_map(|plan| plan.writes).collect();
-        if output.get("failure").is_none()
-            && writes.iter().any(|write| write.op != Op::Event)
-            && let Some(failure) = self.apply(item, &request, writes).await?
-        {
-            output["failure"] = json!(failure);
+        if output.failure.is_none() && writes.iter().any(|write| write.op != Op::Event) {
+            output.failure = self.apply(item, &request, writes).await?;
         }
 
-        let manifest = self.plugin.manifest();
         let samples = self.slot.lock().take_samples();
-        if !samples.is_empty() {
-            output["metrics"] = samples.iter().filter_map(|it| show_sample(manifest, it)).collect();
-        }
+        output.effects = Effects::new(self.plugin.manifest(), &[], &samples);
         Ok(output)
     }
 
     /// Returns the failure of the first write that is rejected.
     async fn apply(
         &self,
-        item: &Value,
+        item: &ControllerRequest,
         request: &str,
         writes: Vec<PlannedWrite>,
     ) -> Result<Option<Failure>, InputError> {
         let mut hints = Hints::default();
         for write in writes.iter().filter(|write| write.op != Op::Event) {
-            let kind = if write.subresource.is_empty() { text(&write.body, "/kind") } else { "" };
+            let kind = if write.subresource.is_empty() { Head::of(&write.body).kind } else { "" };
             hints.foreign.note_use(self.plugin.manifest(), &write.gvr(), kind, &write.namespace);
         }
 
@@ -76,7 +69,7 @@ fn complete(write: &mut Write, scenario: &Scenario, view: &View) {
     let is_custom =
         scenario.resources.find(&write.api_version, &write.resource).is_some_and(|it| it.custom.is_some());
     let needs_version =
-        write.op == Op::Update && is_custom && text(&write.body, "/metadata/resourceVersion").is_empty();
+        write.op == Op::Update && is_custom && Metadata::of(&write.body).resource_version.is_empty();
     if needs_version || !write.resource_version.is_empty() {
         write.resource_version = view.real_version(&id, &write.resource_version).unwrap_or_default();
     }

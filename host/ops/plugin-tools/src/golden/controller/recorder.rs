@@ -1,13 +1,15 @@
 //! Stands between the host and a handler, and records one decision.
 
 use super::view::View;
+use crate::golden::HttpsResponse;
 use crate::golden::InputError;
 use crate::golden::collections::Collections;
 use crate::golden::definitions::ForeignResources;
 use crate::golden::scenario::Scenario;
+use crate::head::{Head, Metadata};
+use crate::reconcile::Batch;
 use async_trait::async_trait;
 use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::pointer::text;
 use orlop_controller_adapter::convert_error;
 use orlop_controller_manager::simulation::LEASE_NAMESPACE;
 use orlop_controller_manager::{ControllerInstance, ControllerPlugin, Declaration, PluginFailure};
@@ -72,7 +74,7 @@ impl Recorder {
                 (Gvr::from_api_version(&get.api_version, &get.resource), "", &get.namespace)
             }
             Step::Write(write) => {
-                let kind = if write.subresource.is_empty() { text(&write.body, "/kind") } else { "" };
+                let kind = if write.subresource.is_empty() { Head::of(&write.body).kind } else { "" };
                 (Gvr::from_api_version(&write.api_version, &write.resource), kind, &write.namespace)
             }
             _ => return false,
@@ -108,7 +110,7 @@ impl Recorder {
 
     fn show(&self, gvr: &Gvr, json: &str) -> Option<String> {
         let mut object: Value = serde_json::from_str(json).ok()?;
-        if text(&object, "/metadata/namespace") == LEASE_NAMESPACE {
+        if Metadata::of(&object).namespace == LEASE_NAMESPACE {
             return None;
         }
         self.view.lock().show(gvr, &mut object);
@@ -135,13 +137,13 @@ impl Outbound for Recorder {
         let mut recording = self.recording.lock();
         let outcome = match fixtures.https(query, recording.sent.iter().filter(is_same).count()) {
             Err(_unanswered) if fixtures.is_in_collection(query) => {
-                Ok(recording.collections.serve(fixtures, query))
+                Ok(Ok(recording.collections.serve(fixtures, query)))
             }
             scripted => scripted,
         };
         recording.sent.push(query.clone());
         drop(recording);
-        self.answer(outcome)
+        self.answer(outcome.map(HttpsResponse::outcome))
     }
 
     async fn image(&self, query: &Image, _origin: Origin<'_>) -> Outcome {
@@ -177,8 +179,9 @@ impl ControllerInstance for Recorder {
     }
 
     fn run_handler(&mut self, request: &[u8], mut host: Perform) -> Result<Vec<u8>, PluginFailure> {
-        let request: Value = serde_json::from_slice(request).unwrap_or_default();
-        self.view.lock().note_primary(&request["items"][0]["object"]);
+        if let Some(item) = Batch::parse(request)?.items.first() {
+            self.view.lock().note_primary(&item.object);
+        }
 
         let recorder = self.clone();
         let perform = move |step: Step| {

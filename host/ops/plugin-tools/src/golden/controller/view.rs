@@ -4,9 +4,12 @@
 //! output depends only on its test. It sees no real resourceVersion either, because the leader's Lease advances them.
 
 use crate::golden::scenario::{ObjectId, Scenario};
+use crate::head::{Head, Metadata};
 use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::pointer::text;
-use serde_json::Value;
+use orlop_apimachinery::json::text;
+use orlop_apimachinery::patch::merge_patch;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -35,7 +38,7 @@ impl View {
     pub(super) fn new(scenario: Arc<Scenario>, revisions: &BTreeMap<ObjectId, u64>) -> Self {
         let mut initial = scenario.objects.clone();
         for (id, object) in &mut initial {
-            object["metadata"]["resourceVersion"] = revisions.get(id).map(ToString::to_string).into();
+            set_version(object, revisions.get(id).map(ToString::to_string).as_deref());
         }
         Self { scenario, initial, versions: Vec::new() }
     }
@@ -49,27 +52,28 @@ impl View {
 
     /// Changes an object of the cluster to the form in which the plugin receives it.
     pub(super) fn show(&mut self, gvr: &Gvr, object: &mut Value) {
-        let id = self.id(gvr, text(object, "/metadata/namespace"), text(object, "/metadata/name"));
-        let real = text(object, VERSION).to_owned();
+        let metadata = Metadata::of(object);
+        let id = self.id(gvr, metadata.namespace, metadata.name);
+        let real = metadata.resource_version.to_owned();
         if real.is_empty() {
             return;
         }
 
-        let initial = self.initial.get(&id).filter(|it| it["metadata"]["uid"] == object["metadata"]["uid"]);
+        let initial = self.initial.get(&id).filter(|it| Metadata::of(it).uid == metadata.uid);
         if let Some((initial, given)) = initial.zip(self.scenario.given.get(&id)) {
             restore(object, initial, given);
-            if text(initial, VERSION) == real {
+            if version_of(initial) == real {
                 return;
             }
-            if text(given, VERSION).is_empty() {
-                object["metadata"].as_object_mut().and_then(|metadata| metadata.remove("resourceVersion"));
+            if version_of(given).is_empty() {
+                set_version(object, None);
                 return;
             }
         }
 
         let known = self.versions.iter().position(|version| version.id == id && version.real == real);
         let shown = (FIRST_VERSION + known.unwrap_or(self.versions.len())).to_string();
-        object["metadata"]["resourceVersion"] = shown.as_str().into();
+        set_version(object, Some(&shown));
         if known.is_none() {
             self.versions.push(Version { id, shown, real });
         }
@@ -78,7 +82,7 @@ impl View {
     /// Adds the namespace that the plugin lacks only because the test has omitted it.
     pub(super) fn complete_namespace(&self, gvr: &Gvr, namespace: &mut String) {
         let is_omitted = |(id, given): (&ObjectId, &Value)| {
-            !id.namespace.is_empty() && text(given, "/metadata/namespace").is_empty()
+            !id.namespace.is_empty() && Metadata::of(given).namespace.is_empty()
         };
         if namespace.is_empty() && self.is_namespaced(gvr) && self.scenario.given.iter().any(is_omitted) {
             self.scenario.namespace().clone_into(namespace);
@@ -99,8 +103,8 @@ impl View {
     pub(super) fn real_version(&self, id: &ObjectId, shown: &str) -> Option<String> {
         let later = self.versions.iter().find(|version| version.id == *id && version.shown == shown);
         let initial = || {
-            let is_initial = text(self.scenario.given.get(id)?, VERSION) == shown;
-            self.initial.get(id).filter(|_| is_initial).map(|it| text(it, VERSION))
+            let is_initial = version_of(self.scenario.given.get(id)?) == shown;
+            self.initial.get(id).filter(|_| is_initial).map(version_of)
         };
         let stale = (!shown.is_empty()).then_some(STALE_VERSION);
         later.map(|version| version.real.as_str()).or_else(initial).or(stale).map(str::to_owned)
@@ -109,8 +113,8 @@ impl View {
     /// Changes the body of a write to the form in which the cluster receives it.
     pub(super) fn complete_body(&self, id: &ObjectId, body: &mut Value) {
         let translate = |version: Option<&mut Value>| {
-            if let Some(version) = version.filter(|it| !text(it, "").is_empty()) {
-                *version = self.real_version(id, text(version, "")).into();
+            if let Some(version) = version.filter(|it| !text(it).is_empty()) {
+                *version = self.real_version(id, text(version)).into();
             }
         };
         translate(body.pointer_mut(VERSION));
@@ -124,18 +128,49 @@ impl View {
 
     /// Adds the fields of an owner reference that the plugin lacks only because the test has omitted them.
     fn complete_owner(&self, owner: &mut Value) {
+        let Ok(reference) = OwnerReference::deserialize(&*owner) else { return };
         let is_owner = |id: &&ObjectId| {
-            let kind = text(owner, "/kind");
-            owner["name"] == id.name && (kind.is_empty() || self.initial[*id]["kind"] == kind)
+            let is_of_kind = |kind: &str| kind.is_empty() || Head::of(&self.initial[*id]).kind == kind;
+            reference.name.as_ref() == Some(&id.name)
+                && is_of_kind(reference.kind.as_deref().unwrap_or_default())
         };
         let Some(id) = self.scenario.primary.iter().chain(self.initial.keys()).find(is_owner) else { return };
 
-        for (field, origin) in [("uid", "/metadata/uid"), ("apiVersion", "/apiVersion"), ("kind", "/kind")] {
-            if text(&owner[field], "").is_empty() && text(&self.scenario.given[id], origin).is_empty() {
-                owner[field] = text(&self.initial[id], origin).into();
+        let given = Head::of(&self.scenario.given[id]);
+        let stored = Head::of(&self.initial[id]);
+        let complete = |own: Option<String>, given: &str, stored: &str| {
+            if own.as_deref().is_none_or(str::is_empty) && given.is_empty() {
+                Some(stored.to_owned())
+            } else {
+                own
             }
-        }
+        };
+        let completed = OwnerReference {
+            api_version: complete(reference.api_version, given.api_version, stored.api_version),
+            kind: complete(reference.kind, given.kind, stored.kind),
+            uid: complete(reference.uid, given.metadata.uid, stored.metadata.uid),
+            name: reference.name,
+        };
+        merge_patch(owner, &json!(completed));
     }
+}
+
+/// An owner reference in a plugin's write, which may lack any field. The API server rejects a malformed one.
+#[derive(Deserialize, Serialize)]
+#[serde(rename_all = "camelCase")]
+struct OwnerReference {
+    api_version: Option<String>,
+    kind: Option<String>,
+    name: Option<String>,
+    uid: Option<String>,
+}
+
+fn version_of(object: &Value) -> &str {
+    Metadata::of(object).resource_version
+}
+
+fn set_version(object: &mut Value, version: Option<&str>) {
+    merge_patch(object, &json!({ "metadata": { "resourceVersion": version } }));
 }
 
 /// Restores the test's value of each field that still has its initial one.

@@ -1,31 +1,16 @@
 //! The running and waiting jobs of an input, and the pods that admission would have made of them.
 
-use crate::golden::{InputError, check_names, defaults, list};
+use super::input::{GANG_SIZE, PlannerInput, RunningJob, WaitingJob};
+use crate::golden::{InputError, defaults};
 use jiff::{SignedDuration, Timestamp};
 use orlop_apimachinery::Object;
+use orlop_apimachinery::patch::merge_patch;
 use orlop_batch::{JOB_LABEL, MAX_GANG_SIZE, Owner, SUBMISSION_ANNOTATION, Span, Submission, Topology};
-use serde::de::DeserializeOwned;
-use serde_json::{Map, Value, json};
-use std::collections::BTreeMap;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The queue, namespace and user of a job that names none.
 pub(super) const DEFAULT: &str = "default";
-
-const RUNNING: &[&str] = &["name", "queue", "user", "priority", "requests", "timeLimit", "nodes", "ran"];
-const WAITING: &[&str] = &[
-    "name",
-    "queue",
-    "user",
-    "priority",
-    "requests",
-    "timeLimit",
-    "pods",
-    "waited",
-    "nodeSelector",
-    "requiredTopology",
-    "preemptionPolicy",
-];
 
 /// A gang, or a single pod.
 pub(super) struct Job {
@@ -37,57 +22,52 @@ pub(super) struct Job {
     /// The node of each pod, if it runs.
     pub(super) nodes: Vec<String>,
     submission: Submission,
-    /// The spec of its pods.
-    spec: Value,
+    /// A pod with only its spec.
+    template: Value,
 }
 
 /// Reads the jobs in the order of their arrival, the running ones first.
-pub(super) fn read(input: &Value) -> Result<Vec<Job>, InputError> {
-    let mut jobs = Vec::new();
-    for (field, known) in [("running", RUNNING), ("waiting", WAITING)] {
-        for (i, job) in list(input, field)?.iter().enumerate() {
-            let at = format!("{field}[{i}]");
-            check_names(job, &at, known)?;
-            jobs.push(Job::read(at, job, field == "running")?);
-        }
-    }
+pub(super) fn read(input: &PlannerInput) -> Result<Vec<Job>, InputError> {
+    let running =
+        input.running.iter().enumerate().map(|(i, job)| Job::running(format!("running[{i}]"), job.clone()));
+    let waiting =
+        input.waiting.iter().enumerate().map(|(i, job)| Job::waiting(format!("waiting[{i}]"), job.clone()));
+
+    let mut jobs = running.chain(waiting).collect::<Result<Vec<_>, _>>()?;
     jobs.sort_by_key(|job| (job.nodes.is_empty(), std::cmp::Reverse(job.age)));
     Ok(jobs)
 }
 
-/// Reads an optional field.
-fn field<T: DeserializeOwned>(
-    at: &str,
-    job: &Value,
-    name: &str,
-    expected: &'static str,
-) -> Result<Option<T>, InputError> {
-    serde_json::from_value(job[name].clone())
-        .map_err(|_| InputError::mismatch(format!("{at}.{name}"), expected))
-}
-
 impl Job {
-    pub(super) fn read(at: String, job: &Value, is_running: bool) -> Result<Self, InputError> {
-        let text = |name| field::<String>(&at, job, name, "a string");
-        let span = |name| field::<Span>(&at, job, name, "a duration, such as 90s, 1h30m or 7d");
-        let name = text("name")?.filter(|name| !name.is_empty());
-        let name = name.ok_or_else(|| InputError::missing(format!("{at}.name")))?;
-        let nodes: Vec<String> =
-            field(&at, job, "nodes", "a list with the node of each pod")?.unwrap_or_default();
-        if is_running && nodes.is_empty() {
-            return Err(InputError::missing(format!("{at}.nodes")));
+    fn running(at: String, job: RunningJob) -> Result<Self, InputError> {
+        let RunningJob { name, queue, user, priority, requests, time_limit, nodes, ran } = job;
+        let pods = Some(nodes.len().max(1));
+        let job =
+            WaitingJob { name, queue, user, priority, requests, time_limit, pods, ..WaitingJob::default() };
+
+        let job = Self::waiting(at, job)?;
+        if nodes.is_empty() {
+            return Err(InputError::missing(format!("{}.nodes", job.at)));
         }
-        let size = "a number from 1 to 10000";
-        let pods = field(&at, job, "pods", size)?.unwrap_or(nodes.len().max(1));
-        let gang_size = u32::try_from(pods).ok().filter(|pods| (1..=MAX_GANG_SIZE).contains(pods));
-        let gang_size = gang_size.ok_or_else(|| InputError::mismatch(format!("{at}.pods"), size))?;
+        Ok(Self { nodes, age: ran.unwrap_or_default(), ..job })
+    }
+
+    pub(super) fn waiting(at: String, job: WaitingJob) -> Result<Self, InputError> {
+        let name = job.name;
+        if name.is_empty() {
+            return Err(InputError::missing(format!("{at}.name")));
+        }
+        let gang_size =
+            u32::try_from(job.pods.unwrap_or(1)).ok().filter(|pods| (1..=MAX_GANG_SIZE).contains(pods));
+        let gang_size = gang_size.ok_or_else(|| InputError::mismatch(format!("{at}.pods"), GANG_SIZE))?;
+
         let (api_version, kind, uid) =
             if gang_size > 1 { ("batch/v1", "Job", name.as_str()) } else { ("v1", "Pod", "") };
         let submission = Submission {
-            queue: text("queue")?.unwrap_or_else(|| DEFAULT.to_owned()),
+            queue: job.queue.unwrap_or_else(|| DEFAULT.to_owned()),
             // Queues need not list a namespace.
             mandatory: true,
-            user: text("user")?.unwrap_or_else(|| DEFAULT.to_owned()),
+            user: job.user.unwrap_or_else(|| DEFAULT.to_owned()),
             owner: Owner {
                 api_version: api_version.into(),
                 kind: kind.into(),
@@ -95,32 +75,30 @@ impl Job {
                 uid: uid.into(),
             },
             gang_size,
-            time_limit: span("timeLimit")?,
-            topology: text("requiredTopology")?.map(|key| Topology { key, required: true }),
+            time_limit: job.time_limit,
+            topology: job.required_topology.map(|key| Topology { key, required: true }),
             task: false,
         };
-        let requests: Option<Map<String, Value>> =
-            field(&at, job, "requests", "a map from resources to quantities")?;
-        let selector: Option<BTreeMap<String, String>> = field(&at, job, "nodeSelector", "a map of strings")?;
-        let policy = text("preemptionPolicy")?;
+
+        let policy = job.preemption_policy;
         if policy.as_deref().is_some_and(|policy| !["Never", "PreemptLowerPriority"].contains(&policy)) {
             return Err(InputError::mismatch(
                 format!("{at}.preemptionPolicy"),
                 "Never or PreemptLowerPriority",
             ));
         }
-        let mut pod = json!({ "spec": {
-            "containers": [{ "name": "main", "resources": { "requests": requests } }],
-            "priority": field::<i32>(&at, job, "priority", "an integer")?.unwrap_or(0),
+
+        let mut template = json!({ "spec": {
+            "containers": [{ "name": "main", "resources": { "requests": job.requests } }],
+            "priority": job.priority.unwrap_or(0),
             "preemptionPolicy": policy,
-            "nodeSelector": selector,
+            "nodeSelector": job.node_selector,
             // So that a job's deadline is exactly its time limit after its start.
             "terminationGracePeriodSeconds": 0,
         } });
-        defaults::apply("v1", "pods", &mut pod)
+        defaults::apply("v1", "pods", &mut template)
             .map_err(|source| InputError::Decode { at: at.clone(), source })?;
-        let age = span(if is_running { "ran" } else { "waited" })?.unwrap_or_default();
-        Ok(Self { at, name, age, nodes, submission, spec: pod["spec"].take() })
+        Ok(Self { at, name, age: job.waited.unwrap_or_default(), nodes: Vec::new(), submission, template })
     }
 
     /// Returns its pods at the time `now`.
@@ -133,7 +111,8 @@ impl Job {
             } else {
                 self.name.clone()
             };
-            let mut pod = json!({
+            let node = self.nodes.get(index);
+            let fields = json!({
                 "apiVersion": "v1",
                 "kind": "Pod",
                 "metadata": {
@@ -144,13 +123,12 @@ impl Job {
                     "labels": { JOB_LABEL: self.name },
                     "annotations": { SUBMISSION_ANNOTATION: json!(self.submission).to_string() },
                 },
-                "spec": self.spec,
-                "status": { "phase": "Pending" },
+                "spec": { "nodeName": node },
+                "status": { "phase": if node.is_some() { "Running" } else { "Pending" }, "startTime": node.map(|_| since) },
             });
-            if let Some(node) = self.nodes.get(index) {
-                pod["spec"]["nodeName"] = json!(node);
-                pod["status"] = json!({ "phase": "Running", "startTime": since });
-            }
+
+            let mut pod = self.template.clone();
+            merge_patch(&mut pod, &fields);
             Object::from_value(&pod)
                 .map(Arc::new)
                 .map_err(|source| InputError::Object { at: self.at.clone(), source })

@@ -1,11 +1,12 @@
 //! The scheduler's engine with the nodes, queues and jobs of an input.
 
 use super::jobs::{self, DEFAULT, Job};
-use crate::golden::{InputError, list};
+use super::{PlannerInput, WaitingJob};
+use crate::golden::InputError;
+use crate::head::Metadata;
 use crate::workbench::{Workbench, failure};
 use jiff::Timestamp;
 use orlop_apimachinery::Object;
-use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::patch::merge_patch;
 use orlop_batch::{AdvanceReservation, BatchQueue, QueueUsage, reason};
 use orlop_plugin::Plugin;
@@ -19,6 +20,7 @@ use orlop_scheduler_adapter::planner::WasmPlanner;
 use orlop_scheduler_adapter::wasm::Supervisor;
 use orlop_simulator::{ObjectKey, Store};
 use parking_lot::Mutex;
+use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -95,13 +97,11 @@ pub(crate) struct Scene {
 impl Scene {
     /// `input` has been prepared.
     pub(crate) fn new(
-        input: &Value,
+        input: &PlannerInput,
         workbench: &Workbench,
         planner: Plugin<PlannerWorld>,
     ) -> Result<Self, InputError> {
-        let now: Option<Timestamp> = serde_json::from_value(input["now"].clone())
-            .map_err(|_| InputError::mismatch("now", "a time, such as 2026-03-02T09:00:00Z"))?;
-        let now = now.unwrap_or(DEFAULT_TIME);
+        let now = input.now.unwrap_or(DEFAULT_TIME);
         let instant = Instant::now();
 
         let calls = Arc::<Mutex<Calls>>::default();
@@ -113,20 +113,25 @@ impl Scene {
             .batch_mut()
             .set_planner(Role::Active, Some(Box::new(Observed { planner, calls: calls.clone() })));
 
-        let nodes = objects(input, "nodes", |node| {
-            let pods = &mut node["status"]["allocatable"]["pods"];
-            *pods = if pods.is_null() { json!("110") } else { pods.take() };
+        let nodes = objects("nodes", &input.nodes, |given| {
+            let mut node = json!({ "status": { "allocatable": { "pods": "110" } } });
+            merge_patch(&mut node, given);
+            node
         })?;
         let node_names = nodes.iter().map(|node| node.name().to_owned()).collect();
-        let default = json!({ "queues": [{ "metadata": { "name": DEFAULT } }] });
-        let queues = if input["queues"].is_null() { &default } else { input };
+        let default = [json!({ "metadata": { "name": DEFAULT } })];
+        let queues = input.queues.as_deref().unwrap_or(&default);
 
         let mut store = Store::new(&mut engine);
         for (api_version, resource, objects) in [
             ("v1", "nodes", nodes),
-            ("orlop.dev/v1", "batchqueues", typed::<BatchQueue>(queues, "queues")?),
-            ("orlop.dev/v1", "advancereservations", typed::<AdvanceReservation>(input, "reservations")?),
-            ("orlop.dev/v1", "queueusages", typed::<QueueUsage>(&usage(input, now)?, "usage")?),
+            ("orlop.dev/v1", "batchqueues", typed::<BatchQueue>("queues", queues)?),
+            (
+                "orlop.dev/v1",
+                "advancereservations",
+                typed::<AdvanceReservation>("reservations", &input.reservations)?,
+            ),
+            ("orlop.dev/v1", "queueusages", typed::<QueueUsage>("usage", &usage(&input.usage, now)?)?),
         ] {
             for object in objects.into_iter().map(Arc::new) {
                 let key = ObjectKey { api_version, resource, namespace: "", name: object.name() };
@@ -148,12 +153,12 @@ impl Scene {
         Ok(scene)
     }
 
-    /// Lets a second pass, and submits a job in the format of `waiting`.
-    pub(crate) fn submit(&mut self, job: &Value) -> Result<(), InputError> {
+    /// Lets a second pass, and submits a job.
+    pub(crate) fn submit(&mut self, job: WaitingJob) -> Result<(), InputError> {
         const SECOND: Duration = Duration::from_secs(1);
         self.instant += SECOND;
         self.now = self.now.checked_add(SECOND).unwrap_or(self.now);
-        self.add(Job::read("waiting".to_owned(), job, false)?)
+        self.add(Job::waiting("waiting".to_owned(), job)?)
     }
 
     fn add(&mut self, job: Job) -> Result<(), InputError> {
@@ -200,43 +205,52 @@ impl Scene {
     }
 }
 
+/// Whose usage a record has.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Account {
+    queue: String,
+    user: String,
+}
+
 /// Turns the records in `usage` into objects with the names that the scheduler gives them.
-fn usage(input: &Value, now: Timestamp) -> Result<Value, InputError> {
+fn usage(records: &[Value], now: Timestamp) -> Result<Vec<Value>, InputError> {
     let mut names = BTreeSet::new();
     let mut objects = Vec::new();
-    for (i, record) in list(input, "usage")?.iter().enumerate() {
+    for (i, record) in records.iter().enumerate() {
         let mut usage = json!({ "queue": DEFAULT, "user": DEFAULT, "asOf": now });
         merge_patch(&mut usage, record);
-        let name = record_name(&(text(&usage, "/queue").to_owned(), text(&usage, "/user").to_owned()));
+
+        let Account { queue, user } = Account::deserialize(&usage)
+            .map_err(|source| InputError::Value { at: format!("usage[{i}]"), source })?;
+        let name = record_name(&(queue, user));
         if !names.insert(name.clone()) {
             return Err(InputError::mismatch(format!("usage[{i}]"), "the only record of its queue and user"));
         }
         objects.push(json!({ "metadata": { "name": name }, "usage": usage }));
     }
-    Ok(json!({ "usage": objects }))
+    Ok(objects)
 }
 
 /// Returns the objects of a list. The engine would ignore those that it cannot read as a `T`.
-fn typed<T: DeserializeOwned>(input: &Value, field: &str) -> Result<Vec<Object>, InputError> {
-    for (i, object) in list(input, field)?.iter().enumerate() {
+fn typed<T: DeserializeOwned>(field: &str, given: &[Value]) -> Result<Vec<Object>, InputError> {
+    for (i, object) in given.iter().enumerate() {
         T::deserialize(object).map_err(|source| InputError::Value { at: format!("{field}[{i}]"), source })?;
     }
-    objects(input, field, |_| {})
+    objects(field, given, Value::clone)
 }
 
-/// Returns the objects of a list, after `complete` has changed them.
-fn objects(input: &Value, field: &str, complete: fn(&mut Value)) -> Result<Vec<Object>, InputError> {
+/// Returns the objects of a list, as `complete` returns them.
+fn objects(field: &str, given: &[Value], complete: fn(&Value) -> Value) -> Result<Vec<Object>, InputError> {
     let mut names = BTreeSet::new();
     let mut all = Vec::new();
-    for (i, object) in list(input, field)?.iter().enumerate() {
-        let name = text(object, "/metadata/name");
+    for (i, object) in given.iter().enumerate() {
+        let name = Metadata::of(object).name;
         if name.is_empty() || !names.insert(name) {
             return Err(InputError::mismatch(format!("{field}[{i}].metadata.name"), "set and unique"));
         }
-        let mut object = object.clone();
-        complete(&mut object);
         all.push(
-            Object::from_value(&object)
+            Object::from_value(&complete(object))
                 .map_err(|source| InputError::Object { at: format!("{field}[{i}]"), source })?,
         );
     }

@@ -1,30 +1,29 @@
 //! Answers the queries that would leave the cluster from the `https` and `images` of a test.
 
-use crate::golden::{Fixtures, InputError};
+use super::input::{AdmissionInput, GivenRequest};
+use crate::golden::{Fixtures, HttpsResponse, InputError};
 use async_trait::async_trait;
 use orlop_plugin::Manifest;
 use orlop_queries::{Https, Image, Origin, Outbound, Outcome, SideEffects};
 use parking_lot::Mutex;
-use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// The network of one request.
 pub(super) struct Scripted {
     manifest: Arc<Manifest>,
-    input: Value,
-    request: Value,
+    input: AdmissionInput,
+    request: GivenRequest,
     sent: Mutex<Vec<Https>>,
     /// The first query that the test does not answer.
     unanswered: Mutex<Option<InputError>>,
 }
 
 impl Scripted {
-    pub(super) fn new(manifest: &Arc<Manifest>, input: &Value, request: &Value) -> Self {
-        let responses = |scope: &Value| json!({ "https": scope["https"], "images": scope["images"] });
+    pub(super) fn new(manifest: &Arc<Manifest>, input: &AdmissionInput, request: &GivenRequest) -> Self {
         Self {
             manifest: manifest.clone(),
-            input: responses(input),
-            request: responses(request),
+            input: input.clone(),
+            request: request.clone(),
             sent: Mutex::default(),
             unanswered: Mutex::default(),
         }
@@ -36,7 +35,7 @@ impl Scripted {
     }
 
     fn fixtures(&self) -> Fixtures<'_> {
-        Fixtures::new(&self.input, &self.request)
+        Fixtures::new(self.input.fixtures(), self.request.fixtures())
     }
 
     fn outcome(&self, scripted: Result<Outcome, InputError>) -> Outcome {
@@ -66,7 +65,7 @@ impl Outbound for Scripted {
             .filter(|it| it.endpoint == *endpoint && it.method == *method && it.url == *url)
             .count();
         sent.push(query.clone());
-        self.outcome(self.fixtures().https(query, repeats))
+        self.outcome(self.fixtures().https(query, repeats).map(HttpsResponse::outcome))
     }
 
     async fn image(&self, query: &Image, _origin: Origin<'_>) -> Outcome {

@@ -1,52 +1,41 @@
 //! Reads a request of a test.
 
+use super::input::{GivenRequest, User};
 use crate::golden::InputError;
+use crate::head::Head;
 use crate::resources::Resources;
-use orlop_apimachinery::json::pointer::text;
 use orlop_apimachinery::{Gvk, Gvr, Object, UserInfo};
 use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_plugin::Manifest;
-use serde::Deserialize;
 use serde_json::{Value, json};
-use std::collections::BTreeMap;
 use std::sync::Arc;
-
-#[derive(Default, Deserialize)]
-#[serde(default)]
-struct User {
-    username: String,
-    uid: String,
-    groups: Vec<String>,
-    extra: BTreeMap<String, Vec<String>>,
-}
 
 /// Returns the request as the API server would pass it to the chain.
 pub(super) fn parse(
-    given: &Value,
+    given: &GivenRequest,
     manifest: &Manifest,
     resources: &Resources,
 ) -> Result<AdmissionRequest, InputError> {
-    let name = text(given, "/operation");
+    let name = given.operation.as_str();
     let operation = [Operation::Create, Operation::Update, Operation::Delete, Operation::Connect]
         .into_iter()
         .find(|operation| operation.as_str() == name)
         .ok_or_else(|| InputError::UnknownOperation { operation: name.to_owned() })?;
 
-    let resource = text(given, "/resource");
+    let resource = given.resource.as_str();
     if resource.is_empty() {
         return Err(InputError::mismatch("resource", "a plural resource name, such as pods"));
     }
 
-    let object = Some(&given["object"]).filter(|object| !object.is_null());
-    let old = Some(&given["oldObject"]).filter(|old| !old.is_null());
-    let subject = object.or(old).unwrap_or(&Value::Null);
-    let api_version = subject["apiVersion"].as_str().unwrap_or("v1");
+    let object = Some(&given.object).filter(|object| !object.is_null());
+    let old = Some(&given.old_object).filter(|old| !old.is_null());
+    let subject = Head::of(object.or(old).unwrap_or(&Value::Null));
+    let api_version = if subject.api_version.is_empty() { "v1" } else { subject.api_version };
     let gvr = Gvr::from_api_version(api_version, resource);
-    let kind = text(subject, "/kind").to_owned().into();
+    let kind = subject.kind.to_owned().into();
 
-    let field = |name: &str| given[name].as_str().or(subject["metadata"][name].as_str()).unwrap_or_default();
     let is_namespaced = resources.find(api_version, resource).is_some_and(|row| row.namespaced);
-    let namespace = match field("namespace") {
+    let namespace = match given.namespace.as_deref().unwrap_or(subject.metadata.namespace) {
         // The test's other objects are there too if they name no namespace.
         "" if is_namespaced && reads_from_namespaces(manifest) => "default",
         namespace => namespace,
@@ -57,14 +46,14 @@ pub(super) fn parse(
         operation,
         gvk: Gvk { group: gvr.group.clone(), version: gvr.version.clone(), kind },
         gvr,
-        subresource: text(given, "/subresource").to_owned(),
+        subresource: given.subresource.clone(),
         namespace: namespace.to_owned(),
-        name: field("name").to_owned(),
+        name: given.name.as_deref().unwrap_or(subject.metadata.name).to_owned(),
         object: object.cloned(),
         old_object: old.map(old_object).transpose()?,
-        user: user(given)?,
-        options: given.get("options").cloned().unwrap_or_else(|| json!({})),
-        dry_run: given["dryRun"] == true,
+        user: user(given),
+        options: given.options.clone().unwrap_or_else(|| json!({})),
+        dry_run: given.dry_run,
     })
 }
 
@@ -87,14 +76,10 @@ fn old_object(old: &Value) -> Result<Arc<Object>, InputError> {
         .map_err(|source| InputError::Object { at: "oldObject".to_owned(), source })
 }
 
-fn user(given: &Value) -> Result<UserInfo, InputError> {
-    let User { username, uid, groups, extra } = match given.get("user") {
-        Some(user) => {
-            User::deserialize(user).map_err(|source| InputError::Value { at: "user".to_owned(), source })?
-        }
-        None => User { username: "tester".to_owned(), ..User::default() },
-    };
-    Ok(UserInfo { name: username, uid, groups, extra })
+fn user(given: &GivenRequest) -> UserInfo {
+    let tester = || User { username: "tester".to_owned(), ..User::default() };
+    let User { username, uid, groups, extra } = given.user.clone().unwrap_or_else(tester);
+    UserInfo { name: username, uid, groups, extra }
 }
 
 /// Whether a rule of the manifest matches the request.

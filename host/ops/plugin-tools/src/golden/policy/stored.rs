@@ -1,11 +1,13 @@
 //! Puts the `objects` and the `context` of a test into its cluster, where the chain looks them up.
 
+use super::input::{AdmissionInput, GivenRequest};
 use crate::golden::InputError;
 use crate::golden::definitions::ForeignResources;
+use crate::golden::objects::Objects;
+use crate::head::{Head, Metadata};
 use crate::resources::Resources;
 use crate::test_cluster::TestCluster;
 use orlop_apimachinery::Gvr;
-use orlop_apimachinery::json::pointer::{items, text};
 use orlop_apimachinery::patch::merge_patch;
 use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::Manifest;
@@ -22,13 +24,13 @@ pub(super) struct Stored {
 pub(super) async fn define(
     cluster: &TestCluster,
     manifest: &Manifest,
-    input: &Value,
+    input: &AdmissionInput,
 ) -> Result<Resources, InputError> {
     let mut foreign = ForeignResources::default();
     for context in contexts(manifest) {
         let gvr = Gvr::from_api_version(&context.api_version, &context.resource);
-        let mut given = items(input, "/requests").flat_map(|request| given_context(request, context));
-        let kind = given.next().map(|object| &object["kind"]);
+        let mut given = input.requests.iter().flat_map(|request| given_context(request, context));
+        let kind = given.next().map(|object| Head::of(object).kind);
         let namespace = if context.cluster_scoped { "" } else { "default" };
         foreign.note_object(manifest, &gvr, &json!({ "kind": kind, "metadata": { "namespace": namespace } }));
     }
@@ -39,8 +41,8 @@ pub(super) async fn define(
         foreign.note_object(manifest, &gvr, &json!({}));
 
         let key = format!("{}/{}", read.api_version, read.resource);
-        let scopes = [input].into_iter().chain(items(input, "/requests"));
-        for object in scopes.flat_map(|scope| items(&scope["objects"][&key], "")) {
+        let scopes = input.objects.iter().chain(input.requests.iter().flat_map(|request| &request.objects));
+        for object in scopes.filter_map(|objects| objects.by_resource.get(&key)).flatten() {
             foreign.note_object(manifest, &gvr, object);
         }
     }
@@ -54,29 +56,23 @@ fn contexts(manifest: &Manifest) -> impl Iterator<Item = &ContextObject> {
     manifest.admission.iter().flat_map(|section| &section.context)
 }
 
-fn given_context<'a>(request: &'a Value, context: &ContextObject) -> &'a [Value] {
-    match &request["context"][&context.name] {
-        Value::Null => &[],
-        Value::Array(objects) => objects,
-        object => std::slice::from_ref(object),
+fn given_context<'a>(request: &'a GivenRequest, context: &ContextObject) -> &'a [Value] {
+    match request.context.get(&context.name) {
+        None | Some(Value::Null) => &[],
+        Some(Value::Array(objects)) => objects,
+        Some(object) => std::slice::from_ref(object),
     }
 }
 
 /// Returns the objects that exist during a request. A later one replaces an earlier one of the same name.
 pub(super) fn wanted(
     manifest: &Manifest,
-    input: &Value,
-    given: &Value,
+    input: &AdmissionInput,
+    given: &GivenRequest,
     request: &AdmissionRequest,
 ) -> Vec<Stored> {
-    let mut wanted = Vec::new();
-    for (key, objects) in
-        [input, given].into_iter().filter_map(|scope| scope["objects"].as_object()).flatten()
-    {
-        let Some((api_version, resource)) = key.rsplit_once('/') else { continue };
-        let gvr = Gvr::from_api_version(api_version, resource);
-        wanted.extend(items(objects, "").map(|object| Stored { gvr: gvr.clone(), object: object.clone() }));
-    }
+    let objects = input.objects.iter().chain(&given.objects).flat_map(Objects::iter);
+    let mut wanted: Vec<_> = objects.map(|(gvr, object)| Stored { gvr, object: object.clone() }).collect();
 
     // A test names the context that an object belongs to, so the object needs no name or namespace of its own.
     for context in contexts(manifest) {
@@ -86,12 +82,13 @@ pub(super) fn wanted(
         let namespace = if request.gvr.resource == "namespaces" { &request.name } else { &request.namespace };
 
         for (position, object) in given_context(given, context).iter().enumerate() {
-            let own_name = object["metadata"]["name"].as_str().map(str::to_owned);
+            let own_name = Some(Metadata::of(object).name.to_owned()).filter(|name| !name.is_empty());
             let name = looked_up.clone().or(own_name).unwrap_or_else(|| format!("item-{position:04}"));
-            let mut metadata = json!({ "name": name });
-            if !context.cluster_scoped {
-                metadata["namespace"] = namespace.as_str().into();
-            }
+            let metadata = if context.cluster_scoped {
+                json!({ "name": name })
+            } else {
+                json!({ "name": name, "namespace": namespace })
+            };
 
             let mut object = object.clone();
             merge_patch(&mut object, &json!({ "metadata": metadata }));
@@ -118,12 +115,9 @@ pub(super) async fn replace(
     for Stored { gvr, object } in current.iter() {
         let is_namespaced =
             resources.find(&gvr.api_version(), &gvr.resource).is_some_and(|row| row.namespaced);
-        let namespace = match text(object, "/metadata/namespace") {
-            _ if !is_namespaced => "",
-            "" => "default",
-            namespace => namespace,
-        };
-        cluster.remove(gvr, namespace, text(object, "/metadata/name")).await?;
+        let metadata = Metadata::of(object);
+        let namespace = if is_namespaced { metadata.namespace_or("default") } else { "" };
+        cluster.remove(gvr, namespace, metadata.name).await?;
     }
 
     for Stored { gvr, object } in &wanted {

@@ -5,10 +5,10 @@
 //! the first name.
 
 use super::calls::{Calls, PlacingCall, Recorder};
-use super::input::{self, GENERATED_UID_PREFIX, InputObject};
+use super::input::{self, GENERATED_UID_PREFIX, InputObject, PodPlacement, SchedulerInput};
 use super::plain;
 use crate::golden::{InputError, failure};
-use orlop_apimachinery::json::pointer::{list, text};
+use orlop_apimachinery::json::text;
 use orlop_apimachinery::{ErrorChain, Object};
 use orlop_plugin::Manifest;
 use orlop_plugin_set::record::{Call, Failure, Outcome, failure_of, perform};
@@ -24,6 +24,7 @@ use orlop_scheduler::queue::Backoff;
 use orlop_scheduler::table::Slot;
 use orlop_simulator::{ObjectKey, Store};
 use parking_lot::Mutex;
+use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,11 +45,11 @@ pub(crate) struct Profiles {
 
 /// Opens the plugin for each `schedulerName` of the pods that it is asked about.
 pub(crate) fn open_profiles(
-    input: &Value,
+    input: &SchedulerInput,
     mut open: impl FnMut() -> Result<Box<dyn SchedulerPlugin>, Failure>,
 ) -> Result<Profiles, Failure> {
-    let moved = if list(input, "/moves").is_empty() { &[] } else { list(input, "/placed") };
-    let mut names: BTreeSet<&str> = list(input, "/pods").iter().chain(moved).map(profile_of).collect();
+    let moved = if input.moves.is_empty() { &[] } else { input.placed.as_slice() };
+    let mut names: BTreeSet<&str> = input.pods.iter().chain(moved).map(profile_of).collect();
 
     let calls = Arc::<Mutex<Calls>>::default();
     let profile = |name: &str, plugin| {
@@ -66,7 +67,7 @@ pub(crate) fn open_profiles(
 }
 
 fn profile_of(pod: &Value) -> &str {
-    Some(text(pod, "/spec/schedulerName")).filter(|name| !name.is_empty()).unwrap_or(DEFAULT_PROFILE)
+    Some(PodPlacement::of(pod).scheduler_name).filter(|name| !name.is_empty()).unwrap_or(DEFAULT_PROFILE)
 }
 
 /// A pod of `pods` or `placed`.
@@ -92,11 +93,22 @@ impl TestPod {
     }
 }
 
+/// A view of the result of `prepare`, in the form that recordings have.
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+pub(crate) struct Prepared {
+    pub(crate) skip_filter: bool,
+    pub(crate) skip_score: bool,
+    until_stale: bool,
+    /// The reason for rejecting all nodes, or null.
+    pub(crate) rejected: Value,
+}
+
 /// What the plugin has decided about the nodes for a pod.
 pub(crate) struct Evaluated {
     pub(crate) nodes: Evaluation,
     /// The result of `prepare` for the pod's class.
-    pub(crate) prepared: Value,
+    pub(crate) prepared: Prepared,
     /// The hooks that it skips, unless that is known from an equal pod.
     pub(super) skips: Vec<&'static str>,
     /// The hooks that have failed for some nodes.
@@ -123,14 +135,18 @@ pub(crate) struct SchedulerTest {
 
 impl SchedulerTest {
     /// `input` has been prepared.
-    pub(crate) fn new(profiles: Profiles, manifest: &Manifest, input: &Value) -> Result<Self, InputError> {
+    pub(crate) fn new(
+        profiles: Profiles,
+        manifest: &Manifest,
+        input: &SchedulerInput,
+    ) -> Result<Self, InputError> {
         let Profiles { profiles, descriptor, calls } = profiles;
         let first_profile = profiles.first().map_or(DEFAULT_PROFILE, Profile::name).to_owned();
         let now = Instant::now();
 
         let mut engine = Engine::new(profiles, Backoff::default(), 0);
         engine.break_ties_in_order();
-        engine.set_clock(now, crate::golden::time(input)?.unwrap_or(DEFAULT_TIME).cast_signed());
+        engine.set_clock(now, input.now.unwrap_or(DEFAULT_TIME).cast_signed());
         input::check_resources(input, &engine.watches(), manifest)?;
 
         let mut test = Self {
@@ -139,8 +155,8 @@ impl SchedulerTest {
             descriptor,
             calls,
             now,
-            places_pods: input::places_pods(input),
-            objects: input::objects(input)?,
+            places_pods: input.place,
+            objects: input::objects(input.clone())?,
             first_profile,
             prepared: BTreeMap::new(),
             placements: Vec::new(),
@@ -167,7 +183,7 @@ impl SchedulerTest {
             }
 
             let is_withheld = match (key.api_version, key.resource) {
-                ("v1", "pods") => input.node().is_empty(),
+                ("v1", "pods") => input.node.is_empty(),
                 ("v1", "nodes") => input.list == "objects",
                 _ => false,
             };
@@ -179,8 +195,8 @@ impl SchedulerTest {
         Ok(())
     }
 
-    fn measure(&mut self, input: &Value) -> Result<(), InputError> {
-        if !input["usage"].is_null() && !self.engine.reads_usage() {
+    fn measure(&mut self, input: &SchedulerInput) -> Result<(), InputError> {
+        if input.usage.is_some() && !self.engine.reads_usage() {
             return Err(InputError::mismatch(
                 "usage",
                 "omitted, because the manifest declares no usage column",
@@ -264,19 +280,20 @@ impl SchedulerTest {
 
         let class = (pod.profile.clone(), nodes.class);
         let mut calls = self.calls.lock();
-        let is_new = calls.prepare.take().is_some_and(|outcome| {
-            let is_temporary = matches!(&outcome, Outcome::Answer(answer) if answer["untilStale"] == true);
-            self.prepared.insert(class.clone(), outcome.clone()) != Some(outcome) || is_temporary
-        });
+        let latest = calls.prepare.take();
+        let was_called = latest.is_some();
+        let has_changed = latest
+            .is_some_and(|outcome| self.prepared.insert(class.clone(), outcome.clone()) != Some(outcome));
         let prepared = match self.prepared.get(&class) {
             Some(Outcome::Failure(failure)) => return Ok(Err(failure.message.clone())),
-            Some(Outcome::Answer(answer)) => answer.clone(),
-            None => Value::Null,
+            Some(Outcome::Answer(answer)) => Prepared::deserialize(answer)
+                .map_err(|source| InputError::Value { at: pod.input.at.clone(), source })?,
+            None => Prepared::default(),
         };
 
-        let hooks = [("skipFilter", "filter"), ("skipScore", "score")].into_iter();
-        let skips =
-            hooks.filter(|(field, _)| is_new && prepared[field] == true).map(|(_, hook)| hook).collect();
+        let is_new = has_changed || was_called && prepared.until_stale;
+        let hooks = [(prepared.skip_filter, "filter"), (prepared.skip_score, "score")].into_iter();
+        let skips = hooks.filter(|(is_skipped, _)| is_new && *is_skipped).map(|(_, hook)| hook).collect();
         Ok(Ok(Evaluated { nodes, prepared, skips, failures: std::mem::take(&mut calls.failures) }))
     }
 
@@ -383,7 +400,7 @@ impl SchedulerTest {
 fn without_generated_uids(mut answer: Value) -> Value {
     let writes = answer.get_mut("writes").and_then(Value::as_array_mut).into_iter().flatten();
     for write in writes.filter_map(Value::as_object_mut) {
-        write.retain(|field, value| field != "uid" || !text(value, "").starts_with(GENERATED_UID_PREFIX));
+        write.retain(|field, value| field != "uid" || !text(value).starts_with(GENERATED_UID_PREFIX));
     }
     answer
 }
