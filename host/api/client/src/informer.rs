@@ -5,18 +5,29 @@
 //!
 //! Handlers run on the informer's task, in revision order, after the cache has been updated. They must be fast (enqueue
 //! a key, apply a delta to a table) and must never block.
+//!
+//! A cache lags behind the API server, unless its reader [refreshes](Cache::refresh) it first. An informer outlasts its
+//! resource: while that is not served, the informer waits for it.
 
+mod barrier;
 mod reflector;
 mod services;
+mod shared;
 
+pub use barrier::RefreshError;
 pub use services::{ServiceCaches, ServiceInformers, ServiceSubscriber};
+pub use shared::{Caches, SharedCache};
 
-use crate::api::{ApiClient, ListOptions};
+use crate::api::{ApiClient, ApiResource, ListOptions};
+use crate::confinement::Confinement;
+use crate::discovery::Discovery;
+use barrier::Barrier;
 use orlop_apimachinery::{Gvr, Object};
-use parking_lot::RwLock;
-use reflector::{Hints, Reflector};
+use parking_lot::{Mutex, RwLock};
+use reflector::{Reflector, Source};
 use std::collections::{BTreeSet, HashMap, HashSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -28,6 +39,17 @@ pub type IndexFn = Box<dyn Fn(&Object) -> Vec<String> + Send + Sync>;
 
 /// Called once for every change.
 pub type Handler = Box<dyn Fn(&Delta) + Send + Sync>;
+
+/// Called with the description of an informer's resource.
+pub type ResourceHandler = Box<dyn Fn(&ApiResource) + Send + Sync>;
+
+type Subscriber = dyn Fn(&Delta) + Send + Sync;
+
+/// Ends a [subscription](Cache::subscribe) when dropped. A call that is in progress still finishes.
+#[must_use]
+pub struct Subscription {
+    _subscriber: Arc<Subscriber>,
+}
 
 /// One change. `old` and `new` are never both `None`.
 #[derive(Clone, Debug)]
@@ -66,6 +88,8 @@ enum Phase {
     Listing,
     Current,
     Interrupted,
+    NotServed,
+    Forbidden,
 }
 
 /// Read side of an informer; cheap to clone.
@@ -75,16 +99,16 @@ pub struct Cache {
     index_fns: Arc<Vec<(&'static str, IndexFn)>>,
     revision: watch::Receiver<u64>,
     phase: watch::Sender<Phase>,
+    /// Locked for the whole of a change, so that a new subscriber gets each change exactly once.
+    subscribers: Arc<Mutex<Vec<Weak<Subscriber>>>>,
+    barrier: Barrier,
 }
 
 /// Keeps a [`Cache`] current. Build it, add indexes and handlers, then [`Informer::run`] it.
 pub struct Informer {
-    client: Arc<dyn ApiClient>,
-    gvr: Gvr,
-    options: ListOptions,
+    source: Source,
     index_fns: Vec<(&'static str, IndexFn)>,
     handlers: Vec<Handler>,
-    hints: Hints,
 }
 
 fn key_of(object: &Object) -> Key {
@@ -95,13 +119,13 @@ impl Informer {
     /// An informer of all objects of `gvr` that match `options` (its `resource_version` is ignored).
     #[must_use]
     pub fn new(client: Arc<dyn ApiClient>, gvr: Gvr, options: ListOptions) -> Self {
-        Self { client, gvr, options, index_fns: Vec::new(), handlers: Vec::new(), hints: Hints::default() }
+        Self { source: Source::new(client, gvr, options), index_fns: Vec::new(), handlers: Vec::new() }
     }
 
     /// Declares that only these fields of the cached objects must be current. See [`crate::WatchOptions::changed`].
     #[must_use]
     pub const fn with_fields_of_interest(mut self, paths: &'static str) -> Self {
-        self.hints.changed = paths;
+        self.source.hints.changed = paths;
         self
     }
 
@@ -109,7 +133,7 @@ impl Informer {
     /// [`crate::WatchOptions::delta_bases`].
     #[must_use]
     pub const fn with_deltas(mut self) -> Self {
-        self.hints.deltas = true;
+        self.source.hints.deltas = true;
         self
     }
 
@@ -127,24 +151,41 @@ impl Informer {
         self
     }
 
+    /// Looks the resource up in discovery before each list, and passes it to `f` ahead of the objects.
+    #[must_use]
+    pub fn with_resource_handler(mut self, f: ResourceHandler) -> Self {
+        self.source.on_resource = Some(f);
+        self
+    }
+
+    /// Lists a resource that is not served as soon as `discovery` learns of it.
+    #[must_use]
+    pub fn with_discovery(mut self, discovery: Discovery) -> Self {
+        self.source.discovery = Some(discovery);
+        self
+    }
+
+    /// Sets how often a resource that is not served is tried. The default is once a second.
+    #[must_use]
+    pub const fn with_not_served_retry(mut self, interval: Duration) -> Self {
+        self.source.not_served_retry = interval;
+        self
+    }
+
+    /// Leaves out the objects that a plugin may not read.
+    #[must_use]
+    pub fn confined_to(mut self, confinement: Confinement) -> Self {
+        self.source.confinement = confinement;
+        self
+    }
+
     /// Splits into the read side and the future that keeps it current until `cancel`.
     /// The future must be spawned on a tracked task.
     pub fn start(self, cancel: CancellationToken) -> (Cache, impl Future<Output = ()> + Send + 'static) {
-        let (revision_tx, revision) = watch::channel(0);
-        let state = State {
-            objects: HashMap::new(),
-            indexes: self.index_fns.iter().map(|_| Index::default()).collect(),
-            resource_version: 0,
-            changes: 0,
-        };
-        let cache = Cache {
-            state: Arc::new(RwLock::new(state)),
-            index_fns: Arc::new(self.index_fns),
-            revision,
-            phase: watch::Sender::new(Phase::Listing),
-        };
-        let writer = Writer { cache: cache.clone(), handlers: self.handlers, revision: revision_tx };
-        let reflector = Reflector::new(self.client, self.gvr, self.options, self.hints, writer);
+        let (barrier, waiters) = barrier::channel();
+        let writer = Writer::new(self.index_fns, self.handlers, barrier);
+        let cache = writer.cache.clone();
+        let reflector = Reflector::new(self.source, writer, waiters);
         // Boxed, so that it is compiled once, in this crate.
         (cache, futures::FutureExt::boxed(reflector.run(cancel)))
     }
@@ -157,7 +198,27 @@ struct Writer {
 }
 
 impl Writer {
+    fn new(index_fns: Vec<(&'static str, IndexFn)>, handlers: Vec<Handler>, barrier: Barrier) -> Self {
+        let revision = watch::Sender::new(0);
+        let state = State {
+            objects: HashMap::new(),
+            indexes: index_fns.iter().map(|_| Index::default()).collect(),
+            resource_version: 0,
+            changes: 0,
+        };
+        let cache = Cache {
+            state: Arc::new(RwLock::new(state)),
+            index_fns: Arc::new(index_fns),
+            revision: revision.subscribe(),
+            phase: watch::Sender::new(Phase::Listing),
+            subscribers: Arc::default(),
+            barrier,
+        };
+        Self { cache, handlers, revision }
+    }
+
     fn change(&self, key: Key, new: Option<Arc<Object>>) {
+        let mut subscribers = self.cache.subscribers.lock();
         let old = {
             let mut state = self.cache.state.write();
             state.changes += 1;
@@ -189,6 +250,7 @@ impl Writer {
         for handler in &self.handlers {
             handler(&delta);
         }
+        subscribers.retain(|subscriber| subscriber.upgrade().map(|subscriber| subscriber(&delta)).is_some());
     }
 
     fn advance(&self, revision: u64) {
@@ -241,11 +303,47 @@ impl Cache {
         self.phase.send_replace(Phase::Outdated);
     }
 
+    /// Waits until the cache has every write that any master acknowledged before `since`. Concurrent calls share one
+    /// request, which needs the permission to `get` the resource. Cancel-safe.
+    ///
+    /// # Errors
+    /// [`RefreshError`] if the cache may be outdated.
+    pub async fn refresh(&self, since: Instant) -> Result<(), RefreshError> {
+        self.barrier.pass(since).await
+    }
+
+    /// Adds a handler to a running informer. It is first called once for each cached object. A handler must not
+    /// subscribe to its own cache.
+    pub fn subscribe(&self, handler: impl Fn(&Delta) + Send + Sync + 'static) -> Subscription {
+        let subscriber: Arc<Subscriber> = Arc::new(handler);
+        let mut subscribers = self.subscribers.lock();
+        for object in self.list() {
+            subscriber(&Delta { old: None, new: Some(object) });
+        }
+
+        subscribers.push(Arc::downgrade(&subscriber));
+        Subscription { _subscriber: subscriber }
+    }
+
     /// Waits until the informer has listed its objects and has an open watch. Its events may still be in flight.
     /// Cancel-safe.
     pub async fn watching(&self) {
+        self.entered(Phase::Current).await;
+    }
+
+    /// Waits until the informer finds that its resource is not served, and is not about to be. Cancel-safe.
+    pub async fn not_served(&self) {
+        self.entered(Phase::NotServed).await;
+    }
+
+    /// Waits until the informer is refused for lack of a permission. Cancel-safe.
+    pub async fn forbidden(&self) {
+        self.entered(Phase::Forbidden).await;
+    }
+
+    async fn entered(&self, wanted: Phase) {
         // This cannot fail, because `self` has a sender.
-        let _ = self.phase.subscribe().wait_for(|phase| *phase == Phase::Current).await;
+        let _ = self.phase.subscribe().wait_for(|phase| *phase == wanted).await;
     }
 
     /// In a handler, returns whether the change comes from a watch event, and not from a comparison with a new list.
@@ -327,11 +425,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_long_list_yields_to_other_tasks() {
-        let (on_change, revision) = watch::channel(0);
-        let state = State { objects: HashMap::new(), indexes: Vec::new(), resource_version: 0, changes: 0 };
-        let phase = watch::Sender::new(Phase::Listing);
-        let cache = Cache { state: Arc::new(RwLock::new(state)), index_fns: Arc::default(), revision, phase };
-        let writer = Writer { cache: cache.clone(), handlers: Vec::new(), revision: on_change };
+        let writer = Writer::new(Vec::new(), Vec::new(), barrier::channel().0);
+        let cache = writer.cache.clone();
         let meta = |at: u32| ObjectMeta { name: at.to_string().into(), ..ObjectMeta::default() };
         let objects = (0..5_000).map(|at| Arc::new(Object::from_parts("{}".into(), meta(at)))).collect();
         let taking = tokio::spawn(async move { writer.replace(objects, 7, false).await });

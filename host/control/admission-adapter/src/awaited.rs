@@ -4,11 +4,12 @@ use super::chain::is_namespace;
 use super::failure::{self, Cause};
 use super::{PluginAdmission, audit, matching};
 use orlop_apimachinery::{Gvr, Status};
+use orlop_client::Confinement;
 use orlop_client::ResourceRef;
 use orlop_client::admission::{AdmissionRequest, Verdict};
 use orlop_plugin_set::PluginSet;
 use orlop_plugin_set::scope::Scope;
-use orlop_plugin_set::selection::{Confinement, Selection};
+use orlop_plugin_set::selection::Selection;
 use std::time::Instant;
 
 static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");

@@ -3,16 +3,16 @@
 use super::chain::{Chain, Link};
 use super::namespaces;
 use super::shares::{Growth, Usage};
-use super::table::{Spawner, TableFactory};
+use super::table::TableFactory;
 use super::versions::Converter;
 use bytes::Bytes;
 use futures::FutureExt;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::admission::AdmissionRequest;
-use orlop_client::{ApiClient, ApiError, Cache, Informer, ListOptions, ResourceRef};
+use orlop_client::informer::Subscription;
+use orlop_client::{ApiClient, ApiError, Cache, Caches, Confinement, DynamicApi, ListOptions, SharedCache};
 use orlop_plugin::PluginError;
 use orlop_plugin::manifest::admission::{ContextObject, Phase};
-use orlop_plugin_set::selection::Confinement;
 use parking_lot::Mutex;
 use serde_json::Value;
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -134,19 +134,18 @@ pub(super) enum Place {
 /// The lookups for one request: (revision, context index) → (object name, JSON).
 pub(super) type Prefetched = BTreeMap<(Place, usize), (Option<String>, Fetched)>;
 
-/// An informer and its cancellation handle.
+/// A resource that a plugin declares.
 struct Watched {
-    cache: Cache,
-    cancel: CancellationToken,
+    cache: SharedCache,
     /// Only for a resource that a plugin lists in all namespaces.
-    usage: Option<Arc<Mutex<Usage>>>,
+    usage: Option<(Arc<Mutex<Usage>>, Subscription)>,
 }
 
 pub(super) struct ContextSource {
     client: Arc<dyn ApiClient>,
-    tasks: TaskTracker,
     cancel: CancellationToken,
     handle: Handle,
+    informers: Arc<Caches>,
     caches: Mutex<HashMap<Gvr, Watched>>,
     /// Counts the lookups that bypassed the caches.
     lookups: AtomicU64,
@@ -172,17 +171,14 @@ fn is_usable(gvr: &Gvr, cache: &Cache) -> bool {
 }
 
 impl ContextSource {
-    pub(super) fn new(
-        client: Arc<dyn ApiClient>,
-        tasks: TaskTracker,
-        cancel: CancellationToken,
-        handle: Handle,
-    ) -> Self {
+    pub(super) fn new(client: Arc<dyn ApiClient>, tasks: TaskTracker, cancel: CancellationToken) -> Self {
+        let informers = Caches::new(client.clone(), tasks, cancel.clone())
+            .with_index(INDEX, |object| vec![object.namespace().to_owned(), ALL_NAMESPACES.to_owned()]);
         Self {
             client,
-            tasks,
+            informers: Arc::new(informers),
             cancel,
-            handle,
+            handle: Handle::current(),
             caches: Mutex::default(),
             lookups: AtomicU64::new(0),
             converter: Converter::default(),
@@ -191,9 +187,7 @@ impl ContextSource {
 
     /// Returns a factory of watched tables.
     pub(super) fn tables(&self, confinement: Confinement) -> TableFactory {
-        let spawner =
-            Spawner { tasks: self.tasks.clone(), handle: self.handle.clone(), cancel: self.cancel.clone() };
-        TableFactory { client: self.client.clone(), spawner: Some(spawner), confinement }
+        TableFactory { client: self.client.clone(), caches: Some(self.informers.clone()), confinement }
     }
 
     /// Waits for a future. For the shadow's thread.
@@ -215,31 +209,22 @@ impl ContextSource {
     /// Also counts the usage of the `shared` resources.
     fn keep(&self, wanted: HashSet<Gvr>, shared: &HashSet<Gvr>) {
         let mut caches = self.caches.lock();
-        caches.retain(|gvr, followed| {
-            let stays = wanted.contains(gvr) && followed.usage.is_some() == shared.contains(gvr);
-            if !stays {
-                followed.cancel.cancel();
-            }
-            stays
-        });
-        for gvr in wanted {
-            if caches.contains_key(&gvr) {
-                continue;
-            }
-            let mut informer = Informer::new(self.client.clone(), gvr.clone(), ListOptions::default())
-                .with_index(
-                    INDEX,
-                    Box::new(|o: &Object| vec![o.namespace().to_owned(), ALL_NAMESPACES.to_owned()]),
-                );
-            let usage = shared.contains(&gvr).then(Arc::<Mutex<Usage>>::default);
-            if let Some(usage) = usage.clone() {
-                informer = informer.with_handler(Box::new(move |delta| usage.lock().observe(delta)));
-            }
+        caches.retain(|gvr, _| wanted.contains(gvr));
 
-            let cancel = self.cancel.child_token();
-            let (cache, run) = informer.start(cancel.clone());
-            self.tasks.spawn_on(run, &self.handle);
-            caches.insert(gvr, Watched { cache, cancel, usage });
+        for gvr in wanted {
+            let is_shared = shared.contains(&gvr);
+            let watched = caches
+                .entry(gvr)
+                .or_insert_with_key(|gvr| Watched { cache: self.informers.all(gvr), usage: None });
+
+            if !is_shared {
+                watched.usage = None;
+            } else if watched.usage.is_none() {
+                let usage = Arc::<Mutex<Usage>>::default();
+                let counted = usage.clone();
+                watched.usage =
+                    Some((usage, watched.cache.subscribe(move |delta| counted.lock().observe(delta))));
+            }
         }
     }
 
@@ -261,7 +246,8 @@ impl ContextSource {
 
         for list in chain.shared_lists().iter().filter(|list| list.grows_by(request.operation, &request.gvr))
         {
-            let usage = self.caches.lock().get(&list.gvr).and_then(|watched| watched.usage.clone());
+            let usage =
+                self.caches.lock().get(&list.gvr).and_then(|watched| Some(watched.usage.as_ref()?.0.clone()));
             if let Some(usage) = usage {
                 usage.lock().charge(list, &growth, Instant::now())?;
             }
@@ -276,7 +262,7 @@ impl ContextSource {
         let seen = declared.map(|context| {
             let gvr = gvr(context);
             let cache = &caches.get(&gvr).filter(|f| is_usable(&gvr, &f.cache))?.cache;
-            Some((gvr, cache.clone(), cache.changes()))
+            Some((gvr, Cache::clone(cache), cache.changes()))
         });
         Some(Seen { caches: seen.collect::<Option<_>>()?, lookups })
     }
@@ -356,10 +342,8 @@ impl ContextSource {
     /// Lists the objects of all namespaces, or returns `None` if the API is unavailable. For worker threads.
     pub(super) fn list(&self, gvr: &Gvr) -> Option<Vec<Arc<Object>>> {
         let options = ListOptions { resource_version: Some(0), ..ListOptions::default() };
-        self.handle.block_on(async {
-            let listed = tokio::time::timeout(LOOKUP, self.client.list(gvr, &options)).await.ok()?;
-            listed.ok().map(|list| list.items)
-        })
+        let api = DynamicApi::dynamic(&*self.client, gvr, "").with_timeout(LOOKUP);
+        self.handle.block_on(api.list_matching(&options)).ok()
     }
 
     /// Fetches a context object, waiting up to `until` for objects that are about to be created.
@@ -375,7 +359,8 @@ impl ContextSource {
             return Ok(Bytes::from_static(b"null"));
         }
         let gvr = gvr(context);
-        let cache = self.caches.lock().get(&gvr).map(|f| f.cache.clone()).filter(|c| is_usable(&gvr, c));
+        let cache =
+            self.caches.lock().get(&gvr).map(|it| Cache::clone(&it.cache)).filter(|c| is_usable(&gvr, c));
         let is_of_namespace = request.gvr.group.is_empty() && request.gvr.resource == "namespaces";
         let namespace = if context.cluster_scoped {
             ""
@@ -384,10 +369,10 @@ impl ContextSource {
         } else {
             &request.namespace
         };
+        let api = DynamicApi::dynamic(&*self.client, &gvr, namespace);
         let failed = |error: ApiError| ContextError::of(context, &error);
         let Some(name) = name else {
-            let is_shown =
-                |object: &Arc<Object>| budget.confinement.shows(&gvr, object.namespace(), object.name());
+            let is_shown = |object: &Arc<Object>| budget.confinement.shows_object(&gvr, object);
             let at =
                 (gvr.clone(), if context.cluster_scoped { ALL_NAMESPACES } else { namespace }.to_owned());
             let too_large = || ContextError::TooLarge {
@@ -398,8 +383,7 @@ impl ContextSource {
             };
             let Some(cache) = cache.filter(|_| context.most.is_none()) else {
                 self.lookups.fetch_add(1, Ordering::AcqRel);
-                let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
-                let mut items = self.client.list(&gvr, &options).await.map_err(failed)?.items;
+                let mut items = api.list().await.map_err(failed)?;
                 items.retain(is_shown);
                 items.truncate(context.most.unwrap_or(usize::MAX));
                 return array(&items, budget.limit).ok_or_else(too_large);
@@ -431,7 +415,7 @@ impl ContextSource {
         let waits = context.wait_for.iter().any(|n| n == name);
         self.lookups.fetch_add(1, Ordering::AcqRel);
         loop {
-            match self.client.get(ResourceRef::new(&gvr, namespace, name)).await {
+            match api.get(name).await {
                 Ok(object) => return Ok(object.bytes()),
                 Err(error) if !error.is_not_found() => return Err(failed(error)),
                 Err(_) if !waits || Instant::now() >= until => {
@@ -517,8 +501,7 @@ mod tests {
     #[tokio::test]
     async fn the_cache_of_a_custom_resource_is_not_used_while_its_crd_is_gone() {
         let api = orlop_testkit::MemoryApi::new();
-        let source =
-            ContextSource::new(api.client(), TaskTracker::new(), CancellationToken::new(), Handle::current());
+        let source = ContextSource::new(api.client(), TaskTracker::new(), CancellationToken::new());
         let context = json!({ "name": "bookings", "apiVersion": "example.org/v1", "resource": "bookings" });
         let context: ContextObject = serde_json::from_value(context).unwrap();
         let seen = || source.seen([&context].into_iter());
@@ -538,8 +521,9 @@ mod tests {
     async fn resources_that_no_plugin_reads_are_no_longer_watched() {
         let (tasks, cancel) = (TaskTracker::new(), CancellationToken::new());
         let client = orlop_testkit::MemoryApi::new().client();
-        let source = ContextSource::new(client, tasks.clone(), cancel.clone(), Handle::current());
-        let (quotas, limits) = (Gvr::new("", "v1", "quotas"), Gvr::new("", "v1", "limitranges"));
+        let source = ContextSource::new(client, tasks.clone(), cancel.clone());
+        let quotas = Gvr::new("", "v1", "quotas");
+        let limits = orlop_types::resources::LIMIT_RANGES.clone();
         source.keep(HashSet::from([quotas.clone(), limits.clone()]), &HashSet::new());
         assert_eq!(tasks.len(), 2);
         source.keep(HashSet::from([limits.clone()]), &HashSet::new());

@@ -91,12 +91,7 @@ impl PluginAdmission {
         tasks: TaskTracker,
         cancel: CancellationToken,
     ) -> std::io::Result<Self> {
-        let context = Arc::new(ContextSource::new(
-            client.clone(),
-            tasks,
-            cancel.clone(),
-            tokio::runtime::Handle::current(),
-        ));
+        let context = Arc::new(ContextSource::new(client.clone(), tasks, cancel.clone()));
         Ok(Self {
             runtime,
             sets: manager.sets(),

@@ -6,11 +6,11 @@
 use super::chain::{Link, NODES, is_namespace};
 use super::failure::Role;
 use orlop_apimachinery::{Gvr, Object, Status};
+use orlop_client::Confinement;
 use orlop_client::Delta;
 use orlop_client::admission::{AdmissionRequest, Operation};
 use orlop_plugin::PluginOptions;
 use orlop_plugin::manifest::admission::ContextObject;
-use orlop_plugin_set::selection::Confinement;
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -96,8 +96,7 @@ impl Standalone {
         slot: Slot<AdmissionWorld>,
         Cluster { client, conversion, tasks, cancel }: Cluster,
     ) -> std::io::Result<Self> {
-        let handle = tokio::runtime::Handle::current();
-        let context = Arc::new(ContextSource::new(client.clone(), tasks, cancel.clone(), handle));
+        let context = Arc::new(ContextSource::new(client.clone(), tasks, cancel.clone()));
         context.converter.custom.get_or_init(|| conversion);
 
         let options = slot.plugin().options().clone();

@@ -1,32 +1,25 @@
-//! An indexed cache of one resource, as one plugin may see it.
+//! The objects of one resource, as one plugin may see them: with its indexes, its fields and its shares of lists.
 //!
-//! Unlike an informer, it can be [brought up to date](Table::refresh) on demand. It never holds an object from outside
-//! the plugin's namespaces.
+//! A confined informer fills a table, so it never holds an object from outside the plugin's namespaces.
 
 mod claims;
 mod contents;
-mod feed;
 mod shared_lists;
 
 pub(super) use contents::{Contents, Filter, Key};
 
-use feed::{Feed, Waiter};
 use orlop_apimachinery::Gvr;
 use orlop_apimachinery::selector::SelectorError;
-use orlop_client::ApiClient;
-use orlop_plugin_set::selection::Confinement;
+use orlop_client::{
+    ApiClient, ApiError, Caches, Confinement, Delta, DynamicApi, Informer, ListOptions, SharedCache,
+    discovery,
+};
 use orlop_queries::Read;
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Instant;
-use tokio::runtime::Handle;
-use tokio::sync::{mpsc, oneshot};
-use tokio_util::sync::{CancellationToken, DropGuard};
-use tokio_util::task::TaskTracker;
-
-/// The number of requests that one refresh serves. Further ones wait for the next.
-const MAX_WAITERS: usize = 1024;
+use tokio::task::coop::consume_budget;
 
 /// Why a get or a list has no result.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -57,31 +50,32 @@ pub(super) enum ReadError {
     Unavailable { resource: String, message: String },
 }
 
-/// Runs the watches of tables.
-#[derive(Clone)]
-pub(super) struct Spawner {
-    pub(super) tasks: TaskTracker,
-    pub(super) handle: Handle,
-    pub(super) cancel: CancellationToken,
-}
-
 /// Creates the tables of one plugin.
 #[derive(Clone)]
 pub(super) struct TableFactory {
     pub(super) client: Arc<dyn ApiClient>,
     /// Without it, a table watches nothing, and lists each namespace once when it is first read.
-    pub(super) spawner: Option<Spawner>,
+    pub(super) caches: Option<Arc<Caches>>,
     pub(super) confinement: Confinement,
 }
 
 pub(super) struct Table {
-    feed: Arc<Feed>,
-    mode: Mode,
+    gvr: Gvr,
+    contents: Arc<Mutex<Contents>>,
+    source: Source,
 }
 
-enum Mode {
-    Watched { waiters: mpsc::Sender<Waiter>, _stop: DropGuard },
-    Listed { namespaces: Mutex<HashSet<String>> },
+enum Source {
+    Watched(SharedCache),
+    Listed(Lister),
+}
+
+/// Lists each namespace once.
+struct Lister {
+    client: Arc<dyn ApiClient>,
+    options: ListOptions,
+    confinement: Confinement,
+    listed: Mutex<HashSet<String>>,
 }
 
 impl TableFactory {
@@ -104,23 +98,41 @@ impl TableFactory {
     }
 
     fn open(&self, contents: Contents, field_selector: &str) -> Table {
-        let feed = Arc::new(Feed::new(self.client.clone(), contents, field_selector));
-        let Some(spawner) = &self.spawner else {
-            return Table { feed, mode: Mode::Listed { namespaces: Mutex::default() } };
+        let gvr = contents.gvr().clone();
+        let contents = Arc::new(Mutex::new(contents));
+        let options = ListOptions::fields(field_selector);
+
+        let source = match &self.caches {
+            Some(caches) => Source::Watched(caches.spawn(self.informer(&gvr, options, &contents))),
+            None => Source::Listed(Lister {
+                client: self.client.clone(),
+                options,
+                confinement: self.confinement.clone(),
+                listed: Mutex::default(),
+            }),
+        };
+        Table { gvr, contents, source }
+    }
+
+    fn informer(&self, gvr: &Gvr, options: ListOptions, contents: &Arc<Mutex<Contents>>) -> Informer {
+        let described = contents.clone();
+        let filled = contents.clone();
+        let fill = move |delta: &Delta| {
+            if let Some(object) = delta.latest() {
+                filled.lock().set(Key::from_object(object), delta.new.clone());
+            }
         };
 
-        let (waiters, inbox) = mpsc::channel(MAX_WAITERS);
-        let cancel = spawner.cancel.child_token();
-        let watch = cancel.clone().run_until_cancelled_owned(feed.clone().run(inbox));
-        spawner.tasks.spawn_on(watch, &spawner.handle);
-
-        Table { feed, mode: Mode::Watched { waiters, _stop: cancel.drop_guard() } }
+        Informer::new(self.client.clone(), gvr.clone(), options)
+            .confined_to(self.confinement.clone())
+            .with_resource_handler(Box::new(move |resource| described.lock().set_resource(resource.clone())))
+            .with_handler(Box::new(fill))
     }
 }
 
 impl Table {
-    pub(super) fn gvr(&self) -> &Gvr {
-        &self.feed.gvr
+    pub(super) const fn gvr(&self) -> &Gvr {
+        &self.gvr
     }
 
     /// Whether it holds the objects of `gvr`, in any version.
@@ -129,29 +141,53 @@ impl Table {
     }
 
     pub(super) fn lock(&self) -> MutexGuard<'_, Contents> {
-        self.feed.contents.lock()
+        self.contents.lock()
     }
 
     /// Waits until a watched table has every write that any master acknowledged before `since`. An empty `namespace`
     /// means all. Cancel-safe.
     pub(super) async fn refresh(&self, namespace: &str, since: Instant) -> Result<(), ReadError> {
-        match &self.mode {
-            Mode::Watched { .. } if self.feed.is_current(since) => Ok(()),
-            Mode::Watched { waiters, .. } => {
-                let stopped = || self.feed.unavailable(&"the server is stopping");
-                let (waiter, result) = oneshot::channel();
-                waiters.send(waiter).await.map_err(|_| stopped())?;
-                result.await.map_err(|_| stopped())?
+        let unavailable = |message| ReadError::Unavailable { resource: self.gvr.group_resource(), message };
+        match &self.source {
+            Source::Watched(cache) => {
+                cache.refresh(since).await.map_err(|error| unavailable(error.to_string()))
             }
-            Mode::Listed { namespaces } => {
-                let namespace = if self.feed.discover().await? { namespace } else { "" };
-                let is_listed = ["", namespace].iter().any(|listed| namespaces.lock().contains(*listed));
-                if !is_listed {
-                    self.feed.list(namespace).await?;
-                    namespaces.lock().insert(namespace.to_owned());
-                }
-                Ok(())
+            Source::Listed(lister) => {
+                lister.fill(self, namespace).await.map_err(|error| unavailable(error.to_string()))
             }
         }
+    }
+}
+
+impl Lister {
+    /// Stores the objects of a namespace, or of all, unless the table has them.
+    async fn fill(&self, table: &Table, namespace: &str) -> Result<(), ApiError> {
+        if table.lock().is_namespaced().is_none() {
+            let resource = discovery::describe(&*self.client, &table.gvr).await?;
+            table.lock().set_resource(resource);
+        }
+
+        let namespace = if table.lock().is_namespaced() == Some(true) { namespace } else { "" };
+        if ["", namespace].iter().any(|listed| self.listed.lock().contains(*listed)) {
+            return Ok(());
+        }
+
+        let mut objects =
+            DynamicApi::dynamic(&*self.client, &table.gvr, namespace).list_matching(&self.options).await?;
+        objects.retain(|object| self.confinement.shows_object(&table.gvr, object));
+
+        let mut deleted: HashSet<Key> = table.lock().keys(namespace).cloned().collect();
+        for object in objects {
+            let key = Key::from_object(&object);
+            deleted.remove(&key);
+            table.lock().set(key, Some(object));
+            consume_budget().await;
+        }
+        for key in deleted {
+            table.lock().set(key, None);
+        }
+
+        self.listed.lock().insert(namespace.to_owned());
+        Ok(())
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! The paths and parameters are those of the clients in `k8s.io/metrics`.
 
-use crate::cache::{API_SERVICES, Caches};
+use crate::cache::Caches;
 use crate::live::{message, no_matches, within_timeout};
 use crate::paths;
 use orlop_apimachinery::gvk::split_api_version;
@@ -10,6 +10,7 @@ use orlop_apimachinery::names::path_segment;
 use orlop_apimachinery::selector::SelectorError;
 use orlop_apimachinery::{ErrorChain, Gvr, Object, Quantity, Selector};
 use orlop_client::ResourceRef;
+use orlop_types::resources::API_SERVICES;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

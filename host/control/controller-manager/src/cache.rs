@@ -9,13 +9,15 @@ use crate::filter::Filter;
 use crate::names::{self, Name};
 use crate::paths;
 use crate::read_view::index_values;
-use crate::served::Served;
 use orlop_apimachinery::gvk::split_api_version;
-use orlop_apimachinery::json::list;
 use orlop_apimachinery::{Gvr, Object, OwnerReference, Selector};
-use orlop_client::informer::Key as ObjectKey;
-use orlop_client::{ApiClient, ApiResource, Cache, Delta, Informer, ListOptions};
+use orlop_client::informer::{self, Key as ObjectKey};
+use orlop_client::{ApiClient, ApiResource, Coverage, Delta, Discovery, ListOptions, Served, SharedCache};
 use orlop_queries::Read;
+use orlop_types::apiregistration::v1::APIService;
+use orlop_types::definition::Definition;
+use orlop_types::prelude::*;
+use orlop_types::resources::{API_SERVICES, CUSTOM_RESOURCE_DEFINITIONS, NAMESPACES};
 use parking_lot::{Mutex, RwLock};
 use serde_json::Value;
 use std::borrow::{Borrow, Cow};
@@ -23,13 +25,8 @@ use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-pub(crate) static NAMESPACES: Gvr = Gvr::new("", "v1", "namespaces");
-pub(crate) static CRDS: Gvr = Gvr::new("apiextensions.k8s.io", "v1", "customresourcedefinitions");
-pub(crate) static API_SERVICES: Gvr = Gvr::new("apiregistration.k8s.io", "v1", "apiservices");
 
 /// The maximum number of label indexes per resource. They speed up selectors.
 const MAX_LABELS: usize = 8;
@@ -171,10 +168,9 @@ pub(crate) fn object_key(object: &Object) -> ObjectKey {
 /// The shared cache of one resource.
 pub(crate) struct Shared {
     pub(crate) gvr: Gvr,
-    pub(crate) cache: Cache,
+    pub(crate) cache: SharedCache,
     hub: Arc<Hub>,
-    /// Stops the informer.
-    cancel: CancellationToken,
+    _subscription: informer::Subscription,
 }
 
 /// Ends a subscription when dropped.
@@ -415,16 +411,15 @@ pub(crate) struct Caches {
     pub(crate) client: Arc<dyn ApiClient>,
     /// Whether watches go over the network.
     pub(crate) is_remote: bool,
-    served: watch::Sender<Arc<Served>>,
-    /// The kinds of resources that are no longer served. Deletions of their last objects may still arrive.
-    former: Mutex<HashMap<Gvr, String>>,
+    pub(crate) discovery: Discovery,
+    informers: informer::Caches,
+    /// A cache stays here after its last user, until it is swept, so that a controller's successor finds it filled.
     shared: Mutex<HashMap<Gvr, Arc<Shared>>>,
     /// The caches of the reads that are limited to a namespace or a name.
     limited: Mutex<Vec<(Read, Arc<Shared>)>>,
     /// Recently deleted owners.
     gone: Mutex<Recent<Arc<str>, ()>>,
     tasks: TaskTracker,
-    cancel: CancellationToken,
 }
 
 impl Caches {
@@ -434,28 +429,38 @@ impl Caches {
         tasks: TaskTracker,
         cancel: CancellationToken,
     ) -> Self {
-        let (served, _) = watch::channel(Arc::new(Served::new(resources)));
-        let (former, shared, gone) = (Mutex::default(), Mutex::default(), Mutex::default());
+        let discovery = Discovery::default();
+        discovery.set(resources);
+        Self::with_discovery(client, discovery, tasks, cancel)
+    }
+
+    pub(crate) fn with_discovery(
+        client: Arc<dyn ApiClient>,
+        discovery: Discovery,
+        tasks: TaskTracker,
+        cancel: CancellationToken,
+    ) -> Self {
         Self {
+            informers: informer::Caches::new(client.clone(), tasks.clone(), cancel)
+                .with_discovery(discovery.clone()),
             is_remote: client.prefers_watch_list(),
             client,
-            served,
-            former,
-            shared,
+            discovery,
+            shared: Mutex::default(),
             limited: Mutex::default(),
-            gone,
+            gone: Mutex::default(),
             tasks,
-            cancel,
         }
     }
 
     /// Returns separate caches that read through another client until `cancel` fires. They share the served resources.
     pub(crate) fn with_client(&self, client: Arc<dyn ApiClient>, cancel: CancellationToken) -> Self {
-        Self {
-            served: self.served.clone(),
-            is_remote: self.is_remote,
-            ..Self::new(client, Vec::new(), self.tasks.clone(), cancel)
-        }
+        Self::with_discovery(client, self.discovery.clone(), self.tasks.clone(), cancel)
+    }
+
+    /// Keeps [`Self::served`] current until the future is dropped.
+    pub(crate) async fn follow_discovery(&self) {
+        self.discovery.follow(&self.informers, Coverage::AllResources).await;
     }
 
     /// Returns the cache of a resource, starting its informer if necessary.
@@ -509,12 +514,9 @@ impl Caches {
     fn start_informer(&self, gvr: &Gvr, options: ListOptions) -> Arc<Shared> {
         let hub = Arc::new(Hub::default());
         let handler = hub.clone();
-        let informer = Informer::new(self.client.clone(), gvr.clone(), options)
-            .with_handler(Box::new(move |delta| handler.change(delta)));
-        let cancel = self.cancel.child_token();
-        let (cache, run) = informer.start(cancel.clone());
-        self.tasks.spawn(run);
-        Arc::new(Shared { gvr: gvr.clone(), cache, hub, cancel })
+        let cache = self.informers.matching(gvr, options);
+        let _subscription = cache.subscribe(move |delta| handler.change(delta));
+        Arc::new(Shared { gvr: gvr.clone(), cache, hub, _subscription })
     }
 
     /// Returns the cache of a resource if it exists.
@@ -524,28 +526,7 @@ impl Caches {
 
     /// Returns the currently served resources.
     pub(crate) fn served(&self) -> Arc<Served> {
-        self.served.borrow().clone()
-    }
-
-    /// Subscribes to changes of [`Self::served`].
-    pub(crate) fn changes(&self) -> watch::Receiver<Arc<Served>> {
-        self.served.subscribe()
-    }
-
-    /// Sets the currently served resources.
-    pub(crate) fn serve(&self, resources: Vec<ApiResource>) {
-        self.served.send_if_modified(|served| {
-            let differs = served.all() != resources;
-            if differs {
-                let now = Served::new(resources);
-                let mut former = self.former.lock();
-                former.retain(|gvr, _| !now.serves(gvr));
-                let went = served.all().iter().filter(|r| !now.serves(&r.gvr));
-                former.extend(went.map(|r| (r.gvr.clone(), r.gvk.kind.to_string())));
-                *served = Arc::new(now);
-            }
-            differs
-        });
+        self.discovery.served()
     }
 
     /// Whether a resource that discovery lacks may have objects. Discovery is incomplete while kube-apiserver starts,
@@ -557,20 +538,20 @@ impl Caches {
                     || shared.cache.get("", &name).is_some_and(|it| defines(&it))
             })
         };
+
+        // An object that cannot be read may define the resource.
         let serves_version = |crd: &Object| {
-            let versions = crd.value_at("spec.versions");
-            list(&versions).iter().any(|version| version["name"] == *gvr.version && version["served"] == true)
+            Definition::decode(crd)
+                .map_or(true, |crd| crd.spec.versions.iter().any(|it| it.served && it.name == gvr.version))
         };
         let is_unavailable = |service: &Object| {
-            service.value_at("spec.service").is_object()
-                && !self
-                    .served()
-                    .all()
-                    .iter()
-                    .any(|it| it.gvr.group == gvr.group && it.gvr.version == gvr.version)
+            let is_aggregated = APIService::decode(service).map_or(true, |it| it.spec().service.is_some());
+            let is_same_version =
+                |it: &ApiResource| it.gvr.group == gvr.group && it.gvr.version == gvr.version;
+            is_aggregated && !self.served().all().iter().any(is_same_version)
         };
 
-        has(&CRDS, gvr.group_resource(), &serves_version)
+        has(&CUSTOM_RESOURCE_DEFINITIONS, gvr.group_resource(), &serves_version)
             || has(&API_SERVICES, format!("{}.{}", gvr.version, gvr.group), &is_unavailable)
     }
 
@@ -587,16 +568,8 @@ impl Caches {
     }
 
     fn stop_unused_except(&self, keep: impl Fn(&Gvr) -> bool) {
-        self.shared.lock().retain(|gvr, shared| {
-            let stays = Arc::strong_count(shared) > 1 || keep(gvr);
-            if !stays {
-                shared.cancel.cancel();
-            }
-            stays
-        });
-        for (_, unused) in self.limited.lock().extract_if(.., |(_, shared)| Arc::strong_count(shared) == 1) {
-            unused.cancel.cancel();
-        }
+        self.shared.lock().retain(|gvr, shared| Arc::strong_count(shared) > 1 || keep(gvr));
+        self.limited.lock().retain(|(_, shared)| Arc::strong_count(shared) > 1);
     }
 
     /// Whether the owner's deletion was observed. If its type was removed since, the API can no longer confirm that.
@@ -607,9 +580,8 @@ impl Caches {
 
     /// Records that an owner was deleted.
     pub(crate) fn owner_deleted(&self, gvr: &Gvr, uid: &str) {
-        let kind = self.served().kind_of(gvr).map(str::to_owned);
-        if let Some(kind) = kind.or_else(|| self.former.lock().get(gvr).cloned()) {
-            self.gone.lock().add(owner_key(&gvr.group, &kind, uid).into(), ());
+        if let Some(kind) = self.served().last_kind_of(gvr) {
+            self.gone.lock().add(owner_key(&gvr.group, kind, uid).into(), ());
         }
     }
 
@@ -661,13 +633,14 @@ impl Caches {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use orlop_types::resources::PODS;
 
     #[tokio::test]
     async fn a_resource_may_exist_until_the_crds_are_known() {
         let client = orlop_testkit::MemoryApi::new().client();
         let caches = Caches::new(client, Vec::new(), TaskTracker::new(), CancellationToken::new());
 
-        let _unsynced = caches.resource(&CRDS);
+        let _unsynced = caches.resource(&CUSTOM_RESOURCE_DEFINITIONS);
         assert!(caches.is_defined(&Gvr::new("example.com", "v1", "widgets")));
     }
 
@@ -690,7 +663,6 @@ mod tests {
 
     #[tokio::test]
     async fn selectors_match_the_same_objects_with_and_without_a_label_index() {
-        static PODS: Gvr = Gvr::new("", "v1", "pods");
         let api = orlop_testkit::MemoryApi::new();
         let put = |namespace: &str, name: &str, value: &str| {
             let labels: Value = (0..=MAX_LABELS).map(|at| (format!("l{at}"), value)).collect();

@@ -9,7 +9,7 @@ mod read_set;
 pub(crate) use read_set::{Comparison, ReadSet};
 
 use crate::apply::VISIBILITY_TIMEOUT;
-use crate::cache::{CRDS, Shared, Subscription};
+use crate::cache::{Shared, Subscription};
 use crate::controller::Controller;
 use crate::declaration::InputRule;
 use crate::filter::Filter;
@@ -19,6 +19,7 @@ use crate::plan::PlannedWrite;
 use orlop_apimachinery::{Gvr, Object, Status};
 use orlop_client::informer::has_same_content;
 use orlop_client::{ApiError, Delta};
+use orlop_types::resources::CUSTOM_RESOURCE_DEFINITIONS;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -65,7 +66,7 @@ impl Controller {
 
     fn is_custom(&self, gvr: &Gvr) -> bool {
         self.cluster_caches
-            .existing(&CRDS)
+            .existing(&CUSTOM_RESOURCE_DEFINITIONS)
             .is_some_and(|crds| crds.cache.get("", &gvr.group_resource()).is_some())
     }
 
@@ -85,7 +86,11 @@ impl Controller {
                 caches.relist(gvr);
             }
         };
-        Some(self.cluster_caches.existing(&CRDS)?.subscribe_to_changes(Arc::new(relist)))
+        Some(
+            self.cluster_caches
+                .existing(&CUSTOM_RESOURCE_DEFINITIONS)?
+                .subscribe_to_changes(Arc::new(relist)),
+        )
     }
 
     /// Whether a synced cache has no watch. Waits for the end of a short interruption.

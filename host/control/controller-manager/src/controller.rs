@@ -2,7 +2,6 @@
 
 use crate::apply::{self, Applier, Outcome, WriteGuard};
 use crate::cache::Caches;
-use crate::confinement::ConfinedClient;
 use crate::declaration::Declaration;
 use crate::framework::{ControllerSpec, Memo, PluginFailure};
 use crate::inputs::{self, GatherError, Item, PendingKey};
@@ -17,7 +16,7 @@ use crate::{handlers, resync};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use orlop_apimachinery::Gvr;
-use orlop_client::{ApiClient, EventRecorder, EventSource, Fence, Leader, WorkQueue};
+use orlop_client::{ApiClient, Confinement, EventRecorder, EventSource, Fence, Leader, WorkQueue};
 use orlop_polling::{TokenBucket, backoff};
 use parking_lot::Mutex;
 use serde_json::Value;
@@ -74,6 +73,7 @@ type Gathered = (PendingKey, Option<Result<Item, GatherError>>);
 pub(crate) struct Controller {
     pub(crate) name: String,
     pub(crate) spec: ControllerSpec,
+    pub(crate) confinement: Confinement,
     pub(crate) caches: Arc<Caches>,
     /// Not confined, so nothing from them may be sent to the plugin.
     pub(crate) cluster_caches: Arc<Caches>,
@@ -102,6 +102,7 @@ impl Controller {
             name: declaration.name.clone(),
             input_resources: declaration.input_resources(),
             queue: WorkQueue::named(declaration.name.trim_end_matches("-controller")),
+            confinement: Confinement::new(spec.namespaces.as_ref()),
             spec,
             caches,
             cluster_caches,
@@ -131,8 +132,10 @@ impl Controller {
     ) {
         let mut caches = cluster_caches.clone();
         let watching = CancellationToken::new();
-        if let Some(namespaces) = &spec.namespaces {
-            let confine = |client| Arc::new(ConfinedClient::new(client, namespaces, &cluster_caches));
+        // All reads and writes of a confined controller pass through a confined client, including those of its caches.
+        if spec.namespaces.is_some() {
+            let confinement = Confinement::new(spec.namespaces.as_ref());
+            let confine = |client| confinement.client(client, &cluster_caches.discovery);
             client = confine(client);
             caches = Arc::new(caches.with_client(confine(caches.client.clone()), watching.clone()));
         }

@@ -4,6 +4,7 @@
 //! objects that were deleted or no longer match.
 
 use crate::cache::{Caches, IndexKind, Shared};
+use crate::collectable::collectable;
 use crate::declaration::{Declaration, KeyRule, Link, OnlyIf, Then, Watch};
 use crate::names;
 use crate::paths::{self, Paths};
@@ -325,7 +326,7 @@ impl Mapper {
     /// Enqueues the owner's dependents and returns whether there are any.
     fn dependents(&self, owner: &Object) -> bool {
         let mut any = false;
-        for resource in self.caches.served().collectable() {
+        for resource in collectable(&self.caches.served()) {
             let Some(shared) = self.caches.existing(&resource.gvr) else { continue };
             for dependent in shared.by_index(&IndexKind::Owners, owner.uid()) {
                 self.queue.add(key_of(&resource.gvr, &dependent));

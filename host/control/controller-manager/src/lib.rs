@@ -4,6 +4,10 @@
 //! writes. This crate does everything else: shared informers, indexes, deduplicating queues with per-key serialization
 //! and backoff, the leader Lease, permission checks, and the writes themselves.
 //!
+//! The `manager` runs one `controller` for each plugin while it leads. The controller's `watches` turn changes in the
+//! shared `cache` into `keys`, `inputs` gathers what each key declares, and `apply` performs the plans that come back.
+//! The cache adds indexes to the client's shared informers. A confined controller gets caches and a client of its own.
+//!
 //! A handler decides one key at a time (`handlers`). The host performs its steps, and then commits its `desired` state.
 //!
 //! Invariants:
@@ -26,7 +30,7 @@ pub mod simulation;
 mod adapters;
 mod apply;
 mod cache;
-mod confinement;
+mod collectable;
 mod consistency;
 mod controller;
 mod counts;
@@ -42,7 +46,6 @@ mod names;
 mod paths;
 mod progress;
 mod resync;
-mod served;
 mod thread;
 mod watches;
 

@@ -4,18 +4,18 @@
 //! current batch of writes. Once those are visible, the new revision starts on a new queue with every object as a key,
 //! so there is no state to migrate. Other controllers are not delayed.
 
-use crate::cache::{API_SERVICES, CRDS, Caches, Shared, Subscription};
+use crate::cache::Caches;
 use crate::controller::Controller;
 use crate::framework::{Clients, ControllerSpec};
-use backon::{BackoffBuilder, ExponentialBuilder};
 use futures::future::BoxFuture;
-use orlop_client::{ApiClient, ApiResource, Fence, Leader, LeaderConfig, LeaderElector, Leadership};
+use orlop_client::{ApiClient, Discovery, Fence, Leader, LeaderConfig, LeaderElector, Leadership};
+use orlop_types::resources::{API_SERVICES, CUSTOM_RESOURCE_DEFINITIONS};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
+use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -23,9 +23,8 @@ use tokio_util::task::TaskTracker;
 /// Returns milliseconds since the Unix epoch. This is the only clock that plugins see.
 pub type Clock = Arc<dyn Fn() -> i64 + Send + Sync>;
 
-/// The delay before failed discovery is retried.
-const RETRY: Duration = Duration::from_secs(1);
-const DISCOVERY_INTERVAL: Duration = Duration::from_secs(30);
+/// How often the informers that no controller uses are stopped.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The manager's settings.
 #[derive(Clone)]
@@ -194,11 +193,19 @@ impl ControllerManager {
         fence: Fence,
         term: &CancellationToken,
     ) {
-        let Some(resources) = term.run_until_cancelled(discover(client.as_ref())).await else { return };
+        let discovery = Discovery::default();
+        let Some(()) = term.run_until_cancelled(discovery.discover(client.as_ref())).await else { return };
+
         let tasks = TaskTracker::new();
         let watching = CancellationToken::new();
-        let caches = Arc::new(Caches::new(client.clone(), resources, tasks.clone(), watching.clone()));
-        let _definitions = definitions(&caches, client, &tasks, &watching).await;
+        let caches = Arc::new(Caches::with_discovery(client, discovery, tasks.clone(), watching.clone()));
+        tasks.spawn(watching.clone().run_until_cancelled_owned(maintain(caches.clone())));
+
+        // Controllers look definitions up, but do not start their informers.
+        let definitions = [&CUSTOM_RESOURCE_DEFINITIONS, &API_SERVICES].into_iter();
+        let _definitions: Vec<_> =
+            definitions.filter(|gvr| caches.served().serves(gvr)).map(|gvr| caches.resource(gvr)).collect();
+
         let shared = Term { caches: caches.clone(), leader, fence, tasks: tasks.clone() };
         let mut specs = self.specs.subscribe();
         let mut running: BTreeMap<String, Running> = BTreeMap::new();
@@ -294,49 +301,14 @@ async fn finished(name: &str, task: JoinHandle<()>) {
     }
 }
 
-/// Discovers the served resources, retrying until it succeeds.
-async fn discover(client: &dyn ApiClient) -> Vec<ApiResource> {
-    loop {
-        match client.resources().await {
-            Ok(resources) => return resources,
-            Err(error) => {
-                tracing::warn!(%error, "the resources of the API could not be discovered, retrying")
-            }
-        }
-        tokio::time::sleep(RETRY).await;
-    }
-}
-
-/// Repeats discovery after every change of a CustomResourceDefinition or an APIService, and twice a minute, because
-/// aggregated API servers do not announce new types.
-async fn definitions(
-    caches: &Arc<Caches>,
-    client: Arc<dyn ApiClient>,
-    tasks: &TaskTracker,
-    cancel: &CancellationToken,
-) -> Vec<(Subscription, Arc<Shared>)> {
-    let defined = Arc::new(Notify::new());
-    let mut watched = Vec::new();
-    for gvr in [&CRDS, &API_SERVICES].into_iter().filter(|gvr| caches.served().serves(gvr)) {
-        let (shared, defined) = (caches.resource(gvr), defined.clone());
-        watched.push((shared.subscribe(move |_| defined.notify_one()).await, shared));
-    }
-    let caches = caches.clone();
-    tasks.spawn(cancel.clone().run_until_cancelled_owned(async move {
-        // kube-apiserver updates discovery some time after it has reported a change, so a change is followed by rechecks.
-        let after_change = ExponentialBuilder::new().with_min_delay(RETRY).with_factor(3.0).with_max_times(4);
-        let mut rechecks = after_change.with_max_times(0).build();
+/// Follows the served resources, and stops the informers that are no longer used. Never returns.
+async fn maintain(caches: Arc<Caches>) {
+    tokio::join!(caches.follow_discovery(), async {
         loop {
-            let recheck = rechecks.next();
-            match tokio::time::timeout(recheck.unwrap_or(DISCOVERY_INTERVAL), defined.notified()).await {
-                Ok(()) => rechecks = after_change.build(),
-                Err(_) if recheck.is_some() => {}
-                Err(_) => caches.stop_unused(),
-            }
-            caches.serve(discover(client.as_ref()).await);
+            tokio::time::sleep(SWEEP_INTERVAL).await;
+            caches.stop_unused();
         }
-    }));
-    watched
+    });
 }
 
 fn same(a: &ControllerSpec, b: &ControllerSpec) -> bool {

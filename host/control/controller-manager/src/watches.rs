@@ -3,13 +3,13 @@
 //! A controller starts once all its named resources are served and synced. A resource may become served later.
 
 use crate::cache::{Caches, IndexKind, Shared, Subscription};
+use crate::collectable::{collectable, is_collectable};
 use crate::declaration::{Declaration, Watch};
 use crate::framework::ControllerPlugin;
 use crate::inputs;
 use crate::keys::{Key, Mapper};
-use crate::served::Served;
 use orlop_apimachinery::Gvr;
-use orlop_client::WorkQueue;
+use orlop_client::{Served, WorkQueue};
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Watches {
         caches: Arc<Caches>,
         queue: WorkQueue<Key>,
     ) -> Option<Self> {
-        let changes = caches.changes();
+        let changes = caches.discovery.changes();
         let mut watches = Self {
             name: name.to_owned(),
             plugin,
@@ -64,7 +64,7 @@ impl Watches {
             mapped.push((shared, vec![watches.mapper(watch, gvr)]));
         }
         if watches.watches_all_resources() {
-            for resource in watches.caches.served().collectable() {
+            for resource in collectable(&watches.caches.served()) {
                 watches.caches.resource(&resource.gvr);
             }
         }
@@ -98,14 +98,15 @@ impl Watches {
         }
         loop {
             let served = self.changes.borrow_and_update().clone();
-            for (gvr, (watched, aggregated)) in self.everything.extract_if(|gvr, _| !served.collects(gvr)) {
+            let is_collected = |gvr: &Gvr| served.find(gvr).is_some_and(is_collectable);
+            for (gvr, (watched, aggregated)) in self.everything.extract_if(|gvr, _| !is_collected(gvr)) {
                 // Another version may be the preferred one now.
                 if !aggregated && !served.serves_any_version(&gvr) {
                     watched.shared.type_removed();
                 }
             }
             let mut fresh = Vec::new();
-            for resource in served.collectable() {
+            for resource in collectable(&served) {
                 if self.everything.contains_key(&resource.gvr) {
                     continue;
                 }

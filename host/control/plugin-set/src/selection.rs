@@ -3,47 +3,9 @@
 
 use crate::object::{PluginSpec, SpecError};
 use orlop_apimachinery::selector::Selector;
-use orlop_apimachinery::{Gvr, Object, raw};
+use orlop_apimachinery::{Object, raw};
+use orlop_client::Confinement;
 use serde_json::Value;
-use std::collections::BTreeSet;
-use std::sync::Arc;
-
-/// `spec.namespaces` of an admission plugin. The default confines nothing.
-#[derive(Clone, Debug, Default)]
-pub struct Confinement(Option<Arc<BTreeSet<String>>>);
-
-impl Confinement {
-    pub fn new(namespaces: Option<&BTreeSet<String>>) -> Self {
-        Self(namespaces.cloned().map(Arc::new))
-    }
-
-    pub fn namespaces(&self) -> Option<&BTreeSet<String>> {
-        self.0.as_deref()
-    }
-
-    pub fn contains(&self, namespace: &str) -> bool {
-        self.namespaces().is_none_or(|namespaces| namespaces.contains(namespace))
-    }
-
-    /// Whether the plugin receives such requests. Those for a Namespace would let it change the labels that other
-    /// policies select by.
-    pub fn receives(&self, gvr: &Gvr, namespace: &str) -> bool {
-        self.0.is_none() || !is_namespaces(gvr) && self.contains(namespace)
-    }
-
-    /// Whether the plugin may read an object. Staging has checked its permissions for other cluster-scoped resources.
-    pub fn shows(&self, gvr: &Gvr, namespace: &str, name: &str) -> bool {
-        if is_namespaces(gvr) {
-            self.contains(name)
-        } else {
-            namespace.is_empty() || self.contains(namespace)
-        }
-    }
-}
-
-fn is_namespaces(gvr: &Gvr) -> bool {
-    gvr.group.is_empty() && gvr.resource == "namespaces"
-}
 
 pub fn selects(selector: &Selector, new: Option<&Value>, old: Option<&Object>) -> bool {
     new.is_some_and(|new| selector.matches_value(&new["metadata"]["labels"]))

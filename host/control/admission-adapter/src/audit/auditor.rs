@@ -107,7 +107,7 @@ impl Auditor {
         client: Arc<dyn ApiClient>,
         outbound: Option<Arc<dyn Outbound>>,
     ) -> Self {
-        let tables = TableFactory { client, spawner: None, confinement: selection.confinement.clone() };
+        let tables = TableFactory { client, caches: None, confinement: selection.confinement.clone() };
         let declared = slot.plugin().manifest().queries.as_ref();
         let resolver =
             declared.map(|declared| Resolver::new(declared, slot.plugin().options(), &tables, outbound));

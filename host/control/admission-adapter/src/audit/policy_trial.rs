@@ -6,11 +6,11 @@ use super::{AuditedResource, Auditor};
 use async_trait::async_trait;
 use orlop_apimachinery::Object;
 use orlop_client::ApiClient;
+use orlop_client::Confinement;
 use orlop_client::admission::AdmissionRequest;
 use orlop_plugin::admission::AdmissionWorld;
 use orlop_plugin::{PluginError, Runtime, Slot};
 use orlop_plugin_set::ActivePlugin;
-use orlop_plugin_set::selection::Confinement;
 use orlop_plugin_set::trial::{
     Attempt, Failures, Outcome, RecentRequests, Trial, TrialError, TrialRunner, Verdict, decide,
 };

@@ -73,7 +73,7 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use orlop_plugin_set::selection::Confinement;
+    use orlop_client::Confinement;
     use serde_json::json;
 
     #[test]

@@ -6,9 +6,8 @@ use super::shared_lists::SharedLists;
 use crate::shares;
 use bytes::Bytes;
 use orlop_apimachinery::{Gvr, Object, Selector, raw};
-use orlop_client::ApiResource;
+use orlop_client::{ApiResource, Confinement};
 use orlop_controller_manager::read_view::{ReadFields, index_values};
-use orlop_plugin_set::selection::Confinement;
 use orlop_queries::{IndexKey, List, Read};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -118,9 +117,6 @@ impl Contents {
 
     /// Stores or removes an object.
     pub(super) fn set(&mut self, key: Key, object: Option<Arc<Object>>) {
-        if !self.confinement.shows(&self.gvr, &key.namespace, &key.name) {
-            return;
-        }
         let old = self.objects.remove(&key);
         let new = object.map(|object| self.entry(object));
 

@@ -11,7 +11,6 @@ use super::ownership::{self, HEIR, OWNER, Owner, REFERENCE, SELECTED};
 use super::retention;
 use super::writer::{Edit, Writer};
 use crate::apply::failure;
-use crate::confinement::is_readable;
 use crate::controller::Controller;
 use crate::filter::Filter;
 use crate::keys::Key;
@@ -89,8 +88,7 @@ pub(crate) async fn collect(
 ) -> Result<(), Failure> {
     let controller = writer.controller;
     let at = ResourceRef::new(&kind.shared.gvr, &key.namespace, &key.name);
-    let is_hidden =
-        controller.spec.namespaces.as_ref().is_some_and(|namespaces| !is_readable(namespaces, at));
+    let is_hidden = !controller.confinement.allows_read(at.gvr, at.namespace, at.name);
     if is_hidden || kind.shared.cache.get(at.namespace, at.name).is_some() {
         return Ok(());
     }

@@ -3,7 +3,6 @@
 use super::dependencies::Dependents;
 use super::tracker::Tracker;
 use crate::cache::{Caches, IndexKind, Shared, Subscription};
-use crate::confinement;
 use crate::consistency::Comparison;
 use crate::controller::Controller;
 use crate::filter::{Filter, Property};
@@ -12,7 +11,7 @@ use crate::paths::Paths;
 use bytes::Bytes;
 use orlop_apimachinery::selector::SelectorError;
 use orlop_apimachinery::{Gvr, Object, Selector};
-use orlop_client::{ApiError, Delta, ResourceRef};
+use orlop_client::{ApiError, Delta};
 use orlop_queries::{Get, List, Read};
 use std::sync::Arc;
 use std::time::Duration;
@@ -155,12 +154,10 @@ impl Source {
             return Err(ReadError::OutsideDeclared(self.declared.describe()));
         }
 
-        match &controller.spec.namespaces {
-            Some(allowed) if !confinement::is_readable(allowed, ResourceRef::new(gvr, namespace, name)) => {
-                Err(ReadError::Confined)
-            }
-            _ => Ok(namespace),
+        if !controller.confinement.allows_read(gvr, namespace, name) {
+            return Err(ReadError::Confined);
         }
+        Ok(namespace)
     }
 
     /// Fails unless the cache can answer reads. Waits for the end of a short interruption.

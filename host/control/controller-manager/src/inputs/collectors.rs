@@ -1,6 +1,7 @@
 //! Inputs across all resources, for the garbage collector and the namespace controller.
 
 use crate::cache::{Caches, IndexKind};
+use crate::collectable::{collectable, is_deletable};
 use crate::paths;
 use orlop_apimachinery::{Object, Status};
 use orlop_client::{ApiError, ListOptions, ResourceRef};
@@ -18,7 +19,7 @@ fn metadata(object: &Object) -> Value {
 
 pub(super) async fn content(caches: &Caches, namespace: &str) -> Result<Vec<Value>, ApiError> {
     let mut found = Vec::new();
-    for resource in caches.served().deletable().filter(|r| r.namespaced) {
+    for resource in caches.served().all().iter().filter(|it| it.namespaced && is_deletable(it)) {
         let options = ListOptions { namespace: namespace.to_owned(), ..ListOptions::default() };
         let list = match caches.client.list(&resource.gvr, &options).await {
             Ok(list) => list,
@@ -90,7 +91,7 @@ pub(super) async fn owners(caches: &Caches, object: &Object) -> Result<Vec<Value
 /// The objects that name one as an owner.
 pub(super) fn dependents(caches: &Caches, object: &Object) -> Vec<Value> {
     let mut found = Vec::new();
-    for resource in caches.served().collectable() {
+    for resource in collectable(&caches.served()) {
         let Some(shared) = caches.existing(&resource.gvr) else { continue };
         for dependent in shared.by_index(&IndexKind::Owners, object.uid()) {
             found.push(json!({

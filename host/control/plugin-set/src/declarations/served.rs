@@ -1,12 +1,13 @@
-//! The resources of a cluster, from its discovery and its CustomResourceDefinitions.
+//! The resources that a manifest is checked against: those of a cluster or of a new one, and those that it would install.
 
 use crate::crds;
 use orlop_apimachinery::Gvr;
 use orlop_client::ApiResource;
+use orlop_client::discovery::Definitions;
 use orlop_plugin::Manifest;
 use orlop_plugin::manifest::KindScope;
-use serde::Deserialize;
-use serde::de::IgnoredAny;
+use orlop_types::definition::{Definition, Scope};
+use orlop_types::prelude::*;
 use std::collections::{BTreeMap, HashMap};
 
 /// One version of a resource.
@@ -31,7 +32,7 @@ pub(super) enum Subresources {
 
 /// What a CustomResourceDefinition defines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Definition {
+struct Defined {
     resources: Vec<Resource>,
     annotations: BTreeMap<String, String>,
 }
@@ -42,7 +43,7 @@ pub struct Served {
     /// `None` before the first discovery.
     discovered: Option<HashMap<Gvr, Resource>>,
     /// By name. They are known earlier than discovery lists their resources, and they have the subresources.
-    definitions: BTreeMap<String, Definition>,
+    definitions: BTreeMap<String, Defined>,
 }
 
 impl Served {
@@ -57,31 +58,24 @@ impl Served {
     /// Returns the result of a discovery.
     #[must_use]
     pub fn discovered(resources: &[ApiResource]) -> Self {
-        let mut served = Self::default();
-        served.set_discovered(resources);
-        served
-    }
-
-    /// Returns whether anything has changed.
-    pub(crate) fn set_discovered(&mut self, resources: &[ApiResource]) -> bool {
         let resources = resources.iter().map(|it| {
             discovered(&it.gvr, &it.gvk.kind, it.namespaced, it.verbs.iter().any(|verb| verb == "watch"))
         });
-
-        let resources = Some(resources.collect());
-        std::mem::replace(&mut self.discovered, resources) != self.discovered
+        Self { discovered: Some(resources.collect()), ..Self::default() }
     }
 
-    /// Records the JSON of a CRD, or its deletion. Returns whether anything has changed.
-    pub(crate) fn set_definition(&mut self, name: &str, crd: Option<&[u8]>) -> bool {
-        // A CRD that cannot be parsed defines nothing, so its kind is reported as not served.
-        let definition =
-            crd.and_then(|crd| serde_json::from_slice::<Crd>(crd).ok()).and_then(Crd::definition);
-        let previous = match definition {
-            Some(definition) => self.definitions.insert(name.to_owned(), definition),
-            None => self.definitions.remove(name),
-        };
-        previous.as_ref() != self.definitions.get(name)
+    /// Returns what the client knows about a cluster.
+    pub(crate) fn of_cluster(discovered: &orlop_client::Served, definitions: &Definitions) -> Self {
+        let mut served =
+            if discovered.is_discovered() { Self::discovered(discovered.all()) } else { Self::default() };
+        for (name, crd) in definitions {
+            served.define(name, crd);
+        }
+        served
+    }
+
+    pub(super) fn define(&mut self, name: &str, crd: &Definition) {
+        self.definitions.extend(Defined::by(crd).map(|defined| (name.to_owned(), defined)));
     }
 
     /// Returns the resources after the Plugin `object` has installed the CRDs of this manifest.
@@ -89,7 +83,9 @@ impl Served {
     pub fn after_installation(&self, object: &str, manifest: &Manifest) -> Self {
         let mut served = self.clone();
         for wanted in &manifest.custom_resource_definitions {
-            let Some(mut definition) = Crd::deserialize(wanted).ok().and_then(Crd::definition) else {
+            // A CRD that cannot be parsed defines nothing, so its kind is reported as not served.
+            let Some(mut definition) = Definition::from_manifest(wanted).ok().as_ref().and_then(Defined::by)
+            else {
                 continue;
             };
             let Some(Resource { gvr, .. }) = definition.resources.first() else { continue };
@@ -158,7 +154,37 @@ fn discovered(gvr: &Gvr, kind: &str, is_namespaced: bool, is_watchable: bool) ->
     (gvr.clone(), Resource { gvr: gvr.clone(), kind: kind.to_owned(), scope, is_watchable, subresources })
 }
 
-impl Definition {
+impl Defined {
+    /// Returns `None` if another CRD has its names, or if it is incomplete.
+    fn by(crd: &Definition) -> Option<Self> {
+        let spec = &crd.spec;
+        let is_complete = [&spec.group, &spec.names.kind, &spec.names.plural].iter().all(|it| !it.is_empty());
+        if !is_complete || crd.condition("NamesAccepted").is_some_and(|it| it.is_false()) {
+            return None;
+        }
+        let scope = match spec.scope {
+            Scope::Namespaced => KindScope::Namespaced,
+            Scope::Cluster => KindScope::Cluster,
+            Scope::Other(_) => return None,
+        };
+
+        let resources = spec.versions.iter().filter(|version| version.served).map(|version| {
+            let scale = version.subresources.scale.as_ref().map(|_| "scale".to_owned());
+            let status = version.subresources.status.as_ref().map(|_| "status".to_owned());
+            Resource {
+                gvr: Gvr::from_api_version(&format!("{}/{}", spec.group, version.name), &spec.names.plural),
+                kind: spec.names.kind.clone(),
+                scope,
+                is_watchable: true,
+                subresources: Subresources::Defined(scale.into_iter().chain(status).collect()),
+            }
+        });
+
+        let mut annotations = crd.metadata.annotations.clone().unwrap_or_default();
+        annotations.retain(|key, _| crds::is_own_annotation(key));
+        Some(Self { resources: resources.collect(), annotations })
+    }
+
     /// An update removes no version, and keeps the subresources of a version that specifies none.
     fn keep(&mut self, existing: &Self) {
         for old in &existing.resources {
@@ -168,79 +194,5 @@ impl Definition {
                 None => self.resources.push(old.clone()),
             }
         }
-    }
-}
-
-#[derive(Deserialize)]
-struct Crd {
-    #[serde(default)]
-    metadata: Metadata,
-    spec: Spec,
-    status: Option<Status>,
-}
-
-#[derive(Default, Deserialize)]
-struct Metadata {
-    annotations: Option<BTreeMap<String, String>>,
-}
-
-#[derive(Deserialize)]
-struct Spec {
-    group: String,
-    scope: KindScope,
-    names: Names,
-    versions: Vec<Version>,
-}
-
-#[derive(Deserialize)]
-struct Names {
-    kind: String,
-    plural: String,
-}
-
-#[derive(Deserialize)]
-struct Version {
-    name: String,
-    #[serde(default)]
-    served: bool,
-    subresources: Option<BTreeMap<String, Option<IgnoredAny>>>,
-}
-
-#[derive(Deserialize)]
-struct Status {
-    conditions: Option<Vec<Condition>>,
-}
-
-#[derive(Deserialize)]
-struct Condition {
-    #[serde(rename = "type")]
-    kind: String,
-    status: String,
-}
-
-impl Crd {
-    /// Returns `None` if another CRD has its names.
-    fn definition(self) -> Option<Definition> {
-        let conditions = self.status.and_then(|status| status.conditions).unwrap_or_default();
-        if conditions.iter().any(|it| it.kind == "NamesAccepted" && it.status == "False") {
-            return None;
-        }
-
-        let Spec { group, scope, names, versions } = self.spec;
-        let resources = versions.into_iter().filter(|version| version.served).map(|version| {
-            let enabled =
-                version.subresources.into_iter().flatten().filter_map(|(name, it)| it.map(|_| name));
-            Resource {
-                gvr: Gvr::from_api_version(&format!("{group}/{}", version.name), &names.plural),
-                kind: names.kind.clone(),
-                scope,
-                is_watchable: true,
-                subresources: Subresources::Defined(enabled.collect()),
-            }
-        });
-
-        let mut annotations = self.metadata.annotations.unwrap_or_default();
-        annotations.retain(|key, _| crds::is_own_annotation(key));
-        Some(Definition { resources: resources.collect(), annotations })
     }
 }

@@ -3,6 +3,8 @@ use orlop_apimachinery::{Gvk, Gvr};
 use orlop_client::ApiResource;
 use orlop_plugin::Manifest;
 use orlop_plugin::manifest::{KindScope, Permission};
+use orlop_types::Decode;
+use orlop_types::definition::Definition;
 use serde_json::{Value, json};
 
 const KIND: &str = "NetworkAttachment";
@@ -32,7 +34,7 @@ fn cluster(crd: &Value) -> Served {
         preferred: true,
         aggregated: false,
     }]);
-    served.set_definition("network-attachments.example.org", Some(crd.to_string().as_bytes()));
+    served.define("network-attachments.example.org", &Definition::from_manifest(crd).unwrap());
     served
 }
 

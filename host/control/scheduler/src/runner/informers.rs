@@ -4,18 +4,18 @@
 mod watch;
 
 use super::Clients;
-use super::binding::PODS;
 use super::inbox::{Inbox, Report};
 use crate::batch::BatchKind;
 use crate::objects::WatchKey;
 use crate::surroundings::Surrounding;
-use orlop_apimachinery::{Gvr, Reason};
-use orlop_client::{ApiClient, ApiError, Delta, Informer, ListOptions};
+use orlop_apimachinery::Gvr;
+use orlop_client::{ApiClient, Caches, Coverage, Delta, Discovery, DynamicApi, Informer, ListOptions};
+use orlop_types::resources::PODS;
 use parking_lot::Mutex;
 use std::collections::{BTreeSet, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::sync::watch::{Receiver, Sender, channel};
+use tokio::sync::watch::{Receiver, channel};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use watch::PluginWatch;
@@ -36,6 +36,8 @@ struct Running {
 pub(crate) struct Informers {
     clients: Clients,
     definitions: Arc<dyn ApiClient>,
+    /// Started by the first watch that needs it.
+    discovery: Arc<OnceLock<Discovery>>,
     inbox: Arc<Inbox>,
     tracker: TaskTracker,
     cancel: CancellationToken,
@@ -53,8 +55,17 @@ impl Informers {
         cancel: CancellationToken,
         is_secondary: bool,
     ) -> Self {
-        let (watched, surroundings) = (Arc::default(), Arc::default());
-        Self { clients, definitions, inbox, tracker, cancel, watched, surroundings, is_secondary }
+        Self {
+            clients,
+            definitions,
+            discovery: Arc::default(),
+            inbox,
+            tracker,
+            cancel,
+            watched: Arc::default(),
+            surroundings: Arc::default(),
+            is_secondary,
+        }
     }
 
     /// Starts watching namespaces, Services and controllers.
@@ -101,8 +112,8 @@ impl Informers {
 
             let client = (this.clients)("");
             loop {
-                match client.list(&PODS, &ended).await {
-                    Ok(list) => return this.inbox.report(Report::BatchLoaded(list.items)),
+                match DynamicApi::dynamic(&*client, &PODS, "").list_matching(&ended).await {
+                    Ok(pods) => return this.inbox.report(Report::BatchLoaded(pods)),
                     Err(error) => tracing::warn!(%error, "queued pods could not be listed; retrying"),
                 }
                 tokio::time::sleep(RETRY_INTERVAL).await;
@@ -135,21 +146,37 @@ impl Informers {
         let cancel = self.cancel.child_token();
         let (sender, settled) = channel(false);
         self.inbox.begun(&key);
-        if key.user.is_empty() && self.is_unreadable(&Gvr::from_api_version(&key.api_version, &key.resource))
-        {
+        let gvr = Gvr::from_api_version(&key.api_version, &key.resource);
+        if key.user.is_empty() && self.is_unreadable(&gvr) {
             sender.send_replace(true);
             return Running { cancel, settled };
         }
 
+        // The group of a CRD always has a dot.
+        let may_be_custom = !key.user.is_empty() && gvr.group.contains('.');
         let watch = PluginWatch {
             client: (self.clients)(&key.user),
             key,
-            definitions: self.definitions.clone(),
+            gvr,
+            discovery: may_be_custom.then(|| self.discovery()),
             inbox: self.inbox.clone(),
             settled: sender,
         };
         self.tracker.spawn(cancel.clone().run_until_cancelled_owned(watch.run(self.inbox.hold())));
         Running { cancel, settled }
+    }
+
+    fn discovery(&self) -> Discovery {
+        let start = || {
+            let discovery = Discovery::default();
+            let followed = discovery.clone();
+            let caches = Caches::new(self.definitions.clone(), self.tracker.clone(), self.cancel.clone());
+            self.tracker.spawn(self.cancel.clone().run_until_cancelled_owned(async move {
+                followed.follow(&caches, Coverage::CustomResources).await;
+            }));
+            discovery
+        };
+        self.discovery.get_or_init(start).clone()
     }
 
     /// A secondary scheduler has no permission to read devices. Built-in plugins see none.
@@ -185,42 +212,19 @@ impl Informers {
             return Running { cancel, settled };
         }
 
-        let stop = cancel.clone();
+        let (cache, run) = Informer::new(client, gvr, options)
+            .with_not_served_retry(RETRY_INTERVAL)
+            .with_handler(Box::new(handler))
+            .start(cancel.clone());
         self.tracker.spawn(async move {
-            tokio::select! {
-                () = stop.cancelled() => return,
-                () = until_served(client.as_ref(), &gvr, &options, &sender) => {}
-            }
-            let informer = Informer::new(client, gvr, options).with_handler(Box::new(handler));
-            let (cache, run) = informer.start(stop);
             tokio::join!(run, async {
-                cache.synced().await;
+                tokio::select! {
+                    _ = cache.synced() => {}
+                    () = cache.not_served() => {}
+                }
                 sender.send_replace(true);
             });
         });
         Running { cancel, settled }
     }
-}
-
-/// Returns once a request for the resource gives any result other than "not served".
-async fn until_served(client: &dyn ApiClient, gvr: &Gvr, options: &ListOptions, settled: &Sender<bool>) {
-    while let Err(error) = probe(client, gvr, options).await
-        && error.is(Reason::NotFound)
-    {
-        if !settled.send_replace(true) {
-            tracing::info!(gvk = %gvr, "resource is not served; the scheduler treats it as empty");
-        }
-        tokio::time::sleep(RETRY_INTERVAL).await;
-    }
-}
-
-/// Asks whether a resource can be listed.
-async fn probe(client: &dyn ApiClient, gvr: &Gvr, options: &ListOptions) -> Result<(), ApiError> {
-    // No object has this name, so the objects are not transferred twice.
-    let options = ListOptions {
-        field_selector: "metadata.name=-".to_owned(),
-        resource_version: Some(0),
-        ..options.clone()
-    };
-    client.list(gvr, &options).await.map(drop)
 }
